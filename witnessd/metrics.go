@@ -18,6 +18,7 @@ import (
 // metrics counts what the arbiter tells; the rest is read off the node when it is asked for.
 type metrics struct {
 	heartbeats *prometheus.CounterVec
+	taken      prometheus.Counter // of them: too many to look it up for each
 	answers    prometheus.Histogram
 	commits    prometheus.Histogram
 	proposals  *prometheus.CounterVec
@@ -56,9 +57,8 @@ func newMetrics() *metrics {
 			"(" + strings.Join(rpc.TurnedAway(), ", ") + "; raft: at the port between nodes; http: at that of metrics).",
 	}, []string{"reason"})
 	// A rate over a series that appears with its first count misses that count.
-	for _, result := range []string{"taken", "dropped"} {
-		m.heartbeats.WithLabelValues(result)
-	}
+	m.taken = m.heartbeats.WithLabelValues("taken")
+	m.heartbeats.WithLabelValues("dropped")
 	for _, reason := range append(rpc.TurnedAway(), turnedRaft, admission.Web) {
 		m.turned.WithLabelValues(reason)
 	}
@@ -68,7 +68,7 @@ func newMetrics() *metrics {
 	return m
 }
 
-func (m *metrics) HeartbeatTaken()               { m.heartbeats.WithLabelValues("taken").Inc() }
+func (m *metrics) HeartbeatTaken()               { m.taken.Inc() }
 func (m *metrics) HeartbeatDropped()             { m.heartbeats.WithLabelValues("dropped").Inc() }
 func (m *metrics) Answered(after time.Duration)  { m.answers.Observe(after.Seconds()) }
 func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Seconds()) }

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,28 +49,17 @@ func (a agentService) Session(stream agentStream) error {
 		return a.refuse(stream.Context(), bad)
 	}
 	defer a.sessions.dismiss(s)
-	s.readsSame = first.GetHello().GetReadsSame()
-	s.send(func() *witnessv1.SessionResponse { return a.welcome(s) })
-
-	ctx, cancel := context.WithCancel(stream.Context())
-	defer cancel()
-	received := make(chan error, 1)
-	a.work.Go(func() {
-		received <- a.receive(ctx, stream, s)
-		cancel() // the sender has nothing to wait for
-	})
-	sendErr := a.send(ctx, stream, s)
-	// Returning ends the stream, and with it the receiver's wait for a message: its result is only waited for
-	// if it has ended first.
-	select {
-	case err := <-received:
-		if err != nil {
-			return err
-		}
-		return sendErr
-	default:
-		return sendErr
+	s.told.reads = first.GetHello().GetReadsSame()
+	// Returning ends the stream, and with it the receiver's wait for a message.
+	a.work.Go(func() { s.end(a.receive(stream.Context(), stream, s)) })
+	err = a.send(stream, s)
+	if why, ok := errors.AsType[*pair.Refusal](err); ok {
+		return a.refuse(stream.Context(), why)
 	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }
 
 // welcome says who answers, and who leads.
@@ -84,37 +74,37 @@ func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{Welcome: m}}
 }
 
-// send is the only sender of a session's stream.
-func (a agentService) send(ctx context.Context, stream agentStream, s *session) error {
-	nudge := &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}}
-	for {
-		var m *witnessv1.SessionResponse
-		select {
-		case message := <-s.out:
-			if m = message(); m.GetAnswer() != nil {
-				a.late.answered(time.Duration(s.heard.Swap(0)), a.uptime())
-			}
-		case <-s.nudged:
-			if leader := a.group.Leader(); leader != "" && leader != s.leader {
-				if err := stream.Send(a.welcome(s)); err != nil {
-					return err
-				}
-			}
-			m = nudge
-		case <-s.ended:
-			return a.refuse(ctx, s.why)
-		case <-a.stopping:
-			return a.stopped()
-		case <-ctx.Done():
-			return nil
-		}
-		if err := stream.Send(m); err != nil {
+// send is the only sender of a session's stream, and returns why that ends.
+func (a agentService) send(stream agentStream, s *session) error {
+	err := stream.Send(a.welcome(s))
+	for m := (mail{}); err == nil; {
+		<-s.ready
+		m = s.take(m)
+		err = cmp.Or(m.end, a.deliver(stream, s, m))
+	}
+	return err
+}
+
+func (a agentService) deliver(stream agentStream, s *session, m mail) error {
+	for _, answer := range m.answers {
+		a.late.answered(time.Duration(s.heard.Swap(0)), a.uptime())
+		message := &witnessv1.SessionResponse_Answer{Answer: s.told.next(s.agent.Host, answer)}
+		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
 			return err
 		}
 	}
+	if !m.nudge {
+		return nil
+	}
+	if leader := a.group.Leader(); leader != "" && leader != s.leader {
+		if err := stream.Send(a.welcome(s)); err != nil {
+			return err
+		}
+	}
+	return stream.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}})
 }
 
-// receive takes heartbeats and sends them by the present route to the leader.
+// receive takes heartbeats and sends them by the present route to the leader, and returns why that ends.
 func (a agentService) receive(ctx context.Context, stream agentStream, s *session) error {
 	var by route
 	var there leaderSession // by that route; nil: it has not begun
@@ -126,21 +116,18 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 	}()
 	for {
 		m, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
 		if err != nil {
 			return err
 		}
 		if m.GetHeartbeat() == nil {
-			return a.refuse(ctx, badRequest("", "after the hello a session takes heartbeats only"))
+			return badRequest("", "after the hello a session takes heartbeats only")
 		}
 		if err := a.pace(ctx, s, m.GetHeartbeat()); err != nil {
 			return err
 		}
 		hb, bad := said.take(m.GetHeartbeat())
 		if bad != nil {
-			return a.refuse(ctx, bad)
+			return bad
 		}
 		if now := a.sessions.current(); now != by {
 			if there != nil {
@@ -156,14 +143,14 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 			if there, err = by.enter(ctx, s); err != nil {
 				there = nil
 				if refusal, ok := errors.AsType[*pair.Refusal](err); ok {
-					return a.refuse(ctx, refusal)
+					return refusal
 				}
 				by = nil
 				continue
 			}
 		}
 		s.heard.CompareAndSwap(0, int64(a.uptime()))
-		there.heartbeat(func() *witnessv1.Heartbeat { return said.all(m.GetHeartbeat()) }, hb)
+		there.heartbeat(heartbeat{m.GetHeartbeat(), said.whole}, hb)
 	}
 }
 
@@ -172,8 +159,8 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 func (a agentService) pace(ctx context.Context, s *session, m *witnessv1.Heartbeat) error {
 	host, now := string(s.agent.Host), a.uptime()
 	if !a.beats.take(host, now) {
-		return a.refuse(ctx, &pair.Refusal{Reason: reasonTooOften, Do: "see the agent's log",
-			Detail: fmt.Sprintf("host %s sends more than %.0f heartbeats a second", host, a.beats.perSecond)})
+		return &pair.Refusal{Reason: reasonTooOften, Do: "see the agent's log",
+			Detail: fmt.Sprintf("host %s sends more than %.0f heartbeats a second", host, a.beats.perSecond)}
 	}
 	wait := a.beatBytes.wait(host, float64(proto.Size(m)), now)
 	if wait == 0 {

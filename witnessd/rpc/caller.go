@@ -268,12 +268,13 @@ func (s *Server) admitStream(
 		return err
 	}
 	defer s.ended(ctx)
-	return handler(srv, &admitted{ServerStream: ss, ctx: ctx, server: s, method: info.FullMethod})
+	return handler(srv, &admitted{ServerStream: ss, ctx: ctx, caller: callerOf(ctx), server: s, method: info.FullMethod})
 }
 
 type admitted struct {
 	grpc.ServerStream
 	ctx    context.Context
+	caller caller
 	server *Server
 	method string
 }
@@ -282,7 +283,7 @@ func (a *admitted) Context() context.Context { return a.ctx }
 
 // SendMsg ends a stream when its reader's certificate is over.
 func (a *admitted) SendMsg(m any) error {
-	if c := callerOf(a.ctx); c.expired(a.server.wall()) {
+	if c := a.caller; c.expired(a.server.wall()) {
 		return a.server.refused(a.server.denied(a.ctx, c, a.method, c.overSince()), "")
 	}
 	return a.ServerStream.SendMsg(m)

@@ -80,9 +80,11 @@ func TestSlowSession(t *testing.T) {
 	}
 	s.End(&pair.Refusal{Reason: "FIRST"})
 	s.End(&pair.Refusal{Reason: "SECOND"})
-	<-s.ended
-	if len(s.out) != sessionRoom || len(s.nudged) != 1 || s.why.Reason != "FIRST" {
-		t.Errorf("%d answers and %d nudges wait, ended by %s", len(s.out), len(s.nudged), s.why.Reason)
+	<-s.ready
+	m := s.take(mail{})
+	why, ok := errors.AsType[*pair.Refusal](m.end)
+	if len(m.answers) != sessionRoom || !m.nudge || !ok || why.Reason != "FIRST" {
+		t.Errorf("%d answers wait, a nudge: %t, ended by %v", len(m.answers), m.nudge, m.end)
 	}
 }
 
@@ -100,7 +102,7 @@ func TestSlowRelay(t *testing.T) {
 		{"a crowd that comes and goes", strings.Repeat("+1 1 -1 ", 1000) + "+2 2", "+2 2.3002"},
 		{"a flood beside a good one", "+1 +2 2" + strings.Repeat(" 1", 30_000), "+1 1.30003 +2 2.3"},
 	} {
-		r := newRelay("n1")
+		r := newRelay()
 		joined := map[string]leaderSession{}
 		var told []string
 		for i, step := range strings.Fields(tt.steps + " |") {
@@ -114,7 +116,7 @@ func TestSlowRelay(t *testing.T) {
 				told = append(told, relayedSteps(r.take()))
 			default:
 				m := &witnessv1.Heartbeat{Sequence: uint64(i + 1)}
-				joined[step].heartbeat(func() *witnessv1.Heartbeat { return m }, arbiter.Heartbeat{})
+				joined[step].heartbeat(heartbeat{m, m}, arbiter.Heartbeat{})
 			}
 		}
 		if got := strings.Join(told, " | "); got != tt.want {

@@ -64,8 +64,8 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 		// A host that sends too much is not read for a while. The window that gRPC finds by itself would let up to 16 MiB
 		// of each session pile up here meanwhile; with this one no more than a message does.
 		options = append(options, grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(2*maxBeat),
-			// There are thousands of them, and most of what they say has thirty bytes.
-			grpc.ReadBufferSize(2<<10), grpc.WriteBufferSize(2<<10))
+			// There are thousands of them, and most of what they say has thirty bytes. TLS has read ahead already.
+			grpc.ReadBufferSize(0), grpc.WriteBufferSize(2<<10))
 	}
 	p.Server = s.newServer(options...)
 	return p

@@ -27,17 +27,15 @@ func TestNudges(t *testing.T) {
 			synctest.Wait()
 			n := 0
 			for _, s := range sessions {
-				select {
-				case <-s.nudged:
+				if s.take(mail{}).nudge {
 					n++
-				default:
 				}
 			}
 			if n < least || n > most {
 				t.Errorf("%s: %d nudged, want %d to %d", what, n, least, most)
 			}
 		}
-		r := newRelay("n1")
+		r := newRelay()
 		all.move(r)
 		nudged("at once", nudgedAtOnce, nudgedAtOnce)
 		time.Sleep(2 * time.Second)

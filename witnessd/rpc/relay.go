@@ -1,10 +1,9 @@
 package rpc
 
 import (
-	"cmp"
+	"container/list"
 	"context"
-	"maps"
-	"slices"
+	"runtime"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -17,27 +16,33 @@ import (
 // relay carries the sessions of this node to the leader, for as long as its stream lasts. Whatever waits
 // when the stream is ready goes in one message, so batches grow with the load and nothing waits for a timer.
 type relay struct {
-	leader string
-	done   chan struct{} // closed when the stream has ended
+	done  chan struct{} // closed when the stream has ended
+	ready chan struct{} // has room for one: there is news
+	// readsSame says that the leader reads short heartbeats. It is set before any session enters.
+	readsSame bool
 
 	mu       sync.Mutex
-	news     map[uint64]*news // by session
-	places   uint64           // that have been given
-	sessions map[uint64]*session
-	ready    chan struct{} // has room for one: there is news
+	sessions map[uint64]*relayedSession
+	line     list.List // of the sessions with news, in the order in which they first had some
 }
 
-// news is what the leader has not been told yet of one session; what is nil it has been told, or has not happened.
-type news struct {
-	place                 uint64 // in the batch
-	hello, heartbeat, end *witnessv1.RelayedRequest
+// relayedSession is a session in one relay.
+type relayedSession struct {
+	*session
+	relay *relay
+
+	// Guarded by relay.mu.
+	place *list.Element // in the line; nil: there is no news
+	begun bool          // the leader has been told of the session
+	news  heartbeat     // that it has not been told; zero: none
+	left  bool
+
+	said     *witnessv1.Heartbeat // of the relay's sender: what the leader takes a short heartbeat to repeat
+	answered *witnessv1.Answer    // of its receiver: what a short answer repeats
 }
 
-func newRelay(leader string) *relay {
-	return &relay{
-		leader: leader, done: make(chan struct{}), news: make(map[uint64]*news),
-		sessions: make(map[uint64]*session), ready: make(chan struct{}, 1),
-	}
+func newRelay() *relay {
+	return &relay{done: make(chan struct{}), ready: make(chan struct{}, 1), sessions: make(map[uint64]*relayedSession)}
 }
 
 func (r *relay) gone() <-chan struct{} { return r.done }
@@ -45,73 +50,68 @@ func (r *relay) gone() <-chan struct{} { return r.done }
 func (r *relay) enter(_ context.Context, s *session) (leaderSession, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sessions[s.number] = s
-	r.of(s.number).hello = &witnessv1.RelayedRequest{
-		Session: s.number, Message: &witnessv1.RelayedRequest_Hello{Hello: fromAgent(s.agent)},
-	}
-	return relayedSession{relay: r, number: s.number}, nil
-}
-
-type relayedSession struct {
-	relay  *relay
-	number uint64
+	relayed := &relayedSession{session: s, relay: r}
+	r.sessions[s.number] = relayed
+	relayed.lineUp()
+	return relayed, nil
 }
 
 // heartbeat takes the place of an older one that the leader has not been told yet: it says all that one said. So what
 // waits is bounded by the sessions, however slowly the leader reads, and nobody's heartbeat gives way to another's.
-func (s relayedSession) heartbeat(said func() *witnessv1.Heartbeat, _ arbiter.Heartbeat) {
-	m := said()
+func (s *relayedSession) heartbeat(h heartbeat, _ arbiter.Heartbeat) {
 	s.relay.mu.Lock()
 	defer s.relay.mu.Unlock()
-	s.relay.of(s.number).heartbeat = &witnessv1.RelayedRequest{
-		Session: s.number, Message: &witnessv1.RelayedRequest_Heartbeat{Heartbeat: m},
-	}
+	s.news = h
+	s.lineUp()
 }
 
 // leave tells nothing of a session that the leader has not heard of: else one agent could pile up as many as it likes.
-func (s relayedSession) leave() {
+func (s *relayedSession) leave() {
 	r := s.relay
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.sessions, s.number)
-	n := r.of(s.number)
-	if n.hello != nil {
-		delete(r.news, s.number)
+	if !s.begun {
+		r.line.Remove(s.place)
 		return
 	}
-	n.end = &witnessv1.RelayedRequest{
-		Session: s.number, Message: &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}},
+	s.left = true
+	s.lineUp()
+}
+
+// lineUp says that the session has news. Called with relay.mu held.
+func (s *relayedSession) lineUp() {
+	if s.place == nil {
+		s.place = s.relay.line.PushBack(s)
+		ring(s.relay.ready)
 	}
 }
 
-// of is a session's news, to which something is added. Called with mu held.
-func (r *relay) of(session uint64) *news {
-	n := r.news[session]
-	if n == nil {
-		r.places++
-		n = &news{place: r.places}
-		r.news[session] = n
-	}
-	select {
-	case r.ready <- struct{}{}:
-	default:
-	}
-	return n
-}
-
-// take is all news, in the order in which the sessions first had some.
-func (r *relay) take() []*witnessv1.RelayedRequest {
+// take is all news.
+func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 	r.mu.Lock()
-	all := r.news
-	r.news = make(map[uint64]*news)
-	r.mu.Unlock()
-	var batch []*witnessv1.RelayedRequest
-	for _, n := range slices.SortedFunc(maps.Values(all), func(a, b *news) int { return cmp.Compare(a.place, b.place) }) {
-		for _, m := range []*witnessv1.RelayedRequest{n.hello, n.heartbeat, n.end} {
-			if m != nil {
-				batch = append(batch, m)
+	defer r.mu.Unlock()
+	for r.line.Len() > 0 {
+		s := r.line.Remove(r.line.Front()).(*relayedSession)
+		add := func() *witnessv1.RelayedRequest {
+			batch = append(batch, &witnessv1.RelayedRequest{Session: s.number})
+			return batch[len(batch)-1]
+		}
+		if !s.begun {
+			hello := fromAgent(s.agent)
+			hello.ReadsSame = true
+			add().Message = &witnessv1.RelayedRequest_Hello{Hello: hello}
+		}
+		if s.news.came != nil {
+			add().Message = &witnessv1.RelayedRequest_Heartbeat{Heartbeat: s.news.after(s.said)}
+			if r.readsSame {
+				s.said = s.news.whole
 			}
 		}
+		if s.left {
+			add().Message = &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}}
+		}
+		s.place, s.begun, s.news = nil, true, heartbeat{}
 	}
 	return batch
 }
@@ -128,9 +128,11 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 	if err := stream.Send(&witnessv1.RelayRequest{Node: node}); err != nil {
 		return err
 	}
-	if _, err := stream.Recv(); err != nil {
+	first, err := stream.Recv()
+	if err != nil {
 		return err
 	}
+	r.readsSame = first.GetReadsSame()
 	close(accepted)
 	var sender sync.WaitGroup
 	defer sender.Wait()
@@ -143,6 +145,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 			case <-stream.Context().Done():
 				return
 			}
+			runtime.Gosched() // else it runs right after each session that has news, ahead of those that are about to
 			err := batches(r.take(), func(batch []*witnessv1.RelayedRequest) error {
 				return stream.Send(&witnessv1.RelayRequest{Requests: batch})
 			})
@@ -171,7 +174,13 @@ func (r *relay) deliver(m *witnessv1.RelayedResponse) {
 	}
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedResponse_Answer:
-		s.relayed(said.Answer)
+		a := said.Answer
+		if !a.GetSame() {
+			s.answered = a
+		}
+		s.answer(answer{relayed: s.answered, Answer: arbiter.Answer{
+			Sequence: a.GetSequence(), Term: pair.Term(a.GetTerm()), Slower: int(a.GetSlower()), Rest: a.GetRest(),
+		}})
 	case *witnessv1.RelayedResponse_Nudge:
 		s.Nudge()
 	case *witnessv1.RelayedResponse_End:

@@ -60,7 +60,7 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 		term: term, log: r.log.With("node", first.GetNode()),
 		sessions: make(map[uint64]*carriedSession), ready: make(chan struct{}, 1),
 	}
-	if err := stream.Send(&witnessv1.RelayResponse{}); err != nil {
+	if err := stream.Send(&witnessv1.RelayResponse{ReadsSame: true}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
@@ -139,7 +139,8 @@ func (r *carriedResponse) message() *witnessv1.RelayedResponse {
 	m := &witnessv1.RelayedResponse{Session: r.session.number}
 	switch {
 	case r.answer != nil:
-		m.Message = &witnessv1.RelayedResponse_Answer{Answer: fromAnswer(r.session.agent.Host, *r.answer)}
+		s := r.session
+		m.Message = &witnessv1.RelayedResponse_Answer{Answer: s.told.next(s.agent.Host, answer{Answer: *r.answer})}
 	case r.end != nil:
 		why := brief(r.end)
 		m.Message = &witnessv1.RelayedResponse_End{End: &witnessv1.SessionEnd{
@@ -164,8 +165,9 @@ func (c *carried) hear(ctx context.Context, m *witnessv1.RelayedRequest) {
 		if s == nil || s.joined == nil {
 			return
 		}
-		hb, bad := toHeartbeat(said.Heartbeat)
+		hb, bad := s.said.take(said.Heartbeat)
 		if bad != nil {
+			s.said = saidLast{} // the next short one does not repeat what was said before this
 			s.End(bad)
 			return
 		}
@@ -180,7 +182,7 @@ func (c *carried) hear(ctx context.Context, m *witnessv1.RelayedRequest) {
 
 func (c *carried) begin(ctx context.Context, number uint64, hello *witnessv1.Hello) {
 	agent, bad := toAgent(hello)
-	s := &carriedSession{number: number, agent: agent, of: c}
+	s := &carriedSession{number: number, agent: agent, of: c, told: toldLast{reads: hello.GetReadsSame()}}
 	c.sessions[number] = s
 	if bad != nil {
 		s.End(bad)
@@ -214,10 +216,7 @@ func (c *carried) put(r *carriedResponse) {
 		return
 	}
 	c.batch = append(c.batch, r)
-	select {
-	case c.ready <- struct{}{}:
-	default:
-	}
+	ring(c.ready)
 }
 
 // carriedSession is the arbiter.Sender of a session that another node carries.
@@ -226,6 +225,8 @@ type carriedSession struct {
 	agent  arbiter.Agent
 	of     *carried
 	joined arbiter.Session // nil: it was refused
+	said   saidLast        // of the receiver
+	told   toldLast        // of the sender
 }
 
 func (s *carriedSession) Answer(a arbiter.Answer) { s.of.put(&carriedResponse{session: s, answer: &a}) }

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 )
 
@@ -21,7 +20,7 @@ type route interface {
 // leaderSession is a session as the leader has it, by one route.
 type leaderSession interface {
 	// heartbeat passes one on: as a message, if it has to be sent, or as it was understood.
-	heartbeat(func() *witnessv1.Heartbeat, arbiter.Heartbeat)
+	heartbeat(heartbeat, arbiter.Heartbeat)
 	leave()
 }
 
@@ -40,8 +39,8 @@ func (r localRoute) enter(ctx context.Context, s *session) (leaderSession, error
 
 type localSession struct{ arbiter.Session }
 
-func (s localSession) heartbeat(_ func() *witnessv1.Heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
-func (s localSession) leave()                                                        { s.Leave() }
+func (s localSession) heartbeat(_ heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
+func (s localSession) leave()                                      { s.Leave() }
 
 // keepRoute finds, again and again, where the sessions of this node are heard: here while this node leads,
 // else at the leader. Runs until ctx ends.
@@ -87,7 +86,7 @@ func (s *Server) relayTo(ctx context.Context, leader string) {
 		s.log.DebugContext(ctx, "leader not reached", "leader", leader, "error", err)
 		return
 	}
-	r := newRelay(leader)
+	r := newRelay()
 	accepted := make(chan struct{})
 	parts.Go(func() {
 		defer close(r.done)

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/pulse"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -40,14 +42,18 @@ func (r *saidLast) take(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusa
 	return hb, nil
 }
 
-// all is a heartbeat for whoever does not know what was said before.
-func (r *saidLast) all(m *witnessv1.Heartbeat) *witnessv1.Heartbeat {
-	if len(m.GetSame()) == 0 {
+// heartbeat is one as it came, and the last one that said everything, which may be itself.
+type heartbeat struct{ came, whole *witnessv1.Heartbeat }
+
+// after is the heartbeat for whoever has got known as the last one that said everything.
+func (h heartbeat) after(known *witnessv1.Heartbeat) *witnessv1.Heartbeat {
+	m := h.came
+	if len(m.GetSame()) == 0 || h.whole == known {
 		return m
 	}
 	all := &witnessv1.Heartbeat{Sequence: m.GetSequence(), TermHeard: m.GetTermHeard()}
 	for i, p := range m.GetSame() {
-		all.Pairs = append(all.Pairs, pulsed{r.whole.GetPairs()[i], p}.report())
+		all.Pairs = append(all.Pairs, pulse.With(h.whole.GetPairs()[i], p))
 	}
 	return all
 }
@@ -60,23 +66,43 @@ type pulsed struct {
 
 func (p pulsed) report() *witnessv1.PairReport { return pulse.With(p.was, p.now) }
 
-// brief is fromAnswer for a session's next answer, which is short if the agent reads that and nothing is new. Only the
-// session's sender calls it, so that what it compares with is what the agent was told last.
-func (s *session) brief(a arbiter.Answer) *witnessv1.Answer {
-	if s.readsSame && repeats(s.told, a) {
+// answer is one of this node's term, or of another node's. Then it has no pairs itself: they are those of relayed.
+type answer struct {
+	arbiter.Answer
+	relayed *witnessv1.Answer // the last one of the session that said everything
+}
+
+// toldLast is the last answer of a session that said everything. Only the sender has it: an answer that was dropped on
+// the way there must not be repeated.
+type toldLast struct {
+	reads bool // the peer reads short answers
+	whole answer
+}
+
+// next is fromAnswer for a session's next answer, which is short if nothing is new.
+func (t *toldLast) next(host pair.HostID, a answer) *witnessv1.Answer {
+	if t.reads && a.relayed == t.whole.relayed && (a.relayed != nil || repeats(t.whole.Answer, a.Answer)) {
 		return &witnessv1.Answer{
 			Sequence: a.Sequence, Term: uint64(a.Term), Same: true, Slower: uint32(a.Slower), Rest: a.Rest,
 		}
 	}
-	s.told = a
-	return fromAnswer(s.agent.Host, a)
+	t.whole = a
+	if a.relayed == nil {
+		return fromAnswer(host, a.Answer)
+	}
+	m := a.relayed
+	if m.GetSequence() != a.Sequence {
+		m = proto.CloneOf(m)
+		m.Sequence, m.Slower, m.Rest = a.Sequence, uint32(a.Slower), a.Rest
+	}
+	return m
 }
 
 // repeats says whether an answer says what the one before did.
 func repeats(before, now arbiter.Answer) bool {
 	return before.Term == now.Term && slices.Equal(before.Removed, now.Removed) && len(now.Pairs) > 0 &&
 		slices.EqualFunc(before.Pairs, now.Pairs, func(a, b arbiter.PairAnswer) bool {
-			if a.Record.ID != b.Record.ID || a.Record.Revision != b.Record.Revision {
+			if a.Record != b.Record && (a.Record.ID != b.Record.ID || a.Record.Revision != b.Record.Revision) {
 				return false
 			}
 			a.Record, b.Record = nil, nil // the same, for it has the same revision

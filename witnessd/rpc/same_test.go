@@ -35,7 +35,7 @@ func TestShortHeartbeat(t *testing.T) {
 		if bad != nil {
 			t.Fatal(bad)
 		}
-		passed, bad := toHeartbeat(last.all(short))
+		passed, bad := toHeartbeat(heartbeat{short, last.whole}.after(nil))
 		if bad != nil {
 			t.Fatal(bad)
 		}
@@ -73,7 +73,7 @@ func TestShortHeartbeat(t *testing.T) {
 func TestShortAnswer(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	a := arbiter.Answer{Sequence: 1, Term: 2, Pairs: []arbiter.PairAnswer{filled[arbiter.PairAnswer](r)}}
-	s := newSession(1, arbiter.Agent{Host: "a"})
+	var told toldLast
 	short := func(change func(*arbiter.Answer)) bool {
 		next := a
 		next.Pairs = []arbiter.PairAnswer{a.Pairs[0]}
@@ -81,7 +81,7 @@ func TestShortAnswer(t *testing.T) {
 		next.Pairs[0].Record = &record
 		change(&next)
 		next.Sequence++
-		m := s.brief(next)
+		m := told.next("a", answer{Answer: next})
 		if m.GetSequence() != next.Sequence || m.GetTerm() != uint64(next.Term) {
 			t.Errorf("got %v for %+v", m, next)
 		}
@@ -92,7 +92,7 @@ func TestShortAnswer(t *testing.T) {
 	if short(nothing) {
 		t.Error("an agent that does not read it gets a short answer")
 	}
-	s.readsSame = true
+	told.reads = true
 	for name, change := range map[string]func(*arbiter.Answer){
 		"term":     func(a *arbiter.Answer) { a.Term++ },
 		"removed":  func(a *arbiter.Answer) { a.Removed = []pair.ID{"p"} },
@@ -117,9 +117,77 @@ func TestShortAnswer(t *testing.T) {
 			t.Errorf("%s: that it is as before is news, and it is not said", name)
 		}
 	}
-	s.relayed(&witnessv1.Answer{Sequence: 50})
-	(<-s.out)()
+	told.next("a", answer{relayed: &witnessv1.Answer{Sequence: 50}})
 	if short(nothing) {
 		t.Error("what the agent heard of another leader is taken for ours")
+	}
+}
+
+// TestRelayedHeartbeats: whichever of them give way to later ones, the leader understands what the agent has said last.
+// They are short where the leader reads that.
+func TestRelayedHeartbeats(t *testing.T) {
+	for _, reads := range []bool{false, true} {
+		chance, r := rand.New(rand.NewPCG(11, 12)), newRelay()
+		r.readsSame = reads
+		s, _ := r.enter(t.Context(), newSession(1, arbiter.Agent{Host: "a"}))
+		r.take()
+		var here, there saidLast
+		short := 0
+		for n := range uint64(1000) {
+			m := &witnessv1.Heartbeat{Sequence: n, Same: []*witnessv1.Pulse{{Promise: int64(n)}}}
+			if n == 0 || chance.IntN(4) == 0 {
+				m.Same, m.Pairs = nil, []*witnessv1.PairReport{{Epoch: n}}
+			}
+			want, _ := here.take(m)
+			s.heartbeat(heartbeat{m, here.whole}, want)
+			if chance.IntN(2) == 0 {
+				continue
+			}
+			passed := r.take()[0].GetHeartbeat()
+			short += len(passed.GetSame())
+			got, bad := there.take(proto.CloneOf(passed))
+			if bad != nil || got.Said(0).Epoch != want.Said(0).Epoch || got.Said(0).Promise != want.Said(0).Promise {
+				t.Fatalf("heartbeat %d is taken for %+v: %v", n, got, bad)
+			}
+		}
+		if short > 0 != reads {
+			t.Errorf("%d were short; the leader reads that: %t", short, reads)
+		}
+	}
+}
+
+// TestRelayedAnswers: an agent never takes a short answer to repeat one that it has missed, which may have ended a lease.
+func TestRelayedAnswers(t *testing.T) {
+	for _, reads := range []bool{false, true} {
+		chance, r, s := rand.New(rand.NewPCG(13, 14)), newRelay(), newSession(1, arbiter.Agent{Host: "a"})
+		s.told.reads = reads
+		_, _ = r.enter(t.Context(), s)
+		var epochs []uint64 // by sequence
+		epoch, known, short, heard := uint64(0), uint64(0), 0, 0
+		for n := range uint64(1000) {
+			a := &witnessv1.Answer{Sequence: n, Same: true}
+			if n == 0 || chance.IntN(4) == 0 {
+				epoch, a.Same, a.Pairs = n, false, []*witnessv1.PairAnswer{{Epoch: n}}
+			}
+			epochs = append(epochs, epoch)
+			r.deliver(&witnessv1.RelayedResponse{Session: 1, Message: &witnessv1.RelayedResponse_Answer{Answer: a}})
+			if chance.IntN(2*sessionRoom) > 0 {
+				continue
+			}
+			for _, a := range s.take(mail{}).answers {
+				m := s.told.next("a", a)
+				if heard++; m.GetSame() {
+					short++
+				} else {
+					known = m.GetPairs()[0].GetEpoch()
+				}
+				if m.GetSequence() != a.Sequence || known != epochs[a.Sequence] {
+					t.Fatalf("answer %d is %v: epoch %d, want %d", a.Sequence, m, known, epochs[a.Sequence])
+				}
+			}
+		}
+		if short > 0 != reads || heard > 900 {
+			t.Errorf("%d of 1000 were heard, %d short; the agent reads that: %t", heard, short, reads)
+		}
 	}
 }

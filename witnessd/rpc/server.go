@@ -191,6 +191,7 @@ func (s *Server) Stop() {
 		s.mu.Lock()
 		close(s.stopping)
 		s.mu.Unlock()
+		s.sessions.stop(s.farewell())
 		var ends sync.WaitGroup
 		for _, h := range s.servers {
 			ends.Go(func() { end(h.Server) })
@@ -229,9 +230,10 @@ func (s *Server) untilStop(ctx context.Context) (context.Context, context.Cancel
 	return ctx, cancel
 }
 
-func (s *Server) stopped() error {
-	return s.refused(&pair.Refusal{Reason: reasonStopping, Detail: "node " + s.node + " is being stopped",
-		Do: "use another node"}, "")
+func (s *Server) stopped() error { return s.refused(s.farewell(), "") }
+
+func (s *Server) farewell() *pair.Refusal {
+	return &pair.Refusal{Reason: reasonStopping, Detail: "node " + s.node + " is being stopped", Do: "use another node"}
 }
 
 // nodes are all nodes of the witness by id, as the ledger has them, and at first as the configuration has.

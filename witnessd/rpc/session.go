@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -16,66 +16,71 @@ import (
 // session is one agent's stream on this node. Its receiver sends heartbeats by the present route to the leader, which
 // is this node itself or a relay; what comes back waits here for its sender.
 type session struct {
-	number    uint64
-	agent     arbiter.Agent
-	readsSame bool
+	number uint64
+	agent  arbiter.Agent
 
-	heard  atomic.Int64                           // uptime at the oldest heartbeat for which an answer is owed; 0: none is
-	out    chan func() *witnessv1.SessionResponse // called by the sender: the leader's loop must not be kept waiting
-	nudged chan struct{}                          // has room for one: two nudges are one
-	ended  chan struct{}                          // closed when the witness ends the session
-	once   sync.Once
-	why    *pair.Refusal // set before ended is closed
+	heard atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
+	ready chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
 
-	// Of the sender: what it has told the agent last, as far as it can be repeated, and who leads.
-	told   arbiter.Answer
-	leader string
+	mu      sync.Mutex
+	waiting mail
+
+	// Of the sender.
+	told   toldLast
+	leader string // as the agent was told last
+}
+
+// mail is what waits for a session's sender, which makes messages of it: the leader's loop must not be kept waiting.
+type mail struct {
+	answers []answer
+	nudge   bool
+	end     error // the first reason to end the session: a *pair.Refusal, or what has ended its receiver
 }
 
 func newSession(number uint64, agent arbiter.Agent) *session {
-	return &session{
-		number: number, agent: agent, out: make(chan func() *witnessv1.SessionResponse, sessionRoom),
-		nudged: make(chan struct{}, 1), ended: make(chan struct{}),
-	}
+	return &session{number: number, agent: agent, ready: make(chan struct{}, 1)}
 }
 
-// send drops what finds no room: an agent that does not read will ask again when it does.
-func (s *session) send(message func() *witnessv1.SessionResponse) {
+func (s *session) post(add func(*mail)) {
+	s.mu.Lock()
+	add(&s.waiting)
+	s.mu.Unlock()
+	ring(s.ready)
+}
+
+// ring never waits.
+func ring(ready chan<- struct{}) {
 	select {
-	case s.out <- message:
+	case ready <- struct{}{}:
 	default:
 	}
 }
+
+// take is all that waits. The mail before it is not needed any more, and its room is used again.
+func (s *session) take(before mail) mail {
+	clear(before.answers)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.waiting
+	s.waiting = mail{answers: before.answers[:0]}
+	return m
+}
+
+// answer drops what finds no room: an agent that does not read will ask again when it does.
+func (s *session) answer(a answer) {
+	s.post(func(m *mail) {
+		if len(m.answers) < sessionRoom {
+			m.answers = append(m.answers, a)
+		}
+	})
+}
+
+func (s *session) end(why error) { s.post(func(m *mail) { m.end = cmp.Or(m.end, why) }) }
 
 // Answer, Nudge and End make it an arbiter.Sender.
-func (s *session) Answer(a arbiter.Answer) {
-	s.send(func() *witnessv1.SessionResponse { return answered(s.brief(a)) })
-}
-
-func (s *session) relayed(a *witnessv1.Answer) {
-	s.send(func() *witnessv1.SessionResponse {
-		s.told = arbiter.Answer{}
-		return answered(a)
-	})
-}
-
-func answered(a *witnessv1.Answer) *witnessv1.SessionResponse {
-	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Answer{Answer: a}}
-}
-
-func (s *session) Nudge() {
-	select {
-	case s.nudged <- struct{}{}:
-	default:
-	}
-}
-
-func (s *session) End(why *pair.Refusal) {
-	s.once.Do(func() {
-		s.why = why
-		close(s.ended)
-	})
-}
+func (s *session) Answer(a arbiter.Answer) { s.answer(answer{Answer: a}) }
+func (s *session) Nudge()                  { s.post(func(m *mail) { m.nudge = true }) }
+func (s *session) End(why *pair.Refusal)   { s.end(why) }
 
 // sessions is all sessions of this node, and where they are heard now.
 type sessions struct {
@@ -85,6 +90,7 @@ type sessions struct {
 	next     uint64
 	route    route         // nil: there is no leader, or it is being looked for
 	moved    chan struct{} // closed when the route changes
+	stopped  *pair.Refusal // why there are none any more; nil: there may be
 }
 
 func newSessions() *sessions {
@@ -95,6 +101,9 @@ func newSessions() *sessions {
 func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.stopped != nil {
+		return nil, a.stopped
+	}
 	if len(a.sessions) >= maxSessions {
 		return nil, &pair.Refusal{Reason: arbiter.ReasonTooManySessions, Detail: "this node has too many sessions",
 			Do: "use another node"}
@@ -114,6 +123,16 @@ func (a *sessions) dismiss(s *session) {
 	defer a.mu.Unlock()
 	delete(a.sessions, s.number)
 	a.of.leave(string(s.agent.Host))
+}
+
+// stop ends all sessions, and refuses new ones.
+func (a *sessions) stop(why *pair.Refusal) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.stopped = why
+	for _, s := range a.sessions {
+		s.End(why)
+	}
 }
 
 func (a *sessions) count() int {

@@ -53,6 +53,9 @@ func (a adminService) WatchPairs(
 	shown := make(map[pair.ID]pair.Revision)
 	name := req.GetPair()
 	return a.pace(ctx, func(refreshed bool) (bool, error) {
+		if name == "" && !reset && !refreshed && a.busy() {
+			return false, nil // in a storm all pairs would be gathered ten times a second
+		}
 		all, err := a.look(ctx, name)
 		if err != nil {
 			return true, err

@@ -7,11 +7,12 @@
 package witnessv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -169,7 +170,7 @@ type isRelayedRequest_Message interface {
 }
 
 type RelayedRequest_Hello struct {
-	// The session begins: its agent's hello.
+	// The session begins: its agent's hello, whose reads_same speaks of the node that relays.
 	Hello *Hello `protobuf:"bytes,2,opt,name=hello,proto3,oneof"`
 }
 
@@ -257,7 +258,9 @@ func (x *SessionEnd) GetDo() string {
 type RelayResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order in which they are to be sent.
-	Responses     []*RelayedResponse `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
+	Responses []*RelayedResponse `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
+	// The leader reads heartbeats that say only that nothing is new; in the first message.
+	ReadsSame     bool `protobuf:"varint,2,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -297,6 +300,13 @@ func (x *RelayResponse) GetResponses() []*RelayedResponse {
 		return x.Responses
 	}
 	return nil
+}
+
+func (x *RelayResponse) GetReadsSame() bool {
+	if x != nil {
+		return x.ReadsSame
+	}
+	return false
 }
 
 // RelayedResponse is one message of one session.
@@ -431,9 +441,11 @@ const file_witness_v1_relay_proto_rawDesc = "" +
 	"SessionEnd\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x0e\n" +
-	"\x02do\x18\x03 \x01(\tR\x02do\"J\n" +
+	"\x02do\x18\x03 \x01(\tR\x02do\"i\n" +
 	"\rRelayResponse\x129\n" +
-	"\tresponses\x18\x01 \x03(\v2\x1b.witness.v1.RelayedResponseR\tresponses\"\xbb\x01\n" +
+	"\tresponses\x18\x01 \x03(\v2\x1b.witness.v1.RelayedResponseR\tresponses\x12\x1d\n" +
+	"\n" +
+	"reads_same\x18\x02 \x01(\bR\treadsSame\"\xbb\x01\n" +
 	"\x0fRelayedResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12,\n" +
 	"\x06answer\x18\x02 \x01(\v2\x12.witness.v1.AnswerH\x00R\x06answer\x12)\n" +

@@ -8,6 +8,7 @@ package witnessv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -30,7 +31,7 @@ const (
 type RelayServiceClient interface {
 	// Relay carries the agent sessions of a follower to the leader, in batches. It ends with the leader's term:
 	// the follower then opens the same sessions with the next leader, and no agent notices. The leader's first
-	// response is empty and says that it hears the relay. What is received
+	// response has no batch and says that it hears the relay. What is received
 	// here is received when the leader receives it; a relay adds nothing of its own to a message.
 	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
 }
@@ -64,7 +65,7 @@ type RelayService_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResp
 type RelayServiceServer interface {
 	// Relay carries the agent sessions of a follower to the leader, in batches. It ends with the leader's term:
 	// the follower then opens the same sessions with the next leader, and no agent notices. The leader's first
-	// response is empty and says that it hears the relay. What is received
+	// response has no batch and says that it hears the relay. What is received
 	// here is received when the leader receives it; a relay adds nothing of its own to a message.
 	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
 	mustEmbedUnimplementedRelayServiceServer()

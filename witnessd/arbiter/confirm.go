@@ -117,8 +117,8 @@ func (t *Term) confirm() bool {
 
 // answer tells an agent the records of its pairs, with what leases may be granted now.
 func (t *Term) answer(q *request) {
-	h := t.hosts[q.session.agent.Host]
-	if h == nil || h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {
+	h := q.session.host
+	if h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {
 		return // a newer start speaks for the host
 	}
 	a := Answer{

@@ -84,7 +84,7 @@ func (t *Term) tick() error {
 
 // next is when the term has something to do although nothing happens.
 func (t *Term) next() pair.Instant {
-	next := min(t.swept+sweepEvery, t.campaigns.look)
+	next := min(t.now+longestRest, t.campaigns.look)
 	if len(t.appointments) > 0 {
 		next = min(next, t.appointments[0].at)
 	}

@@ -140,14 +140,14 @@ func (t *Term) takeAll(first *session) {
 
 // take hears a session whose turn it is. One whose host was heard too often of late stays in line for a moment.
 func (t *Term) take(s *session) {
-	h := t.hosts[s.agent.Host]
-	if h != nil && !h.allowed(t.now) {
+	h := s.host
+	if !h.allowed(t.now) {
 		t.late = append(t.late, s)
 		return
 	}
 	b := s.hear()
 	t.Observer.HeartbeatTaken()
-	if h != nil && t.speaks(h, b) {
+	if t.speaks(h, b) {
 		t.heard(h, b)
 	}
 }
@@ -163,7 +163,7 @@ func (t *Term) takeLate() {
 
 // heard tells the pairs what a heartbeat says of them, and queues it for its answer.
 func (t *Term) heard(h *host, b beat) {
-	h.heard, h.said = b.receipt, b.Reports
+	h.heard, h.by, h.said = b.receipt, b.session.order, b.Reports
 	if len(b.Reports) > 0 {
 		h.program = b.Reports[0].Program
 	}

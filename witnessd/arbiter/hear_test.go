@@ -280,3 +280,23 @@ func TestCrowdIsHeardMoreSeldom(t *testing.T) {
 		}
 	})
 }
+
+// TestCrowdIsNudgedOnce: one of many hosts is asked for a heartbeat only by the session that it uses, and by the others
+// when that is gone.
+func TestCrowdIsNudgedOnce(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b := formed(t)
+		for i := range 2000 {
+			c.agent(o, string(hostName(i, 0)), "x", "1")
+		}
+		reserve := c.agent(o, "b", b.who.ID, b.who.Start)
+		for i, want := range [][2]int64{{1, 0}, {0, 1}} {
+			b.nudges.Store(0)
+			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = fmt.Sprint("a:", i+1) }) })
+			if got := [2]int64{b.nudges.Load(), reserve.nudges.Load()}; got != want {
+				t.Errorf("change %d: nudges by the session and by its reserve %v, want %v", i+1, got, want)
+			}
+			settle(b.session.Leave)
+		}
+	})
+}

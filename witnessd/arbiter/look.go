@@ -2,8 +2,8 @@ package arbiter
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -79,10 +79,9 @@ func (t *Term) allLive() []Live {
 	}
 	t.catchUp()
 	all := make([]Live, 0, len(t.names))
-	for _, ps := range t.names {
-		all = append(all, t.live(ps))
+	for _, name := range slices.Sorted(maps.Keys(t.names)) {
+		all = append(all, t.live(t.names[name]))
 	}
-	slices.SortFunc(all, func(a, b Live) int { return strings.Compare(a.Record.Name, b.Record.Name) })
 	t.overview = all
 	return all
 }

@@ -38,7 +38,9 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 			c.Body = b
 		}
 	case pair.Promote:
-		t.nudge(b.To) // its next heartbeat comes while this is recorded
+		if t.slower() == 0 { // see hurry
+			t.nudge(b.To) // its next heartbeat comes while this is recorded
+		}
 		if !t.Ledger.Shares() {
 			b.Toll = nil
 			c.Body = b

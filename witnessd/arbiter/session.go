@@ -126,6 +126,7 @@ type host struct {
 	agent Agent
 	order uint64 // of the first session of that start
 	heard pair.Instant
+	by    uint64   // order of the session by which it was
 	said  []Report // then, of all its instances
 	// program is what the agent says of the program that it ran last for a campaign.
 	program campaign.Program
@@ -146,6 +147,7 @@ type session struct {
 	agent Agent
 	out   Sender
 	order uint64
+	host  *host
 
 	mu   sync.Mutex
 	said bool // there is a heartbeat that was not heard yet, and the session is in line for it
@@ -199,7 +201,7 @@ func (t *Term) join(s *session) *pair.Refusal {
 		return bad
 	}
 	t.joined++
-	s.order = t.joined
+	s.order, s.host = t.joined, h
 	h.sessions = append(h.sessions, s)
 	return nil
 }
@@ -223,9 +225,7 @@ func (s *session) Leave() {
 }
 
 func (t *Term) leave(s *session) {
-	if h := t.hosts[s.agent.Host]; h != nil {
-		h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
-	}
+	s.host.sessions = slices.DeleteFunc(s.host.sessions, func(other *session) bool { return other == s })
 }
 
 // speaks says whether a heartbeat comes from the agent that speaks for the host, and makes the newest start
@@ -271,10 +271,19 @@ func (t *Term) end(h *host, why *pair.Refusal, which func(*session) bool) {
 	})
 }
 
-// nudge asks a host's agent, by all its sessions, for a heartbeat.
+// nudge asks a host's agent, by all its sessions, for a heartbeat. Where hosts are many, thousands are asked at once:
+// by the session that it uses, then, and not if an answer is about to tell it all. What it has asked for while another
+// change was under way it has to say again.
 func (t *Term) nudge(id pair.HostID) {
 	h := t.hosts[id]
 	if h == nil {
+		return
+	}
+	if i := slices.IndexFunc(h.sessions, func(s *session) bool { return s.order == h.by }); i >= 0 && t.slower() > 0 {
+		waits := func(r Report) bool { return r.Said.Request != pair.RequestNone || len(r.Hooks) > 0 }
+		if s := h.sessions[i]; s.waits == 0 || slices.ContainsFunc(h.said, waits) {
+			s.out.Nudge()
+		}
 		return
 	}
 	for _, s := range h.sessions {

@@ -15,8 +15,10 @@ import (
 const (
 	// lateGap is how soon those who were heard too often get their turn.
 	lateGap = pair.Instant(25 * time.Millisecond)
-	// sweepEvery is how often the term looks for what it may forget, and so the longest time for which it does nothing.
-	sweepEvery = pair.Instant(time.Second)
+	// sweepEvery is how often the term looks for what it may forget.
+	sweepEvery = pair.Instant(10 * time.Second)
+	// longestRest is for how long the term does nothing at most: timers do not count suspend, and its clock does.
+	longestRest = pair.Instant(time.Second)
 	// beatRoom is how many sessions can be in line to be heard: those of 50,000 hosts.
 	beatRoom = 50_000
 	// callRoom bounds what operators and new sessions can pile up.

@@ -115,7 +115,7 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 				return fmt.Sprintf("%s would need %v to apply what it has received (limit %v)", r.Mirror,
 					m.Report.Engine.ServeIn.Round(time.Second), drillLag)
 			}
-			return followText(r.Mirror, m)
+			return followText(r.Mirror, *m)
 		})
 }
 
@@ -180,14 +180,14 @@ type drillClock struct {
 }
 
 // drillEnds is when the drill's step is late, and drillRests when it may end.
-func (w Watch) drillEnds(r Record) Instant {
+func (w *Watch) drillEnds(r Record) Instant {
 	if r.Drill == nil {
 		return 0
 	}
 	return w.drill.Since.Add(r.drillLimit(r.Drill.Step))
 }
 
-func (w Watch) drillRests(r Record) Instant {
+func (w *Watch) drillRests(r Record) Instant {
 	if r.Drill == nil || r.Drill.Step != DrillReturn {
 		return 0
 	}
@@ -274,7 +274,7 @@ func (d *Drill) unready(r Record, w Watch, now Instant) *Refusal {
 	return SwitchoverVerdict(r, w, now).Refusal()
 }
 
-func (w Watch) serves(r Record) bool {
+func (w *Watch) serves(r Record) bool {
 	s := w.seen(r, r.Primary)
 	return s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch
 }

@@ -33,7 +33,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 }
 
 // stepEnds is when the procedure's step is late.
-func (w Watch) stepEnds(r Record) Instant {
+func (w *Watch) stepEnds(r Record) Instant {
 	if r.Procedure == nil {
 		return 0
 	}

@@ -34,7 +34,7 @@ func EstimateOf(r Record, w Watch, now Instant, v Verdict) Estimate {
 }
 
 // lastServed is the last moment at which the primary, or one before it, could serve; 0: not known to this leader.
-func (w Watch) lastServed(r Record) Instant {
+func (w *Watch) lastServed(r Record) Instant {
 	if s := w.seen(r, r.Primary); s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch {
 		return later(w.served, s.At)
 	}
@@ -66,7 +66,7 @@ func unserved(r Record, w Watch, now Instant) time.Duration {
 }
 
 // unservedSince is the same moment as lastServed; if that is not known, the beginning of this leader's term.
-func (w Watch) unservedSince(r Record) Instant {
+func (w *Watch) unservedSince(r Record) Instant {
 	if since := w.lastServed(r); since != 0 {
 		return since
 	}
@@ -110,7 +110,7 @@ func (d doubt) text(r Record) string {
 }
 
 // outageLong is when an outage that goes on becomes longer than its target even if the mirror takes over at once.
-func (w Watch) outageLong(r Record) Instant {
+func (w *Watch) outageLong(r Record) Instant {
 	return w.unservedSince(r).Add(r.Policy.RTO - w.seen(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
 }
 

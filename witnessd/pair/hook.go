@@ -154,7 +154,7 @@ func hooksForgotten(w Watch, place int) Watch {
 
 // HooksRecorded is up to which sequence the hooks of this start of a host's agent are in the history, as far as this
 // leader knows.
-func (w Watch) HooksRecorded(r Record, host HostID, start string) uint64 {
+func (w *Watch) HooksRecorded(r Record, host HostID, start string) uint64 {
 	i := r.index(host)
 	if i < 0 || w.hooks == nil || w.hooks.recorded[i].start != start {
 		return 0

@@ -66,7 +66,7 @@ func unforeseen(reason Reason, detail string) Prediction {
 }
 
 // stopped says whether the primary, by all that it was granted, cannot serve any more.
-func (w Watch) stopped(r Record, now Instant) bool {
+func (w *Watch) stopped(r Record, now Instant) bool {
 	m := w.seen(r, r.Mirror)
 	return r.Right == RightLeased && now >= w.LeaseUntil && !w.Fresh(r, r.Primary, now) &&
 		w.Fresh(r, r.Mirror, now) && m.Report.Epoch == r.Epoch && m.Report.Promise <= 0

@@ -348,7 +348,7 @@ func promotion(r Record, w Watch, now Instant) Promote {
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
 		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last heard %s", r.Primary,
-			round(now.Sub(w.LeaseUntil)), lastHeard(w.seen(r, r.Primary), now))
+			round(now.Sub(w.LeaseUntil)), lastHeard(*w.seen(r, r.Primary), now))
 	}
 	return b
 }

@@ -110,13 +110,13 @@ func (r Record) Partner(h HostID) HostID {
 
 // knowsMirror says whether the primary's agent has heard who its mirror is. Until then the mirror of before may
 // vouch for it, and that one need not know of a promotion (rule R16).
-func (r Record) knowsMirror() bool {
+func (r *Record) knowsMirror() bool {
 	m, _ := r.Member(r.Primary)
 	return m.LinkAddress != ""
 }
 
 // index returns the place of a host in Members, and so in a Watch's Seen; -1 for a stranger.
-func (r Record) index(h HostID) int {
+func (r *Record) index(h HostID) int {
 	for i, m := range r.Members {
 		if m.Host == h {
 			return i

@@ -138,15 +138,15 @@ func (q *inquiry) mirror(r Record, w Watch, now Instant) {
 	})
 	promise := s.Heard && s.Report.Promise <= 0
 	q.requireLoss(promise, "mirror has no promise outstanding", ReasonPromiseOutstanding, func() string {
-		return fmt.Sprintf("%s has %s", r.Mirror, promiseText(s))
+		return fmt.Sprintf("%s has %s", r.Mirror, promiseText(*s))
 	})
 	q.require(s.Heard && s.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
-		return fmt.Sprintf("%s %s", r.Mirror, promotableText(s))
+		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*s))
 	})
 	if p := r.Procedure; p != nil && p.Kind == KindForced && r.Right == RightSole && !w.released(r) {
 		q.require(s.Heard && !s.Report.HearsPartner, "mirror does not hear the primary",
 			ReasonPrimaryHeard, func() string {
-				return fmt.Sprintf("%s %s", r.Mirror, hearsText(s, r.Primary))
+				return fmt.Sprintf("%s %s", r.Mirror, hearsText(*s, r.Primary))
 			})
 		q.require(r.knowsMirror(), "primary has heard of its mirror", ReasonPrimarySilent, func() string {
 			return mirrorKnownText(r)
@@ -208,10 +208,10 @@ func (q *inquiry) switchover(r Record, w Watch, now Instant) {
 		return
 	}
 	q.require(m.Report.Engine.Following, "mirror follows", ReasonNotFollowing, func() string {
-		return followText(r.Mirror, m)
+		return followText(r.Mirror, *m)
 	})
 	q.require(m.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
-		return fmt.Sprintf("%s %s", r.Mirror, promotableText(m))
+		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*m))
 	})
 }
 
@@ -223,7 +223,7 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	s := w.seen(r, r.Primary)
 	q.require(s.Heard && s.Report.fencedAlone(), "primary's host has a fence that does not need its agent",
 		ReasonFenceNeedsAgent, func() string {
-			text := fmt.Sprintf("%s %s", r.Primary, fenceText(s))
+			text := fmt.Sprintf("%s %s", r.Primary, fenceText(*s))
 			if s.Heard && !w.Fresh(r, r.Primary, now) {
 				text += fmt.Sprintf("; it said so %v ago", round(now.Sub(s.At)))
 			}
@@ -394,7 +394,7 @@ func underWay(r Record, w Watch) string {
 }
 
 // age says how long a host has been silent, in the words of package view.
-func (w Watch) age(r Record, h HostID, now Instant) string {
+func (w *Watch) age(r Record, h HostID, now Instant) string {
 	s, limit := w.seen(r, h), w.silence(r, h, now)
 	ago := now.Sub(s.At)
 	switch {

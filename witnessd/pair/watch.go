@@ -74,25 +74,25 @@ func NewWatch(r Record, term Term, now Instant) Watch {
 }
 
 // seen returns what was last heard of a host.
-func (w Watch) seen(r Record, h HostID) Seen {
+func (w *Watch) seen(r Record, h HostID) *Seen {
 	if i := r.index(h); i >= 0 {
-		return w.Seen[i]
+		return &w.Seen[i]
 	}
-	return Seen{}
+	return &Seen{}
 }
 
 // mirrorRest is for how many leases a mirror may be silent at most.
 const mirrorRest = 3
 
 // Fresh says whether what a host has said last still holds.
-func (w Watch) Fresh(r Record, h HostID, now Instant) bool {
+func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
 	s := w.seen(r, h)
 	return s.Heard && now.Sub(s.At) <= w.silence(r, h, now)
 }
 
 // silence is for how long a host may be silent: one lease. A mirror of a crowd may miss two heartbeats if its primary
 // hears it. It has promised to follow, and speaks when that promise ends, before anybody may promote it.
-func (w Watch) silence(r Record, h HostID, now Instant) time.Duration {
+func (w *Watch) silence(r Record, h HostID, now Instant) time.Duration {
 	lease := r.Policy.Lease
 	if h != r.Mirror {
 		return lease
@@ -106,15 +106,15 @@ func (w Watch) silence(r Record, h HostID, now Instant) time.Duration {
 }
 
 // MayRest says whether a host is believed to be there for longer than a lease.
-func (w Watch) MayRest(r Record, h HostID, now Instant) bool {
+func (w *Watch) MayRest(r Record, h HostID, now Instant) bool {
 	return w.silence(r, h, now) > r.Policy.Lease
 }
 
 // released says whether the present epoch was given back.
-func (w Watch) released(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
+func (w *Watch) released(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
 
 // SeenOf shows what was last heard of a host and how long ago, for screens.
-func (w Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {
+func (w *Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {
 	s := w.seen(r, h)
 	return s.Report, now.Sub(s.At), s.Heard
 }

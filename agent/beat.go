@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
 )
@@ -24,12 +25,12 @@ type beat struct {
 	sequence uint64
 	term     uint64 // of the answer to the heartbeat termOf, the newest that was answered;
 	termOf   uint64 // not the highest one: a restored witness counts from lower
-	last     hold.Instant
+	last     moment
 	sent     map[uint64]hold.Instant // unanswered, by sequence
 	waiting  hold.Instant            // since when an answer is owed; 0: none is
 	now      bool                    // send without waiting for the beat
 	partners bool
-	linked   hold.Instant // when partners were last sent to; news for the witness must not put that off
+	linked   moment // when partners were last sent to; news for the witness must not put that off
 	reply    hold.Says
 	unknown  map[string]unknownPair // pairs that name an instance this agent does not have
 	told     bool                   // the operator was told that the host is in no pair
@@ -37,6 +38,15 @@ type beat struct {
 	rest     bool                   // see Timing.Room, as the witness said last
 	refused  map[string]string      // by endpoint: why the session is refused
 }
+
+// moment is when heartbeats were sent.
+type moment struct {
+	at   hold.Instant
+	wall time.Time
+}
+
+// next is when the following ones are due.
+func (m moment) next(pause time.Duration) hold.Instant { return m.at.Add(hold.InStep(pause, m.wall)) }
 
 type unknownPair struct{ name, instance string }
 
@@ -77,19 +87,19 @@ func (a *Agent) shortest(of func(*instance) time.Duration) time.Duration {
 func (a *Agent) sendDue(now hold.Instant) {
 	b := &a.beat
 	every, toWitness := a.interval(), a.toWitness(now)
-	told, linked := now.Sub(b.last), now.Sub(b.linked)
+	witness, partners := b.last.next(toWitness), b.linked.next(every)
 	// Whoever is due takes along who is nearly due, so that both beats come to fall together.
-	early := time.Duration(0)
-	if told >= toWitness || linked >= every {
-		early = every / 2
+	soon := now
+	if min(witness, partners) <= now {
+		soon = now.Add(every / 2)
 	}
-	if told >= toWitness-early || b.now && told >= minGap {
+	if witness <= soon || b.now && now.Sub(b.last.at) >= minGap {
 		a.sendWitness(now, toWitness)
 	}
-	if linked < every-early && !b.partners {
+	if partners > soon && !b.partners {
 		return
 	}
-	b.partners, b.linked = false, now
+	b.partners, b.linked = false, moment{now, clock.Wall()}
 	a.sendPartners(now)
 	for _, i := range a.instances {
 		i.mayRest.Store(i.state.File.Timing.MirrorTimeout >= restfulLooks*min(every, calmInterval))
@@ -104,9 +114,9 @@ func (a *Agent) sendDue(now hold.Instant) {
 func (a *Agent) nextBeat(now hold.Instant) hold.Instant {
 	b := &a.beat
 	if b.now {
-		return b.last.Add(minGap)
+		return b.last.at.Add(minGap)
 	}
-	return min(b.last.Add(a.toWitness(now)), b.linked.Add(a.interval()))
+	return min(b.last.next(a.toWitness(now)), b.linked.next(a.interval()))
 }
 
 func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
@@ -114,7 +124,8 @@ func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
 	if b.sent == nil {
 		b.sent = map[uint64]hold.Instant{}
 	}
-	b.now, b.last = false, now
+	late := b.waiting != 0 && now.Sub(b.waiting) >= hold.InStep(every, b.last.wall)
+	b.now, b.last = false, moment{now, clock.Wall()}
 	b.sequence++
 	// R1: the instant is taken before anything of the message is built.
 	b.sent[b.sequence] = now
@@ -122,7 +133,6 @@ func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
 	if b.waiting == 0 {
 		b.waiting = now
 	}
-	late := now.Sub(b.waiting) >= every
 	a.metrics.heartbeats.Inc()
 	a.witness.Send(link.Heartbeat{Sequence: b.sequence, TermHeard: b.term, Pairs: a.reports(now)}, late)
 }

@@ -17,3 +17,6 @@ func Pause(ctx context.Context, d time.Duration) error {
 		return context.Cause(ctx)
 	}
 }
+
+// Wall is the time of day. No right depends on it.
+func Wall() time.Time { return time.Now() }

@@ -6,11 +6,24 @@ import "time"
 // many percent, as far as the host has room for that. One that has owed an answer for a while has too much to do, and
 // whoever goes on asking gives it more.
 func (t Timing) Pace(slower int, owed, room time.Duration) time.Duration {
-	pause := max(t.Heartbeat, min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, room))
+	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, room)
 	if owed > 0 { // a little sooner, so that the answer to the third comes in time
-		return max(t.Heartbeat, t.third()*9/10, pause/2, min(owed/2, t.Lease))
+		pause = max(t.third()*9/10, pause/2, min(owed/2, t.Lease))
 	}
-	return pause
+	return max(t.Heartbeat, pause.Truncate(stride))
+}
+
+// stride is what the pauses of all profiles are multiples of.
+const stride = 100 * time.Millisecond
+
+// InStep shortens a pause that begins at a time of day, so that it ends on a full tenth of a second. The heartbeats of
+// hosts whose clocks agree then come in batches: waking up for each costs a node more than answering it. A clock that
+// is wrong, or jumps, makes one heartbeat a little early and none late.
+func InStep(pause time.Duration, from time.Time) time.Duration {
+	if pause%stride != 0 {
+		return pause
+	}
+	return pause - from.Sub(from.Truncate(stride))
 }
 
 func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }

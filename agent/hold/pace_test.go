@@ -21,14 +21,14 @@ func TestPace(t *testing.T) {
 		{what: "the policy's", want: 500 * ms},
 		{what: "slower", slower: 40, want: 700 * ms},
 		{what: "with room for two lost ones", slower: 1000, want: 900 * ms},
-		{what: "with room for one", slower: 1000, vouched: true, want: 1620 * ms},
-		{what: "a mirror without its primary", slower: 1000, mirror: true, want: 1350 * ms},
+		{what: "with room for one", slower: 1000, vouched: true, want: 1600 * ms},
+		{what: "a mirror without its primary", slower: 1000, mirror: true, want: 1300 * ms},
 		{what: "a mirror", slower: 1000, mirror: true, vouched: true, want: 1800 * ms},
 		{what: "a mirror that may rest", slower: 900, mirror: true, vouched: true, rest: true, want: 5 * time.Second},
 		{what: "of more hosts", slower: 5000, mirror: true, vouched: true, rest: true, want: 7500 * ms},
-		{what: "and is about to be needed", slower: 1000, mirror: true, rest: true, want: 1350 * ms},
-		{what: "an answer is owed", owed: time.Millisecond, want: 810 * ms},
-		{what: "and two", owed: 1620 * ms, want: 810 * ms},
+		{what: "and is about to be needed", slower: 1000, mirror: true, rest: true, want: 1300 * ms},
+		{what: "an answer is owed", owed: time.Millisecond, want: 800 * ms},
+		{what: "and two", owed: 1620 * ms, want: 800 * ms},
 		{what: "for long", owed: 4 * time.Second, want: 2 * time.Second},
 		{what: "for ever", owed: time.Hour, vouched: true, want: 3 * time.Second},
 	} {
@@ -49,6 +49,18 @@ func TestPace(t *testing.T) {
 		}
 		if second := p.Pace(1000, 0, p.Room(false, true, false)) + again; second > p.Lease*19/20 {
 			t.Errorf("%+v: a mirror's next heartbeat after a lost one comes after %v", p, second)
+		}
+	}
+}
+
+// TestInStep: a pause ends on a full tenth of a second and is never longer for that. A policy's odd one stays as it is.
+func TestInStep(t *testing.T) {
+	for _, test := range []struct{ pause, past, want time.Duration }{
+		{500 * ms, 0, 500 * ms}, {500 * ms, 2 * ms, 498 * ms}, {500 * ms, 399 * ms, 401 * ms},
+		{200 * ms, -time.Hour - ms, 101 * ms}, {250 * ms, 30 * ms, 250 * ms}, {50 * ms, 99 * ms, 50 * ms},
+	} {
+		if got := hold.InStep(test.pause, time.Unix(0, 0).Add(test.past)); got != test.want {
+			t.Errorf("%v from %v past the second: %v, want %v", test.pause, test.past, got, test.want)
 		}
 	}
 }

@@ -2,8 +2,10 @@ package link
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -15,8 +17,11 @@ const (
 	callTime = 500 * time.Millisecond
 	// queueTime is the same for one that can: others may be before this agent, or it hangs.
 	queueTime = 4 * time.Second
+	// calmTime takes its place while no client depends on the witness, or up to twice as much: 10,000 agents are
+	// through by then.
+	calmTime = 25 * time.Second
 	// lookTime is within which time an agent has called each node once: one that does not take its certificate, or the
-	// other way round, is to be told of before it is needed. Where hosts are many it is longer, as leadTime is: they have
+	// other way round, is to be told of before it is needed. Where hosts are many it is far longer: they have
 	// just come, and their handshakes would take the witness more than their heartbeats.
 	lookTime = time.Minute
 )
@@ -26,9 +31,7 @@ func (w *Witness) callMore() {
 	switch {
 	case w.complete():
 	case w.enough():
-		if wait := w.alone.Sub(now()); wait > 0 { // else heard sees to it
-			w.calls.Reset(wait)
-		}
+		w.calls.Reset(w.content.Sub(now()))
 	case w.queues(), w.callOne():
 		w.calls.Reset(callTime)
 	}
@@ -45,7 +48,7 @@ func (w *Witness) start() {
 	time.AfterFunc(lookTime/2, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		time.AfterFunc(rand.N(w.unhurried(lookTime)-lookTime/2), w.look)
+		time.AfterFunc(rand.N(w.unhurried(w.unhurried(lookTime))-lookTime/2), w.look)
 	})
 }
 
@@ -78,7 +81,11 @@ func (w *Witness) queues() bool {
 			}
 		}
 	}
-	return called > 0 && now().Sub(last) < queueTime<<(called-1)
+	wait := queueTime
+	if few := w.answered > 0 && w.slower == 0; w.calm && !few {
+		wait = calmTime + w.share(calmTime)
+	}
+	return called > 0 && now().Sub(last) < wait<<(called-1)
 }
 
 // reaches opens the session's sockets, and notes that somebody is there.
@@ -92,33 +99,36 @@ func (s *session) reaches(ctx context.Context, address string) (net.Conn, error)
 	return conn, err
 }
 
-// callOne has one of the sessions that rest tried, that with the leader if it is known; false: none rests. Called with
-// mu held.
+// callOne has one of the sessions that rest tried: of those that have not failed, or longest ago, that with the leader if
+// it is known; false: none rests. Called with mu held.
 func (w *Witness) callOne() bool {
-	var resting []*session
-	for _, s := range w.sessions {
-		switch {
-		case s.resting == nil:
-		case s.with(w.leader):
-			s.wake()
-			return true
-		default:
-			resting = append(resting, s)
-		}
-	}
+	resting := slices.DeleteFunc(slices.Collect(maps.Values(w.sessions)), func(s *session) bool { return s.resting == nil })
 	if len(resting) == 0 {
 		return false
 	}
-	resting[rand.N(len(resting))].wake()
+	oldest := slices.MinFunc(resting, func(a, b *session) int { return a.failed.Compare(b.failed) }).failed
+	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.failed.After(oldest) })
+	i := slices.IndexFunc(resting, func(s *session) bool { return s.with(w.leader) })
+	if i < 0 {
+		i = rand.N(len(resting))
+	}
+	resting[i].wake()
 	return true
 }
 
-// failed calls another node at once after a call that came to nothing, if there is no session.
-func (w *Witness) failed() {
+// failed calls another node at once after a call that has come to nothing or to its end, if there is no session. If
+// there is one, an agent of a crowd does not try again soon: a node that comes back would have all of them at once.
+func (w *Witness) failed(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.connected() {
+	s.failed = now()
+	switch {
+	case !w.connected():
 		w.callOne()
+		w.calls.Reset(callTime)
+	case w.slower > 0:
+		s.rest()
+		w.takeTime()
 	}
 }
 

@@ -2,17 +2,18 @@ package link_test
 
 import (
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// newCrowd is a world of 10,000 hosts, of which the agent is one; n2 leads. rest is what answers say of it.
-func newCrowd(t *testing.T, rest *atomic.Bool) *world {
+// newCrowd is a world of 10,000 hosts, of which the agent is one; n2 leads.
+func newCrowd(t *testing.T) *world {
 	t.Helper()
 	w := &world{net: newNetwork(), nodes: map[string]*node{}}
 	var endpoints []string
@@ -20,7 +21,7 @@ func newCrowd(t *testing.T, rest *atomic.Bool) *world {
 		n := newNode(w.net, name)
 		n.leader, n.slower = "n2", 900
 		n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
-			return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, Slower: 900, Rest: rest.Load()})
+			return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, Slower: 900, Rest: true})
 		}
 		w.nodes[name], endpoints = n, append(endpoints, n.address)
 	}
@@ -39,13 +40,11 @@ func (w *world) beats(next uint64, while time.Duration) uint64 {
 	return next
 }
 
-// TestOneOfACrowd has one session at first, and another one when all others have theirs. A mirror that may rest does
-// without, beside the leader's, until it is needed.
+// TestOneOfACrowd has one session at first, and another one when all others have theirs.
 func TestOneOfACrowd(t *testing.T) {
 	for _, dead := range []string{"", "n1"} {
 		virtualtime.Test(t, func(t *testing.T) {
-			var rest atomic.Bool
-			w := newCrowd(t, &rest)
+			w := newCrowd(t)
 			defer w.close()
 			next := w.beats(1, 5*time.Second)
 			expect(t, "sessions at first", w.sessions(), 1)
@@ -55,16 +54,6 @@ func TestOneOfACrowd(t *testing.T) {
 			w.beats(next, 30*time.Minute)
 			expect(t, "sessions", w.sessions(), 2)
 			expect(t, "with the leader", w.nodes["n2"].sessions(), 1)
-
-			rest.Store(true)
-			w.end()
-			w.agent = newAgent(t, w.net, w.nodes["n1"].address, w.nodes["n2"].address, w.nodes["n3"].address)
-			next = w.beats(1, time.Hour)
-			expect(t, "sessions of one that rests", w.sessions(), 1)
-			expect(t, "with the leader", w.nodes["n2"].sessions(), 1)
-			rest.Store(false)
-			w.beats(next, 5*time.Minute)
-			expect(t, "sessions of one that is needed", w.sessions(), 2)
 			if dead != "" {
 				w.nodes[dead].start()
 			}
@@ -75,8 +64,7 @@ func TestOneOfACrowd(t *testing.T) {
 // TestCrowdWithASilentLeader: the reserve gets every second heartbeat at least, without all agents saying all twice.
 func TestCrowdWithASilentLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		var rest atomic.Bool
-		w := newCrowd(t, &rest)
+		w := newCrowd(t)
 		defer w.close()
 		next := w.beats(1, 30*time.Minute)
 		late := &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}}
@@ -94,4 +82,63 @@ func TestCrowdWithASilentLeader(t *testing.T) {
 			t.Errorf("%d of 4 heartbeats reached a node", got)
 		}
 	})
+}
+
+func (w *world) calls() (all int) {
+	for _, n := range w.nodes {
+		all += len(w.net.dialled(n.address))
+	}
+	return all
+}
+
+// TestCrowdLosesItsLeader: the reserve will do while the next leader has most to do, and the node that comes back is
+// not called by all at once.
+func TestCrowdLosesItsLeader(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newCrowd(t)
+		defer w.close()
+		next := w.beats(1, 2*time.Hour)
+		before := w.calls()
+		w.nodes["n2"].stop()
+		w.nodes["n2"].start()
+		w.lead("n3")
+		next = w.beats(next, 30*time.Second)
+		expect(t, "calls in half a minute", w.calls()-before, 0)
+		expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.who(next-1))), 1)
+		w.beats(next, 2*time.Minute)
+		expect(t, "sessions", w.sessions(), 2)
+		expect(t, "with the leader", w.nodes["n3"].sessions(), 1)
+	})
+}
+
+// TestCrowdBearsSilence: hosts whose clients wait call a further node before those do that have their partners.
+func TestCrowdBearsSilence(t *testing.T) {
+	for name, test := range map[string]struct {
+		report   hold.Report
+		from, to time.Duration
+	}{
+		"with its partner":  {hold.Report{Epoch: 1, HearsPartner: true}, 5 * time.Second, 36 * time.Second},
+		"alone by right":    {hold.Report{Epoch: 1, ServesFor: -1}, 5 * time.Second, 36 * time.Second},
+		"without a partner": {hold.Report{Epoch: 1}, 0, 6 * time.Second},
+		"commits wait":      {hold.Report{Epoch: 1, HearsPartner: true, Request: hold.RequestExpose}, 0, 6 * time.Second},
+		"primary gave up":   {hold.Report{Epoch: 1, HearsPartner: true, PartnerReleased: 1}, 0, 6 * time.Second},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newCrowd(t)
+			defer w.close()
+			next := w.beats(1, 2*time.Hour)
+			none := &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}}
+			for _, n := range w.nodes {
+				n.set(func() { n.answer = func(*witnessv1.Heartbeat) *witnessv1.SessionResponse { return none } })
+			}
+			begun := time.Now()
+			for before := w.calls(); w.calls() == before && time.Since(begun) < time.Minute; next++ {
+				w.Send(link.Heartbeat{Sequence: next, Pairs: []link.PairReport{{Report: test.report}}}, true)
+				time.Sleep(200 * time.Millisecond)
+			}
+			if took := time.Since(begun); took < test.from || took > test.to {
+				t.Errorf("%s: another node is called after %v, want %v to %v", name, took, test.from, test.to)
+			}
+		})
+	}
 }

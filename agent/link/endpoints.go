@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -57,12 +58,15 @@ func (w *Witness) Endpoints() []string {
 // joined makes the session one that heartbeats go by.
 func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*beat]) {
 	w.mu.Lock()
-	if !w.connected() {
-		w.begun(m)
+	defer w.mu.Unlock()
+	if s.resting != nil {
+		return // another one was a moment sooner, and this one is ending
 	}
-	s.node, s.nodes, s.out = m.GetNode(), usable(m), out
+	if !w.connected() {
+		w.begun(s, m)
+	}
+	s.node, s.nodes, s.out, s.failed = m.GetNode(), usable(m), out, time.Time{}
 	w.led(m.GetLeader())
-	w.mu.Unlock()
 	w.welcomes.put(struct{}{})
 }
 
@@ -136,7 +140,7 @@ func (w *Witness) reached() map[string]*session {
 	for _, s := range w.sessions {
 		other := reached[s.node]
 		switch {
-		case !s.up() && s.resting == nil || s.node == "":
+		case !s.up() && (s.resting == nil || !s.failed.IsZero()) || s.node == "":
 		case other == nil:
 			reached[s.node] = s
 		case !s.configured:

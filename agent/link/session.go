@@ -34,6 +34,7 @@ type session struct {
 	out     outbox[*beat]            // nil unless the session is up
 	end     context.CancelCauseFunc  // ends the present try, and the connection that has come of it
 	reached time.Time                // when somebody was there in the present try; zero: nobody was
+	failed  time.Time                // when its last try did; zero: it has not
 	// resting is closed when the session is wanted again; nil: it is.
 	resting chan struct{}
 }
@@ -66,9 +67,7 @@ func (s *session) run(ctx context.Context) {
 		reason, detail, refused := explain(err)
 		s.refused = refused
 		s.tell(SessionState{Reason: reason, Detail: detail})
-		if s.settled == nil { // else left has called another one
-			s.witness.failed()
-		}
+		s.witness.failed(s)
 		delay := s.pace.delay(ready(s.settled), refused)
 		if s.pace.failures >= forgetAfter && s.witness.forget(s) {
 			s.tell(SessionState{Reason: reason, Detail: detail, Forgotten: true})

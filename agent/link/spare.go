@@ -4,27 +4,23 @@ import (
 	"errors"
 	"math/rand/v2"
 	"time"
-
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // An agent that knows who leads keeps two sessions: with the leader, so that no other node has to pass its heartbeats
 // on, and with one more as a reserve. The others rest: thousands of agents with a session everywhere would cost each
-// node as much as if it were alone. Where hosts are that many, the reserve comes later, and a mirror that is not needed
-// has none.
+// node as much as if it were alone. Where hosts are that many, each takes its time with the second one (crowd.go).
 
 const (
 	// wakeTime is within which time the others are called when one of the two is lost. The second one carries the
 	// heartbeats meanwhile, and not all agents of a witness come at the same instant.
 	wakeTime = 3 * time.Second
 	// leadTime is the same when a node comes to lead whose session rests. The others pass heartbeats on to it, and a
-	// leader whose term has just begun has enough to do. Where hosts are many it is as much longer as their heartbeats are
-	// slower.
+	// leader whose term has just begun has enough to do.
 	leadTime = 15 * time.Second
 	// strayTime is for how long heartbeats go by another node than the leader because that one answered sooner.
 	strayTime = 15 * time.Second
 	// unanswered is how many heartbeats in a row must be without an answer before others are opened. They are within
-	// silentTime, or longer as leadTime is: it may be the leader that is late, and then all agents notice.
+	// silentTime: it may be the leader that is late, and then all agents notice.
 	unanswered = 2
 	silentTime = 500 * time.Millisecond
 	// slowShare is which part of the heartbeats goes by all sessions while answers come, but late: another way may be
@@ -48,15 +44,14 @@ func (w *Witness) led(leader string) {
 				w.missed = 0 // it has not been asked
 			}
 			w.preferred, w.strayed = s, time.Time{}
-		case s.resting != nil:
-			w.wakeWithin(w.unhurried(leadTime))
+		case s.resting == nil:
+		case w.slower > 0:
+			w.takeTime()
+		default:
+			w.wakeWithin(leadTime)
 		}
 	}
 }
-
-// unhurried is a time within which all agents of a witness do something that costs it a handshake each: as much longer
-// as their heartbeats are slower. Called with mu held.
-func (w *Witness) unhurried(t time.Duration) time.Duration { return t + t*time.Duration(w.slower)/100 }
 
 // two are the sessions that are enough; nil: one of them is missing. Called with mu held.
 func (w *Witness) two() (leader, reserve *session) {
@@ -84,46 +79,10 @@ func (w *Witness) connected() bool {
 	return leader != nil || reserve != nil
 }
 
-// begun takes note that there is a session again. Where hosts are many they may all have come with this one, and each
-// has its lease sooner if none wants a second session before. Called with mu held.
-func (w *Witness) begun(m *witnessv1.Welcome) {
-	w.slower, w.missed = max(w.slower, slower(m)), 0
-	while := lookTime
-	if m.GetLeader() != m.GetNode() {
-		while = leadTime // that node has to pass each heartbeat on
-	}
-	w.alone = now().Add(rand.N(1 + while*time.Duration(w.slower)/100))
-}
-
-// enough says whether the only session will do for now: it has to answer. A mirror that the witness can do without for
-// a while needs no reserve beside the leader. Called with mu held.
-func (w *Witness) enough() bool {
-	leader, _ := w.two()
-	return w.missed < unanswered && (w.rest && leader != nil || now().Before(w.alone) && w.connected())
-}
-
-// heard takes note of what an answer says of the witness's load. Called with mu held.
-func (w *Witness) heard(m *witnessv1.Answer) {
-	rested, alone := w.rest, now().Before(w.alone)
-	w.slower, w.rest = slower(m), m.GetRest()
-	switch {
-	case alone && w.slower == 0: // there are fewer hosts than its Welcome made believe
-		w.alone = time.Time{}
-	case !alone && rested && !w.rest:
-		w.alone = now().Add(rand.N(w.unhurried(leadTime)))
-	default:
-		return
-	}
-	w.callMore()
-}
-
 // spare lets all sessions rest but those two, if they are good for anything. Called with mu held.
 func (w *Witness) spare() {
 	leader, reserve := w.two()
-	if w.rest && leader == w.preferred && w.answered == w.sent {
-		reserve = leader
-	}
-	if leader == nil || reserve == nil || w.missed >= unanswered {
+	if !w.complete() || w.missed >= unanswered {
 		return
 	}
 	for _, s := range w.sessions {
@@ -144,11 +103,9 @@ func (w *Witness) wake() {
 // held.
 func (w *Witness) wakeSoon() {
 	switch {
+	case w.slower > 0: // see failed
 	case w.connected():
-		w.wakeWithin(w.unhurried(wakeTime))
-	case w.slower > 0:
-		w.callOne()
-		w.calls.Reset(callTime)
+		w.wakeWithin(wakeTime)
 	default:
 		w.wake()
 	}
@@ -159,10 +116,7 @@ func (w *Witness) wakeWithin(while time.Duration) {
 	time.AfterFunc(rand.N(while), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		switch {
-		case w.enough():
-			w.callMore()
-		case !w.complete():
+		if !w.complete() {
 			w.wake()
 		}
 	})
@@ -203,12 +157,14 @@ func (w *Witness) route(everywhere bool) *session {
 		everywhere = w.slow%slowShare == 0
 		w.slow++
 	case everywhere && w.connected():
-		if w.missed++; w.missed == unanswered {
-			time.AfterFunc(rand.N(w.unhurried(silentTime)), w.wakeIfSilent)
-		}
-		if w.slower > 0 && w.missed > 1 { // by one after the other
-			w.turn()
+		switch w.missed++; {
+		case w.missed < unanswered:
+		case w.slower > 0:
+			w.endure()
+			w.turn() // by one after the other
 			everywhere = false
+		case w.missed == unanswered:
+			time.AfterFunc(rand.N(silentTime), w.wakeIfSilent)
 		}
 	}
 	p := w.preferred

@@ -158,7 +158,7 @@ func TestCrowdLooksAroundSlowly(t *testing.T) {
 			needed := dials() - before
 			time.Sleep(time.Minute)
 			early += dials() - before - needed
-			time.Sleep(9 * time.Minute)
+			time.Sleep(99 * time.Minute)
 			expect(t, "calls when each node was looked at", dials()-before, 3)
 			a.end()
 			synctest.Wait()

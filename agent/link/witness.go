@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -134,6 +135,7 @@ type Answer struct {
 type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
+	lot      float64 // between 0 and 1, see share
 	oddly    oddities
 	running  sync.WaitGroup   // one for each session
 	welcomes outbox[struct{}] // rung when one has come
@@ -144,15 +146,16 @@ type Witness struct {
 	// too, and is up. Nil: heartbeats go by all.
 	preferred *session
 	answered  uint64      // that heartbeat
-	slower    int         // see Answer.Slower: the more hosts there are, the higher it is
 	known     uint64      // the same when the last one was sent
+	slower    int         // see Answer.Slower: the more hosts there are, the higher it is
 	sent      uint64      // the newest given to Send
 	leader    string      // the node that leads, as a node has said last; empty: none has
 	strayed   time.Time   // since when another one is preferred; zero: none is
 	missed    int         // heartbeats in a row without an answer
-	alone     time.Time   // until when one session may be enough
+	silent    time.Time   // since when they are too many, or a node was called for that
+	content   time.Time   // until when the sessions that are up are enough
 	calls     *time.Timer // runs callMore
-	rest      bool        // it is, see Answer.Rest
+	calm      bool        // by the last heartbeat
 	slow      int         // heartbeats for which another answer had come, but late
 }
 
@@ -171,7 +174,7 @@ func NewWitness(o WitnessOptions) *Witness {
 		o.OnState = func(SessionState) {}
 	}
 	return &Witness{
-		options: o,
+		options: o, lot: rand.Float64(),
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
 			Host: utf(o.Host), AgentId: utf(o.AgentID), Start: utf(o.Start), Version: utf(o.Version),
 			HttpAddress: utf(o.HTTPAddress), ReadsSame: true,
@@ -221,10 +224,13 @@ func (o *WitnessOptions) check() error {
 // Send sends by the preferred node, or by all if there is none or everywhere says so. It never waits. A
 // session that is not up gets nothing: by the time it is, the report would be old.
 func (w *Witness) Send(h Heartbeat, everywhere bool) {
-	b := newBeat(h) // one for all sessions: nobody changes it
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sent = max(w.sent, h.Sequence)
+	w.sent, w.calm = max(w.sent, h.Sequence), h.calm()
+	if !w.connected() {
+		return
+	}
+	b := newBeat(h) // one for all sessions: nobody changes it
 	if p := w.route(everywhere); p != nil {
 		p.out.put(b)
 		return
@@ -248,7 +254,7 @@ func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
 		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node
 	}
 	w.answered = max(w.answered, sequence)
-	w.heard(m)
+	w.heard(slower(m))
 	if w.missed > 0 {
 		w.missed = 0
 		w.spare()

@@ -3,18 +3,17 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/rpc"
 	"os"
 	"os/exec"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"slices"
-	"strconv"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -22,6 +21,9 @@ import (
 
 // crowdSize is how many agents a process has: more would run out of files.
 const crowdSize = 5000
+
+// roomOfOne is how many bytes an agent uses between two collections of garbage.
+const roomOfOne = 400 << 10
 
 // Guest is a host whose agent is one of a crowd's.
 type Guest struct {
@@ -40,12 +42,8 @@ type Crowd struct {
 
 // serveCrowd answers the benchmark until it hangs up.
 func serveCrowd(ctx context.Context) error {
-	// Thousands of agents would wait here for one garbage collector, and for processors that nodes use. In real life each
-	// has its own.
+	// Thousands of agents would wait here for one garbage collector. In real life each has its own.
 	debug.SetGCPercent(-1)
-	if err := first(); err != nil {
-		fmt.Fprintln(os.Stderr, "scale: agents wait for nodes, so answers seem later than they are:", err)
-	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	s := rpc.NewServer()
@@ -54,16 +52,6 @@ func serveCrowd(ctx context.Context) error {
 	}
 	s.ServeConn(pipe{os.Stdin, os.Stdout})
 	return nil
-}
-
-// first has this process run before others.
-func first() error {
-	threads, err := os.ReadDir("/proc/self/task")
-	for _, t := range threads {
-		id, bad := strconv.Atoi(t.Name())
-		err = errors.Join(err, bad, unix.Setpriority(unix.PRIO_PROCESS, id, -5))
-	}
-	return err
 }
 
 // pipe is two files as one connection.
@@ -80,17 +68,25 @@ type Invitation struct {
 	Memory    int64 // bytes that it may use before it collects garbage
 	Endpoints []string
 	Guests    []Guest
+	Instances int // of each host
 }
 
 // Invite prepares the agents.
 func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
 	debug.SetMemoryLimit(i.Memory)
+	// In a virtual machine the first use of a page can take longer than a heartbeat.
+	room := make([]byte, min(i.Memory*3/4, int64(len(i.Guests))*roomOfOne))
+	for page := 0; page < len(room); page += os.Getpagesize() {
+		room[page] = 1
+	}
+	runtime.GC()
 	for n, g := range i.Guests {
 		keeper, err := identity.Open(g.Files, identity.Host, nil)
 		if err != nil {
 			return err
 		}
-		h := &host{name: g.Name, number: g.Number, endpoints: i.Endpoints, keeper: keeper, books: &c.books}
+		h := &host{name: g.Name, number: g.Number, endpoints: i.Endpoints, keeper: keeper, books: &c.books,
+			clockError: rand.N(2*clockError) - clockError, instances: make([]instance, i.Instances)}
 		if c.hosts = append(c.hosts, h); n%2 == 1 {
 			h.partner, c.hosts[n-1].partner = c.hosts[n-1], h
 		}
@@ -112,8 +108,18 @@ func (c *Crowd) Come(a Arrival, _ *struct{}) error {
 			_ = clock.Pause(c.ctx, time.Until(begun.Add(time.Duration(float64(n)/a.Pace*float64(time.Second)))))
 		}
 		c.hosts[place].come(c.ctx)
+		catchUp()
 	}
 	return nil
+}
+
+// catchUp waits until the agents of this process have had their turn. Each real one has a processor of its own; here
+// thousands that start together would keep each other waiting until their calls time out, whatever the witness does.
+func catchUp() {
+	waiting := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	for metrics.Read(waiting); waiting[0].Value.Uint64() > 2; metrics.Read(waiting) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // Leave ends agents, with all their connections.
@@ -135,21 +141,25 @@ func (c *Crowd) Leave(places []int, _ *struct{}) error {
 type Seen struct {
 	Primaries []int // places
 	Leased    int   // primaries with a lease of the witness, in an armed pair
-	Lapsed    int64 // leases, until now
+	Reserves  int   // hosts with two sessions
+	Tally           // until now
 }
 
 // See tells what the hosts are.
 func (c *Crowd) See(_ struct{}, s *Seen) error {
 	for place, h := range c.hosts {
-		primary, lease, armed := h.is()
+		primary, armed, sessions := h.is()
+		if sessions > 1 {
+			s.Reserves++
+		}
 		if primary {
 			s.Primaries = append(s.Primaries, place)
 		}
-		if primary && lease && armed {
+		if armed {
 			s.Leased++
 		}
 	}
-	s.Lapsed = c.books.lapsed.Load()
+	s.Tally = c.books.read()
 	return nil
 }
 
@@ -183,6 +193,8 @@ func (c crowd) Pid() int { return c.process.Process.Pid }
 func startCrowd(ctx context.Context, i Invitation) (crowd, error) {
 	c := crowd{process: exec.CommandContext(ctx, "/proc/self/exe", "-crowd")}
 	c.process.Stderr = os.Stderr
+	// Linux may share the processors among sessions, and each node has one.
+	c.process.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	in, err := c.process.StdinPipe()
 	if err != nil {
 		return c, err
@@ -250,16 +262,25 @@ func (all crowds) see() ([]Seen, error) {
 	return seen, err
 }
 
-// primaries says how many hosts of a party are primary, and how many leases of any have lapsed until now.
-func (all crowds) primaries(p party) (found int, lapsed int64, err error) {
+// state is that of all crowds together.
+type state struct {
+	primaries        int // of a party
+	leased, reserves int
+	Tally
+}
+
+func (all crowds) state(p party) (sum state, err error) {
 	seen, err := all.see()
 	for n, s := range seen {
-		lapsed += s.Lapsed
+		sum.leased, sum.reserves, sum.Tally = sum.leased+s.Leased, sum.reserves+s.Reserves, sum.plus(s.Tally, 1)
+		if p == nil {
+			continue
+		}
 		for _, place := range p[n] {
 			if _, is := slices.BinarySearch(s.Primaries, place); is {
-				found++
+				sum.primaries++
 			}
 		}
 	}
-	return found, lapsed, err
+	return sum, err
 }

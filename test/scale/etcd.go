@@ -163,13 +163,6 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	return nil
 }
 
-// total is what all have used between two looks, and their memory at the second.
-func total(before, after []usage) (cpu time.Duration, memory int) {
-	begun, _ := sum(before)
-	ended, memory := sum(after)
-	return ended - begun, memory
-}
-
 // leaderOf waits until a member says that it leads.
 func (b *bench) leaderOf(ctx context.Context, members []member) (member, error) {
 	for end := time.Now().Add(b.patience); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {

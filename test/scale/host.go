@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"strconv"
 	"sync"
 	"time"
 
@@ -11,37 +12,50 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// heartbeat is that of the default profile.
-const heartbeat = 500 * time.Millisecond
+const (
+	// heartbeat and lease are those of the default profile.
+	heartbeat, lease = 500 * time.Millisecond, 3 * time.Second
+	// clockError is by how much the time of day of a host is wrong at most, as with NTP in a company's network.
+	clockError = 5 * time.Millisecond
+)
 
-// host is the agent of one host: the sessions are those of the real one (agent/link), its database is always well, and
+// host is the agent of one host: the sessions are those of the real one (agent/link), its databases are always well, and
 // its partner is in the same process, so that they need no connection.
 type host struct {
-	name      string
-	number    int
-	keeper    *identity.Keeper
-	endpoints []string
-	partner   *host
-	books     *books
+	name       string
+	number     int
+	keeper     *identity.Keeper
+	endpoints  []string
+	partner    *host
+	books      *books
+	clockError time.Duration
 
-	mu       sync.Mutex
-	link     *link.Witness // nil while the host is lost
-	stop     context.CancelFunc
-	stopped  chan struct{}
-	beat     *time.Timer
-	cameAt   time.Time
-	lostAt   time.Time
-	sequence uint64
-	newest   uint64        // heartbeat that was answered
-	sent     [64]time.Time // by sequence; zero: answered
-	term     uint64
-	pair     string
-	says     hold.WitnessSays // what was heard last
-	lease    time.Time        // end of the witness's lease, as its holder counts it; zero: it had none since it came
-	lapsed   bool             // and that was counted
-	slower   int              // percent, as the witness asked last
-	rest     bool             // as the witness said last
+	mu        sync.Mutex
+	link      *link.Witness // nil while the host is lost
+	stop      context.CancelFunc
+	ended     chan struct{}
+	alarms    uint64 // that were set; the last one counts
+	cameAt    time.Time
+	lostAt    time.Time
+	sequence  uint64
+	newest    uint64        // heartbeat that was answered
+	sent      [64]time.Time // by sequence; zero: answered
+	term      uint64
+	last      time.Time       // when the last one was sent
+	slower    int             // percent, as the witness asked last
+	rest      bool            // as the witness said last
+	up        map[string]bool // sessions
+	instances []instance
 }
+
+// instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
+type instance struct {
+	pair  string
+	says  hold.WitnessSays // what was heard last
+	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
+}
+
+func instanceName(n int) string { return "db" + strconv.Itoa(n) }
 
 // come starts the agent.
 func (h *host) come(ctx context.Context) {
@@ -49,30 +63,39 @@ func (h *host) come(ctx context.Context) {
 	defer h.mu.Unlock()
 	ctx, h.stop = context.WithCancel(ctx)
 	h.cameAt = time.Now()
-	h.sequence, h.newest, h.term, h.sent, h.lease, h.lapsed = 0, 0, 0, [64]time.Time{}, time.Time{}, false
+	h.sequence, h.newest, h.term, h.sent, h.slower, h.up = 0, 0, 0, [64]time.Time{}, 0, map[string]bool{}
+	for n := range h.instances {
+		h.instances[n].lease = time.Time{}
+	}
 	witness := link.NewWitness(link.WitnessOptions{
 		Host: h.name, AgentID: h.name, Start: time.Now().Format(time.RFC3339Nano), Endpoints: h.endpoints,
 		Identity: h.keeper, Dial: h.dial, OnAnswer: h.answered, OnNudge: h.say,
 		OnState: func(s link.SessionState) {
+			h.mu.Lock()
+			if delete(h.up, s.Endpoint); s.Up {
+				h.up[s.Endpoint] = true
+			}
+			h.mu.Unlock()
 			if s.Up {
 				h.say()
 			}
 		},
 	})
-	stopped := make(chan struct{})
-	h.link, h.stopped = witness, stopped
+	ended := make(chan struct{})
+	h.link, h.ended = witness, ended
 	go func() {
-		defer close(stopped)
+		defer close(ended)
 		if err := witness.Run(ctx); err != nil {
 			panic(err)
 		}
 	}()
-	h.beat = time.AfterFunc(heartbeat, h.due)
+	h.alarm(heartbeat)
 }
 
 // dial has each host come from an address of its own, as real ones do: a node bounds what one address may take.
 func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1+byte(h.number>>16), byte(h.number>>8), byte(h.number))}}
+	h.books.count(calls)
 	return d.DialContext(ctx, "tcp", address)
 }
 
@@ -80,13 +103,11 @@ func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 func (h *host) leave() {
 	h.mu.Lock()
 	h.stop()
-	h.beat.Stop()
 	h.link, h.lostAt = nil, time.Now()
-	stopped := h.stopped
-	silent := h.says.Timing.Lease
+	ended := h.ended
 	h.mu.Unlock()
-	time.AfterFunc(silent, h.partner.say) // a mirror speaks when its promise ends
-	<-stopped
+	time.AfterFunc(lease, h.partner.say) // a mirror speaks when its promise ends
+	<-ended
 }
 
 // seen is a host as its partner sees it.
@@ -100,9 +121,9 @@ func (h *host) seen() seen {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
-		return seen{lostAt: h.lostAt, heard: time.Since(h.lostAt) < h.says.Timing.Lease}
+		return seen{lostAt: h.lostAt, heard: time.Since(h.lostAt) < lease}
 	}
-	return seen{heard: true, follows: h.says.Mirror == h.name}
+	return seen{heard: true, follows: h.instances[0].says.Mirror == h.name}
 }
 
 // say sends a heartbeat now, and the next one when that is due.
@@ -114,29 +135,44 @@ func (h *host) say() {
 		return
 	}
 	now := time.Now()
-	h.look(now)
+	h.look(now, partner)
 	owed := h.owed(now)
+	late := owed > 0 && owed >= h.pause(partner, owed)
 	h.sequence++
-	h.sent[h.sequence%64] = now
-	h.link.Send(link.Heartbeat{
-		Sequence: h.sequence, TermHeard: h.term, Pairs: []link.PairReport{h.report(now, partner)},
-	}, owed > 0 && owed >= h.pause(partner, owed))
-	h.beat.Reset(h.pause(partner, 0))
+	h.sent[h.sequence%64], h.last = now, now
+	reports := make([]link.PairReport, len(h.instances))
+	for n := range reports {
+		reports[n] = h.report(n, now, partner)
+	}
+	h.link.Send(link.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Pairs: reports}, late)
+	if len(h.up) > 0 {
+		h.alarm(min(h.pause(partner, 0), h.pause(partner, max(1, owed))))
+	}
 }
 
-// due says the next heartbeat, or waits for an answer that is owed.
-func (h *host) due() {
-	partner := h.partner.seen()
-	h.mu.Lock()
-	now := time.Now()
-	left := h.sent[h.sequence%64].Add(h.pause(partner, h.owed(now))).Sub(now)
-	if h.link != nil && h.newest < h.sequence && left > 0 {
-		h.beat.Reset(left)
+// alarm says the next heartbeat after a while, unless that is to wait longer then. No timer is set anew: Go would look
+// at those of all agents each time.
+func (h *host) alarm(after time.Duration) {
+	h.alarms++
+	this := h.alarms
+	time.AfterFunc(after, func() {
+		partner := h.partner.seen()
+		h.mu.Lock()
+		counts, left := this == h.alarms && h.link != nil, h.left(partner)
+		if counts && left > 0 {
+			h.alarm(left)
+		}
 		h.mu.Unlock()
-		return
-	}
-	h.mu.Unlock()
-	h.say()
+		if counts && left <= 0 {
+			h.say()
+		}
+	})
+}
+
+// left is the time until the next heartbeat.
+func (h *host) left(partner seen) time.Duration {
+	now := time.Now()
+	return h.last.Add(h.pause(partner, h.owed(now))).Sub(now)
 }
 
 // owed is for how long an answer has been owed.
@@ -147,40 +183,51 @@ func (h *host) owed(now time.Time) (longest time.Duration) {
 	return longest
 }
 
-// pause is the one between heartbeats.
+// pause is the one after the last heartbeat.
 func (h *host) pause(partner seen, owed time.Duration) time.Duration {
-	t := h.says.Timing
-	if t.Heartbeat == 0 {
-		return heartbeat
+	pause := heartbeat
+	if i := &h.instances[0]; i.says.Timing.Heartbeat != 0 {
+		t, hears := i.says.Timing, partner.heard && (partner.follows || !h.primary(i))
+		pause = t.Pace(h.slower, owed, t.Room(h.primary(i), hears, h.rest))
 	}
-	hears := partner.heard && (partner.follows || !h.primary())
-	return t.Pace(h.slower, owed, t.Room(h.primary(), hears, h.rest))
+	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
+		pause = pause.Truncate(heartbeat)
+	}
+	return hold.InStep(pause, h.last.Add(h.clockError))
 }
 
-func (h *host) primary() bool { return h.says.Epoch > 0 && h.says.Primary == h.name }
+func (h *host) primary(i *instance) bool { return i.says.Epoch > 0 && i.says.Primary == h.name }
 
-// look counts a lease of the witness that has run out under a primary that needs one.
-func (h *host) look(now time.Time) {
-	if h.primary() && h.says.Right == hold.RightLeased && !h.lapsed && !h.lease.IsZero() && now.After(h.lease) {
-		h.lapsed = true
-		h.books.lapsed.Add(1)
+// look counts leases of the witness that have run out under a primary that needs one.
+func (h *host) look(now time.Time, partner seen) {
+	for n := range h.instances {
+		i := &h.instances[n]
+		if !h.primary(i) || i.says.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
+			continue
+		}
+		i.lease = time.Time{}
+		h.books.count(lapsed)
+		if !partner.heard {
+			h.books.count(stopped)
+		}
 	}
 }
 
-func (h *host) report(now time.Time, partner seen) link.PairReport {
-	s := h.says
+func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
+	i := &h.instances[n]
+	s := &i.says
 	r := link.PairReport{
-		Member: link.Member{Host: h.name, Instance: "db", LinkAddress: h.name + ":7410", ServiceAddress: h.name + ":5432",
-			Engine: "postgres", SystemID: "7"},
+		Member: link.Member{Host: h.name, Instance: instanceName(n), LinkAddress: h.name + ":7410",
+			ServiceAddress: h.name + ":5432", Engine: "postgres", SystemID: "7"},
 		FenceLevel: "kernel",
 	}
-	r.Pair, r.Known, r.Epoch, r.Primary = h.pair, h.pair != "", s.Epoch, s.Primary
+	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
 	r.Revision, r.Longest = s.Revision, s.Longest
 	r.Engine = hold.Look{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
 	}
-	if !h.primary() {
+	if !h.primary(i) {
 		// It vouches for a primary that is there. What it promised to a lost one has to run out, and after a start it does
 		// not know what it had promised.
 		r.HearsPartner, r.Promise = partner.heard, s.Timing.Lease-time.Duration(now.UnixNano())%heartbeat
@@ -194,7 +241,10 @@ func (h *host) report(now time.Time, partner seen) link.PairReport {
 		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = hold.RoleMirror, partner.lostAt.IsZero(), true
 		return r
 	}
-	r.AskLease, r.Serving, r.ServesFor, r.HearsPartner = true, true, max(0, h.lease.Sub(now)), partner.heard
+	r.AskLease, r.Serving, r.ServesFor, r.HearsPartner = true, true, max(0, i.lease.Sub(now)), partner.heard
+	if s.Right == hold.RightSole {
+		r.ServesFor = -1
+	}
 	r.Engine.Role, r.Engine.MirrorAttached, r.Engine.Commits = hold.RolePrimary, partner.follows, hold.CommitsHeld
 	r.RequestRevision = s.Revision
 	switch gone := !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > s.Timing.MirrorTimeout; {
@@ -207,6 +257,7 @@ func (h *host) report(now time.Time, partner seen) link.PairReport {
 }
 
 func (h *host) answered(a link.Answer) {
+	partner := h.partner.seen()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now, sent := time.Now(), h.sent[a.Sequence%64]
@@ -218,29 +269,42 @@ func (h *host) answered(a link.Answer) {
 	h.books.note(now.Sub(sent))
 	news := h.term != a.Term
 	h.term, h.slower, h.rest = a.Term, a.Slower, a.Rest
+	h.look(now, partner)
 	for _, p := range a.Pairs {
-		news = news || h.pair != p.Pair || p.Says.Revision > h.says.Revision
-		h.pair = p.Pair
-		if p.Mute || p.Says.Revision < h.says.Revision {
+		n, _ := strconv.Atoi(p.Instance[len("db"):])
+		i := &h.instances[n]
+		news = news || i.pair != p.Pair || p.Says.Revision > i.says.Revision
+		i.pair = p.Pair
+		if p.Mute || p.Says.Revision < i.says.Revision {
 			continue
 		}
-		h.look(now)
-		if p.Says.Epoch != h.says.Epoch {
-			h.lease = time.Time{}
+		if p.Says.Epoch != i.says.Epoch || i.says.Right != hold.RightLeased {
+			i.lease = time.Time{}
 		}
-		h.says = p.Says
-		if p.Says.Lease > 0 {
-			h.lease, h.lapsed = sent.Add(p.Says.Lease-p.Says.Timing.Guard), false
+		if i.says.Epoch > 0 && i.says.Mirror == h.name && p.Says.Primary == h.name && partner.lostAt.IsZero() {
+			h.books.count(moved)
+		}
+		i.says = p.Says
+		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
+			i.lease = ends
 		}
 	}
 	if news {
-		h.beat.Reset(0)
+		go h.say()
+	} else if now.Sub(sent) > heartbeat { // it was put off for this answer
+		h.alarm(h.left(partner))
 	}
 }
 
-// is says what a host that is there is, for whoever waits for that.
-func (h *host) is() (primary, leased, armed bool) {
+// is says whether a host is there as the primary of all its pairs, and whether these are armed and leased.
+func (h *host) is() (primary, armed bool, sessions int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.link != nil && h.primary(), time.Now().Before(h.lease), h.says.Right == hold.RightLeased
+	primary, armed = h.link != nil, true
+	for n := range h.instances {
+		i := &h.instances[n]
+		primary = primary && h.primary(i)
+		armed = armed && time.Now().Before(i.lease) && i.says.Right == hold.RightLeased
+	}
+	return primary, primary && armed, len(h.up)
 }

@@ -5,18 +5,52 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
+// What agents count.
+const (
+	lapsed  = iota // leases of the witness, under a primary that needs one
+	stopped        // of them, those that no mirror made up for
+	moved          // promotions beside a primary that was there
+	calls          // connections that were opened
+	kinds
+)
+
+// Tally is how often each has happened.
+type Tally [kinds]int
+
+func (t Tally) plus(other Tally, times int) Tally {
+	for i := range t {
+		t[i] += times * other[i]
+	}
+	return t
+}
+
+func (t Tally) String() string {
+	return fmt.Sprintf("%d leases lapsed, %d primaries stopped, %d false failovers, %d connections opened",
+		t[lapsed], t[stopped], t[moved], t[calls])
+}
+
 // books are what all agents have noticed.
 type books struct {
-	lapsed atomic.Int64
-
 	mu    sync.Mutex
+	tally Tally
 	waits []time.Duration // of the answered heartbeats
+}
+
+func (b *books) count(what int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.tally[what]++
+}
+
+func (b *books) read() Tally {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.tally
 }
 
 func (b *books) note(wait time.Duration) {
@@ -76,4 +110,11 @@ func sum(all []usage) (cpu time.Duration, memory int) {
 		cpu, memory = cpu+u.cpu, memory+u.memory
 	}
 	return cpu, memory
+}
+
+// total is what all have used between two looks, and their memory at the second.
+func total(before, after []usage) (cpu time.Duration, memory int) {
+	begun, _ := sum(before)
+	ended, memory := sum(after)
+	return ended - begun, memory
 }

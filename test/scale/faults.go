@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/clock"
+)
+
+// report says what the agents have counted during something, and how long it took from the instant that it returns.
+func (b *bench) report(what string, happens func() (time.Time, error)) error {
+	before, err := b.crowds.state(nil)
+	if err != nil {
+		return err
+	}
+	begun, err := happens()
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	took := time.Since(begun)
+	time.Sleep(lease) // what has been missed shows when leases end
+	after, err := b.crowds.state(nil)
+	fmt.Printf("%s: %.1f s\n  %v\n", what, took.Seconds(), after.plus(before.Tally, -1))
+	return err
+}
+
+// await waits until so many hosts are counted.
+func (b *bench) await(ctx context.Context, who party, want int, count func(state) int) error {
+	for begun := time.Now(); ; {
+		s, err := b.crowds.state(who)
+		switch {
+		case err != nil || count(s) >= want:
+			return err
+		case time.Since(begun) > b.patience:
+			return fmt.Errorf("%d of %d after %v", count(s), want, b.patience)
+		}
+		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Since(begun)/50)); err != nil {
+			return err
+		}
+	}
+}
+
+// arrive starts agents, so many a second or all at once, and waits until every pair has a primary with a lease, and is
+// armed.
+func (b *bench) arrive(ctx context.Context, what string, who party, pace int) error {
+	return b.report(fmt.Sprintf("%s (%d), every pair armed and leased", what, who.size()), func() (time.Time, error) {
+		begun := time.Now()
+		err := b.crowds.each(func(n int, c crowd) error {
+			return c.Call("Crowd.Come", Arrival{Places: who[n], Pace: float64(pace*len(who[n])) / float64(who.size())}, nil)
+		})
+		if err != nil {
+			return begun, err
+		}
+		return begun, b.await(ctx, nil, len(b.guests)/2, func(s state) int { return s.leased })
+	})
+}
+
+// storm loses half of the primaries at once, and perhaps the leader while it promotes their mirrors.
+func (b *bench) storm(ctx context.Context, kill bool) error {
+	seen, err := b.crowds.see()
+	if err != nil {
+		return err
+	}
+	lost := make(party, len(seen))
+	for n, s := range seen {
+		lost[n] = slices.DeleteFunc(s.Primaries, func(place int) bool { return place%4 < 2 == kill }) // each time others
+	}
+	heirs := lost.partners()
+	err = b.meanwhile(ctx, kill, lease+200*time.Millisecond, func(also string) error {
+		what := fmt.Sprintf("half of the primaries lost%s (%d), last promotion after the leases' end", also,
+			lost.size()*b.instances)
+		return b.report(what, func() (time.Time, error) {
+			ends := time.Now().Add(lease)
+			if err := b.leave(lost); err != nil {
+				return ends, err
+			}
+			return ends, b.await(ctx, heirs, heirs.size(), func(s state) int { return s.primaries })
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return b.arrive(ctx, "they come back at once", lost, 0)
+}
+
+// comeBack has everybody leave and come back at once, as after a site's loss of power.
+func (b *bench) comeBack(ctx context.Context, kill bool) error {
+	if err := errors.Join(b.leave(b.everybody()), b.calm(ctx)); err != nil {
+		return err
+	}
+	return b.meanwhile(ctx, kill, time.Duration(len(b.guests))*time.Millisecond, func(also string) error {
+		return b.arrive(ctx, "all hosts are back at once"+also, b.everybody(), 0)
+	})
+}
+
+// meanwhile may kill the leader a while after something has begun, and starts it again as systemd does.
+func (b *bench) meanwhile(ctx context.Context, kill bool, after time.Duration, happens func(also string) error) error {
+	if !kill {
+		return happens("")
+	}
+	leader, err := b.fleet.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	started := make(chan error)
+	time.AfterFunc(after, func() {
+		leader.Kill()
+		time.Sleep(time.Second)
+		started <- leader.Start()
+	})
+	return errors.Join(happens(", leader killed"), <-started)
+}

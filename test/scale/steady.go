@@ -1,0 +1,157 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/witnessd/witnessd/agent/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+// rest measures nodes that nobody asks anything.
+func (b *bench) rest(ctx context.Context) error {
+	time.Sleep(2 * time.Second)
+	before, err := used(b.fleet.Nodes)
+	if err != nil {
+		return err
+	}
+	_ = clock.Pause(ctx, b.idle)
+	after, err := used(b.fleet.Nodes)
+	if err != nil {
+		return err
+	}
+	begun, _ := sum(before)
+	cpu, memory := sum(after)
+	b.bare = memory
+	b.quiet = time.Duration(float64(cpu-begun) / after[0].at.Sub(before[0].at).Seconds())
+	fmt.Printf("idle nodes with %d pairs: %s\n", len(b.guests)/2*b.instances, cores(before, after))
+	return nil
+}
+
+// spent is what has gone into the nodes and into the agents, and what these have counted.
+type spent struct {
+	nodes, agents []usage
+	Tally
+}
+
+func (b *bench) spent() (s spent, err error) {
+	if s.nodes, err = used(b.fleet.Nodes); err != nil {
+		return s, err
+	}
+	if s.agents, err = used(b.crowds); err != nil {
+		return s, err
+	}
+	now, err := b.crowds.state(nil)
+	s.Tally = now.Tally
+	return s, err
+}
+
+// answers are those to all agents since the last call.
+func (b *bench) answers() (all Answers, err error) {
+	taken := make([]Answers, len(b.crowds))
+	err = b.crowds.each(func(n int, c crowd) error { return c.Call("Crowd.Take", struct{}{}, &taken[n]) })
+	for _, a := range taken {
+		all.Count, all.Late = all.Count+a.Count, max(all.Late, a.Late)
+	}
+	return all, err
+}
+
+// calm has the agents collect their garbage now, and waits until they have got over it.
+func (b *bench) calm(ctx context.Context) error {
+	return errors.Join(b.crowds.clean(), clock.Pause(ctx, 5*time.Second))
+}
+
+// settle waits until the agents have opened their second sessions.
+func (b *bench) settle(ctx context.Context) error {
+	if err := b.calm(ctx); err != nil {
+		return err
+	}
+	err := b.report("99 % of the agents have their reserves", func() (time.Time, error) {
+		return time.Now(), b.await(ctx, nil, len(b.guests)*99/100, func(s state) int { return s.reserves })
+	})
+	return errors.Join(err, b.calm(ctx))
+}
+
+// watch measures the steady state.
+func (b *bench) watch(ctx context.Context, what string, while time.Duration) error {
+	if _, err := b.answers(); err != nil {
+		return err
+	}
+	before, err := b.spent()
+	if err != nil {
+		return err
+	}
+	_ = clock.Pause(ctx, while)
+	answered, err := b.answers()
+	if err != nil {
+		return err
+	}
+	after, err := b.spent()
+	if err != nil {
+		return err
+	}
+	wall := after.nodes[0].at.Sub(before.nodes[0].at).Seconds()
+	nodes, memory := total(before.nodes, after.nodes)
+	agents, _ := total(before.agents, after.agents)
+	each := func(cpu time.Duration) int64 { return cpu.Microseconds() / int64(max(1, answered.Count)) }
+	fmt.Printf("%s for %.0f s: %.0f heartbeats a second, 99 %% of them answered within %v\n  %v\n", what, wall,
+		float64(answered.Count)/wall, answered.Late.Round(time.Millisecond), after.plus(before.Tally, -1))
+	fmt.Printf("  nodes: %s; %d µs for each heartbeat, %d beyond idle nodes; %d KB for each agent; agents: %d µs\n",
+		cores(before.nodes, after.nodes), each(nodes), each(nodes-time.Duration(wall*float64(b.quiet))),
+		(memory-b.bare)/len(b.guests)>>10, each(agents))
+	return nil
+}
+
+// scrapeEvery is as in the configuration that Prometheus comes with.
+const scrapeEvery = 15 * time.Second
+
+// watched measures it while Prometheus reads the leader's metrics and a screen shows all pairs.
+func (b *bench) watched(ctx context.Context) error {
+	leader, err := b.fleet.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	go func() { end(b.show(ctx, leader)) }()
+	go func() { end(scrape(ctx, leader)) }()
+	return errors.Join(b.watch(ctx, "with Prometheus and a screen", 2*scrapeEvery), context.Cause(ctx))
+}
+
+func (b *bench) show(ctx context.Context, n *fleet.Node) error {
+	conn, err := b.dial(n)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	pairs, err := witnessv1.NewAdminServiceClient(conn).WatchPairs(ctx, &witnessv1.WatchPairsRequest{})
+	for err == nil {
+		err = pairs.RecvMsg(new(emptypb.Empty)) // to understand it is the work of another machine
+	}
+	return fmt.Errorf("watch all pairs: %w", err)
+}
+
+func scrape(ctx context.Context, n *fleet.Node) error {
+	for {
+		answer, err := http.Get("http://" + n.HTTP + "/metrics")
+		if err != nil {
+			return err
+		}
+		text, err := io.ReadAll(answer.Body)
+		if !bytes.Contains(text, []byte("witnessd_pair_armed{")) {
+			err = errors.Join(err, fmt.Errorf("%s, and no pairs", answer.Status))
+		}
+		if err := cmp.Or(err, answer.Body.Close(), clock.Pause(ctx, scrapeEvery)); err != nil {
+			return fmt.Errorf("read the leader's metrics: %w", err)
+		}
+	}
+}

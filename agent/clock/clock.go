@@ -1,4 +1,4 @@
-// Package clock reads the host's boot-time clock, by which rights end, and waits.
+// Package clock reads the host's boot-time clock, by which rights end, and the time of day, and waits.
 package clock
 
 import (

@@ -96,8 +96,12 @@ func (w *Witness) left(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.retire(s)
-	if s.resting == nil {
-		w.wakeSoon()
+	switch {
+	case s.resting != nil, w.slower > 0: // for a crowd, see failed
+	case w.connected():
+		w.wakeWithin(wakeTime)
+	default:
+		w.wake()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 // on, and with one more as a reserve. The others rest: thousands of agents with a session everywhere would cost each
 // node as much as if it were alone. Where hosts are that many, each takes its time with the second one (crowd.go).
 
+// These times are for few hosts; takeTime and endure make those of a crowd from them.
 const (
 	// wakeTime is within which time the others are called when one of the two is lost. The second one carries the
 	// heartbeats meanwhile, and not all agents of a witness come at the same instant.
@@ -99,18 +100,6 @@ func (w *Witness) wake() {
 	}
 }
 
-// wakeSoon calls others in place of a session that was lost, after a moment if another one is left. Called with mu
-// held.
-func (w *Witness) wakeSoon() {
-	switch {
-	case w.slower > 0: // see failed
-	case w.connected():
-		w.wakeWithin(wakeTime)
-	default:
-		w.wake()
-	}
-}
-
 // wakeWithin is wake after a while, if one of the two is still missing.
 func (w *Witness) wakeWithin(while time.Duration) {
 	time.AfterFunc(rand.N(while), func() {
@@ -156,7 +145,7 @@ func (w *Witness) route(everywhere bool) *session {
 	case everywhere && heard:
 		everywhere = w.slow%slowShare == 0
 		w.slow++
-	case everywhere && w.connected():
+	case everywhere:
 		switch w.missed++; {
 		case w.missed < unanswered:
 		case w.slower > 0:

@@ -105,16 +105,10 @@ func cores(before, after []usage) string {
 	return strings.Join(all, " + ") + " % of a core"
 }
 
-func sum(all []usage) (cpu time.Duration, memory int) {
-	for _, u := range all {
-		cpu, memory = cpu+u.cpu, memory+u.memory
-	}
-	return cpu, memory
-}
-
 // total is what all have used between two looks, and their memory at the second.
 func total(before, after []usage) (cpu time.Duration, memory int) {
-	begun, _ := sum(before)
-	ended, memory := sum(after)
-	return ended - begun, memory
+	for i, u := range after {
+		cpu, memory = cpu+u.cpu-before[i].cpu, memory+u.memory
+	}
+	return cpu, memory
 }

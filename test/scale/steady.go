@@ -29,10 +29,9 @@ func (b *bench) rest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	begun, _ := sum(before)
-	cpu, memory := sum(after)
+	cpu, memory := total(before, after)
 	b.bare = memory
-	b.quiet = time.Duration(float64(cpu-begun) / after[0].at.Sub(before[0].at).Seconds())
+	b.quiet = time.Duration(float64(cpu) / after[0].at.Sub(before[0].at).Seconds())
 	fmt.Printf("idle nodes with %d pairs: %s\n", len(b.guests)/2*b.instances, cores(before, after))
 	return nil
 }

@@ -149,7 +149,9 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 				continue
 			}
 		}
-		s.heard.CompareAndSwap(0, int64(a.uptime()))
+		now := a.uptime()
+		s.heard.CompareAndSwap(0, int64(now))
+		a.late.asked(now)
 		there.heartbeat(heartbeat{m.GetHeartbeat(), said.whole}, hb)
 	}
 }

@@ -12,6 +12,7 @@ import (
 type lateness struct {
 	mean atomic.Int64 // of the last answers
 	last atomic.Int64 // uptime at the last one
+	owed atomic.Int64 // uptime at the first heartbeat after it; 0: none has come
 }
 
 const (
@@ -19,11 +20,17 @@ const (
 	lateAnswers = 150 * time.Millisecond
 	// lateFor is for how long that is believed without an answer.
 	lateFor = 250 * time.Millisecond
+	// stalledFor is for how long no answer at all counts as late. After that it is not for want of a processor.
+	stalledFor = 3 * time.Second
 )
+
+// asked counts a heartbeat that is on its way to the leader.
+func (l *lateness) asked(now time.Duration) { l.owed.CompareAndSwap(0, int64(now)) }
 
 // answered counts an answer to a heartbeat that was heard then; 0: there was another answer to it. Of two that come at
 // once one may be left out.
 func (l *lateness) answered(heard, now time.Duration) {
+	l.owed.Store(0)
 	if heard == 0 {
 		return
 	}
@@ -33,6 +40,9 @@ func (l *lateness) answered(heard, now time.Duration) {
 }
 
 func (l *lateness) now(now time.Duration) bool {
+	if owed := time.Duration(l.owed.Load()); owed != 0 && now-owed >= lateAnswers && now-owed < stalledFor {
+		return true
+	}
 	return l.mean.Load() >= int64(lateAnswers) && now-time.Duration(l.last.Load()) < lateFor
 }
 

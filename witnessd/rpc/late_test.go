@@ -35,4 +35,8 @@ func TestLateness(t *testing.T) {
 	if l.now(now + time.Second) {
 		t.Error("late, though nobody has been answered for a second")
 	}
+	l.asked(now)
+	if !l.now(now+time.Second) || l.now(now+time.Minute) {
+		t.Error("an answer that does not come at all is to count as late after a second, and not for ever")
+	}
 }

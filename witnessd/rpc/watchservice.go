@@ -43,8 +43,8 @@ func (s *Server) pace(ctx context.Context, look func(refreshed bool) (through bo
 	}
 }
 
-// WatchPairs sends all pairs, then changes at once and everything every second. It ends with the term; the
-// node that the client called then goes on with the next leader's.
+// WatchPairs sends all pairs, then changes at once and everything every second, or as rounds allow. It ends with
+// the term; the node that the client called then goes on with the next leader's.
 func (a adminService) WatchPairs(
 	req *witnessv1.WatchPairsRequest, stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse],
 ) error {
@@ -52,11 +52,19 @@ func (a adminService) WatchPairs(
 	reset := true
 	shown := make(map[pair.ID]pair.Revision)
 	name := req.GetPair()
+	var rounds rounds
 	return a.pace(ctx, func(refreshed bool) (bool, error) {
-		if name == "" && !reset && !refreshed && a.busy() {
-			return false, nil // in a storm all pairs would be gathered ten times a second
+		if name == "" && !reset {
+			gather, everything := rounds.next(refreshed, a.ledger.AppliedIndex(), a.sessions.count(), a.busy())
+			if !gather {
+				return false, a.sendNoNews(stream, refreshed)
+			}
+			refreshed = everything
 		}
 		all, err := a.look(ctx, name)
+		if reasonOf(err) == reasonBusy && !reset {
+			return false, nil
+		}
 		if err != nil {
 			return true, err
 		}
@@ -98,6 +106,17 @@ func (a adminService) WatchPairs(
 		done()
 		return false, sendView(stream, view)
 	})
+}
+
+// sendNoNews shows, if that is due, that this node still leads.
+func (a adminService) sendNoNews(stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse], due bool) error {
+	if !due {
+		return nil
+	}
+	if err := a.group.Read(stream.Context()); err != nil {
+		return a.failure(err, "")
+	}
+	return sendView(stream, &witnessv1.WatchPairsResponse{AsOf: a.asOf(false)})
 }
 
 // vanished are the pairs that were shown and are not there any more.

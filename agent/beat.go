@@ -45,8 +45,10 @@ type moment struct {
 	wall time.Time
 }
 
-// next is when the following ones are due.
-func (m moment) next(pause time.Duration) hold.Instant { return m.at.Add(hold.InStep(pause, m.wall)) }
+// next is when those after them are due.
+func (b *beat) next(after moment, pause time.Duration) hold.Instant {
+	return after.at.Add(hold.InStep(pause, after.wall, b.slower))
+}
 
 type unknownPair struct{ name, instance string }
 
@@ -87,7 +89,7 @@ func (a *Agent) shortest(of func(*instance) time.Duration) time.Duration {
 func (a *Agent) sendDue(now hold.Instant) {
 	b := &a.beat
 	every, toWitness := a.interval(), a.toWitness(now)
-	witness, partners := b.last.next(toWitness), b.linked.next(every)
+	witness, partners := b.next(b.last, toWitness), b.next(b.linked, every)
 	// Whoever is due takes along who is nearly due, so that both beats come to fall together.
 	soon := now
 	if min(witness, partners) <= now {
@@ -116,7 +118,7 @@ func (a *Agent) nextBeat(now hold.Instant) hold.Instant {
 	if b.now {
 		return b.last.at.Add(minGap)
 	}
-	return min(b.last.next(a.toWitness(now)), b.linked.next(a.interval()))
+	return min(b.next(b.last, a.toWitness(now)), b.next(b.linked, a.interval()))
 }
 
 func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
@@ -124,7 +126,7 @@ func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
 	if b.sent == nil {
 		b.sent = map[uint64]hold.Instant{}
 	}
-	late := b.waiting != 0 && now.Sub(b.waiting) >= hold.InStep(every, b.last.wall)
+	late := b.waiting != 0 && now.Sub(b.waiting) >= hold.InStep(every, b.last.wall, b.slower)
 	b.now, b.last = false, moment{now, clock.Wall()}
 	b.sequence++
 	// R1: the instant is taken before anything of the message is built.

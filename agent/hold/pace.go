@@ -10,7 +10,10 @@ func (t Timing) Pace(slower int, owed, room time.Duration) time.Duration {
 	if owed > 0 { // a little sooner, so that the answer to the third comes in time
 		pause = max(t.third()*9/10, pause/2, min(owed/2, t.Lease))
 	}
-	return max(t.Heartbeat, pause.Truncate(stride))
+	if slower > 0 { // see InStep
+		pause = pause.Truncate(stride)
+	}
+	return max(t.Heartbeat, pause)
 }
 
 // stride is what the pauses of all profiles are multiples of.
@@ -18,9 +21,10 @@ const stride = 100 * time.Millisecond
 
 // InStep shortens a pause that begins at a time of day, so that it ends on a full tenth of a second. The heartbeats of
 // hosts whose clocks agree then come in batches: waking up for each costs a node more than answering it. A clock that
-// is wrong, or jumps, makes one heartbeat a little early and none late.
-func InStep(pause time.Duration, from time.Time) time.Duration {
-	if pause%stride != 0 {
+// is wrong, or jumps, makes one heartbeat a little early and none late. Hosts that are too few to be slowed down
+// keep their own rhythm.
+func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
+	if slower == 0 || pause%stride != 0 {
 		return pause
 	}
 	return pause - from.Sub(from.Truncate(stride))

@@ -27,8 +27,8 @@ func TestPace(t *testing.T) {
 		{what: "a mirror that may rest", slower: 900, mirror: true, vouched: true, rest: true, want: 5 * time.Second},
 		{what: "of more hosts", slower: 5000, mirror: true, vouched: true, rest: true, want: 7500 * ms},
 		{what: "and is about to be needed", slower: 1000, mirror: true, rest: true, want: 1300 * ms},
-		{what: "an answer is owed", owed: time.Millisecond, want: 800 * ms},
-		{what: "and two", owed: 1620 * ms, want: 800 * ms},
+		{what: "an answer is owed", owed: time.Millisecond, want: 810 * ms},
+		{what: "and two", owed: 1620 * ms, want: 810 * ms},
 		{what: "for long", owed: 4 * time.Second, want: 2 * time.Second},
 		{what: "for ever", owed: time.Hour, vouched: true, want: 3 * time.Second},
 	} {
@@ -59,7 +59,11 @@ func TestInStep(t *testing.T) {
 		{500 * ms, 0, 500 * ms}, {500 * ms, 2 * ms, 498 * ms}, {500 * ms, 399 * ms, 401 * ms},
 		{200 * ms, -time.Hour - ms, 101 * ms}, {250 * ms, 30 * ms, 250 * ms}, {50 * ms, 99 * ms, 50 * ms},
 	} {
-		if got := hold.InStep(test.pause, time.Unix(0, 0).Add(test.past)); got != test.want {
+		from := time.Unix(0, 0).Add(test.past)
+		if got := hold.InStep(test.pause, from, 0); got != test.pause {
+			t.Errorf("%v of one of few hosts becomes %v", test.pause, got)
+		}
+		if got := hold.InStep(test.pause, from, 900); got != test.want {
 			t.Errorf("%v from %v past the second: %v, want %v", test.pause, test.past, got, test.want)
 		}
 	}

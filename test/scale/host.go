@@ -193,7 +193,7 @@ func (h *host) pause(partner seen, owed time.Duration) time.Duration {
 	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
 		pause = pause.Truncate(heartbeat)
 	}
-	return hold.InStep(pause, h.last.Add(h.clockError))
+	return hold.InStep(pause, h.last.Add(h.clockError), h.slower)
 }
 
 func (h *host) primary(i *instance) bool { return i.says.Epoch > 0 && i.says.Primary == h.name }

@@ -99,10 +99,11 @@ func (s *session) reaches(ctx context.Context, address string) (net.Conn, error)
 	return conn, err
 }
 
-// callOne has one of the sessions that rest tried: of those that have not failed, or longest ago, that with the leader if
-// it is known; false: none rests. Called with mu held.
+// callOne has one of the sessions that rest tried: of those that have not failed, or longest ago, that with the leader
+// if it is known; false: none rests. Called with mu held.
 func (w *Witness) callOne() bool {
-	resting := slices.DeleteFunc(slices.Collect(maps.Values(w.sessions)), func(s *session) bool { return s.resting == nil })
+	resting := slices.Collect(maps.Values(w.sessions))
+	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.resting == nil })
 	if len(resting) == 0 {
 		return false
 	}

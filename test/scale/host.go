@@ -19,8 +19,8 @@ const (
 	clockError = 5 * time.Millisecond
 )
 
-// host is the agent of one host: the sessions are those of the real one (agent/link), its databases are always well, and
-// its partner is in the same process, so that they need no connection.
+// host is the agent of one host: the sessions are those of the real one (agent/link), its databases are always well,
+// and its partner is in the same process, so that they need no connection.
 type host struct {
 	name       string
 	number     int

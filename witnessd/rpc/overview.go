@@ -46,7 +46,7 @@ type rounds struct {
 // next is asked after a change of the ledger, and when a second is over.
 func (r *rounds) next(second bool, index uint64, sessions int, busy bool) (gather, everything bool) {
 	seconds := sessions / sessionsShown
-	if seconds <= 1 {
+	if seconds < 3 { // clients of smaller fleets rely on every second
 		return true, second
 	}
 	if !second {

@@ -54,7 +54,7 @@ func TestRounds(t *testing.T) {
 		busy         bool
 		gathers, all int // in a minute
 	}{
-		{1999, 1, true, 600, 60}, {10_000, 0, false, 6, 6}, {10_000, 1, false, 60, 6}, {10_000, 1, true, 3, 3},
+		{2999, 1, true, 600, 60}, {10_000, 0, false, 6, 6}, {10_000, 1, false, 60, 6}, {10_000, 1, true, 3, 3},
 	} {
 		var r rounds
 		gathers, all := 0, 0

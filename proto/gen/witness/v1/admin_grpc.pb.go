@@ -71,7 +71,7 @@ type AdminServiceClient interface {
 	// ListPairs returns all pairs that are not removed, by name.
 	ListPairs(ctx context.Context, in *ListPairsRequest, opts ...grpc.CallOption) (*ListPairsResponse, error)
 	// WatchPairs sends all pairs, then each change, and at least every second what the agents have reported.
-	// From 2,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
+	// From 3,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
 	// leader answers these late, both take up to twice that. A message comes every second all the same.
 	WatchPairs(ctx context.Context, in *WatchPairsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchPairsResponse], error)
 	// ExplainPair says what the witness would do with the pair now, and why not.
@@ -483,7 +483,7 @@ type AdminServiceServer interface {
 	// ListPairs returns all pairs that are not removed, by name.
 	ListPairs(context.Context, *ListPairsRequest) (*ListPairsResponse, error)
 	// WatchPairs sends all pairs, then each change, and at least every second what the agents have reported.
-	// From 2,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
+	// From 3,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
 	// leader answers these late, both take up to twice that. A message comes every second all the same.
 	WatchPairs(*WatchPairsRequest, grpc.ServerStreamingServer[WatchPairsResponse]) error
 	// ExplainPair says what the witness would do with the pair now, and why not.

@@ -97,7 +97,9 @@ func (w *Witness) left(s *session) {
 	defer w.mu.Unlock()
 	w.retire(s)
 	switch {
-	case s.resting != nil, w.slower > 0: // for a crowd, see failed
+	case s.resting != nil:
+	case w.slower > 0:
+		w.takeTime() // before the next Welcome comes; if it was the last session, failed calls another
 	case w.connected():
 		w.wakeWithin(wakeTime)
 	default:

@@ -3,13 +3,12 @@ package link
 import (
 	"time"
 
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-
 	"github.com/witnessd/witnessd/agent/hold"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // What makes one agent call a node mostly makes all of them do it: power is back, a node is lost, answers are late. A
-// handshake costs as much as twenty heartbeats, so an agent of a crowd that has a session takes its time with the next
+// handshake costs as much as many heartbeats, so an agent of a crowd that has a session takes its time with the next
 // one. All of this is called with Witness.mu held.
 
 // unhurried is a time within which all agents of a witness do something that costs it a handshake each: as much longer

@@ -83,7 +83,7 @@ func (w *Witness) connected() bool {
 // spare lets all sessions rest but those two, if they are good for anything. Called with mu held.
 func (w *Witness) spare() {
 	leader, reserve := w.two()
-	if !w.complete() || w.missed >= unanswered {
+	if leader == nil || reserve == nil || w.missed >= unanswered {
 		return
 	}
 	for _, s := range w.sessions {

@@ -204,15 +204,17 @@ func (e *Engine) whileRuns(ctx context.Context, r *run, limit time.Duration) (co
 		whole := cancel
 		ctx, cancel = bounded, func() { end(); whole() }
 	}
-	stop := cancel
-	e.background(func() {
+	watched := e.background(func() {
 		select {
 		case <-r.Gone:
 		case <-e.closing:
 		case <-ctx.Done():
 		}
-		stop()
+		cancel()
 	})
+	if !watched { // Work that was begun just before Close asks after it.
+		cancel()
+	}
 	return ctx, cancel
 }
 

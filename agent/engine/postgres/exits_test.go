@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
 // died waits for the news of a server's end, which comes without anybody's look.
@@ -66,6 +67,18 @@ func TestExits(t *testing.T) {
 	case exit := <-a.Exits():
 		t.Errorf("a stop that the agent asked for was delivered: %+v", exit)
 	default:
+	}
+}
+
+// TestNoWorkAfterClose: work in the background that gets its first turn when the engine is closed ends at once.
+func TestNoWorkAfterClose(t *testing.T) {
+	t.Parallel()
+	a := newHost(t, newBase(t), "a")
+	check(t, a.Engine.Close())
+	ctx, cancel := a.whileRuns(t.Context(), &run{Run: &process.Run{}}, 0)
+	defer cancel()
+	if ctx.Err() == nil {
+		t.Error("it may go on for as long as the server runs")
 	}
 }
 

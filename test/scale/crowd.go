@@ -122,19 +122,22 @@ func catchUp() {
 	}
 }
 
-// Leave ends agents, with all their connections.
-func (c *Crowd) Leave(places []int, _ *struct{}) error {
-	done := make(chan struct{})
+// Lose has hosts fall silent, all at once.
+func (c *Crowd) Lose(places []int, _ *struct{}) error {
 	for _, place := range places {
-		go func() {
-			c.hosts[place].leave()
-			done <- struct{}{}
-		}()
-	}
-	for range places {
-		<-done
+		c.hosts[place].lose()
 	}
 	return nil
+}
+
+// Leave loses hosts and ends their agents, one after the other: others in this process are to go on meanwhile.
+func (c *Crowd) Leave(places []int, _ *struct{}) error {
+	err := c.Lose(places, nil)
+	for _, place := range places {
+		c.hosts[place].leave()
+		catchUp()
+	}
+	return err
 }
 
 // Seen is what the hosts of a crowd are.
@@ -160,6 +163,9 @@ func (c *Crowd) See(_ struct{}, s *Seen) error {
 		}
 	}
 	s.Tally = c.books.read()
+	collections := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	metrics.Read(collections)
+	s.Tally[collected] = int(collections[0].Value.Uint64())
 	return nil
 }
 
@@ -227,6 +233,11 @@ func (all crowds) each(call func(n int, c crowd) error) error {
 		err = errors.Join(err, <-failed)
 	}
 	return err
+}
+
+// tell calls a method of each crowd with the places of a party.
+func (all crowds) tell(method string, who party) error {
+	return all.each(func(n int, c crowd) error { return c.Call(method, who[n], nil) })
 }
 
 // clean has all of them collect their garbage now.

@@ -21,7 +21,10 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// etcd does with leases of etcd what the agents do with the witness: as many of them, each with a connection of its own
+// mostLeases is how many leases etcd is given at most: it keeps each alive as often as the first.
+const mostLeases = 1000
+
+// etcd does with leases of etcd what the agents do with the witness: each with a connection of its own
 // to the leader, by mutual TLS, kept alive as often. Of etcd's API that needs three calls, whose messages are put
 // together here by hand: its client would bring its dependencies into this module.
 func (b *bench) etcd(ctx context.Context) error {
@@ -29,6 +32,9 @@ func (b *bench) etcd(ctx context.Context) error {
 	if err != nil {
 		fmt.Println("etcd: not installed, so there is nothing to compare with; apt-get install etcd-server")
 		return nil
+	}
+	if err := b.leave(b.everybody()); err != nil {
+		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	members, err := b.startMembers(ctx, program)
@@ -119,19 +125,22 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var kept atomic.Int64
-	granted, failed := make(chan struct{}), make(chan error, len(b.guests))
-	for _, g := range b.guests {
+	guests := b.guests[:min(len(b.guests), mostLeases)]
+	granted, failed := make(chan struct{}), make(chan error, len(guests))
+	for _, g := range guests {
 		work.Go(func() {
 			if err := g.keepLease(ctx, leader.client, &kept, granted); err != nil && ctx.Err() == nil {
 				failed <- err
 			}
 		})
 	}
-	for range b.guests {
+	for range guests {
 		select {
 		case <-granted:
 		case err := <-failed:
 			return err
+		case <-ctx.Done():
+			return ctx.Err()
 		case <-time.After(b.patience):
 			return errors.New("not every lease was granted in time")
 		}
@@ -157,9 +166,9 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	idle, empty := total(begun, bare)
 	cpu -= time.Duration(float64(idle) * wall.Seconds() / bare[0].at.Sub(begun[0].at).Seconds())
 	fmt.Printf("etcd for %.0f s: %.0f of %d leases kept alive a second\n", wall.Seconds(), float64(n)/wall.Seconds(),
-		2*len(b.guests))
+		2*len(guests))
 	fmt.Printf("  members: %s; %.0f µs for each time beyond idle members; %d KB for each lease\n", cores(before, after),
-		float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(b.guests)>>10)
+		float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(guests)>>10)
 	return nil
 }
 

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/witnessd/witnessd/agent/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // report says what the agents have counted during something, and how long it took from the instant that it returns.
@@ -27,6 +31,9 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	return err
 }
 
+// lookTime is the pause between two looks at all hosts, for each of them: a look takes a twentieth of it.
+const lookTime = 40 * time.Microsecond
+
 // await waits until so many hosts are counted.
 func (b *bench) await(ctx context.Context, who party, want int, count func(state) int) error {
 	for begun := time.Now(); ; {
@@ -37,7 +44,7 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 		case time.Since(begun) > b.patience:
 			return fmt.Errorf("%d of %d after %v", count(s), want, b.patience)
 		}
-		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Since(begun)/50)); err != nil {
+		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*lookTime)); err != nil {
 			return err
 		}
 	}
@@ -60,6 +67,9 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 
 // storm loses half of the primaries at once, and perhaps the leader while it promotes their mirrors.
 func (b *bench) storm(ctx context.Context, kill bool) error {
+	if err := b.settle(ctx); err != nil {
+		return err
+	}
 	seen, err := b.crowds.see()
 	if err != nil {
 		return err
@@ -69,21 +79,45 @@ func (b *bench) storm(ctx context.Context, kill bool) error {
 		lost[n] = slices.DeleteFunc(s.Primaries, func(place int) bool { return place%4 < 2 == kill }) // each time others
 	}
 	heirs := lost.partners()
+	var ends time.Time // the leases, at the latest
 	err = b.meanwhile(ctx, kill, lease+200*time.Millisecond, func(also string) error {
-		what := fmt.Sprintf("half of the primaries lost%s (%d), last promotion after the leases' end", also,
-			lost.size()*b.instances)
+		what := fmt.Sprintf("half of the primaries lost%s (%d), all mirrors know of their promotion, from the leases' end",
+			also, lost.size()*b.instances)
 		return b.report(what, func() (time.Time, error) {
-			ends := time.Now().Add(lease)
-			if err := b.leave(lost); err != nil {
+			ends = time.Now().Add(lease)
+			if err := b.crowds.tell("Crowd.Lose", lost); err != nil {
 				return ends, err
 			}
 			return ends, b.await(ctx, heirs, heirs.size(), func(s state) int { return s.primaries })
 		})
 	})
-	if err != nil {
+	if err == nil {
+		err = b.lastDecision(ctx, ends)
+	}
+	if err := errors.Join(err, b.leave(lost)); err != nil {
 		return err
 	}
 	return b.arrive(ctx, "they come back at once", lost, 0)
+}
+
+// lastDecision says how long after an instant the last promotion was decided, by the witness's records.
+func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
+	conn, err := b.dial(b.fleet.Nodes[0])
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	all, err := witnessv1.NewAdminServiceClient(conn).ListPairs(ctx, &witnessv1.ListPairsRequest{Stale: true},
+		grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return fmt.Errorf("read when the pairs were promoted: %w", err)
+	}
+	last := time.Duration(math.MinInt64)
+	for _, p := range all.GetPairs() {
+		last = max(last, p.GetEpochChanged().AsTime().Sub(since))
+	}
+	fmt.Printf("  the last one was decided after %.1f s\n", last.Seconds())
+	return nil
 }
 
 // comeBack has everybody leave and come back at once, as after a site's loss of power.

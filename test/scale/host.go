@@ -99,14 +99,22 @@ func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// leave ends it, with all its connections.
+// lose has the host fall silent. Like one that has lost its power it closes no connection.
+func (h *host) lose() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.link != nil {
+		h.link, h.lostAt = nil, time.Now()
+		time.AfterFunc(lease, h.partner.say) // a mirror speaks when its promise ends
+	}
+}
+
+// leave ends the agent of a lost host, with all its connections.
 func (h *host) leave() {
 	h.mu.Lock()
 	h.stop()
-	h.link, h.lostAt = nil, time.Now()
 	ended := h.ended
 	h.mu.Unlock()
-	time.AfterFunc(lease, h.partner.say) // a mirror speaks when its promise ends
 	<-ended
 }
 
@@ -187,8 +195,11 @@ func (h *host) owed(now time.Time) (longest time.Duration) {
 func (h *host) pause(partner seen, owed time.Duration) time.Duration {
 	pause := heartbeat
 	if i := &h.instances[0]; i.says.Timing.Heartbeat != 0 {
-		t, hears := i.says.Timing, partner.heard && (partner.follows || !h.primary(i))
-		pause = t.Pace(h.slower, owed, t.Room(h.primary(i), hears, h.rest))
+		s := hold.Standing{Serves: h.primary(i), Calm: partner.heard, Rests: h.rest}
+		if s.Serves {
+			s.Calm = partner.follows || i.says.Right == hold.RightSole
+		}
+		pause = i.says.Timing.Pace(h.slower, owed, s)
 	}
 	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
 		pause = pause.Truncate(heartbeat)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -32,6 +33,7 @@ func main() {
 	flag.IntVar(&b.pace, "pace", 200, "how many agents a second come at first; 0: all at once")
 	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "how long to wait for the witness to get over anything")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
+	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
 	crowd := flag.Bool("crowd", false, "be some of the agents, and do what is said on the standard input")
 	flag.Parse()
 	err := error(nil)
@@ -51,6 +53,7 @@ type bench struct {
 	pace, instances int
 	patience        time.Duration
 	programs        string
+	without         string
 
 	fleet  *fleet.Fleet
 	guests []Guest // those of a pair beside each other
@@ -60,33 +63,69 @@ type bench struct {
 	bare  int // their memory then
 }
 
+// step is something that befalls the witness when all agents have come.
+type step struct {
+	name string
+	run  func(context.Context) error
+}
+
+func (b *bench) steps() []step {
+	return []step{
+		{"return", func(ctx context.Context) error { return b.comeBack(ctx, false) }},
+		{"steady", b.steadily},
+		{"screens", b.watched},
+		{"storm", func(ctx context.Context) error { return b.storm(ctx, false) }},
+		{"storm-kill", func(ctx context.Context) error { return b.storm(ctx, true) }},
+		{"return-kill", func(ctx context.Context) error { return b.comeBack(ctx, true) }},
+		{"etcd", b.etcd},
+	}
+}
+
+func (b *bench) stepNames() (names []string) {
+	for _, s := range b.steps() {
+		names = append(names, s.name)
+	}
+	return names
+}
+
 func (b *bench) run(ctx context.Context, pairs int) error {
+	steps := b.steps()
+	for _, name := range strings.FieldsFunc(b.without, func(c rune) bool { return c == ',' }) {
+		if !slices.Contains(b.stepNames(), name) {
+			return fmt.Errorf("-without: there is no step %q; there are %s", name, strings.Join(b.stepNames(), ", "))
+		}
+		steps = slices.DeleteFunc(steps, func(s step) bool { return s.name == name })
+	}
 	var err error
 	if b.fleet, err = fleet.Start(ctx, fleet.Options{Engine: "demo", Programs: b.programs, Log: os.Stdout}); err != nil {
 		return err
 	}
 	defer b.fleet.Close()
-	for _, step := range []func() error{
-		func() error { return b.create(ctx, min(10, pairs)) },
-		func() error { return b.rest(ctx) },
-		func() error { return b.create(ctx, pairs) },
-		func() error { return b.rest(ctx) },
-		func() error { return b.invite(ctx) },
-		func() error { return b.arrive(ctx, "agents have come", b.everybody(), b.pace) },
-		func() error { return b.comeBack(ctx, false) },
-		func() error { return b.settle(ctx) },
-		func() error { return b.watch(ctx, "steady", b.steady) },
-		func() error { return b.watched(ctx) },
-		func() error { return b.storm(ctx, false) },
-		func() error { return b.storm(ctx, true) },
-		func() error { return b.comeBack(ctx, true) },
-		func() error { return b.verdict() },
-	} {
-		if err := step(); err != nil {
+	if err := b.begin(ctx, pairs); err != nil {
+		return err
+	}
+	for _, s := range steps {
+		if err := s.run(ctx); err != nil {
 			return err
 		}
 	}
-	return b.etcd(ctx)
+	return b.verdict()
+}
+
+// begin makes the pairs, and has their agents come.
+func (b *bench) begin(ctx context.Context, pairs int) error {
+	for _, n := range []int{min(10, pairs), pairs} {
+		if err := b.create(ctx, n); err != nil {
+			return err
+		}
+		if err := b.rest(ctx); err != nil {
+			return err
+		}
+	}
+	if err := b.invite(ctx); err != nil {
+		return err
+	}
+	return b.arrive(ctx, "agents have come", b.everybody(), b.pace)
 }
 
 // verdict ends the agents, and fails if any of all this has cost a pair its service.
@@ -152,9 +191,7 @@ func (b *bench) createPair(ctx context.Context, admin witnessv1.AdminServiceClie
 	return err
 }
 
-func (b *bench) leave(who party) error {
-	return b.crowds.each(func(n int, c crowd) error { return c.Call("Crowd.Leave", who[n], nil) })
-}
+func (b *bench) leave(who party) error { return b.crowds.tell("Crowd.Leave", who) }
 
 func (b *bench) everybody() party {
 	all := make(party, len(b.crowds))

@@ -12,10 +12,11 @@ import (
 
 // What agents count.
 const (
-	lapsed  = iota // leases of the witness, under a primary that needs one
-	stopped        // of them, those that no mirror made up for
-	moved          // promotions beside a primary that was there
-	calls          // connections that were opened
+	lapsed    = iota // leases of the witness, under a primary that needs one
+	stopped          // of them, those that no mirror made up for
+	moved            // promotions beside a primary that was there
+	calls            // connections that were opened
+	collected        // times that a process of agents stood still for its garbage, which lets leases lapse by itself
 	kinds
 )
 
@@ -30,8 +31,12 @@ func (t Tally) plus(other Tally, times int) Tally {
 }
 
 func (t Tally) String() string {
-	return fmt.Sprintf("%d leases lapsed, %d primaries stopped, %d false failovers, %d connections opened",
+	text := fmt.Sprintf("%d leases lapsed, %d primaries stopped, %d false failovers, %d connections opened",
 		t[lapsed], t[stopped], t[moved], t[calls])
+	if t[collected] > 0 {
+		text += fmt.Sprintf("; the agents' processes collected garbage %d times", t[collected])
+	}
+	return text
 }
 
 // books are what all agents have noticed.

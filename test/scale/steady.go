@@ -71,13 +71,21 @@ func (b *bench) calm(ctx context.Context) error {
 
 // settle waits until the agents have opened their second sessions.
 func (b *bench) settle(ctx context.Context) error {
-	if err := b.calm(ctx); err != nil {
+	want := len(b.guests) * 99 / 100
+	if now, err := b.crowds.state(nil); err != nil || now.reserves >= want {
 		return err
 	}
-	err := b.report("99 % of the agents have their reserves", func() (time.Time, error) {
-		return time.Now(), b.await(ctx, nil, len(b.guests)*99/100, func(s state) int { return s.reserves })
+	return b.report("99 % of the agents have their reserves", func() (time.Time, error) {
+		return time.Now(), b.await(ctx, nil, want, func(s state) int { return s.reserves })
 	})
-	return errors.Join(err, b.calm(ctx))
+}
+
+// steadily measures what goes on for ever.
+func (b *bench) steadily(ctx context.Context) error {
+	if err := errors.Join(b.settle(ctx), b.calm(ctx)); err != nil {
+		return err
+	}
+	return b.watch(ctx, "steady", b.steady)
 }
 
 // watch measures the steady state.
@@ -141,7 +149,11 @@ func (b *bench) show(ctx context.Context, n *fleet.Node) error {
 
 func scrape(ctx context.Context, n *fleet.Node) error {
 	for {
-		answer, err := http.Get("http://" + n.HTTP + "/metrics")
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTP+"/metrics", nil)
+		if err != nil {
+			return err
+		}
+		answer, err := http.DefaultClient.Do(request)
 		if err != nil {
 			return err
 		}

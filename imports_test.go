@@ -170,7 +170,7 @@ var table = []row{
 	},
 	{
 		packages: "witnessd", ours: []string{"witnessd/...", "proto/console", "raftstore", publicAPI, "proto/identity/...", typedFiles, places},
-		libs: []string{grpc, protobuf, prometheus, yaml, systemd, age, goTeam},
+		libs: []string{grpc, protobuf, prometheus, "github.com/prometheus/client_model/go", yaml, systemd, age, goTeam},
 		why:  "it puts the parts of the witness together; it knows nothing of databases",
 	},
 

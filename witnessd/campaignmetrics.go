@@ -53,7 +53,7 @@ func (m campaignMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	drills := 0
-	for _, r := range m.node.ledger.Pairs() {
+	for r := range m.node.ledger.All() {
 		if r.Drill != nil {
 			drills++
 		}

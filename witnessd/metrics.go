@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/witnessd/witnessd/proto/identity/admission"
 	"github.com/witnessd/witnessd/raftstore"
@@ -111,7 +112,7 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 	for _, state := range arbiter.States() {
 		counts[state] = 0
 	}
-	for _, r := range p.node.ledger.Pairs() {
+	for r := range p.node.ledger.All() {
 		counts[arbiter.State(r)]++
 	}
 	for state, n := range counts {
@@ -124,11 +125,11 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 // get answers by this node, and else 503.
 func (n *Node) httpServer(m *metrics) *http.Server {
 	mux := http.NewServeMux()
-	pairs := newPairMetrics()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
-		now := prometheus.NewRegistry()
-		now.MustRegister(pairs.of(r.Context(), n.rpc))
-		promhttp.HandlerFor(prometheus.Gatherers{n.registry, now}, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+		promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+			own, err := n.registry.Gather()
+			return append(own, gatherPairs(r.Context(), n.rpc)...), err
+		}), promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		if !n.rpc.Ready() {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -19,27 +19,45 @@ const onlyLeader = "Only the leader shows it: scrape all nodes."
 
 // pairMetrics are made at each scrape of the leader from what `witnessctl pair list` shows. Only the leader hears the
 // agents, so only it has them: a follower that repeated them would make each pair count three times.
+//
+// They are made in the form in which they are written out. A registry would check, hash and sort each of the 17 series
+// of each of thousands of pairs, and leases lapse while that garbage is collected.
 type pairMetrics struct {
-	pairs []*witnessv1.Pair
-	nodes []*witnessv1.SharedPlace
-
-	armed, ready, blocked, held, lag        *prometheus.Desc // of a pair
-	rto, rpo, outage, loss                  *prometheus.Desc // its targets, and what a failover would cost
-	since, lasted, lost                     *prometheus.Desc // its last change of primary
-	drilled, drillDone                      *prometheus.Desc // its last drill
-	shared, nodesShared                     *prometheus.Desc // what both hosts, and what nodes, may be lost with
-	primary, heard, serving, fence, restart *prometheus.Desc // of each of its hosts
+	armed, ready, blocked, held, lag        *family // of a pair
+	rto, rpo, outage, loss                  *family // its targets, and what a failover would cost
+	since, lasted, lost                     *family // its last change of primary
+	drilled, drillDone                      *family // its last drill
+	shared, nodesShared                     *family // what both hosts, and what nodes, may be lost with
+	primary, heard, serving, fence, restart *family // of each of its hosts
 }
 
+// family is the series of one gauge.
+type family dto.MetricFamily
+
+func newFamily(name, help string) *family {
+	return &family{Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum()}
+}
+
+// add takes labels in the order of their names. Series share them.
+func (f *family) add(value float64, labels []*dto.LabelPair) {
+	series := &struct { // one piece of garbage instead of three
+		metric dto.Metric
+		gauge  dto.Gauge
+		value  float64
+	}{value: value}
+	series.metric.Label, series.metric.Gauge, series.gauge.Value = labels, &series.gauge, &series.value
+	f.Metric = append(f.Metric, &series.metric)
+}
+
+func label(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &name, Value: &value} }
+
 func newPairMetrics() *pairMetrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("witnessd_pair_"+name, help+" "+onlyLeader, append([]string{"pair"}, labels...), nil)
-	}
+	desc := func(name, help string) *family { return newFamily("pair_"+name, help) }
 	return &pairMetrics{
 		armed: desc("armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
 		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now."),
 		blocked: desc("failover_blocked_info",
-			"1 for the first reason why the pair would not fail over; absent while it would.", "reason"),
+			"1 for the first reason why the pair would not fail over; absent while it would."),
 		held: desc("commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
 			"absent while that is not known."),
 		lag: desc("lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
@@ -60,73 +78,66 @@ func newPairMetrics() *pairMetrics {
 		drillDone: desc("drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
 			"first and while one is under way."),
 		shared: desc("shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
-			"a site is none.", "place"),
-		nodesShared: prometheus.NewDesc("witnessd_shared_place_info", "1 for each place that several nodes are in and may "+
-			"be lost with; a site only if the nodes at others could not decide. "+onlyLeader, []string{"place"}, nil),
-		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror.", "host"),
-		heard:   desc("host_heard", "1 if the host's agent was heard within one lease.", "host"),
+			"a site is none."),
+		nodesShared: newFamily("shared_place_info", "1 for each place that several nodes are in and may "+
+			"be lost with; a site only if the nodes at others could not decide."),
+		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
+		heard:   desc("host_heard", "1 if the host's agent was heard within one lease."),
 		serving: desc("host_serving", "1 if clients may write there as primary; absent while the host "+
-			"is not heard.", "host"),
-		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word.",
-			"host", "level"),
+			"is not heard."),
+		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
 		restart: desc("host_restart_pending_settings",
-			"Settings that wait for a restart of the host's database, by its last word.", "host"),
+			"Settings that wait for a restart of the host's database, by its last word."),
 	}
 }
 
-// of is the metrics of one scrape; none if this node does not lead, or cannot be sure that it does.
-func (m *pairMetrics) of(ctx context.Context, s *rpc.Server) prometheus.Collector {
+// gatherPairs is the metrics of one scrape; none if this node does not lead, or cannot be sure that it does.
+func gatherPairs(ctx context.Context, s *rpc.Server) (gathered []*dto.MetricFamily) {
 	ctx, cancel := context.WithTimeout(ctx, pairPatience)
 	defer cancel()
-	now := *m
-	var err error
-	if now.pairs, err = s.Pairs(ctx); err == nil {
-		now.nodes = s.SharedPlaces(ctx)
+	pairs, err := s.Pairs(ctx)
+	if err != nil {
+		return nil
 	}
-	return &now
-}
-
-// Describe implements prometheus.Collector.
-func (m *pairMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
+	m := newPairMetrics()
+	told := map[string]bool{} // racks of two sites may have one name
+	for _, shared := range s.SharedPlaces(ctx) {
+		if !told[shared.GetPlace()] {
+			m.nodesShared.add(1, []*dto.LabelPair{label("place", shared.GetPlace())})
+		}
+		told[shared.GetPlace()] = true
+	}
+	for p := range pairs {
+		name := label("pair", p.GetName())
+		m.pair(name, p)
+		for _, h := range p.GetHosts() {
+			m.host(name, p, h)
+		}
+	}
+	for _, f := range []*family{
 		m.armed, m.ready, m.blocked, m.held, m.lag, m.rto, m.rpo, m.outage, m.loss, m.since, m.lasted, m.lost,
 		m.drilled, m.drillDone, m.shared, m.nodesShared, m.primary, m.heard, m.serving, m.fence, m.restart,
 	} {
-		ch <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (m *pairMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, p := range m.pairs {
-		m.pair(ch, p)
-		for _, h := range p.GetHosts() {
-			m.host(ch, p, h)
+		if len(f.Metric) > 0 {
+			gathered = append(gathered, (*dto.MetricFamily)(f))
 		}
 	}
-	told := map[string]bool{} // racks of two sites may have one name
-	for _, s := range m.nodes {
-		if !told[s.GetPlace()] {
-			ch <- prometheus.MustNewConstMetric(m.nodesShared, prometheus.GaugeValue, 1, s.GetPlace())
-		}
-		told[s.GetPlace()] = true
-	}
+	return gathered
 }
 
-func (m *pairMetrics) pair(ch chan<- prometheus.Metric, p *witnessv1.Pair) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{p.GetName()}, labels...)...)
-	}
+func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {
+	labels := []*dto.LabelPair{name}
+	gauge := func(f *family, v float64) { f.add(v, labels) }
 	gauge(m.armed, flag(p.GetStage() == witnessv1.Stage_STAGE_READY && p.GetRight() == witnessv1.Right_RIGHT_LEASED &&
 		p.GetMode() == witnessv1.Mode_MODE_AUTOMATIC))
 	gauge(m.ready, flag(p.GetFailoverReady()))
 	if why := p.GetFailoverBlocked(); why != nil {
-		gauge(m.blocked, 1, why.GetReason())
+		m.blocked.add(1, []*dto.LabelPair{name, label("reason", why.GetReason())})
 	}
 	// told leaves out what is not known at all; what is at least so much counts.
-	told := func(d *prometheus.Desc, v *durationpb.Duration, open bool) {
+	told := func(f *family, v *durationpb.Duration, open bool) {
 		if v.AsDuration() > 0 || !open {
-			gauge(d, v.AsDuration().Seconds())
+			gauge(f, v.AsDuration().Seconds())
 		}
 	}
 	told(m.rto, p.GetPolicy().GetRto(), false)
@@ -142,7 +153,7 @@ func (m *pairMetrics) pair(ch chan<- prometheus.Metric, p *witnessv1.Pair) {
 		}
 	}
 	for _, place := range p.GetSharedPlaces() {
-		gauge(m.shared, 1, place)
+		m.shared.add(1, []*dto.LabelPair{name, label("place", place)})
 	}
 	if c := p.GetCost(); c != nil {
 		gauge(m.since, float64(c.GetAt().AsTime().UnixMilli())/1000)
@@ -164,19 +175,17 @@ func (m *pairMetrics) pair(ch chan<- prometheus.Metric, p *witnessv1.Pair) {
 	}
 }
 
-func (m *pairMetrics) host(ch chan<- prometheus.Metric, p *witnessv1.Pair, h *witnessv1.HostState) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v,
-			append([]string{p.GetName(), h.GetHost()}, labels...)...)
-	}
-	gauge(m.primary, flag(h.GetHost() == p.GetPrimary()))
-	gauge(m.heard, flag(h.GetFresh()))
+func (m *pairMetrics) host(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.HostState) {
+	host := label("host", h.GetHost())
+	labels := []*dto.LabelPair{host, name}
+	m.primary.add(flag(h.GetHost() == p.GetPrimary()), labels)
+	m.heard.add(flag(h.GetFresh()), labels)
 	if h.GetFresh() {
-		gauge(m.serving, flag(h.GetReport().GetServing()))
+		m.serving.add(flag(h.GetReport().GetServing()), labels)
 	}
 	if h.GetHeard() {
-		gauge(m.fence, 1, fenceLevel(h.GetReport().GetFenceLevel()))
-		gauge(m.restart, float64(len(h.GetReport().GetShared().GetRestartPending())))
+		m.fence.add(1, []*dto.LabelPair{host, label("level", fenceLevel(h.GetReport().GetFenceLevel())), name})
+		m.restart.add(float64(len(h.GetReport().GetShared().GetRestartPending())), labels)
 	}
 }
 

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sort"
@@ -66,12 +67,18 @@ func (l *Ledger) PairByName(name string) (pair.Record, bool) {
 
 // Pairs returns the live pairs by name.
 func (l *Ledger) Pairs() []pair.Record {
-	entries := l.entries()
-	records := make([]pair.Record, len(entries))
-	for i, e := range entries {
-		records[i] = e.record
+	return slices.AppendSeq(make([]pair.Record, 0, l.Count()), l.All())
+}
+
+// All is Pairs for who only goes through them: it makes no copy of thousands.
+func (l *Ledger) All() iter.Seq[pair.Record] {
+	return func(yield func(pair.Record) bool) {
+		for _, e := range l.entries() {
+			if !yield(e.record) {
+				return
+			}
+		}
 	}
-	return records
 }
 
 // entries holds the lock only for as long as it takes to copy pointers.

@@ -170,7 +170,7 @@ func warn(r Record, w Watch, now Instant) (Watch, Note) {
 	takes, automatic := outage(r, w, now), r.Mode == ModeAutomatic
 	lost, _ := loss(r, w)
 	// Without a failover only the time counts that is over already.
-	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
+	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || MayFailOverOnLoss(r, w, now))
 	if w.risks[0].follow(automatic && long, now) {
 		text := "a failover would take about %v, and the RTO is %v"
 		if gone := unserved(r, w, now); gone > r.Policy.RTO {

@@ -21,8 +21,8 @@ func mayFailOver(r Record, w Watch, now Instant) bool {
 	return !q.no
 }
 
-// mayFailOverOnLoss says whether everything holds that does not depend on the primary being lost.
-func mayFailOverOnLoss(r Record, w Watch, now Instant) bool {
+// MayFailOverOnLoss says whether everything holds that does not depend on the primary being lost.
+func MayFailOverOnLoss(r Record, w Watch, now Instant) bool {
 	q := inquiry{brief: true}
 	q.failover(r, w, now)
 	return !q.noOnLoss

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -178,7 +179,7 @@ func (a adminService) ListPairs(
 	m := &witnessv1.ListPairsResponse{}
 	if req.GetStale() {
 		m.AsOf = a.asOf(true)
-		for _, r := range a.ledger.Pairs() {
+		for r := range a.ledger.All() {
 			if !a.mayTouch(callerOf(ctx), r.ID) {
 				continue
 			}
@@ -202,21 +203,19 @@ func (a adminService) ListPairs(
 	return m, nil
 }
 
-// Pairs are all pairs as ListPairs shows them. It is an error if this node does not lead.
-func (s *Server) Pairs(ctx context.Context) ([]*witnessv1.Pair, error) {
-	t, err := s.term()
+// Pairs are all pairs as ListPairs shows them, each made when its turn comes. It is an error if this node does not lead.
+func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
+	all, err := s.look(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	all, err := t.Look(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	pairs := make([]*witnessv1.Pair, 0, len(all))
-	for _, l := range all {
-		pairs = append(pairs, s.shown(l, nil))
-	}
-	return pairs, nil
+	return func(yield func(*witnessv1.Pair) bool) {
+		for i := range all {
+			if !yield(s.shown(all[i], nil)) {
+				return
+			}
+		}
+	}, nil
 }
 
 // ExplainPair answers every question that the pair raises now.

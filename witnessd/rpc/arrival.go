@@ -124,7 +124,7 @@ func (s *Server) acquaintances(ctx context.Context) map[string]*acquaintance {
 			of(string(host)).present = true
 		}
 	}
-	for _, r := range s.ledger.Pairs() {
+	for r := range s.ledger.All() {
 		for _, m := range r.Members {
 			if m.Engine != "" {
 				a := of(string(m.Host))

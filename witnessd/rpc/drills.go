@@ -38,7 +38,7 @@ func (a adminService) ExplainDrill(
 func (s *Server) drillVerdict(ctx context.Context, one arbiter.Live) pair.Verdict {
 	v := pair.DrillVerdict(one.Record, one.Watch, one.Now)
 	var clash *pair.Refusal
-	for _, r := range s.ledger.Pairs() {
+	for r := range s.ledger.All() {
 		if r.Drill != nil && r.ID != one.Record.ID && clash == nil {
 			if clash = one.Record.Clash(r); clash != nil && !s.mayTouch(callerOf(ctx), r.ID) {
 				clash.Detail = "another pair is being drilled there"
@@ -134,7 +134,7 @@ func (s *Server) KeepWindows(ctx context.Context) {
 			return r.Drilled
 		}
 		var due []pair.Record
-		for _, r := range s.ledger.Pairs() {
+		for r := range s.ledger.All() {
 			opened, open := r.Policy.Drills.Opened(now)
 			if !open || last(r) >= opened || r.Drill != nil {
 				delete(said, r.ID)

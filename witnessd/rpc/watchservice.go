@@ -283,7 +283,7 @@ func (s *Server) procedure(ctx context.Context, id string) (*witnessv1.Procedure
 
 // procedureOf finds the pair of a procedure, and the event of its end if there is one.
 func (s *Server) procedureOf(id string) (record pair.Record, ended ledger.Event) {
-	for _, r := range s.ledger.Pairs() {
+	for r := range s.ledger.All() {
 		if r.Procedure != nil && r.Procedure.ID == id || r.Last != nil && r.Last.Procedure.ID == id {
 			return r, ended
 		}

@@ -280,7 +280,11 @@ func (t *Term) nudge(id pair.HostID) {
 		return
 	}
 	if i := slices.IndexFunc(h.sessions, func(s *session) bool { return s.order == h.by }); i >= 0 && t.slower() > 0 {
-		waits := func(r Report) bool { return r.Said.Request != pair.RequestNone || len(r.Hooks) > 0 }
+		waits := func(r Report) bool {
+			ps := h.find(id, &r)
+			return len(r.Hooks) > 0 || ps != nil && r.Said.Request != pair.RequestNone &&
+				r.Said.RequestRevision == ps.record.Revision // else the answer is news, and the agent speaks by itself
+		}
 		if s := h.sessions[i]; s.waits == 0 || slices.ContainsFunc(h.said, waits) {
 			s.out.Nudge()
 		}

@@ -12,8 +12,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
 	for _, at := range [...]Instant{
 		w.LeaseUntil,
-		w.Seen[0].At.Add(r.Policy.Lease), w.Seen[1].At.Add(r.Policy.Lease), // fresh
-		w.seen(r, r.Mirror).At.Add(w.silence(r, r.Mirror, now)),
+		w.seen(r, r.Primary).At.Add(r.Policy.Lease), w.seen(r, r.Mirror).At.Add(w.silence(r, r.Mirror, now)), // fresh
 		w.ReleasedAt.Add(r.LongestLease),
 		w.idleSince.Add(r.Policy.PromoteTimeout),
 		w.agreedSince.Add(r.LongestLease),

@@ -35,7 +35,7 @@ type beat struct {
 	unknown  map[string]unknownPair // pairs that name an instance this agent does not have
 	told     bool                   // the operator was told that the host is in no pair
 	slower   int                    // percent, as the witness asked last
-	rest     bool                   // see Timing.Room, as the witness said last
+	rest     bool                   // see hold.Standing, as the witness said last
 	refused  map[string]string      // by endpoint: why the session is refused
 }
 

@@ -2,13 +2,25 @@ package hold
 
 import "time"
 
+// Standing is what the pace of a host's heartbeats depends on in one pair.
+type Standing struct {
+	Serves bool // it is the primary, or about to be
+	Calm   bool // no client depends on the witness: its partner vouches for it or is heard, or its right is sole
+	Rests  bool // the witness takes its primary's word for it
+}
+
 // Pace is how long a host waits from one heartbeat to the next. The witness may ask for them to come slower by so
 // many percent, as far as the host has room for that. One that has owed an answer for a while has too much to do, and
-// whoever goes on asking gives it more.
-func (t Timing) Pace(slower int, owed, room time.Duration) time.Duration {
-	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, room)
-	if owed > 0 { // a little sooner, so that the answer to the third comes in time
-		pause = max(t.third()*9/10, pause/2, min(owed/2, t.Lease))
+// whoever goes on asking gives it more. So a calm host of a crowd leaves that to those whose clients wait.
+func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
+	slowed := func(d time.Duration) time.Duration { return d + d*time.Duration(slower)/100 }
+	pause := min(slowed(t.Heartbeat), t.room(s))
+	if owed > 0 {
+		again := t.third() * 9 / 10 // a little sooner, so that the answer to the third comes in time
+		if s.Calm {
+			again = min(slowed(again), t.Lease)
+		}
+		pause = max(again, pause/2, min(owed/2, t.Lease))
 	}
 	if slower > 0 { // see InStep
 		pause = pause.Truncate(stride)
@@ -32,19 +44,18 @@ func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
 
 func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }
 
-// Room is how long a host can do without a heartbeat. Two lost ones in a row end no service, as by every policy. After
-// one a primary whose mirror vouches for it still has its lease, and a mirror is still heard once in each. One that
-// does not hear its primary is about to be needed. The others may rest for longer if the witness takes their
-// primaries' word for them.
-func (t Timing) Room(serves, hearsPartner, rest bool) time.Duration {
+// room is how long a host can do without a heartbeat. Two lost ones in a row end no service, as by every policy. A
+// calm primary keeps its lease if its answers come within two fifths of one, and a mirror is heard once in each. One that
+// does not hear its primary is about to be needed.
+func (t Timing) room(s Standing) time.Duration {
 	switch {
-	case serves && !hearsPartner:
+	case s.Serves && !s.Calm:
 		return t.third()
-	case serves:
+	case s.Serves:
 		return (t.Lease - t.Guard) * 3 / 5
-	case !hearsPartner:
+	case !s.Calm:
 		return (t.Lease - t.Guard) / 2
-	case rest:
+	case s.Rests:
 		return min(t.Lease*5/2, longestRest)
 	default:
 		return min(t.Lease*3/5, longestRest)
@@ -57,9 +68,10 @@ const longestRest = 7500 * time.Millisecond
 // Pace is that of this host now. A primary's mirror has to vouch for it for a while yet. One that is about to serve
 // needs its lease as much as one that does.
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {
-	t, serves, hears := s.File.Timing, s.serving(now) || s.primary(), s.hearsPartner(now)
-	if serves {
-		hears = s.partnerLease.Sub(now) > t.Lease/2
+	t, standing := s.File.Timing, Standing{Serves: s.serving(now) || s.primary(), Calm: s.hearsPartner(now), Rests: rest}
+	if standing.Serves {
+		_, endless, _ := s.ServeUntil(now)
+		standing.Calm = endless || s.partnerLease.Sub(now) > t.Lease/2
 	}
-	return t.Pace(slower, owed, t.Room(serves, hears, rest))
+	return t.Pace(slower, owed, standing)
 }

@@ -21,18 +21,23 @@ func TestPace(t *testing.T) {
 		{what: "the policy's", want: 500 * ms},
 		{what: "slower", slower: 40, want: 700 * ms},
 		{what: "with room for two lost ones", slower: 1000, want: 900 * ms},
-		{what: "with room for one", slower: 1000, vouched: true, want: 1600 * ms},
+		{what: "a calm primary", slower: 1000, vouched: true, want: 1600 * ms},
 		{what: "a mirror without its primary", slower: 1000, mirror: true, want: 1300 * ms},
 		{what: "a mirror", slower: 1000, mirror: true, vouched: true, want: 1800 * ms},
 		{what: "a mirror that may rest", slower: 900, mirror: true, vouched: true, rest: true, want: 5 * time.Second},
 		{what: "of more hosts", slower: 5000, mirror: true, vouched: true, rest: true, want: 7500 * ms},
 		{what: "and is about to be needed", slower: 1000, mirror: true, rest: true, want: 1300 * ms},
 		{what: "an answer is owed", owed: time.Millisecond, want: 810 * ms},
+		{what: "to one of few that is calm", owed: time.Millisecond, vouched: true, want: 810 * ms},
+		{what: "to one of many", slower: 900, owed: time.Millisecond, want: 800 * ms},
+		{what: "to one of some more that is calm", slower: 50, owed: time.Millisecond, vouched: true, want: 1200 * ms},
+		{what: "to one of many that is calm", slower: 900, owed: time.Millisecond, vouched: true, want: 3 * time.Second},
 		{what: "and two", owed: 1620 * ms, want: 810 * ms},
 		{what: "for long", owed: 4 * time.Second, want: 2 * time.Second},
 		{what: "for ever", owed: time.Hour, vouched: true, want: 3 * time.Second},
 	} {
-		if got := timing.Pace(test.slower, test.owed, timing.Room(!test.mirror, test.vouched, test.rest)); got != test.want {
+		standing := hold.Standing{Serves: !test.mirror, Calm: test.vouched, Rests: test.rest}
+		if got := timing.Pace(test.slower, test.owed, standing); got != test.want {
 			t.Errorf("%s: %v, want %v", test.what, got, test.want)
 		}
 	}
@@ -40,14 +45,11 @@ func TestPace(t *testing.T) {
 		{Heartbeat: 200 * ms, Lease: time.Second, Guard: 250 * ms}, timing,
 		{Heartbeat: 2 * time.Second, Lease: 12 * time.Second, Guard: 500 * ms},
 	} {
-		again := p.Pace(0, 1, 0)
-		if third := p.Pace(1000, 0, p.Room(true, false, true)) + 2*again; third > (p.Lease-p.Guard)*19/20 {
+		primary, mirror := hold.Standing{Serves: true}, hold.Standing{}
+		if third := p.Pace(1000, 0, primary) + 2*p.Pace(1000, 1, primary); third > (p.Lease-p.Guard)*19/20 {
 			t.Errorf("%+v: the next heartbeat after two lost ones comes after %v", p, third)
 		}
-		if second := p.Pace(1000, 0, p.Room(true, true, true)) + again; second > (p.Lease-p.Guard)*19/20 {
-			t.Errorf("%+v: a primary's next heartbeat after a lost one comes after %v", p, second)
-		}
-		if second := p.Pace(1000, 0, p.Room(false, true, false)) + again; second > p.Lease*19/20 {
+		if second := p.Pace(1000, 0, mirror) + p.Pace(1000, 1, mirror); second > p.Lease*19/20 {
 			t.Errorf("%+v: a mirror's next heartbeat after a lost one comes after %v", p, second)
 		}
 	}

@@ -43,6 +43,17 @@ func (w *Witness) takeTime() {
 // enough says whether that while lasts.
 func (w *Witness) enough() bool { return now().Before(w.content) && w.connected() }
 
+// yieldFrom is the number of hosts, as Answer.Slower, above which a witness cannot hear all of them anew within a lease.
+const yieldFrom = 400
+
+// yield has a calm host keep silent after it has lost the session that it used, until it is nudged. So have thousands,
+// mostly with the leader, and the next one has to hear first those whose service ends with their lease. It nudges the
+// others as it has time; the while is for a host that has lost its session alone.
+func (w *Witness) yield() {
+	while := time.Duration(max(0, w.slower-yieldFrom)) * time.Second / 100
+	w.yields = now().Add(while + w.share(while))
+}
+
 // heard takes note of what an answer says of the witness's load.
 func (w *Witness) heard(slower int) {
 	if w.slower = slower; slower == 0 && w.enough() { // there are fewer hosts than its Welcome made believe

@@ -142,3 +142,43 @@ func TestCrowdBearsSilence(t *testing.T) {
 		})
 	}
 }
+
+// TestCrowdYields: of the thousands that lose their leader together, those whose clients wait are heard first.
+func TestCrowdYields(t *testing.T) {
+	calm := hold.Report{Epoch: 1, HearsPartner: true}
+	for name, test := range map[string]struct {
+		report   hold.Report
+		nudged   bool
+		from, to time.Duration
+	}{
+		"without a partner": {report: hold.Report{Epoch: 1}},
+		"calm":              {report: calm, from: 5 * time.Second, to: 11 * time.Second},
+		"calm and nudged":   {report: calm, nudged: true},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newCrowd(t)
+			defer w.close()
+			next := w.beats(1, 2*time.Hour)
+			w.nodes["n2"].stop()
+			defer w.nodes["n2"].start()
+			synctest.Wait()
+			if test.nudged {
+				for _, n := range w.nodes {
+					n.say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}})
+				}
+				synctest.Wait()
+			}
+			begun := time.Now()
+			for ; time.Since(begun) < time.Minute; next++ {
+				w.Send(link.Heartbeat{Sequence: next, Pairs: []link.PairReport{{Report: test.report}}}, false)
+				if synctest.Wait(); w.who(next) != "" {
+					break
+				}
+				time.Sleep(200 * time.Millisecond)
+			}
+			if took := time.Since(begun); took < test.from || took > test.to {
+				t.Errorf("%s: heard after %v, want %v to %v", name, took, test.from, test.to)
+			}
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -128,6 +129,9 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 		hb, bad := said.take(m.GetHeartbeat())
 		if bad != nil {
 			return bad
+		}
+		if whole := m.GetHeartbeat().GetPairs(); len(whole) > 0 {
+			s.hurried.Store(slices.ContainsFunc(whole, hurried))
 		}
 		if now := a.sessions.current(); now != by {
 			if there != nil {

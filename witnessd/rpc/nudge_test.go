@@ -1,16 +1,21 @@
 package rpc
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestNudges: a new leader asks few agents at once and all of them soon, and nobody any more when it is deposed.
+// TestNudges: a new leader asks few agents at once, and those whose clients wait; all of them when it has time; and
+// nobody any more when it is deposed.
 func TestNudges(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		all := newSessions()
@@ -35,16 +40,41 @@ func TestNudges(t *testing.T) {
 				t.Errorf("%s: %d nudged, want %d to %d", what, n, least, most)
 			}
 		}
+		for _, s := range sessions[:50] {
+			s.hurried.Store(true)
+		}
 		r := newRelay()
-		all.move(r)
-		nudged("at once", nudgedAtOnce, nudgedAtOnce)
+		var busy atomic.Bool
+		all.move(r, busy.Load)
+		nudged("at once", 50+nudgedAtOnce, 50+nudgedAtOnce)
+		busy.Store(true)
 		time.Sleep(2 * time.Second)
-		nudged("later", 900, 900)
-		all.move(r)
+		nudged("while answers are late", 0, 0)
+		busy.Store(false)
+		time.Sleep(2 * time.Second)
+		nudged("later", 850, 850)
+		all.move(r, busy.Load)
 		time.Sleep(100 * time.Millisecond)
-		all.move(nil)
-		nudged("until there is no leader", nudgedAtOnce, 200)
+		all.move(nil, nil)
+		nudged("until there is no leader", 50+nudgedAtOnce, 250)
 		time.Sleep(2 * time.Second)
 		nudged("after that", 0, 0)
 	})
+}
+
+func TestHurried(t *testing.T) {
+	for name, test := range map[string]struct {
+		report *witnessv1.PairReport
+		want   bool
+	}{
+		"a mirror":           {&witnessv1.PairReport{}, false},
+		"with its mirror":    {&witnessv1.PairReport{AskLease: true, HearsPartner: true}, false},
+		"alone by right":     {&witnessv1.PairReport{AskLease: true, ServesFor: durationpb.New(-1)}, false},
+		"just promoted":      {&witnessv1.PairReport{AskLease: true}, true},
+		"whose commits wait": {&witnessv1.PairReport{HearsPartner: true, Request: witnessv1.Request_REQUEST_EXPOSE}, true},
+	} {
+		if got := hurried(test.report); got != test.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
 }

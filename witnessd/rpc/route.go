@@ -65,12 +65,12 @@ func (s *Server) keepRoute(ctx context.Context) {
 // use sends the sessions by a route until it is gone.
 func (s *Server) use(ctx context.Context, r route) {
 	s.log.DebugContext(ctx, "sessions moved", "sessions", s.sessions.count())
-	s.sessions.move(r)
+	s.sessions.move(r, s.busy)
 	select {
 	case <-r.gone():
 	case <-ctx.Done():
 	}
-	s.sessions.move(nil)
+	s.sessions.move(nil, nil)
 }
 
 // relayTo carries the sessions to a leader for as long as it leads. Whoever calls a leader that has died must hear at

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -19,8 +20,9 @@ type session struct {
 	number uint64
 	agent  arbiter.Agent
 
-	heard atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
-	ready chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
+	heard   atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
+	hurried atomic.Bool   // by its last heartbeat
+	ready   chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
 
 	mu      sync.Mutex
 	waiting mail
@@ -155,7 +157,7 @@ func (a *sessions) watch() (route, <-chan struct{}) {
 
 // move makes another route the present one. All agents are asked for a heartbeat: the new leader knows nothing yet, and
 // counts what it hears only from agents that have heard it (rule R5).
-func (a *sessions) move(r route) {
+func (a *sessions) move(r route, busy func() bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.route = r
@@ -164,20 +166,33 @@ func (a *sessions) move(r route) {
 	if r == nil {
 		return
 	}
-	go nudge(slices.Collect(maps.Values(a.sessions)), a.moved)
+	go nudge(slices.Collect(maps.Values(a.sessions)), a.moved, busy)
 }
 
 // Thousands of agents that all answer at once can cost a leader its leadership again, which has just begun. So only
-// some are nudged at once. The next heartbeat of the others comes by itself, and at once where a primary is lost.
+// some are nudged at once, and all whose clients wait; the others one after the other, while answers are not late.
 const (
 	nudgedAtOnce = 100
 	nudgeGap     = 2 * time.Millisecond
 )
 
+// hurried says that a primary's commits wait for the witness, or that it has no partner to get its next lease from.
+func hurried(r *witnessv1.PairReport) bool {
+	return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE ||
+		r.GetAskLease() && !r.GetHearsPartner() && r.GetServesFor().AsDuration() >= 0
+}
+
 // nudge asks for heartbeats until there is another route.
-func nudge(all []*session, moved <-chan struct{}) {
+func nudge(all []*session, moved <-chan struct{}, busy func() bool) {
+	all = slices.DeleteFunc(all, func(s *session) bool {
+		first := s.hurried.Load()
+		if first {
+			s.Nudge()
+		}
+		return first
+	})
 	for i, s := range all {
-		if i >= nudgedAtOnce {
+		for wait := i >= nudgedAtOnce; wait; wait = busy() {
 			select {
 			case <-time.After(nudgeGap):
 			case <-moved:

@@ -69,20 +69,21 @@ func (b *bench) calm(ctx context.Context) error {
 	return errors.Join(b.crowds.clean(), clock.Pause(ctx, 5*time.Second))
 }
 
-// settle waits until the agents have opened their second sessions.
+// settle waits until the agents have opened their second sessions, and are calm.
 func (b *bench) settle(ctx context.Context) error {
 	want := len(b.guests) * 99 / 100
-	if now, err := b.crowds.state(nil); err != nil || now.reserves >= want {
-		return err
+	now, err := b.crowds.state(nil)
+	if err == nil && now.reserves < want {
+		err = b.report("99 % of the agents have their reserves", func() (time.Time, error) {
+			return time.Now(), b.await(ctx, nil, want, func(s state) int { return s.reserves })
+		})
 	}
-	return b.report("99 % of the agents have their reserves", func() (time.Time, error) {
-		return time.Now(), b.await(ctx, nil, want, func(s state) int { return s.reserves })
-	})
+	return errors.Join(err, b.calm(ctx))
 }
 
 // steadily measures what goes on for ever.
 func (b *bench) steadily(ctx context.Context) error {
-	if err := errors.Join(b.settle(ctx), b.calm(ctx)); err != nil {
+	if err := b.settle(ctx); err != nil {
 		return err
 	}
 	return b.watch(ctx, "steady", b.steady)

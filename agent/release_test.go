@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/pooler"
 )
 
@@ -96,5 +99,25 @@ func TestGivenUpInTime(t *testing.T) {
 		if eng.stopped != c.stops || errors.Is(err, context.Canceled) != c.givenUp {
 			t.Errorf("given up: %t; stopped: %t, %v", c.givenUp, eng.stopped, err)
 		}
+	}
+}
+
+// A hook that wants to know before a release has ended when the database stops.
+func TestHookBeforeRelease(t *testing.T) {
+	log, told := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
+	a := &Agent{log: log, config: config.Config{Hooks: []hook.Hook{{
+		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, told},
+	}}}}
+	a.openHooks(t.Context())
+	defer a.hooks.Close()
+	var said []byte
+	i := &instance{
+		name: "main", config: config.Instance{Engine: config.EnginePostgres}, engine: &stopper{},
+		post: func(string, hold.Event) {}, pools: pooler.New(t.Context(), pooler.Config{}, "", log),
+		settle: func(context.Context, string, hold.Event) (err error) { said, err = os.ReadFile(told); return err },
+	}
+	_, err := i.handOver(operation{ctx: t.Context(), notice: a.beforeRelease(i)})
+	if err != nil || string(said) != "releasing\n" {
+		t.Errorf("before the stop the hook had said %q: %v", said, err)
 	}
 }

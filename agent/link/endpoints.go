@@ -95,9 +95,6 @@ func usable(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 func (w *Witness) left(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s == w.preferred {
-		w.yield()
-	}
 	w.retire(s)
 	switch {
 	case s.resting != nil:

@@ -154,7 +154,6 @@ type Witness struct {
 	missed    int         // heartbeats in a row without an answer
 	silent    time.Time   // since when they are too many, or a node was called for that
 	content   time.Time   // until when the sessions that are up are enough
-	yields    time.Time   // until when a calm host sends nothing
 	calls     *time.Timer // runs callMore
 	calm      bool        // by the last heartbeat
 	slow      int         // heartbeats for which another answer had come, but late
@@ -223,12 +222,12 @@ func (o *WitnessOptions) check() error {
 }
 
 // Send sends by the preferred node, or by all if there is none or everywhere says so. It never waits. A
-// session that is not up gets nothing: by the time it is, the report would be old. Nor does any while the host yields.
+// session that is not up gets nothing: by the time it is, the report would be old.
 func (w *Witness) Send(h Heartbeat, everywhere bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sent, w.calm = max(w.sent, h.Sequence), h.calm()
-	if !w.connected() || w.calm && now().Before(w.yields) {
+	if !w.connected() {
 		return
 	}
 	b := newBeat(h) // one for all sessions: nobody changes it
@@ -241,14 +240,6 @@ func (w *Witness) Send(h Heartbeat, everywhere bool) {
 			s.out.put(b)
 		}
 	}
-}
-
-// nudged asks for a heartbeat, which is then sent in any case.
-func (w *Witness) nudged() {
-	w.mu.Lock()
-	w.yields = time.Time{}
-	w.mu.Unlock()
-	w.options.OnNudge()
 }
 
 // accept takes note of an answer, and refuses one that answers nothing.

@@ -147,12 +147,13 @@ func exposes(says string) decision {
 	return decision{says: says, epoch: stays, right: sole, servesWithin: serviceLate}
 }
 
-// shortRows are those without which no change is taken: what costs most, and what only the kernel's fence prevents.
+// shortRows are those without which no change is taken: what costs most, what only the kernel's fence prevents, and
+// what keeps clients from noticing.
 func shortRows(engine string) string {
 	if engine == onMariaDB {
 		return "crash,host,switchover" // the fences are the same
 	}
-	return "crash,host,isolated,agent-down,switchover"
+	return "crash,host,isolated,agent-down,switchover,address-agent-down,pgbouncer-switchover"
 }
 
 // table are all rows, in the order of their price, those of one laboratory together.

@@ -146,6 +146,7 @@ func (t *Term) answer(q *request) {
 			a.Removed = append(a.Removed, id)
 		}
 	}
+	h.answered = q.sequence
 	q.session.out.Answer(a)
 	t.Observer.Answered(time.Duration(t.now - q.receipt))
 }

@@ -300,3 +300,27 @@ func TestCrowdIsNudgedOnce(t *testing.T) {
 		}
 	})
 }
+
+// TestCrowdIsNudgedDespiteASecondAnswer: an answer that is about to tell the news spares a nudge, but not one that the
+// agent will not look at because it has had another to the same heartbeat.
+func TestCrowdIsNudgedDespiteASecondAnswer(t *testing.T) {
+	for _, second := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c, o, a, b := formed(t)
+			for i := range 2000 {
+				c.agent(o, string(hostName(i, 0)), "x", "1")
+			}
+			settle(func() { b.beat(nil) })
+			c.log.set(func() { c.log.held = true })
+			if second {
+				b.sequence--
+			}
+			settle(func() { b.beat(nil) })
+			b.nudges.Store(0)
+			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = "a:1" }) })
+			if nudged := b.nudges.Load() > 0; nudged != second {
+				t.Errorf("the answer that waits is the second: %t; nudged: %t", second, nudged)
+			}
+		})
+	}
+}

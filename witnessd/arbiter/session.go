@@ -123,11 +123,12 @@ type host struct {
 	pairs    []*pairState // the pairs that name the host, by id
 	sessions []*session
 	// agent speaks for the host: the one whose heartbeat came last, of the newest start. Zero: none yet.
-	agent Agent
-	order uint64 // of the first session of that start
-	heard pair.Instant
-	by    uint64   // order of the session by which it was
-	said  []Report // then, of all its instances
+	agent    Agent
+	order    uint64 // of the first session of that start
+	heard    pair.Instant
+	by       uint64   // order of the session by which it was
+	said     []Report // then, of all its instances
+	answered uint64   // the heartbeat that was last: its agent does not look at a second answer to one
 	// program is what the agent says of the program that it ran last for a campaign.
 	program campaign.Program
 	paid    pair.Instant // up to when its heartbeats have used up what is heard of one host, see allowed
@@ -285,7 +286,7 @@ func (t *Term) nudge(id pair.HostID) {
 			return len(r.Hooks) > 0 || ps != nil && r.Said.Request != pair.RequestNone &&
 				r.Said.RequestRevision == ps.record.Revision // else the answer is news, and the agent speaks by itself
 		}
-		if s := h.sessions[i]; s.waits == 0 || slices.ContainsFunc(h.said, waits) {
+		if s := h.sessions[i]; s.waits == 0 || s.newest.sequence == h.answered || slices.ContainsFunc(h.said, waits) {
 			s.out.Nudge()
 		}
 		return

@@ -5,20 +5,19 @@ import "time"
 // Standing is what the pace of a host's heartbeats depends on in one pair.
 type Standing struct {
 	Serves bool // it is the primary, or about to be
-	Calm   bool // no client depends on the witness: its partner vouches for it or is heard, or its right is sole
+	Calm   bool // see Report.Calm
 	Rests  bool // the witness takes its primary's word for it
 }
 
 // Pace is how long a host waits from one heartbeat to the next. The witness may ask for them to come slower by so
 // many percent, as far as the host has room for that. One that has owed an answer for a while has too much to do, and
-// whoever goes on asking gives it more. So a calm host of a crowd leaves that to those whose clients wait.
+// whoever goes on asking gives it more. So a calm host asks no sooner than it would have anyway.
 func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
-	slowed := func(d time.Duration) time.Duration { return d + d*time.Duration(slower)/100 }
-	pause := min(slowed(t.Heartbeat), t.room(s))
+	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, t.room(s))
 	if owed > 0 {
 		again := t.third() * 9 / 10 // a little sooner, so that the answer to the third comes in time
 		if s.Calm {
-			again = min(slowed(again), t.Lease)
+			again = max(again, min(pause, t.Lease))
 		}
 		pause = max(again, pause/2, min(owed/2, t.Lease))
 	}
@@ -46,7 +45,7 @@ func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }
 
 // room is how long a host can do without a heartbeat. Two lost ones in a row end no service, as by every policy. A
 // calm primary keeps its lease if its answers come within two fifths of one, and a mirror is heard once in each. One that
-// does not hear its primary is about to be needed.
+// is not calm is about to be needed.
 func (t Timing) room(s Standing) time.Duration {
 	switch {
 	case s.Serves && !s.Calm:
@@ -65,13 +64,22 @@ func (t Timing) room(s Standing) time.Duration {
 // longestRest leaves room for another heartbeat before the witness gives a silent host's name away, after 10 s.
 const longestRest = 7500 * time.Millisecond
 
-// Pace is that of this host now. A primary's mirror has to vouch for it for a while yet. One that is about to serve
-// needs its lease as much as one that does.
+// Pace is that of this host now. One that is about to serve needs its lease as much as one that does.
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {
-	t, standing := s.File.Timing, Standing{Serves: s.serving(now) || s.primary(), Calm: s.hearsPartner(now), Rests: rest}
-	if standing.Serves {
-		_, endless, _ := s.ServeUntil(now)
-		standing.Calm = endless || s.partnerLease.Sub(now) > t.Lease/2
+	return s.File.Timing.Pace(slower, owed, Standing{Serves: s.serving(now) || s.primary(), Calm: s.calm(now), Rests: rest})
+}
+
+// calm says that no client depends on the witness now, nor will in a moment: a primary's mirror has to vouch for it for
+// a while yet.
+func (s *State) calm(now Instant) bool {
+	switch {
+	case s.ask != AskNothing, s.request == RequestExpose, max(s.File.Released, s.partnerOver) >= s.File.Epoch:
+		return false
+	case !s.primary():
+		return s.hearsPartner(now) && now < s.promise
+	case !s.serving(now), s.engine.Commits == CommitsHeld && !s.engine.MirrorAttached:
+		return false
 	}
-	return t.Pace(slower, owed, standing)
+	_, endless, _ := s.ServeUntil(now)
+	return endless || s.partnerLease.Sub(now) > s.File.Timing.Lease/2
 }

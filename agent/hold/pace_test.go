@@ -11,32 +11,32 @@ import (
 func TestPace(t *testing.T) {
 	timing := hold.Timing{Heartbeat: 500 * ms, Lease: 3 * time.Second, Guard: 300 * ms}
 	for _, test := range []struct {
-		what            string
-		slower          int
-		owed            time.Duration
-		mirror, vouched bool
-		rest            bool
-		want            time.Duration
+		what         string
+		slower       int
+		owed         time.Duration
+		mirror, calm bool
+		rest         bool
+		want         time.Duration
 	}{
 		{what: "the policy's", want: 500 * ms},
 		{what: "slower", slower: 40, want: 700 * ms},
 		{what: "with room for two lost ones", slower: 1000, want: 900 * ms},
-		{what: "a calm primary", slower: 1000, vouched: true, want: 1600 * ms},
+		{what: "a calm primary", slower: 1000, calm: true, want: 1600 * ms},
 		{what: "a mirror without its primary", slower: 1000, mirror: true, want: 1300 * ms},
-		{what: "a mirror", slower: 1000, mirror: true, vouched: true, want: 1800 * ms},
-		{what: "a mirror that may rest", slower: 900, mirror: true, vouched: true, rest: true, want: 5 * time.Second},
-		{what: "of more hosts", slower: 5000, mirror: true, vouched: true, rest: true, want: 7500 * ms},
+		{what: "a mirror", slower: 1000, mirror: true, calm: true, want: 1800 * ms},
+		{what: "a mirror that may rest", slower: 900, mirror: true, calm: true, rest: true, want: 5 * time.Second},
+		{what: "of more hosts", slower: 5000, mirror: true, calm: true, rest: true, want: 7500 * ms},
 		{what: "and is about to be needed", slower: 1000, mirror: true, rest: true, want: 1300 * ms},
 		{what: "an answer is owed", owed: time.Millisecond, want: 810 * ms},
-		{what: "to one of few that is calm", owed: time.Millisecond, vouched: true, want: 810 * ms},
+		{what: "to one of few that is calm", owed: time.Millisecond, calm: true, want: 810 * ms},
 		{what: "to one of many", slower: 900, owed: time.Millisecond, want: 800 * ms},
-		{what: "to one of some more that is calm", slower: 50, owed: time.Millisecond, vouched: true, want: 1200 * ms},
-		{what: "to one of many that is calm", slower: 900, owed: time.Millisecond, vouched: true, want: 3 * time.Second},
+		{what: "to a mirror that rests", slower: 900, owed: ms, mirror: true, calm: true, rest: true, want: 3 * time.Second},
+		{what: "to one of many that is calm", slower: 900, owed: time.Millisecond, calm: true, want: 1600 * ms},
 		{what: "and two", owed: 1620 * ms, want: 810 * ms},
 		{what: "for long", owed: 4 * time.Second, want: 2 * time.Second},
-		{what: "for ever", owed: time.Hour, vouched: true, want: 3 * time.Second},
+		{what: "for ever", owed: time.Hour, calm: true, want: 3 * time.Second},
 	} {
-		standing := hold.Standing{Serves: !test.mirror, Calm: test.vouched, Rests: test.rest}
+		standing := hold.Standing{Serves: !test.mirror, Calm: test.calm, Rests: test.rest}
 		if got := timing.Pace(test.slower, test.owed, standing); got != test.want {
 			t.Errorf("%s: %v, want %v", test.what, got, test.want)
 		}
@@ -68,5 +68,35 @@ func TestInStep(t *testing.T) {
 		if got := hold.InStep(test.pause, from, 900); got != test.want {
 			t.Errorf("%v from %v past the second: %v, want %v", test.pause, test.past, got, test.want)
 		}
+	}
+}
+
+// TestCalm: a host stops being calm while there is still time to ask the witness.
+func TestCalm(t *testing.T) {
+	vouched := func(t *testing.T) *agent { a := leasedPrimary(t); a.vouches(a.now); return a }
+	promising := func(t *testing.T) *agent { a := mirror(t); a.asks(); return a }
+	for name, test := range map[string]struct {
+		host func(*testing.T) *agent
+		then func(*agent)
+	}{
+		"the mirror's lease is half over": {vouched, func(a *agent) { a.at(lease / 2) }},
+		"commits wait for the mirror":     {vouched, func(a *agent) { a.looks(detached) }},
+		"a procedure asks something":      {vouched, func(a *agent) { a.answer(asked(hold.AskRelease)) }},
+		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.looks(func(e *hold.Look) { e.Running = false }) }},
+		"a promise ends, the primary was heard later": {promising, func(a *agent) {
+			a.at(400 * ms)
+			a.vouches(a.now)
+			a.at(lease)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := test.host(t)
+			if !a.report().Calm {
+				t.Errorf("not calm before: %+v", a.report())
+			}
+			if test.then(a); a.report().Calm {
+				t.Errorf("still calm: %+v", a.report())
+			}
+		})
 	}
 }

@@ -25,6 +25,8 @@ type Report struct {
 	Unmanaged                 bool
 	Complaint                 string
 	Engine                    Look
+	// Calm says that no client depends on the witness. It is not told: it says how soon the witness is asked.
+	Calm bool
 }
 
 // Report says what is so at now. It is built when the heartbeat is sent, after every action of the last Step.
@@ -39,7 +41,7 @@ func (s State) Report(now Instant) Report {
 		Request:  s.request, RequestRevision: s.File.Revision, RequestCause: s.requestWhy,
 		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.hearsPartner(now),
 		Serving: s.serving(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
-		Complaint: s.complains(), Engine: s.engine,
+		Complaint: s.complains(), Engine: s.engine, Calm: s.calm(now),
 	}
 	if endless {
 		r.ServesFor = -1

@@ -109,10 +109,10 @@ func TestSaysAreWhole(t *testing.T) {
 	}
 }
 
-// onlyHere are the fields of a look at the database that mean something on its own host only.
+// onlyHere are the fields of a report that mean something on its own host only.
 func onlyHere(field string) bool {
 	return field == "Engine.Began" || field == "Engine.Empty" || field == "Engine.Stalled" || field == "Engine.Writable" ||
-		field == "Engine.Refused" // which is in the warning, too
+		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
 }
 
 // leaves calls visit with each field of a struct, and of those in it, that is not a struct itself.

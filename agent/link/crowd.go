@@ -3,7 +3,6 @@ package link
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -43,17 +42,6 @@ func (w *Witness) takeTime() {
 // enough says whether that while lasts.
 func (w *Witness) enough() bool { return now().Before(w.content) && w.connected() }
 
-// yieldFrom is the number of hosts, as Answer.Slower, above which a witness cannot hear all of them anew within a lease.
-const yieldFrom = 400
-
-// yield has a calm host keep silent after it has lost the session that it used, until it is nudged. So have thousands,
-// mostly with the leader, and the next one has to hear first those whose service ends with their lease. It nudges the
-// others as it has time; the while is for a host that has lost its session alone.
-func (w *Witness) yield() {
-	while := time.Duration(max(0, w.slower-yieldFrom)) * time.Second / 100
-	w.yields = now().Add(while + w.share(while))
-}
-
 // heard takes note of what an answer says of the witness's load.
 func (w *Witness) heard(slower int) {
 	if w.slower = slower; slower == 0 && w.enough() { // there are fewer hosts than its Welcome made believe
@@ -81,19 +69,14 @@ func (w *Witness) endure() {
 	}
 }
 
-// calm says that the host has pairs, and that none of their clients depends on the witness now. They do while a partner
-// is silent, commits wait for a mirror, or a primary does not serve, unless the host has a right without end.
+// calm says that the host has pairs, and that all of them are calm.
 func (h *Heartbeat) calm() (paired bool) {
 	for i := range h.Pairs {
 		r := &h.Pairs[i]
-		if r.Epoch == 0 {
-			continue
-		}
-		paired = true
-		unserved := r.AskLease && !r.Serving || max(r.Released, r.PartnerReleased) == r.Epoch
-		if r.ServesFor >= 0 && (!r.HearsPartner || r.Request == hold.RequestExpose || unserved) {
+		if r.Epoch > 0 && !r.Calm {
 			return false
 		}
+		paired = paired || r.Epoch > 0
 	}
 	return paired
 }

@@ -117,11 +117,9 @@ func TestCrowdBearsSilence(t *testing.T) {
 		report   hold.Report
 		from, to time.Duration
 	}{
-		"with its partner":  {hold.Report{Epoch: 1, HearsPartner: true}, 5 * time.Second, 36 * time.Second},
-		"alone by right":    {hold.Report{Epoch: 1, ServesFor: -1}, 5 * time.Second, 36 * time.Second},
-		"without a partner": {hold.Report{Epoch: 1}, 0, 6 * time.Second},
-		"commits wait":      {hold.Report{Epoch: 1, HearsPartner: true, Request: hold.RequestExpose}, 0, 6 * time.Second},
-		"primary gave up":   {hold.Report{Epoch: 1, HearsPartner: true, PartnerReleased: 1}, 0, 6 * time.Second},
+		"calm":         {hold.Report{Epoch: 1, Calm: true}, 5 * time.Second, 36 * time.Second},
+		"clients wait": {hold.Report{Epoch: 1}, 0, 6 * time.Second},
+		"in no pair":   {hold.Report{Calm: true}, 0, 6 * time.Second},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := newCrowd(t)
@@ -141,4 +139,22 @@ func TestCrowdBearsSilence(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestCrowdAnswersANudge: not to a leader that has vanished without a word.
+func TestCrowdAnswersANudge(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newCrowd(t)
+		defer w.close()
+		next := w.beats(1, 2*time.Hour)
+		w.net.cut(w.nodes["n2"].address)
+		w.beat(next, false)
+		expect(t, "who got a heartbeat before", w.who(next), "")
+		for _, name := range []string{"n1", "n3"} {
+			w.nodes[name].say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}})
+		}
+		synctest.Wait()
+		w.beat(next+1, false)
+		expect(t, "nodes that got the next", len(strings.Fields(w.who(next+1))), 1)
+	})
 }

@@ -180,7 +180,7 @@ func (s *session) hear(message *witnessv1.SessionResponse, node string, last *An
 		*last = answer
 		s.witness.options.OnAnswer(answer)
 	case *witnessv1.SessionResponse_Nudge:
-		s.witness.nudged()
+		s.witness.nudged(s)
 	case *witnessv1.SessionResponse_Welcome:
 		s.witness.renamed(s, m.Welcome)
 	default:

@@ -242,6 +242,17 @@ func (w *Witness) Send(h Heartbeat, everywhere bool) {
 	}
 }
 
+// nudged asks for a heartbeat. One of a crowd is nudged by a single node, and answers there if the one that it has used
+// owes an answer: that may have vanished.
+func (w *Witness) nudged(s *session) {
+	w.mu.Lock()
+	if w.slower > 0 && w.sent > w.answered && s.up() {
+		w.preferred = s
+	}
+	w.mu.Unlock()
+	w.options.OnNudge()
+}
+
 // accept takes note of an answer, and refuses one that answers nothing.
 func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
 	sequence := m.GetSequence()

@@ -132,12 +132,12 @@ func (c *Crowd) Lose(places []int, _ *struct{}) error {
 
 // Leave loses hosts and ends their agents, one after the other: others in this process are to go on meanwhile.
 func (c *Crowd) Leave(places []int, _ *struct{}) error {
-	err := c.Lose(places, nil)
+	_ = c.Lose(places, nil)
 	for _, place := range places {
 		c.hosts[place].leave()
 		catchUp()
 	}
-	return err
+	return nil
 }
 
 // Seen is what the hosts of a crowd are.

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// mostLeases is how many leases etcd is given at most: it keeps each alive as often as the first.
+// mostLeases is how many leases etcd is given at most: its clients do not slow down, and 10,000 never all get one.
 const mostLeases = 1000
 
 // etcd does with leases of etcd what the agents do with the witness: each with a connection of its own

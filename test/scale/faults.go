@@ -31,8 +31,8 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	return err
 }
 
-// lookTime is the pause between two looks at all hosts, for each of them: a look takes a twentieth of it.
-const lookTime = 40 * time.Microsecond
+// pausePerHost is the pause between two looks at all hosts, for each of them: a look takes a twentieth of it.
+const pausePerHost = 40 * time.Microsecond
 
 // await waits until so many hosts are counted.
 func (b *bench) await(ctx context.Context, who party, want int, count func(state) int) error {
@@ -44,7 +44,7 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 		case time.Since(begun) > b.patience:
 			return fmt.Errorf("%d of %d after %v", count(s), want, b.patience)
 		}
-		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*lookTime)); err != nil {
+		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*pausePerHost)); err != nil {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
 
 // comeBack has everybody leave and come back at once, as after a site's loss of power.
 func (b *bench) comeBack(ctx context.Context, kill bool) error {
-	if err := errors.Join(b.leave(b.everybody()), b.calm(ctx)); err != nil {
+	if err := errors.Join(b.leave(b.everybody()), b.sweep(ctx)); err != nil {
 		return err
 	}
 	return b.meanwhile(ctx, kill, time.Duration(len(b.guests))*time.Millisecond, func(also string) error {

@@ -195,11 +195,7 @@ func (h *host) owed(now time.Time) (longest time.Duration) {
 func (h *host) pause(partner seen, owed time.Duration) time.Duration {
 	pause := heartbeat
 	if i := &h.instances[0]; i.says.Timing.Heartbeat != 0 {
-		s := hold.Standing{Serves: h.primary(i), Calm: partner.heard, Rests: h.rest}
-		if s.Serves {
-			s.Calm = partner.follows || i.says.Right == hold.RightSole
-		}
-		pause = i.says.Timing.Pace(h.slower, owed, s)
+		pause = i.says.Timing.Pace(h.slower, owed, hold.Standing{Serves: h.primary(i), Calm: h.calm(i, partner), Rests: h.rest})
 	}
 	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
 		pause = pause.Truncate(heartbeat)
@@ -208,6 +204,13 @@ func (h *host) pause(partner seen, owed time.Duration) time.Duration {
 }
 
 func (h *host) primary(i *instance) bool { return i.says.Epoch > 0 && i.says.Primary == h.name }
+
+func (h *host) calm(i *instance, partner seen) bool {
+	if h.primary(i) {
+		return partner.follows || i.says.Right == hold.RightSole
+	}
+	return partner.heard
+}
 
 // look counts leases of the witness that have run out under a primary that needs one.
 func (h *host) look(now time.Time, partner seen) {
@@ -233,7 +236,7 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 		FenceLevel: "kernel",
 	}
 	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
-	r.Revision, r.Longest = s.Revision, s.Longest
+	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.calm(i, partner)
 	r.Engine = hold.Look{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write

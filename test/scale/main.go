@@ -128,7 +128,7 @@ func (b *bench) begin(ctx context.Context, pairs int) error {
 	return b.arrive(ctx, "agents have come", b.everybody(), b.pace)
 }
 
-// verdict ends the agents, and fails if any of all this has cost a pair its service.
+// verdict ends the agents' processes, and fails if any of all this has cost a pair its service.
 func (b *bench) verdict() error {
 	s, err := b.crowds.state(nil)
 	if s.Tally[stopped]+s.Tally[moved] > 0 {

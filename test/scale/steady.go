@@ -64,12 +64,12 @@ func (b *bench) answers() (all Answers, err error) {
 	return all, err
 }
 
-// calm has the agents collect their garbage now, and waits until they have got over it.
-func (b *bench) calm(ctx context.Context) error {
+// sweep has the agents collect their garbage now, and waits until they have got over it.
+func (b *bench) sweep(ctx context.Context) error {
 	return errors.Join(b.crowds.clean(), clock.Pause(ctx, 5*time.Second))
 }
 
-// settle waits until the agents have opened their second sessions, and are calm.
+// settle waits until the agents have opened their second sessions, and sweeps.
 func (b *bench) settle(ctx context.Context) error {
 	want := len(b.guests) * 99 / 100
 	now, err := b.crowds.state(nil)
@@ -78,7 +78,7 @@ func (b *bench) settle(ctx context.Context) error {
 			return time.Now(), b.await(ctx, nil, want, func(s state) int { return s.reserves })
 		})
 	}
-	return errors.Join(err, b.calm(ctx))
+	return errors.Join(err, b.sweep(ctx))
 }
 
 // steadily measures what goes on for ever.

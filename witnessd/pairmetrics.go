@@ -20,9 +20,11 @@ const onlyLeader = "Only the leader shows it: scrape all nodes."
 // pairMetrics are made at each scrape of the leader from what `witnessctl pair list` shows. Only the leader hears the
 // agents, so only it has them: a follower that repeated them would make each pair count three times.
 //
-// They are made in the form in which they are written out. A registry would check, hash and sort each of the 17 series
+// They are made in the form in which they are written out. A registry would check, hash and sort each of the 18 series
 // of each of thousands of pairs, and leases lapse while that garbage is collected.
 type pairMetrics struct {
+	all []*dto.MetricFamily
+
 	armed, ready, blocked, held, lag        *family // of a pair
 	rto, rpo, outage, loss                  *family // its targets, and what a failover would cost
 	since, lasted, lost                     *family // its last change of primary
@@ -33,10 +35,6 @@ type pairMetrics struct {
 
 // family is the series of one gauge.
 type family dto.MetricFamily
-
-func newFamily(name, help string) *family {
-	return &family{Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum()}
-}
 
 // add takes labels in the order of their names. Series share them.
 func (f *family) add(value float64, labels []*dto.LabelPair) {
@@ -52,47 +50,54 @@ func (f *family) add(value float64, labels []*dto.LabelPair) {
 func label(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &name, Value: &value} }
 
 func newPairMetrics() *pairMetrics {
-	desc := func(name, help string) *family { return newFamily("pair_"+name, help) }
-	return &pairMetrics{
-		armed: desc("armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
-		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now."),
-		blocked: desc("failover_blocked_info",
+	var all []*dto.MetricFamily
+	gauge := func(name, help string) *family {
+		f := &dto.MetricFamily{Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum()}
+		all = append(all, f)
+		return (*family)(f)
+	}
+	m := &pairMetrics{
+		armed: gauge("pair_armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
+		ready: gauge("pair_failover_ready", "1 if the pair would fail over if its primary were lost now."),
+		blocked: gauge("pair_failover_blocked_info",
 			"1 for the first reason why the pair would not fail over; absent while it would."),
-		held: desc("commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
+		held: gauge("pair_commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
 			"absent while that is not known."),
-		lag: desc("lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
+		lag: gauge("pair_lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
 			"not known, and for SQL Server."),
-		rto: desc("rto_seconds", "Target: how long clients may be without a primary."),
-		rpo: desc("rpo_seconds", "Target: how much time's worth of acknowledged commits may be lost."),
-		outage: desc("outage_estimate_seconds", "How long no host would serve if the primary's were lost now; while none "+
+		rto: gauge("pair_rto_seconds", "Target: how long clients may be without a primary."),
+		rpo: gauge("pair_rpo_seconds", "Target: how much time's worth of acknowledged commits may be lost."),
+		outage: gauge("pair_outage_estimate_seconds", "How long no host would serve if the primary's were lost now; while none "+
 			"serves, counted from when that began. Absent if there would be no failover."),
-		loss: desc("loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
+		loss: gauge("pair_loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
 			"primary's host; absent if that is not known."),
-		since: desc("promotion_timestamp_seconds", "When the last failover or switchover was decided; absent "+
+		since: gauge("pair_promotion_timestamp_seconds", "When the last failover or switchover was decided; absent "+
 			"before the first."),
-		lasted: desc("promotion_outage_seconds", "How long no host served around the last failover or switchover, to within "+
+		lasted: gauge("pair_promotion_outage_seconds", "How long no host served around the last failover or switchover, to within "+
 			"a heartbeat; absent until the new primary serves."),
-		lost: desc("promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
+		lost: gauge("pair_promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
 			"has lost at most; absent if that is not known."),
-		drilled: desc("drill_timestamp_seconds", "When the last drill began; absent before the first."),
-		drillDone: desc("drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
+		drilled: gauge("pair_drill_timestamp_seconds", "When the last drill began; absent before the first."),
+		drillDone: gauge("pair_drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
 			"first and while one is under way."),
-		shared: desc("shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
+		shared: gauge("pair_shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
 			"a site is none."),
-		nodesShared: newFamily("shared_place_info", "1 for each place that several nodes are in and may "+
+		nodesShared: gauge("shared_place_info", "1 for each place that several nodes are in and may "+
 			"be lost with; a site only if the nodes at others could not decide."),
-		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
-		heard:   desc("host_heard", "1 if the host's agent was heard within one lease."),
-		serving: desc("host_serving", "1 if clients may write there as primary; absent while the host "+
+		primary: gauge("pair_host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
+		heard:   gauge("pair_host_heard", "1 if the host's agent was heard within one lease."),
+		serving: gauge("pair_host_serving", "1 if clients may write there as primary; absent while the host "+
 			"is not heard."),
-		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
-		restart: desc("host_restart_pending_settings",
+		fence: gauge("pair_host_fence_info", "1 for the level of the fence in force, by the host's last word."),
+		restart: gauge("pair_host_restart_pending_settings",
 			"Settings that wait for a restart of the host's database, by its last word."),
 	}
+	m.all = all
+	return m
 }
 
 // gatherPairs is the metrics of one scrape; none if this node does not lead, or cannot be sure that it does.
-func gatherPairs(ctx context.Context, s *rpc.Server) (gathered []*dto.MetricFamily) {
+func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 	ctx, cancel := context.WithTimeout(ctx, pairPatience)
 	defer cancel()
 	pairs, err := s.Pairs(ctx)
@@ -114,15 +119,7 @@ func gatherPairs(ctx context.Context, s *rpc.Server) (gathered []*dto.MetricFami
 			m.host(name, p, h)
 		}
 	}
-	for _, f := range []*family{
-		m.armed, m.ready, m.blocked, m.held, m.lag, m.rto, m.rpo, m.outage, m.loss, m.since, m.lasted, m.lost,
-		m.drilled, m.drillDone, m.shared, m.nodesShared, m.primary, m.heard, m.serving, m.fence, m.restart,
-	} {
-		if len(f.Metric) > 0 {
-			gathered = append(gathered, (*dto.MetricFamily)(f))
-		}
-	}
-	return gathered
+	return slices.DeleteFunc(m.all, func(f *dto.MetricFamily) bool { return len(f.GetMetric()) == 0 })
 }
 
 func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {

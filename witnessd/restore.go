@@ -40,7 +40,7 @@ func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (R
 	if r, ok := result.(ledger.Result); ok && r.Refusal != nil {
 		return Restored{}, fmt.Errorf("restore into %s: %w", c.DataDir, r.Refusal)
 	}
-	return Restored{Generation: state.Generation(), Pairs: len(state.Pairs())}, nil
+	return Restored{Generation: state.Generation(), Pairs: state.Count()}, nil
 }
 
 // clocksDiffer is by how much the clocks of two machines may.

@@ -22,10 +22,10 @@ type Guess struct {
 // mirror has to apply before comes on top.
 const promotionTime = 500 * time.Millisecond
 
-// EstimateOf looks at a pair whose FailoverVerdict at that moment is v.
-func EstimateOf(r Record, w Watch, now Instant, v Verdict) Estimate {
+// EstimateOf looks at a pair whose Obstacle at that moment is blocked.
+func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate {
 	e := Estimate{Outage: Guess{AtLeast: outage(r, w, now)}}
-	if blocked := v.Blocked(); blocked != nil {
+	if blocked != nil {
 		e.Outage = Guess{AtLeast: unserved(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
 	lost, open := loss(r, w)
@@ -170,7 +170,7 @@ func warn(r Record, w Watch, now Instant) (Watch, Note) {
 	takes, automatic := outage(r, w, now), r.Mode == ModeAutomatic
 	lost, _ := loss(r, w)
 	// Without a failover only the time counts that is over already.
-	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || MayFailOverOnLoss(r, w, now))
+	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
 	if w.risks[0].follow(automatic && long, now) {
 		text := "a failover would take about %v, and the RTO is %v"
 		if gone := unserved(r, w, now); gone > r.Policy.RTO {

@@ -62,7 +62,7 @@ func TestEstimate(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := armed(t)
 			test.to(l)
-			got := pair.EstimateOf(l.r, l.w, l.now, pair.FailoverVerdict(l.r, l.w, l.now))
+			got := pair.EstimateOf(l.r, l.w, l.now, pair.Obstacle(l.r, l.w, l.now))
 			for i, g := range []pair.Guess{got.Outage, got.Loss} {
 				want := []time.Duration{test.outage, test.loss}[i]
 				if g.AtLeast != want || !strings.Contains(g.Open, test.open[i]) || test.open[i] == "" && g.Open != "" {

@@ -21,11 +21,20 @@ func mayFailOver(r Record, w Watch, now Instant) bool {
 	return !q.no
 }
 
-// MayFailOverOnLoss says whether everything holds that does not depend on the primary being lost.
-func MayFailOverOnLoss(r Record, w Watch, now Instant) bool {
+// mayFailOverOnLoss says whether everything holds that does not depend on the primary being lost.
+func mayFailOverOnLoss(r Record, w Watch, now Instant) bool {
 	q := inquiry{brief: true}
 	q.failover(r, w, now)
 	return !q.noOnLoss
+}
+
+// Obstacle is what FailoverVerdict says is in the way also if the primary is lost; nil: nothing is. It is asked of
+// thousands of pairs, so sentences are made only where there is one.
+func Obstacle(r Record, w Watch, now Instant) *Precondition {
+	if mayFailOverOnLoss(r, w, now) {
+		return nil
+	}
+	return FailoverVerdict(r, w, now).Blocked()
 }
 
 func (q *inquiry) failover(r Record, w Watch, now Instant) {

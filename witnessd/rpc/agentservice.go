@@ -131,7 +131,7 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 			return bad
 		}
 		if whole := m.GetHeartbeat().GetPairs(); len(whole) > 0 {
-			s.hurried.Store(slices.ContainsFunc(whole, hurried))
+			s.clientsWait.Store(slices.ContainsFunc(whole, clientsWait))
 		}
 		if now := a.sessions.current(); now != by {
 			if there != nil {

@@ -188,16 +188,12 @@ func fromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 		m.Hosts = append(m.Hosts, fromSeen(l, member.Host, l.Agents[i]))
 	}
 	m.LeaseLeft = durationpb.New(max(0, l.Watch.LeaseUntil.Sub(l.Now)))
-	var v pair.Verdict // its sentences are most of the work, and only that of an obstacle is shown
-	if !pair.MayFailOverOnLoss(l.Record, l.Watch, l.Now) {
-		v = pair.FailoverVerdict(l.Record, l.Watch, l.Now)
-	}
-	m.FailoverReady = v.Ready()
-	if blocked := v.Blocked(); blocked != nil {
+	blocked := pair.Obstacle(l.Record, l.Watch, l.Now)
+	if m.FailoverReady = blocked == nil; blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
 	if l.Record.Stage == pair.StageReady {
-		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, v))
+		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, blocked))
 	} else {
 		m.LeaseLeft = nil
 	}

@@ -46,7 +46,7 @@ func (l *lateness) now(now time.Duration) bool {
 	return l.mean.Load() >= int64(lateAnswers) && now-time.Duration(l.last.Load()) < lateFor
 }
 
-// busy says whether newcomers have to wait. Few hosts never come as a crowd.
+// busy says whether newcomers, screens and nudges have to wait. Few hosts never come as a crowd.
 func (s *Server) busy() bool { return s.slower() > 0 && s.late.now(s.uptime()) }
 
 // slower is what the leader says in its answers, as far as the number of pairs tells.

@@ -41,7 +41,7 @@ func TestNudges(t *testing.T) {
 			}
 		}
 		for _, s := range sessions[:50] {
-			s.hurried.Store(true)
+			s.clientsWait.Store(true)
 		}
 		r := newRelay()
 		var busy atomic.Bool
@@ -62,7 +62,7 @@ func TestNudges(t *testing.T) {
 	})
 }
 
-func TestHurried(t *testing.T) {
+func TestClientsWait(t *testing.T) {
 	for name, test := range map[string]struct {
 		report *witnessv1.PairReport
 		want   bool
@@ -73,7 +73,7 @@ func TestHurried(t *testing.T) {
 		"just promoted":      {&witnessv1.PairReport{AskLease: true}, true},
 		"whose commits wait": {&witnessv1.PairReport{HearsPartner: true, Request: witnessv1.Request_REQUEST_EXPOSE}, true},
 	} {
-		if got := hurried(test.report); got != test.want {
+		if got := clientsWait(test.report); got != test.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

@@ -20,9 +20,9 @@ type session struct {
 	number uint64
 	agent  arbiter.Agent
 
-	heard   atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
-	hurried atomic.Bool   // by its last heartbeat
-	ready   chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
+	heard       atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
+	clientsWait atomic.Bool   // by its last heartbeat
+	ready       chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
 
 	mu      sync.Mutex
 	waiting mail
@@ -176,8 +176,8 @@ const (
 	nudgeGap     = 2 * time.Millisecond
 )
 
-// hurried says that a primary's commits wait for the witness, or that it has no partner to get its next lease from.
-func hurried(r *witnessv1.PairReport) bool {
+// clientsWait says that a primary's commits wait for the witness, or that it has no partner to get its next lease from.
+func clientsWait(r *witnessv1.PairReport) bool {
 	return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE ||
 		r.GetAskLease() && !r.GetHearsPartner() && r.GetServesFor().AsDuration() >= 0
 }
@@ -185,7 +185,7 @@ func hurried(r *witnessv1.PairReport) bool {
 // nudge asks for heartbeats until there is another route.
 func nudge(all []*session, moved <-chan struct{}, busy func() bool) {
 	all = slices.DeleteFunc(all, func(s *session) bool {
-		first := s.hurried.Load()
+		first := s.clientsWait.Load()
 		if first {
 			s.Nudge()
 		}

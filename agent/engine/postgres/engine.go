@@ -212,7 +212,7 @@ func (e *Engine) whileRuns(ctx context.Context, r *run, limit time.Duration) (co
 		}
 		cancel()
 	})
-	if !watched { // Work that was begun just before Close asks after it.
+	if !watched { // The engine is closed, and nobody else would end it.
 		cancel()
 	}
 	return ctx, cancel

@@ -53,6 +53,9 @@ type instance struct {
 	pair  string
 	says  hold.WitnessSays // what was heard last
 	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
+	// missed is the last epoch in which it has said that its promise to a lost primary is over. That one may be back when
+	// the answer comes.
+	missed hold.Epoch
 }
 
 func instanceName(n int) string { return "db" + strconv.Itoa(n) }
@@ -250,7 +253,9 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 			if promised.Before(h.cameAt) {
 				promised = h.cameAt
 			}
-			r.Promise = max(0, promised.Add(s.Timing.Lease).Sub(now))
+			if r.Promise = max(0, promised.Add(s.Timing.Lease).Sub(now)); r.Promise == 0 {
+				i.missed = s.Epoch
+			}
 		}
 		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = hold.RoleMirror, partner.lostAt.IsZero(), true
 		return r
@@ -295,7 +300,7 @@ func (h *host) answered(a link.Answer) {
 		if p.Says.Epoch != i.says.Epoch || i.says.Right != hold.RightLeased {
 			i.lease = time.Time{}
 		}
-		if i.says.Epoch > 0 && i.says.Mirror == h.name && p.Says.Primary == h.name && partner.lostAt.IsZero() {
+		if i.says.Epoch > 0 && i.says.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.says.Epoch {
 			h.books.count(moved)
 		}
 		i.says = p.Says

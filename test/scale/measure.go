@@ -14,7 +14,7 @@ import (
 const (
 	lapsed    = iota // leases of the witness, under a primary that needs one
 	stopped          // of them, those that no mirror made up for
-	moved            // promotions beside a primary that was there
+	moved            // promotions of a mirror that had not missed its primary
 	calls            // connections that were opened
 	collected        // times that a process of agents stood still for its garbage, which lets leases lapse by itself
 	kinds

@@ -208,7 +208,7 @@ func (b *bench) invite(ctx context.Context) error {
 		return err
 	}
 	crowds := (len(b.guests) + crowdSize - 1) / crowdSize
-	memory := int64(machine.Totalram) * int64(machine.Unit) / 2 / int64(crowds)
+	memory := int64(machine.Totalram) * int64(machine.Unit) * 2 / 3 / int64(crowds)
 	for guests := range slices.Chunk(b.guests, crowdSize) {
 		for i := range guests {
 			var err error

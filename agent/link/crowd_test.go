@@ -150,11 +150,14 @@ func TestCrowdAnswersANudge(t *testing.T) {
 		w.net.cut(w.nodes["n2"].address)
 		w.beat(next, false)
 		expect(t, "who got a heartbeat before", w.who(next), "")
-		for _, name := range []string{"n1", "n3"} {
-			w.nodes[name].say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}})
+		nudge := &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}}
+		for _, n := range w.nodes { // there is no leader to answer
+			n.set(func() { n.answer = func(*witnessv1.Heartbeat) *witnessv1.SessionResponse { return nudge } })
 		}
-		synctest.Wait()
-		w.beat(next+1, false)
-		expect(t, "nodes that got the next", len(strings.Fields(w.who(next+1))), 1)
+		for _, late := range []bool{true, true, false, true} { // the first goes by both, and the reserve nudges
+			next++
+			w.beat(next, late)
+			expect(t, "nodes that got a heartbeat", len(strings.Fields(w.who(next))), 1)
+		}
 	})
 }

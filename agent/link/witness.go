@@ -247,7 +247,7 @@ func (w *Witness) Send(h Heartbeat, everywhere bool) {
 func (w *Witness) nudged(s *session) {
 	w.mu.Lock()
 	if w.slower > 0 && w.sent > w.answered && s.up() {
-		w.preferred = s
+		w.preferred, w.missed = s, 0
 	}
 	w.mu.Unlock()
 	w.options.OnNudge()

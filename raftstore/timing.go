@@ -22,7 +22,7 @@ func DefaultTiming() Timing {
 	return Timing{
 		Heartbeat:   250 * time.Millisecond,
 		Election:    250 * time.Millisecond,
-		LeaderLease: 200 * time.Millisecond,
+		LeaderLease: 250 * time.Millisecond,
 		Commit:      100 * time.Millisecond,
 		RPC:         time.Second,
 	}

@@ -14,8 +14,8 @@ import (
 const (
 	// mostPatience is for how long after a node's last answer a leader may take it that the node follows it still, and for
 	// how long a follower may wait for a leader. Raft's own measure for the leader, Timing.LeaderLease, must not be
-	// longer than the follower's time-out, because raft's reads depend on it. Ours do not (see confirmations): a leader that was
-	// replaced meanwhile answers nobody.
+	// longer than the follower's time-out, because raft's reads depend on it. Ours do not (see confirmations): a
+	// leader that was replaced meanwhile answers nobody.
 	mostPatience = time.Second
 	// memory is for how long, at least, the worst of something is remembered.
 	memory = 5 * time.Second

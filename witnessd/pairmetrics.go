@@ -52,44 +52,47 @@ func label(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &nam
 func newPairMetrics() *pairMetrics {
 	var all []*dto.MetricFamily
 	gauge := func(name, help string) *family {
-		f := &dto.MetricFamily{Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum()}
+		f := &dto.MetricFamily{
+			Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum(),
+		}
 		all = append(all, f)
 		return (*family)(f)
 	}
+	desc := func(name, help string) *family { return gauge("pair_"+name, help) }
 	m := &pairMetrics{
-		armed: gauge("pair_armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
-		ready: gauge("pair_failover_ready", "1 if the pair would fail over if its primary were lost now."),
-		blocked: gauge("pair_failover_blocked_info",
+		armed: desc("armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
+		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now."),
+		blocked: desc("failover_blocked_info",
 			"1 for the first reason why the pair would not fail over; absent while it would."),
-		held: gauge("pair_commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
+		held: desc("commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
 			"absent while that is not known."),
-		lag: gauge("pair_lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
+		lag: desc("lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
 			"not known, and for SQL Server."),
-		rto: gauge("pair_rto_seconds", "Target: how long clients may be without a primary."),
-		rpo: gauge("pair_rpo_seconds", "Target: how much time's worth of acknowledged commits may be lost."),
-		outage: gauge("pair_outage_estimate_seconds", "How long no host would serve if the primary's were lost now; while none "+
+		rto: desc("rto_seconds", "Target: how long clients may be without a primary."),
+		rpo: desc("rpo_seconds", "Target: how much time's worth of acknowledged commits may be lost."),
+		outage: desc("outage_estimate_seconds", "How long no host would serve if the primary's were lost now; while none "+
 			"serves, counted from when that began. Absent if there would be no failover."),
-		loss: gauge("pair_loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
+		loss: desc("loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
 			"primary's host; absent if that is not known."),
-		since: gauge("pair_promotion_timestamp_seconds", "When the last failover or switchover was decided; absent "+
+		since: desc("promotion_timestamp_seconds", "When the last failover or switchover was decided; absent "+
 			"before the first."),
-		lasted: gauge("pair_promotion_outage_seconds", "How long no host served around the last failover or switchover, to within "+
+		lasted: desc("promotion_outage_seconds", "How long no host served around the last failover or switchover, to within "+
 			"a heartbeat; absent until the new primary serves."),
-		lost: gauge("pair_promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
+		lost: desc("promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
 			"has lost at most; absent if that is not known."),
-		drilled: gauge("pair_drill_timestamp_seconds", "When the last drill began; absent before the first."),
-		drillDone: gauge("pair_drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
+		drilled: desc("drill_timestamp_seconds", "When the last drill began; absent before the first."),
+		drillDone: desc("drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
 			"first and while one is under way."),
-		shared: gauge("pair_shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
+		shared: desc("shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
 			"a site is none."),
 		nodesShared: gauge("shared_place_info", "1 for each place that several nodes are in and may "+
 			"be lost with; a site only if the nodes at others could not decide."),
-		primary: gauge("pair_host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
-		heard:   gauge("pair_host_heard", "1 if the host's agent was heard within one lease."),
-		serving: gauge("pair_host_serving", "1 if clients may write there as primary; absent while the host "+
+		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
+		heard:   desc("host_heard", "1 if the host's agent was heard within one lease."),
+		serving: desc("host_serving", "1 if clients may write there as primary; absent while the host "+
 			"is not heard."),
-		fence: gauge("pair_host_fence_info", "1 for the level of the fence in force, by the host's last word."),
-		restart: gauge("pair_host_restart_pending_settings",
+		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
+		restart: desc("host_restart_pending_settings",
 			"Settings that wait for a restart of the host's database, by its last word."),
 	}
 	m.all = all

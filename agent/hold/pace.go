@@ -44,8 +44,8 @@ func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
 func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }
 
 // room is how long a host can do without a heartbeat. Two lost ones in a row end no service, as by every policy. A
-// calm primary keeps its lease if its answers come within two fifths of one, and a mirror is heard once in each. One that
-// is not calm is about to be needed.
+// calm primary keeps its lease if its answers come within two fifths of one, and a mirror is heard once in each. One
+// that is not calm is about to be needed.
 func (t Timing) room(s Standing) time.Duration {
 	switch {
 	case s.Serves && !s.Calm:
@@ -66,7 +66,8 @@ const longestRest = 7500 * time.Millisecond
 
 // Pace is that of this host now. One that is about to serve needs its lease as much as one that does.
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {
-	return s.File.Timing.Pace(slower, owed, Standing{Serves: s.serving(now) || s.primary(), Calm: s.calm(now), Rests: rest})
+	standing := Standing{Serves: s.serving(now) || s.primary(), Calm: s.calm(now), Rests: rest}
+	return s.File.Timing.Pace(slower, owed, standing)
 }
 
 // calm says that no client depends on the witness now, nor will in a moment: a primary's mirror has to vouch for it for

@@ -125,7 +125,7 @@ func TestCrowdBearsSilence(t *testing.T) {
 			w := newCrowd(t)
 			defer w.close()
 			next := w.beats(1, 2*time.Hour)
-			none := &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}}
+			none := &witnessv1.SessionResponse{} // a nudge would be a sign of life
 			for _, n := range w.nodes {
 				n.set(func() { n.answer = func(*witnessv1.Heartbeat) *witnessv1.SessionResponse { return none } })
 			}

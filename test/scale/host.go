@@ -198,7 +198,8 @@ func (h *host) owed(now time.Time) (longest time.Duration) {
 func (h *host) pause(partner seen, owed time.Duration) time.Duration {
 	pause := heartbeat
 	if i := &h.instances[0]; i.says.Timing.Heartbeat != 0 {
-		pause = i.says.Timing.Pace(h.slower, owed, hold.Standing{Serves: h.primary(i), Calm: h.calm(i, partner), Rests: h.rest})
+		standing := hold.Standing{Serves: h.primary(i), Calm: h.calm(i, partner), Rests: h.rest}
+		pause = i.says.Timing.Pace(h.slower, owed, standing)
 	}
 	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
 		pause = pause.Truncate(heartbeat)

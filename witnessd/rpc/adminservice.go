@@ -203,7 +203,7 @@ func (a adminService) ListPairs(
 	return m, nil
 }
 
-// Pairs are all pairs as ListPairs shows them, each made when its turn comes. It is an error if this node does not lead.
+// Pairs are all pairs as ListPairs shows them, made one by one. It is an error if this node does not lead.
 func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 	all, err := s.look(ctx, "")
 	if err != nil {

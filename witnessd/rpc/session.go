@@ -22,7 +22,7 @@ type session struct {
 
 	heard       atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
 	clientsWait atomic.Bool   // by its last heartbeat
-	ready       chan struct{} // has room for one: something waits. The sender waits for nothing else, for there are thousands
+	ready       chan struct{} // has room for one: something waits. Senders are thousands, and wait for nothing else
 
 	mu      sync.Mutex
 	waiting mail

@@ -54,7 +54,7 @@ func chaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 		clients.Go(func() { seen.ask(ctx, n) })
 		clients.Go(func() { seen.propose(ctx, n) })
 	}
-	for range 250 {
+	for n := 0; n < 250 || n < 2500 && seen.termCount() < leastTerms; n++ { // some faults hardly ever hit the leader
 		a, b := nodes[random.IntN(3)].id, nodes[random.IntN(3)].id
 		switch random.IntN(6) {
 		case 0:
@@ -77,6 +77,15 @@ func chaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	state := g.end()
 	g.noFaults()
 	seen.check(t, state)
+}
+
+// leastTerms is how many it takes for the test to show anything.
+const leastTerms = 10
+
+func (o *observed) termCount() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.terms)
 }
 
 func (o *observed) lead(ctx context.Context, t *testing.T, n *node) {
@@ -120,7 +129,7 @@ func (o *observed) propose(ctx context.Context, n *node) {
 func (o *observed) check(t *testing.T, state []string) {
 	t.Logf("%d terms, %d answers, %d entries accepted, %d in the state",
 		len(o.terms), len(o.confirmed), len(o.accepted), len(state))
-	if len(o.terms) < 10 || len(o.confirmed) < 100 || len(o.accepted) < 100 {
+	if len(o.terms) < leastTerms || len(o.confirmed) < 100 || len(o.accepted) < 100 {
 		t.Error("too little happened for this to show anything")
 	}
 	for _, c := range o.confirmed {

@@ -196,9 +196,9 @@ func TestFollowsInName(t *testing.T) {
 		return nil
 	})
 	c := a.client()
-	c.must("select pg_terminate_backend(active_pid) from pg_replication_slots")
-	eventually(t, "the slot is gone", func() error {
-		return c.exec("select pg_drop_replication_slot('"+f.receiver+"')", ample)
+	eventually(t, "the slot is gone", func() error { // the receiver is back within milliseconds, so it is ended each time
+		return c.exec("select pg_terminate_backend(active_pid) from pg_replication_slots; select pg_sleep(random() / 100); "+
+			"select pg_drop_replication_slot('"+f.receiver+"')", ample)
 	})
 	streams, mirror := 0, b.client()
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {

@@ -13,43 +13,45 @@ type turnstile struct {
 	line     chan struct{}
 	stopping <-chan struct{}
 	uptime   func() time.Duration
-	late     atomic.Int64 // uptime at which somebody last passed late; 0: nobody has
+	since    atomic.Int64 // uptime from which on somebody has always been in line; 0: nobody is
 }
 
-// passAtOnce is how many pass before all that can run has had a turn. Each wakes four goroutines. With fewer, a scrape
-// that keeps its processor for 10 ms at a time would hold them up.
-const passAtOnce = 32
+// passAtOnce is how many pass before all that can run has had a turn. Each wakes four goroutines.
+const passAtOnce = 4
 
 // pass waits in line. Nothing is held afterwards, so no host can keep the others waiting.
 func (t *turnstile) pass() {
-	came := t.uptime()
 	select {
 	case t.line <- struct{}{}:
 	case <-t.stopping:
-	}
-	if now := t.uptime(); now-came >= lateAnswers {
-		t.late.Store(int64(now))
 	}
 }
 
 // turn lets the line through, until the node stops.
 func (t *turnstile) turn() {
-	for {
-		for range passAtOnce {
+	for passed := 1; ; passed++ {
+		select {
+		case <-t.line:
+		default:
+			t.since.Store(0)
 			select {
 			case <-t.line:
 			case <-t.stopping:
 				return
 			}
 		}
-		runtime.Gosched()
+		if passed%passAtOnce == 0 {
+			t.since.CompareAndSwap(0, int64(t.uptime()))
+			runtime.Gosched()
+		}
 	}
 }
 
-// behind says whether heartbeats wait here for as long as their answers may take.
+// behind says whether the line has not ended for as long as an answer may take. Then there is no processor to spare,
+// however short each wait still is.
 func (t *turnstile) behind() bool {
-	late := time.Duration(t.late.Load())
-	return late != 0 && t.uptime()-late < lateFor
+	since := time.Duration(t.since.Load())
+	return since != 0 && t.uptime()-since >= lateAnswers
 }
 
 // sent is called when a host has sent something. Few hosts fill no queue.

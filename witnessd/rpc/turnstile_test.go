@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestTurnstile: all pass, a long wait makes the node late for a moment, and nobody waits at one that has stopped.
+// TestTurnstile: all pass, a line that lasts makes the node late, and nobody waits at one that has stopped.
 func TestTurnstile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		begun, stopping := time.Now().Add(-time.Hour), make(chan struct{})
@@ -17,13 +17,13 @@ func TestTurnstile(t *testing.T) {
 		for range 10*passAtOnce + 1 {
 			hosts.Go(s.pass)
 		}
-		time.Sleep(lateAnswers)
-		turner.Go(s.turn)
-		if hosts.Wait(); !s.behind() {
-			t.Errorf("not behind after a wait of %v", lateAnswers)
+		s.since.Store(int64(s.uptime()))
+		if time.Sleep(lateAnswers); !s.behind() {
+			t.Errorf("not behind after a line of %v", lateAnswers)
 		}
-		time.Sleep(lateFor)
-		if s.pass(); s.behind() {
+		turner.Go(s.turn)
+		hosts.Wait()
+		if time.Sleep(lateAnswers); s.behind() {
 			t.Error("behind although nobody waits")
 		}
 		close(stopping)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -313,4 +314,13 @@ func dials(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified())
+}
+
+// changesAtOnce keeps the processors busy for a fraction of a second. Between far nodes changes mostly wait for the log.
+func changesAtOnce(profile string) int {
+	changes := 128 * max(2, runtime.GOMAXPROCS(0))
+	if profile == "wide" {
+		return 4 * changes
+	}
+	return changes
 }

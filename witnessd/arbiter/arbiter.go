@@ -1,9 +1,11 @@
 package arbiter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -52,7 +54,7 @@ type Observer interface {
 	Proposed(outcome string)
 }
 
-// Options say what an arbiter works with. All but Fence, Observer and Logger are needed.
+// Options say what an arbiter works with. All but ChangesAtOnce, Fence, Observer and Logger are needed.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -62,6 +64,8 @@ type Options struct {
 	Wall func() int64
 	// NewID makes an id that was never given to a pair before.
 	NewID func() pair.ID
+	// ChangesAtOnce is for how many pairs a change may be under way before failovers and new pairs wait; 0: any number.
+	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.
 	Fence    func(ctx context.Context, host pair.HostID, p pair.Procedure) error
@@ -83,6 +87,7 @@ func New(o Options) *Arbiter {
 	if o.Observer == nil {
 		o.Observer = blind{}
 	}
+	o.ChangesAtOnce = cmp.Or(o.ChangesAtOnce, math.MaxInt)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

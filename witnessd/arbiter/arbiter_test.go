@@ -134,7 +134,7 @@ func TestGraceAfterTakeover(t *testing.T) {
 		c.end()
 		o := c.lead()
 		start := time.Now()
-		b.join(c, o)
+		b.join(o)
 		for time.Since(start) < 2950*time.Millisecond {
 			b.beat(nil)
 			time.Sleep(50 * time.Millisecond)
@@ -169,7 +169,7 @@ func TestTermEndForgets(t *testing.T) {
 		if a.session.Heartbeat(arbiter.Heartbeat{}) {
 			t.Error("a session of the former term took a heartbeat")
 		}
-		b.join(c, o)
+		b.join(o)
 		settle(func() { b.beat(nil) })
 		settle(func() { b.beat(nil) })
 		if c.happened(pair.FactPromoted) {
@@ -259,10 +259,10 @@ func TestLostPrimary(t *testing.T) {
 func TestHostClaimed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, _ := formed(t)
-		_, err := o.Join(t.Context(), arbiter.Agent{Host: "a", ID: "other", Start: "1"}, a)
-		var refusal *pair.Refusal
-		if !errors.As(err, &refusal) || refusal.Reason != arbiter.ReasonHostClaimed {
-			t.Fatalf("join: %v, want %s", err, arbiter.ReasonHostClaimed)
+		early := c.agent(o, "a", "other", "1")
+		settle(func() { early.beat(nil) })
+		if early.ended == nil || early.ended.Reason != arbiter.ReasonHostClaimed || len(early.answers) > 0 {
+			t.Fatalf("ended by %v after %d answers, want %s", early.ended, len(early.answers), arbiter.ReasonHostClaimed)
 		}
 		time.Sleep(10 * time.Second)
 		other := c.agent(o, "a", "other", "1")

@@ -51,11 +51,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	var beats [pairs * 2]arbiter.Heartbeat
 	for i := range sessions {
 		host := hostName(i/2, i%2)
-		session, err := o.Join(ctx, arbiter.Agent{Host: host, ID: string(host), Start: "1"}, out)
-		if err != nil {
-			b.Fatal(err)
-		}
-		sessions[i] = session
+		sessions[i] = o.Join(arbiter.Agent{Host: host, ID: string(host), Start: "1"}, out)
 		said := pair.Report{FileKnown: true, Epoch: 1, Revision: 3, AskLease: i%2 == 0, Serving: i%2 == 0,
 			Member: pair.Member{Host: host, Instance: "db"},
 			Engine: pair.Engine{SystemID: "7", Promotable: true, Following: true}}

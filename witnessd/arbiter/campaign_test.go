@@ -47,8 +47,8 @@ func TestProgramIsOrderedOnce(t *testing.T) {
 		}
 		c.end()
 		o := c.lead()
-		a.join(c, o)
-		b.join(c, o)
+		a.join(o)
+		b.join(o)
 		both()
 		both()
 		if got := ordered(b); got != want {

@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
 
@@ -28,6 +29,11 @@ func (a *appointments) Pop() any {
 	(*a)[last] = appointment{}
 	*a = (*a)[:last]
 	return x
+}
+
+// reckon finds when the passing of time alone can next change a decision.
+func (ps *pairState) reckon() {
+	ps.decides = min(pair.Due(*ps.record, ps.watch, ps.stepped), cmp.Or(ps.takesRoom, pair.Never))
 }
 
 // due is when time alone can next matter to a pair.
@@ -61,6 +67,9 @@ func (t *Term) tick() error {
 			continue // it has an earlier one that is over, or was removed
 		}
 		ps.appointed = pair.Never
+		if ps.steady {
+			ps.reckon() // reports that were repeated have put it off
+		}
 		switch {
 		case ps.doubt != 0 && t.now > ps.doubt+doubtLimit:
 			return fmt.Errorf("pair %s in term %d: %w", ps.record.Name, t.number, ErrOutcomeUnknown)

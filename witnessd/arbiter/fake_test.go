@@ -38,12 +38,14 @@ func (c *tally) HeartbeatDropped()    { c.dropped.Add(1) }
 func (*tally) Answered(time.Duration) {}
 func (*tally) Proposed(string)        {}
 
-func newLeader(t *testing.T) *leader {
+func newLeader(t *testing.T) *leader { return newLeaderWith(t, 0) }
+
+func newLeaderWith(t *testing.T, changesAtOnce int) *leader {
 	l := ledger.New()
 	c := &leader{t: t, ledger: l, log: newFakeLog(l)}
 	start := time.Now()
 	options := arbiter.Options{
-		Log: c.log, Ledger: l,
+		Log: c.log, Ledger: l, ChangesAtOnce: changesAtOnce,
 		Clock:    func() pair.Instant { return pair.Instant(time.Since(start)) + pair.Instant(time.Hour) },
 		Wall:     func() int64 { return time.Now().UnixMilli() },
 		NewID:    func() pair.ID { c.ids++; return pair.ID(fmt.Sprintf("id-%04d-0000", c.ids)) },
@@ -268,17 +270,12 @@ func (c *leader) agent(o *arbiter.Term, host, id, start string) *agent {
 		Member:    pair.Member{Host: pair.HostID(host), Instance: "db", LinkAddress: host + ":7420", Engine: "demo"},
 		Engine:    pair.Engine{SystemID: "7", Promotable: true, Following: true},
 	}
-	a.join(c, o)
+	a.join(o)
 	return a
 }
 
-func (a *agent) join(c *leader, o *arbiter.Term) {
-	a.t.Helper()
-	session, err := o.Join(c.t.Context(), a.who, a)
-	if err != nil {
-		a.t.Fatalf("%s: %v", a.who.Host, err)
-	}
-	a.session = session
+func (a *agent) join(o *arbiter.Term) {
+	a.session = o.Join(a.who, a)
 }
 
 func (a *agent) Answer(answer arbiter.Answer) {

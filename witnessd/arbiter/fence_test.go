@@ -75,7 +75,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 				}
 				if tt.leader {
 					c.end()
-					b.join(c, c.lead())
+					b.join(c.lead())
 				}
 				for range 200 {
 					b.beat(nil)

@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -89,12 +90,13 @@ func Slower(hosts int) int { return min(max(0, hosts-crowd)/10, slowest) }
 
 func (t *Term) slower() int { return Slower(len(t.hosts)) }
 
-// tell tells a pair what an agent says of it. An agent that has used up its changes is heard without them, and
-// goes on asking. The wish to expose is never left out: clients wait for it (rule R8), and each needs an arm
-// before it.
+// tell tells a pair what an agent says of it. An agent that has used up its changes, or for whose changes there is no
+// room, is heard without them, and goes on asking. The wish to expose is never left out: clients wait for it (rule R8),
+// and each needs an arm before it.
 func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
-	paid := ps.payer(report.Host)
-	may := *paid <= receipt+changeBurst*changeGap
+	place := ps.place(report.Host)
+	paid := &ps.paid[place]
+	may := *paid <= receipt+changeBurst*changeGap && t.flow.open()
 	known, _ := ps.record.Member(report.Host)
 	if !may {
 		report.Member = known
@@ -116,14 +118,20 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	if changes && ps.proposal != before {
 		*paid = max(*paid, receipt) + changeGap
 	}
+	ps.repeatable[place] = nil
+	seen := &ps.watch.Seen[place]
+	taken := seen.At == receipt && seen.Report.Sequence == report.Sequence // it was not overtaken
+	if ps.steady && taken && may && !changes && len(r.Hooks) == 0 && r.Pair == ps.record.ID {
+		ps.repeatable[place] = r
+	}
 }
 
-// payer is until when a host's changes of the pair's record are paid with time.
-func (ps *pairState) payer(h pair.HostID) *pair.Instant {
+// place is that of one of its hosts among the record's members.
+func (ps *pairState) place(h pair.HostID) int {
 	if ps.record.Members[0].Host == h {
-		return &ps.paid[0]
+		return 0
 	}
-	return &ps.paid[1]
+	return 1
 }
 
 // takeAll hears a session and others in line. What they have said came before the clock is read.
@@ -140,6 +148,10 @@ func (t *Term) takeAll(first *session) {
 
 // take hears a session whose turn it is. One whose host was heard too often of late stays in line for a moment.
 func (t *Term) take(s *session) {
+	if !t.admit(s) {
+		s.hear()
+		return
+	}
 	h := s.host
 	if !h.allowed(t.now) {
 		t.late = append(t.late, s)
@@ -171,6 +183,12 @@ func (t *Term) heard(h *host, b beat) {
 	var moving *pairState // to this host, as is being decided
 	for i := range b.Reports {
 		r := &b.Reports[i]
+		if ps := t.repeat(h, &b, i); ps != nil {
+			if r.Said.AskLease {
+				q.asks = append(q.asks, ps.record.ID)
+			}
+			continue
+		}
 		ps := h.find(b.session.agent.Host, r)
 		if r.Pair != "" && (ps == nil || ps.record.ID != r.Pair) {
 			q.strays = append(q.strays, r.Pair)
@@ -195,6 +213,24 @@ func (t *Term) heard(h *host, b beat) {
 		q.changing, q.proposal = moving, moving.proposal
 	}
 	t.wait(&q)
+}
+
+// repeat tells a steady pair that a report says nothing new; nil: there is more to it than that.
+func (t *Term) repeat(h *host, b *beat, i int) *pairState {
+	if b.Pulses == nil {
+		return nil
+	}
+	for _, ps := range h.pairs {
+		place := slices.Index(ps.repeatable[:], &b.Reports[i])
+		if place >= 0 && t.now < ps.decides && ps.watch.Repeat(pair.Again{
+			Place: place, Sequence: b.Sequence, TermHeard: b.TermHeard, Receipt: b.receipt, Slower: t.slower(),
+			Pulse: b.Pulses[i],
+		}) {
+			ps.stepped = t.now
+			return ps
+		}
+	}
+	return nil
 }
 
 // find is the pair that a report is about: the one it names, or the one that has its instance.

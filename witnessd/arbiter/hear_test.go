@@ -21,18 +21,11 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 		out := counter{new(atomic.Int64), new(atomic.Int64)}
 		for i := range 50_100 {
 			who := arbiter.Agent{Host: hostName(i/16, 0), ID: "x", Start: "1"}
-			session, err := o.Join(t.Context(), who, out)
-			if err != nil {
-				t.Fatal(err)
-			}
-			crowd = append(crowd, session)
+			crowd = append(crowd, o.Join(who, out))
 		}
 		// A sender that blocks would hold up the term; here that is what keeps the queue from draining.
 		stuck := make(chan struct{})
-		session, err := o.Join(t.Context(), arbiter.Agent{Host: "c", ID: "id-c", Start: "1"}, &blockingSender{a, stuck})
-		if err != nil {
-			t.Fatal(err)
-		}
+		session := o.Join(arbiter.Agent{Host: "c", ID: "id-c", Start: "1"}, &blockingSender{a, stuck})
 		settle(func() { session.Heartbeat(arbiter.Heartbeat{Sequence: 1}) })
 		taken := 0
 		for _, s := range crowd {
@@ -260,7 +253,7 @@ func TestPlace(t *testing.T) {
 // TestCrowdIsHeardMoreSeldom: the more hosts there are, the longer each is to wait between heartbeats.
 func TestCrowdIsHeardMoreSeldom(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		_, o, a, _ := formed(t)
+		c, o, a, _ := formed(t)
 		slower := func() int {
 			settle(func() { a.beat(nil) })
 			answer, _ := a.last()
@@ -270,10 +263,7 @@ func TestCrowdIsHeardMoreSeldom(t *testing.T) {
 			t.Errorf("with two hosts %d %% slower", got)
 		}
 		for i := range 2998 {
-			if _, err := o.Join(t.Context(), arbiter.Agent{Host: hostName(i, 0), ID: "x", Start: "1"},
-				counter{new(atomic.Int64), new(atomic.Int64)}); err != nil {
-				t.Fatal(err)
-			}
+			c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
 		}
 		if got := slower(); got != 200 {
 			t.Errorf("with 3,000 hosts %d %% slower, want 200", got)
@@ -287,9 +277,10 @@ func TestCrowdIsNudgedOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := formed(t)
 		for i := range 2000 {
-			c.agent(o, string(hostName(i, 0)), "x", "1")
+			c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
 		}
 		reserve := c.agent(o, "b", b.who.ID, b.who.Start)
+		settle(func() { reserve.beat(nil); b.beat(nil) })
 		for i, want := range [][2]int64{{1, 0}, {0, 1}} {
 			b.nudges.Store(0)
 			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = fmt.Sprint("a:", i+1) }) })
@@ -308,7 +299,7 @@ func TestCrowdIsNudgedDespiteASecondAnswer(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			c, o, a, b := formed(t)
 			for i := range 2000 {
-				c.agent(o, string(hostName(i, 0)), "x", "1")
+				c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
 			}
 			settle(func() { b.beat(nil) })
 			c.log.set(func() { c.log.held = true })

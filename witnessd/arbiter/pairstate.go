@@ -15,6 +15,11 @@ type pairState struct {
 	watch  pair.Watch
 	// decides is when the passing of time alone can next change a decision.
 	decides pair.Instant
+	// stepped is when it was last told of a report or of the time.
+	stepped pair.Instant
+	// repeatable are the hosts' last reports, by their places, as long as saying them again decides nothing.
+	repeatable [2]*Report
+	steady     bool // see pair.Steady
 	// appointed is when it is looked at next, see appointments.
 	appointed pair.Instant
 
@@ -34,6 +39,9 @@ type pairState struct {
 	// again, or a fault in the rules would fill the log as fast as the disk can write.
 	dropAt pair.Instant
 	drops  int
+	// takesRoom is until when at most its change takes room of the flow; zero: it takes none.
+	takesRoom pair.Instant
+	inLine    bool // for such room
 	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
 	paid [2]pair.Instant
 }
@@ -109,6 +117,7 @@ func (t *Term) follow(c *ledger.Change) {
 	waiter.reply(Reply{Live: t.live(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
 	if c.After.Stage == pair.StageRemoved {
 		t.unindex(ps, *ps.record)
+		t.flow.release(ps)
 		delete(t.pairs, ps.record.ID)
 		delete(t.names, ps.record.Name)
 	}
@@ -131,6 +140,10 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
+			if t.flow.holdBack(ps, a.Command.Body) {
+				ps.watch.Pending = pair.Pending{} // nobody has heard of it
+				continue
+			}
 			t.propose(ps, a)
 		case pair.Reply:
 			t.replyTo(ps, a)
@@ -143,10 +156,20 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		}
 	}
 	switch ev.(type) {
-	case pair.Confirmed, pair.Ask: // these look at nothing but the question, so a wait that has run out still counts
-	default:
-		ps.decides = pair.Due(*ps.record, ps.watch, t.now)
-		t.appoint(ps)
+	case pair.Confirmed: // looks at nothing but the question, so a wait that has run out still counts
+		return answer
+	case pair.Ask: // the same
+		ps.repeatable = [2]*Report{}
+		return answer
+	case pair.Applied:
+		ps.repeatable = [2]*Report{}
+	}
+	t.flow.follow(ps, t.now)
+	ps.stepped = t.now
+	ps.reckon()
+	t.appoint(ps)
+	if ps.steady = pair.Steady(*ps.record, ps.watch, t.now); !ps.steady {
+		ps.repeatable = [2]*Report{}
 	}
 	return answer
 }

@@ -1,7 +1,6 @@
 package arbiter
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -36,14 +35,7 @@ type Heartbeat struct {
 	TermHeard pair.Term
 	Reports   []Report
 	// Pulses are what has changed since in each of the reports, which several heartbeats share then; nil: nothing has.
-	Pulses []Pulse
-}
-
-// Pulse is all that changes in a report from one heartbeat to the next while nothing is new.
-type Pulse struct {
-	Promise  time.Duration
-	Position uint64
-	Shown    any
+	Pulses []pair.Pulse
 }
 
 // Said is what the heartbeat says of one instance.
@@ -148,7 +140,8 @@ type session struct {
 	agent Agent
 	out   Sender
 	order uint64
-	host  *host
+	host  *host // nil until it has been admitted
+	over  bool  // it is not to be any more
 
 	mu   sync.Mutex
 	said bool // there is a heartbeat that was not heard yet, and the session is in line for it
@@ -168,22 +161,21 @@ func (t *Term) host(id pair.HostID) *host {
 	return h
 }
 
-// Join begins an agent's session, or refuses it with a *pair.Refusal.
-func (t *Term) Join(ctx context.Context, agent Agent, out Sender) (Session, error) {
-	s := &session{term: t, agent: agent, out: out}
-	refused := make(chan *pair.Refusal, 1)
-	if !t.send(ctx, func() { refused <- t.join(s) }) {
-		return nil, ErrNotLeading
-	}
-	select {
-	case r := <-refused:
-		if r != nil {
-			return nil, r
+// Join begins an agent's session. The term learns of it with its first heartbeat, and may end it then: after a change
+// of leader thousands come by one relay, and none may wait for the one before.
+func (t *Term) Join(agent Agent, out Sender) Session {
+	return &session{term: t, agent: agent, out: out}
+}
+
+// admit says whether a session that speaks is one of its host's, and ends it if it cannot become one.
+func (t *Term) admit(s *session) bool {
+	if s.host == nil && !s.over {
+		if bad := t.join(s); bad != nil {
+			s.over = true
+			s.out.End(bad)
 		}
-		return s, nil
-	case <-t.ctx.Done():
-		return nil, ErrNotLeading
 	}
+	return s.host != nil
 }
 
 func (t *Term) join(s *session) *pair.Refusal {
@@ -226,12 +218,13 @@ func (s *session) Leave() {
 }
 
 func (t *Term) leave(s *session) {
-	s.host.sessions = slices.DeleteFunc(s.host.sessions, func(other *session) bool { return other == s })
+	if s.over = true; s.host != nil {
+		s.host.sessions = slices.DeleteFunc(s.host.sessions, func(other *session) bool { return other == s })
+	}
 }
 
 // speaks says whether a heartbeat comes from the agent that speaks for the host, and makes the newest start
-// that one. A session says nothing by being there: after a change of leader also those join whose agents
-// are gone. Of two starts that both send, the one that came later is the newer one.
+// that one. Of two starts that both send, the one that came later is the newer one.
 func (t *Term) speaks(h *host, b beat) bool {
 	s := b.session
 	switch {

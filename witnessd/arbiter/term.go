@@ -21,7 +21,7 @@ const (
 	longestRest = pair.Instant(time.Second)
 	// beatRoom is how many sessions can be in line to be heard: those of 50,000 hosts.
 	beatRoom = 50_000
-	// callRoom bounds what operators and new sessions can pile up.
+	// callRoom bounds what operators and sessions that end can pile up.
 	callRoom = 1024
 	// inquiryRoom bounds the questions of operators that wait for their confirmation.
 	inquiryRoom = 10_000
@@ -57,6 +57,7 @@ type Term struct {
 	turn   []*session       // whose turn it is
 	late   []*session       // in line too, see take
 	said   pair.Heard       // what its pair is being told
+	flow   flow
 	// appointments say when pairs are to be looked at.
 	appointments appointments
 	waiting      []*question
@@ -87,6 +88,7 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 		beats: make(chan *session, beatRoom), calls: make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
+		flow:      flow{room: options.ChangesAtOnce},
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
@@ -114,6 +116,7 @@ func (t *Term) run() error {
 	defer timer.Stop()
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
+		t.advance()
 		// Taken before Confirmed is asked, so that no confirmation is missed in between.
 		confirmed := t.confirmChanged()
 		if !t.confirm() {

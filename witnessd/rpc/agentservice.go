@@ -144,14 +144,7 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 			continue // nobody leads: not answered
 		}
 		if there == nil {
-			if there, err = by.enter(ctx, s); err != nil {
-				there = nil
-				if refusal, ok := errors.AsType[*pair.Refusal](err); ok {
-					return refusal
-				}
-				by = nil
-				continue
-			}
+			there = by.enter(s)
 		}
 		now := a.uptime()
 		s.heard.CompareAndSwap(0, int64(now))

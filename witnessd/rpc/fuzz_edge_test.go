@@ -239,8 +239,8 @@ func (*quickTerm) Present(context.Context) (map[pair.HostID]bool, error) {
 }
 
 // Join takes everybody; who may speak for a host is the arbiter's to say.
-func (c *quickTerm) Join(_ context.Context, agent arbiter.Agent, out arbiter.Sender) (arbiter.Session, error) {
-	return quickSession{c, agent, out}, nil
+func (c *quickTerm) Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session {
+	return quickSession{c, agent, out}
 }
 
 type quickSession struct {

@@ -11,7 +11,7 @@ import (
 // ended it says arbiter.ErrNotLeading.
 type Term interface {
 	Done() <-chan struct{}
-	Join(ctx context.Context, agent arbiter.Agent, out arbiter.Sender) (arbiter.Session, error)
+	Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session
 	Ask(ctx context.Context, ask arbiter.Ask) (arbiter.Reply, error)
 	Create(ctx context.Context, spec pair.Create) (arbiter.Reply, error)
 	Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error)

@@ -47,13 +47,13 @@ func newRelay() *relay {
 
 func (r *relay) gone() <-chan struct{} { return r.done }
 
-func (r *relay) enter(_ context.Context, s *session) (leaderSession, error) {
+func (r *relay) enter(s *session) leaderSession {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	relayed := &relayedSession{session: s, relay: r}
 	r.sessions[s.number] = relayed
 	relayed.lineUp()
-	return relayed, nil
+	return relayed
 }
 
 // heartbeat takes the place of an older one that the leader has not been told yet: it says all that one said. So what

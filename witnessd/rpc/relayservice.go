@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -25,7 +24,6 @@ type relayService struct {
 // carried is one relay's stream at the leader. Its receiver owns the sessions.
 type carried struct {
 	term     Term
-	log      *slog.Logger
 	sessions map[uint64]*carriedSession
 
 	mu    sync.Mutex
@@ -56,10 +54,7 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	if refusal := r.mayRelay(stream.Context(), first.GetNode()); refusal != nil {
 		return r.refused(refusal, "")
 	}
-	c := &carried{
-		term: term, log: r.log.With("node", first.GetNode()),
-		sessions: make(map[uint64]*carriedSession), ready: make(chan struct{}, 1),
-	}
+	c := &carried{term: term, sessions: make(map[uint64]*carriedSession), ready: make(chan struct{}, 1)}
 	if err := stream.Send(&witnessv1.RelayResponse{ReadsSame: true}); err != nil {
 		return err
 	}
@@ -71,7 +66,7 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 		defer c.leave()
 		for m := first; ; {
 			for _, request := range m.GetRequests() {
-				c.hear(ctx, request)
+				c.hear(request)
 			}
 			var err error
 			if m, err = stream.Recv(); err != nil {
@@ -153,14 +148,14 @@ func (r *carriedResponse) message() *witnessv1.RelayedResponse {
 }
 
 // hear takes one message of one session. Its receipt is now, whenever the agent sent it.
-func (c *carried) hear(ctx context.Context, m *witnessv1.RelayedRequest) {
+func (c *carried) hear(m *witnessv1.RelayedRequest) {
 	s := c.sessions[m.GetSession()]
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedRequest_Hello:
 		if s != nil || len(c.sessions) >= maxSessions {
 			return
 		}
-		c.begin(ctx, m.GetSession(), said.Hello)
+		c.begin(m.GetSession(), said.Hello)
 	case *witnessv1.RelayedRequest_Heartbeat:
 		if s == nil || s.joined == nil {
 			return
@@ -180,7 +175,7 @@ func (c *carried) hear(ctx context.Context, m *witnessv1.RelayedRequest) {
 	}
 }
 
-func (c *carried) begin(ctx context.Context, number uint64, hello *witnessv1.Hello) {
+func (c *carried) begin(number uint64, hello *witnessv1.Hello) {
 	agent, bad := toAgent(hello)
 	s := &carriedSession{number: number, agent: agent, of: c, told: toldLast{reads: hello.GetReadsSame()}}
 	c.sessions[number] = s
@@ -188,16 +183,7 @@ func (c *carried) begin(ctx context.Context, number uint64, hello *witnessv1.Hel
 		s.End(bad)
 		return
 	}
-	joined, err := c.term.Join(ctx, agent, s)
-	var refusal *pair.Refusal
-	switch {
-	case errors.As(err, &refusal):
-		s.End(refusal)
-	case err == nil:
-		s.joined = joined
-	default:
-		c.log.DebugContext(ctx, "session not taken over", "host", string(agent.Host), "error", err)
-	}
+	s.joined = c.term.Join(agent, s)
 }
 
 // leave ends all sessions when the relay is gone.

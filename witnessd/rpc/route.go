@@ -11,8 +11,8 @@ import (
 // route is the way to the leader for the sessions of this node, for as long as that one leads. Only a session's
 // receiver calls enter, heartbeat and leave for it.
 type route interface {
-	// enter begins the session at the leader. A refusal is final; with another error the next route is tried.
-	enter(context.Context, *session) (leaderSession, error)
+	// enter begins the session at the leader.
+	enter(*session) leaderSession
 	// gone is closed when the route is no more.
 	gone() <-chan struct{}
 }
@@ -29,13 +29,7 @@ type localRoute struct{ term Term }
 
 func (r localRoute) gone() <-chan struct{} { return r.term.Done() }
 
-func (r localRoute) enter(ctx context.Context, s *session) (leaderSession, error) {
-	joined, err := r.term.Join(ctx, s.agent, s)
-	if err != nil {
-		return nil, err
-	}
-	return localSession{joined}, nil
-}
+func (r localRoute) enter(s *session) leaderSession { return localSession{r.term.Join(s.agent, s)} }
 
 type localSession struct{ arbiter.Session }
 

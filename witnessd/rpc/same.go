@@ -33,9 +33,9 @@ func (r *saidLast) take(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusa
 	if len(m.GetSame()) != len(r.reports) || len(m.GetPairs()) > 0 {
 		return hb, badRequest("", "a heartbeat repeats %d reports, there were %d", len(m.GetSame()), len(r.reports))
 	}
-	hb.Reports, hb.Pulses = r.reports, make([]arbiter.Pulse, len(r.reports))
+	hb.Reports, hb.Pulses = r.reports, make([]pair.Pulse, len(r.reports))
 	for i, p := range m.GetSame() {
-		hb.Pulses[i] = arbiter.Pulse{
+		hb.Pulses[i] = pair.Pulse{
 			Promise: time.Duration(p.GetPromise()), Position: p.GetPosition(), Shown: pulsed{r.whole.GetPairs()[i], p},
 		}
 	}

@@ -129,7 +129,7 @@ func TestRelayedHeartbeats(t *testing.T) {
 	for _, reads := range []bool{false, true} {
 		chance, r := rand.New(rand.NewPCG(11, 12)), newRelay()
 		r.readsSame = reads
-		s, _ := r.enter(t.Context(), newSession(1, arbiter.Agent{Host: "a"}))
+		s := r.enter(newSession(1, arbiter.Agent{Host: "a"}))
 		r.take()
 		var here, there saidLast
 		short := 0

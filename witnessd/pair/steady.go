@@ -1,0 +1,42 @@
+package pair
+
+import "time"
+
+// Pulse is all that changes in a report from one heartbeat to the next while nothing is new.
+type Pulse struct {
+	Promise  time.Duration
+	Position uint64
+	Shown    any
+}
+
+// Steady says, after a Step at now, that nothing is under way or amiss: the primary serves and its mirror vouches for
+// it. Until something is Due, a report that says nothing new then decides nothing.
+func Steady(r Record, w Watch, now Instant) bool {
+	p, m := &w.seen(r, r.Primary).Report, &w.seen(r, r.Mirror).Report
+	return r.Stage == StageReady && r.Procedure == nil && r.Drill == nil && r.Former == nil && !w.Pending.Active &&
+		r.LongestLease == r.Policy.Lease && !w.released(r) && w.Fresh(r, r.Primary, now) && w.Fresh(r, r.Mirror, now) &&
+		p.Serving && p.Epoch == r.Epoch && p.Request == RequestNone && m.Promise > 0
+}
+
+// Again is a report that repeats the last one of its host, but for its pulse.
+type Again struct {
+	Place     int // of the host in Record.Members
+	Sequence  uint64
+	TermHeard Term
+	Receipt   Instant
+	Slower    int
+	Pulse
+}
+
+// Repeat is Step for such a report of a Steady pair, at a fraction of the cost; it stays so, and nothing is due sooner.
+// False: the report is news after all, and nothing was done. TestRepeatIsStep holds the two together.
+func (w *Watch) Repeat(a Again) bool {
+	s := &w.Seen[a.Place]
+	if a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
+		a.Receipt < s.At || a.Promise > 0 != (s.Report.Promise > 0) {
+		return false
+	}
+	s.At, s.Report.Sequence = a.Receipt, a.Sequence
+	s.Report.Promise, s.Report.Engine.Position, s.Report.Shown = a.Promise, a.Position, a.Shown
+	return true
+}

@@ -30,10 +30,12 @@ const (
 
 // ReserveTime and ReserveTimeout are the same for sessions with the witness. Most of its pings are those of reserves:
 // that the other node is silent is noticed by the answers that do not come. A busy one that is cut off for its silence
-// has a handshake more to do.
+// has a handshake more to do. Those of a crowd are longer apart, up to longestReserveTime.
 const (
 	ReserveTime    = 30 * time.Second
 	ReserveTimeout = 10 * time.Second
+
+	longestReserveTime = 2 * time.Minute
 )
 
 const (
@@ -46,18 +48,40 @@ const (
 	turnTimeout = time.Minute
 )
 
-// patience is how long a silent other side is borne.
-type patience struct {
+// manner is how a connection is kept: for how long a silent other side is borne, and who speaks gRPC.
+type manner struct {
 	open  time.Duration // until the stream is open
 	pings keepalive.ClientParameters
+	speak func(net.Conn) grpc.ClientConnInterface // see WitnessOptions
 }
 
-func withNodes() patience {
-	return patience{turnTimeout, keepalive.ClientParameters{Time: ReserveTime, Timeout: ReserveTimeout}}
+func (w *Witness) withNodes() manner {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	pings := keepalive.ClientParameters{Time: min(w.unhurried(ReserveTime), longestReserveTime), Timeout: ReserveTimeout}
+	return manner{turnTimeout, pings, w.options.Speak}
 }
 
-func withPartners() patience {
-	return patience{openTimeout, keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout}}
+func withPartners() manner {
+	return manner{open: openTimeout, pings: keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout}}
+}
+
+// client calls over what dial opens. Whoever closes that calls done afterwards.
+func (m manner) client(
+	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
+) (client grpc.ClientConnInterface, done func(), err error) {
+	if m.speak == nil {
+		c, err := grpc.NewClient("passthrough:///"+endpoint, dialOptions(dial, who, m.pings)...)
+		return c, func() { _ = c.Close() }, err
+	}
+	conn, err := dial(ctx, endpoint)
+	if err == nil {
+		conn, _, err = who.ClientHandshake(ctx, endpoint, conn)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return m.speak(conn), func() { _ = conn.Close() }, nil
 }
 
 // connect opens a connection with one stream on it, has talk use it, and closes both when talk returns.
@@ -68,7 +92,7 @@ func withPartners() patience {
 //
 // talk must call opened in time, when the other side has shown that it takes part. It ends the stream with fail.
 func connect[S any](
-	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with patience,
+	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with manner,
 	open func(context.Context, grpc.ClientConnInterface) (S, error),
 	talk func(ctx context.Context, stream S, opened func(), fail context.CancelCauseFunc) error,
 ) error {
@@ -79,12 +103,11 @@ func connect[S any](
 	defer limit.Stop()
 
 	sockets, obstacle := sockets{dial: dial}, &identity.Obstacle{}
-	conn, err := grpc.NewClient("passthrough:///"+endpoint,
-		dialOptions(sockets.open, obstacle.Noting(who, judge), with.pings)...)
+	conn, done, err := with.client(ctx, endpoint, sockets.open, obstacle.Noting(who, judge))
 	if err != nil {
-		return err
+		return instead(obstacle, err)
 	}
-	defer conn.Close()
+	defer done()
 	// Before that, because gRPC waits up to 5 s to say good-bye on a connection that takes nothing.
 	defer sockets.close()
 

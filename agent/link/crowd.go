@@ -80,3 +80,13 @@ func (h *Heartbeat) calm() (paired bool) {
 	}
 	return paired
 }
+
+// needy says that a primary on the host stops unless the witness answers.
+func (h *Heartbeat) needy() bool {
+	for i := range h.Pairs {
+		if r := &h.Pairs[i]; r.AskLease && !r.Calm {
+			return true
+		}
+	}
+	return false
+}

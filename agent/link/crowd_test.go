@@ -141,6 +141,32 @@ func TestCrowdBearsSilence(t *testing.T) {
 	}
 }
 
+// needy is a primary that stops unless the witness answers.
+func needy() []link.PairReport {
+	return []link.PairReport{{Report: hold.Report{Epoch: 1, AskLease: true}}}
+}
+
+// TestCrowdAsksOnce: a late answer has only those hosts ask by both sessions that stop without it.
+func TestCrowdAsksOnce(t *testing.T) {
+	for name, test := range map[string]struct {
+		pairs []link.PairReport
+		nodes int
+	}{
+		"primary without a mirror": {needy(), 2},
+		"calm primary":             {[]link.PairReport{{Report: hold.Report{Epoch: 1, AskLease: true, Calm: true}}}, 1},
+		"mirror that waits":        {[]link.PairReport{{Report: hold.Report{Epoch: 1}}}, 1},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newCrowd(t)
+			defer w.close()
+			next := w.beats(1, 2*time.Hour)
+			w.Send(link.Heartbeat{Sequence: next, Pairs: test.pairs}, true)
+			synctest.Wait()
+			expect(t, name+": nodes that were asked", len(strings.Fields(w.who(next))), test.nodes)
+		})
+	}
+}
+
 // TestCrowdAnswersANudge: not to a leader that has vanished without a word.
 func TestCrowdAnswersANudge(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -156,7 +182,8 @@ func TestCrowdAnswersANudge(t *testing.T) {
 		}
 		for _, late := range []bool{true, true, false, true} { // the first goes by both, and the reserve nudges
 			next++
-			w.beat(next, late)
+			w.Send(link.Heartbeat{Sequence: next, Pairs: needy()}, late)
+			synctest.Wait()
 			expect(t, "nodes that got a heartbeat", len(strings.Fields(w.who(next))), 1)
 		}
 	})

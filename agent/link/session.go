@@ -109,7 +109,7 @@ func (s *session) attempt(ctx context.Context) error {
 		return witnessv1.NewAgentServiceClient(conn).Session(ctx)
 	}
 	return connect(ctx, s.endpoint, s.reaches,
-		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), withNodes(), open, s.talk)
+		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.talk)
 }
 
 // talk says hello, and from the Welcome on sends what is put into the outbox and hears what comes.

@@ -141,13 +141,15 @@ func (s *session) rests() <-chan struct{} {
 func (w *Witness) route(everywhere bool) *session {
 	heard := w.answered > w.known
 	w.known = w.answered
+	once := w.slower > 0 && !w.needy // thousands that asked twice would keep the answers late for good
 	switch {
 	case everywhere && heard:
-		everywhere = w.slow%slowShare == 0
+		everywhere = w.slow%slowShare == 0 && !once
 		w.slow++
 	case everywhere:
 		switch w.missed++; {
 		case w.missed < unanswered:
+			everywhere = !once
 		case w.slower > 0:
 			w.endure()
 			w.turn() // by one after the other

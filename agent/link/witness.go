@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
@@ -33,6 +36,9 @@ type WitnessOptions struct {
 	Logger    *slog.Logger // nil: none
 	// Identity proves who this host is; nil: nobody proves anything.
 	Identity *identity.Keeper
+	// Speak speaks gRPC on a connection whose handshake is over, for who has thousands of agents in one process; nil: the
+	// library does.
+	Speak func(net.Conn) grpc.ClientConnInterface
 
 	OnAnswer func(Answer)
 	// OnNudge asks for a heartbeat now. Every node may pass the same nudge on. May be nil.
@@ -156,6 +162,7 @@ type Witness struct {
 	content   time.Time   // until when the sessions that are up are enough
 	calls     *time.Timer // runs callMore
 	calm      bool        // by the last heartbeat
+	needy     bool        // the same
 	slow      int         // heartbeats for which another answer had come, but late
 }
 
@@ -226,7 +233,7 @@ func (o *WitnessOptions) check() error {
 func (w *Witness) Send(h Heartbeat, everywhere bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sent, w.calm = max(w.sent, h.Sequence), h.calm()
+	w.sent, w.calm, w.needy = max(w.sent, h.Sequence), h.calm(), h.needy()
 	if !w.connected() {
 		return
 	}

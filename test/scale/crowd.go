@@ -143,6 +143,7 @@ func (c *Crowd) Leave(places []int, _ *struct{}) error {
 // Seen is what the hosts of a crowd are.
 type Seen struct {
 	Primaries []int // places
+	Alone     []int // those of them that commit without their mirrors
 	Leased    int   // primaries with a lease of the witness, in an armed pair
 	Reserves  int   // hosts with two sessions
 	Tally           // until now
@@ -151,14 +152,17 @@ type Seen struct {
 // See tells what the hosts are.
 func (c *Crowd) See(_ struct{}, s *Seen) error {
 	for place, h := range c.hosts {
-		primary, armed, sessions := h.is()
-		if sessions > 1 {
+		is := h.standing()
+		if is.sessions > 1 {
 			s.Reserves++
 		}
-		if primary {
+		if is.primary {
 			s.Primaries = append(s.Primaries, place)
 		}
-		if armed {
+		if is.alone {
+			s.Alone = append(s.Alone, place)
+		}
+		if is.armed {
 			s.Leased++
 		}
 	}
@@ -275,7 +279,7 @@ func (all crowds) see() ([]Seen, error) {
 
 // state is that of all crowds together.
 type state struct {
-	primaries        int // of a party
+	alone            int // of a party
 	leased, reserves int
 	Tally
 }
@@ -288,8 +292,8 @@ func (all crowds) state(p party) (sum state, err error) {
 			continue
 		}
 		for _, place := range p[n] {
-			if _, is := slices.BinarySearch(s.Primaries, place); is {
-				sum.primaries++
+			if _, is := slices.BinarySearch(s.Alone, place); is {
+				sum.alone++
 			}
 		}
 	}

@@ -81,14 +81,14 @@ func (b *bench) storm(ctx context.Context, kill bool) error {
 	heirs := lost.partners()
 	var ends time.Time // the leases, at the latest
 	err = b.meanwhile(ctx, kill, lease+200*time.Millisecond, func(also string) error {
-		what := fmt.Sprintf("half of the primaries lost%s (%d), all mirrors know of their promotion, from the leases' end",
+		what := fmt.Sprintf("half of the primaries lost%s (%d), all mirrors commit in their place, from the leases' end",
 			also, lost.size()*b.instances)
 		return b.report(what, func() (time.Time, error) {
 			ends = time.Now().Add(lease)
 			if err := b.crowds.tell("Crowd.Lose", lost); err != nil {
 				return ends, err
 			}
-			return ends, b.await(ctx, heirs, heirs.size(), func(s state) int { return s.primaries })
+			return ends, b.await(ctx, heirs, heirs.size(), func(s state) int { return s.alone })
 		})
 	})
 	if err == nil {

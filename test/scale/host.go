@@ -15,6 +15,8 @@ import (
 const (
 	// heartbeat and lease are those of the default profile.
 	heartbeat, lease = 500 * time.Millisecond, 3 * time.Second
+	// promotionTime is from a new primary's first lease until its database serves, as with a small PostgreSQL.
+	promotionTime = 200 * time.Millisecond
 	// clockError is by how much the time of day of a host is wrong at most, as with NTP in a company's network.
 	clockError = 5 * time.Millisecond
 )
@@ -37,6 +39,7 @@ type host struct {
 	alarms    uint64 // that were set; the last one counts
 	cameAt    time.Time
 	lostAt    time.Time
+	promotes  time.Time // when it last began to
 	sequence  uint64
 	newest    uint64        // heartbeat that was answered
 	sent      [64]time.Time // by sequence; zero: answered
@@ -56,6 +59,8 @@ type instance struct {
 	// missed is the last epoch in which it has said that its promise to a lost primary is over. That one may be back when
 	// the answer comes.
 	missed hold.Epoch
+	// serves is from when on its database does, if it is the primary; zero: it waits for a lease to be promoted with.
+	serves time.Time
 }
 
 func instanceName(n int) string { return "db" + strconv.Itoa(n) }
@@ -72,7 +77,7 @@ func (h *host) come(ctx context.Context) {
 	}
 	witness := link.NewWitness(link.WitnessOptions{
 		Host: h.name, AgentID: h.name, Start: time.Now().Format(time.RFC3339Nano), Endpoints: h.endpoints,
-		Identity: h.keeper, Dial: h.dial, OnAnswer: h.answered, OnNudge: h.say,
+		Identity: h.keeper, Dial: h.dial, Speak: newWire, OnAnswer: h.answered, OnNudge: h.say,
 		OnState: func(s link.SessionState) {
 			h.mu.Lock()
 			if delete(h.up, s.Endpoint); s.Up {
@@ -261,7 +266,11 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = hold.RoleMirror, partner.lostAt.IsZero(), true
 		return r
 	}
-	r.AskLease, r.Serving, r.ServesFor, r.HearsPartner = true, true, max(0, i.lease.Sub(now)), partner.heard
+	r.AskLease, r.ServesFor, r.HearsPartner = true, max(0, i.lease.Sub(now)), partner.heard
+	if r.Serving = !i.serves.IsZero() && !now.Before(i.serves); !r.Serving {
+		r.Engine.Role, r.Engine.Promotable = hold.RoleMirror, true
+		return r
+	}
 	if s.Right == hold.RightSole {
 		r.ServesFor = -1
 	}
@@ -304,10 +313,14 @@ func (h *host) answered(a link.Answer) {
 		if i.says.Epoch > 0 && i.says.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.says.Epoch {
 			h.books.count(moved)
 		}
+		if p.Says.Epoch != i.says.Epoch {
+			i.serves = time.Time{}
+		}
 		i.says = p.Says
 		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
 			i.lease = ends
 		}
+		h.promote(i, now)
 	}
 	if news {
 		go h.say()
@@ -316,15 +329,39 @@ func (h *host) answered(a link.Answer) {
 	}
 }
 
-// is says whether a host is there as the primary of all its pairs, and whether these are armed and leased.
-func (h *host) is() (primary, armed bool, sessions int) {
+// promote has a new primary's database serve, as soon as there is a right to.
+func (h *host) promote(i *instance, now time.Time) {
+	switch {
+	case !h.primary(i) || !i.serves.IsZero():
+	case i.says.Epoch == 1:
+		i.serves = now
+	case now.Before(i.lease):
+		i.serves = now.Add(promotionTime)
+		if now.Sub(h.promotes) > 0 { // one heartbeat tells of all that were promoted together
+			h.promotes = now
+			time.AfterFunc(promotionTime, h.say)
+		}
+	}
+}
+
+// standing is what a host is in all its pairs.
+type standing struct {
+	primary  bool
+	alone    bool // it serves, and its commits need no mirror
+	armed    bool // and leased
+	sessions int
+}
+
+func (h *host) standing() standing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	primary, armed = h.link != nil, true
+	there := h.link != nil
+	s := standing{primary: there, alone: there, armed: there, sessions: len(h.up)}
 	for n := range h.instances {
 		i := &h.instances[n]
-		primary = primary && h.primary(i)
-		armed = armed && time.Now().Before(i.lease) && i.says.Right == hold.RightLeased
+		s.primary = s.primary && h.primary(i)
+		s.alone = s.alone && s.primary && i.says.Right == hold.RightSole
+		s.armed = s.armed && s.primary && time.Now().Before(i.lease) && i.says.Right == hold.RightLeased
 	}
-	return primary, primary && armed, len(h.up)
+	return s
 }

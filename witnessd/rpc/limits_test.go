@@ -109,7 +109,7 @@ func TestSlowRelay(t *testing.T) {
 			number, _ := strconv.ParseUint(strings.TrimLeft(step, "+-|"), 10, 64)
 			switch step[0] {
 			case '+':
-				joined[step[1:]], _ = r.enter(t.Context(), newSession(number, arbiter.Agent{Host: "a", ID: "i", Start: "1"}))
+				joined[step[1:]] = r.enter(newSession(number, arbiter.Agent{Host: "a", ID: "i", Start: "1"}))
 			case '-':
 				joined[step[1:]].leave()
 			case '|':

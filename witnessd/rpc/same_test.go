@@ -161,7 +161,7 @@ func TestRelayedAnswers(t *testing.T) {
 	for _, reads := range []bool{false, true} {
 		chance, r, s := rand.New(rand.NewPCG(13, 14)), newRelay(), newSession(1, arbiter.Agent{Host: "a"})
 		s.told.reads = reads
-		_, _ = r.enter(t.Context(), s)
+		r.enter(s)
 		var epochs []uint64 // by sequence
 		epoch, known, short, heard := uint64(0), uint64(0), 0, 0
 		for n := range uint64(1000) {

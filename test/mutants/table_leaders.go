@@ -67,7 +67,7 @@ func leaders() []mutant {
 `, ""),
 			[]try{scenario("TestMutantsOfPromises")}},
 		{"first-lease-for-ever", "R4", "A new primary that does not know of its epoch needs a lease all the more.",
-			one(stepFile, "max(0, min(a.Lease, w.LeaseUntil.Sub(e.Receipt)))", "max(0, a.Lease)"),
+			one(stepFile, "firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))", "max(0, a.Lease)"),
 			[]try{scenario("TestForcedFailover")}},
 		{"step-clock-from-the-log", "R13",
 			"The procedure says when it was started, so any leader can tell when it is late.",

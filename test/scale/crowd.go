@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/rpc"
@@ -142,17 +143,19 @@ func (c *Crowd) Leave(places []int, _ *struct{}) error {
 
 // Seen is what the hosts of a crowd are.
 type Seen struct {
-	Primaries []int // places
-	Alone     []int // those of them that commit without their mirrors
-	Leased    int   // primaries with a lease of the witness, in an armed pair
-	Reserves  int   // hosts with two sessions
-	Tally           // until now
+	Primaries []int  // places
+	Alone     []int  // those of them that commit without their mirrors
+	Leased    int    // primaries with a lease of the witness, in an armed pair
+	Reserves  int    // hosts with two sessions
+	Term      uint64 // the highest that a host has heard
+	Tally            // until now
 }
 
 // See tells what the hosts are.
 func (c *Crowd) See(_ struct{}, s *Seen) error {
 	for place, h := range c.hosts {
 		is := h.standing()
+		s.Term = max(s.Term, is.term)
 		if is.sessions > 1 {
 			s.Reserves++
 		}
@@ -281,13 +284,24 @@ func (all crowds) see() ([]Seen, error) {
 type state struct {
 	alone            int // of a party
 	leased, reserves int
+	term             uint64
 	Tally
+}
+
+// since says what has been counted meanwhile.
+func (s state) since(before state) string {
+	text := s.plus(before.Tally, -1).String()
+	if before.term != 0 && s.term > before.term {
+		text += fmt.Sprintf("; elections: %d", s.term-before.term)
+	}
+	return text
 }
 
 func (all crowds) state(p party) (sum state, err error) {
 	seen, err := all.see()
 	for n, s := range seen {
 		sum.leased, sum.reserves, sum.Tally = sum.leased+s.Leased, sum.reserves+s.Reserves, sum.plus(s.Tally, 1)
+		sum.term = max(sum.term, s.Term)
 		if p == nil {
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,7 +26,7 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	took := time.Since(begun)
 	time.Sleep(lease) // what has been missed shows when leases end
 	after, err := b.crowds.state(nil)
-	fmt.Printf("%s: %.1f s\n  %v\n", what, took.Seconds(), after.plus(before.Tally, -1))
+	fmt.Printf("%s: %.1f s\n  %s\n", what, took.Seconds(), after.since(before))
 	return err
 }
 
@@ -65,8 +64,33 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 	})
 }
 
-// storm loses half of the primaries at once, and perhaps the leader while it promotes their mirrors.
-func (b *bench) storm(ctx context.Context, kill bool) error {
+// loss is some hosts that are lost at once.
+type loss struct {
+	what string
+	// takes says which host of a pair goes, by the primary's place; negative: none.
+	takes func(primary int) int
+	kill  bool // the leader too, while it promotes
+}
+
+// halfOfThePrimaries takes others with the leader than without.
+func halfOfThePrimaries(kill bool) loss {
+	return loss{what: "half of the primaries lost", kill: kill, takes: func(primary int) int {
+		if primary%4 < 2 == kill {
+			return -1
+		}
+		return primary
+	}}
+}
+
+// site takes one host of each pair.
+func site() loss {
+	return loss{what: "half of the primaries lost, and the mirrors of the others", takes: func(primary int) int {
+		return primary ^ (primary >> 2 & 1)
+	}}
+}
+
+// storm loses hosts, waits until their partners commit without them, and has them come back.
+func (b *bench) storm(ctx context.Context, l loss) error {
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
@@ -76,13 +100,17 @@ func (b *bench) storm(ctx context.Context, kill bool) error {
 	}
 	lost := make(party, len(seen))
 	for n, s := range seen {
-		lost[n] = slices.DeleteFunc(s.Primaries, func(place int) bool { return place%4 < 2 == kill }) // each time others
+		for _, primary := range s.Primaries {
+			if place := l.takes(primary); place >= 0 {
+				lost[n] = append(lost[n], place)
+			}
+		}
 	}
 	heirs := lost.partners()
 	var ends time.Time // the leases, at the latest
-	err = b.meanwhile(ctx, kill, lease+200*time.Millisecond, func(also string) error {
-		what := fmt.Sprintf("half of the primaries lost%s (%d), all mirrors commit in their place, from the leases' end",
-			also, lost.size()*b.instances)
+	err = b.meanwhile(ctx, l.kill, lease+200*time.Millisecond, func(also string) error {
+		what := fmt.Sprintf("%s%s (%d), their partners commit alone, from the leases' end", l.what, also,
+			lost.size()*b.instances)
 		return b.report(what, func() (time.Time, error) {
 			ends = time.Now().Add(lease)
 			if err := b.crowds.tell("Crowd.Lose", lost); err != nil {

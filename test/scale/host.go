@@ -39,7 +39,6 @@ type host struct {
 	alarms    uint64 // that were set; the last one counts
 	cameAt    time.Time
 	lostAt    time.Time
-	promotes  time.Time // when it last began to
 	sequence  uint64
 	newest    uint64        // heartbeat that was answered
 	sent      [64]time.Time // by sequence; zero: answered
@@ -296,7 +295,7 @@ func (h *host) answered(a link.Answer) {
 	h.sent[a.Sequence%64] = time.Time{}
 	h.newest = max(h.newest, a.Sequence)
 	h.books.note(now.Sub(sent))
-	news := h.term != a.Term
+	news, promotes := h.term != a.Term, false
 	h.term, h.slower, h.rest = a.Term, a.Slower, a.Rest
 	h.look(now, partner)
 	for _, p := range a.Pairs {
@@ -320,7 +319,10 @@ func (h *host) answered(a link.Answer) {
 		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
 			i.lease = ends
 		}
-		h.promote(i, now)
+		promotes = h.promote(i, now) || promotes
+	}
+	if promotes {
+		time.AfterFunc(promotionTime, h.say)
 	}
 	if news {
 		go h.say()
@@ -329,19 +331,17 @@ func (h *host) answered(a link.Answer) {
 	}
 }
 
-// promote has a new primary's database serve, as soon as there is a right to.
-func (h *host) promote(i *instance, now time.Time) {
+// promote has a new primary's database serve, as soon as there is a right to. It says whether that begins now.
+func (h *host) promote(i *instance, now time.Time) bool {
 	switch {
 	case !h.primary(i) || !i.serves.IsZero():
 	case i.says.Epoch == 1:
 		i.serves = now
 	case now.Before(i.lease):
 		i.serves = now.Add(promotionTime)
-		if now.Sub(h.promotes) > 0 { // one heartbeat tells of all that were promoted together
-			h.promotes = now
-			time.AfterFunc(promotionTime, h.say)
-		}
+		return true
 	}
+	return false
 }
 
 // standing is what a host is in all its pairs.
@@ -350,13 +350,14 @@ type standing struct {
 	alone    bool // it serves, and its commits need no mirror
 	armed    bool // and leased
 	sessions int
+	term     uint64
 }
 
 func (h *host) standing() standing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	there := h.link != nil
-	s := standing{primary: there, alone: there, armed: there, sessions: len(h.up)}
+	s := standing{primary: there, alone: there, armed: there, sessions: len(h.up), term: h.term}
 	for n := range h.instances {
 		i := &h.instances[n]
 		s.primary = s.primary && h.primary(i)

@@ -74,8 +74,9 @@ func (b *bench) steps() []step {
 		{"return", func(ctx context.Context) error { return b.comeBack(ctx, false) }},
 		{"steady", b.steadily},
 		{"screens", b.watched},
-		{"storm", func(ctx context.Context) error { return b.storm(ctx, false) }},
-		{"storm-kill", func(ctx context.Context) error { return b.storm(ctx, true) }},
+		{"storm", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(false)) }},
+		{"storm-kill", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(true)) }},
+		{"site", func(ctx context.Context) error { return b.storm(ctx, site()) }},
 		{"return-kill", func(ctx context.Context) error { return b.comeBack(ctx, true) }},
 		{"etcd", b.etcd},
 	}

@@ -39,7 +39,7 @@ func (b *bench) rest(ctx context.Context) error {
 // spent is what has gone into the nodes and into the agents, and what these have counted.
 type spent struct {
 	nodes, agents []usage
-	Tally
+	state
 }
 
 func (b *bench) spent() (s spent, err error) {
@@ -49,8 +49,7 @@ func (b *bench) spent() (s spent, err error) {
 	if s.agents, err = used(b.crowds); err != nil {
 		return s, err
 	}
-	now, err := b.crowds.state(nil)
-	s.Tally = now.Tally
+	s.state, err = b.crowds.state(nil)
 	return s, err
 }
 
@@ -112,7 +111,7 @@ func (b *bench) watch(ctx context.Context, what string, while time.Duration) err
 	agents, _ := total(before.agents, after.agents)
 	each := func(cpu time.Duration) int64 { return cpu.Microseconds() / int64(max(1, answered.Count)) }
 	fmt.Printf("%s for %.0f s: %.0f heartbeats a second, 99 %% of them answered within %v\n  %v\n", what, wall,
-		float64(answered.Count)/wall, answered.Late.Round(time.Millisecond), after.plus(before.Tally, -1))
+		float64(answered.Count)/wall, answered.Late.Round(time.Millisecond), after.since(before.state))
 	fmt.Printf("  nodes: %s; %d µs for each heartbeat, %d beyond idle nodes; %d KB for each agent; agents: %d µs\n",
 		cores(before.nodes, after.nodes), each(nodes), each(nodes-time.Duration(wall*float64(b.quiet))),
 		(memory-b.bare)/len(b.guests)>>10, each(agents))

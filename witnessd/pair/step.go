@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"time"
 )
 
 // Step takes one event on the leader's clock and says what to do. It never changes the record: a change is
@@ -148,6 +149,15 @@ func newPrimary(r Record, w Watch, h HostID) bool {
 	return heard && r.Stage == StageReady && h == r.Primary && said.Epoch < r.Epoch
 }
 
+// firstLease is what is left of it, unless that is too little to begin with: where news is so late, the next answer
+// may be too, and the database would be stopped in the middle of its promotion.
+func firstLease(whole, left time.Duration) time.Duration {
+	if left < whole*4/5 {
+		return 0
+	}
+	return min(whole, left)
+}
+
 // confirm answers a request whose confirmation has arrived. The conditions are looked at again here and not
 // when the request came, because a change may have been decided since (rule R3).
 func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
@@ -171,7 +181,7 @@ func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	default:
 		a.Lease = r.Policy.Lease
 		if !e.AskLease {
-			a.Lease = max(0, min(a.Lease, w.LeaseUntil.Sub(e.Receipt)))
+			a.Lease = firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))
 		}
 		// R1: the granter counts from receipt, in full.
 		w.LeaseUntil = later(w.LeaseUntil, e.Receipt.Add(a.Lease))

@@ -316,7 +316,7 @@ func dials(address string) bool {
 	return err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified())
 }
 
-// changesAtOnce keeps the processors busy for a fraction of a second. Between far nodes changes mostly wait for the log.
+// changesAtOnce keeps the processors busy for a fraction of a second. Between far nodes changes mostly wait.
 func changesAtOnce(profile string) int {
 	changes := 128 * max(2, runtime.GOMAXPROCS(0))
 	if profile == "wide" {

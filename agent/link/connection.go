@@ -48,30 +48,31 @@ const (
 	turnTimeout = time.Minute
 )
 
-// manner is how a connection is kept: for how long a silent other side is borne, and who speaks gRPC.
-type manner struct {
-	open  time.Duration // until the stream is open
-	pings keepalive.ClientParameters
-	speak func(net.Conn) grpc.ClientConnInterface // see WitnessOptions
+// connOptions say how a connection is kept: for how long a silent other side is borne, and who speaks gRPC.
+type connOptions struct {
+	open      time.Duration // until the stream is open
+	pings     keepalive.ClientParameters
+	newClient clientFunc // see WitnessOptions
 }
 
-func (w *Witness) withNodes() manner {
+func (w *Witness) withNodes() connOptions {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	pings := keepalive.ClientParameters{Time: min(w.unhurried(ReserveTime), longestReserveTime), Timeout: ReserveTimeout}
-	return manner{turnTimeout, pings, w.options.Speak}
+	return connOptions{turnTimeout, pings, w.options.NewClient}
 }
 
-func withPartners() manner {
-	return manner{open: openTimeout, pings: keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout}}
+func withPartners() connOptions {
+	pings := keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout}
+	return connOptions{open: openTimeout, pings: pings}
 }
 
 // client calls over what dial opens. Whoever closes that calls done afterwards.
-func (m manner) client(
+func (o connOptions) client(
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
 ) (client grpc.ClientConnInterface, done func(), err error) {
-	if m.speak == nil {
-		c, err := grpc.NewClient("passthrough:///"+endpoint, dialOptions(dial, who, m.pings)...)
+	if o.newClient == nil {
+		c, err := grpc.NewClient("passthrough:///"+endpoint, dialOptions(dial, who, o.pings)...)
 		return c, func() { _ = c.Close() }, err
 	}
 	conn, err := dial(ctx, endpoint)
@@ -81,7 +82,7 @@ func (m manner) client(
 	if err != nil {
 		return nil, nil, err
 	}
-	return m.speak(conn), func() { _ = conn.Close() }, nil
+	return o.newClient(conn, o.pings.Time), func() { _ = conn.Close() }, nil
 }
 
 // connect opens a connection with one stream on it, has talk use it, and closes both when talk returns.
@@ -92,7 +93,7 @@ func (m manner) client(
 //
 // talk must call opened in time, when the other side has shown that it takes part. It ends the stream with fail.
 func connect[S any](
-	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with manner,
+	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with connOptions,
 	open func(context.Context, grpc.ClientConnInterface) (S, error),
 	talk func(ctx context.Context, stream S, opened func(), fail context.CancelCauseFunc) error,
 ) error {
@@ -144,6 +145,9 @@ func dialOptions(
 		grpc.WithReadBufferSize(buffer), grpc.WithWriteBufferSize(buffer),
 	}
 }
+
+// clientFunc speaks gRPC on a connection whose handshake is over, and pings after so much silence.
+type clientFunc = func(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface
 
 // dialFunc opens a socket.
 type dialFunc = func(ctx context.Context, address string) (net.Conn, error)

@@ -81,8 +81,8 @@ func (h *Heartbeat) calm() (paired bool) {
 	return paired
 }
 
-// needy says that a primary on the host stops unless the witness answers.
-func (h *Heartbeat) needy() bool {
+// needsLease says that a primary on the host stops unless the witness answers.
+func (h *Heartbeat) needsLease() bool {
 	for i := range h.Pairs {
 		if r := &h.Pairs[i]; r.AskLease && !r.Calm {
 			return true

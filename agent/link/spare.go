@@ -141,15 +141,15 @@ func (s *session) rests() <-chan struct{} {
 func (w *Witness) route(everywhere bool) *session {
 	heard := w.answered > w.known
 	w.known = w.answered
-	once := w.slower > 0 && !w.needy // thousands that asked twice would keep the answers late for good
+	twice := w.slower == 0 || w.needsLease // thousands that asked twice would keep the answers late for good
 	switch {
 	case everywhere && heard:
-		everywhere = w.slow%slowShare == 0 && !once
+		everywhere = w.slow%slowShare == 0 && twice
 		w.slow++
 	case everywhere:
 		switch w.missed++; {
 		case w.missed < unanswered:
-			everywhere = !once
+			everywhere = twice
 		case w.slower > 0:
 			w.endure()
 			w.turn() // by one after the other

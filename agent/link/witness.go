@@ -7,11 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
@@ -36,9 +33,8 @@ type WitnessOptions struct {
 	Logger    *slog.Logger // nil: none
 	// Identity proves who this host is; nil: nobody proves anything.
 	Identity *identity.Keeper
-	// Speak speaks gRPC on a connection whose handshake is over, for who has thousands of agents in one process; nil: the
-	// library does.
-	Speak func(net.Conn) grpc.ClientConnInterface
+	// NewClient is for the benchmark, which has thousands of agents in one process; nil: that of gRPC for Go.
+	NewClient clientFunc
 
 	OnAnswer func(Answer)
 	// OnNudge asks for a heartbeat now. Every node may pass the same nudge on. May be nil.
@@ -150,20 +146,20 @@ type Witness struct {
 	sessions map[string]*session // by endpoint
 	// preferred was the first to answer the newest heartbeat that was answered, or is the leader and has answered it
 	// too, and is up. Nil: heartbeats go by all.
-	preferred *session
-	answered  uint64      // that heartbeat
-	known     uint64      // the same when the last one was sent
-	slower    int         // see Answer.Slower: the more hosts there are, the higher it is
-	sent      uint64      // the newest given to Send
-	leader    string      // the node that leads, as a node has said last; empty: none has
-	strayed   time.Time   // since when another one is preferred; zero: none is
-	missed    int         // heartbeats in a row without an answer
-	silent    time.Time   // since when they are too many, or a node was called for that
-	content   time.Time   // until when the sessions that are up are enough
-	calls     *time.Timer // runs callMore
-	calm      bool        // by the last heartbeat
-	needy     bool        // the same
-	slow      int         // heartbeats for which another answer had come, but late
+	preferred  *session
+	answered   uint64      // that heartbeat
+	known      uint64      // the same when the last one was sent
+	slower     int         // see Answer.Slower: the more hosts there are, the higher it is
+	sent       uint64      // the newest given to Send
+	leader     string      // the node that leads, as a node has said last; empty: none has
+	strayed    time.Time   // since when another one is preferred; zero: none is
+	missed     int         // heartbeats in a row without an answer
+	silent     time.Time   // since when they are too many, or a node was called for that
+	content    time.Time   // until when the sessions that are up are enough
+	calls      *time.Timer // runs callMore
+	calm       bool        // by the last heartbeat
+	needsLease bool        // by the last heartbeat too
+	slow       int         // heartbeats for which another answer had come, but late
 }
 
 // NewWitness prepares the sessions; Run opens them.
@@ -228,12 +224,12 @@ func (o *WitnessOptions) check() error {
 	return cmp.Or(checkName("host", o.Host), checkName("agent id", o.AgentID), checkName("start", o.Start))
 }
 
-// Send sends by the preferred node, or by all if there is none or everywhere says so. It never waits. A
-// session that is not up gets nothing: by the time it is, the report would be old.
+// Send sends by the preferred node, or by all if there is none or everywhere says so; one of a crowd only if it
+// needs a lease. It never waits. A session that is not up gets nothing: by the time it is, the report would be old.
 func (w *Witness) Send(h Heartbeat, everywhere bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sent, w.calm, w.needy = max(w.sent, h.Sequence), h.calm(), h.needy()
+	w.sent, w.calm, w.needsLease = max(w.sent, h.Sequence), h.calm(), h.needsLease()
 	if !w.connected() {
 		return
 	}

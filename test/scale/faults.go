@@ -72,7 +72,7 @@ type loss struct {
 	kill  bool // the leader too, while it promotes
 }
 
-// halfOfThePrimaries takes others with the leader than without.
+// halfOfThePrimaries takes one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
 	return loss{what: "half of the primaries lost", kill: kill, takes: func(primary int) int {
 		if primary%4 < 2 == kill {
@@ -82,7 +82,7 @@ func halfOfThePrimaries(kill bool) loss {
 	}}
 }
 
-// site takes one host of each pair.
+// site takes one host of each pair: in turn two primaries and two mirrors.
 func site() loss {
 	return loss{what: "half of the primaries lost, and the mirrors of the others", takes: func(primary int) int {
 		return primary ^ (primary >> 2 & 1)

@@ -76,7 +76,7 @@ func (h *host) come(ctx context.Context) {
 	}
 	witness := link.NewWitness(link.WitnessOptions{
 		Host: h.name, AgentID: h.name, Start: time.Now().Format(time.RFC3339Nano), Endpoints: h.endpoints,
-		Identity: h.keeper, Dial: h.dial, Speak: newWire, OnAnswer: h.answered, OnNudge: h.say,
+		Identity: h.keeper, Dial: h.dial, NewClient: newWire, OnAnswer: h.answered, OnNudge: h.say,
 		OnState: func(s link.SessionState) {
 			h.mu.Lock()
 			if delete(h.up, s.Endpoint); s.Up {
@@ -347,7 +347,7 @@ func (h *host) promote(i *instance, now time.Time) bool {
 // standing is what a host is in all its pairs.
 type standing struct {
 	primary  bool
-	alone    bool // it serves, and its commits need no mirror
+	alone    bool // its commits need no mirror; a new primary asks for that when it serves
 	armed    bool // and leased
 	sessions int
 	term     uint64

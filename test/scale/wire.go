@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -15,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// wire is a gRPC client for one stream, without goroutines of its own. Each real agent has a machine; here the library's
-// client, ten thousand times, would take as much of the processors as the nodes do. A node gets the same from both.
+// wire is a gRPC client for one stream, without goroutines of its own. Each real agent has a machine; here ten
+// thousand of the library's clients would take as much of the processors as the nodes do.
 type wire struct {
 	grpc.ClientStream // what sessions do not call
 	conn              net.Conn
@@ -24,9 +25,10 @@ type wire struct {
 	read              []byte // of messages, and not yet taken
 
 	mu     sync.Mutex // held while a frame is written
-	room   *sync.Cond // one of the following has changed
+	room   *sync.Cond // the window has grown, or it is closed
 	window [2]int     // how much the node takes, of the connection and of the stream
 	closed bool
+	sent   bool // a message, since pingAfter has looked
 }
 
 const (
@@ -39,11 +41,25 @@ const (
 	messageHead = 5
 )
 
-func newWire(conn net.Conn) grpc.ClientConnInterface {
+func newWire(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface {
 	w := &wire{conn: conn, frames: http2.NewFramer(conn, conn), window: [2]int{firstWindow, firstWindow}}
 	w.room = sync.NewCond(&w.mu)
 	w.frames.SetReuseFrames()
+	w.pingAfter(pingTime)
 	return w
+}
+
+// pingAfter pings each time that nothing has been sent for so long.
+func (w *wire) pingAfter(silence time.Duration) {
+	time.AfterFunc(silence, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.closed || !w.sent && w.frames.WritePing(false, [8]byte{}) != nil {
+			return
+		}
+		w.sent = false
+		w.pingAfter(silence)
+	})
 }
 
 // Invoke is not needed for a session.
@@ -92,7 +108,7 @@ func (w *wire) SendMsg(m any) error {
 	binary.BigEndian.PutUint32(data[1:], uint32(len(data)-messageHead))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(data) > 0 {
+	for w.sent = true; len(data) > 0; {
 		n := min(len(data), largestData, w.window[0], w.window[theStream])
 		switch {
 		case w.closed:
@@ -144,7 +160,9 @@ func (w *wire) take(frame http2.Frame) error {
 			return w.frames.WriteSettingsAck()
 		}
 	case *http2.PingFrame:
-		return w.frames.WritePing(true, f.Data)
+		if !f.IsAck() {
+			return w.frames.WritePing(true, f.Data)
+		}
 	case *http2.HeadersFrame:
 		if f.StreamEnded() {
 			return io.EOF

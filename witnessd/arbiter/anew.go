@@ -53,6 +53,6 @@ func (t *Term) overlook(ps *pairState) {
 func (t *Term) letGo(ps *pairState) {
 	t.unindex(ps, *ps.record)
 	t.unclaim(ps)
-	t.flow.release(ps)
+	t.throttle.release(ps)
 	ps.waiter.reply(Reply{}, ErrOutcomeUnknown)
 }

@@ -64,7 +64,7 @@ type Options struct {
 	Wall func() int64
 	// NewID makes an id that was never given to a pair before.
 	NewID func() pair.ID
-	// ChangesAtOnce is for how many pairs a change may be under way before failovers and new pairs wait; 0: any number.
+	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
 	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.

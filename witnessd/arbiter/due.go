@@ -33,7 +33,7 @@ func (a *appointments) Pop() any {
 
 // reckon finds when the passing of time alone can next change a decision.
 func (ps *pairState) reckon() {
-	ps.decides = min(pair.Due(*ps.record, ps.watch, ps.stepped), cmp.Or(ps.takesRoom, pair.Never))
+	ps.decides = min(pair.Due(*ps.record, ps.watch, ps.stepped), cmp.Or(ps.slotUntil, pair.Never))
 }
 
 // due is when time alone can next matter to a pair.

@@ -1,7 +1,6 @@
 package arbiter
 
 import (
-	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -91,12 +90,10 @@ func Slower(hosts int) int { return min(max(0, hosts-crowd)/10, slowest) }
 func (t *Term) slower() int { return Slower(len(t.hosts)) }
 
 // tell tells a pair what an agent says of it. An agent that has used up its changes, or for whose changes there is no
-// room, is heard without them, and goes on asking. The wish to expose is never left out: clients wait for it (rule R8),
-// and each needs an arm before it.
+// slot, is heard without them, and goes on asking. The wish to expose is never left out: clients wait for it (rule R8).
 func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
-	place := ps.place(report.Host)
-	paid := &ps.paid[place]
-	may := *paid <= receipt+changeBurst*changeGap && t.flow.open()
+	paid := &ps.paid[ps.member(report.Host)]
+	may := *paid <= receipt+changeBurst*changeGap && (t.throttle.open() || ps.record.Stage != pair.StageReady)
 	known, _ := ps.record.Member(report.Host)
 	if !may {
 		report.Member = known
@@ -118,16 +115,11 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	if changes && ps.proposal != before {
 		*paid = max(*paid, receipt) + changeGap
 	}
-	ps.repeatable[place] = nil
-	seen := &ps.watch.Seen[place]
-	taken := seen.At == receipt && seen.Report.Sequence == report.Sequence // it was not overtaken
-	if ps.steady && taken && may && !changes && len(r.Hooks) == 0 && r.Pair == ps.record.ID {
-		ps.repeatable[place] = r
-	}
+	ps.remember(r, &t.said, may && !changes && len(r.Hooks) == 0 && r.Said.Member.Place == known.Place)
 }
 
-// place is that of one of its hosts among the record's members.
-func (ps *pairState) place(h pair.HostID) int {
+// member is the index of one of its hosts among the record's members.
+func (ps *pairState) member(h pair.HostID) int {
 	if ps.record.Members[0].Host == h {
 		return 0
 	}
@@ -213,24 +205,6 @@ func (t *Term) heard(h *host, b beat) {
 		q.changing, q.proposal = moving, moving.proposal
 	}
 	t.wait(&q)
-}
-
-// repeat tells a steady pair that a report says nothing new; nil: there is more to it than that.
-func (t *Term) repeat(h *host, b *beat, i int) *pairState {
-	if b.Pulses == nil {
-		return nil
-	}
-	for _, ps := range h.pairs {
-		place := slices.Index(ps.repeatable[:], &b.Reports[i])
-		if place >= 0 && t.now < ps.decides && ps.watch.Repeat(pair.Again{
-			Place: place, Sequence: b.Sequence, TermHeard: b.TermHeard, Receipt: b.receipt, Slower: t.slower(),
-			Pulse: b.Pulses[i],
-		}) {
-			ps.stepped = t.now
-			return ps
-		}
-	}
-	return nil
 }
 
 // find is the pair that a report is about: the one it names, or the one that has its instance.

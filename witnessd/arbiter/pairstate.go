@@ -16,10 +16,9 @@ type pairState struct {
 	// decides is when the passing of time alone can next change a decision.
 	decides pair.Instant
 	// stepped is when it was last told of a report or of the time.
-	stepped pair.Instant
-	// repeatable are the hosts' last reports, by their places, as long as saying them again decides nothing.
-	repeatable [2]*Report
-	steady     bool // see pair.Steady
+	stepped    pair.Instant
+	steady     bool // as pair.Steady said then
+	repeatable repeatable
 	// appointed is when it is looked at next, see appointments.
 	appointed pair.Instant
 
@@ -39,9 +38,9 @@ type pairState struct {
 	// again, or a fault in the rules would fill the log as fast as the disk can write.
 	dropAt pair.Instant
 	drops  int
-	// takesRoom is until when at most its change takes room of the flow; zero: it takes none.
-	takesRoom pair.Instant
-	inLine    bool // for such room
+	// slotUntil is until when at most its change has a slot of the throttle; zero: it has none.
+	slotUntil pair.Instant
+	queued    pair.Instant // since when it waits for one; zero: it does not
 	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
 	paid [2]pair.Instant
 }
@@ -117,7 +116,7 @@ func (t *Term) follow(c *ledger.Change) {
 	waiter.reply(Reply{Live: t.live(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
 	if c.After.Stage == pair.StageRemoved {
 		t.unindex(ps, *ps.record)
-		t.flow.release(ps)
+		t.throttle.release(ps)
 		delete(t.pairs, ps.record.ID)
 		delete(t.names, ps.record.Name)
 	}
@@ -131,7 +130,7 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step is the only place where a watch changes. It returns the answer to a confirmed request.
+// step is the only place where a watch changes, but for repeat. It returns the answer to a confirmed request.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	var actions []pair.Action
 	ps.watch, actions = pair.Step(*ps.record, ps.watch, ev, t.now)
@@ -140,7 +139,7 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			if t.flow.holdBack(ps, a.Command.Body) {
+			if !t.throttle.admit(ps, a.Command.Body, t.now) {
 				ps.watch.Pending = pair.Pending{} // nobody has heard of it
 				continue
 			}
@@ -159,17 +158,17 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	case pair.Confirmed: // looks at nothing but the question, so a wait that has run out still counts
 		return answer
 	case pair.Ask: // the same
-		ps.repeatable = [2]*Report{}
+		ps.repeatable = repeatable{}
 		return answer
 	case pair.Applied:
-		ps.repeatable = [2]*Report{}
+		ps.repeatable = repeatable{}
 	}
-	t.flow.follow(ps, t.now)
+	t.throttle.update(ps, t.now)
 	ps.stepped = t.now
 	ps.reckon()
 	t.appoint(ps)
 	if ps.steady = pair.Steady(*ps.record, ps.watch, t.now); !ps.steady {
-		ps.repeatable = [2]*Report{}
+		ps.repeatable = repeatable{}
 	}
 	return answer
 }

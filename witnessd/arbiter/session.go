@@ -136,12 +136,12 @@ type Session interface {
 }
 
 type session struct {
-	term  *Term
-	agent Agent
-	out   Sender
-	order uint64
-	host  *host // nil until it has been admitted
-	over  bool  // it is not to be any more
+	term   *Term
+	agent  Agent
+	out    Sender
+	order  uint64
+	host   *host // nil until it has been admitted
+	closed bool  // it was refused or has left, and is not admitted any more
 
 	mu   sync.Mutex
 	said bool // there is a heartbeat that was not heard yet, and the session is in line for it
@@ -169,9 +169,9 @@ func (t *Term) Join(agent Agent, out Sender) Session {
 
 // admit says whether a session that speaks is one of its host's, and ends it if it cannot become one.
 func (t *Term) admit(s *session) bool {
-	if s.host == nil && !s.over {
+	if s.host == nil && !s.closed {
 		if bad := t.join(s); bad != nil {
-			s.over = true
+			s.closed = true
 			s.out.End(bad)
 		}
 	}
@@ -218,7 +218,8 @@ func (s *session) Leave() {
 }
 
 func (t *Term) leave(s *session) {
-	if s.over = true; s.host != nil {
+	s.closed = true
+	if s.host != nil {
 		s.host.sessions = slices.DeleteFunc(s.host.sessions, func(other *session) bool { return other == s })
 	}
 }

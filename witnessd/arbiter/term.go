@@ -49,15 +49,15 @@ type Term struct {
 
 	// now is the time as it was read last: after whatever the loop is at work on had happened, so that no lease is
 	// counted from before its request came (rule R1).
-	now    pair.Instant
-	pairs  map[pair.ID]*pairState
-	names  map[string]*pairState
-	hosts  map[pair.HostID]*host
-	claims map[place]string // pair that has, or is about to have, an instance
-	turn   []*session       // whose turn it is
-	late   []*session       // in line too, see take
-	said   pair.Heard       // what its pair is being told
-	flow   flow
+	now      pair.Instant
+	pairs    map[pair.ID]*pairState
+	names    map[string]*pairState
+	hosts    map[pair.HostID]*host
+	claims   map[place]string // pair that has, or is about to have, an instance
+	turn     []*session       // whose turn it is
+	late     []*session       // in line too, see take
+	said     pair.Heard       // what its pair is being told
+	throttle throttle
 	// appointments say when pairs are to be looked at.
 	appointments appointments
 	waiting      []*question
@@ -88,7 +88,7 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 		beats: make(chan *session, beatRoom), calls: make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
-		flow:      flow{room: options.ChangesAtOnce},
+		throttle:  throttle{free: options.ChangesAtOnce},
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
@@ -116,7 +116,7 @@ func (t *Term) run() error {
 	defer timer.Stop()
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
-		t.advance()
+		t.stepQueued()
 		// Taken before Confirmed is asked, so that no confirmation is missed in between.
 		confirmed := t.confirmChanged()
 		if !t.confirm() {

@@ -232,3 +232,17 @@ func TestRequestNamesTheRevision(t *testing.T) {
 		}
 	})
 }
+
+// TestFirstLease: a new primary that hears of its epoch late begins with no lease rather than with a short one.
+func TestFirstLease(t *testing.T) {
+	for late, want := range map[time.Duration]time.Duration{0: 3 * time.Second, 600 * ms: 2400 * ms, 601 * ms: 0} {
+		l := armed(t)
+		l.at(4 * time.Second)
+		l.left("b")
+		l.wantEpoch("b", 2)
+		l.after(late)
+		if got := l.step(pair.Confirmed{Host: "b", Receipt: l.now})[0].(pair.Answer).Lease; got != want {
+			t.Errorf("%v late: %v, want %v", late, got, want)
+		}
+	}
+}

@@ -18,9 +18,9 @@ func Steady(r Record, w Watch, now Instant) bool {
 		p.Serving && p.Epoch == r.Epoch && p.Request == RequestNone && m.Promise > 0
 }
 
-// Again is a report that repeats the last one of its host, but for its pulse.
-type Again struct {
-	Place     int // of the host in Record.Members
+// Repeated is a report that repeats the last one of its host, but for its pulse.
+type Repeated struct {
+	Member    int // index of the host in Record.Members
 	Sequence  uint64
 	TermHeard Term
 	Receipt   Instant
@@ -30,10 +30,10 @@ type Again struct {
 
 // Repeat is Step for such a report of a Steady pair, at a fraction of the cost; it stays so, and nothing is due sooner.
 // False: the report is news after all, and nothing was done. TestRepeatIsStep holds the two together.
-func (w *Watch) Repeat(a Again) bool {
-	s := &w.Seen[a.Place]
+func (w *Watch) Repeat(a Repeated) bool {
+	s := &w.Seen[a.Member]
 	if a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
-		a.Receipt < s.At || a.Promise > 0 != (s.Report.Promise > 0) {
+		a.Receipt < s.At || (a.Promise > 0) != (s.Report.Promise > 0) {
 		return false
 	}
 	s.At, s.Report.Sequence = a.Receipt, a.Sequence

@@ -34,8 +34,8 @@ func (c *notebook) repeat(t *rapid.T, heard *[2]pair.Revision) bool {
 	c.now = pair.Instant(rapid.Int64Range(int64(c.now), int64(due-1)).Draw(t, "then"))
 	c.seq++
 	last := c.w.Seen[place]
-	a := pair.Again{
-		Place: place, Receipt: c.now, Sequence: rapid.SampledFrom([]uint64{c.seq, c.seq, c.seq, 1}).Draw(t, "sequence"),
+	a := pair.Repeated{
+		Member: place, Receipt: c.now, Sequence: rapid.SampledFrom([]uint64{c.seq, c.seq, c.seq, 1}).Draw(t, "sequence"),
 		TermHeard: rapid.SampledFrom([]pair.Term{last.Report.TermHeard, c.term}).Draw(t, "term"),
 		Slower:    rapid.SampledFrom([]int{last.Slower, last.Slower, 0}).Draw(t, "slower"),
 		Pulse: pair.Pulse{Position: c.seq, Shown: c.seq,

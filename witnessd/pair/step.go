@@ -142,15 +142,16 @@ func ahead(r Record, w Watch) string {
 	return ""
 }
 
-// newPrimary says whether a host is primary of an epoch that it has not heard of. The answer that tells it brings what
-// is left of its first lease, which counts as granted already (rule R4): it would ask for one next, and clients wait.
+// newPrimary says whether a host is primary of an epoch that it has not heard of. The answer that tells it brings its
+// firstLease, which counts as granted already (rule R4): it would ask for one next, and clients wait.
 func newPrimary(r Record, w Watch, h HostID) bool {
 	said, _, heard := w.SeenOf(r, h, 0)
 	return heard && r.Stage == StageReady && h == r.Primary && said.Epoch < r.Epoch
 }
 
-// firstLease is what is left of it, unless that is too little to begin with: where news is so late, the next answer
-// may be too, and the database would be stopped in the middle of its promotion.
+// firstLease is what a new primary gets of the lease that counts as granted. Less than four fifths are too little to
+// begin with: where news is so late, the next answer may be too, and the database would be stopped in the middle of
+// its promotion.
 func firstLease(whole, left time.Duration) time.Duration {
 	if left < whole*4/5 {
 		return 0

@@ -42,8 +42,9 @@ const (
 	again = 25 * time.Millisecond
 	// alive is how soon a peer that vanished without a word is given up, on both sides.
 	alive = 10 * time.Second
-	// aliveHost is the same for agents. They ping by themselves, and each ping costs a node as much as a heartbeat.
-	aliveHost = 150 * time.Second
+	// hostPingTime is the silence after which an agent is pinged. Agents ping sooner by themselves, and each ping costs
+	// a node as much as a heartbeat.
+	hostPingTime = 150 * time.Second
 )
 
 // cut shortens what an agent says for people; a long complaint is no reason not to hear the agent.

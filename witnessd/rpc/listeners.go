@@ -54,7 +54,7 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	a := allowed(kind)
 	ping := pings()
 	if kind == identity.Host { // most are reserves, and there are thousands of them
-		ping.Time, ping.Timeout = aliveHost, alive
+		ping.Time, ping.Timeout = hostPingTime, alive
 	}
 	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, patience
 	p := &peerServer{conns: make(chan net.Conn), closing: make(chan struct{})}

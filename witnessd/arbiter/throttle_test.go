@@ -106,37 +106,17 @@ func TestExposureWaitsForNoTurn(t *testing.T) {
 	})
 }
 
-// TestRepeatedReports: heartbeats that say nothing new keep a pair where it is, and their end is noticed in time.
-func TestRepeatedReports(t *testing.T) {
+// TestNoHostTakesAllSlots: not by asking again and again for what never waits.
+func TestNoHostTakesAllSlots(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
-		promise := time.Second
-		again := func(h *agent, reports []arbiter.Report, promise time.Duration) {
-			h.sequence++
-			h.session.Heartbeat(arbiter.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Reports: reports,
-				Pulses: []pair.Pulse{{Promise: promise, Position: h.sequence}}})
+		c, o, all := narrow(t)
+		for range 50 {
+			settle(func() {
+				all[0].primary.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+				all[1].mirror.beat(nil)
+				all[2].primary.beat(nil)
+			})
 		}
-		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
-		for range 100 {
-			settle(func() { again(a, ofA, 0); again(b, ofB, promise) })
-			live := c.look(o, "sales")
-			said, ago, _ := live.Watch.SeenOf(live.Record, "a", live.Now)
-			if lease, why := a.lease(); lease != 3*time.Second || ago > 200*time.Millisecond || said.Engine.Position != a.sequence {
-				t.Fatalf("lease %v %s, heard %v ago at position %d", lease, why, ago, said.Engine.Position)
-			}
-		}
-		live := c.look(o, "sales")
-		ends := time.Now().Add(live.Watch.LeaseUntil.Sub(live.Now))
-		for time.Until(ends) > 200*time.Millisecond {
-			settle(func() { again(b, ofB, promise) })
-		}
-		again(b, ofB, 0)
-		time.Sleep(time.Until(ends) - time.Millisecond)
-		if c.happened(pair.FactPromoted) {
-			t.Fatal("promoted before the lease's end")
-		}
-		if settle(func() {}); !c.happened(pair.FactPromoted) {
-			t.Error("not promoted")
-		}
+		wantEpochs(t, c, o, "the second pair's primary is lost", [3]pair.Epoch{1, 2, 1})
 	})
 }

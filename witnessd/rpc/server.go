@@ -80,6 +80,7 @@ type Server struct {
 	calls      counts // of users, by certificate
 	sessions   *sessions
 	late       lateness
+	turnstile  turnstile
 	overviews  overviews
 
 	stopping chan struct{}  // closed when Stop begins: streams end
@@ -98,6 +99,7 @@ func New(o Options) *Server {
 		log: o.Log, health: health.NewServer(), sessions: newSessions(), overviews: newOverviews(),
 		stopping: make(chan struct{}), cancel: func() {},
 	}
+	s.turnstile = turnstile{line: make(chan struct{}), stopping: s.stopping}
 	s.enrolments.rate, s.renewals.rate, s.refusals.rate = enrolmentRate(), renewalRate(), refusalRate()
 	s.beats.rate, s.beatBytes.rate = heartbeatRate(), beatBytesRate()
 	if s.turned = o.TurnedAway; s.turned == nil {
@@ -173,6 +175,7 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 			return nil
 		}
 	}
+	s.work.Go(s.turnstile.turn)
 	d := s.listenForPeers(l)
 	s.work.Go(func() {
 		<-s.stopping

@@ -22,6 +22,7 @@ type porch struct {
 	l     *admission.Listener
 
 	busy   atomic.Bool
+	sent   atomic.Int64
 	mu     sync.Mutex
 	turned []string
 }
@@ -38,7 +39,7 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
 	}
 	p := &porch{T: t, house: identitytest.New(t, "house")}
 	p.l = admission.Listen(l, admission.Options{
-		Identity: p.house.Keeper(identity.Node, "n1"), Busy: p.busy.Load,
+		Identity: p.house.Keeper(identity.Node, "n1"), Busy: p.busy.Load, Sent: func() { p.sent.Add(1) },
 		Turned: func(why string) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
@@ -280,4 +281,18 @@ func (h *heard) Write(b []byte) (int, error) {
 	default:
 	}
 	return n, err
+}
+
+// TestOnlyHostsAreHeldUp: what nodes say, and people, does not stand in line behind thousands of heartbeats.
+func TestOnlyHostsAreHeldUp(t *testing.T) {
+	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
+		p := newPorch(t)
+		there, here := p.come(p.house.Keeper(kind, "x"))
+		if _, err := there.Write([]byte{1}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := here.Read(make([]byte, 1)); err != nil || p.sent.Load() != want {
+			t.Errorf("a %s was held up %d times, want %d: %v", kind, p.sent.Load(), want, err)
+		}
+	}
 }

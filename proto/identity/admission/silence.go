@@ -13,6 +13,7 @@ type silenceConn struct {
 	begun  time.Time
 	silent atomic.Int64 // since when a read waits, in nanoseconds since begun; negative: none does
 	in     atomic.Bool  // the handshake is over, nobody asks any more
+	sent   func()       // see Options; set before in
 
 	// Of the goroutine that shakes hands; see turns.
 	busy  func() bool // see Options
@@ -28,7 +29,11 @@ func newSilenceConn(raw net.Conn, t turns, busy func() bool) *silenceConn {
 // Read implements net.Conn.
 func (c *silenceConn) Read(b []byte) (int, error) {
 	if c.in.Load() {
-		return c.Conn.Read(b)
+		n, err := c.Conn.Read(b)
+		if c.sent != nil && n < len(b) { // a long message is held up once, at its end
+			c.sent()
+		}
+		return n, err
 	}
 	c.end()
 	c.silent.Store(int64(now().Sub(c.begun)))

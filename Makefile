@@ -119,7 +119,7 @@ model: ## search every way in which a few faults can befall a pair (about 6 min 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
-bench-scale: ## what a witness costs, and how it bears many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 4 min)
+bench-scale: ## what a witness costs, and how it bears many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
 	go run ./test/scale -agents $(AGENTS)
 
 mutants: ## plant bugs and see which ring of the proof catches each (about 10 min)

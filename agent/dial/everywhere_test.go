@@ -47,7 +47,7 @@ var passing = map[string]string{
 	"agent/engine/postgres.dialUnix":               "a Unix socket",
 	"agent/engine/postgres.Engine.dialLocal":       "a Unix socket",
 	"agent/pooler.parse":                           "is for PgBouncer, which no fence keeps from anybody",
-	"agent/link.connect":                           "its sockets come from its dialOptions",
+	"agent/link.connOptions.client":                "its sockets come from its dialOptions",
 	"agent/link.once":                              "its sockets come from its dialOptions",
 }
 

@@ -91,6 +91,14 @@ func (c *leader) create(o *arbiter.Term) pair.Record {
 	return r.Live.Record
 }
 
+// raise records that every node reads all that this release writes.
+func (c *leader) raise() {
+	c.log.set(func() {
+		c.log.index++
+		c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeRaise(ledger.Level))
+	})
+}
+
 func spec(name string, a, b pair.HostID) pair.Create {
 	return pair.Create{
 		Name: name, Members: [2]pair.Member{{Host: a, Instance: "db"}, {Host: b, Instance: "db"}},
@@ -272,6 +280,13 @@ func (c *leader) agent(o *arbiter.Term, host, id, start string) *agent {
 	}
 	a.join(o)
 	return a
+}
+
+// crowd has so many more hosts speak, which are in no pair.
+func (c *leader) crowd(o *arbiter.Term, hosts int) {
+	for i := range hosts {
+		c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
+	}
 }
 
 func (a *agent) join(o *arbiter.Term) {

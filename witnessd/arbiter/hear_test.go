@@ -9,7 +9,6 @@ import (
 
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -240,10 +239,7 @@ func TestPlace(t *testing.T) {
 		if place, index := beat(); place != "" || index != before {
 			t.Errorf("while a node cannot read it: place %q, %d entries", place, index-before)
 		}
-		c.log.set(func() {
-			c.log.index++
-			c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeRaise(ledger.Level))
-		})
+		c.raise()
 		if place, _ := beat(); place != "rack=4,site=north" {
 			t.Errorf("afterwards: place %q", place)
 		}
@@ -262,9 +258,7 @@ func TestCrowdIsHeardMoreSeldom(t *testing.T) {
 		if got := slower(); got != 0 {
 			t.Errorf("with two hosts %d %% slower", got)
 		}
-		for i := range 2998 {
-			c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
-		}
+		c.crowd(o, 2998)
 		if got := slower(); got != 200 {
 			t.Errorf("with 3,000 hosts %d %% slower, want 200", got)
 		}
@@ -276,9 +270,7 @@ func TestCrowdIsHeardMoreSeldom(t *testing.T) {
 func TestCrowdIsNudgedOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := formed(t)
-		for i := range 2000 {
-			c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
-		}
+		c.crowd(o, 2000)
 		reserve := c.agent(o, "b", b.who.ID, b.who.Start)
 		settle(func() { reserve.beat(nil); b.beat(nil) })
 		for i, want := range [][2]int64{{1, 0}, {0, 1}} {
@@ -298,9 +290,7 @@ func TestCrowdIsNudgedDespiteASecondAnswer(t *testing.T) {
 	for _, second := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
 			c, o, a, b := formed(t)
-			for i := range 2000 {
-				c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
-			}
+			c.crowd(o, 2000)
 			settle(func() { b.beat(nil) })
 			c.log.set(func() { c.log.held = true })
 			if second {

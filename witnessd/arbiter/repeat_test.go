@@ -6,7 +6,6 @@ import (
 
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -24,10 +23,7 @@ func TestRepeatedPlace(t *testing.T) {
 		a.said.Member.Place = "site=north"
 		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
 		settle(func() { again(b, ofB, time.Second); again(a, ofA, 0) })
-		c.log.set(func() {
-			c.log.index++
-			c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeRaise(ledger.Level))
-		})
+		c.raise()
 		settle(func() { again(a, ofA, 0) })
 		if place := c.look(o, "sales").Record.Members[0].Place; place != "site=north" {
 			t.Errorf("place %q", place)

@@ -340,18 +340,28 @@ func (p *probe) nudge(ctx context.Context, receiver string) bool {
 func (p *probe) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if p.done != nil && p.run.Alive() {
-		pid := strconv.Itoa(int(p.conn.PID()))
-		if _, err := p.engine.acting.query(ctx, p.run, "select pg_cancel_backend($1)", pid); err != nil {
-			p.engine.log.WarnContext(ctx, "probe not cancelled", slog.Any("error", err))
-		}
-		select {
-		case err := <-p.done:
-			p.engine.log.DebugContext(ctx, "probe ended", slog.Any("error", err))
-		case <-ctx.Done():
-			_ = p.conn.Conn().Close() // Whoever hangs there ends with the connection.
-			return
-		}
+	if p.done != nil && !p.cancel(ctx) {
+		// The commit may still use the connection, which is for one goroutine only. It ends with the socket.
+		_ = p.conn.Conn().Close()
+		return
 	}
 	closeConn(ctx, p.conn)
+}
+
+// cancel says whether the commit was seen to end.
+func (p *probe) cancel(ctx context.Context) bool {
+	if !p.run.Alive() {
+		return false
+	}
+	pid := strconv.Itoa(int(p.conn.PID()))
+	if _, err := p.engine.acting.query(ctx, p.run, "select pg_cancel_backend($1)", pid); err != nil {
+		p.engine.log.WarnContext(ctx, "probe not cancelled", slog.Any("error", err))
+	}
+	select {
+	case err := <-p.done:
+		p.engine.log.DebugContext(ctx, "probe ended", slog.Any("error", err))
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -135,7 +135,8 @@ func (s *space) dial(address netip.AddrPort) (*net.TCPConn, error) {
 func (s *space) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPConn, error) {
 	var c net.Conn
 	err := s.in(func() (err error) {
-		c, err = (&net.Dialer{Timeout: d}).Dial("tcp", address.String())
+		// A keepalive would bring the reset that a client is to get without sending anything.
+		c, err = (&net.Dialer{Timeout: d, KeepAlive: -1}).Dial("tcp", address.String())
 		return err
 	})
 	if err != nil {

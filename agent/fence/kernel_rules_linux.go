@@ -296,20 +296,14 @@ func (w *writer) tell(in content) (*nftables.Chain, error) {
 	return c, nil
 }
 
-// makeReset turns a TCP packet into a reset. The flags are written together with their neighbour, as a checksum
-// counts bytes in twos.
+// makeReset turns a TCP packet of this host into a reset; its checksum is only computed on the way out. Nothing but the
+// flags is written: Linux 7.3 silently leaves a rule that touches the byte before them, the header's length.
 func makeReset() []expr.Any {
-	const at, length = flagsAt - 1, 2
-	const checksumAt, headerLength, ackFlag = 16, 0xf0, 16
+	const ackFlag = 16
 	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: at, Len: length},
-		&expr.Bitwise{
-			SourceRegister: 1, DestRegister: 1, Len: length,
-			Mask: []byte{headerLength, 0}, Xor: []byte{0, rstFlag | ackFlag},
-		},
+		&expr.Immediate{Register: 1, Data: []byte{rstFlag | ackFlag}},
 		&expr.Payload{
-			OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: at, Len: length,
-			CsumType: expr.CsumTypeInet, CsumOffset: checksumAt,
+			OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flagsAt, Len: 1,
 		},
 	}
 }

@@ -45,7 +45,7 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 	var last hold.Look
 	inRow, grew := 0, false
 	for {
-		timer.Reset(probeInterval)
+		began := clock()
 		seen := i.lookOnce(ctx, clock)
 		inRow++
 		// The agent's own commits are too few to be seen in two looks in a row. Clients that commit must not wait longer
@@ -56,10 +56,11 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 		}
 		last, grew = seen, grows
 		var beats <-chan struct{}
+		pause := probeInterval - clock().Sub(began)
 		if inRow >= calmLooks && i.mayRest.Load() {
-			timer.Reset(calmInterval)
-			beats = i.beats
+			pause, beats = calmInterval, i.beats
 		}
+		timer.Reset(pause) // once: Go wakes up for the earliest time that a timer was set to
 		select {
 		case <-ctx.Done():
 			return

@@ -144,8 +144,9 @@ const (
 	retryAfter = 10 * time.Millisecond
 	// startTries bounds how often a start is tried on a host that is slow just then.
 	startTries = 10
-	// checkEvery is how long a change of the rules by others may go unseen if its notice is lost.
-	checkEvery = time.Second
+	// checkEvery is how long a change of the rules by others may go unseen if the kernel tells neither of it nor of a
+	// notice that was lost.
+	checkEvery = 5 * time.Second
 )
 
 // wish is what the agent wants of one service, and how far the kernel has been told.

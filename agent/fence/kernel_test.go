@@ -338,7 +338,7 @@ func TestKernelLooksAfterItsRules(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		time.Sleep(10 * checkEvery)
 		if n := b.rules.count("intact"); n < 9 || n > 11 {
-			t.Errorf("looked %d times in 10 s", n)
+			t.Errorf("looked %d times in %v", n, 10*checkEvery)
 		}
 		before := b.rules.count("arrange")
 		b.rules.failing("intact", errLost)

@@ -127,7 +127,7 @@ func (w *watch) close() {
 // breath bounds how often somebody who changes the ruleset all the time has it looked at.
 const breath = 20 * time.Millisecond
 
-// run is the watch's goroutine. When it cannot hear, the fence looks by itself every second.
+// run is the watch's goroutine.
 func (w *watch) run() {
 	for {
 		list, err := w.socket.Receive()

@@ -43,7 +43,8 @@ type material struct {
 
 // read reads and checks certificate, key and authorities. A file that is being replaced gives an error, and the next
 // look another answer. The lists of revoked certificates are judged apart, see [Files.lists].
-func (f Files) read() (*material, error) {
+// What they held when known was read is not parsed again; it may be nil.
+func (f Files) read(known *material) (*material, error) {
 	var raw [3][]byte
 	sum := sha256.New()
 	for n, path := range []string{f.Cert, f.Key, f.CA} {
@@ -59,6 +60,9 @@ func (f Files) read() (*material, error) {
 	}
 	m := &material{roots: x509.NewCertPool(), trusted: raw[2]}
 	sum.Sum(m.sum[:0])
+	if known != nil && known.sum == m.sum {
+		return new(*known), nil
+	}
 	if err := m.readPair(raw[0], raw[1]); err != nil {
 		return nil, fmt.Errorf("certificate %s and key %s: %w", f.Cert, f.Key, err)
 	}

@@ -40,7 +40,7 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	m, err := f.read()
+	m, err := f.read(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (k *Keeper) Reload(ctx context.Context) {
 
 // successor reads what is to take old's place.
 func (k *Keeper) successor(old *material) (*material, error) {
-	m, err := k.files.read()
+	m, err := k.files.read(old)
 	if err != nil {
 		return nil, err
 	}

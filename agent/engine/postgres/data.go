@@ -31,29 +31,30 @@ func exists(name string) bool {
 
 // data says what lies in the data directory, and about what is no usable database, why.
 func (e *Engine) data() (engine.Data, string) {
-	empty, err := emptyDir(e.cfg.DataDir)
-	switch {
-	case err != nil:
-		return engine.DataUnknown, err.Error()
-	case empty:
-		if err := e.unmounted(); err != nil {
-			return engine.DataUnknown, err.Error()
+	if exists(e.path("PG_VERSION")) && exists(e.path("global/pg_control")) {
+		if exists(e.path(incompleteFile)) {
+			return engine.DataIncomplete, "a clone or a rewind has not yet received what it needs to be consistent"
 		}
-		for _, suffix := range []string{rewindingSuffix, cloningSuffix, clonedSuffix} {
-			if exists(e.cfg.DataDir + suffix) {
-				return engine.DataIncomplete, "a clone or a rewind did not finish; it is begun again when " +
-					"the primary can be followed"
-			}
-		}
-		return engine.DataEmpty, "the data directory is empty"
-	case !exists(e.path("PG_VERSION")) || !exists(e.path("global/pg_control")):
-		return engine.DataUnknown, e.cfg.DataDir + " is not empty and not a PostgreSQL data directory; " +
-			"empty it, or set data_dir to another place"
-	case exists(e.path(incompleteFile)):
-		return engine.DataIncomplete, "a clone or a rewind has not yet received what it needs to be consistent"
-	default:
 		return engine.DataPresent, ""
 	}
+	empty, err := emptyDir(e.cfg.DataDir)
+	if err != nil {
+		return engine.DataUnknown, err.Error()
+	}
+	if !empty {
+		return engine.DataUnknown, e.cfg.DataDir + " is not empty and not a PostgreSQL data directory; " +
+			"empty it, or set data_dir to another place"
+	}
+	if err := e.unmounted(); err != nil {
+		return engine.DataUnknown, err.Error()
+	}
+	for _, suffix := range []string{rewindingSuffix, cloningSuffix, clonedSuffix} {
+		if exists(e.cfg.DataDir + suffix) {
+			return engine.DataIncomplete, "a clone or a rewind did not finish; it is begun again when " +
+				"the primary can be followed"
+		}
+	}
+	return engine.DataEmpty, "the data directory is empty"
 }
 
 // major is the version of PostgreSQL that the data directory was made by, such as "15"; "" if there is none.

@@ -18,6 +18,7 @@ const (
 	applyFile     = "witnessd/pair/apply.go"
 	commandFile   = "witnessd/pair/command.go"
 	verdictFile   = "witnessd/pair/verdict.go"
+	formFile      = "witnessd/pair/verdict_form.go"
 	procedureFile = "witnessd/pair/procedure.go"
 	holdFile      = "agent/hold/hold.go"
 	recordFile    = "agent/hold/record.go"

@@ -151,7 +151,7 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 		return err
 	}
 	kept.Store(0)
-	_ = clock.Pause(ctx, b.steady)
+	_ = clock.Pause(ctx, min(b.steady, time.Minute))
 	after, err := used(members)
 	if err != nil {
 		return err
@@ -167,8 +167,8 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	cpu -= time.Duration(float64(idle) * wall.Seconds() / bare[0].at.Sub(begun[0].at).Seconds())
 	fmt.Printf("etcd for %.0f s: %.0f of %d leases kept alive a second\n", wall.Seconds(), float64(n)/wall.Seconds(),
 		2*len(guests))
-	fmt.Printf("  members: %s; %.0f µs for each time beyond idle members; %d KB for each lease\n", cores(before, after),
-		float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(guests)>>10)
+	fmt.Printf("  its members take %s\n  each time costs them %.0f µs more than idling does, and a lease %d KB\n",
+		taken(before, after), float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(guests)>>10)
 	return nil
 }
 

@@ -26,7 +26,7 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	took := time.Since(begun)
 	time.Sleep(lease) // what has been missed shows when leases end
 	after, err := b.crowds.state(nil)
-	fmt.Printf("%s: %.1f s\n  %s\n", what, took.Seconds(), after.since(before))
+	fmt.Printf("%s %.1f s\n  %s\n", what, took.Seconds(), after.since(before))
 	return err
 }
 
@@ -52,7 +52,7 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 // arrive starts agents, so many a second or all at once, and waits until every pair has a primary with a lease, and is
 // armed.
 func (b *bench) arrive(ctx context.Context, what string, who party, pace int) error {
-	return b.report(fmt.Sprintf("%s (%d), every pair armed and leased", what, who.size()), func() (time.Time, error) {
+	return b.report(fmt.Sprintf("%s (%d hosts); every pair is armed and leased after", what, who.size()), func() (time.Time, error) {
 		begun := time.Now()
 		err := b.crowds.each(func(n int, c crowd) error {
 			return c.Call("Crowd.Come", Arrival{Places: who[n], Pace: float64(pace*len(who[n])) / float64(who.size())}, nil)
@@ -109,8 +109,8 @@ func (b *bench) storm(ctx context.Context, l loss) error {
 	heirs := lost.partners()
 	var ends time.Time // the leases, at the latest
 	err = b.meanwhile(ctx, l.kill, lease+200*time.Millisecond, func(also string) error {
-		what := fmt.Sprintf("%s%s (%d), their partners commit alone, from the leases' end", l.what, also,
-			lost.size()*b.instances)
+		what := fmt.Sprintf("%s (%d pairs)%s; from the leases' end, all commit again after", l.what,
+			lost.size()*b.instances, also)
 		return b.report(what, func() (time.Time, error) {
 			ends = time.Now().Add(lease)
 			if err := b.crowds.tell("Crowd.Lose", lost); err != nil {
@@ -144,7 +144,7 @@ func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
 	for _, p := range all.GetPairs() {
 		last = max(last, p.GetEpochChanged().AsTime().Sub(since))
 	}
-	fmt.Printf("  the last one was decided after %.1f s\n", last.Seconds())
+	fmt.Printf("  the last failover was decided after %.1f s\n", last.Seconds())
 	return nil
 }
 
@@ -173,5 +173,5 @@ func (b *bench) meanwhile(ctx context.Context, kill bool, after time.Duration, h
 		time.Sleep(time.Second)
 		started <- leader.Start()
 	})
-	return errors.Join(happens(", leader killed"), <-started)
+	return errors.Join(happens(", and the leader is killed"), <-started)
 }

@@ -155,9 +155,9 @@ func (h *host) say() {
 	late := owed > 0 && owed >= h.pause(partner, owed)
 	h.sequence++
 	h.sent[h.sequence%64], h.last = now, now
-	reports := make([]link.PairReport, len(h.instances))
-	for n := range reports {
-		reports[n] = h.report(n, now, partner)
+	reports := make([]link.PairReport, 0, 4) // on the stack
+	for n := range h.instances {
+		reports = append(reports, h.report(n, now, partner))
 	}
 	h.link.Send(link.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Pairs: reports}, late)
 	if len(h.up) > 0 {

@@ -106,6 +106,7 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 		return err
 	}
 	for _, s := range steps {
+		fmt.Printf("\n== %s\n", s.name)
 		if err := s.run(ctx); err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 
 // begin makes the pairs, and has their agents come.
 func (b *bench) begin(ctx context.Context, pairs int) error {
-	for _, n := range []int{min(10, pairs), pairs} {
+	for _, n := range slices.Compact([]int{min(10, pairs), pairs}) {
 		if err := b.create(ctx, n); err != nil {
 			return err
 		}
@@ -126,7 +127,7 @@ func (b *bench) begin(ctx context.Context, pairs int) error {
 	if err := b.invite(ctx); err != nil {
 		return err
 	}
-	return b.arrive(ctx, "agents have come", b.everybody(), b.pace)
+	return b.arrive(ctx, "new agents come", b.everybody(), b.pace)
 }
 
 // verdict ends the agents' processes, and fails if any of all this has cost a pair its service.
@@ -134,6 +135,9 @@ func (b *bench) verdict() error {
 	s, err := b.crowds.state(nil)
 	if s.Tally[stopped]+s.Tally[moved] > 0 {
 		err = errors.Join(err, fmt.Errorf("the witness has not borne its load: %v", s.Tally))
+	} else if err == nil {
+		fmt.Printf("\nThe witness has borne %d hosts: no primary stopped, and none was replaced without cause.\n"+
+			"Leases that lapsed while a mirror vouched for its primary: %d.\n", len(b.guests), s.Tally[lapsed])
 	}
 	return errors.Join(err, b.crowds.each(func(_ int, c crowd) error { return c.end() }))
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -101,13 +102,14 @@ func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	return all, nil
 }
 
-// cores says how busy each node was, in percent of a core.
-func cores(before, after []usage) string {
-	var all []string
+// taken says how busy each node was, and how much memory it has.
+func taken(before, after []usage) string {
+	var cores, memory []string
 	for i, b := range before {
-		all = append(all, fmt.Sprintf("%.1f", 100*(after[i].cpu-b.cpu).Seconds()/after[i].at.Sub(b.at).Seconds()))
+		cores = append(cores, fmt.Sprintf("%.1f", 100*(after[i].cpu-b.cpu).Seconds()/after[i].at.Sub(b.at).Seconds()))
+		memory = append(memory, strconv.Itoa(after[i].memory>>20))
 	}
-	return strings.Join(all, " + ") + " % of a core"
+	return strings.Join(cores, " + ") + " % of a core and " + strings.Join(memory, " + ") + " MB"
 }
 
 // total is what all have used between two looks, and their memory at the second.

@@ -32,7 +32,7 @@ func (b *bench) rest(ctx context.Context) error {
 	cpu, memory := total(before, after)
 	b.bare = memory
 	b.quiet = time.Duration(float64(cpu) / after[0].at.Sub(before[0].at).Seconds())
-	fmt.Printf("idle nodes with %d pairs: %s\n", len(b.guests)/2*b.instances, cores(before, after))
+	fmt.Printf("idle nodes with %d pairs take %s\n", len(b.guests)/2*b.instances, taken(before, after))
 	return nil
 }
 
@@ -55,9 +55,9 @@ func (b *bench) spent() (s spent, err error) {
 
 // answers are those to all agents since the last call.
 func (b *bench) answers() (all Answers, err error) {
-	taken := make([]Answers, len(b.crowds))
-	err = b.crowds.each(func(n int, c crowd) error { return c.Call("Crowd.Take", struct{}{}, &taken[n]) })
-	for _, a := range taken {
+	got := make([]Answers, len(b.crowds))
+	err = b.crowds.each(func(n int, c crowd) error { return c.Call("Crowd.Take", struct{}{}, &got[n]) })
+	for _, a := range got {
 		all.Count, all.Late = all.Count+a.Count, max(all.Late, a.Late)
 	}
 	return all, err
@@ -73,7 +73,7 @@ func (b *bench) settle(ctx context.Context) error {
 	want := len(b.guests) * 99 / 100
 	now, err := b.crowds.state(nil)
 	if err == nil && now.reserves < want {
-		err = b.report("99 % of the agents have their reserves", func() (time.Time, error) {
+		err = b.report("99 % of the agents have their second session after", func() (time.Time, error) {
 			return time.Now(), b.await(ctx, nil, want, func(s state) int { return s.reserves })
 		})
 	}
@@ -112,9 +112,9 @@ func (b *bench) watch(ctx context.Context, what string, while time.Duration) err
 	each := func(cpu time.Duration) int64 { return cpu.Microseconds() / int64(max(1, answered.Count)) }
 	fmt.Printf("%s for %.0f s: %.0f heartbeats a second, 99 %% of them answered within %v\n  %v\n", what, wall,
 		float64(answered.Count)/wall, answered.Late.Round(time.Millisecond), after.since(before.state))
-	fmt.Printf("  nodes: %s; %d µs for each heartbeat, %d beyond idle nodes; %d KB for each agent; agents: %d µs\n",
-		cores(before.nodes, after.nodes), each(nodes), each(nodes-time.Duration(wall*float64(b.quiet))),
-		(memory-b.bare)/len(b.guests)>>10, each(agents))
+	fmt.Printf("  the nodes take %s\n  a heartbeat costs them %d µs, %d more than idling does, and its agent %d µs\n"+
+		"  an agent costs them %d KB\n", taken(before.nodes, after.nodes), each(nodes),
+		each(nodes-time.Duration(wall*float64(b.quiet))), each(agents), (memory-b.bare)/len(b.guests)>>10)
 	return nil
 }
 

@@ -136,8 +136,8 @@ func (b *bench) verdict() error {
 	if s.Tally[stopped]+s.Tally[moved] > 0 {
 		err = errors.Join(err, fmt.Errorf("the witness has not borne its load: %v", s.Tally))
 	} else if err == nil {
-		fmt.Printf("\nThe witness has borne %d hosts: no primary stopped, and none was replaced without cause.\n"+
-			"Leases that lapsed while a mirror vouched for its primary: %d.\n", len(b.guests), s.Tally[lapsed])
+		fmt.Printf("\nThe witness has borne %d hosts: no primary stopped, and none was replaced without cause.\n",
+			len(b.guests))
 	}
 	return errors.Join(err, b.crowds.each(func(_ int, c crowd) error { return c.end() }))
 }

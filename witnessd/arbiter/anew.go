@@ -20,8 +20,6 @@ func (t *Term) readAnew() {
 	for id, ps := range t.pairs {
 		if !there[id] {
 			t.letGo(ps)
-			delete(t.pairs, id)
-			delete(t.names, ps.record.Name)
 		}
 	}
 	for _, r := range records {
@@ -49,8 +47,11 @@ func (t *Term) overlook(ps *pairState) {
 	}
 }
 
-// letGo takes out of the indexes a pair that is not as the term holds it any more.
+// letGo forgets a pair that was removed, or is not as the term holds it any more.
 func (t *Term) letGo(ps *pairState) {
+	ps.gone = true
+	delete(t.pairs, ps.record.ID)
+	delete(t.names, ps.record.Name)
 	t.unindex(ps, *ps.record)
 	t.unclaim(ps)
 	t.throttle.release(ps)

@@ -25,10 +25,11 @@ const changeTime = 500 * time.Millisecond
 
 // early says whether an answer is better given in a moment. An exposure or a promotion needs the log's next exchange
 // with a quorum, as the confirmation does, and clients wait for it. An agent that hears of it only when it asks again
-// waits two more round trips.
-func (q *question) early(now pair.Instant) bool {
-	return q.changing != nil && q.changing.proposal == q.proposal && q.changing.watch.Pending.Active &&
-		now.Sub(q.receipt) < changeTime
+// waits two more round trips. One of a crowd also waits for a change that follows at once, such as the end of its
+// failover: to be told of that by itself would take two more heartbeats.
+func (t *Term) early(q *question) bool {
+	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeTime &&
+		(q.changing.proposal == q.proposal || t.slower() > 0)
 }
 
 // request is the part of a heartbeat that is to be answered.
@@ -91,7 +92,7 @@ func (t *Term) confirm() bool {
 		case q.mark > mark:
 			t.oldest = min(t.oldest, q.mark)
 			return false
-		case q.early(t.now): // the next change has it looked at again, and so does every later question
+		case t.early(q): // the next change has it looked at again, and so does every later question
 			t.held = true
 			return false
 		}
@@ -117,7 +118,7 @@ func (t *Term) confirm() bool {
 
 // answer tells an agent the records of its pairs, with what leases may be granted now.
 func (t *Term) answer(q *request) {
-	h := q.session.host
+	h, host := q.session.host, q.session.agent.Host
 	if h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {
 		return // a newer start speaks for the host
 	}
@@ -126,23 +127,27 @@ func (t *Term) answer(q *request) {
 	}
 	a.Rest = a.Slower > 0
 	var run ProgramOrder
-	if c, ok := t.Ledger.Drain(q.session.agent.Host); ok && c.Kind == campaign.Run && h.program.Campaign != c.ID {
+	if c, ok := t.Ledger.Drain(host); ok && c.Kind == campaign.Run && h.program.Campaign != c.ID {
 		run = ProgramOrder{Campaign: c.ID, Program: c.Program}
 	}
 	for _, ps := range h.pairs {
-		said := t.step(ps, pair.Confirmed{
-			Host: q.session.agent.Host, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID),
-		})
-		report, _, _ := ps.watch.SeenOf(*ps.record, q.session.agent.Host, t.now)
-		a.Rest = a.Rest && ps.watch.MayRest(*ps.record, q.session.agent.Host, t.now)
+		said := pair.Answer{Mute: true}
+		if !ps.untold() || host != ps.record.Primary {
+			said = t.step(ps, pair.Confirmed{Host: host, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID)})
+		}
+		if ps.steady {
+			ps.reckon() // while it is in the processor's cache, which it is not when its appointment comes
+		}
+		report := &ps.watch.Seen[ps.member(host)].Report
+		a.Rest = a.Rest && ps.watch.MayRest(*ps.record, host, t.now)
 		a.Pairs = append(a.Pairs, PairAnswer{
 			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
-			HooksRecorded: ps.watch.HooksRecorded(*ps.record, q.session.agent.Host, q.session.agent.Start),
+			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run,
 		})
 	}
 	for _, id := range q.strays {
-		if t.gone(id, q.session.agent.Host) {
+		if t.gone(id, host) {
 			a.Removed = append(a.Removed, id)
 		}
 	}

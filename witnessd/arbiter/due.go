@@ -63,12 +63,12 @@ func (t *Term) tick() error {
 	for len(t.appointments) > 0 && t.appointments[0].at <= t.now {
 		a := heap.Pop(&t.appointments).(appointment)
 		ps := a.pair
-		if a.at != ps.appointed || t.pairs[ps.record.ID] != ps {
+		if a.at != ps.appointed || ps.gone {
 			continue // it has an earlier one that is over, or was removed
 		}
 		ps.appointed = pair.Never
-		if ps.steady {
-			ps.reckon() // reports that were repeated have put it off
+		if ps.steady && t.now >= ps.decides {
+			ps.reckon() // reports that were repeated may have put it off
 		}
 		switch {
 		case ps.doubt != 0 && t.now > ps.doubt+doubtLimit:
@@ -96,6 +96,9 @@ func (t *Term) next() pair.Instant {
 	next := min(t.now+longestRest, t.campaigns.look)
 	if len(t.appointments) > 0 {
 		next = min(next, t.appointments[0].at)
+	}
+	if t.now < t.settles {
+		next = min(next, t.settles)
 	}
 	if len(t.late) > 0 {
 		next = min(next, t.now+lateGap)

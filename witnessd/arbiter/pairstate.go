@@ -21,6 +21,7 @@ type pairState struct {
 	repeatable repeatable
 	// appointed is when it is looked at next, see appointments.
 	appointed pair.Instant
+	gone      bool // it is not the term's any more; appointments and the throttle may still have it
 
 	// proposal counts the proposals for this pair; the outcome of an earlier one is none of a later one's.
 	proposal uint64
@@ -41,6 +42,7 @@ type pairState struct {
 	// slotUntil is until when at most its change has a slot of the throttle; zero: it has none.
 	slotUntil pair.Instant
 	queued    pair.Instant // since when it waits for one; zero: it does not
+	turn      pair.Epoch   // of the last failover for which it has
 	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
 	paid [2]pair.Instant
 }
@@ -56,6 +58,7 @@ func (t *Term) enter(ps *pairState) {
 	t.pairs[ps.record.ID] = ps
 	t.names[ps.record.Name] = ps
 	t.index(ps)
+	t.throttle.lineUp(ps, t.now)
 	for _, m := range ps.record.Members {
 		t.claims[place{m.Host, m.Instance}] = ps.record.Name
 	}
@@ -115,10 +118,7 @@ func (t *Term) follow(c *ledger.Change) {
 	}
 	waiter.reply(Reply{Live: t.live(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
 	if c.After.Stage == pair.StageRemoved {
-		t.unindex(ps, *ps.record)
-		t.throttle.release(ps)
-		delete(t.pairs, ps.record.ID)
-		delete(t.names, ps.record.Name)
+		t.letGo(ps)
 	}
 }
 
@@ -133,13 +133,14 @@ func procedureOf(c *ledger.Change) string {
 // step is the only place where a watch changes, but for repeat. It returns the answer to a confirmed request.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	var actions []pair.Action
+	ps.keepGrant(t.now)
 	ps.watch, actions = pair.Step(*ps.record, ps.watch, ev, t.now)
 	for _, action := range actions {
 		switch a := action.(type) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			if !t.throttle.admit(ps, a.Command.Body, t.now) {
+			if !t.throttle.admit(ps, a.Command.Body) {
 				ps.watch.Pending = pair.Pending{} // nobody has heard of it
 				continue
 			}
@@ -147,7 +148,9 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Reply:
 			t.replyTo(ps, a)
 		case pair.Nudge:
-			t.nudge(a.Host)
+			if t.listens(ps, a.Host) {
+				t.nudge(a.Host)
+			}
 		case pair.RunFence:
 			t.fence(ps, a)
 		default:
@@ -171,6 +174,17 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		ps.repeatable = repeatable{}
 	}
 	return answer
+}
+
+// listens says whether it is worth asking a host for a heartbeat. Of a crowd thousands may be lost at once; one that is
+// there after all speaks by itself.
+func (t *Term) listens(ps *pairState, h pair.HostID) bool {
+	return (h != ps.record.Primary || !ps.untold()) && (t.slower() == 0 || !ps.lost(h, t.now))
+}
+
+// lost says whether a host is silent, and has had the time to speak to this leader.
+func (ps *pairState) lost(h pair.HostID, now pair.Instant) bool {
+	return now.Sub(ps.watch.Since) > ps.record.Policy.Lease && !ps.watch.Fresh(*ps.record, h, now)
 }
 
 func insertByID(pairs []*pairState, ps *pairState) []*pairState {

@@ -72,6 +72,7 @@ type Term struct {
 	creating  map[string]*inquiry
 	campaigns campaigns
 	swept     pair.Instant
+	settles   pair.Instant // from when on new primaries are told, see settleTime
 	joined    uint64 // counts the sessions, in order
 	asked     uint64 // counts what operators asked
 }
@@ -97,6 +98,9 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
 	t.read()
+	if Slower(2*len(records)) > 0 {
+		t.settles = t.now.Add(settleTime)
+	}
 	for _, r := range records {
 		ps := &pairState{record: new(r), watch: pair.NewWatch(r, number, t.now), appointed: pair.Never}
 		t.enter(ps)
@@ -116,7 +120,7 @@ func (t *Term) run() error {
 	defer timer.Stop()
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
-		t.stepQueued()
+		t.tellQueued()
 		// Taken before Confirmed is asked, so that no confirmation is missed in between.
 		confirmed := t.confirmChanged()
 		if !t.confirm() {

@@ -6,61 +6,92 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// throttle lets the changes of thousands of pairs begin as fast as earlier ones are over. Each is followed by
+// throttle lets the changes of thousands of pairs reach their hosts as fast as earlier ones are over. Each is followed by
 // heartbeats and answers that say everything anew. If all began at once, all answers would be late, and new primaries,
-// for which no mirror vouches, would lose their first lease.
+// for which no mirror vouches, would lose their first lease. Failovers are decided at once, which costs little; it is
+// the news of them that waits.
 type throttle struct {
 	free   int          // slots, one for each pair that changes; negative after changes that could not wait
-	queue  []*pairState // whose failover waits for one
+	queue  []*pairState // whose new primary waits for one
 	warned pair.Instant // when the log last said so
 }
 
 const (
 	// newsTime is for how long a change keeps its slot after it was recorded, if the primary does not say that it knows.
 	newsTime = time.Second
-	// warnEvery is how often the log says that failovers have waited for longer than that.
+	// settleTime is for how long a new leader of a crowd tells no new primary: all hosts say everything anew then.
+	settleTime = 3 * time.Second
+	// warnEvery is how often the log says that new primaries have waited for longer than that.
 	warnEvery = 10 * time.Second
 )
 
 // open says whether a change may begin that is no failover.
 func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 
-// admit gives a decision its slot; false: it has to wait, and is made anew then, for a primary may be back meanwhile.
-// What an operator has begun does not wait, nor what commits wait for, nor what ends a change.
-func (th *throttle) admit(ps *pairState, decision pair.Body, now pair.Instant) bool {
+// admit says whether a decision may be proposed now, and gives it its slot. What an operator has begun does not wait,
+// nor what commits wait for, nor what ends a change.
+func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 	switch decision.(type) {
 	case pair.Begin:
 		if !th.open() {
 			return false // its hosts go on speaking
 		}
 	case pair.Promote:
-		if th.free <= 0 && ps.slotUntil == 0 && ps.record.Procedure == nil {
-			if ps.queued == 0 {
-				ps.queued, th.queue = now, append(th.queue, ps)
-			}
-			return false
+		if ps.record.Procedure == nil {
+			return true // see lineUp
 		}
 	case pair.Expose:
 		if ps.record.Right == pair.RightSole {
 			return true // without a slot: an agent can ask for this without end, and would take them all
 		}
 	}
+	th.take(ps)
+	return true
+}
+
+func (th *throttle) take(ps *pairState) {
 	if ps.slotUntil == 0 {
 		th.free--
 	}
 	ps.slotUntil = pair.Never
-	return true
 }
 
-// update frees a pair's slot when its change is over and its primary knows of it.
+// lineUp has a pair wait for a slot if it is failing over, by the decision of this leader or of one before. It has one
+// turn in each epoch, so a host that never learns holds nobody up.
+func (th *throttle) lineUp(ps *pairState, now pair.Instant) {
+	p := ps.record.Procedure
+	if p == nil || p.Kind != pair.KindFailover || ps.turn == ps.record.Epoch {
+		return
+	}
+	if ps.turn = ps.record.Epoch; ps.queued == 0 {
+		ps.queued, th.queue = now, append(th.queue, ps)
+	}
+}
+
+// untold says whether a pair's primary is not to hear yet that it is. One that its partner has told does not wait.
+func (ps *pairState) untold() bool {
+	return ps.queued != 0 && ps.turn == ps.record.Epoch && ps.primarySaid().Epoch < ps.turn
+}
+
+func (ps *pairState) primarySaid() *pair.Report {
+	return &ps.watch.Seen[ps.member(ps.record.Primary)].Report
+}
+
+// keepGrant has the lease that comes with a new epoch (rule R4) begin now, for a primary that is untold: else it would
+// pass for lost, and get none with the news. To believe a lease longer is always safe.
+func (ps *pairState) keepGrant(now pair.Instant) {
+	if ps.untold() {
+		ps.watch.LeaseUntil = max(ps.watch.LeaseUntil, now.Add(ps.record.LongestLease))
+	}
+}
+
+// update frees a pair's slot when its change is over, and its primary knows of it or is lost.
 func (th *throttle) update(ps *pairState, now pair.Instant) {
 	if ps.slotUntil == 0 || ps.slotUntil == pair.Never && ps.watch.Pending.Active {
 		return
 	}
 	ps.slotUntil = min(ps.slotUntil, now.Add(newsTime))
-	r := ps.record
-	said, _, _ := ps.watch.SeenOf(*r, r.Primary, now)
-	if now >= ps.slotUntil || said.Revision >= r.Revision || !ps.watch.Fresh(*r, r.Primary, now) {
+	if r := ps.record; now >= ps.slotUntil || ps.primarySaid().Revision >= r.Revision || ps.lost(r.Primary, now) {
 		th.release(ps)
 	}
 }
@@ -73,9 +104,9 @@ func (th *throttle) release(ps *pairState) {
 	}
 }
 
-// stepQueued looks at the pairs whose turn it is.
-func (t *Term) stepQueued() {
-	for th := &t.throttle; th.free > 0 && len(th.queue) > 0; {
+// tellQueued asks for the heartbeats of the new primaries whose turn it is; the answers tell them.
+func (t *Term) tellQueued() {
+	for th := &t.throttle; th.free > 0 && len(th.queue) > 0 && t.now >= t.settles; {
 		t.read()
 		ps := th.queue[0]
 		if waited := t.now.Sub(ps.queued); waited > newsTime && (th.warned == 0 || t.now.Sub(th.warned) >= warnEvery) {
@@ -83,9 +114,13 @@ func (t *Term) stepQueued() {
 			t.Logger.Warn("failovers wait for their turn: more pairs change than this node can follow at once",
 				"pairs", len(th.queue), "waited", waited.Round(time.Millisecond))
 		}
+		untold := ps.untold() && !ps.gone
+		ps.keepGrant(t.now)
 		th.queue[0], th.queue, ps.queued = nil, th.queue[1:], 0
-		if t.pairs[ps.record.ID] == ps {
+		if untold {
+			th.take(ps)
 			t.step(ps, pair.Tick{})
+			t.nudge(ps.record.Primary)
 		}
 	}
 }

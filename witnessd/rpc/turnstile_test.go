@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestTurnstile: hosts wait asleep until it turns, then all pass, and nobody waits at one that has stopped.
+// TestTurnstile: some hosts pass at once, the others wait asleep until it turns, and nobody waits at one that has stopped.
 func TestTurnstile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		stopping := make(chan struct{})
@@ -20,7 +20,7 @@ func TestTurnstile(t *testing.T) {
 		for range hosts {
 			work.Go(func() { s.pass(); passed.Add(1) })
 		}
-		if synctest.Wait(); passed.Load() != 0 {
+		if synctest.Wait(); passed.Load() != passAtOnce {
 			t.Errorf("%d passed before it turned", passed.Load())
 		}
 		work.Go(s.turn)

@@ -32,6 +32,9 @@ func (t *Term) readAnew() {
 		if old != nil {
 			t.letGo(old)
 			ps.proposal, ps.paid = old.proposal+1, old.paid
+			if !old.untold() {
+				ps.queuedFor = old.queuedFor // it has had its turn
+			}
 		}
 		t.enter(ps)
 		t.appoint(ps)
@@ -49,7 +52,7 @@ func (t *Term) overlook(ps *pairState) {
 
 // letGo forgets a pair that was removed, or is not as the term holds it any more.
 func (t *Term) letGo(ps *pairState) {
-	ps.gone = true
+	ps.forgotten = true
 	delete(t.pairs, ps.record.ID)
 	delete(t.names, ps.record.Name)
 	t.unindex(ps, *ps.record)

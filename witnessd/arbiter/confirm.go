@@ -116,7 +116,8 @@ func (t *Term) confirm() bool {
 	return true
 }
 
-// answer tells an agent the records of its pairs, with what leases may be granted now.
+// answer tells an agent the records of its pairs, with what leases may be granted now; of a new primary's turn see
+// throttle.
 func (t *Term) answer(q *request) {
 	h, host := q.session.host, q.session.agent.Host
 	if h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {
@@ -132,7 +133,7 @@ func (t *Term) answer(q *request) {
 	}
 	for _, ps := range h.pairs {
 		said := pair.Answer{Mute: true}
-		if !ps.untold() || host != ps.record.Primary {
+		if !ps.keptFrom(host) {
 			said = t.step(ps, pair.Confirmed{Host: host, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID)})
 		}
 		if ps.steady {

@@ -63,7 +63,7 @@ func (t *Term) tick() error {
 	for len(t.appointments) > 0 && t.appointments[0].at <= t.now {
 		a := heap.Pop(&t.appointments).(appointment)
 		ps := a.pair
-		if a.at != ps.appointed || ps.gone {
+		if a.at != ps.appointed || ps.forgotten {
 			continue // it has an earlier one that is over, or was removed
 		}
 		ps.appointed = pair.Never
@@ -97,8 +97,8 @@ func (t *Term) next() pair.Instant {
 	if len(t.appointments) > 0 {
 		next = min(next, t.appointments[0].at)
 	}
-	if t.now < t.settles {
-		next = min(next, t.settles)
+	if t.now < t.tellsFrom {
+		next = min(next, t.tellsFrom)
 	}
 	if len(t.late) > 0 {
 		next = min(next, t.now+lateGap)

@@ -21,7 +21,7 @@ type pairState struct {
 	repeatable repeatable
 	// appointed is when it is looked at next, see appointments.
 	appointed pair.Instant
-	gone      bool // it is not the term's any more; appointments and the throttle may still have it
+	forgotten bool // it is not the term's any more; appointments and the throttle may still have it
 
 	// proposal counts the proposals for this pair; the outcome of an earlier one is none of a later one's.
 	proposal uint64
@@ -42,7 +42,7 @@ type pairState struct {
 	// slotUntil is until when at most its change has a slot of the throttle; zero: it has none.
 	slotUntil pair.Instant
 	queued    pair.Instant // since when it waits for one; zero: it does not
-	turn      pair.Epoch   // of the last failover for which it has
+	queuedFor pair.Epoch   // of the last failover that was queued
 	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
 	paid [2]pair.Instant
 }
@@ -130,10 +130,10 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step is the only place where a watch changes, but for repeat. It returns the answer to a confirmed request.
+// step is the only place where a watch changes, but for repeat and postpone. It returns the answer to a confirmed request.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	var actions []pair.Action
-	ps.keepGrant(t.now)
+	ps.postpone(t.now)
 	ps.watch, actions = pair.Step(*ps.record, ps.watch, ev, t.now)
 	for _, action := range actions {
 		switch a := action.(type) {
@@ -148,7 +148,7 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Reply:
 			t.replyTo(ps, a)
 		case pair.Nudge:
-			if t.listens(ps, a.Host) {
+			if t.worthNudging(ps, a.Host) {
 				t.nudge(a.Host)
 			}
 		case pair.RunFence:
@@ -176,14 +176,14 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	return answer
 }
 
-// listens says whether it is worth asking a host for a heartbeat. Of a crowd thousands may be lost at once; one that is
-// there after all speaks by itself.
-func (t *Term) listens(ps *pairState, h pair.HostID) bool {
-	return (h != ps.record.Primary || !ps.untold()) && (t.slower() == 0 || !ps.lost(h, t.now))
+// worthNudging says whether a host would hear news. Of a crowd thousands may be lost at once; one that is there after
+// all speaks by itself.
+func (t *Term) worthNudging(ps *pairState, h pair.HostID) bool {
+	return !ps.keptFrom(h) && (t.slower() == 0 || !ps.silent(h, t.now))
 }
 
-// lost says whether a host is silent, and has had the time to speak to this leader.
-func (ps *pairState) lost(h pair.HostID, now pair.Instant) bool {
+// silent says whether a host is not heard, although it has had the time to speak to this leader.
+func (ps *pairState) silent(h pair.HostID, now pair.Instant) bool {
 	return now.Sub(ps.watch.Since) > ps.record.Policy.Lease && !ps.watch.Fresh(*ps.record, h, now)
 }
 

@@ -72,9 +72,9 @@ type Term struct {
 	creating  map[string]*inquiry
 	campaigns campaigns
 	swept     pair.Instant
-	settles   pair.Instant // from when on new primaries are told, see settleTime
-	joined    uint64 // counts the sessions, in order
-	asked     uint64 // counts what operators asked
+	tellsFrom pair.Instant // from when on new primaries are told, see settleTime
+	joined    uint64       // counts the sessions, in order
+	asked     uint64       // counts what operators asked
 }
 
 // place is a database instance on a host; it belongs to one pair at most.
@@ -98,13 +98,13 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
 	t.read()
-	if Slower(2*len(records)) > 0 {
-		t.settles = t.now.Add(settleTime)
-	}
 	for _, r := range records {
 		ps := &pairState{record: new(r), watch: pair.NewWatch(r, number, t.now), appointed: pair.Never}
 		t.enter(ps)
 		t.appoint(ps)
+	}
+	if t.slower() > 0 && len(t.throttle.queue) > t.throttle.free {
+		t.tellsFrom = t.now.Add(settleTime)
 	}
 	return t
 }

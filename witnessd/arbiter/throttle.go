@@ -19,16 +19,17 @@ type throttle struct {
 const (
 	// newsTime is for how long a change keeps its slot after it was recorded, if the primary does not say that it knows.
 	newsTime = time.Second
-	// settleTime is for how long a new leader of a crowd tells no new primary: all hosts say everything anew then.
+	// settleTime is for how long a new leader of a crowd tells no new primary, if it finds more of them than it has slots:
+	// all hosts say everything anew then.
 	settleTime = 3 * time.Second
-	// warnEvery is how often the log says that new primaries have waited for longer than that.
+	// warnEvery is how often the log says that new primaries have waited for longer than newsTime.
 	warnEvery = 10 * time.Second
 )
 
 // open says whether a change may begin that is no failover.
 func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 
-// admit says whether a decision may be proposed now, and gives it its slot. What an operator has begun does not wait,
+// admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has begun does not wait,
 // nor what commits wait for, nor what ends a change.
 func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 	switch decision.(type) {
@@ -38,7 +39,7 @@ func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 		}
 	case pair.Promote:
 		if ps.record.Procedure == nil {
-			return true // see lineUp
+			return true // a failover: its slot comes when the new primary is told
 		}
 	case pair.Expose:
 		if ps.record.Right == pair.RightSole {
@@ -59,29 +60,35 @@ func (th *throttle) take(ps *pairState) {
 // lineUp has a pair wait for a slot if it is failing over, by the decision of this leader or of one before. It has one
 // turn in each epoch, so a host that never learns holds nobody up.
 func (th *throttle) lineUp(ps *pairState, now pair.Instant) {
-	p := ps.record.Procedure
-	if p == nil || p.Kind != pair.KindFailover || ps.turn == ps.record.Epoch {
+	if !ps.failsOver() || ps.queuedFor == ps.record.Epoch {
 		return
 	}
-	if ps.turn = ps.record.Epoch; ps.queued == 0 {
+	ps.queuedFor = ps.record.Epoch
+	if ps.queued == 0 {
 		ps.queued, th.queue = now, append(th.queue, ps)
 	}
 }
 
-// untold says whether a pair's primary is not to hear yet that it is. One that its partner has told does not wait.
-func (ps *pairState) untold() bool {
-	return ps.queued != 0 && ps.turn == ps.record.Epoch && ps.primarySaid().Epoch < ps.turn
+func (ps *pairState) failsOver() bool {
+	return ps.record.Procedure != nil && ps.record.Procedure.Kind == pair.KindFailover
 }
+
+// untold says whether a new primary still waits to hear of its promotion. One that its partner has told does not.
+func (ps *pairState) untold() bool {
+	return ps.queued != 0 && ps.failsOver() && ps.primarySaid().Epoch < ps.record.Epoch
+}
+
+// keptFrom says whether a host is to hear nothing of the pair now.
+func (ps *pairState) keptFrom(h pair.HostID) bool { return ps.untold() && h == ps.record.Primary }
 
 func (ps *pairState) primarySaid() *pair.Report {
 	return &ps.watch.Seen[ps.member(ps.record.Primary)].Report
 }
 
-// keepGrant has the lease that comes with a new epoch (rule R4) begin now, for a primary that is untold: else it would
-// pass for lost, and get none with the news. To believe a lease longer is always safe.
-func (ps *pairState) keepGrant(now pair.Instant) {
-	if ps.untold() {
-		ps.watch.LeaseUntil = max(ps.watch.LeaseUntil, now.Add(ps.record.LongestLease))
+// postpone sees to it that the wait is not held against a new primary, as long as that is heard.
+func (ps *pairState) postpone(now pair.Instant) {
+	if ps.untold() && !ps.silent(ps.record.Primary, now) {
+		ps.watch.Postpone(*ps.record, now)
 	}
 }
 
@@ -91,7 +98,7 @@ func (th *throttle) update(ps *pairState, now pair.Instant) {
 		return
 	}
 	ps.slotUntil = min(ps.slotUntil, now.Add(newsTime))
-	if r := ps.record; now >= ps.slotUntil || ps.primarySaid().Revision >= r.Revision || ps.lost(r.Primary, now) {
+	if r := ps.record; now >= ps.slotUntil || ps.primarySaid().Revision >= r.Revision || ps.silent(r.Primary, now) {
 		th.release(ps)
 	}
 }
@@ -106,7 +113,7 @@ func (th *throttle) release(ps *pairState) {
 
 // tellQueued asks for the heartbeats of the new primaries whose turn it is; the answers tell them.
 func (t *Term) tellQueued() {
-	for th := &t.throttle; th.free > 0 && len(th.queue) > 0 && t.now >= t.settles; {
+	for th := &t.throttle; th.free > 0 && len(th.queue) > 0 && t.now >= t.tellsFrom; {
 		t.read()
 		ps := th.queue[0]
 		if waited := t.now.Sub(ps.queued); waited > newsTime && (th.warned == 0 || t.now.Sub(th.warned) >= warnEvery) {
@@ -114,8 +121,8 @@ func (t *Term) tellQueued() {
 			t.Logger.Warn("failovers wait for their turn: more pairs change than this node can follow at once",
 				"pairs", len(th.queue), "waited", waited.Round(time.Millisecond))
 		}
-		untold := ps.untold() && !ps.gone
-		ps.keepGrant(t.now)
+		untold := ps.untold() && !ps.forgotten
+		ps.postpone(t.now)
 		th.queue[0], th.queue, ps.queued = nil, th.queue[1:], 0
 		if untold {
 			th.take(ps)

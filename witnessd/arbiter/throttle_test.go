@@ -2,8 +2,10 @@ package arbiter_test
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -24,7 +26,9 @@ func narrow(t *testing.T, names ...string) (*leader, *arbiter.Term, []couple) {
 	o := c.lead()
 	var all []couple
 	for _, name := range append([]string{"x", "y", "z"}, names...) {
-		if _, err := o.Create(t.Context(), spec(name, pair.HostID(name+"1"), pair.HostID(name+"2"))); err != nil {
+		s := spec(name, pair.HostID(name+"1"), pair.HostID(name+"2"))
+		s.Policy.PromoteTimeout = 4 * time.Second
+		if _, err := o.Create(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, couple{name, c.agent(o, name+"1", "id", "1"), c.agent(o, name+"2", "id", "1")})
@@ -60,17 +64,6 @@ func losePrimaries(c *leader, o *arbiter.Term, all []couple) {
 	settle(func() { time.Sleep(time.Second) })
 }
 
-func wantEpochs(t *testing.T, c *leader, o *arbiter.Term, when string, want [3]pair.Epoch) {
-	t.Helper()
-	var got [3]pair.Epoch
-	for i, name := range []string{"x", "y", "z"} {
-		got[i] = c.look(o, name).Record.Epoch
-	}
-	if got != want {
-		t.Fatalf("%s: epochs %v, want %v", when, got, want)
-	}
-}
-
 // told has all former mirrors speak, and says which of them know that they are primaries now.
 func told(all []couple) (names string) {
 	settle(func() {
@@ -90,7 +83,11 @@ func TestFailoversAreDecidedAtOnceAndToldInTurn(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t)
 		losePrimaries(c, o, all)
-		wantEpochs(t, c, o, "no new primary knows", [3]pair.Epoch{2, 2, 2})
+		for _, p := range all {
+			if r := c.look(o, p.name).Record; r.Epoch != 2 {
+				t.Errorf("%s is in epoch %d", p.name, r.Epoch)
+			}
+		}
 		if got := told(all); len(got) != 1 {
 			t.Fatalf("told at first: %q", got)
 		}
@@ -101,14 +98,14 @@ func TestFailoversAreDecidedAtOnceAndToldInTurn(t *testing.T) {
 	})
 }
 
-// TestLongWaitCostsNoLease: a new primary that has waited for longer than a lease is not taken for lost, and gets its
-// first lease with the news.
+// TestLongWaitCostsNoLease: a new primary that has waited for longer than a lease, and than it has to serve, is
+// not given up, and gets its first lease with the news.
 func TestLongWaitCostsNoLease(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t, "za", "zb", "zc")
 		losePrimaries(c, o, all)
 		begun, last := time.Now(), time.Duration(0)
-		for range 100 { // those that know keep silent, and their slots
+		for range 100 { // told primaries stay silent, so each holds its slot for a second
 			for _, p := range all {
 				if p.mirror.said.Epoch == 2 || told([]couple{p}) == "" {
 					continue
@@ -128,15 +125,53 @@ func TestLongWaitCostsNoLease(t *testing.T) {
 	})
 }
 
+func changeLeader(c *leader, all []couple) {
+	c.end()
+	o := c.lead()
+	for _, p := range all {
+		p.mirror.join(o)
+	}
+}
+
+// TestUntoldPrimaryIsLost: the former one takes over again after a lease, however long the queue is.
+func TestUntoldPrimaryIsLost(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za", "zb", "zc", "zd", "ze")
+		losePrimaries(c, o, all)
+		last, others := all[len(all)-1], all[:len(all)-1]
+		for begun := time.Now(); c.look(o, last.name).Record.Epoch == 2; {
+			if time.Since(begun) > 6*time.Second {
+				t.Fatal("not within two leases")
+			}
+			told(slices.DeleteFunc(slices.Clone(others), func(p couple) bool { return p.mirror.said.Epoch == 2 }))
+			last.primary.beat(func(r *pair.Report) { r.Serving, r.AskLease = false, false })
+		}
+	})
+}
+
+// TestToldPrimaryStaysTold: also where the term has missed a change of its pair.
+func TestToldPrimaryStaysTold(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t)
+		losePrimaries(c, o, all)
+		first := told(all)
+		p := all[slices.IndexFunc(all, func(p couple) bool { return p.name == first })]
+		r := c.look(o, first).Record
+		p.mirror.beat(func(r *pair.Report) { r.AskLease = true })
+		synctest.Wait()
+		c.miss(pair.Command{Pair: r.ID, Revision: r.Revision, Term: 1, Body: pair.Expose{Host: r.Primary, Cause: "x"}})
+		settle(func() {})
+		if lease, why := p.mirror.lease(); lease == 0 {
+			t.Errorf("no lease: %q", why)
+		}
+	})
+}
+
 func TestNextLeaderTellsInTurn(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t)
 		losePrimaries(c, o, all)
-		c.end()
-		o = c.lead()
-		for _, p := range all {
-			p.mirror.join(o)
-		}
+		changeLeader(c, all)
 		if got := told(all); len(got) != 1 {
 			t.Errorf("told at first: %q", got)
 		}
@@ -157,11 +192,7 @@ func TestNextLeaderOfACrowdSettlesFirst(t *testing.T) {
 		}
 		created.Wait()
 		losePrimaries(c, o, all)
-		c.end()
-		o = c.lead()
-		for _, p := range all {
-			p.mirror.join(o)
-		}
+		changeLeader(c, all)
 		begun := time.Now()
 		for told(all) == "" && time.Since(begun) < time.Minute {
 			time.Sleep(100 * time.Millisecond)

@@ -139,7 +139,7 @@ type Answer struct {
 	Lease time.Duration
 	// Refused says why there is no lease although one was asked for.
 	Refused Reason
-	// Mute means that not even the record may be told (rule R15).
+	// Mute means that not even the record may be told (rule R15), or not yet.
 	Mute bool
 }
 

@@ -110,6 +110,13 @@ func (w *Watch) MayRest(r Record, h HostID, now Instant) bool {
 	return w.silence(r, h, now) > r.Policy.Lease
 }
 
+// Postpone is for a new primary that has not been told yet: the lease that comes with its epoch (rule R4), and the time
+// that it has to serve, begin now. To believe a lease longer is always safe.
+func (w *Watch) Postpone(r Record, now Instant) {
+	w.LeaseUntil = later(w.LeaseUntil, now.Add(r.LongestLease))
+	w.step.Since, w.idle = now, false
+}
+
 // released says whether the present epoch was given back.
 func (w *Watch) released(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
 

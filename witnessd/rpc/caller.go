@@ -56,8 +56,8 @@ func (c caller) key() string {
 
 // expired says whether a person's certificate is over. Connections outlive certificates, for a date must not stop a
 // primary; but whoever gives orders must have the right at that moment.
-func (c caller) expired(wall int64) bool {
-	return c.who.Kind == identity.User && c.shown != nil && wall > c.shown.NotAfter.UnixMilli()
+func (c caller) expired(wall func() int64) bool {
+	return c.who.Kind == identity.User && c.shown != nil && wall() > c.shown.NotAfter.UnixMilli()
 }
 
 func (c caller) overSince() string {
@@ -154,7 +154,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 		return context.WithValue(ctx, callerKey{}, c), nil
 	case !known:
 		return nil, s.refused(s.denied(ctx, c, method, short(method)+" is nobody's right"), "")
-	case c.expired(s.wall()):
+	case c.expired(s.wall):
 		return nil, s.refused(s.denied(ctx, c, method, c.overSince()), "")
 	}
 	if why := r.admits(c.who); why != "" {
@@ -191,7 +191,7 @@ func (s *Server) denied(ctx context.Context, c caller, method, why string) *pair
 	s.logRefusal(ctx, c, method, why)
 	refusal := &pair.Refusal{Reason: reasonPermissionDenied, Detail: short(method) + ": " + why,
 		Do: "use a certificate that has the right; see docs/security.md"}
-	if c.who.IsZero() || c.expired(s.wall()) {
+	if c.who.IsZero() || c.expired(s.wall) {
 		refusal.Reason = reasonUnauthenticated
 	}
 	return refusal
@@ -283,8 +283,8 @@ func (a *admitted) Context() context.Context { return a.ctx }
 
 // SendMsg ends a stream when its reader's certificate is over.
 func (a *admitted) SendMsg(m any) error {
-	if c := &a.caller; c.who.Kind == identity.User && c.expired(a.server.wall()) { // not the clock for each heartbeat
-		return a.server.refused(a.server.denied(a.ctx, *c, a.method, c.overSince()), "")
+	if c := a.caller; c.expired(a.server.wall) {
+		return a.server.refused(a.server.denied(a.ctx, c, a.method, c.overSince()), "")
 	}
 	return a.ServerStream.SendMsg(m)
 }

@@ -9,7 +9,7 @@ import (
 // heartbeat takes many times as long, thousands of goroutines become runnable, those of raft wait for longer than its
 // lease, and the leader steps down. Here heartbeats wait asleep instead.
 type turnstile struct {
-	passed   atomic.Int64 // since it has turned last
+	arrived  atomic.Int64 // since it has turned last
 	line     chan struct{}
 	stopping <-chan struct{}
 }
@@ -18,9 +18,10 @@ type turnstile struct {
 // node, and thousands of leases lapsed in a storm.
 const passAtOnce = 128
 
-// pass waits in line if enough have passed. Nothing is held afterwards, so no host can keep the others waiting.
+// pass lets passAtOnce through between two turns; the rest wait in line. Nothing is held afterwards, so no host can
+// keep the others waiting.
 func (t *turnstile) pass() {
-	if t.passed.Add(1) <= passAtOnce {
+	if t.arrived.Add(1) <= passAtOnce {
 		return
 	}
 	select {
@@ -38,7 +39,7 @@ func (t *turnstile) turn() {
 			return
 		}
 		runtime.Gosched()
-		t.passed.Store(t.admit())
+		t.arrived.Store(t.admit())
 	}
 }
 

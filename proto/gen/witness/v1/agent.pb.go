@@ -1407,7 +1407,8 @@ type PairAnswer struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The host's own instance.
 	Instance string `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	// Nothing below may be believed: the witness says nothing about this pair now (see refused).
+	// Nothing below may be believed: the witness says nothing about this pair now. Why is in refused, which is empty
+	// while a new primary waits for its turn.
 	Mute bool `protobuf:"varint,4,opt,name=mute,proto3" json:"mute,omitempty"`
 	// Where the pair is in its life.
 	Stage Stage `protobuf:"varint,5,opt,name=stage,proto3,enum=witness.v1.Stage" json:"stage,omitempty"`

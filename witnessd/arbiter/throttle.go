@@ -37,6 +37,10 @@ func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 		if !th.open() {
 			return false // its hosts go on speaking
 		}
+	case pair.Announce:
+		if ps.record.Stage != pair.StageReady {
+			return true // without a slot: while new hosts keep coming, they would take all, and no pair would begin
+		}
 	case pair.Promote:
 		if ps.record.Procedure == nil {
 			return true // a failover: its slot comes when the new primary is told

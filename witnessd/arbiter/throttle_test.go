@@ -242,6 +242,31 @@ func TestCrowdFailsOverInFewWords(t *testing.T) {
 	})
 }
 
+// TestPairsBeginWhileHostsKeepComing: those that wait to begin cost the leader more than those that have.
+func TestPairsBeginWhileHostsKeepComing(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newLeaderWith(t, 1)
+		o := c.lead()
+		var first []*agent
+		for i := range 10 {
+			if _, err := o.Create(t.Context(), spec(fmt.Sprint("p", i), hostName(i, 0), hostName(i, 1))); err != nil {
+				t.Fatal(err)
+			}
+			a := c.agent(o, string(hostName(i, 0)), "id", "1")
+			settle(func() { a.beat(nil) })
+			if i == 1 {
+				first = []*agent{a, c.agent(o, string(hostName(i, 1)), "id", "1")}
+			}
+			for _, a := range first {
+				settle(func() { a.beat(nil) })
+			}
+		}
+		if r := c.look(o, "p1").Record; r.Epoch != 1 {
+			t.Errorf("the pair whose hosts are there is %v", r.Stage)
+		}
+	})
+}
+
 // TestNoHostTakesAllSlots: not by asking again and again for what never waits.
 func TestNoHostTakesAllSlots(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

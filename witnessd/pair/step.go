@@ -253,7 +253,7 @@ func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 			}
 			return w, nil
 		}
-		if FormVerdict(r, w, now).OK() {
+		if mayForm(r, w, now) {
 			return propose(r, w, Begin{}, 0, nil)
 		}
 		return w, nil

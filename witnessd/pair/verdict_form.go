@@ -6,6 +6,18 @@ import "fmt"
 // and no promise outstanding under another id, and nothing else speaks against it.
 func FormVerdict(r Record, w Watch, now Instant) Verdict {
 	q := inquire(AskForm, "may the pair begin?")
+	q.form(r, w, now)
+	return q.verdict
+}
+
+// mayForm is FormVerdict without its sentences, as the leader asks at each step.
+func mayForm(r Record, w Watch, now Instant) bool {
+	q := inquiry{brief: true}
+	q.form(r, w, now)
+	return !q.no
+}
+
+func (q *inquiry) form(r Record, w Watch, now Instant) {
 	for i, m := range r.Members {
 		s := w.Seen[i]
 		if !q.hears(r, w, m.Host, now) {
@@ -29,7 +41,7 @@ func FormVerdict(r Record, w Watch, now Instant) Verdict {
 		})
 	}
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
-		return q.verdict
+		return
 	}
 	p, m := w.seen(r, r.Primary).Report.Engine, w.seen(r, r.Mirror).Report.Engine
 	q.require(p.SystemID != "", "primary has data", ReasonPrimaryData, func() string {
@@ -47,7 +59,6 @@ func FormVerdict(r Record, w Watch, now Instant) Verdict {
 			"primary, or, if its data are not wanted, empty its data directory", r.Primary, p.Timeline, p.Position, r.Mirror,
 			m.Timeline, m.Position, r.Mirror)
 	})
-	return q.verdict
 }
 
 // hears requires that a host is not silent. What a silent one said before may not be so any more: whoever asks for more

@@ -89,7 +89,7 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 		beats: make(chan *session, beatRoom), calls: make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
-		throttle:  throttle{free: options.ChangesAtOnce},
+		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce},
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}

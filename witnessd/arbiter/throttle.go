@@ -11,7 +11,8 @@ import (
 // for which no mirror vouches, would lose their first lease. Failovers are decided at once, which costs little; it is
 // the news of them that waits.
 type throttle struct {
-	free   int          // slots, one for each pair that changes; negative after changes that could not wait
+	slots  int
+	free   int          // of them, one for each pair that changes; negative after changes that could not wait
 	queue  []*pairState // whose new primary waits for one
 	warned pair.Instant // when the log last said so
 }
@@ -29,6 +30,10 @@ const (
 // open says whether a change may begin that is no failover.
 func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 
+// flooded says that far more changes are under way than there are slots, as when a site has taken the mirrors of
+// thousands of primaries with it. These still serve, and lose their leases if failovers are decided meanwhile.
+func (th *throttle) flooded() bool { return -th.free > th.slots }
+
 // admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has begun does not wait,
 // nor what commits wait for, nor what ends a change.
 func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
@@ -43,7 +48,8 @@ func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 		}
 	case pair.Promote:
 		if ps.record.Procedure == nil {
-			return true // a failover: its slot comes when the new primary is told
+			// A failover: its slot comes when the new primary is told. Its mirror goes on speaking.
+			return !th.flooded()
 		}
 	case pair.Expose:
 		if ps.record.Right == pair.RightSole {

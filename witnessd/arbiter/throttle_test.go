@@ -242,6 +242,27 @@ func TestCrowdFailsOverInFewWords(t *testing.T) {
 	})
 }
 
+// TestExposuresGoBeforeFailovers: where they are many, for their primaries still serve.
+func TestExposuresGoBeforeFailovers(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za")
+		x := all[0]
+		last := c.look(o, x.name)
+		time.Sleep(last.Watch.LeaseUntil.Sub(last.Now) - 500*time.Millisecond)
+		x.mirror.beat(nil)
+		for _, p := range all[1:] {
+			p.primary.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+		}
+		for _, want := range []pair.Epoch{1, 2} {
+			time.Sleep(600 * time.Millisecond)
+			settle(func() { x.mirror.beat(nil) })
+			if got := c.look(o, x.name).Record.Epoch; got != want {
+				t.Errorf("epoch %d, want %d", got, want)
+			}
+		}
+	})
+}
+
 // TestPairsBeginWhileHostsKeepComing: those that wait to begin cost the leader more than those that have.
 func TestPairsBeginWhileHostsKeepComing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

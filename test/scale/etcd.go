@@ -33,6 +33,7 @@ func (b *bench) etcd(ctx context.Context) error {
 		fmt.Println("etcd: not installed, so there is nothing to compare with; apt-get install etcd-server")
 		return nil
 	}
+	fmt.Println("only for comparison: the witness does not use etcd")
 	if err := b.leave(b.everybody()); err != nil {
 		return err
 	}
@@ -167,7 +168,7 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	cpu -= time.Duration(float64(idle) * wall.Seconds() / bare[0].at.Sub(begun[0].at).Seconds())
 	fmt.Printf("etcd for %.0f s: %.0f of %d leases kept alive a second\n", wall.Seconds(), float64(n)/wall.Seconds(),
 		2*len(guests))
-	fmt.Printf("  its members take %s\n  each time costs them %.0f µs more than idling does, and a lease %d KB\n",
+	fmt.Printf("  its members take %s\n  each time costs them %.0f µs beyond idling, and a lease %d KB\n",
 		taken(before, after), float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(guests)>>10)
 	return nil
 }

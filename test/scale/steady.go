@@ -112,7 +112,7 @@ func (b *bench) watch(ctx context.Context, what string, while time.Duration) err
 	each := func(cpu time.Duration) int64 { return cpu.Microseconds() / int64(max(1, answered.Count)) }
 	fmt.Printf("%s for %.0f s: %.0f heartbeats a second, 99 %% of them answered within %v\n  %v\n", what, wall,
 		float64(answered.Count)/wall, answered.Late.Round(time.Millisecond), after.since(before.state))
-	fmt.Printf("  the nodes take %s\n  a heartbeat costs them %d µs, %d more than idling does, and its agent %d µs\n"+
+	fmt.Printf("  the nodes take %s\n  a heartbeat costs them %d µs (%d µs beyond idling), and its agent %d µs\n"+
 		"  an agent costs them %d KB\n", taken(before.nodes, after.nodes), each(nodes),
 		each(nodes-time.Duration(wall*float64(b.quiet))), each(agents), (memory-b.bare)/len(b.guests)>>10)
 	return nil

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,6 +47,25 @@ func TestIdle(t *testing.T) {
 			if n := count(); n < 5*seconds-5 || n > 5*seconds+5 {
 				t.Errorf("looked %d times in %d s at one that is written to, want five looks a second", n, seconds)
 			}
+		}
+	})
+}
+
+// TestWaitingCommitsAreNotIdle: nothing is written then either, but the end of the mirror time-out must be seen soon.
+func TestWaitingCommitsAreNotIdle(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, w *world) {
+		h := serving(t, w)
+		defer h.stop()
+		time.Sleep(5 * time.Second)
+		var looks atomic.Int64
+		h.db.mu.Lock()
+		h.db.st.Mirror.Flushed = h.db.st.Position
+		h.db.st.Position.Offset += 100
+		h.db.onLook = func() { looks.Add(1) }
+		h.db.mu.Unlock()
+		time.Sleep(3 * time.Second)
+		if n := looks.Load(); n < 10 {
+			t.Errorf("looked %d times in 3 s", n)
 		}
 	})
 }

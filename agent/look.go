@@ -83,11 +83,12 @@ const (
 )
 
 // calm says of two looks, one after the other, that a primary does its part, has a mirror that does, and was hardly
-// written to between. A mirror is never calm: one that somebody has promoted by hand must be shut soon.
+// written to between, and not because its commits wait. A mirror is never calm: one that somebody has promoted by hand
+// must be shut soon.
 func calm(before, e hold.Look) bool {
 	return e.Role == hold.RolePrimary && e.Commits == hold.CommitsHeld && e.MirrorAttached && e.LossBound == 0 &&
 		e.Refused == "" && e.Stalled == 0 && e.Run == before.Run && e.Timeline == before.Timeline &&
-		e.Position-before.Position <= calmLog
+		e.Position-before.Position <= calmLog && e.MirrorFlushed >= before.Position
 }
 
 // soonAfter is how soon after it came up the end of a database counts as another try that failed.

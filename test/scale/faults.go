@@ -52,7 +52,8 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 // arrive starts agents, so many a second or all at once, and waits until every pair has a primary with a lease, and is
 // armed.
 func (b *bench) arrive(ctx context.Context, what string, who party, pace int) error {
-	return b.report(fmt.Sprintf("%s (%d hosts); every pair is armed and leased after", what, who.size()), func() (time.Time, error) {
+	what = fmt.Sprintf("%s (%d hosts); every pair is armed and leased after", what, who.size())
+	return b.report(what, func() (time.Time, error) {
 		begun := time.Now()
 		err := b.crowds.each(func(n int, c crowd) error {
 			return c.Call("Crowd.Come", Arrival{Places: who[n], Pace: float64(pace*len(who[n])) / float64(who.size())}, nil)

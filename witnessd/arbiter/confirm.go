@@ -116,8 +116,8 @@ func (t *Term) confirm() bool {
 	return true
 }
 
-// answer tells an agent the records of its pairs, with what leases may be granted now; of a new primary's turn see
-// throttle.
+// answer tells an agent the records of its pairs, with what leases may be granted now. A new primary hears nothing
+// of its pair before its turn.
 func (t *Term) answer(q *request) {
 	h, host := q.session.host, q.session.agent.Host
 	if h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {

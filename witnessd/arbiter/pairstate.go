@@ -130,7 +130,8 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step is the only place where a watch changes, but for repeat and postpone. It returns the answer to a confirmed request.
+// step is the only place where a watch changes, but for repeat and postpone. It returns the answer to a confirmed
+// request.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	var actions []pair.Action
 	ps.postpone(t.now)

@@ -6,10 +6,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// throttle lets the changes of thousands of pairs reach their hosts as fast as earlier ones are over. Each is followed by
-// heartbeats and answers that say everything anew. If all began at once, all answers would be late, and new primaries,
-// for which no mirror vouches, would lose their first lease. Failovers are decided at once, which costs little; it is
-// the news of them that waits.
+// throttle lets the changes of thousands of pairs reach their hosts as fast as earlier ones are over. Each is followed
+// by heartbeats and answers that say everything anew. If all began at once, all answers would be late, and new
+// primaries, for which no mirror vouches, would lose their first lease. Failovers are decided at once, which costs
+// little; it is the news of them that waits.
 type throttle struct {
 	slots  int
 	free   int          // of them, one for each pair that changes; negative after changes that could not wait
@@ -20,8 +20,8 @@ type throttle struct {
 const (
 	// newsTime is for how long a change keeps its slot after it was recorded, if the primary does not say that it knows.
 	newsTime = time.Second
-	// settleTime is for how long a new leader of a crowd tells no new primary, if it finds more of them than it has slots:
-	// all hosts say everything anew then.
+	// settleTime is for how long a new leader of a crowd tells no new primary, if it finds more of them than it has
+	// slots: all hosts say everything anew then.
 	settleTime = 3 * time.Second
 	// warnEvery is how often the log says that new primaries have waited for longer than newsTime.
 	warnEvery = 10 * time.Second
@@ -34,8 +34,8 @@ func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 // thousands of primaries with it. These still serve, and lose their leases if failovers are decided meanwhile.
 func (th *throttle) flooded() bool { return -th.free > th.slots }
 
-// admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has begun does not wait,
-// nor what commits wait for, nor what ends a change.
+// admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has
+// begun does not wait, nor what commits wait for, nor what ends a change.
 func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 	switch decision.(type) {
 	case pair.Begin:

@@ -222,8 +222,8 @@ func TestWhoKnowsWaitsForNoTurn(t *testing.T) {
 	})
 }
 
-// TestCrowdFailsOverInFewWords: the lost host is asked for nothing, and one answer tells the new primary of its exposure
-// and of the end of the failover.
+// TestCrowdFailsOverInFewWords: the lost host is asked for nothing, and one answer tells the new primary of its
+// exposure and of the end of the failover.
 func TestCrowdFailsOverInFewWords(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t)

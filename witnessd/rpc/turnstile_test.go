@@ -9,7 +9,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestTurnstile: some hosts pass at once, the others wait asleep until it turns, and nobody waits at one that has stopped.
+// TestTurnstile: some hosts pass at once, the others wait asleep until it turns, and nobody waits at one that has
+// stopped.
 func TestTurnstile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		stopping := make(chan struct{})

@@ -18,6 +18,9 @@ func (l *Ledger) Campaigns() []campaign.Campaign {
 
 // Drain is the campaign that keeps planned changes from bringing a primary to a host; false: none does.
 func (l *Ledger) Drain(host pair.HostID) (campaign.Campaign, bool) {
+	if !l.drains.Load() {
+		return campaign.Campaign{}, false
+	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	c, drained := l.state.drained[host]

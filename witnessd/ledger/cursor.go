@@ -22,11 +22,7 @@ const maxCursors = 100
 
 // Level is what every node reads, by the log's own word. What is of a higher level must not be proposed yet:
 // a node that does not know it would stop.
-func (l *Ledger) Level() uint32 {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.state.level
-}
+func (l *Ledger) Level() uint32 { return l.level.Load() }
 
 // Delivered says how far a webhook has come; false if it has not begun.
 func (l *Ledger) Delivered(webhook string) (sequence uint64, begun bool) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -17,6 +18,19 @@ type Ledger struct {
 	mu      sync.RWMutex
 	state   state
 	watches map[*Watch]struct{}
+
+	// What of the state is asked for with each heartbeat. Those must not wait for the lock: in a storm it is taken for
+	// thousands of entries, by a goroutine that may have to wait for a processor while it holds it.
+	count  atomic.Int64
+	level  atomic.Uint32
+	drains atomic.Bool
+}
+
+// publish is called with mu held, after every change of the state.
+func (l *Ledger) publish() {
+	l.count.Store(int64(len(l.state.live)))
+	l.level.Store(l.state.level)
+	l.drains.Store(len(l.state.drained) > 0)
 }
 
 // New returns the ledger of a witness without pairs.
@@ -34,6 +48,7 @@ func (l *Ledger) Apply(index, term uint64, data []byte) any {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	result, changes := l.state.apply(index, term, e)
+	l.publish()
 	for _, c := range changes {
 		for w := range l.watches {
 			w.offer(c)
@@ -93,11 +108,7 @@ func (l *Ledger) entries() []*entry {
 }
 
 // Count is how many pairs there are that are not removed.
-func (l *Ledger) Count() int {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return len(l.state.live)
-}
+func (l *Ledger) Count() int { return int(l.count.Load()) }
 
 // EventFilter chooses events.
 type EventFilter struct {

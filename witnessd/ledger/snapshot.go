@@ -31,6 +31,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state = s
+	l.publish()
 	for w := range l.watches {
 		w.end(ErrLagged)
 	}

@@ -85,6 +85,7 @@ type Node struct {
 	store    *raftstore.Store
 	opened   atomic.Pointer[raftstore.Store] // store, for those who may ask before it is there
 	arbiter  *arbiter.Arbiter
+	respite  respite
 	journal  *journal.Journal
 	webhooks *webhook.Sender
 	rpc      *rpc.Server
@@ -169,13 +170,14 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
 	}
 	n.opened.Store(n.store)
+	n.respite = newRespite()
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.committed.Store(int64(after))
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
 		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
-		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile),
+		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Flooded: n.respite.ask,
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())
@@ -261,6 +263,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		})
 	}
+	parts.Go(func() { n.respite.keep(work) })
 	if n.screen != nil {
 		parts.Go(func() { n.screen.Run(work) })
 	}

@@ -40,8 +40,12 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 		t.Observer.HeartbeatDropped() // the older one
 		return true
 	}
+	line := t.second
+	if hb.NeedsLease {
+		line = t.first
+	}
 	select {
-	case t.beats <- s:
+	case line <- s:
 		return true
 	default:
 		s.hear()
@@ -126,11 +130,15 @@ func (ps *pairState) member(h pair.HostID) int {
 	return 1
 }
 
-// takeAll hears a session and others in line. What they have said came before the clock is read.
-func (t *Term) takeAll(first *session) {
-	t.turn = append(t.turn[:0], first)
-	for range min(burst, len(t.beats)) {
-		t.turn = append(t.turn, <-t.beats)
+// takeAll hears a session and others in line, most of all those who need a lease. What they have said came before
+// the clock is read.
+func (t *Term) takeAll(s *session) {
+	t.turn = append(t.turn[:0], s)
+	for range min(burst*7/8, len(t.first)) {
+		t.turn = append(t.turn, <-t.first)
+	}
+	for range min(burst-len(t.turn), len(t.second)) {
+		t.turn = append(t.turn, <-t.second)
 	}
 	t.read()
 	for _, s := range t.turn {

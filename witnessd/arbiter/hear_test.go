@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -22,10 +23,7 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 			who := arbiter.Agent{Host: hostName(i/16, 0), ID: "x", Start: "1"}
 			crowd = append(crowd, o.Join(who, out))
 		}
-		// A sender that blocks would hold up the term; here that is what keeps the queue from draining.
-		stuck := make(chan struct{})
-		session := o.Join(arbiter.Agent{Host: "c", ID: "id-c", Start: "1"}, &blockingSender{a, stuck})
-		settle(func() { session.Heartbeat(arbiter.Heartbeat{Sequence: 1}) })
+		stuck := holdUp(o, a)
 		taken := 0
 		for _, s := range crowd {
 			if s.Heartbeat(arbiter.Heartbeat{Sequence: 1}) {
@@ -47,12 +45,78 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 	})
 }
 
+// holdUp has the term stand still until the channel is closed, by a sender that blocks.
+func holdUp(o *arbiter.Term, like arbiter.Sender) chan<- struct{} {
+	stuck := make(chan struct{})
+	session := o.Join(arbiter.Agent{Host: "c", ID: "id-c", Start: "1"}, &blockingSender{like, stuck})
+	settle(func() { session.Heartbeat(arbiter.Heartbeat{Sequence: 1}) })
+	return stuck
+}
+
 type blockingSender struct {
 	arbiter.Sender
 	until chan struct{}
 }
 
 func (b *blockingSender) Answer(arbiter.Answer) { <-b.until }
+
+// TestChangesKeepUpWithHeartbeats: while thousands of heartbeats are in line, the term learns of all changes as well.
+func TestChangesKeepUpWithHeartbeats(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, _ := formed(t)
+		stuck := holdUp(o, a)
+		const pairs = 500
+		c.log.set(func() {
+			for i := range pairs {
+				c.log.index++
+				name := fmt.Sprint("p", i)
+				c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeCommand(pair.Command{
+					Pair: pair.ID(name), Term: 1, Body: spec(name, pair.HostID(name+"a"), pair.HostID(name+"b")),
+				}))
+			}
+		})
+		c.crowd(o, 10_000)
+		last := fmt.Sprint("p", pairs-1)
+		c.agent(o, last+"a", "id", "1").beat(nil)
+		settle(func() { close(stuck) })
+		if !c.look(o, last).Watch.Seen[0].Heard {
+			t.Error("the last heartbeat was heard before its pair was known")
+		}
+	})
+}
+
+// placeInLine is a sender that notes how many answers the others have had before its own.
+type placeInLine struct {
+	counter
+	place atomic.Int64
+}
+
+func (p *placeInLine) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
+
+// TestLeasesComeFirst: a heartbeat that asks for one overtakes those that do not, and does not keep them out.
+func TestLeasesComeFirst(t *testing.T) {
+	const crowd = 5000
+	for _, crowdAsks := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			_, o, a, _ := formed(t)
+			stuck := holdUp(o, a)
+			say := func(host pair.HostID, asks bool, out arbiter.Sender) {
+				o.Join(arbiter.Agent{Host: host, ID: "x", Start: "1"}, out).Heartbeat(
+					arbiter.Heartbeat{Sequence: 1, NeedsLease: asks})
+			}
+			last := &placeInLine{counter: counter{new(atomic.Int64), new(atomic.Int64)}}
+			last.place.Store(crowd)
+			for i := range crowd {
+				say(hostName(i, 0), crowdAsks, last.counter)
+			}
+			say("last", !crowdAsks, last)
+			settle(func() { close(stuck) })
+			if got := last.place.Load(); got > crowd/10 {
+				t.Errorf("the others ask for leases: %t; it was answered after %d of them", crowdAsks, got)
+			}
+		})
+	}
+}
 
 // TestFloodCostsItsSender: a host that sends as fast as it can is heard and answered now and then; another one loses
 // no answer, and the term does no more than a bounded work for it.

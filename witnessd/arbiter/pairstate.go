@@ -141,7 +141,7 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			if !t.throttle.admit(ps, a.Command.Body) {
+			if !t.throttle.admit(ps, a.Command.Body, t.now) {
 				ps.watch.Pending = pair.Pending{} // nobody has heard of it
 				continue
 			}

@@ -88,6 +88,7 @@ func (out outcome) word() string {
 // all, or the term ends and the watch with it. To take it for dropped could grant a lease for an epoch that
 // is over (rule R3).
 func (t *Term) settle(out outcome) {
+	t.read()
 	if out.campaign != "" {
 		delete(t.campaigns.proposed, out.campaign) // what did not come to pass is decided anew
 		return

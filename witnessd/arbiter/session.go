@@ -36,6 +36,8 @@ type Heartbeat struct {
 	Reports   []Report
 	// Pulses are what has changed since in each of the reports, which several heartbeats share then; nil: nothing has.
 	Pulses []pair.Pulse
+	// NeedsLease says that a database may stop if the answer is late. One whose right is sole does not.
+	NeedsLease bool
 }
 
 // Said is what the heartbeat says of one instance.

@@ -39,7 +39,8 @@ type Term struct {
 	ctx    context.Context
 	done   chan struct{} // closed when the term is closed
 
-	beats    chan *session // in line to be heard, each once
+	first    chan *session // in line to be heard, each once: those who need a lease
+	second   chan *session // and the rest
 	calls    chan func()
 	outcomes chan outcome
 	watch    *ledger.Watch
@@ -86,10 +87,11 @@ type place struct {
 func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	t := &Term{
 		Options: options, number: number, ctx: ctx, done: make(chan struct{}),
-		beats: make(chan *session, beatRoom), calls: make(chan func(), callRoom), outcomes: make(chan outcome),
+		first: make(chan *session, beatRoom), second: make(chan *session, beatRoom),
+		calls: make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
-		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce},
+		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce, flooded: options.Flooded},
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
@@ -143,15 +145,15 @@ func (t *Term) run() error {
 				}
 				continue
 			}
-			t.follow(c)
-		case s := <-t.beats:
+			several(c, t.watch.Changes(), t.follow)
+		case s := <-t.first:
+			t.takeAll(s)
+		case s := <-t.second:
 			t.takeAll(s)
 		case call := <-t.calls:
-			t.read()
-			call()
+			several(call, t.calls, t.call)
 		case out := <-t.outcomes:
-			t.read()
-			t.settle(out)
+			several(out, t.outcomes, t.settle)
 		case <-confirmed:
 		case <-timer.C:
 			wakes = 0
@@ -160,6 +162,29 @@ func (t *Term) run() error {
 			}
 		}
 	}
+}
+
+// several does one piece of work and more of its kind that wait. Heartbeats are heard by hundreds, and under load some
+// always wait: work that had a turn for each piece would fall ever further behind them. A host that does not learn of
+// its change goes on asking for it, so that would not end by itself.
+func several[T any](first T, more <-chan T, do func(T)) {
+	do(first)
+	for range 4 * burst { // one heartbeat can cause changes of several pairs
+		select {
+		case next, ok := <-more:
+			if !ok {
+				return
+			}
+			do(next)
+		default:
+			return
+		}
+	}
+}
+
+func (t *Term) call(f func()) {
+	t.read()
+	f()
 }
 
 // confirmChanged is nil while nothing waits, so that the log's every message does not wake the term.

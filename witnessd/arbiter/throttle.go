@@ -15,6 +15,9 @@ type throttle struct {
 	free   int          // of them, one for each pair that changes; negative after changes that could not wait
 	queue  []*pairState // whose new primary waits for one
 	warned pair.Instant // when the log last said so
+	// flood is until when primaries are believed to wait for their exposure, because one was put off.
+	flood   pair.Instant
+	flooded func() // see Options
 }
 
 const (
@@ -30,17 +33,13 @@ const (
 // open says whether a change may begin that is no failover.
 func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 
-// flooded says that far more changes are under way than there are slots, as when a site has taken the mirrors of
-// thousands of primaries with it. These still serve, and lose their leases if failovers are decided meanwhile.
-func (th *throttle) flooded() bool { return -th.free > th.slots }
-
 // admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has
-// begun does not wait, nor what commits wait for, nor what ends a change.
-func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
+// begun does not wait, nor what ends a change. Hosts go on speaking, so what is not admitted is decided again.
+func (th *throttle) admit(ps *pairState, decision pair.Body, now pair.Instant) bool {
 	switch decision.(type) {
 	case pair.Begin:
 		if !th.open() {
-			return false // its hosts go on speaking
+			return false
 		}
 	case pair.Announce:
 		if ps.record.Stage != pair.StageReady {
@@ -48,12 +47,18 @@ func (th *throttle) admit(ps *pairState, decision pair.Body) bool {
 		}
 	case pair.Promote:
 		if ps.record.Procedure == nil {
-			// A failover: its slot comes when the new primary is told. Its mirror goes on speaking.
-			return !th.flooded()
+			return now >= th.flood // a failover: its slot comes when the new primary is told
 		}
 	case pair.Expose:
 		if ps.record.Right == pair.RightSole {
 			return true // without a slot: an agent can ask for this without end, and would take them all
+		}
+		// Commits wait for it, so it has as many slots again. But when a site has taken the mirrors of thousands of
+		// primaries with it, their leases come first: nobody vouches for them, and the answers would be too late.
+		if -th.free >= th.slots && !ps.failsOver() {
+			th.flood = now.Add(newsTime)
+			th.flooded()
+			return false
 		}
 	}
 	th.take(ps)
@@ -95,20 +100,23 @@ func (ps *pairState) primarySaid() *pair.Report {
 	return &ps.watch.Seen[ps.member(ps.record.Primary)].Report
 }
 
-// postpone sees to it that the wait is not held against a new primary, as long as that is heard.
+// postpone sees to it that the wait is not held against a new primary, unless that is silent while the former one could
+// take over again. Where both seem silent it may be this node that is late, and all that were given up would be told at
+// once.
 func (ps *pairState) postpone(now pair.Instant) {
-	if ps.untold() && !ps.silent(ps.record.Primary, now) {
-		ps.watch.Postpone(*ps.record, now)
+	if r := ps.record; ps.untold() && !(ps.silent(r.Primary, now) && ps.watch.Fresh(*r, r.Mirror, now)) {
+		ps.watch.Postpone(*r, now)
 	}
 }
 
-// update frees a pair's slot when its change is over, and its primary knows of it or is lost.
+// update frees a pair's slot when its primary knows of the change, or has had the time to. That it is silent frees none:
+// all seem so when this node is late.
 func (th *throttle) update(ps *pairState, now pair.Instant) {
 	if ps.slotUntil == 0 || ps.slotUntil == pair.Never && ps.watch.Pending.Active {
 		return
 	}
 	ps.slotUntil = min(ps.slotUntil, now.Add(newsTime))
-	if r := ps.record; now >= ps.slotUntil || ps.primarySaid().Revision >= r.Revision || ps.silent(r.Primary, now) {
+	if now >= ps.slotUntil || ps.primarySaid().Revision >= ps.record.Revision {
 		th.release(ps)
 	}
 }

@@ -149,6 +149,25 @@ func TestUntoldPrimaryIsLost(t *testing.T) {
 	})
 }
 
+// TestUntoldPrimariesOutlastASilence: a leader that hears nobody for a while gives none of them up, for then all would
+// be told at once.
+func TestUntoldPrimariesOutlastASilence(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za", "zb", "zc", "zd", "ze", "zf", "zg")
+		losePrimaries(c, o, all)
+		settle(func() { time.Sleep(3200 * time.Millisecond) })
+		failed := 0
+		for _, kind := range c.facts() {
+			if kind == pair.FactProcedureFailed {
+				failed++
+			}
+		}
+		if failed > 2 {
+			t.Errorf("%d failovers were given up, and no more than two had their turn a lease ago", failed)
+		}
+	})
+}
+
 // TestToldPrimaryStaysTold: also where the term has missed a change of its pair.
 func TestToldPrimaryStaysTold(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -238,6 +257,38 @@ func TestCrowdFailsOverInFewWords(t *testing.T) {
 		answer, _ := x.mirror.last()
 		if r := answer.Pairs[0].Record; r.Right != pair.RightSole || r.Procedure != nil || x.primary.nudges.Load() > 0 {
 			t.Errorf("right %v, procedure %v, %d nudges for the lost host", r.Right, r.Procedure, x.primary.nudges.Load())
+		}
+	})
+}
+
+// TestLeasesGoBeforeExposures: of many primaries that ask at once, some are exposed, the rest get a lease and ask again.
+func TestLeasesGoBeforeExposures(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za", "zb")
+		for _, want := range []int{2, 4, 5} {
+			for _, p := range all {
+				if c.look(o, p.name).Record.Right == pair.RightSole {
+					p.primary.beat(func(r *pair.Report) { r.Request = pair.RequestNone })
+				}
+			}
+			settle(func() {
+				for _, p := range all {
+					p.primary.beat(func(r *pair.Report) {
+						r.Request, r.RequestRevision = pair.RequestExpose, r.Revision
+					})
+				}
+			})
+			exposed := 0
+			for _, p := range all {
+				if c.look(o, p.name).Record.Right == pair.RightSole {
+					exposed++
+				} else if lease, why := p.primary.lease(); lease == 0 {
+					t.Errorf("%s is not exposed, and has no lease: %q", p.name, why)
+				}
+			}
+			if floods := c.floods.Swap(0); exposed != want || floods > 0 != (want < len(all)) {
+				t.Errorf("%d are exposed, want %d; a flood was told %d times", exposed, want, floods)
+			}
 		}
 	})
 }

@@ -110,7 +110,9 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 	var by route
 	var there leaderSession // by that route; nil: it has not begun
 	var said saidLast
+	needed := true // a lease, as the turnstile believes
 	defer func() {
+		a.turnstile.needsLease(string(s.agent.Host), true) // forgets it
 		if there != nil {
 			there.leave()
 		}
@@ -132,6 +134,10 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 		}
 		if whole := m.GetHeartbeat().GetPairs(); len(whole) > 0 {
 			s.clientsWait.Store(slices.ContainsFunc(whole, clientsWait))
+		}
+		if hb.NeedsLease != needed {
+			needed = hb.NeedsLease
+			a.turnstile.needsLease(string(s.agent.Host), needed)
 		}
 		if now := a.sessions.current(); now != by {
 			if there != nil {

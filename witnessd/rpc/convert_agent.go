@@ -60,8 +60,14 @@ func toHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 			return hb, bad
 		}
 		hb.Reports = append(hb.Reports, r)
+		hb.NeedsLease = hb.NeedsLease || needsLease(p)
 	}
 	return hb, nil
+}
+
+// needsLease says that a report is of a primary whose right ends unless it is renewed.
+func needsLease(r *witnessv1.PairReport) bool {
+	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0
 }
 
 // shownReport is what a host has said of itself, as it said it; a field that is new passes through the witness without

@@ -38,6 +38,7 @@ func (r *saidLast) take(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusa
 		hb.Pulses[i] = pair.Pulse{
 			Promise: time.Duration(p.GetPromise()), Position: p.GetPosition(), Shown: pulsed{r.whole.GetPairs()[i], p},
 		}
+		hb.NeedsLease = hb.NeedsLease || p.GetServesFor() >= 0 && r.reports[i].Said.AskLease
 	}
 	return hb, nil
 }

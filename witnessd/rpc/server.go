@@ -80,7 +80,7 @@ type Server struct {
 	calls      counts // of users, by certificate
 	sessions   *sessions
 	late       lateness
-	turnstile  turnstile
+	turnstile  *turnstile
 	overviews  overviews
 
 	stopping chan struct{}  // closed when Stop begins: streams end
@@ -99,7 +99,7 @@ func New(o Options) *Server {
 		log: o.Log, health: health.NewServer(), sessions: newSessions(), overviews: newOverviews(),
 		stopping: make(chan struct{}), cancel: func() {},
 	}
-	s.turnstile = turnstile{line: make(chan struct{}), stopping: s.stopping}
+	s.turnstile = newTurnstile(s.stopping)
 	s.enrolments.rate, s.renewals.rate, s.refusals.rate = enrolmentRate(), renewalRate(), refusalRate()
 	s.beats.rate, s.beatBytes.rate = heartbeatRate(), beatBytesRate()
 	if s.turned = o.TurnedAway; s.turned == nil {

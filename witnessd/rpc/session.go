@@ -178,8 +178,7 @@ const (
 
 // clientsWait says that a primary's commits wait for the witness, or that it has no partner to get its next lease from.
 func clientsWait(r *witnessv1.PairReport) bool {
-	return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE ||
-		r.GetAskLease() && !r.GetHearsPartner() && r.GetServesFor().AsDuration() >= 0
+	return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE || needsLease(r) && !r.GetHearsPartner()
 }
 
 // nudge asks for heartbeats until there is another route.

@@ -21,7 +21,8 @@ type Options struct {
 	Protocols []string        // of what is spoken after the handshake, the first that the peer knows
 	Limits    Limits
 	Busy      func() bool      // newcomers are to wait, for whoever is in already; nil: never
-	Sent      func()           // is called when a host that is in has sent something, and may hold that up; nil: nobody is
+	// Sent is called when a host that is in has sent something, and may hold that up; nil: nobody is.
+	Sent func(host string)
 	Turned    func(why string) // is told of everybody who was turned away
 	Log       *slog.Logger
 }
@@ -166,8 +167,8 @@ func (l *Listener) shake(raw *silenceConn, shaking *entry) {
 		}
 		return
 	}
-	if info.Peer.Kind == identity.Host {
-		raw.sent = l.o.Sent
+	if host := info.Peer.Name; info.Peer.Kind == identity.Host && l.o.Sent != nil {
+		raw.sent = func() { l.o.Sent(host) }
 	}
 	raw.in.Store(true)
 	open := &entry{raw: raw, idle: raw.age, places: []place{{info.Peer.URI().String(), limits.OpenOf(info.Peer)}}}

@@ -39,7 +39,7 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
 	}
 	p := &porch{T: t, house: identitytest.New(t, "house")}
 	p.l = admission.Listen(l, admission.Options{
-		Identity: p.house.Keeper(identity.Node, "n1"), Busy: p.busy.Load, Sent: func() { p.sent.Add(1) },
+		Identity: p.house.Keeper(identity.Node, "n1"), Busy: p.busy.Load, Sent: func(string) { p.sent.Add(1) },
 		Turned: func(why string) {
 			p.mu.Lock()
 			defer p.mu.Unlock()

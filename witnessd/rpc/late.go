@@ -47,7 +47,9 @@ func (l *lateness) now(now time.Duration) bool {
 }
 
 // busy says whether newcomers, screens and nudges have to wait. Few hosts never come as a crowd.
-func (s *Server) busy() bool { return s.slower() > 0 && s.late.now(s.uptime()) }
+func (s *Server) busy() bool {
+	return s.slower() > 0 && (s.turnstile.jammed.Load() || s.late.now(s.uptime()))
+}
 
 // slower is what the leader says in its answers, as far as the number of pairs tells.
 func (s *Server) slower() int { return arbiter.Slower(2 * s.ledger.Count()) }

@@ -13,6 +13,7 @@ import (
 type turnstile struct {
 	left     atomic.Int64 // how many more may pass before it turns
 	patient  sync.Map     // has the hosts that needed no lease by their last heartbeat
+	jammed   atomic.Bool  // its lines have not been empty for so long that answers are late
 	first    chan struct{}
 	second   chan struct{} // the line of those hosts
 	stopping <-chan struct{}
@@ -61,6 +62,7 @@ func (t *turnstile) pass(host string) {
 
 // turn lets the lines through, until the node stops.
 func (t *turnstile) turn() {
+	var busy time.Duration // since the lines were empty
 	for most := passAtOnce; ; {
 		select {
 		case <-t.first:
@@ -70,8 +72,12 @@ func (t *turnstile) turn() {
 		}
 		begun := time.Now()
 		runtime.Gosched()
-		most = nextTurn(most, time.Since(begun))
-		t.admit(most)
+		took := time.Since(begun)
+		most = nextTurn(most, took)
+		if busy += took; t.admit(most) {
+			busy = 0
+		}
+		t.jammed.Store(busy >= lateAnswers)
 	}
 }
 
@@ -80,12 +86,14 @@ func nextTurn(passed int, took time.Duration) int {
 	return int(max(passAtLeast, min(passAtOnce, time.Duration(passed)*turnTime/(took+1))))
 }
 
-// admit lets so many pass: first those who are in line. The second one has an eighth of the places for sure.
-func (t *turnstile) admit(most int) {
+// admit lets so many pass, first those who are in line, and says whether that was all of them. The second line has an
+// eighth of the places for sure.
+func (t *turnstile) admit(most int) (all bool) {
 	most -= letPass(t.second, most/8)
 	most -= letPass(t.first, most)
 	most -= letPass(t.second, most)
 	t.left.Store(int64(most))
+	return most > 0
 }
 
 // letPass says how many there were.

@@ -28,6 +28,7 @@ func switchoverRows() []row {
 		},
 		{
 			flag: "switchover-target", name: "switchover; the target's host loses its power before it was promoted",
+			limit: 9 * time.Second, // 2 s for the sender, 3 s for the mirror's word, a lease for its promotion
 			decision: decision{
 				says: "given up when the target is silent; the primary serves again with a new epoch, exposed", epoch: home,
 				right: sole, servesWithin: 20 * time.Second,

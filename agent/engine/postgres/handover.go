@@ -155,7 +155,9 @@ func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *p
 		}
 	}
 	// Before clients wait, because a new connection takes long. One that fails is made again when it is needed.
-	mirror, _ = e.dialPartner(ctx, peer.Address, e.cfg.Database, true)
+	early, cancel := context.WithTimeout(ctx, dialPatience)
+	mirror, _ = e.dialPartner(early, peer.Address, e.cfg.Database, true)
+	cancel()
 	if peer.BeforeStop != nil {
 		if err := peer.BeforeStop(ctx); err != nil {
 			return mirror, err
@@ -172,6 +174,8 @@ const (
 	quickCheckpoint = 200 * time.Millisecond
 	// mostCheckpoints bounds the tries on a disk that does not keep up.
 	mostCheckpoints = 3
+	// dialPatience is how long the shutdown waits for a connection to the mirror. If that is gone, commits wait meanwhile.
+	dialPatience = 2 * time.Second
 )
 
 // finalEnd is where the log of a cleanly stopped primary ends: behind its last record, the checkpoint.

@@ -136,9 +136,6 @@ func (t *Term) answer(q *request) {
 		if !ps.keptFrom(host) {
 			said = t.step(ps, pair.Confirmed{Host: host, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID)})
 		}
-		if ps.steady {
-			ps.reckon() // while it is in the processor's cache, which it is not when its appointment comes
-		}
 		report := &ps.watch.Seen[ps.member(host)].Report
 		a.Rest = a.Rest && ps.watch.MayRest(*ps.record, host, t.now)
 		a.Pairs = append(a.Pairs, PairAnswer{

@@ -26,7 +26,11 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	took := time.Since(begun)
 	time.Sleep(lease) // what has been missed shows when leases end
 	after, err := b.crowds.state(nil)
-	fmt.Printf("%s %.1f s\n  %s\n", what, took.Seconds(), after.since(before))
+	if err != nil {
+		return err
+	}
+	nodes, err := used(b.fleet.Nodes)
+	fmt.Printf("%s %.1f s\n  %s; the nodes have %s\n", what, took.Seconds(), after.since(before), megabytes(nodes))
 	return err
 }
 

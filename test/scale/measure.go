@@ -104,12 +104,19 @@ func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 
 // taken says how busy each node was, and how much memory it has.
 func taken(before, after []usage) string {
-	var cores, memory []string
+	var cores []string
 	for i, b := range before {
 		cores = append(cores, fmt.Sprintf("%.1f", 100*(after[i].cpu-b.cpu).Seconds()/after[i].at.Sub(b.at).Seconds()))
-		memory = append(memory, strconv.Itoa(after[i].memory>>20))
 	}
-	return strings.Join(cores, " + ") + " % of a core and " + strings.Join(memory, " + ") + " MB"
+	return strings.Join(cores, " + ") + " % of a core and " + megabytes(after)
+}
+
+func megabytes(all []usage) string {
+	var each []string
+	for _, u := range all {
+		each = append(each, strconv.Itoa(u.memory>>20))
+	}
+	return strings.Join(each, " + ") + " MB"
 }
 
 // total is what all have used between two looks, and their memory at the second.

@@ -149,21 +149,21 @@ func TestUntoldPrimaryIsLost(t *testing.T) {
 	})
 }
 
-// TestUntoldPrimariesOutlastASilence: a leader that hears nobody for a while gives none of them up, for then all would
-// be told at once.
+// TestUntoldPrimariesOutlastASilence: a leader that hears nobody for a while neither gives them up nor lets their turns
+// pass at once, for then all would be told together.
 func TestUntoldPrimariesOutlastASilence(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t, "za", "zb", "zc", "zd", "ze", "zf", "zg")
 		losePrimaries(c, o, all)
-		settle(func() { time.Sleep(3200 * time.Millisecond) })
+		settle(func() { time.Sleep(6200 * time.Millisecond) })
 		failed := 0
 		for _, kind := range c.facts() {
 			if kind == pair.FactProcedureFailed {
 				failed++
 			}
 		}
-		if failed > 2 {
-			t.Errorf("%d failovers were given up, and no more than two had their turn a lease ago", failed)
+		if failed > 5 {
+			t.Errorf("%d failovers were given up, and no more than five had their turn a lease ago", failed)
 		}
 	})
 }

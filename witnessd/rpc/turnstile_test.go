@@ -7,6 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -37,7 +40,9 @@ func TestTurnstile(t *testing.T) {
 			work.Go(func() { s.pass("primary"); primaries.Add(1) })
 		}
 		passed("before it turns", passAtOnce, 0)
-		s.admit(80)
+		if s.admit(80) {
+			t.Error("the lines are said to be empty")
+		}
 		passed("after one turn", passAtOnce+10, 70)
 		work.Go(s.turn)
 		passed("in the end", hosts, hosts)
@@ -62,6 +67,36 @@ func TestSlowTurnsAreSmall(t *testing.T) {
 	} {
 		if got := nextTurn(test.passed, test.took); got != test.want {
 			t.Errorf("after %d in %v: %d, want %d", test.passed, test.took, got, test.want)
+		}
+	}
+}
+
+// TestWhoNeedsALease: by a whole heartbeat, and by the pulse of a later one.
+func TestWhoNeedsALease(t *testing.T) {
+	const endless = -1
+	for name, test := range map[string]struct {
+		asks      bool
+		servesFor time.Duration
+		want      bool
+	}{
+		"leased primary": {true, time.Second, true},
+		"new primary":    {true, 0, true},
+		"sole primary":   {true, endless, false},
+		"mirror":         {false, 0, false},
+	} {
+		whole := func(servesFor time.Duration) *witnessv1.Heartbeat {
+			return &witnessv1.Heartbeat{Pairs: []*witnessv1.PairReport{
+				{AskLease: test.asks, ServesFor: durationpb.New(servesFor)}, {},
+			}}
+		}
+		var said saidLast
+		if hb, bad := said.take(whole(test.servesFor)); bad != nil || hb.NeedsLease != test.want {
+			t.Errorf("%s: %t, %v", name, hb.NeedsLease, bad)
+		}
+		_, _ = said.take(whole(-1 - test.servesFor))
+		hb, bad := said.take(&witnessv1.Heartbeat{Same: []*witnessv1.Pulse{{ServesFor: int64(test.servesFor)}, {}}})
+		if bad != nil || hb.NeedsLease != test.want {
+			t.Errorf("%s, by its pulse: %t, %v", name, hb.NeedsLease, bad)
 		}
 	}
 }

@@ -177,7 +177,7 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
 		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
-		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Flooded: n.respite.ask,
+		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), ExposuresWait: n.respite.ask,
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())

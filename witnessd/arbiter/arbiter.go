@@ -54,7 +54,8 @@ type Observer interface {
 	Proposed(outcome string)
 }
 
-// Options say what an arbiter works with. All but ChangesAtOnce, Flooded, Fence, Observer and Logger are needed.
+// Options say what an arbiter works with. All but ChangesAtOnce, ExposuresWait, Fence, Observer and Logger are
+// needed.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -66,8 +67,8 @@ type Options struct {
 	NewID func() pair.ID
 	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
 	ChangesAtOnce int
-	// Flooded is called again and again while primaries without a mirror wait for their exposure. It must not block.
-	Flooded func()
+	// ExposuresWait is called again and again while primaries without a mirror wait for theirs. It must not block.
+	ExposuresWait func()
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.
 	Fence    func(ctx context.Context, host pair.HostID, p pair.Procedure) error
@@ -89,8 +90,8 @@ func New(o Options) *Arbiter {
 	if o.Observer == nil {
 		o.Observer = blind{}
 	}
-	if o.Flooded == nil {
-		o.Flooded = func() {}
+	if o.ExposuresWait == nil {
+		o.ExposuresWait = func() {}
 	}
 	o.ChangesAtOnce = cmp.Or(o.ChangesAtOnce, math.MaxInt)
 	if o.Logger == nil {

@@ -59,16 +59,16 @@ func (t *Term) wait(q *question) {
 	}
 	t.waiting = append(t.waiting, q)
 	t.oldest = min(t.oldest, q.mark)
-	t.urgent = t.urgent || q.changing != nil
+	t.hurried = t.hurried || q.changing != nil
 }
 
 // hurry spares the clients of a new primary the wait for the log's next heartbeat. Where hosts are many it would be one
 // after the other when they need the witness most.
 func (t *Term) hurry() {
-	if t.urgent && t.slower() == 0 {
+	if t.hurried && t.slower() == 0 {
 		t.Log.Hurry()
 	}
-	t.urgent = false
+	t.hurried = false
 }
 
 // confirm answers all questions whose marks are confirmed; one exchange with a quorum serves them all. It

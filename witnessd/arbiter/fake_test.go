@@ -27,7 +27,7 @@ type leader struct {
 	ended  chan error
 	fence  func(context.Context, pair.HostID, pair.Procedure) error
 	ids    int
-	floods atomic.Int64
+	putOff atomic.Int64 // exposures
 	tally
 }
 
@@ -46,7 +46,7 @@ func newLeaderWith(t *testing.T, changesAtOnce int) *leader {
 	c := &leader{t: t, ledger: l, log: newFakeLog(l)}
 	start := time.Now()
 	options := arbiter.Options{
-		Log: c.log, Ledger: l, ChangesAtOnce: changesAtOnce, Flooded: func() { c.floods.Add(1) },
+		Log: c.log, Ledger: l, ChangesAtOnce: changesAtOnce, ExposuresWait: func() { c.putOff.Add(1) },
 		Clock:    func() pair.Instant { return pair.Instant(time.Since(start)) + pair.Instant(time.Hour) },
 		Wall:     func() int64 { return time.Now().UnixMilli() },
 		NewID:    func() pair.ID { c.ids++; return pair.ID(fmt.Sprintf("id-%04d-0000", c.ids)) },

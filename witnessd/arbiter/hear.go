@@ -40,9 +40,9 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 		t.Observer.HeartbeatDropped() // the older one
 		return true
 	}
-	line := t.second
+	line := t.patient
 	if hb.NeedsLease {
-		line = t.first
+		line = t.urgent
 	}
 	select {
 	case line <- s:
@@ -94,7 +94,7 @@ func Slower(hosts int) int { return min(max(0, hosts-crowd)/10, slowest) }
 func (t *Term) slower() int { return Slower(len(t.hosts)) }
 
 // tell tells a pair what an agent says of it. An agent that has used up its changes, or for whose changes there is no
-// slot, is heard without them, and goes on asking. The wish to expose is never left out: clients wait for it (rule R8).
+// slot, is heard without them, and goes on asking. The wish to expose is always heard: clients wait for it (rule R8).
 func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
 	paid := &ps.paid[ps.member(report.Host)]
 	may := *paid <= receipt+changeBurst*changeGap && (t.throttle.open() || ps.record.Stage != pair.StageReady)
@@ -134,11 +134,11 @@ func (ps *pairState) member(h pair.HostID) int {
 // the clock is read.
 func (t *Term) takeAll(s *session) {
 	t.turn = append(t.turn[:0], s)
-	for range min(burst*7/8, len(t.first)) {
-		t.turn = append(t.turn, <-t.first)
+	for range min(burst*7/8, len(t.urgent)) { // the rest is left for the others, or they would starve
+		t.turn = append(t.turn, <-t.urgent)
 	}
-	for range min(burst-len(t.turn), len(t.second)) {
-		t.turn = append(t.turn, <-t.second)
+	for range min(burst-len(t.turn), len(t.patient)) {
+		t.turn = append(t.turn, <-t.patient)
 	}
 	t.read()
 	for _, s := range t.turn {

@@ -40,9 +40,11 @@ type pairState struct {
 	dropAt pair.Instant
 	drops  int
 	// slotUntil is until when at most its change has a slot of the throttle; zero: it has none.
-	slotUntil pair.Instant
-	queued    pair.Instant // since when it waits for one; zero: it does not
-	queuedFor pair.Epoch   // of the last failover that was queued
+	slotUntil  pair.Instant
+	exposing   bool         // the throttle counts that change among the exposures
+	queued     pair.Instant // since when it waits for a slot; zero: it does not
+	queuedFor  pair.Epoch   // of the last failover that was queued
+	passedOver bool         // it was silent at its turn, and has been sent to the end of the queue
 	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
 	paid [2]pair.Instant
 }
@@ -143,6 +145,9 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Propose:
 			if !t.throttle.admit(ps, a.Command.Body, t.now) {
 				ps.watch.Pending = pair.Pending{} // nobody has heard of it
+				if _, exposure := a.Command.Body.(pair.Expose); exposure {
+					t.putOff()
+				}
 				continue
 			}
 			t.propose(ps, a)

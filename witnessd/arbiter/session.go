@@ -36,7 +36,7 @@ type Heartbeat struct {
 	Reports   []Report
 	// Pulses are what has changed since in each of the reports, which several heartbeats share then; nil: nothing has.
 	Pulses []pair.Pulse
-	// NeedsLease says that a database may stop if the answer is late. One whose right is sole does not.
+	// NeedsLease says that a database may stop if the answer is late. It is false for a sole primary.
 	NeedsLease bool
 }
 

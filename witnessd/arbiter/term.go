@@ -19,13 +19,13 @@ const (
 	sweepEvery = pair.Instant(10 * time.Second)
 	// longestRest is for how long the term does nothing at most: timers do not count suspend, and its clock does.
 	longestRest = pair.Instant(time.Second)
-	// beatRoom is how many sessions can be in line to be heard: those of 50,000 hosts.
+	// beatRoom is how many sessions each line holds: those of 50,000 hosts.
 	beatRoom = 50_000
 	// callRoom bounds what operators and sessions that end can pile up.
 	callRoom = 1024
 	// inquiryRoom bounds the questions of operators that wait for their confirmation.
 	inquiryRoom = 10_000
-	// burst bounds how long one kind of work can keep the others waiting.
+	// burst is how many heartbeats are heard in one go.
 	burst = 256
 	// doubtLimit is how long a term may go on with a change whose outcome is unknown. Raft ends a term whose
 	// entries it loses track of, so this is never reached unless something is badly wrong.
@@ -39,8 +39,8 @@ type Term struct {
 	ctx    context.Context
 	done   chan struct{} // closed when the term is closed
 
-	first    chan *session // in line to be heard, each once: those who need a lease
-	second   chan *session // and the rest
+	urgent   chan *session // in line to be heard, each once: those who need a lease
+	patient  chan *session // and those who do not
 	calls    chan func()
 	outcomes chan outcome
 	watch    *ledger.Watch
@@ -64,7 +64,7 @@ type Term struct {
 	waiting      []*question
 	oldest       uint64 // no mark of theirs is below it: the loop comes by more often than confirmations do
 	held         bool   // one of them waits for a change, see early
-	urgent       bool   // a new one does
+	hurried      bool   // a new one does
 	// inquiries is how many of them are operators'.
 	inquiries int
 	// overview is all pairs, gathered once for all who ask for them in one round of answers.
@@ -87,11 +87,11 @@ type place struct {
 func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	t := &Term{
 		Options: options, number: number, ctx: ctx, done: make(chan struct{}),
-		first: make(chan *session, beatRoom), second: make(chan *session, beatRoom),
+		urgent: make(chan *session, beatRoom), patient: make(chan *session, beatRoom),
 		calls: make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
-		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce, flooded: options.Flooded},
+		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce},
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
@@ -145,15 +145,15 @@ func (t *Term) run() error {
 				}
 				continue
 			}
-			several(c, t.watch.Changes(), t.follow)
-		case s := <-t.first:
+			doBatch(c, t.watch.Changes(), t.follow)
+		case s := <-t.urgent:
 			t.takeAll(s)
-		case s := <-t.second:
+		case s := <-t.patient:
 			t.takeAll(s)
 		case call := <-t.calls:
-			several(call, t.calls, t.call)
+			doBatch(call, t.calls, t.call)
 		case out := <-t.outcomes:
-			several(out, t.outcomes, t.settle)
+			doBatch(out, t.outcomes, t.settle)
 		case <-confirmed:
 		case <-timer.C:
 			wakes = 0
@@ -164,10 +164,9 @@ func (t *Term) run() error {
 	}
 }
 
-// several does one piece of work and more of its kind that wait. Heartbeats are heard by hundreds, and under load some
-// always wait: work that had a turn for each piece would fall ever further behind them. A host that does not learn of
-// its change goes on asking for it, so that would not end by itself.
-func several[T any](first T, more <-chan T, do func(T)) {
+// doBatch does one piece of work, and more of its kind that is waiting. Under load hundreds of heartbeats are heard in
+// every turn, so work that is done one piece a turn would fall behind for good.
+func doBatch[T any](first T, more <-chan T, do func(T)) {
 	do(first)
 	for range 4 * burst { // one heartbeat can cause changes of several pairs
 		select {

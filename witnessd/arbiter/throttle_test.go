@@ -54,6 +54,8 @@ func narrow(t *testing.T, names ...string) (*leader, *arbiter.Term, []couple) {
 	return c, o, all
 }
 
+func expose(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision }
+
 // losePrimaries lets only mirrors speak, until the leases have run out.
 func losePrimaries(c *leader, o *arbiter.Term, all []couple) {
 	last := c.look(o, all[len(all)-1].name)
@@ -162,8 +164,21 @@ func TestUntoldPrimariesOutlastASilence(t *testing.T) {
 				failed++
 			}
 		}
-		if failed > 5 {
-			t.Errorf("%d failovers were given up, and no more than five had their turn a lease ago", failed)
+		if failed == 0 || failed > 5 { // one has its turn each second, and is given up a lease later
+			t.Errorf("%d failovers were given up, want those whose turn was a lease ago", failed)
+		}
+	})
+}
+
+// TestLostPrimariesGoLast: new primaries that are lost in the queue do not keep one waiting that is there.
+func TestLostPrimariesGoLast(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za", "zb", "zc", "zd", "ze", "zf", "zg")
+		losePrimaries(c, o, all)
+		for begun := time.Now(); told(all[len(all)-1:]) == ""; {
+			if time.Since(begun) > 4*time.Second {
+				t.Fatal("not told within a second after the others were found silent")
+			}
 		}
 	})
 }
@@ -273,9 +288,7 @@ func TestLeasesGoBeforeExposures(t *testing.T) {
 			}
 			settle(func() {
 				for _, p := range all {
-					p.primary.beat(func(r *pair.Report) {
-						r.Request, r.RequestRevision = pair.RequestExpose, r.Revision
-					})
+					p.primary.beat(expose)
 				}
 			})
 			exposed := 0
@@ -286,9 +299,29 @@ func TestLeasesGoBeforeExposures(t *testing.T) {
 					t.Errorf("%s is not exposed, and has no lease: %q", p.name, why)
 				}
 			}
-			if floods := c.floods.Swap(0); exposed != want || floods > 0 != (want < len(all)) {
-				t.Errorf("%d are exposed, want %d; a flood was told %d times", exposed, want, floods)
+			if exposed != want {
+				t.Errorf("%d are exposed, want %d", exposed, want)
 			}
+			if putOff := int(c.putOff.Swap(0)); putOff != len(all)-want {
+				t.Errorf("%d exposures were said to wait, want %d", putOff, len(all)-want)
+			}
+		}
+	})
+}
+
+// TestOtherChangesKeepNoExposureWaiting: an operator's commands can be as many as they like.
+func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, all := narrow(t, "za")
+		for _, p := range all[1:] {
+			wish := pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}}
+			if _, err := o.Ask(t.Context(), arbiter.Ask{Pair: p.name, Wish: wish}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		settle(func() { all[0].primary.beat(expose) })
+		if right := c.look(o, "x").Record.Right; right != pair.RightSole {
+			t.Errorf("the right is %v", right)
 		}
 	})
 }
@@ -302,7 +335,7 @@ func TestExposuresGoBeforeFailovers(t *testing.T) {
 		time.Sleep(last.Watch.LeaseUntil.Sub(last.Now) - 500*time.Millisecond)
 		x.mirror.beat(nil)
 		for _, p := range all[1:] {
-			p.primary.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			p.primary.beat(expose)
 		}
 		for _, want := range []pair.Epoch{1, 2} {
 			time.Sleep(600 * time.Millisecond)
@@ -345,7 +378,7 @@ func TestNoHostTakesAllSlots(t *testing.T) {
 		_, _, all := narrow(t)
 		for range 50 {
 			settle(func() {
-				all[0].primary.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+				all[0].primary.beat(expose)
 				all[1].mirror.beat(nil)
 				all[2].primary.beat(nil)
 			})

@@ -19,8 +19,7 @@ type Ledger struct {
 	state   state
 	watches map[*Watch]struct{}
 
-	// What of the state is asked for with each heartbeat. Those must not wait for the lock: in a storm it is taken for
-	// thousands of entries, by a goroutine that may have to wait for a processor while it holds it.
+	// Copies of what every heartbeat reads, so that it need not wait for mu, which Apply holds often in a storm.
 	count  atomic.Int64
 	level  atomic.Uint32
 	drains atomic.Bool

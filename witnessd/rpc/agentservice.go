@@ -90,6 +90,9 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 	for _, answer := range m.answers {
 		a.late.answered(time.Duration(s.heard.Swap(0)), a.uptime())
 		message := &witnessv1.SessionResponse_Answer{Answer: s.told.next(s.agent.Host, answer)}
+		if !message.Answer.GetSame() {
+			s.patient.Store(false) // it may be a primary now
+		}
 		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
 			return err
 		}
@@ -110,9 +113,7 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 	var by route
 	var there leaderSession // by that route; nil: it has not begun
 	var said saidLast
-	needed := true // a lease, as the turnstile believes
 	defer func() {
-		a.turnstile.needsLease(string(s.agent.Host), true) // forgets it
 		if there != nil {
 			there.leave()
 		}
@@ -135,10 +136,7 @@ func (a agentService) receive(ctx context.Context, stream agentStream, s *sessio
 		if whole := m.GetHeartbeat().GetPairs(); len(whole) > 0 {
 			s.clientsWait.Store(slices.ContainsFunc(whole, clientsWait))
 		}
-		if hb.NeedsLease != needed {
-			needed = hb.NeedsLease
-			a.turnstile.needsLease(string(s.agent.Host), needed)
-		}
+		s.patient.Store(!hb.NeedsLease)
 		if now := a.sessions.current(); now != by {
 			if there != nil {
 				there.leave()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/pulse"
@@ -188,6 +189,36 @@ func TestRelayedAnswers(t *testing.T) {
 		}
 		if short > 0 != reads || heard > 900 {
 			t.Errorf("%d of 1000 were heard, %d short; the agent reads that: %t", heard, short, reads)
+		}
+	}
+}
+
+// TestWhoNeedsALease: by a whole heartbeat, and by the pulse of a later one.
+func TestWhoNeedsALease(t *testing.T) {
+	const endless = -1
+	for name, test := range map[string]struct {
+		asks      bool
+		servesFor time.Duration
+		want      bool
+	}{
+		"leased primary": {true, time.Second, true},
+		"new primary":    {true, 0, true},
+		"sole primary":   {true, endless, false},
+		"mirror":         {false, 0, false},
+	} {
+		whole := func(servesFor time.Duration) *witnessv1.Heartbeat {
+			return &witnessv1.Heartbeat{Pairs: []*witnessv1.PairReport{
+				{AskLease: test.asks, ServesFor: durationpb.New(servesFor)}, {},
+			}}
+		}
+		var said saidLast
+		if hb, bad := said.take(whole(test.servesFor)); bad != nil || hb.NeedsLease != test.want {
+			t.Errorf("%s: %t, %v", name, hb.NeedsLease, bad)
+		}
+		_, _ = said.take(whole(-1 - test.servesFor)) // the opposite, so that the pulse decides
+		hb, bad := said.take(&witnessv1.Heartbeat{Same: []*witnessv1.Pulse{{ServesFor: int64(test.servesFor)}, {}}})
+		if bad != nil || hb.NeedsLease != test.want {
+			t.Errorf("%s, by its pulse: %t, %v", name, hb.NeedsLease, bad)
 		}
 	}
 }

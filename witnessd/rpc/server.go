@@ -175,7 +175,7 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 			return nil
 		}
 	}
-	s.work.Go(s.turnstile.turn)
+	s.work.Go(func() { s.turnstile.turn(s.uptime) })
 	d := s.listenForPeers(l)
 	s.work.Go(func() {
 		<-s.stopping

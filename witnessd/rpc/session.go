@@ -22,6 +22,7 @@ type session struct {
 
 	heard       atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
 	clientsWait atomic.Bool   // by its last heartbeat
+	patient     atomic.Bool   // that needed no lease, and it has had no news since
 	ready       chan struct{} // has room for one: something waits. Senders are thousands, and wait for nothing else
 
 	mu      sync.Mutex
@@ -88,7 +89,8 @@ func (s *session) End(why *pair.Refusal)   { s.end(why) }
 type sessions struct {
 	mu       sync.Mutex
 	sessions map[uint64]*session
-	of       counts // sessions by host
+	of       counts              // sessions by host
+	newest   map[string]*session // by host
 	next     uint64
 	route    route         // nil: there is no leader, or it is being looked for
 	moved    chan struct{} // closed when the route changes
@@ -96,7 +98,7 @@ type sessions struct {
 }
 
 func newSessions() *sessions {
-	return &sessions{sessions: make(map[uint64]*session), moved: make(chan struct{})}
+	return &sessions{sessions: make(map[uint64]*session), newest: make(map[string]*session), moved: make(chan struct{})}
 }
 
 // admit takes a session in, if there is room.
@@ -116,7 +118,7 @@ func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 	}
 	a.next++
 	s := newSession(a.next, agent)
-	a.sessions[s.number] = s
+	a.sessions[s.number], a.newest[string(agent.Host)] = s, s
 	return s, nil
 }
 
@@ -124,7 +126,19 @@ func (a *sessions) dismiss(s *session) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.sessions, s.number)
-	a.of.leave(string(s.agent.Host))
+	host := string(s.agent.Host)
+	a.of.leave(host)
+	if a.newest[host] == s {
+		delete(a.newest, host)
+	}
+}
+
+// patient says whether what a host has sent can wait for others. An older session of the host is most likely dead.
+func (a *sessions) patient(host string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.newest[host]
+	return s != nil && s.patient.Load()
 }
 
 // stop ends all sessions, and refuses new ones.

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -11,48 +10,36 @@ import (
 // heartbeat takes many times as long, thousands of goroutines become runnable, those of raft wait for longer than its
 // lease, and the leader steps down. Here heartbeats wait asleep instead, and those who need a lease go first.
 type turnstile struct {
-	left     atomic.Int64 // how many more may pass before it turns
-	patient  sync.Map     // has the hosts that needed no lease by their last heartbeat
-	jammed   atomic.Bool  // its lines have not been empty for so long that answers are late
-	first    chan struct{}
-	second   chan struct{} // the line of those hosts
-	stopping <-chan struct{}
+	left            atomic.Int64 // how many more may pass before it turns
+	jammed          atomic.Bool  // its lines have not been empty for so long that answers are late
+	urgent, patient chan struct{}
+	stopping        <-chan struct{}
 }
 
 const (
-	// passAtOnce is how many pass before all that can run has had a turn. With fewer, heartbeats have the last place on a
-	// busy node.
+	// passAtOnce is the most that pass before all that can run has had a turn.
 	passAtOnce = 128
-	// turnTime is how long a turn should take. If it takes longer, fewer pass, down to passAtLeast: no more would be
-	// answered otherwise, and what other nodes pass on needs several turns.
+	// turnTime is how long a turn should take. After a slower one fewer pass, down to passAtLeast: no more would be
+	// answered otherwise, and heartbeats that other nodes pass on need several turns.
 	turnTime    = 30 * time.Millisecond
 	passAtLeast = 24
 )
 
 func newTurnstile(stopping <-chan struct{}) *turnstile {
-	t := &turnstile{first: make(chan struct{}), second: make(chan struct{}), stopping: stopping}
+	t := &turnstile{urgent: make(chan struct{}), patient: make(chan struct{}), stopping: stopping}
 	t.left.Store(passAtOnce)
 	return t
 }
 
-// needsLease takes note of whether a host does. One of which nothing is known may.
-func (t *turnstile) needsLease(host string, does bool) {
-	if does {
-		t.patient.Delete(host)
-	} else {
-		t.patient.Store(host, struct{}{})
-	}
-}
-
 // pass lets some through between two turns; the rest wait in line. Nothing is held afterwards, so no host can keep the
 // others waiting.
-func (t *turnstile) pass(host string) {
+func (t *turnstile) pass(patient func() bool) {
 	if t.left.Add(-1) >= 0 {
 		return
 	}
-	line := t.first
-	if _, patient := t.patient.Load(host); patient {
-		line = t.second
+	line := t.urgent
+	if patient() {
+		line = t.patient
 	}
 	select {
 	case line <- struct{}{}:
@@ -61,23 +48,23 @@ func (t *turnstile) pass(host string) {
 }
 
 // turn lets the lines through, until the node stops.
-func (t *turnstile) turn() {
-	var busy time.Duration // since the lines were empty
+func (t *turnstile) turn(uptime func() time.Duration) {
+	var waited time.Duration // since the lines were empty
 	for most := passAtOnce; ; {
 		select {
-		case <-t.first:
-		case <-t.second:
+		case <-t.urgent:
+		case <-t.patient:
 		case <-t.stopping:
 			return
 		}
-		begun := time.Now()
+		begun := uptime()
 		runtime.Gosched()
-		took := time.Since(begun)
+		took := uptime() - begun
 		most = nextTurn(most, took)
-		if busy += took; t.admit(most) {
-			busy = 0
+		if waited += took; t.admit(most) {
+			waited = 0
 		}
-		t.jammed.Store(busy >= lateAnswers)
+		t.jammed.Store(waited >= lateAnswers)
 	}
 }
 
@@ -86,17 +73,17 @@ func nextTurn(passed int, took time.Duration) int {
 	return int(max(passAtLeast, min(passAtOnce, time.Duration(passed)*turnTime/(took+1))))
 }
 
-// admit lets so many pass, first those who are in line, and says whether that was all of them. The second line has an
+// admit lets so many pass, first those who are in line, and says whether that was all of them. The patient ones have an
 // eighth of the places for sure.
 func (t *turnstile) admit(most int) (all bool) {
-	most -= letPass(t.second, most/8)
-	most -= letPass(t.first, most)
-	most -= letPass(t.second, most)
+	most -= letPass(t.patient, most/8)
+	most -= letPass(t.urgent, most)
+	most -= letPass(t.patient, most)
 	t.left.Store(int64(most))
 	return most > 0
 }
 
-// letPass says how many there were.
+// letPass lets up to most through, and says how many passed.
 func letPass(line <-chan struct{}, most int) int {
 	for n := range most {
 		select {
@@ -111,6 +98,6 @@ func letPass(line <-chan struct{}, most int) int {
 // sent is called when a host has sent something. Few hosts fill no queue.
 func (s *Server) sent(host string) {
 	if s.slower() > 0 {
-		s.turnstile.pass(host)
+		s.turnstile.pass(func() bool { return s.sessions.patient(host) })
 	}
 }

@@ -7,10 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
 )
 
 // TestTurnstile: some hosts pass at once, the others wait asleep until it turns, those who need a lease for less long,
@@ -19,9 +17,7 @@ func TestTurnstile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		stopping := make(chan struct{})
 		s := newTurnstile(stopping)
-		s.needsLease("mirror", false)
-		s.needsLease("primary", false)
-		s.needsLease("primary", true)
+		mirror, primary := func() bool { return true }, func() bool { return false }
 		const hosts = 3 * passAtOnce
 		var mirrors, primaries atomic.Int64
 		var work sync.WaitGroup
@@ -33,23 +29,23 @@ func TestTurnstile(t *testing.T) {
 			}
 		}
 		for range hosts {
-			work.Go(func() { s.pass("mirror"); mirrors.Add(1) })
+			work.Go(func() { s.pass(mirror); mirrors.Add(1) })
 		}
 		synctest.Wait()
 		for range hosts {
-			work.Go(func() { s.pass("primary"); primaries.Add(1) })
+			work.Go(func() { s.pass(primary); primaries.Add(1) })
 		}
 		passed("before it turns", passAtOnce, 0)
 		if s.admit(80) {
 			t.Error("the lines are said to be empty")
 		}
-		passed("after one turn", passAtOnce+10, 70)
-		work.Go(s.turn)
+		passed("after one turn", passAtOnce+80/8, 80-80/8)
+		work.Go(func() { s.turn(func() time.Duration { return 0 }) })
 		passed("in the end", hosts, hosts)
 		close(stopping)
 		work.Wait()
 		s.left.Store(0)
-		s.pass("mirror")
+		s.pass(mirror)
 	})
 }
 
@@ -71,32 +67,20 @@ func TestSlowTurnsAreSmall(t *testing.T) {
 	}
 }
 
-// TestWhoNeedsALease: by a whole heartbeat, and by the pulse of a later one.
-func TestWhoNeedsALease(t *testing.T) {
-	const endless = -1
-	for name, test := range map[string]struct {
-		asks      bool
-		servesFor time.Duration
-		want      bool
-	}{
-		"leased primary": {true, time.Second, true},
-		"new primary":    {true, 0, true},
-		"sole primary":   {true, endless, false},
-		"mirror":         {false, 0, false},
-	} {
-		whole := func(servesFor time.Duration) *witnessv1.Heartbeat {
-			return &witnessv1.Heartbeat{Pairs: []*witnessv1.PairReport{
-				{AskLease: test.asks, ServesFor: durationpb.New(servesFor)}, {},
-			}}
-		}
-		var said saidLast
-		if hb, bad := said.take(whole(test.servesFor)); bad != nil || hb.NeedsLease != test.want {
-			t.Errorf("%s: %t, %v", name, hb.NeedsLease, bad)
-		}
-		_, _ = said.take(whole(-1 - test.servesFor))
-		hb, bad := said.take(&witnessv1.Heartbeat{Same: []*witnessv1.Pulse{{ServesFor: int64(test.servesFor)}, {}}})
-		if bad != nil || hb.NeedsLease != test.want {
-			t.Errorf("%s, by its pulse: %t, %v", name, hb.NeedsLease, bad)
-		}
+// TestNewestSessionSaysWhoIsPatient: not a dead one beside it, nor the end of that.
+func TestNewestSessionSaysWhoIsPatient(t *testing.T) {
+	all := newSessions()
+	dead, _ := all.admit(arbiter.Agent{Host: "a"})
+	dead.patient.Store(true)
+	live, _ := all.admit(arbiter.Agent{Host: "a"})
+	if all.patient("a") {
+		t.Error("patient by the word of the older session")
+	}
+	live.patient.Store(true)
+	if all.dismiss(dead); !all.patient("a") {
+		t.Error("not patient after the end of the older session")
+	}
+	if all.dismiss(live); all.patient("a") {
+		t.Error("patient without a session")
 	}
 }

@@ -174,7 +174,7 @@ const (
 	quickCheckpoint = 200 * time.Millisecond
 	// mostCheckpoints bounds the tries on a disk that does not keep up.
 	mostCheckpoints = 3
-	// dialPatience is how long the shutdown waits for a connection to the mirror. If that is gone, commits wait meanwhile.
+	// dialPatience bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
 	dialPatience = 2 * time.Second
 )
 

@@ -20,11 +20,11 @@ type Options struct {
 	Accept    identity.Accept // nil: see [identity.Keeper.Server]
 	Protocols []string        // of what is spoken after the handshake, the first that the peer knows
 	Limits    Limits
-	Busy      func() bool      // newcomers are to wait, for whoever is in already; nil: never
-	// Sent is called when a host that is in has sent something, and may hold that up; nil: nobody is.
-	Sent func(host string)
-	Turned    func(why string) // is told of everybody who was turned away
-	Log       *slog.Logger
+	Busy      func() bool // newcomers are to wait, for whoever is in already; nil: never
+	// Sent, if not nil, is called when a host that is in has sent something. It may block, to hold that up.
+	Sent   func(host string)
+	Turned func(why string) // is told of everybody who was turned away
+	Log    *slog.Logger
 }
 
 // Limits say how many connections there may be. Where too many are open the oldest gives way: a peer that has vanished

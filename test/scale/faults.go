@@ -73,13 +73,15 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 type loss struct {
 	what string
 	// takes says which host of a pair goes, by the primary's place; negative: none.
-	takes func(primary int) int
-	kill  bool // the leader too, while it promotes
+	takes     func(primary int) int
+	kill      bool // the leader too
+	killAfter time.Duration
 }
 
 // halfOfThePrimaries takes one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
-	return loss{what: "half of the primaries lost", kill: kill, takes: func(primary int) int {
+	whilePromoting := lease + 200*time.Millisecond
+	return loss{what: "half of the primaries lost", kill: kill, killAfter: whilePromoting, takes: func(primary int) int {
 		if primary%4 < 2 == kill {
 			return -1
 		}
@@ -87,9 +89,9 @@ func halfOfThePrimaries(kill bool) loss {
 	}}
 }
 
-// site takes one host of each pair: in turn two primaries and two mirrors.
-func site() loss {
-	return loss{what: "half of the primaries lost, and the mirrors of the others", takes: func(primary int) int {
+// site takes one host of each pair: in turn two primaries and two mirrors. The leader may stand there too.
+func site(kill bool) loss {
+	return loss{what: "half of the primaries lost, and the mirrors of the others", kill: kill, takes: func(primary int) int {
 		return primary ^ (primary >> 2 & 1)
 	}}
 }
@@ -113,7 +115,7 @@ func (b *bench) storm(ctx context.Context, l loss) error {
 	}
 	heirs := lost.partners()
 	var ends time.Time // the leases, at the latest
-	err = b.meanwhile(ctx, l.kill, lease+200*time.Millisecond, func(also string) error {
+	err = b.meanwhile(ctx, l.kill, l.killAfter, func(also string) error {
 		what := fmt.Sprintf("%s (%d pairs)%s; from the leases' end, all commit again after", l.what,
 			lost.size()*b.instances, also)
 		return b.report(what, func() (time.Time, error) {

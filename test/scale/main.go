@@ -34,7 +34,7 @@ func main() {
 	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "how long to wait for the witness to get over anything")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
-	crowd := flag.Bool("crowd", false, "be some of the agents, and do what is said on the standard input")
+	crowd := flag.Bool("crowd", false, "for the benchmark itself: be some of the agents, and do what is said on the standard input")
 	flag.Parse()
 	err := error(nil)
 	if *crowd {
@@ -76,7 +76,8 @@ func (b *bench) steps() []step {
 		{"screens", b.watched},
 		{"storm", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(false)) }},
 		{"storm-kill", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(true)) }},
-		{"site", func(ctx context.Context) error { return b.storm(ctx, site()) }},
+		{"site", func(ctx context.Context) error { return b.storm(ctx, site(false)) }},
+		{"site-kill", func(ctx context.Context) error { return b.storm(ctx, site(true)) }},
 		{"return-kill", func(ctx context.Context) error { return b.comeBack(ctx, true) }},
 		{"etcd", b.etcd},
 	}

@@ -91,7 +91,8 @@ func halfOfThePrimaries(kill bool) loss {
 
 // site takes one host of each pair: in turn two primaries and two mirrors. The leader may stand there too.
 func site(kill bool) loss {
-	return loss{what: "half of the primaries lost, and the mirrors of the others", kill: kill, takes: func(primary int) int {
+	const what = "half of the primaries lost, and the mirrors of the others"
+	return loss{what: what, kill: kill, takes: func(primary int) int {
 		return primary ^ (primary >> 2 & 1)
 	}}
 }

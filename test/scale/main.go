@@ -34,7 +34,7 @@ func main() {
 	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "how long to wait for the witness to get over anything")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
-	crowd := flag.Bool("crowd", false, "for the benchmark itself: be some of the agents, and do what is said on the standard input")
+	crowd := flag.Bool("crowd", false, "for the benchmark itself: be some of its agents")
 	flag.Parse()
 	err := error(nil)
 	if *crowd {

@@ -67,7 +67,7 @@ type Options struct {
 	NewID func() pair.ID
 	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
 	ChangesAtOnce int
-	// ExposuresWait is called again and again while primaries without a mirror wait for theirs. It must not block.
+	// ExposuresWait is called each time that a primary has to ask for its exposure again. It must not block.
 	ExposuresWait func()
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.

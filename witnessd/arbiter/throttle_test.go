@@ -276,7 +276,7 @@ func TestCrowdFailsOverInFewWords(t *testing.T) {
 	})
 }
 
-// TestLeasesGoBeforeExposures: of many primaries that ask at once, some are exposed, the rest get a lease and ask again.
+// TestLeasesGoBeforeExposures: of many primaries that ask at once, some are exposed, and the rest get a lease.
 func TestLeasesGoBeforeExposures(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := narrow(t, "za", "zb")

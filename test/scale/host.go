@@ -52,9 +52,10 @@ type host struct {
 
 // instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
 type instance struct {
-	pair  string
-	says  hold.WitnessSays // what was heard last
-	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
+	pair   string
+	says   hold.WitnessSays // what was heard last
+	lease  time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
+	lapsed bool             // that lease has, and is counted
 	// missed is the last epoch in which it has said that its promise to a lost primary is over. That one may be back when
 	// the answer comes.
 	missed hold.Epoch
@@ -220,16 +221,21 @@ func (h *host) calm(i *instance, partner seen) bool {
 	return partner.heard
 }
 
-// look counts leases of the witness that have run out under a primary that needs one.
+// look counts leases of the witness that have run out under a primary that needs one, and the primaries that stop.
 func (h *host) look(now time.Time, partner seen) {
 	for n := range h.instances {
 		i := &h.instances[n]
 		if !h.primary(i) || i.says.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
 			continue
 		}
-		i.lease = time.Time{}
-		h.books.count(lapsed)
-		if !partner.heard {
+		if !i.lapsed {
+			i.lapsed = true
+			h.books.count(lapsed)
+		}
+		// A mirror's last promise was asked for up to a heartbeat before its loss.
+		vouches := lease - heartbeat - i.says.Timing.Guard
+		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > vouches {
+			i.lease = time.Time{}
 			h.books.count(stopped)
 		}
 	}
@@ -317,7 +323,7 @@ func (h *host) answered(a link.Answer) {
 		}
 		i.says = p.Says
 		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
-			i.lease = ends
+			i.lease, i.lapsed = ends, false
 		}
 		promotes = h.promote(i, now) || promotes
 	}

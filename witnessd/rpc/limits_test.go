@@ -80,8 +80,7 @@ func TestSlowSession(t *testing.T) {
 	}
 	s.End(&pair.Refusal{Reason: "FIRST"})
 	s.End(&pair.Refusal{Reason: "SECOND"})
-	<-s.ready
-	m := s.take(mail{})
+	m, _ := s.take(nil)
 	why, ok := errors.AsType[*pair.Refusal](m.end)
 	if len(m.answers) != sessionRoom || !m.nudge || !ok || why.Reason != "FIRST" {
 		t.Errorf("%d answers wait, a nudge: %t, ended by %v", len(m.answers), m.nudge, m.end)

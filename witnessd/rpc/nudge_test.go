@@ -32,7 +32,7 @@ func TestNudges(t *testing.T) {
 			synctest.Wait()
 			n := 0
 			for _, s := range sessions {
-				if s.take(mail{}).nudge {
+				if m, _ := s.take(nil); m.nudge {
 					n++
 				}
 			}

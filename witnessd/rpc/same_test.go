@@ -175,7 +175,8 @@ func TestRelayedAnswers(t *testing.T) {
 			if chance.IntN(2*sessionRoom) > 0 {
 				continue
 			}
-			for _, a := range s.take(mail{}).answers {
+			waiting, _ := s.take(nil)
+			for _, a := range waiting.answers {
 				m := s.told.next("a", a)
 				if heard++; m.GetSame() {
 					short++

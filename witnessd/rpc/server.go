@@ -81,6 +81,7 @@ type Server struct {
 	sessions   *sessions
 	late       lateness
 	turnstile  *turnstile
+	senders    *crew
 	overviews  overviews
 
 	stopping chan struct{}  // closed when Stop begins: streams end
@@ -99,7 +100,7 @@ func New(o Options) *Server {
 		log: o.Log, health: health.NewServer(), sessions: newSessions(), overviews: newOverviews(),
 		stopping: make(chan struct{}), cancel: func() {},
 	}
-	s.turnstile = newTurnstile(s.stopping)
+	s.turnstile, s.senders = newTurnstile(s.stopping), newCrew(s.stopping)
 	s.enrolments.rate, s.renewals.rate, s.refusals.rate = enrolmentRate(), renewalRate(), refusalRate()
 	s.beats.rate, s.beatBytes.rate = heartbeatRate(), beatBytesRate()
 	if s.turned = o.TurnedAway; s.turned == nil {

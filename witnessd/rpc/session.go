@@ -20,13 +20,13 @@ type session struct {
 	number uint64
 	agent  arbiter.Agent
 
-	heard       atomic.Int64  // uptime at the oldest heartbeat for which an answer is owed; 0: none is
-	clientsWait atomic.Bool   // by its last heartbeat
-	patient     atomic.Bool   // that needed no lease, and it has had no news since
-	ready       chan struct{} // has room for one: something waits. Senders are thousands, and wait for nothing else
+	heard       atomic.Int64 // uptime at the oldest heartbeat for which an answer is owed; 0: none is
+	clientsWait atomic.Bool  // by its last heartbeat
+	patient     atomic.Bool  // that needed no lease, and it has had no news since
 
 	mu      sync.Mutex
 	waiting mail
+	wake    func() // has the mail sent; nil: that is under way, has not begun, or is over
 
 	// Of the sender.
 	told   toldLast
@@ -41,14 +41,18 @@ type mail struct {
 }
 
 func newSession(number uint64, agent arbiter.Agent) *session {
-	return &session{number: number, agent: agent, ready: make(chan struct{}, 1)}
+	return &session{number: number, agent: agent}
 }
 
 func (s *session) post(add func(*mail)) {
 	s.mu.Lock()
 	add(&s.waiting)
+	wake := s.wake
+	s.wake = nil
 	s.mu.Unlock()
-	ring(s.ready)
+	if wake != nil {
+		wake()
+	}
 }
 
 // ring never waits.
@@ -59,14 +63,15 @@ func ring(ready chan<- struct{}) {
 	}
 }
 
-// take is all that waits. The mail before it is not needed any more, and its room is used again.
-func (s *session) take(before mail) mail {
-	clear(before.answers)
+// take is all that waits. If that is nothing, wake is called once when there is something.
+func (s *session) take(wake func()) (m mail, some bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := s.waiting
-	s.waiting = mail{answers: before.answers[:0]}
-	return m
+	m, s.waiting = s.waiting, mail{}
+	if some = len(m.answers) > 0 || m.nudge || m.end != nil; !some {
+		s.wake = wake
+	}
+	return m, some
 }
 
 // answer drops what finds no room: an agent that does not read will ask again when it does.

@@ -39,17 +39,30 @@ func (l *lateness) answered(heard, now time.Duration) {
 	l.last.Store(int64(now))
 }
 
-func (l *lateness) now(now time.Duration) bool {
-	if owed := time.Duration(l.owed.Load()); owed != 0 && now-owed >= lateAnswers && now-owed < stalledFor {
-		return true
+func (l *lateness) now(now time.Duration) (late time.Duration) {
+	if owed := time.Duration(l.owed.Load()); owed != 0 && now-owed < stalledFor {
+		late = now - owed
 	}
-	return l.mean.Load() >= int64(lateAnswers) && now-time.Duration(l.last.Load()) < lateFor
+	if now-time.Duration(l.last.Load()) < lateFor {
+		late = max(late, time.Duration(l.mean.Load()))
+	}
+	return late
 }
 
-// busy says whether newcomers, screens and nudges have to wait. Few hosts never come as a crowd.
-func (s *Server) busy() bool {
-	return s.slower() > 0 && (s.turnstile.jammed.Load() || s.late.now(s.uptime()))
+// lateBy is how late a crowd is served; 0: in time. Few hosts never come as a crowd.
+func (s *Server) lateBy() time.Duration {
+	late := max(time.Duration(s.turnstile.jammed.Load()), s.late.now(s.uptime()))
+	if !s.Crowded() || late < lateAnswers {
+		return 0
+	}
+	return late
 }
+
+// busy says whether screens and nudges have to wait.
+func (s *Server) busy() bool { return s.lateBy() > 0 }
+
+// Crowded says whether there are so many hosts that they are heard more seldom.
+func (s *Server) Crowded() bool { return s.slower() > 0 }
 
 // slower is what the leader says in its answers, as far as the number of pairs tells.
 func (s *Server) slower() int { return arbiter.Slower(2 * s.ledger.Count()) }

@@ -11,7 +11,7 @@ import (
 // lease, and the leader steps down. Here heartbeats wait asleep instead, and those who need a lease go first.
 type turnstile struct {
 	left            atomic.Int64 // how many more may pass before it turns
-	jammed          atomic.Bool  // its lines have not been empty for so long that answers are late
+	jammed          atomic.Int64 // for how long its lines have not been empty
 	urgent, patient chan struct{}
 	stopping        <-chan struct{}
 }
@@ -64,7 +64,7 @@ func (t *turnstile) turn(uptime func() time.Duration) {
 		if waited += took; t.admit(most) {
 			waited = 0
 		}
-		t.jammed.Store(waited >= lateAnswers)
+		t.jammed.Store(int64(waited))
 	}
 }
 
@@ -97,7 +97,7 @@ func letPass(line <-chan struct{}, most int) int {
 
 // sent is called when a host has sent something. Few hosts fill no queue.
 func (s *Server) sent(host string) {
-	if s.slower() > 0 {
+	if s.Crowded() {
 		s.turnstile.pass(func() bool { return s.sessions.patient(host) })
 	}
 }

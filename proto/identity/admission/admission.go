@@ -20,7 +20,8 @@ type Options struct {
 	Accept    identity.Accept // nil: see [identity.Keeper.Server]
 	Protocols []string        // of what is spoken after the handshake, the first that the peer knows
 	Limits    Limits
-	Busy      func() bool // newcomers are to wait, for whoever is in already; nil: never
+	// Late, if not nil, says how late those who are in are served; 0: in time. Newcomers wait for a part of that.
+	Late func() time.Duration
 	// Sent, if not nil, is called when a host that is in has sent something. It may block, to hold that up.
 	Sent   func(host string)
 	Turned func(why string) // is told of everybody who was turned away
@@ -143,7 +144,7 @@ func (l *Listener) hand(a accepted) bool {
 
 // receive begins to find out who has connected. It counts the connection before the next one is accepted.
 func (l *Listener) receive(bare net.Conn) {
-	limits, raw := l.o.Limits, newSilenceConn(bare, l.turns, l.o.Busy)
+	limits, raw := l.o.Limits, newSilenceConn(bare, l.turns, l.o.Late)
 	shaking := &entry{raw: raw, idle: raw.silence,
 		places: addresses(raw.RemoteAddr(), limits.ShakesOfOne, limits.Shakes)}
 	if l.enter(&l.shaking, shaking, limits.Chance, Handshakes) {

@@ -14,16 +14,17 @@ type silenceConn struct {
 	silent atomic.Int64 // since when a read waits, in nanoseconds since begun; negative: none does
 	in     atomic.Bool  // the handshake is over, nobody asks any more
 	sent   func()       // see Options; set before in
+	free   time.Time    // until when the next read is not held up; of the goroutine that reads
 
 	// Of the goroutine that shakes hands; see turns.
-	busy  func() bool // see Options
+	late  func() time.Duration // see Options
 	turns turns
 	turn  bool      // it has one
 	until time.Time // the handshake's deadline
 }
 
-func newSilenceConn(raw net.Conn, t turns, busy func() bool) *silenceConn {
-	return &silenceConn{Conn: raw, begun: now(), turns: t, busy: busy}
+func newSilenceConn(raw net.Conn, t turns, late func() time.Duration) *silenceConn {
+	return &silenceConn{Conn: raw, begun: now(), turns: t, late: late}
 }
 
 // Read implements net.Conn.
@@ -31,7 +32,7 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 	if c.in.Load() {
 		n, err := c.Conn.Read(b)
 		if c.sent != nil && n < len(b) { // a long message is held up once, at its end
-			c.sent()
+			c.hold()
 		}
 		return n, err
 	}
@@ -43,6 +44,23 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 		return n, err
 	}
 	return n, c.begin()
+}
+
+// catchUp is from how long a wait on, and for how long after it, the next read is not held up.
+const catchUp = 100 * time.Millisecond
+
+// hold has a host wait with what it has sent. What has come in the meantime goes along: the answer to an old heartbeat
+// gives little of a lease, and the newer one would have to stand in line all over again.
+func (c *silenceConn) hold() {
+	came := now()
+	if came.Before(c.free) {
+		c.free = time.Time{}
+		return
+	}
+	c.sent()
+	if left := now(); left.Sub(came) > catchUp {
+		c.free = left.Add(catchUp)
+	}
 }
 
 // Write implements net.Conn. It takes no new turn: what follows is the wait for an answer.

@@ -29,15 +29,18 @@ func (c *silenceConn) begin() error {
 	if hasLeft(c.Conn) {
 		return errLeft
 	}
-	if c.busy != nil && c.busy() {
-		time.Sleep(busyTime)
+	if c.late != nil {
+		time.Sleep(min(c.late()/lateShare, longestPause))
 	}
 	return nil
 }
 
-// busyTime is for how much longer a turn lasts where those who are in need the machine. A handshake takes two. So there
-// is an end to it for the last of hundreds, among whom may be a person who looks why.
-const busyTime = 12 * time.Millisecond
+// The later those who are in are served, the longer a turn lasts; a handshake takes two. It has an end all the same: among
+// those who wait may be a person who looks why.
+const (
+	lateShare    = 12
+	longestPause = 150 * time.Millisecond
+)
 
 // end gives the turn back, if there is one.
 func (c *silenceConn) end() {

@@ -25,10 +25,17 @@ type metrics struct {
 	proposals  *prometheus.CounterVec
 	pairs      *prometheus.GaugeVec
 	turned     *prometheus.CounterVec
+	putOff     prometheus.Counter
+	respite    respite
 }
 
-func newMetrics() *metrics {
+func newMetrics(r respite) *metrics {
 	m := &metrics{
+		respite: r,
+		putOff: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "witnessd_exposures_put_off_total",
+			Help: "Times that a primary without a mirror had to go on holding its commits, because too many were exposed at once.",
+		}),
 		heartbeats: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_heartbeats_total",
 			Help: "Heartbeats that reached this node as the leader, by result (taken, dropped: a newer one overtook it).",
@@ -76,13 +83,19 @@ func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Secon
 func (m *metrics) TurnedAway(why string)         { m.turned.WithLabelValues(why).Inc() }
 func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
 
+func (m *metrics) ExposurePutOff() {
+	m.putOff.Inc()
+	m.respite.ask()
+}
+
 // register adds them, and what is read off the node, to the node's registry.
 func (m *metrics) register(n *Node) error {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	for _, c := range append(n.identityMetrics(),
-		m.heartbeats, m.answers, m.commits, m.proposals, m.turned, pairStates{m.pairs, n}, newCampaignMetrics(n),
+		m.heartbeats, m.answers, m.commits, m.proposals, m.turned, m.putOff,
+		pairStates{m.pairs, n}, newCampaignMetrics(n),
 		gauge("witnessd_leader", "1 while this node leads, else 0.", func() float64 {
 			return flag(n.store.State() == raftstore.Leader)
 		}),

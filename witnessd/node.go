@@ -108,7 +108,8 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err
 	}
-	metrics := newMetrics()
+	n.respite = newRespite()
+	metrics := newMetrics(n.respite)
 	if err := n.listen(&o, metrics); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
@@ -170,14 +171,13 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
 	}
 	n.opened.Store(n.store)
-	n.respite = newRespite()
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.committed.Store(int64(after))
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
 		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
-		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), ExposuresWait: n.respite.ask,
+		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile),
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())
@@ -263,7 +263,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		})
 	}
-	parts.Go(func() { n.respite.keep(work) })
+	parts.Go(func() { n.respite.keep(work, n.store.LeaderChanged, n.rpc.Crowded) })
 	if n.screen != nil {
 		parts.Go(func() { n.screen.Run(work) })
 	}

@@ -7,12 +7,16 @@ import (
 	"time"
 )
 
-// respite doubles GOGC for a moment. A node with thousands of agents all but stands still while it collects garbage,
-// and on busy processors for longer than a primary without a mirror can wait.
+// respite puts the next collection of garbage off for a moment. A node with thousands of agents answers half as many
+// while it collects, and on busy processors for longer than a primary without a mirror can wait.
 type respite chan struct{}
 
-// respiteTime is how long a respite lasts after the last request.
-const respiteTime = 2 * time.Second
+const (
+	// respiteTime is how long a respite lasts after the last request.
+	respiteTime = 5 * time.Second
+	// respiteGOGC is how many times the usual GOGC holds meanwhile.
+	respiteGOGC = 3
+)
 
 func newRespite() respite { return make(respite, 1) }
 
@@ -24,17 +28,22 @@ func (r respite) ask() {
 	}
 }
 
-// keep grants what is asked for, until ctx ends.
-func (r respite) keep(ctx context.Context) {
+// keep grants what is asked for, until ctx ends. With a crowd each change of leader has one too: all agents say
+// everything anew then, and their leases are half over.
+func (r respite) keep(ctx context.Context, leaderChanged func() <-chan struct{}, crowd func() bool) {
 	gogc := []runtimemetrics.Sample{{Name: "/gc/gogc:percent"}}
 	runtimemetrics.Read(gogc)
 	usual := int(gogc[0].Value.Uint64()) // negative: off
 	var over <-chan time.Time            // nil: there is no respite
 	for {
 		select {
+		case <-leaderChanged():
+			if crowd() {
+				r.ask()
+			}
 		case <-r:
 			if over == nil { // each call stops the world
-				debug.SetGCPercent(2 * usual)
+				debug.SetGCPercent(respiteGOGC * usual)
 			}
 			over = time.After(respiteTime)
 		case <-over:

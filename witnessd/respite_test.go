@@ -3,6 +3,7 @@ package witnessd
 import (
 	"context"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +18,9 @@ func TestRespiteEnds(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		r := newRespite()
-		go r.keep(ctx)
+		elected := make(chan struct{})
+		var crowd atomic.Bool
+		go r.keep(ctx, func() <-chan struct{} { return elected }, crowd.Load)
 		after := func(what string, while time.Duration, want int) {
 			time.Sleep(while)
 			synctest.Wait()
@@ -28,11 +31,14 @@ func TestRespiteEnds(t *testing.T) {
 		after("at first", time.Hour, usual)
 		for range 3 {
 			r.ask()
-			after("while it is asked for", respiteTime*3/4, 2*usual)
+			after("while it is asked for", respiteTime*3/4, respiteGOGC*usual)
 		}
 		after("later", respiteTime/2, usual)
-		r.ask()
-		after("once more", 0, 2*usual)
+		elected <- struct{}{}
+		after("a new leader of few hosts", 0, usual)
+		crowd.Store(true)
+		elected <- struct{}{}
+		after("a new leader of a crowd", 0, respiteGOGC*usual)
 		stop()
 		after("when the node has stopped", 0, usual)
 	})

@@ -52,10 +52,11 @@ type Observer interface {
 	Answered(after time.Duration)
 	// Proposed is called for each proposal when its outcome is known: applied, refused, dropped or unknown.
 	Proposed(outcome string)
+	// ExposurePutOff is called each time that a primary has to ask for its exposure again.
+	ExposurePutOff()
 }
 
-// Options say what an arbiter works with. All but ChangesAtOnce, ExposuresWait, Fence, Observer and Logger are
-// needed.
+// Options say what an arbiter works with. All but ChangesAtOnce, Fence, Observer and Logger are needed.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -67,8 +68,6 @@ type Options struct {
 	NewID func() pair.ID
 	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
 	ChangesAtOnce int
-	// ExposuresWait is called each time that a primary has to ask for its exposure again. It must not block.
-	ExposuresWait func()
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.
 	Fence    func(ctx context.Context, host pair.HostID, p pair.Procedure) error
@@ -89,9 +88,6 @@ type Arbiter struct {
 func New(o Options) *Arbiter {
 	if o.Observer == nil {
 		o.Observer = blind{}
-	}
-	if o.ExposuresWait == nil {
-		o.ExposuresWait = func() {}
 	}
 	o.ChangesAtOnce = cmp.Or(o.ChangesAtOnce, math.MaxInt)
 	if o.Logger == nil {
@@ -139,3 +135,4 @@ func (blind) HeartbeatTaken()        {}
 func (blind) HeartbeatDropped()      {}
 func (blind) Answered(time.Duration) {}
 func (blind) Proposed(string)        {}
+func (blind) ExposurePutOff()        {}

@@ -27,15 +27,15 @@ type leader struct {
 	ended  chan error
 	fence  func(context.Context, pair.HostID, pair.Procedure) error
 	ids    int
-	putOff atomic.Int64 // exposures
 	tally
 }
 
 // tally counts what an observer is told.
-type tally struct{ taken, dropped atomic.Int64 }
+type tally struct{ taken, dropped, putOff atomic.Int64 }
 
 func (c *tally) HeartbeatTaken()      { c.taken.Add(1) }
 func (c *tally) HeartbeatDropped()    { c.dropped.Add(1) }
+func (c *tally) ExposurePutOff()      { c.putOff.Add(1) }
 func (*tally) Answered(time.Duration) {}
 func (*tally) Proposed(string)        {}
 
@@ -46,7 +46,7 @@ func newLeaderWith(t *testing.T, changesAtOnce int) *leader {
 	c := &leader{t: t, ledger: l, log: newFakeLog(l)}
 	start := time.Now()
 	options := arbiter.Options{
-		Log: c.log, Ledger: l, ChangesAtOnce: changesAtOnce, ExposuresWait: func() { c.putOff.Add(1) },
+		Log: c.log, Ledger: l, ChangesAtOnce: changesAtOnce,
 		Clock:    func() pair.Instant { return pair.Instant(time.Since(start)) + pair.Instant(time.Hour) },
 		Wall:     func() int64 { return time.Now().UnixMilli() },
 		NewID:    func() pair.ID { c.ids++; return pair.ID(fmt.Sprintf("id-%04d-0000", c.ids)) },

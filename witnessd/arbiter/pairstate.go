@@ -143,11 +143,8 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			if !t.throttle.admit(ps, a.Command.Body, t.now) {
+			if !t.mayPropose(ps, a.Command.Body) {
 				ps.watch.Pending = pair.Pending{} // nobody has heard of it
-				if _, exposure := a.Command.Body.(pair.Expose); exposure {
-					t.putOff()
-				}
 				continue
 			}
 			t.propose(ps, a)

@@ -7,9 +7,8 @@ import (
 )
 
 // throttle lets the changes of thousands of pairs reach their hosts as fast as earlier ones are over. Each is followed
-// by heartbeats and answers that say everything anew. If all began at once, all answers would be late, and new
-// primaries, for which no mirror vouches, would lose their first lease. Failovers cost little and are decided at once,
-// unless exposures wait; it is the news of them that is queued.
+// by heartbeats and answers that say everything anew. If all began at once, all answers would be late. Failovers cost
+// little and are decided at once, unless exposures wait; it is the news of them that is queued (queue.go).
 type throttle struct {
 	slots int
 	free  int          // of them, one for each pair that changes; negative after changes that could not wait
@@ -24,9 +23,6 @@ type throttle struct {
 const (
 	// newsTime is for how long a change keeps its slot after it was recorded, if the primary does not say that it knows.
 	newsTime = time.Second
-	// settleTime is for how long a new leader of a crowd tells no new primary, if it finds more of them than it has
-	// slots: all hosts say everything anew then.
-	settleTime = 3 * time.Second
 	// warnEvery is how often the log says that exposures wait, or new primaries for longer than newsTime.
 	warnEvery = 10 * time.Second
 )
@@ -34,48 +30,84 @@ const (
 // open says whether a change may begin that is no failover.
 func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 
-// admit says whether a decision may be proposed now, and gives it a slot if it needs one. What an operator has
-// begun does not wait, nor what ends a change. Hosts go on speaking, so what is not admitted is decided again.
-func (th *throttle) admit(ps *pairState, decision pair.Body, now pair.Instant) bool {
+// kind is how the throttle treats a change.
+type kind int
+
+const (
+	ordered   kind = iota // it has a slot, free or not: an operator has begun it, or tell has seen to the room
+	slotless              // it neither waits nor has others wait
+	beginning             // it waits until the throttle is open
+	exposure              // it waits while too many others of its kind are under way
+	failover              // it waits while exposures do; its slot comes when the new primary is told
+)
+
+func kindOf(r *pair.Record, decision pair.Body) kind {
 	switch decision.(type) {
 	case pair.Begin:
+		return beginning
+	case pair.Announce:
+		if r.Stage != pair.StageReady {
+			return slotless // while new hosts keep coming, they would take all, and no pair would begin
+		}
+	case pair.EndProcedure:
+		return slotless // it follows a change that has had a slot, or its primary is lost
+	case pair.Promote:
+		if r.Procedure == nil {
+			return failover
+		}
+	case pair.Expose:
+		if r.Right == pair.RightSole {
+			return slotless // an agent can ask for this without end, and would take them all
+		}
+		if r.Procedure == nil { // that of a procedure has had its turn
+			return exposure
+		}
+	}
+	return ordered
+}
+
+// mayPropose says whether a decision may be proposed now, and gives it a slot if it needs one. Hosts go on speaking, so
+// what may not is decided again.
+func (t *Term) mayPropose(ps *pairState, decision pair.Body) bool {
+	th := &t.throttle
+	switch kindOf(ps.record, decision) {
+	case slotless:
+		return true
+	case failover:
+		return t.now >= th.putOffUntil
+	case beginning:
 		if !th.open() {
 			return false
 		}
-	case pair.Announce:
-		if ps.record.Stage != pair.StageReady {
-			return true // without a slot: while new hosts keep coming, they would take all, and no pair would begin
-		}
-	case pair.EndProcedure:
-		return true // without a slot: it follows a change that has had one, or its primary is lost
-	case pair.Promote:
-		if ps.record.Procedure == nil {
-			return now >= th.putOffUntil // a failover: its slot comes when the new primary is told
-		}
-	case pair.Expose:
-		if ps.record.Right == pair.RightSole {
-			return true // without a slot: an agent can ask for this without end, and would take them all
-		}
-		if ps.record.Procedure == nil && !th.admitExposure(ps, now) { // that of a procedure has had its turn
+	case exposure:
+		if !th.expose(ps) {
+			t.putOff()
 			return false
 		}
+	case ordered:
 	}
 	th.take(ps)
 	return true
 }
 
-// admitExposure admits twice as many as there are slots, whatever else is under way: commits wait for them. When a site
-// has taken the mirrors of thousands of primaries with it, more would make the answers too late for their leases.
-func (th *throttle) admitExposure(ps *pairState, now pair.Instant) bool {
-	switch {
-	case ps.exposing:
-	case th.exposing/2 < th.slots:
+// expose admits twice as many exposures as there are slots, whatever else is under way: commits wait for them. When a
+// site has taken the mirrors of thousands of primaries with it, more would make the answers too late for their leases.
+func (th *throttle) expose(ps *pairState) bool {
+	if !ps.exposing && th.exposing/2 < th.slots {
 		ps.exposing = true
 		th.exposing++
-	default:
-		th.putOffUntil = now.Add(newsTime)
 	}
 	return ps.exposing
+}
+
+// putOff says that a primary has to ask for its exposure again.
+func (t *Term) putOff() {
+	t.throttle.putOffUntil = t.now.Add(newsTime)
+	t.Observer.ExposurePutOff()
+	if t.throttle.warnedOfExposures.due(t.now) {
+		t.Logger.Warn("exposures wait for their turn: more mirrors are lost than this node can follow at once",
+			"under_way", t.throttle.exposing)
+	}
 }
 
 func (th *throttle) take(ps *pairState) {
@@ -83,46 +115,6 @@ func (th *throttle) take(ps *pairState) {
 		th.free--
 	}
 	ps.slotUntil = pair.Never
-}
-
-// lineUp has a pair wait for a slot if it is failing over, by the decision of this leader or of one before. It has one
-// turn in each epoch, so a host that never learns holds nobody up.
-func (th *throttle) lineUp(ps *pairState, now pair.Instant) {
-	if !ps.failsOver() || ps.queuedFor == ps.record.Epoch {
-		return
-	}
-	ps.queuedFor = ps.record.Epoch
-	if ps.queued == 0 {
-		ps.queued, ps.passedOver, th.queue = now, false, append(th.queue, ps)
-	}
-}
-
-func (ps *pairState) failsOver() bool {
-	return ps.record.Procedure != nil && ps.record.Procedure.Kind == pair.KindFailover
-}
-
-// untold says whether a new primary still waits to hear of its promotion. One that its partner has told does not.
-func (ps *pairState) untold() bool {
-	return ps.queued != 0 && ps.failsOver() && ps.primarySaid().Epoch < ps.record.Epoch
-}
-
-// keptFrom says whether a host is to hear nothing of the pair now.
-func (ps *pairState) keptFrom(h pair.HostID) bool { return ps.untold() && h == ps.record.Primary }
-
-func (ps *pairState) primarySaid() *pair.Report {
-	return &ps.watch.Seen[ps.member(ps.record.Primary)].Report
-}
-
-// postpone sees to it that the wait is not held against a new primary, unless that is silent and the former one is
-// heard. If both are silent, this node may be the late one.
-func (ps *pairState) postpone(now pair.Instant) {
-	if !ps.untold() {
-		return
-	}
-	r := ps.record
-	if lost := ps.silent(r.Primary, now) && ps.watch.Fresh(*r, r.Mirror, now); !lost {
-		ps.watch.Postpone(*r, now)
-	}
 }
 
 // update frees a pair's slot when its primary knows of the change, or has had the time to. Silence frees none: when
@@ -149,15 +141,6 @@ func (th *throttle) release(ps *pairState) {
 	}
 }
 
-// putOff says that a primary has to ask for its exposure again.
-func (t *Term) putOff() {
-	t.ExposuresWait()
-	if t.throttle.warnedOfExposures.due(t.now) {
-		t.Logger.Warn("exposures wait for their turn: more mirrors are lost than this node can follow at once",
-			"under_way", t.throttle.exposing)
-	}
-}
-
 // warning is when the log last said something; zero: never.
 type warning pair.Instant
 
@@ -168,29 +151,4 @@ func (w *warning) due(now pair.Instant) bool {
 	}
 	*w = warning(now)
 	return true
-}
-
-// tellQueued asks for the heartbeats of the new primaries whose turn it is; the answers tell them.
-func (t *Term) tellQueued() {
-	for th := &t.throttle; th.free > 0 && len(th.queue) > 0 && t.now >= t.tellsFrom; {
-		t.read()
-		ps := th.queue[0]
-		th.queue[0], th.queue = nil, th.queue[1:]
-		if !ps.passedOver && ps.silent(ps.record.Primary, t.now) { // if it is lost, it would keep its slot for long
-			ps.passedOver, th.queue = true, append(th.queue, ps)
-			continue
-		}
-		if waited := t.now.Sub(ps.queued); waited > newsTime && th.warnedOfFailovers.due(t.now) {
-			t.Logger.Warn("failovers wait for their turn: more pairs change than this node can follow at once",
-				"pairs", len(th.queue)+1, "waited", waited.Round(time.Millisecond))
-		}
-		untold := ps.untold() && !ps.forgotten
-		ps.postpone(t.now)
-		ps.queued = 0
-		if untold {
-			th.take(ps)
-			t.step(ps, pair.Tick{})
-			t.nudge(ps.record.Primary)
-		}
-	}
 }

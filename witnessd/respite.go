@@ -2,6 +2,7 @@ package witnessd
 
 import (
 	"context"
+	"runtime"
 	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"time"
@@ -12,8 +13,9 @@ import (
 type respite chan struct{}
 
 const (
-	// respiteTime is how long a respite lasts after the last request.
-	respiteTime = 5 * time.Second
+	// respiteTime is how long a respite lasts after the last request: a node that does not lead has only one, and
+	// passes heartbeats on for as long as exposures wait.
+	respiteTime = 15 * time.Second
 	// respiteGOGC is how many times the usual GOGC holds meanwhile.
 	respiteGOGC = 3
 )
@@ -47,6 +49,7 @@ func (r respite) keep(ctx context.Context, leaderChanged func() <-chan struct{},
 			}
 			over = time.After(respiteTime)
 		case <-over:
+			runtime.GC() // while there is room: beyond the usual goal, whoever allocates would wait for all of it
 			debug.SetGCPercent(usual)
 			over = nil
 		case <-ctx.Done():

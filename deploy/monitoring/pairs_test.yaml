@@ -121,6 +121,19 @@ tests:
           - {labels: '{alertname="WitnessNodeBehind", instance="n3"}', value: 1}
           - {labels: '{alertname="WitnessDiskSlow", instance="n1"}', value: 1}
 
+  - name: a site takes thousands of mirrors with it
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40"}
+      - {series: 'witnessd_exposures_put_off_total{job="w", instance="n1"}', values: "0x9 7000x30"}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WitnessOverloaded"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+
   - name: one mirror is away for long, another has much to apply, and a failover has cost too much
     interval: 15s
     input_series:

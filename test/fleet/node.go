@@ -58,6 +58,16 @@ func (n *Node) Start() error {
 // Pid is that of the node's process.
 func (n *Node) Pid() int { return n.process.cmd.Process.Pid }
 
+// Ended says whether that process has.
+func (n *Node) Ended() bool {
+	select {
+	case <-n.process.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // Kill ends the node's process with SIGKILL.
 func (n *Node) Kill() {
 	n.process.kill()

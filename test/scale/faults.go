@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/agent/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
 )
 
 // report says what the agents have counted during something, and how long it took from the instant that it returns.
@@ -29,7 +31,7 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := used(b.fleet.Nodes)
+	nodes, err := used(slices.DeleteFunc(slices.Clone(b.fleet.Nodes), (*fleet.Node).Ended))
 	fmt.Printf("%s %.1f s\n  %s; the nodes have %s\n", what, took.Seconds(), after.since(before), megabytes(nodes))
 	return err
 }
@@ -73,15 +75,21 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 type loss struct {
 	what string
 	// takes says which host of a pair goes, by the primary's place; negative: none.
-	takes     func(primary int) int
-	kill      bool // the leader too
-	killAfter time.Duration
+	takes  func(primary int) int
+	leader death
+}
+
+// death is the leader's; the zero value: it lives.
+type death struct {
+	happens bool
+	after   time.Duration
+	lasts   bool // until the rest is over; else it is started again as systemd does
 }
 
 // halfOfThePrimaries takes one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
-	whilePromoting := lease + 200*time.Millisecond
-	return loss{what: "half of the primaries lost", kill: kill, killAfter: whilePromoting, takes: func(primary int) int {
+	whilePromoting := death{happens: kill, after: lease + 200*time.Millisecond}
+	return loss{what: "half of the primaries lost", leader: whilePromoting, takes: func(primary int) int {
 		if primary%4 < 2 == kill {
 			return -1
 		}
@@ -92,7 +100,7 @@ func halfOfThePrimaries(kill bool) loss {
 // site takes one host of each pair: in turn two primaries and two mirrors. The leader may stand there too.
 func site(kill bool) loss {
 	const what = "half of the primaries lost, and the mirrors of the others"
-	return loss{what: what, kill: kill, takes: func(primary int) int {
+	return loss{what: what, leader: death{happens: kill, lasts: true}, takes: func(primary int) int {
 		return primary ^ (primary >> 2 & 1)
 	}}
 }
@@ -116,7 +124,7 @@ func (b *bench) storm(ctx context.Context, l loss) error {
 	}
 	heirs := lost.partners()
 	var ends time.Time // the leases, at the latest
-	err = b.meanwhile(ctx, l.kill, l.killAfter, func(also string) error {
+	err = b.meanwhile(ctx, l.leader, func(also string) error {
 		what := fmt.Sprintf("%s (%d pairs)%s; from the leases' end, all commit again after", l.what,
 			lost.size()*b.instances, also)
 		return b.report(what, func() (time.Time, error) {
@@ -138,7 +146,11 @@ func (b *bench) storm(ctx context.Context, l loss) error {
 
 // lastDecision says how long after an instant the last promotion was decided, by the witness's records.
 func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
-	conn, err := b.dial(b.fleet.Nodes[0])
+	leader, err := b.fleet.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	conn, err := b.dial(leader)
 	if err != nil {
 		return err
 	}
@@ -161,25 +173,30 @@ func (b *bench) comeBack(ctx context.Context, kill bool) error {
 	if err := errors.Join(b.leave(b.everybody()), b.sweep(ctx)); err != nil {
 		return err
 	}
-	return b.meanwhile(ctx, kill, time.Duration(len(b.guests))*time.Millisecond, func(also string) error {
+	midway := death{happens: kill, after: time.Duration(len(b.guests)) * time.Millisecond}
+	return b.meanwhile(ctx, midway, func(also string) error {
 		return b.arrive(ctx, "all hosts are back at once"+also, b.everybody(), 0)
 	})
 }
 
-// meanwhile may kill the leader a while after something has begun, and starts it again as systemd does.
-func (b *bench) meanwhile(ctx context.Context, kill bool, after time.Duration, happens func(also string) error) error {
-	if !kill {
+// meanwhile may kill the leader while something happens, and starts it again.
+func (b *bench) meanwhile(ctx context.Context, d death, happens func(also string) error) error {
+	if !d.happens {
 		return happens("")
 	}
 	leader, err := b.fleet.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	started := make(chan error)
-	time.AfterFunc(after, func() {
+	over, started := make(chan struct{}), make(chan error)
+	time.AfterFunc(d.after, func() {
 		leader.Kill()
-		time.Sleep(time.Second)
+		if time.Sleep(time.Second); d.lasts {
+			<-over
+		}
 		started <- leader.Start()
 	})
-	return errors.Join(happens(", and the leader is killed"), <-started)
+	err = happens(", and the leader is killed")
+	close(over)
+	return errors.Join(err, <-started)
 }

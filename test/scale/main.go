@@ -33,6 +33,7 @@ func main() {
 	flag.IntVar(&b.pace, "pace", 200, "how many agents a second come at first; 0: all at once")
 	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "how long to wait for the witness to get over anything")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
+	flag.StringVar(&b.raftProfile, "raft-profile", "local", "the nodes' raft.profile: local or wide")
 	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
 	crowd := flag.Bool("crowd", false, "for the benchmark itself: be some of its agents")
 	flag.Parse()
@@ -53,6 +54,7 @@ type bench struct {
 	pace, instances int
 	patience        time.Duration
 	programs        string
+	raftProfile     string
 	without         string
 
 	fleet  *fleet.Fleet
@@ -99,7 +101,8 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 		steps = slices.DeleteFunc(steps, func(s step) bool { return s.name == name })
 	}
 	var err error
-	if b.fleet, err = fleet.Start(ctx, fleet.Options{Engine: "demo", Programs: b.programs, Log: os.Stdout}); err != nil {
+	options := fleet.Options{Engine: "demo", Programs: b.programs, RaftProfile: b.raftProfile, Log: os.Stdout}
+	if b.fleet, err = fleet.Start(ctx, options); err != nil {
 		return err
 	}
 	defer b.fleet.Close()

@@ -32,6 +32,8 @@ func (w *Witness) callMore() {
 	case w.complete():
 	case w.enough():
 		w.calls.Reset(w.content.Sub(now()))
+	case w.givesWay():
+		w.calls.Reset(wakeTime + w.share(w.unhurried(wakeTime)))
 	case w.queues(), w.callOne():
 		w.calls.Reset(callTime)
 	}

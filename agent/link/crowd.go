@@ -42,6 +42,15 @@ func (w *Witness) takeTime() {
 // enough says whether that while lasts.
 func (w *Witness) enough() bool { return now().Before(w.content) && w.connected() }
 
+// lateTime is after how long an answer shows that the witness has too much to do, or is far away.
+const lateTime = 300 * time.Millisecond
+
+// givesWay says whether it lasts longer, because answers are late: a node cannot tell who calls for a reserve from those
+// who have no session. That has an end, for they may always be.
+func (w *Witness) givesWay() bool {
+	return w.slower > 0 && w.late && w.connected() && now().Before(w.content.Add(w.unhurried(leadTime)))
+}
+
 // heard takes note of what an answer says of the witness's load.
 func (w *Witness) heard(slower int) {
 	if w.slower = slower; slower == 0 && w.enough() { // there are fewer hosts than its Welcome made believe

@@ -61,6 +61,36 @@ func TestOneOfACrowd(t *testing.T) {
 	}
 }
 
+// TestReserveGivesWay: while answers are late the second session waits for others' first ones, but not for ever.
+func TestReserveGivesWay(t *testing.T) {
+	const agents = 30
+	early := 0
+	for range agents {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newCrowd(t)
+			defer w.close()
+			for _, n := range w.nodes {
+				inTime := n.answer
+				n.set(func() {
+					n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
+						time.Sleep(time.Second)
+						return inTime(h)
+					}
+				})
+			}
+			next := w.beats(1, 150*time.Second)
+			if w.calls() > 1 {
+				early++
+			}
+			w.beats(next, 200*time.Second)
+			expect(t, "sessions in the end", w.sessions(), 2)
+		})
+	}
+	if early > agents/2 { // one in forty looks at another node by then
+		t.Errorf("%d of %d agents have called a second node at the usual time", early, agents)
+	}
+}
+
 // TestCrowdWithASilentLeader: the reserve gets every second heartbeat at least, without all agents saying all twice.
 func TestCrowdWithASilentLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

@@ -138,12 +138,19 @@ func (a *sessions) dismiss(s *session) {
 	}
 }
 
-// patient says whether what a host has sent can wait for others. An older session of the host is most likely dead.
-func (a *sessions) patient(host string) bool {
+// rank says for whom what a host has sent can wait. An older session of the host is most likely dead.
+func (a *sessions) rank(host string) rank {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.newest[host]
-	return s != nil && s.patient.Load()
+	switch s := a.newest[host]; {
+	case s == nil:
+		return rankLeased
+	case s.patient.Load():
+		return rankPatient
+	case s.clientsWait.Load():
+		return rankAlone
+	}
+	return rankLeased
 }
 
 // stop ends all sessions, and refuses new ones.

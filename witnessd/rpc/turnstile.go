@@ -10,11 +10,21 @@ import (
 // heartbeat takes many times as long, thousands of goroutines become runnable, those of raft wait for longer than its
 // lease, and the leader steps down. Here heartbeats wait asleep instead, and those who need a lease go first.
 type turnstile struct {
-	left            atomic.Int64 // how many more may pass before it turns
-	jammed          atomic.Int64 // for how long its lines have not been empty
-	urgent, patient chan struct{}
-	stopping        <-chan struct{}
+	left     atomic.Int64 // how many more may pass before it turns
+	jammed   atomic.Int64 // for how long its lines have not been empty
+	lines    [ranks]chan struct{}
+	stopping <-chan struct{}
 }
+
+// rank says in which line a host waits.
+type rank int
+
+const (
+	rankAlone   rank = iota // its clients depend on the answer, see clientsWait
+	rankLeased              // it needs a lease, and its mirror vouches for it meanwhile
+	rankPatient             // it needs none
+	ranks
+)
 
 const (
 	// passAtOnce is the most that pass before all that can run has had a turn.
@@ -26,23 +36,22 @@ const (
 )
 
 func newTurnstile(stopping <-chan struct{}) *turnstile {
-	t := &turnstile{urgent: make(chan struct{}), patient: make(chan struct{}), stopping: stopping}
+	t := &turnstile{stopping: stopping}
+	for i := range t.lines {
+		t.lines[i] = make(chan struct{})
+	}
 	t.left.Store(passAtOnce)
 	return t
 }
 
 // pass lets some through between two turns; the rest wait in line. Nothing is held afterwards, so no host can keep the
 // others waiting.
-func (t *turnstile) pass(patient func() bool) {
+func (t *turnstile) pass(of func() rank) {
 	if t.left.Add(-1) >= 0 {
 		return
 	}
-	line := t.urgent
-	if patient() {
-		line = t.patient
-	}
 	select {
-	case line <- struct{}{}:
+	case t.lines[of()] <- struct{}{}:
 	case <-t.stopping:
 	}
 }
@@ -52,8 +61,9 @@ func (t *turnstile) turn(uptime func() time.Duration) {
 	var waited time.Duration // since the lines were empty
 	for most := passAtOnce; ; {
 		select {
-		case <-t.urgent:
-		case <-t.patient:
+		case <-t.lines[rankAlone]:
+		case <-t.lines[rankLeased]:
+		case <-t.lines[rankPatient]:
 		case <-t.stopping:
 			return
 		}
@@ -73,12 +83,13 @@ func nextTurn(passed int, took time.Duration) int {
 	return int(max(passAtLeast, min(passAtOnce, time.Duration(passed)*turnTime/(took+1))))
 }
 
-// admit lets so many pass, first those who are in line, and says whether that was all of them. The patient ones have an
-// eighth of the places for sure.
+// admit lets so many pass, first those who are in line, and says whether that was all of them. Every line has some places
+// for sure: a host's rank is by what it said last, and it may be about to say that it has lost its partner.
 func (t *turnstile) admit(most int) (all bool) {
-	most -= letPass(t.patient, most/8)
-	most -= letPass(t.urgent, most)
-	most -= letPass(t.patient, most)
+	most -= letPass(t.lines[rankPatient], most/8) + letPass(t.lines[rankLeased], most*3/8)
+	for _, line := range t.lines {
+		most -= letPass(line, most)
+	}
 	t.left.Store(int64(most))
 	return most > 0
 }
@@ -98,6 +109,6 @@ func letPass(line <-chan struct{}, most int) int {
 // sent is called when a host has sent something. Few hosts fill no queue.
 func (s *Server) sent(host string) {
 	if s.Crowded() {
-		s.turnstile.pass(func() bool { return s.sessions.patient(host) })
+		s.turnstile.pass(func() rank { return s.sessions.rank(host) })
 	}
 }

@@ -17,35 +17,35 @@ func TestTurnstile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		stopping := make(chan struct{})
 		s := newTurnstile(stopping)
-		mirror, primary := func() bool { return true }, func() bool { return false }
 		const hosts = 3 * passAtOnce
-		var mirrors, primaries atomic.Int64
+		var through [ranks]atomic.Int64
 		var work sync.WaitGroup
-		passed := func(when string, wantMirrors, wantPrimaries int64) {
+		passed := func(when string, want [ranks]int64) {
 			t.Helper()
-			if synctest.Wait(); mirrors.Load() != wantMirrors || primaries.Load() != wantPrimaries {
-				t.Errorf("%s: %d mirrors and %d primaries have passed, want %d and %d", when, mirrors.Load(), primaries.Load(),
-					wantMirrors, wantPrimaries)
+			synctest.Wait()
+			for r := range ranks {
+				if got := through[r].Load(); got != want[r] {
+					t.Errorf("%s: %d of rank %d have passed, want %d", when, got, r, want[r])
+				}
 			}
 		}
-		for range hosts {
-			work.Go(func() { s.pass(mirror); mirrors.Add(1) })
+		for _, r := range []rank{rankPatient, rankLeased, rankAlone} {
+			for range hosts {
+				work.Go(func() { s.pass(func() rank { return r }); through[r].Add(1) })
+			}
+			synctest.Wait()
 		}
-		synctest.Wait()
-		for range hosts {
-			work.Go(func() { s.pass(primary); primaries.Add(1) })
-		}
-		passed("before it turns", passAtOnce, 0)
+		passed("before it turns", [ranks]int64{rankPatient: passAtOnce})
 		if s.admit(80) {
 			t.Error("the lines are said to be empty")
 		}
-		passed("after one turn", passAtOnce+80/8, 80-80/8)
+		passed("after one turn", [ranks]int64{rankAlone: 40, rankLeased: 30, rankPatient: passAtOnce + 10})
 		work.Go(func() { s.turn(func() time.Duration { return 0 }) })
-		passed("in the end", hosts, hosts)
+		passed("in the end", [ranks]int64{hosts, hosts, hosts})
 		close(stopping)
 		work.Wait()
 		s.left.Store(0)
-		s.pass(mirror)
+		s.pass(func() rank { return rankPatient })
 	})
 }
 
@@ -67,20 +67,24 @@ func TestSlowTurnsAreSmall(t *testing.T) {
 	}
 }
 
-// TestNewestSessionSaysWhoIsPatient: not a dead one beside it, nor the end of that.
-func TestNewestSessionSaysWhoIsPatient(t *testing.T) {
+// TestNewestSessionGivesTheRank: not a dead one beside it, nor the end of that.
+func TestNewestSessionGivesTheRank(t *testing.T) {
 	all := newSessions()
+	is := func(when string, want rank) {
+		t.Helper()
+		if got := all.rank("a"); got != want {
+			t.Errorf("%s: rank %d, want %d", when, got, want)
+		}
+	}
 	dead, _ := all.admit(arbiter.Agent{Host: "a"})
 	dead.patient.Store(true)
 	live, _ := all.admit(arbiter.Agent{Host: "a"})
-	if all.patient("a") {
-		t.Error("patient by the word of the older session")
-	}
+	is("beside an older session", rankLeased)
+	live.clientsWait.Store(true)
+	is("without its mirror", rankAlone)
 	live.patient.Store(true)
-	if all.dismiss(dead); !all.patient("a") {
-		t.Error("not patient after the end of the older session")
-	}
-	if all.dismiss(live); all.patient("a") {
-		t.Error("patient without a session")
-	}
+	all.dismiss(dead)
+	is("after the end of the older session", rankPatient)
+	all.dismiss(live)
+	is("without a session", rankLeased)
 }

@@ -51,7 +51,7 @@ func TestMetricsAndHealth(t *testing.T) {
 		"witnessd_leader 1", "witnessd_term ", "witnessd_applied_index ", "witnessd_sessions 0",
 		`witnessd_pairs{state="armed"} 0`, `witnessd_heartbeats_total{result="dropped"} 0`,
 		`witnessd_proposals_total{outcome="unknown"} 0`, "witnessd_answer_seconds_count 0",
-		"witnessd_exposures_put_off_total 0",
+		`witnessd_changes_put_off_total{kind="exposure"} 0`,
 		`witnessd_facts_total{kind="PROMOTED"} 0`, "witnessd_insecure 1",
 	} {
 		if !strings.Contains(body, "\n"+line) {

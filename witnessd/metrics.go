@@ -25,17 +25,17 @@ type metrics struct {
 	proposals  *prometheus.CounterVec
 	pairs      *prometheus.GaugeVec
 	turned     *prometheus.CounterVec
-	putOff     prometheus.Counter
+	putOff     *prometheus.CounterVec
 	respite    respite
 }
 
 func newMetrics(r respite) *metrics {
 	m := &metrics{
 		respite: r,
-		putOff: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "witnessd_exposures_put_off_total",
-			Help: "Times that a primary without a mirror had to go on holding its commits, because too many were exposed at once.",
-		}),
+		putOff: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "witnessd_changes_put_off_total",
+			Help: "Times that a change had to wait because too many pairs changed at once, by kind (exposure, failover).",
+		}, []string{"kind"}),
 		heartbeats: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_heartbeats_total",
 			Help: "Heartbeats that reached this node as the leader, by result (taken, dropped: a newer one overtook it).",
@@ -67,6 +67,8 @@ func newMetrics(r respite) *metrics {
 	// A rate over a series that appears with its first count misses that count.
 	m.taken = m.heartbeats.WithLabelValues("taken")
 	m.heartbeats.WithLabelValues("dropped")
+	m.putOff.WithLabelValues("exposure")
+	m.putOff.WithLabelValues("failover")
 	for _, reason := range append(rpc.TurnedAway(), turnedRaft, admission.Web) {
 		m.turned.WithLabelValues(reason)
 	}
@@ -83,8 +85,8 @@ func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Secon
 func (m *metrics) TurnedAway(why string)         { m.turned.WithLabelValues(why).Inc() }
 func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
 
-func (m *metrics) ExposurePutOff() {
-	m.putOff.Inc()
+func (m *metrics) PutOff(kind string) {
+	m.putOff.WithLabelValues(kind).Inc()
 	m.respite.ask()
 }
 

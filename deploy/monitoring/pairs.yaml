@@ -132,8 +132,8 @@ groups:
           summary: "Half of the changes that {{ $labels.instance }} proposes take more than {{ $value | humanizeDuration }}"
           do: "Look at the disks of the nodes (iostat -x 5): a failover waits for two such writes. Give the data directory a disk of its own; witnessctl node transfer moves the lead off a slow node."
       - alert: WitnessOverloaded
-        expr: sum by (job) (increase(witnessd_exposures_put_off_total[10m])) > 0
+        expr: sum by (job) (increase(witnessd_changes_put_off_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "So many mirrors were lost at once that the witness had primaries hold their commits for longer"
+          summary: "So many hosts were lost at once that failovers, or the commits of primaries without a mirror, had to wait for their turn"
           do: "That ends by itself, mostly within seconds: witnessctl pair list shows who still waits. To make it shorter next time, give the nodes more processors."

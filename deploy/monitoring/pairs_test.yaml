@@ -125,7 +125,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40"}
-      - {series: 'witnessd_exposures_put_off_total{job="w", instance="n1"}', values: "0x9 7000x30"}
+      - {series: 'witnessd_changes_put_off_total{job="w", instance="n1", kind="exposure"}', values: "0x9 7000x30"}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
       - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'

@@ -52,8 +52,9 @@ type Observer interface {
 	Answered(after time.Duration)
 	// Proposed is called for each proposal when its outcome is known: applied, refused, dropped or unknown.
 	Proposed(outcome string)
-	// ExposurePutOff is called each time that a primary has to ask for its exposure again.
-	ExposurePutOff()
+	// PutOff is called for each change that has to wait for others: "exposure" each time that a primary has to ask again,
+	// "failover" each time that a new primary is told while more wait than there are slots.
+	PutOff(kind string)
 }
 
 // Options say what an arbiter works with. All but ChangesAtOnce, Fence, Observer and Logger are needed.
@@ -135,4 +136,4 @@ func (blind) HeartbeatTaken()        {}
 func (blind) HeartbeatDropped()      {}
 func (blind) Answered(time.Duration) {}
 func (blind) Proposed(string)        {}
-func (blind) ExposurePutOff()        {}
+func (blind) PutOff(string)          {}

@@ -31,13 +31,16 @@ type leader struct {
 }
 
 // tally counts what an observer is told.
-type tally struct{ taken, dropped, putOff atomic.Int64 }
+type tally struct{ taken, dropped, exposuresPutOff, failoversPutOff atomic.Int64 }
 
 func (c *tally) HeartbeatTaken()      { c.taken.Add(1) }
 func (c *tally) HeartbeatDropped()    { c.dropped.Add(1) }
-func (c *tally) ExposurePutOff()      { c.putOff.Add(1) }
 func (*tally) Answered(time.Duration) {}
 func (*tally) Proposed(string)        {}
+
+func (c *tally) PutOff(kind string) {
+	map[string]*atomic.Int64{"exposure": &c.exposuresPutOff, "failover": &c.failoversPutOff}[kind].Add(1)
+}
 
 func newLeader(t *testing.T) *leader { return newLeaderWith(t, 0) }
 

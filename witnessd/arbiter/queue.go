@@ -67,6 +67,9 @@ func (t *Term) tellQueued() {
 			t.Logger.Warn("failovers wait for their turn: more pairs change than this node can follow at once",
 				"pairs", len(th.queue)+1, "waited", waited.Round(time.Millisecond))
 		}
+		if len(th.queue) >= th.free {
+			t.Observer.PutOff("failover")
+		}
 		untold := ps.untold() && !ps.forgotten
 		ps.postpone(t.now)
 		ps.queued = 0

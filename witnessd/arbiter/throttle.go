@@ -103,7 +103,7 @@ func (th *throttle) expose(ps *pairState) bool {
 // putOff says that a primary has to ask for its exposure again.
 func (t *Term) putOff() {
 	t.throttle.putOffUntil = t.now.Add(newsTime)
-	t.Observer.ExposurePutOff()
+	t.Observer.PutOff("exposure")
 	if t.throttle.warnedOfExposures.due(t.now) {
 		t.Logger.Warn("exposures wait for their turn: more mirrors are lost than this node can follow at once",
 			"under_way", t.throttle.exposing)

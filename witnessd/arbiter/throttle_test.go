@@ -302,7 +302,7 @@ func TestLeasesGoBeforeExposures(t *testing.T) {
 			if exposed != want {
 				t.Errorf("%d are exposed, want %d", exposed, want)
 			}
-			if putOff := int(c.putOff.Swap(0)); putOff != len(all)-want {
+			if putOff := int(c.exposuresPutOff.Swap(0)); putOff != len(all)-want {
 				t.Errorf("%d exposures were said to wait, want %d", putOff, len(all)-want)
 			}
 		}

@@ -26,12 +26,10 @@ type metrics struct {
 	pairs      *prometheus.GaugeVec
 	turned     *prometheus.CounterVec
 	putOff     *prometheus.CounterVec
-	respite    respite
 }
 
-func newMetrics(r respite) *metrics {
+func newMetrics() *metrics {
 	m := &metrics{
-		respite: r,
 		putOff: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_changes_put_off_total",
 			Help: "Times that a change had to wait because too many pairs changed at once, by kind (exposure, failover).",
@@ -84,11 +82,7 @@ func (m *metrics) Answered(after time.Duration)  { m.answers.Observe(after.Secon
 func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Seconds()) }
 func (m *metrics) TurnedAway(why string)         { m.turned.WithLabelValues(why).Inc() }
 func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
-
-func (m *metrics) PutOff(kind string) {
-	m.putOff.WithLabelValues(kind).Inc()
-	m.respite.ask()
-}
+func (m *metrics) PutOff(kind string)            { m.putOff.WithLabelValues(kind).Inc() }
 
 // register adds them, and what is read off the node, to the node's registry.
 func (m *metrics) register(n *Node) error {

@@ -108,8 +108,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err
 	}
-	n.respite = newRespite()
-	metrics := newMetrics(n.respite)
+	metrics := newMetrics()
 	if err := n.listen(&o, metrics); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
@@ -171,12 +170,13 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
 	}
 	n.opened.Store(n.store)
+	n.respite = newRespite()
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.committed.Store(int64(after))
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
-		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
+		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: observer{metrics, n.respite}, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile),
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {

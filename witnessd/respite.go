@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// respite puts the next collection of garbage off for a moment. A node with thousands of agents answers half as many
-// while it collects, and on busy processors for longer than a primary without a mirror can wait.
+// respite puts the next collection of garbage off for a moment. A node with thousands of agents answers slowly while
+// it collects, which on busy processors can take longer than a primary without a mirror can wait.
 type respite chan struct{}
 
 const (
@@ -30,6 +30,17 @@ func (r respite) ask() {
 	}
 }
 
+// observer counts what the arbiter tells, and asks for a respite while changes wait.
+type observer struct {
+	*metrics
+	respite respite
+}
+
+func (o observer) PutOff(kind string) {
+	o.metrics.PutOff(kind)
+	o.respite.ask()
+}
+
 // keep grants what is asked for, until ctx ends. With a crowd each change of leader has one too: all agents say
 // everything anew then, and their leases are half over.
 func (r respite) keep(ctx context.Context, leaderChanged func() <-chan struct{}, crowd func() bool) {
@@ -37,9 +48,10 @@ func (r respite) keep(ctx context.Context, leaderChanged func() <-chan struct{},
 	runtimemetrics.Read(gogc)
 	usual := int(gogc[0].Value.Uint64()) // negative: off
 	var over <-chan time.Time            // nil: there is no respite
-	for {
+	for elected := leaderChanged(); ; {
 		select {
-		case <-leaderChanged():
+		case <-elected:
+			elected = leaderChanged()
 			if crowd() {
 				r.ask()
 			}

@@ -45,8 +45,8 @@ func (w *Witness) enough() bool { return now().Before(w.content) && w.connected(
 // lateTime is after how long an answer shows that the witness has too much to do, or is far away.
 const lateTime = 300 * time.Millisecond
 
-// givesWay says whether it lasts longer, because answers are late: a node cannot tell who calls for a reserve from those
-// who have no session. That has an end, for they may always be.
+// givesWay says whether the call for a reserve waits longer because answers are late: a node cannot tell it from the
+// call of a host without a session. The wait has an end, for a distant witness is always late.
 func (w *Witness) givesWay() bool {
 	return w.slower > 0 && w.late && w.connected() && now().Before(w.content.Add(w.unhurried(leadTime)))
 }

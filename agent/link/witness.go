@@ -151,8 +151,9 @@ type Witness struct {
 	known      uint64      // the same when the last one was sent
 	slower     int         // see Answer.Slower: the more hosts there are, the higher it is
 	sent       uint64      // the newest given to Send
-	asked      time.Time   // when the oldest one without an answer was sent; zero: there is none
-	late       bool        // the last answer was
+	asked      time.Time   // when a heartbeat was sent whose answer is timed; zero: none is
+	timed      uint64      // that heartbeat
+	late       bool        // the last such answer took more than lateTime
 	leader     string      // the node that leads, as a node has said last; empty: none has
 	strayed    time.Time   // since when another one is preferred; zero: none is
 	missed     int         // heartbeats in a row without an answer
@@ -236,7 +237,7 @@ func (w *Witness) Send(h Heartbeat, everywhere bool) {
 		return
 	}
 	if w.asked.IsZero() {
-		w.asked = now()
+		w.asked, w.timed = now(), h.Sequence
 	}
 	b := newBeat(h) // one for all sessions: nobody changes it
 	if p := w.route(everywhere); p != nil {
@@ -272,7 +273,7 @@ func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
 	if first := sequence > w.answered; s.up() && (first || sequence == w.answered && s.node == w.leader) {
 		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node
 	}
-	if sequence > w.answered && !w.asked.IsZero() {
+	if sequence >= w.timed && !w.asked.IsZero() {
 		w.late, w.asked = now().Sub(w.asked) > lateTime, time.Time{}
 	}
 	w.answered = max(w.answered, sequence)

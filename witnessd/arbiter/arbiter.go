@@ -52,8 +52,8 @@ type Observer interface {
 	Answered(after time.Duration)
 	// Proposed is called for each proposal when its outcome is known: applied, refused, dropped or unknown.
 	Proposed(outcome string)
-	// PutOff is called for each change that has to wait for others: "exposure" each time that a primary has to ask again,
-	// "failover" each time that a new primary is told while more wait than there are slots.
+	// PutOff is called with "exposure" each time that a primary has to ask again, and with "failover" each time that a
+	// new primary is told after a long wait, or while more wait than there are free slots.
 	PutOff(kind string)
 }
 

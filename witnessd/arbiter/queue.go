@@ -63,14 +63,14 @@ func (t *Term) tellQueued() {
 			ps.passedOver, th.queue = true, append(th.queue, ps)
 			continue
 		}
-		if waited := t.now.Sub(ps.queued); waited > newsTime && th.warnedOfFailovers.due(t.now) {
+		waited, untold := t.now.Sub(ps.queued), ps.untold() && !ps.forgotten
+		if untold && (waited > newsTime || len(th.queue) >= th.free) {
+			t.Observer.PutOff("failover")
+		}
+		if waited > newsTime && th.warnedOfFailovers.due(t.now) {
 			t.Logger.Warn("failovers wait for their turn: more pairs change than this node can follow at once",
 				"pairs", len(th.queue)+1, "waited", waited.Round(time.Millisecond))
 		}
-		if len(th.queue) >= th.free {
-			t.Observer.PutOff("failover")
-		}
-		untold := ps.untold() && !ps.forgotten
 		ps.postpone(t.now)
 		ps.queued = 0
 		if untold {

@@ -34,7 +34,7 @@ func (th *throttle) open() bool { return th.free > 0 && len(th.queue) == 0 }
 type kind int
 
 const (
-	ordered   kind = iota // it has a slot, free or not: an operator has begun it, or tell has seen to the room
+	immediate kind = iota // it has a slot, free or not: an operator has begun it, or tell has seen to the room
 	slotless              // it neither waits nor has others wait
 	beginning             // it waits until the throttle is open
 	exposure              // it waits while too many others of its kind are under way
@@ -63,7 +63,7 @@ func kindOf(r *pair.Record, decision pair.Body) kind {
 			return exposure
 		}
 	}
-	return ordered
+	return immediate
 }
 
 // mayPropose says whether a decision may be proposed now, and gives it a slot if it needs one. Hosts go on speaking, so
@@ -80,19 +80,19 @@ func (t *Term) mayPropose(ps *pairState, decision pair.Body) bool {
 			return false
 		}
 	case exposure:
-		if !th.expose(ps) {
+		if !th.admitExposure(ps) {
 			t.putOff()
 			return false
 		}
-	case ordered:
+	case immediate:
 	}
 	th.take(ps)
 	return true
 }
 
-// expose admits twice as many exposures as there are slots, whatever else is under way: commits wait for them. When a
+// admitExposure admits twice as many as there are slots, whatever else is under way: commits wait for them. When a
 // site has taken the mirrors of thousands of primaries with it, more would make the answers too late for their leases.
-func (th *throttle) expose(ps *pairState) bool {
+func (th *throttle) admitExposure(ps *pairState) bool {
 	if !ps.exposing && th.exposing/2 < th.slots {
 		ps.exposing = true
 		th.exposing++

@@ -97,6 +97,9 @@ func TestFailoversAreDecidedAtOnceAndToldInTurn(t *testing.T) {
 		if got := told(all); len(got) < 2 {
 			t.Errorf("told then: %q", got)
 		}
+		if c.failoversPutOff.Load() == 0 {
+			t.Error("no failover is said to have waited")
+		}
 	})
 }
 

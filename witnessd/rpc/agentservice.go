@@ -97,7 +97,7 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 		a.late.answered(time.Duration(s.heard.Swap(0)), a.uptime())
 		message := &witnessv1.SessionResponse_Answer{Answer: s.told.next(s.agent.Host, answer)}
 		if !message.Answer.GetSame() {
-			s.patient.Store(false) // it may be a primary now
+			s.hears(message.Answer)
 		}
 		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 type lateness struct {
 	mean atomic.Int64 // of the last answers
 	last atomic.Int64 // uptime at the last one
+	held atomic.Int64 // how long the last host was at the turnstile, before all that
 	owed atomic.Int64 // uptime at the first heartbeat after it; 0: none has come
 }
 
@@ -39,7 +40,7 @@ func (l *lateness) answered(heard, now time.Duration) {
 	l.last.Store(int64(now))
 }
 
-func (l *lateness) now(now time.Duration) (late time.Duration) {
+func (l *lateness) by(now time.Duration) (late time.Duration) {
 	if owed := time.Duration(l.owed.Load()); owed != 0 && now-owed < stalledFor {
 		late = now - owed
 	}
@@ -51,7 +52,10 @@ func (l *lateness) now(now time.Duration) (late time.Duration) {
 
 // lateBy is how late a crowd is served; 0: in time. Few hosts never come as a crowd.
 func (s *Server) lateBy() time.Duration {
-	late := max(time.Duration(s.turnstile.jammed.Load()), s.late.now(s.uptime()))
+	late := s.late.by(s.uptime())
+	if s.turnstile.jammed.Load() {
+		late = max(late, lateAnswers, time.Duration(s.late.held.Load()))
+	}
 	if !s.Crowded() || late < lateAnswers {
 		return 0
 	}

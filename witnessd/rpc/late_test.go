@@ -28,15 +28,15 @@ func TestLateness(t *testing.T) {
 		{"late once more", 100, time.Second, true},
 	} {
 		answers(step.n, step.after)
-		if l.now(now) >= lateAnswers != step.late {
+		if l.by(now) >= lateAnswers != step.late {
 			t.Errorf("%s: late is %t", step.what, !step.late)
 		}
 	}
-	if l.now(now+time.Second) > 0 {
+	if l.by(now+time.Second) > 0 {
 		t.Error("late, though nobody has been answered for a second")
 	}
 	l.asked(now)
-	if l.now(now+time.Second) != time.Second || l.now(now+time.Minute) > 0 {
+	if l.by(now+time.Second) != time.Second || l.by(now+time.Minute) > 0 {
 		t.Error("an answer that does not come at all is to count as late after a second, and not for ever")
 	}
 }

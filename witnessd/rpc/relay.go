@@ -87,6 +87,14 @@ func (s *relayedSession) lineUp() {
 	}
 }
 
+// ring never waits.
+func ring(ready chan<- struct{}) {
+	select {
+	case ready <- struct{}{}:
+	default:
+	}
+}
+
 // take is all news.
 func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 	r.mu.Lock()

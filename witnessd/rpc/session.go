@@ -21,7 +21,7 @@ type session struct {
 	agent  arbiter.Agent
 
 	heard       atomic.Int64 // uptime at the oldest heartbeat for which an answer is owed; 0: none is
-	clientsWait atomic.Bool  // by its last heartbeat
+	clientsWait atomic.Bool  // by its last heartbeat, or its promotion since
 	patient     atomic.Bool  // that needed no lease, and it has had no news since
 
 	mu      sync.Mutex
@@ -55,14 +55,6 @@ func (s *session) post(add func(*mail)) {
 	}
 }
 
-// ring never waits.
-func ring(ready chan<- struct{}) {
-	select {
-	case ready <- struct{}{}:
-	default:
-	}
-}
-
 // take is all that waits. If that is nothing, wake is called once when there is something.
 func (s *session) take(wake func()) (m mail, some bool) {
 	s.mu.Lock()
@@ -72,6 +64,16 @@ func (s *session) take(wake func()) (m mail, some bool) {
 		s.wake = wake
 	}
 	return m, some
+}
+
+// hears takes note of an answer that says everything. A mirror may be a primary now, and waits for its first lease.
+func (s *session) hears(m *witnessv1.Answer) {
+	leased := func(p *witnessv1.PairAnswer) bool {
+		return p.GetPrimary() == string(s.agent.Host) && p.GetRight() == witnessv1.Right_RIGHT_LEASED
+	}
+	if s.patient.Swap(false) && slices.ContainsFunc(m.GetPairs(), leased) {
+		s.clientsWait.Store(true)
+	}
 }
 
 // answer drops what finds no room: an agent that does not read will ask again when it does.
@@ -144,13 +146,13 @@ func (a *sessions) rank(host string) rank {
 	defer a.mu.Unlock()
 	switch s := a.newest[host]; {
 	case s == nil:
-		return rankLeased
+		return rankVouched
 	case s.patient.Load():
 		return rankPatient
 	case s.clientsWait.Load():
-		return rankAlone
+		return rankClientsWait
 	}
-	return rankLeased
+	return rankVouched
 }
 
 // stop ends all sessions, and refuses new ones.

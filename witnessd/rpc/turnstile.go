@@ -11,7 +11,7 @@ import (
 // lease, and the leader steps down. Here heartbeats wait asleep instead, and those who need a lease go first.
 type turnstile struct {
 	left     atomic.Int64 // how many more may pass before it turns
-	jammed   atomic.Int64 // for how long its lines have not been empty
+	jammed   atomic.Bool  // its lines have not been empty for so long that answers are late
 	lines    [ranks]chan struct{}
 	stopping <-chan struct{}
 }
@@ -20,9 +20,9 @@ type turnstile struct {
 type rank int
 
 const (
-	rankAlone   rank = iota // its clients depend on the answer, see clientsWait
-	rankLeased              // it needs a lease, and its mirror vouches for it meanwhile
-	rankPatient             // it needs none
+	rankClientsWait rank = iota // its clients depend on the answer, see clientsWait
+	rankVouched                 // it needs a lease, and its mirror vouches for it meanwhile
+	rankPatient                 // it needs none
 	ranks
 )
 
@@ -61,8 +61,8 @@ func (t *turnstile) turn(uptime func() time.Duration) {
 	var waited time.Duration // since the lines were empty
 	for most := passAtOnce; ; {
 		select {
-		case <-t.lines[rankAlone]:
-		case <-t.lines[rankLeased]:
+		case <-t.lines[rankClientsWait]:
+		case <-t.lines[rankVouched]:
 		case <-t.lines[rankPatient]:
 		case <-t.stopping:
 			return
@@ -74,7 +74,7 @@ func (t *turnstile) turn(uptime func() time.Duration) {
 		if waited += took; t.admit(most) {
 			waited = 0
 		}
-		t.jammed.Store(int64(waited))
+		t.jammed.Store(waited >= lateAnswers)
 	}
 }
 
@@ -83,10 +83,10 @@ func nextTurn(passed int, took time.Duration) int {
 	return int(max(passAtLeast, min(passAtOnce, time.Duration(passed)*turnTime/(took+1))))
 }
 
-// admit lets so many pass, first those who are in line, and says whether that was all of them. Every line has some places
-// for sure: a host's rank is by what it said last, and it may be about to say that it has lost its partner.
+// admit lets so many pass, first those who are in line, and says whether that was all of them. Every line has some
+// places for sure: a host's rank is by what it said last, and it may be about to say that it has lost its partner.
 func (t *turnstile) admit(most int) (all bool) {
-	most -= letPass(t.lines[rankPatient], most/8) + letPass(t.lines[rankLeased], most*3/8)
+	most -= letPass(t.lines[rankPatient], most/8) + letPass(t.lines[rankVouched], most*3/8)
 	for _, line := range t.lines {
 		most -= letPass(line, most)
 	}
@@ -109,6 +109,8 @@ func letPass(line <-chan struct{}, most int) int {
 // sent is called when a host has sent something. Few hosts fill no queue.
 func (s *Server) sent(host string) {
 	if s.Crowded() {
+		came := s.uptime()
 		s.turnstile.pass(func() rank { return s.sessions.rank(host) })
+		s.late.held.Store(int64(s.uptime() - came))
 	}
 }

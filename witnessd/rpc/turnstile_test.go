@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 )
@@ -29,7 +30,7 @@ func TestTurnstile(t *testing.T) {
 				}
 			}
 		}
-		for _, r := range []rank{rankPatient, rankLeased, rankAlone} {
+		for _, r := range []rank{rankPatient, rankVouched, rankClientsWait} {
 			for range hosts {
 				work.Go(func() { s.pass(func() rank { return r }); through[r].Add(1) })
 			}
@@ -39,7 +40,7 @@ func TestTurnstile(t *testing.T) {
 		if s.admit(80) {
 			t.Error("the lines are said to be empty")
 		}
-		passed("after one turn", [ranks]int64{rankAlone: 40, rankLeased: 30, rankPatient: passAtOnce + 10})
+		passed("after one turn", [ranks]int64{rankClientsWait: 40, rankVouched: 30, rankPatient: passAtOnce + 10})
 		work.Go(func() { s.turn(func() time.Duration { return 0 }) })
 		passed("in the end", [ranks]int64{hosts, hosts, hosts})
 		close(stopping)
@@ -79,12 +80,25 @@ func TestNewestSessionGivesTheRank(t *testing.T) {
 	dead, _ := all.admit(arbiter.Agent{Host: "a"})
 	dead.patient.Store(true)
 	live, _ := all.admit(arbiter.Agent{Host: "a"})
-	is("beside an older session", rankLeased)
+	is("beside an older session", rankVouched)
 	live.clientsWait.Store(true)
-	is("without its mirror", rankAlone)
+	is("without its mirror", rankClientsWait)
 	live.patient.Store(true)
 	all.dismiss(dead)
 	is("after the end of the older session", rankPatient)
 	all.dismiss(live)
-	is("without a session", rankLeased)
+	is("without a session", rankVouched)
+}
+
+// TestNewPrimaryGoesFirst: from the answer that promotes it, and not only when it has been heard as a primary.
+func TestNewPrimaryGoesFirst(t *testing.T) {
+	for primary, want := range map[string]rank{"a": rankClientsWait, "b": rankVouched} {
+		all := newSessions()
+		s, _ := all.admit(arbiter.Agent{Host: "a"})
+		s.patient.Store(true)
+		s.hears(&witnessv1.Answer{Pairs: []*witnessv1.PairAnswer{{Primary: primary, Right: witnessv1.Right_RIGHT_LEASED}}})
+		if got := all.rank("a"); got != want {
+			t.Errorf("a hears that %s is the primary: rank %d, want %d", primary, got, want)
+		}
+	}
 }

@@ -46,7 +46,7 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 	return n, c.begin()
 }
 
-// catchUp is from how long a wait on, and for how long after it, the next read is not held up.
+// After a wait that is longer than catchUp, one read within catchUp is not held up.
 const catchUp = 100 * time.Millisecond
 
 // hold has a host wait with what it has sent. What has come in the meantime goes along: the answer to an old heartbeat

@@ -35,8 +35,8 @@ func (c *silenceConn) begin() error {
 	return nil
 }
 
-// The later those who are in are served, the longer a turn lasts; a handshake takes two. It has an end all the same: among
-// those who wait may be a person who looks why.
+// The later those who are in are served, the longer a turn lasts; a handshake takes two. It has an end all the same:
+// among those who wait may be a person who looks why.
 const (
 	lateShare    = 12
 	longestPause = 150 * time.Millisecond

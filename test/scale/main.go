@@ -100,6 +100,9 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 		}
 		steps = slices.DeleteFunc(steps, func(s step) bool { return s.name == name })
 	}
+	if b.raftProfile != "local" && b.raftProfile != "wide" {
+		return fmt.Errorf("-raft-profile: there is no profile %q; there are local and wide", b.raftProfile)
+	}
 	var err error
 	options := fleet.Options{Engine: "demo", Programs: b.programs, RaftProfile: b.raftProfile, Log: os.Stdout}
 	if b.fleet, err = fleet.Start(ctx, options); err != nil {
@@ -178,8 +181,11 @@ func (b *bench) create(ctx context.Context, pairs int) error {
 	for range atOnce {
 		err = errors.Join(err, <-failed)
 	}
+	if err != nil {
+		return fmt.Errorf("create the pairs: %w", err)
+	}
 	fmt.Printf("%d pairs created in %.1f s\n", (pairs-first/2)*b.instances, time.Since(begun).Seconds())
-	return err
+	return nil
 }
 
 // createPair tries again while there is no leader yet.

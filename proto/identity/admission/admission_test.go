@@ -21,6 +21,7 @@ type porch struct {
 	house identitytest.House
 	l     *admission.Listener
 
+	late   atomic.Int64
 	sent   atomic.Int64
 	mu     sync.Mutex
 	turned []string
@@ -39,6 +40,7 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
 	p := &porch{T: t, house: identitytest.New(t, "house")}
 	p.l = admission.Listen(l, admission.Options{
 		Identity: p.house.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
+		Late: func() time.Duration { return time.Duration(p.late.Load()) },
 		Turned: func(why string) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
@@ -129,6 +131,19 @@ func TestHandshakes(t *testing.T) {
 	begun := time.Now()
 	if err := p.l.Close(); err != nil || time.Since(begun) > time.Second {
 		t.Errorf("closed after %v: %v", time.Since(begun), err)
+	}
+}
+
+// TestBusy: where those who are in need the machine, newcomers come in all the same, one after the other.
+func TestBusy(t *testing.T) {
+	p := newPorchFor(t, 10, 10*time.Second)
+	p.late.Store(int64(150 * time.Millisecond))
+	begun := time.Now()
+	for range 4 {
+		p.come(p.house.Keeper(identity.Host, "db1"))
+	}
+	if took := time.Since(begun); took < 90*time.Millisecond {
+		t.Errorf("four came in %v", took)
 	}
 }
 

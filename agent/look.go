@@ -132,6 +132,9 @@ func (i *instance) observe(ctx context.Context, clock func() hold.Instant) (hold
 	if err != nil {
 		return hold.Look{}, err
 	}
+	if len(st.Warnings) > 0 {
+		st.Warning = strings.TrimSuffix(engine.JoinWarnings(st.Warnings)+"; "+st.Warning, "; ")
+	}
 	certificate := i.own.Warning()
 	for _, text := range []string{i.reach.warning(), certificate} {
 		if text != "" {

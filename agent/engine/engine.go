@@ -88,7 +88,8 @@ type State struct {
 	// Writable says of a mirror that a client who reached it could write all the same: it is a former primary that is only
 	// becoming a mirror, or its databases have changed roles and the witness has not spoken yet.
 	Writable bool
-	// Promotable says that Promote is expected to succeed; if not, NotPromotable says why.
+	// Promotable says that an attempt to promote is safe; if not, NotPromotable says why. Whether the attempt is expected
+	// to succeed is a different question: a check that fails is a warning with NotReady set, and forbids nothing.
 	Promotable bool
 	// Stalled is for how long the instance, although it answers, has brought nothing to an end: on a primary a
 	// commit of its own (the mirror's part left out), on any instance the greeting of a new client. It counts only

@@ -193,7 +193,10 @@ type Look struct {
 type Shown struct {
 	NotPromotable string // why it cannot be promoted
 	Step          string // what a long operation is doing right now ("clone 45 % 120 MB/s")
-	// Warning is what an operator should mend although the instance does its part, several joined by "; ".
+	// Warnings are what an operator should fix, failed readiness checks included.
+	Warnings []Warning
+	// Warning is the texts of Warnings, joined by "; ". The agent fills it in, and OnlyKept too. What an engine puts here
+	// itself becomes one more entry of Warnings.
 	Warning     string
 	CertWarning bool          // Warning is about the host's certificate too
 	OnlyKept    bool          // Warning is only about what earlier rejoins have kept aside: nothing is wrong here

@@ -192,7 +192,7 @@ var table = []row{
 		packages: "agent/engine/...",
 		ours: []string{
 			"agent/engine", "agent/engine/owner", "agent/engine/process", "agent/engine/copies", "agent/engine/turn", "agent/engine/unit",
-			"agent/dial", "agent/clock", "agent/disk",
+			"agent/dial", "agent/clock", "agent/disk", "agent/internal/emergency",
 		},
 		libs: []string{anyLib},
 		why:  "an engine brings the library of its database; it obeys, and knows no other engine",
@@ -221,8 +221,12 @@ var table = []row{
 		why:  "an engine speaks of SQL Server in the words of its parent, and knows no other engine",
 	},
 	{
-		packages: "agent/engine/owner", ours: []string{"agent/dial"}, libs: []string{goTeam},
+		packages: "agent/engine/owner", ours: []string{"agent/dial", "agent/disk"}, libs: []string{goTeam},
 		why: "whom a database belongs to is the operating system's affair, whatever the database",
+	},
+	{
+		packages: "agent/internal/emergency", ours: []string{"agent/engine", "agent/clock"},
+		why: "it ties each step of an emergency path to its check; it knows no database",
 	},
 	{
 		packages: "agent/engine/process", ours: []string{"agent/engine"}, libs: []string{goTeam},

@@ -1,0 +1,79 @@
+package emergency
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+const (
+	// checkInterval is the time from the start of one round of checks to the start of the next.
+	checkInterval = 2 * time.Second
+	// maxResultAge is how long a round's result counts, from the round's start. It leaves a second for the next poll and
+	// heartbeat, so that the witness learns of a problem within five seconds.
+	maxResultAge = 4 * time.Second
+	// roundTimeout ends a round that hangs, so that a new one can start.
+	roundTimeout = 10 * time.Second
+)
+
+// Monitor runs readiness checks in the background and keeps their latest result. A result that is missing or stale
+// counts as not ready. The zero value is ready to use.
+type Monitor struct {
+	mu      sync.Mutex
+	subject string
+	since   time.Time // when the subject was first seen
+	running bool
+	started time.Time // of the round whose result is kept; zero: there is none for this subject
+	result  []engine.Warning
+}
+
+// Round is one round of checks, usually the Check of each plan that the instance's role may need.
+type Round func(ctx context.Context) []engine.Warning
+
+// Warnings returns the latest result without waiting, and starts the next round if one is due. Call it with every poll.
+//
+// subject identifies what is checked, such as the server's run and its role: a result for another subject is
+// discarded. spawn runs a function on a new goroutine, or returns false if the engine is closed. The round's context
+// keeps the values of ctx, but not its deadline.
+func (m *Monitor) Warnings(ctx context.Context, subject string, spawn func(func()) bool, round Round) []engine.Warning {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := clock.Wall()
+	if subject != m.subject || m.since.IsZero() {
+		m.subject, m.since, m.started, m.result = subject, now, time.Time{}, nil
+	}
+	if !m.running && now.Sub(m.started) >= checkInterval {
+		m.running = spawn(func() { m.run(context.WithoutCancel(ctx), subject, now, round) })
+	}
+	switch age := now.Sub(m.started); {
+	case m.started.IsZero() && now.Sub(m.since) <= maxResultAge:
+		return []engine.Warning{{
+			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
+			Text: "the first readiness checks are still running",
+		}}
+	case age > maxResultAge:
+		return append(slices.Clone(m.result), engine.Warning{
+			Code: "checks_stale", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text:   fmt.Sprintf("the readiness checks have not finished for more than %v", maxResultAge),
+			Remedy: "check whether the database or its disks hang",
+		})
+	}
+	return slices.Clone(m.result)
+}
+
+func (m *Monitor) run(ctx context.Context, subject string, started time.Time, round Round) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	result := round(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.running = false
+	if subject == m.subject && !started.Before(m.since) {
+		m.started, m.result = started, result
+	}
+}

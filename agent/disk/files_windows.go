@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/windows"
@@ -60,4 +61,9 @@ func SyncDir(string) error { return nil }
 func tryLock(f *os.File) error {
 	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{})
+}
+
+// exchange renames from to to, durably: Windows cannot swap two names.
+func exchange(dir *os.File, from, to string) error {
+	return rename(filepath.Join(dir.Name(), from), filepath.Join(dir.Name(), to))
 }

@@ -44,7 +44,7 @@ func TestRemoteApply(t *testing.T) {
 		} else {
 			// For a moment any mirror is behind, and that is worth no warning.
 			s := a.until(who.name+": the mirror confirms nothing, and somebody is told", func(s engine.State) bool {
-				return behind(s) && s.Warning != ""
+				return behind(s) && warningText(s) != ""
 			})
 			if !s.Mirror.Attached {
 				t.Errorf("%s: %+v", who.name, s)

@@ -130,7 +130,7 @@ func TestOnlyCopy(t *testing.T) {
 			named := func(want bool) {
 				t.Helper()
 				eventually(t, "the warning", func() error {
-					if w := a.see().Warning; strings.Contains(w, first[0]) != want {
+					if w := warningText(a.see()); strings.Contains(w, first[0]) != want {
 						return errors.New(w)
 					}
 					return nil

@@ -42,7 +42,7 @@ func (h *host) differences(partner *host) ([]string, error) {
 	h.Compare(engine.Partner{Pair: "sales", Self: h.name, Host: partner.name, Description: partner.Description()})
 	partner.Compare(engine.Partner{Pair: "sales", Self: partner.name, Host: h.name, Description: h.Description()})
 	state, err := h.Observe(within(h.t, ample))
-	_, text, found := strings.Cut("; "+state.Warning, "; differs from ")
+	_, text, found := strings.Cut("; "+warningText(state), "; differs from ")
 	if !found {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func TestCrowd(t *testing.T) {
 				}
 			}
 			well()
-			a.until("says so", func(s engine.State) bool { return strings.Contains(s.Warning, "are refused") })
+			a.until("says so", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
 
 			a.crash()
 			a.serve(b)

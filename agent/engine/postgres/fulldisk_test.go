@@ -64,7 +64,7 @@ func TestDataDiskFull(t *testing.T) {
 		t.Fatalf("an insert on a full disk: %v", err)
 	}
 	a.until("says so", func(s engine.State) bool {
-		return strings.Contains(s.Warning, "data's disk") && strings.Contains(s.Warning, "100 % full")
+		return strings.Contains(warningText(s), "data's disk") && strings.Contains(warningText(s), "100 % full")
 	})
 	run := a.see().Run
 	got := a.watched(3*time.Second, func(s engine.State) bool { return s.Role != engine.RolePrimary })
@@ -74,7 +74,7 @@ func TestDataDiskFull(t *testing.T) {
 	a.until("does not hang", func(s engine.State) bool { return s.Stalled == 0 })
 	free()
 	c.must("insert into t values (1)")
-	a.until("is content", func(s engine.State) bool { return s.Warning == "" })
+	a.until("is content", func(s engine.State) bool { return warningText(s) == "" })
 }
 
 // TestLogDiskFull: a server that cannot write its log ends, which is told at once. It can be stopped for good on the

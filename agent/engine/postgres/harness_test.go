@@ -397,3 +397,8 @@ func number(t *testing.T, s string) int {
 	check(t, err)
 	return n
 }
+
+// warningText is all of a state's warnings in one line.
+func warningText(s engine.State) string {
+	return strings.Trim(s.Warning+"; "+engine.JoinWarnings(s.Warnings), "; ")
+}

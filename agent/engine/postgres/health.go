@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -102,9 +101,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *run, state *engine.State) 
 	alone := state.Commits == engine.CommitsHeld && !state.Mirror.Attached
 	found := e.checkHealth(ctx, r, flushed, alone)
 	state.Stalled = found.stalled
-	others, past := e.warnings(ctx, r)
-	both := slices.DeleteFunc([]string{found.warning, others}, func(s string) bool { return s == "" })
-	state.Warning, state.OnlyKept = strings.Join(both, "; "), past && found.warning == ""
+	state.Warning, state.Warnings = found.warning, e.warnings(ctx, r)
 }
 
 // warning says what is wrong now. Its caller holds mu.

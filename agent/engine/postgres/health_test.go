@@ -38,7 +38,7 @@ func TestHungDisk(t *testing.T) {
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
 	a.watched(3*time.Second, func(engine.State) bool { return false })
-	a.until("a well disk", func(st engine.State) bool { return st.Stalled == 0 && st.Warning == "" })
+	a.until("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	began := time.Now().Add(-engine.StallShown) // What was tried then may take part in it.
 	mend := s.do("hang")
 	got := a.watched(ample, func(st engine.State) bool {
@@ -47,14 +47,14 @@ func TestHungDisk(t *testing.T) {
 		}
 		return st.Stalled > 2*time.Second
 	})
-	if got.Stalled <= 2*time.Second || !strings.Contains(got.Warning, "has taken no commit") {
-		t.Fatalf("a hung disk: stalled %v, %q", got.Stalled, got.Warning)
+	if got.Stalled <= 2*time.Second || !strings.Contains(warningText(got), "has taken no commit") {
+		t.Fatalf("a hung disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
 	t.Logf("2 s of a stall were seen after %v", time.Since(began))
 	mend()
-	got = a.watched(ample, func(st engine.State) bool { return st.Stalled == 0 && st.Warning == "" })
-	if got.Stalled != 0 || got.Warning != "" {
-		t.Fatalf("a mended disk: stalled %v, %q", got.Stalled, got.Warning)
+	got = a.watched(ample, func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
+	if got.Stalled != 0 || warningText(got) != "" {
+		t.Fatalf("a mended disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
 	fenceHung(t, s, a)
 }
@@ -89,7 +89,7 @@ func TestDeafPostmaster(t *testing.T) {
 	a.watched(time.Second, func(engine.State) bool { return false })
 	mend := s.do("deaf")
 	a.until("deaf", func(st engine.State) bool {
-		return st.Stalled > 2*time.Second && strings.Contains(st.Warning, "no new client")
+		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "no new client")
 	})
 	mend()
 	a.until("hears again", func(st engine.State) bool { return st.Stalled == 0 })
@@ -147,14 +147,14 @@ func TestKnockRefused(t *testing.T) {
 	check(t, err)
 	socket := filepath.Join(file.socketDir, ".s.PGSQL."+strconv.Itoa(int(file.port)))
 	check(t, os.Rename(socket, socket+".away"))
-	got := a.watched(ample, func(st engine.State) bool { return st.Warning != "" })
-	if !strings.Contains(got.Warning, "a new client gets no answer") {
-		t.Errorf("without its socket: %q", got.Warning)
+	got := a.watched(ample, func(st engine.State) bool { return warningText(st) != "" })
+	if !strings.Contains(warningText(got), "a new client gets no answer") {
+		t.Errorf("without its socket: %q", warningText(got))
 	}
 	check(t, os.Rename(socket+".away", socket))
-	got = a.watched(ample, func(st engine.State) bool { return st.Warning == "" })
-	if got.Warning != "" {
-		t.Errorf("with it again: %q", got.Warning)
+	got = a.watched(ample, func(st engine.State) bool { return warningText(st) == "" })
+	if warningText(got) != "" {
+		t.Errorf("with it again: %q", warningText(got))
 	}
 }
 

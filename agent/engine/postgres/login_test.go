@@ -138,8 +138,8 @@ func TestRefusedAgentActs(t *testing.T) {
 	a.until("warns", func(s engine.State) bool {
 		// The line is named over a connection that was there before, which may be gone where the machine is busy.
 		r, _ := a.server()
-		return strings.Contains(s.Warning, "first line of pg_hba.conf") &&
-			(strings.Contains(s.Warning, "asks for reject") || !a.noticing.open(r))
+		return strings.Contains(warningText(s), "first line of pg_hba.conf") &&
+			(strings.Contains(warningText(s), "asks for reject") || !a.noticing.open(r))
 	})
 	check(t, a.Engine.Close())
 	a.open()

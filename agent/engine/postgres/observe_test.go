@@ -43,7 +43,7 @@ func TestRefusedLook(t *testing.T) {
 	}
 	for h, role := range map[*host]engine.Role{a: engine.RolePrimary, b: engine.RoleMirror} {
 		s := h.until("is refused", func(s engine.State) bool { return s.Refused != "" })
-		if !s.Running || s.Run == "" || s.Role != role || s.Promotable || !strings.Contains(s.Warning, "pg_hba.conf") {
+		if !s.Running || s.Run == "" || s.Role != role || s.Promotable || !strings.Contains(warningText(s), "pg_hba.conf") {
 			t.Errorf("%s: %+v", h.name, s)
 		}
 	}

@@ -60,7 +60,7 @@ func TestSecondReceiver(t *testing.T) {
 		t.Errorf("held: %v", err)
 	}
 	a.until("warned", func(s engine.State) bool {
-		return strings.Contains(s.Warning, "without its slot") && strings.Contains(s.Warning, "127.0.0.1")
+		return strings.Contains(warningText(s), "without its slot") && strings.Contains(warningText(s), "127.0.0.1")
 	})
 	check(t, a.ReleaseCommits(within(t, ample)))
 	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errStranger) {

@@ -128,7 +128,7 @@ func TestRewind(t *testing.T) {
 		t.Errorf("kept log: %v, %v", wal, err)
 	}
 	eventually(t, "the warning", func() error {
-		if w := a.see().Warning; !strings.Contains(w, "that b does not have were discarded") {
+		if w := warningText(a.see()); !strings.Contains(w, "that b does not have were discarded") {
 			return errors.New(w)
 		}
 		return nil

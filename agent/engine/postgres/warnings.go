@@ -4,9 +4,11 @@ package postgres
 
 import (
 	"context"
-	"strings"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 const (
@@ -19,52 +21,52 @@ const (
 // asker runs one statement at the server that is looked at.
 type asker func(ctx context.Context, sql string, args ...string) ([]values, error)
 
-// warningSource is one thing that an operator should mend although the instance does its part: a sentence, or
-// "". It may be slow and it may fail; what cannot be found out is no warning.
-type warningSource func(ctx context.Context, r *run, ask asker) string
+// warningSource returns what an operator should fix although the instance works. It may be slow.
+type warningSource func(ctx context.Context, r *run, ask asker) []engine.Warning
 
-// warningSources are asked one after the other, in the order in which they are shown.
-func (e *Engine) warningSources() []warningSource {
-	return []warningSource{
-		e.strangerWarning,
-		e.durabilityWarning,
-		e.readOnlyWarning,
-		e.pauseWarning,
-		e.diskWarning,
-		e.crowdWarning,
-		e.slotWarning,
-		e.discardedWarning,
-		e.adoptionWarning,
-		e.logicalWarning,
-		e.differencesWarning,
-		e.archiveWarning,
-		e.takenWarning,
+// sentence adapts a source that returns one sentence, or "".
+func sentence(code string, severity engine.Severity, source func(context.Context, *run, asker) string) warningSource {
+	return func(ctx context.Context, r *run, ask asker) []engine.Warning {
+		if text := source(ctx, r, ask); text != "" {
+			return []engine.Warning{{Code: code, Severity: severity, Text: text}}
+		}
+		return nil
 	}
+}
+
+// warningSources are asked one after the other.
+func (e *Engine) warningSources() []warningSource {
+	return append([]warningSource{
+		sentence("duplicate_receiver", engine.SeverityWarning, e.strangerWarning),
+		sentence("read_only_default", engine.SeverityWarning, e.readOnlyWarning),
+		sentence("replay_paused", engine.SeverityWarning, e.pauseWarning),
+		sentence("disk_filling", engine.SeverityWarning, e.diskWarning),
+		sentence("connections_exhausted", engine.SeverityWarning, e.crowdWarning),
+	}, e.hostWarningSources()...)
 }
 
 // kept are the warnings of the last round of questions.
 type kept struct {
 	mu      sync.Mutex
 	run     string
-	text    string
-	past    bool // it is only about what earlier rejoins have kept
+	list    []engine.Warning
 	asked   time.Time
 	running bool // a round is under way
 }
 
-// warnings is what an operator should mend about run r, several joined by "; ". It never waits: it returns
+// warnings is what an operator should mend about run r. It never waits: it returns
 // what the last round of questions found, and begins another one in the background when that is old.
-func (e *Engine) warnings(ctx context.Context, r *run) (text string, past bool) {
+func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 	k := &e.warned
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.run != r.ID {
-		k.run, k.text, k.past, k.asked = r.ID, "", false, time.Time{}
+		k.run, k.list, k.asked = r.ID, nil, time.Time{}
 	}
 	if !k.running && now().Sub(k.asked) >= warningsEvery && e.background(func() { e.askWarnings(ctx, r) }) {
 		k.running = true
 	}
-	return k.text, k.past
+	return slices.Clone(k.list)
 }
 
 // askWarnings asks every source. It runs on a goroutine of its own, and outlives the look that began it.
@@ -74,18 +76,15 @@ func (e *Engine) askWarnings(ctx context.Context, r *run) {
 	ask := func(ctx context.Context, sql string, args ...string) ([]values, error) {
 		return e.noticing.query(ctx, r, sql, args...)
 	}
-	var all []string
+	var all []engine.Warning
 	for _, source := range e.warningSources() {
-		if text := source(ctx, r, ask); text != "" {
-			all = append(all, text)
-		}
+		all = append(all, source(ctx, r, ask)...)
 	}
-	past := len(all) == 1 && all[0] == e.discardedWarning(ctx, r, ask)
 	k := &e.warned
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.running, k.asked = false, now()
 	if k.run == r.ID {
-		k.text, k.past = strings.Join(all, "; "), past
+		k.list = all
 	}
 }

@@ -419,7 +419,7 @@ func TestTraps(t *testing.T) {
 	if len(traps) != 3 {
 		t.Errorf("%d traps:\n%s", len(traps), all)
 	}
-	got := a.until("warned", func(s engine.State) bool { return strings.Contains(s.Warning, "database shop") })
+	got := a.until("warned", func(s engine.State) bool { return strings.Contains(warningText(s), "database shop") })
 	if got.Commits != engine.CommitsHeld {
 		t.Errorf("%+v", got)
 	}

@@ -26,6 +26,8 @@ type comparison struct {
 	mu      sync.Mutex
 	own     []byte // as the partner gets it
 	partner engine.Partner
+	// verifier is the replication role's password hash. It never leaves this host.
+	verifier string
 
 	// Of the one round of questions that runs at a time.
 	run       string

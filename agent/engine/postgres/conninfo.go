@@ -86,7 +86,11 @@ func (e *Engine) receiverConninfo(ctx context.Context, address, receiver string)
 func (e *Engine) dialPartner(
 	ctx context.Context, address, database string, replication bool,
 ) (*pgconn.PgConn, error) {
-	return e.dialPartnerWith(ctx, address, database, replication, "")
+	conn, err := e.dialPartnerWith(ctx, address, database, replication, "")
+	if hasCode(err, codeNoPassword) {
+		return e.dialWithVerified(ctx, address, database, replication, err)
+	}
+	return conn, err
 }
 
 // dialPartnerWith is dialPartner with a password instead of the password file's, unless it is empty.

@@ -11,9 +11,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/owner"
@@ -24,17 +26,63 @@ import (
 
 var _ engine.Keyholder = (*Engine)(nil)
 
-// Password is the replication role's in this host's password file, as this host would log in at the partner. The file
-// may have those of other pairs' servers too, and they are not the partner's business.
+// Password returns the replication role's password for the partner's agent. The password file may also hold those of
+// other pairs, which the partner must not get, and may list this pair's only under a former partner's address. So the
+// role's hash in this instance picks the entry.
 func (e *Engine) Password(partner string) string {
-	return e.passwordIn(func(host, port string) bool {
-		at := placeOf(partner)
-		return (host == "*" || host == at[0]) && (port == "*" || port == at[1])
-	})
+	if password := e.verifiedPassword(); password != "" {
+		return password
+	}
+	at, entries := placeOf(partner), e.passwordEntries()
+	// An entry for any host may be another pair's, unless the hash is unknown and the file has no other password.
+	anyHost := e.passwordVerifier() == "" &&
+		!slices.ContainsFunc(entries, func(p passwordEntry) bool { return p.password != entries[0].password })
+	for _, p := range entries {
+		if (p.host == "*" && anyHost || p.host != "*" && p.host == at[0]) && (p.port == "*" || p.port == at[1]) {
+			return p.password
+		}
+	}
+	return ""
+}
+
+// verifiedPassword returns the entry of the password file that this instance accepts for the role, or "".
+func (e *Engine) verifiedPassword() string {
+	verifier := e.passwordVerifier()
+	for _, p := range e.passwordEntries() {
+		if verifies(verifier, e.cfg.ReplicationUser, p.password) {
+			return p.password
+		}
+	}
+	return ""
 }
 
 // anyPassword is one that the replication role has at any server.
-func (e *Engine) anyPassword() string { return e.passwordIn(func(_, _ string) bool { return true }) }
+func (e *Engine) anyPassword() string {
+	if entries := e.passwordEntries(); len(entries) > 0 {
+		return entries[0].password
+	}
+	return ""
+}
+
+// dialWithVerified retries a refused login with this instance's own password, because a new partner has no entry in
+// the password file yet. It stores the entry if the login works: libpq programs read only the file.
+func (e *Engine) dialWithVerified(
+	ctx context.Context, address, database string, replication bool, refused error,
+) (*pgconn.PgConn, error) {
+	password := e.verifiedPassword()
+	if password == "" {
+		return nil, refused
+	}
+	conn, err := e.dialPartnerWith(ctx, address, database, replication, password)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.keepPassword(address, password); err != nil {
+		closeConn(ctx, conn)
+		return nil, errors.Join(refused, err)
+	}
+	return conn, nil
+}
 
 // placeOf is host and port of an address, as a password file has them; of none it is any.
 func placeOf(address string) [2]string {
@@ -82,6 +130,15 @@ func passwordEscapes() *strings.Replacer { return strings.NewReplacer(`\`, `\\`,
 // its own. Only the instance's owner may read the file.
 func (e *Engine) keepPassword(address, password string) error {
 	name, role := e.cfg.ReplicationPassfile, e.cfg.ReplicationUser
+	// Probes, rejoins and other instances may update the file at the same time.
+	dir, err := os.Open(filepath.Dir(name))
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	defer dir.Close()
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
+		return fmt.Errorf("lock the directory of %s: %w", name, err)
+	}
 	have, err := os.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -108,19 +165,22 @@ func (e *Engine) keepPassword(address, password string) error {
 	return nil
 }
 
-// passwordIn finds the replication role's password in the password file, at a server that fits; "" if it has none.
-func (e *Engine) passwordIn(fits func(host, port string) bool) string {
-	role := e.cfg.ReplicationUser
+// passwordEntry is a line of the password file that applies to the replication role.
+type passwordEntry struct{ host, port, password string }
+
+// passwordEntries returns the replication role's entries in file order; none if the file cannot be read.
+func (e *Engine) passwordEntries() []passwordEntry {
 	text, err := os.ReadFile(e.cfg.ReplicationPassfile)
 	if err != nil {
-		return ""
+		return nil
 	}
+	var entries []passwordEntry
 	for line := range strings.Lines(string(text)) {
-		if f := passwordFields(line); len(f) == 5 && (f[3] == role || f[3] == "*") && fits(f[0], f[1]) {
-			return f[4]
+		if f := passwordFields(line); len(f) == 5 && (f[3] == e.cfg.ReplicationUser || f[3] == "*") {
+			entries = append(entries, passwordEntry{host: f[0], port: f[1], password: f[4]})
 		}
 	}
-	return ""
+	return entries
 }
 
 // passwordFields splits a line of a password file: host, port, database, role, password. A colon or a backslash in one

@@ -67,6 +67,34 @@ func TestPasswordTold(t *testing.T) {
 	if state := b.see(); state.Role != engine.RoleMirror {
 		t.Errorf("%+v", state)
 	}
+
+	// a is lost for good. b has the password under a's address only, and another pair's for any address.
+	a.crash()
+	c := newHost(t, newBase(t), "c", func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
+	check(t, b.Engine.Close())
+	b.open()
+	if told := b.Password(c.Address()); told != "" {
+		t.Errorf("before the hash is known, the new mirror is told %q", told)
+	}
+	b.serve(c)
+	b.until("the password is known", func(engine.State) bool { return b.Password(c.Address()) == right })
+	peer := b.peer()
+	peer.Password = func(context.Context) (string, error) { return b.Password(c.Address()), nil }
+	eventually(t, "c follows b", func() error { return c.Follow(within(t, ample), peer, nil) })
+	conn, err := b.dialPartner(within(t, ample), c.Address(), "postgres", true)
+	check(t, err)
+	closeConn(t.Context(), conn)
+	if text, err = os.ReadFile(file); err != nil || !strings.HasPrefix(string(text), c.Address()+":*:") {
+		t.Errorf("no entry for the new partner: %q, %v", text, err)
+	}
+
+	b.must("set password_encryption = md5; alter role witness_replication password 'unknown'")
+	b.askWarningsSoon()
+	b.until("another pair's password is not told", func(engine.State) bool { return b.Password("db9:5432") == "" })
+	check(t, b.keepPassword("db8:5432", "unknown"))
+	if told := b.Password("db9:5432"); told != "unknown" {
+		t.Errorf("with an md5 hash, told %q", told)
+	}
 }
 
 // TestPasswordOfAnotherPair: what a shared password file has for servers of other pairs is told to nobody.

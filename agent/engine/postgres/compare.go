@@ -245,9 +245,15 @@ func (d description) restart() string {
 }
 
 // psql is the command for statements, each in a transaction of its own.
-func (p place) psql(statements ...string) string {
+func (p place) psql(statements ...string) string { return p.psqlIn("postgres", statements...) }
+
+// psqlIn is psql for statements that must run in a certain database.
+func (p place) psqlIn(database string, statements ...string) string {
+	if strings.ContainsAny(database, "=:") { // psql would take the name for a connection string.
+		database = dsn(map[string]string{"dbname": database})
+	}
 	words := []string{"runuser -u", shellWord(p.User), "-- psql -h", shellWord(p.Socket), "-p", shellWord(p.Port), "-U",
-		shellWord(p.Super), "-d postgres -Xqt"}
+		shellWord(p.Super), "-d", shellWord(database), "-Xqt"}
 	for _, s := range statements {
 		words = append(words, "-c", shellWord(s))
 	}

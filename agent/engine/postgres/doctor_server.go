@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -253,18 +254,25 @@ func (x *examiner) checkAutoConf(ctx context.Context) {
 
 func (x *examiner) checkDurable(ctx context.Context) {
 	const name = "durability"
-	if traps, err := durabilityTraps(ctx, x.ask); err != nil {
+	found, err := x.durabilityWarnings(ctx, x.run, x.ask)
+	switch {
+	case err != nil:
 		x.Bad(name, "see the message", "%s", firstLine(err))
-	} else if len(traps) > 0 {
-		x.Weak(name, "set synchronous_commit to on there, or read what it means: docs/guarantees.md", "%s",
-			strings.Join(traps, "; "))
-	} else {
+	case len(found) == 0:
 		x.Good(name, "commits wait for the mirror's disk unless a session asks otherwise")
 	}
+	x.report(name, found)
 	names, err := x.setting(ctx, "synchronous_standby_names")
 	if err == nil && !x.run.governed() && !x.copy && names != notHeld && names != heldForNobody {
 		x.Weak("synchronous standbys", "nothing: other standbys continue, but no commit waits for them any more",
 			"commits wait for %s now; the agent sets synchronous_standby_names for the pair's mirror alone", names)
+	}
+}
+
+// report adds a row for each warning that the running agent would raise.
+func (x *examiner) report(name string, warnings []engine.Warning) {
+	for _, w := range warnings {
+		x.Weak(name, cmp.Or(w.Command, w.Remedy, "see the message"), "%s", w.Text)
 	}
 }
 

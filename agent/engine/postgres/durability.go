@@ -5,122 +5,171 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
-	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// trapsSQL lists what makes commits of some sessions be acknowledged before the mirror has them on disk.
-const trapsSQL = `
-select coalesce(quote_ident(r.rolname), ''), coalesce(quote_ident(d.datname), ''),
-	lower(substr(c, strpos(c, '=') + 1))
-from pg_db_role_setting s
-cross join unnest(s.setconfig) c
-left join pg_roles r on r.oid = s.setrole
-left join pg_database d on d.oid = s.setdatabase
-where lower(split_part(c, '=', 1)) = 'synchronous_commit'
-	and lower(substr(c, strpos(c, '=') + 1)) not in ('on', 'true', 'yes', '1', 'remote_apply')
-order by 1, 2`
+// waitsForMirror reports whether a value of synchronous_commit makes a commit wait for the mirror's disk.
+func waitsForMirror(value string) bool {
+	return slices.Contains([]string{"on", "true", "yes", "1", "remote_apply"}, strings.ToLower(value))
+}
 
-// trapsNamed is how many roles and databases are named; a sentence of a thousand is read by nobody.
-const trapsNamed = 5
-
-// serverTrap says what is wrong if commits of all sessions that set nothing themselves are acknowledged before
-// the mirror has them on disk, or "". The engine's own connections have another value, so the files are asked
-// what clients begin with.
+// serverTrap returns a sentence if the configuration files lower synchronous_commit for all sessions, or "". It asks
+// the files because the engine's own sessions set another value.
 func serverTrap(ctx context.Context, ask asker) (string, error) {
-	rows, err := ask(ctx,
-		"select lower(setting), sourcefile from pg_file_settings where name = 'synchronous_commit' and applied")
-	if err != nil {
+	value, file, err := commitSettingInFiles(ctx, ask)
+	if err != nil || waitsForMirror(value) {
 		return "", err
 	}
-	for _, row := range rows {
-		switch v := row.text(0); v {
-		case "on", "true", "yes", "1", "remote_apply":
-		default:
-			return fmt.Sprintf("synchronous_commit is %s for all sessions, so commits are acknowledged before the "+
-				"mirror has them; set it to on in %s", v, row.text(1)), nil
-		}
-	}
-	return "", nil
+	return lowered(value, "all sessions") + "; set it to on in " + file, nil
 }
 
-// durabilityTraps names everything by which a commit would be acknowledged although a crash, or a failover,
-// can lose it: one sentence each, with what to do. What a session sets for itself can be seen by nobody else.
-func durabilityTraps(ctx context.Context, ask asker) ([]string, error) {
-	var traps []string
-	whole, err := serverTrap(ctx, ask)
-	if err != nil {
-		return nil, err
+// commitSettingInFiles returns the last valid synchronous_commit in the files. It ignores the column "applied", which
+// is false for every line as soon as one unrelated line has a syntax error.
+func commitSettingInFiles(ctx context.Context, ask asker) (value, file string, err error) {
+	rows, err := ask(ctx, `select lower(setting), sourcefile from pg_file_settings
+		where lower(name) = 'synchronous_commit' and error is null order by seqno desc limit 1`)
+	if err != nil || len(rows) == 0 {
+		return "on", "", err
 	}
-	if whole != "" {
-		traps = append(traps, whole)
-	}
-	rows, err := ask(ctx, trapsSQL)
-	if err != nil {
-		return nil, err
-	}
-	for i, row := range rows {
-		if i == trapsNamed {
-			traps = append(traps, fmt.Sprintf("%d more roles or databases have synchronous_commit below on; see "+
-				"pg_db_role_setting", len(rows)-i))
-			break
-		}
-		traps = append(traps, roleTrap(row.text(0), row.text(1), row.text(2)))
-	}
-	rows, err = ask(ctx, "select name from pg_settings where name in ('fsync', 'full_page_writes') "+
-		"and setting = 'off' order by name")
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range rows {
-		traps = append(traps, row.text(0)+" is off, so a crash of this host can lose or spoil what it has "+
-			"confirmed; set it to on")
-	}
-	return traps, nil
+	return rows[0].text(0), rows[0].text(1), nil
 }
 
-// roleTrap is the sentence about a setting of a role, of a database, or of a role in a database.
-func roleTrap(role, database, value string) string {
-	whose, statement := "", ""
+// commandLineSetting returns the value that a server's arguments give a setting, or "".
+func commandLineSetting(args []string, name string) (value string) {
+	for _, arg := range args {
+		key, v, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(arg, "--"), "-c"), "=")
+		if ok && strings.EqualFold(strings.ReplaceAll(key, "-", "_"), name) {
+			value = v
+		}
+	}
+	return value
+}
+
+func lowered(value, scope string) string {
+	return fmt.Sprintf("synchronous_commit is %s for %s, so commits are acknowledged before the mirror has them on disk",
+		value, scope)
+}
+
+// durabilityWarnings names everything through which a failover or a crash can lose an acknowledged commit. What a
+// session sets for itself is not visible to others.
+func (e *Engine) durabilityWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, `select pg_is_in_recovery(), current_setting('fsync')::bool,
+		current_setting('full_page_writes')::bool`)
+	if err != nil {
+		return nil, err
+	}
+	var all []engine.Warning
+	if !rows[0].true(1) {
+		all = append(all, engine.Warning{
+			Code: "fsync_off", Severity: engine.SeverityCritical, Remedy: "set it to on and reload the server",
+			Text: "fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
+		})
+	}
+	if !rows[0].true(2) {
+		all = append(all, engine.Warning{
+			Code: "full_page_writes_off", Severity: engine.SeverityWarning, Remedy: "set it to on and reload the server",
+			Text: "full_page_writes is off, so a crash can leave torn pages on most file systems, and pg_rewind " +
+				"refuses this server as its source",
+		})
+	}
+	if rows[0].true(0) {
+		return all, nil // Roles and subscriptions are the primary's, and can only be changed there.
+	}
+	for _, find := range []hostCheck{e.serverCommitWarning, e.subscriptionWarnings, e.roleCommitWarnings} {
+		found, err := find(ctx, r, ask)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+const codeNotSynchronous = "commits_not_synchronous"
+
+func (e *Engine) serverCommitWarning(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+	value, file, err := commitSettingInFiles(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	args, err := os.ReadFile("/proc/" + strconv.Itoa(r.PID) + "/cmdline")
+	if err != nil {
+		return nil, fmt.Errorf("read the server's command line: %w", err)
+	}
+	w := engine.Warning{Code: codeNotSynchronous, Severity: engine.SeverityCritical}
+	if given := commandLineSetting(strings.Split(string(args), "\x00"), "synchronous_commit"); given != "" {
+		value, w.Remedy = given, "remove it from the server's command line and restart the server"
+	} else {
+		w.Remedy = "set it to on in " + file + " and reload the server"
+	}
+	if waitsForMirror(value) {
+		return nil, nil
+	}
+	w.Text = lowered(value, "all sessions")
+	return []engine.Warning{w}, nil
+}
+
+// subscriptionWarnings covers all databases: pg_subscription is a shared catalog. An apply worker overrides the
+// server's synchronous_commit with the subscription's, which is off by default. It then confirms rows to the publisher
+// once they are on the local disk, and the publisher never sends them again.
+func (e *Engine) subscriptionWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, `select quote_ident(s.subname), d.datname, s.subsynccommit
+		from pg_subscription s join pg_database d on d.oid = s.subdbid where s.subenabled order by 2, 1`)
+	var all []engine.Warning
+	for _, row := range rows {
+		name, database, value := row.text(0), row.text(1), row.text(2)
+		if waitsForMirror(value) {
+			continue
+		}
+		all = append(all, engine.Warning{
+			Code: "subscription_not_synchronous", Severity: engine.SeverityCritical,
+			Text: fmt.Sprintf("subscription %s in database %s has synchronous_commit = %s, so it confirms rows to its "+
+				"publisher before the mirror has them, and a failover loses these rows permanently", name, database, value),
+			Command:     e.place("", "").psqlIn(database, "ALTER SUBSCRIPTION "+name+" SET (synchronous_commit = on)"),
+			CommandHost: e.hostName(),
+		})
+	}
+	return limitWarnings(all, "subscriptions have synchronous_commit below on; see pg_subscription"), err
+}
+
+func (e *Engine) roleCommitWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, `select coalesce(quote_ident(r.rolname), ''), coalesce(quote_ident(d.datname), ''),
+			lower(substr(c, strpos(c, '=') + 1))
+		from pg_db_role_setting s
+		cross join unnest(s.setconfig) c
+		left join pg_roles r on r.oid = s.setrole
+		left join pg_database d on d.oid = s.setdatabase
+		where lower(split_part(c, '=', 1)) = 'synchronous_commit'
+		order by 1, 2`)
+	var all []engine.Warning
+	for _, row := range rows {
+		if waitsForMirror(row.text(2)) {
+			continue
+		}
+		scope, alter := settingScope(row.text(0), row.text(1))
+		all = append(all, engine.Warning{
+			Code: codeNotSynchronous, Severity: engine.SeverityCritical, Text: lowered(row.text(2), scope),
+			Command: e.place("", "").psql(alter + " RESET synchronous_commit"), CommandHost: e.hostName(),
+		})
+	}
+	return limitWarnings(all, "roles or databases have synchronous_commit below on; see pg_db_role_setting"), err
+}
+
+// settingScope describes a row of pg_db_role_setting and returns the start of the statement that changes it.
+func settingScope(role, database string) (scope, alter string) {
 	switch {
 	case role == "" && database == "":
-		whose, statement = "all roles", "ALTER ROLE ALL"
+		return "all roles", "ALTER ROLE ALL"
 	case role == "":
-		whose, statement = "database "+database, "ALTER DATABASE "+database
+		return "database " + database, "ALTER DATABASE " + database
 	case database == "":
-		whose, statement = "role "+role, "ALTER ROLE "+role
+		return "role " + role, "ALTER ROLE " + role
 	default:
-		whose = "role " + role + " in database " + database
-		statement = "ALTER ROLE " + role + " IN DATABASE " + database
+		return "role " + role + " in database " + database, "ALTER ROLE " + role + " IN DATABASE " + database
 	}
-	return fmt.Sprintf("synchronous_commit is %s for %s, whose commits are acknowledged before the mirror has "+
-		"them on disk; run %s RESET synchronous_commit", value, whose, statement)
-}
-
-// trapsEvery is how long a server in which no trap was found is not asked again. One that was found is asked for in
-// every round, so that its mending shows.
-const trapsEvery = 30 * time.Second
-
-// knownTraps is what a run was last found to have. Only the one goroutine that asks for warnings uses it.
-type knownTraps struct {
-	run   string
-	asked time.Time
-	text  string
-}
-
-// durabilityWarning warns of traps on a primary. A copy has the same roles, and is not the place to mend them.
-func (e *Engine) durabilityWarning(ctx context.Context, r *run, ask asker) string {
-	if e.traps.run == r.ID && e.traps.text == "" && now().Sub(e.traps.asked) < trapsEvery {
-		return ""
-	}
-	rows, err := ask(ctx, "select pg_is_in_recovery()")
-	if err != nil || rows[0].true(0) {
-		return ""
-	}
-	traps, err := durabilityTraps(ctx, ask)
-	if err != nil {
-		return ""
-	}
-	e.traps = knownTraps{run: r.ID, asked: now(), text: strings.Join(traps, "; ")}
-	return e.traps.text
 }

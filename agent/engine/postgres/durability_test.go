@@ -1,0 +1,109 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// withCode returns the warnings that have a code.
+func withCode(all []engine.Warning, code string) []engine.Warning {
+	return slices.DeleteFunc(slices.Clone(all), func(w engine.Warning) bool { return w.Code != code })
+}
+
+// awaitWarnings waits until the host reports exactly count warnings with a code.
+func (h *host) awaitWarnings(code string, count int) []engine.Warning {
+	h.t.Helper()
+	return withCode(h.until("warnings "+code, func(s engine.State) bool {
+		h.askWarningsSoon()
+		return len(withCode(s.Warnings, code)) == count
+	}).Warnings, code)
+}
+
+// runRemedy runs a warning's command in a shell, as an operator would.
+func runRemedy(t *testing.T, w engine.Warning) {
+	t.Helper()
+	cmd := exec.CommandContext(within(t, ample), "sh", "-c", w.Command)
+	cmd.Dir = "/"
+	if out, err := cmd.CombinedOutput(); err != nil || w.Command == "" {
+		t.Fatalf("%+v: %v: %s", w, err, out)
+	}
+}
+
+// TestDurabilityWarnings: subscriptions, roles and databases whose commits do not wait for the mirror are named, and
+// the printed commands fix them.
+func TestDurabilityWarnings(t *testing.T) {
+	thorough(t)
+	a, _ := newPair(t)
+	a.must(`create role "the app" login`)
+	a.must(`create database "shop=1"`)
+	a.must(`alter role "the app" set synchronous_commit = local`)
+	a.must(`alter role "the app" in database "shop=1" set synchronous_commit = remote_write`)
+	a.must(`alter database "shop=1" set synchronous_commit = 'FALSE'`)
+	a.must("alter role postgres set synchronous_commit = remote_apply")
+	const source = " connection 'host=/nonexistent' publication p with (connect = false)"
+	runRemedy(t, engine.Warning{Command: a.place("", "").psqlIn("shop=1",
+		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source)})
+
+	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings(codeNotSynchronous, 3)...)
+	for i, want := range []string{
+		`subscription "it's" in database shop=1 `, `false for database "shop=1", `, `local for role "the app", `,
+		`remote_write for role "the app" in database "shop=1", `,
+	} {
+		if w := found[i]; !strings.Contains(w.Text, want) || w.Severity != engine.SeverityCritical || w.NotReady {
+			t.Errorf("%+v, want %q", w, want)
+		}
+		runRemedy(t, found[i])
+	}
+	a.awaitWarnings("subscription_not_synchronous", 0)
+	a.awaitWarnings(codeNotSynchronous, 0)
+
+	for _, name := range []string{"r1", "r2", "r3", "r4", "r5", "r6", "r7"} {
+		a.must("create role " + name + "; alter role " + name + " set synchronous_commit = off")
+	}
+	check(t, appendText(a.path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
+	found = a.awaitWarnings(codeNotSynchronous, 1+maxWarningsOfKind+1)
+	if !strings.Contains(found[0].Text, "all sessions") || !strings.HasPrefix(found[6].Text, "2 more") {
+		t.Errorf("%+v", found)
+	}
+}
+
+func TestCommandLineSetting(t *testing.T) {
+	for line, want := range map[string]string{
+		"-D /d -c synchronous_commit=off": "off", "-csynchronous_commit=local": "local", "-c fsync=off": "",
+		"--synchronous-commit=off -c Synchronous_Commit=on": "on",
+	} {
+		if got := commandLineSetting(strings.Fields(line), "synchronous_commit"); got != want {
+			t.Errorf("%s: %q, want %q", line, got, want)
+		}
+	}
+}
+
+// TestFailedCheck: a check that fails keeps its warnings and reports the failure.
+func TestFailedCheck(t *testing.T) {
+	thorough(t)
+	a, b := newHosts(t)
+	a.serve(b)
+	r, err := a.server()
+	check(t, err)
+	var failure error
+	source := (&Engine{}).checkedSource("it", func(context.Context, *run, asker) ([]engine.Warning, error) {
+		if failure != nil {
+			return nil, failure
+		}
+		return []engine.Warning{{Code: "found"}}, nil
+	})
+	source(t.Context(), r, nil)
+	failure = errors.New("no answer")
+	got := source(t.Context(), r, nil)
+	if len(got) != 2 || got[0].Code != "found" || got[1].Code != "check_failed" || !strings.Contains(got[1].Text, "no answer") {
+		t.Errorf("%+v", got)
+	}
+}

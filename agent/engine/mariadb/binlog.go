@@ -22,6 +22,8 @@ const (
 	eventGTIDList  = 163
 	eventEncrypted = 164
 	eventXAPrepare = 38
+	// eventCompressedQuery replaces eventQuery for longer statements if log_bin_compress is on.
+	eventCompressedQuery = 165
 )
 
 const (
@@ -35,11 +37,13 @@ const (
 
 var errEncrypted = errors.New("the log is encrypted")
 
-// lastIn is where the files of a log end, oldest first: the head of each tells what was before it.
+// lastIn returns where a binary log ends. files are oldest first. The head of each tells what was before it, and no
+// transaction spans two of them, so the last file is usually enough. Neither holds for a relay log.
 func lastIn(files []string) (position, error) {
 	end := position{}
 	for _, name := range slices.Backward(files) {
-		err := transactions(name, func(before position) { maps.Copy(end, before) }, end.pass)
+		err := transactions([]string{name}, func(before position) { maps.Copy(end, before) },
+			func(t transaction) { end.pass(t.gtid) })
 		if err != nil || len(end) > 0 {
 			return end, err
 		}
@@ -47,62 +51,133 @@ func lastIn(files []string) (position, error) {
 	return end, nil
 }
 
-// transactions calls begin with what was before a file, and each with every whole transaction in it. What is cut off
-// at the end was told to nobody.
-func transactions(name string, begin func(position), each func(gtid)) error {
+// place is a byte offset in one of a log's files.
+type place struct {
+	file   int // index in the list of files that was read
+	offset int64
+}
+
+// transaction is a complete transaction in a log.
+type transaction struct {
+	gtid
+	start, end place
+	// afterFragment is true if an incomplete transaction precedes it.
+	afterFragment bool
+}
+
+// transactions reads files in order. It calls begin with each list of earlier GTIDs, and each with every complete
+// transaction. A relay log rotates by size, so a transaction may span files. An incomplete one was never acknowledged.
+func transactions(files []string, begin func(position), each func(transaction)) error {
+	s := logScanner{begin: begin, each: each}
+	for i, name := range files {
+		if err := s.scanFile(i, name); err != nil {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// logScanner carries the open transaction from file to file.
+type logScanner struct {
+	begin func(position)
+	each  func(transaction)
+
+	open     *transaction
+	flags    byte // of the open transaction
+	fragment bool // something incomplete was skipped since the last complete transaction
+}
+
+func (s *logScanner) scanFile(index int, name string) error {
 	f, err := os.Open(name)
 	if err != nil {
-		return fmt.Errorf("read a log: %w", err)
+		return err
 	}
 	defer f.Close()
-	in := bufio.NewReaderSize(f, 1<<20)
-	magic := make([]byte, 4)
-	if _, err := io.ReadFull(in, magic); err != nil {
-		return nil // Nothing was written yet.
+	err = s.scanEvents(index, bufio.NewReaderSize(f, 1<<20))
+	if errors.Is(err, io.ErrUnexpectedEOF) { // A crash has torn the last event.
+		s.open, s.fragment = nil, true
+		return nil
 	}
-	if string(magic) != "\xfebin" {
-		return fmt.Errorf("read a log: %s is none", name)
-	}
-	var open gtid
-	var flags byte
+	return err
+}
+
+func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
+	const magic = "\xfebin"
 	var head [eventHeader]byte
+	if _, err := io.ReadFull(in, head[:len(magic)]); err != nil {
+		return ignoreEOF(err)
+	}
+	if string(head[:len(magic)]) != magic {
+		return errors.New("it is not a binary log")
+	}
+	at := place{file: index, offset: int64(len(magic))}
 	for {
 		if _, err := io.ReadFull(in, head[:]); err != nil {
-			return nil // The end, or a part of an event.
+			return ignoreEOF(err)
 		}
 		kind, length := head[4], int(binary.LittleEndian.Uint32(head[9:]))-eventHeader
-		if length < 0 {
-			return nil // Never written to its end.
-		}
 		if kind == eventEncrypted {
-			return fmt.Errorf("read %s: %w", name, errEncrypted)
+			return errEncrypted
 		}
-		var body []byte
-		if kind == eventGTID || kind == eventGTIDList || kind == eventQuery && length <= mostQuery {
-			body = make([]byte, length)
-			if _, err := io.ReadFull(in, body); err != nil {
-				return nil // As above.
-			}
-		} else if n, err := in.Discard(length); err != nil || n < length {
-			return nil // As above.
+		body, err := readBody(in, kind, length)
+		if err != nil {
+			return err
 		}
+		start := at
+		at.offset += int64(eventHeader + length)
 		switch {
 		case kind == eventGTIDList:
-			begin(listed(body))
+			s.begin(listed(body))
 		case kind == eventGTID && length < 13:
-			return fmt.Errorf("read a log: %s has a transaction without an id", name)
+			return errors.New("a transaction has no GTID")
 		case kind == eventGTID:
-			open = gtid{
+			s.fragment = s.fragment || s.open != nil
+			s.open = &transaction{start: start, afterFragment: s.fragment, gtid: gtid{
 				domain: binary.LittleEndian.Uint32(body[8:]), server: binary.LittleEndian.Uint32(head[5:]),
 				number: binary.LittleEndian.Uint64(body),
-			}
-			flags = body[12]
-		case open != (gtid{}) && (kind == eventXID || kind == eventXAPrepare ||
-			kind == eventQuery && (flags&(flagStandalone|flagCompletedXA) != 0 || endsTransaction(body))):
-			each(open)
-			open = gtid{}
+			}}
+			s.flags = body[12]
+		case s.open != nil && s.commits(kind, body):
+			s.open.end = at
+			s.each(*s.open)
+			s.open, s.fragment = nil, false
 		}
 	}
+}
+
+// commits reports whether an event is the last one of the open transaction.
+func (s *logScanner) commits(kind byte, body []byte) bool {
+	switch kind {
+	case eventXID, eventXAPrepare:
+		return true
+	case eventQuery, eventCompressedQuery:
+		return s.flags&(flagStandalone|flagCompletedXA) != 0 || kind == eventQuery && endsTransaction(body)
+	}
+	return false
+}
+
+// readBody returns the body of an event that the scanner interprets, and skips that of any other.
+func readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) {
+	switch {
+	case length < 0:
+		err = io.EOF
+	case kind == eventGTID || kind == eventGTIDList || kind == eventQuery && length <= mostQuery:
+		body = make([]byte, length)
+		_, err = io.ReadFull(in, body)
+	default:
+		_, err = in.Discard(length)
+	}
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return body, err
+}
+
+func ignoreEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }
 
 // endsTransaction says whether a query event is the end of a transaction. A checksum may stand behind the words.

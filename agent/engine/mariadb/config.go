@@ -13,7 +13,7 @@ import (
 
 // Config is the mariadb section of an agent's configuration.
 type Config struct {
-	// BinDir holds mariadbd, mariadb, mariadb-binlog, mariadb-backup and mbstream; "" takes them from where packages put
+	// BinDir holds mariadbd, mariadb-binlog, mariadb-backup and mbstream; "" takes them from where packages put
 	// them.
 	BinDir string `yaml:"bin_dir"`
 	// DataDir is the instance's data directory. Its parent must have room for a second copy: a clone is made beside it

@@ -33,6 +33,10 @@ type note struct {
 	Behind bool `json:"behind,omitempty"`
 	// Begin is the last transaction that a clone has, until its server has heard of it.
 	Begin string `json:"begin,omitempty"`
+	// Written is true of a mirror on which a client has changed data.
+	Written bool `json:"written,omitempty"`
+	// CutOff lists the replicas, as "user at host", that were reading this mirror's binary log when it was reset.
+	CutOff string `json:"cut_off,omitempty"`
 }
 
 const (

@@ -80,7 +80,7 @@ func (x *examiner) checkPrograms(ctx context.Context) {
 	default:
 		x.Good(name, "MariaDB %v", server)
 	}
-	for _, tool := range []string{clientProgram, binlogProgram, unpackProgram, optionsProgram} {
+	for _, tool := range []string{binlogProgram, unpackProgram, optionsProgram} {
 		if _, err := x.program(tool); err != nil {
 			x.Bad(name, "see the message", "%v", err)
 		}

@@ -263,7 +263,7 @@ func (f *following) forgetLogs(ctx context.Context) error {
 	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
 		return err
 	}
-	return errors.Join(f.acting.forgetReplica(ctx), f.acting.do(ctx, "reset master"))
+	return errors.Join(f.acting.forgetReplica(ctx), f.resetLog(ctx))
 }
 
 // beginCopy tells a clone's server where the copy begins to follow. Its logs may lie outside of the data directory,
@@ -272,7 +272,7 @@ func (f *following) beginCopy(ctx context.Context) error {
 	if err := f.acting.forgetReplica(ctx); err != nil {
 		return err
 	}
-	if err := f.acting.do(ctx, "reset master"); err != nil {
+	if err := f.resetLog(ctx); err != nil {
 		return err
 	}
 	if err := f.acting.exec(ctx, "set global gtid_slave_pos = ?", f.readNote().Begin); err != nil {
@@ -319,10 +319,15 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	}
 	if err := f.acting.do(ctx,
 		"set global read_only = on",
+		// With an id that no term has had, whatever is written here is recognized as local.
+		"set global server_id = "+newServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = on",
 		"set global sync_relay_log = "+f.cfg.MirrorSync.syncRelayLog(),
 	); err != nil {
+		return err
+	}
+	if err := f.acting.do(ctx, applierSettings()...); err != nil {
 		return err
 	}
 	if err := f.relax(ctx); err != nil {

@@ -198,7 +198,8 @@ func (h *host) looked() (stop func()) {
 // holds has commits held, and waits until the mirror is seen to have everything.
 func (h *host) holds(partner *host) {
 	h.t.Helper()
-	check(h.t, h.HoldCommits(within(h.t, ample), partner.peer()))
+	// The primary notices only with its next heartbeat that the connection of a killed mirror has gone.
+	eventually(h.t, "commits held", func() error { return h.HoldCommits(within(h.t, ample), partner.peer()) })
 	position := h.see().Position
 	h.until("the mirror has everything", func(s engine.State) bool {
 		return s.Commits == engine.CommitsHeld && s.Mirror.Attached && s.Mirror.Flushed.Offset >= position.Offset

@@ -17,7 +17,6 @@ import (
 // The programs that the engine uses, by their names since 10.5.
 const (
 	serverProgram  = "mariadbd"
-	clientProgram  = "mariadb"
 	binlogProgram  = "mariadb-binlog"
 	backupProgram  = "mariadb-backup"
 	unpackProgram  = "mbstream"

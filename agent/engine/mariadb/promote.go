@@ -205,7 +205,7 @@ func (e *Engine) endReplica(ctx context.Context) error {
 	if role := e.readNote().Role; err != nil || !was.configured || role == wasPrimary || role == handedOver {
 		return err // Of a primary only forgetReplica was cut short.
 	}
-	if was.applying {
+	if was.applying && was.byGTID {
 		if err := e.endReceiver(ctx); err != nil {
 			return err
 		}
@@ -226,17 +226,25 @@ func (e *Engine) endReplica(ctx context.Context) error {
 	if e.readNote().Role == "" {
 		return e.salvage(ctx)
 	}
-	if err := e.forgetLocal(ctx); err != nil {
+	if was, err = e.acting.replica(ctx); err != nil {
 		return err
 	}
-	return e.applyRelay(ctx)
+	if err := e.applyRelay(ctx); err != nil {
+		return err
+	}
+	applied, err := e.acting.applied(ctx)
+	if err == nil && !applied.covers(was.received) {
+		err = fmt.Errorf("the mirror has acknowledged transactions up to %v, but its relay log ends at %v", was.received,
+			applied)
+	}
+	return err
 }
 
 // salvage brings a mirror as far as it comes of which a person has said that it goes on with what it has. After a loss
 // of power its log may have transactions that its tables lack, and would refuse them when they come from the relay
 // log.
 func (e *Engine) salvage(ctx context.Context) error {
-	if err := e.acting.do(ctx, "reset master"); err != nil {
+	if err := e.resetLog(ctx); err != nil {
 		return err
 	}
 	if err := e.applyRelay(ctx); err != nil {

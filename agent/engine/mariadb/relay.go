@@ -3,7 +3,6 @@
 package mariadb
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,58 +14,171 @@ import (
 	"strings"
 )
 
-// A mirror that was started anew has acknowledged commits in its relay log only, and START SLAVE deletes that: it
-// counts on the primary to send everything again. The primary may be gone. So after every start the engine applies
-// what is there itself, before anything else.
+// A mirror whose replication threads have stopped may have acknowledged commits in its relay log only, and START SLAVE
+// in GTID mode deletes that log: it counts on the primary to send everything again. The primary may be gone. So the
+// engine finds the pending transactions in the files, and points the server's own applier at them by file and offset.
+//
+// Piping the files through mariadb-binlog is no substitute: it drops the rows of a transaction that spans two files,
+// and the server records the GTID all the same.
 
-// applyRelay brings into the tables what a restarted mirror has received and not applied. It may be repeated: one that
-// was cut short has logged what it did.
+// relayLog is what a relay log holds beyond the applied position.
+type relayLog struct {
+	files   []string
+	pending []transaction
+	// runs are the pending transactions, split wherever something lies between two of them that must not be applied:
+	// an applied transaction of another domain, or a fragment.
+	runs [][]transaction
+}
+
+func (l relayLog) has(g gtid) bool {
+	return slices.ContainsFunc(l.pending, func(t transaction) bool { return t.gtid == g })
+}
+
+// relayFiles returns the relay log's files, oldest first.
+func (e *Engine) relayFiles(ctx context.Context, s *session) (paths []string, err error) {
+	found, err := s.one(ctx, "select @@global.relay_log_index as name")
+	if err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(e.resolve(found["name"]))
+	if err != nil {
+		return nil, fmt.Errorf("read the index of the relay log: %w", err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if name := strings.TrimRight(line, "\n"); name != "" {
+			paths = append(paths, e.resolve(name))
+		}
+	}
+	return paths, nil
+}
+
+// resolve returns the path of a file as the server would find it.
+func (e *Engine) resolve(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return e.path(name)
+}
+
+// readRelay finds the transactions that are not applied yet.
+func (e *Engine) readRelay(ctx context.Context) (relayLog, error) {
+	applied, err := e.acting.applied(ctx)
+	if err != nil {
+		return relayLog{}, err
+	}
+	paths, err := e.relayFiles(ctx, e.acting)
+	if err != nil {
+		return relayLog{}, err
+	}
+	return pendingIn(paths, applied)
+}
+
+func pendingIn(paths []string, applied position) (relayLog, error) {
+	l := relayLog{files: paths}
+	var gap error
+	var starts []int
+	seen, contiguous := map[uint32]bool{}, false
+	err := transactions(paths, func(position) {}, func(t transaction) {
+		last, first := applied[t.domain], !seen[t.domain]
+		seen[t.domain] = true
+		if t.number <= last.number {
+			contiguous = false
+			return
+		}
+		// The server may purge a file while another domain's transaction in it is still being applied.
+		if first && t.number != last.number+1 {
+			gap = fmt.Errorf("the relay log continues with %v, but only transactions up to %v are applied", t.gtid, last)
+		}
+		if !contiguous || t.afterFragment {
+			starts = append(starts, len(l.pending))
+		}
+		l.pending, contiguous = append(l.pending, t), true
+	})
+	for i, start := range starts {
+		end := len(l.pending)
+		if i+1 < len(starts) {
+			end = starts[i+1]
+		}
+		l.runs = append(l.runs, l.pending[start:end])
+	}
+	return l, errors.Join(err, gap)
+}
+
+// applyRelay applies what a mirror with stopped replication threads has received. It may be repeated.
 func (e *Engine) applyRelay(ctx context.Context) error {
-	const doing = "apply what the mirror had received"
-	if err := e.takeLogged(ctx); err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
-	}
-	found, err := e.acting.one(ctx, `select @@global.gtid_slave_pos as applied, @@global.relay_log_basename as base,
-		@@global.max_allowed_packet as packet`)
-	if err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
-	}
-	applied, err := parsePosition(found["applied"])
-	if err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
-	}
-	files, err := logFiles(found["base"])
-	if err != nil {
-		return err
-	}
-	received, err := lastIn(files)
-	if err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
-	}
-	if applied.covers(received) {
-		return nil
-	}
-	began := now()
-	// A statement's rows come as one, however many there are.
-	if err := e.acting.do(ctx, "set global max_allowed_packet = 1073741824"); err != nil {
-		return err
-	}
-	err = e.pipeRelay(ctx, found["applied"], files)
-	err = errors.Join(err, e.acting.do(ctx, "set global max_allowed_packet = "+found["packet"]), e.takeLogged(ctx))
-	if err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
-	}
-	after, err := e.acting.applied(ctx)
-	if err != nil {
-		return err
-	}
-	e.log.InfoContext(ctx, "applied what the mirror had received before its restart",
-		slog.String("from", applied.String()), slog.String("to", after.String()), slog.Duration("took", since(began)))
-	if !after.covers(received) {
-		return fmt.Errorf("%s: it holds all up to %v, and only what is up to %v could be applied; see %s", doing, received,
-			after, e.cfg.LogFile)
+	if err := e.replayRelay(ctx); err != nil {
+		return fmt.Errorf("apply the relay log: %w", err)
 	}
 	return nil
+}
+
+func (e *Engine) replayRelay(ctx context.Context) error {
+	before, err := e.acting.applied(ctx)
+	if err != nil {
+		return err
+	}
+	l, err := e.readRelay(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.forgetLocal(ctx, l); err != nil {
+		return err
+	}
+	// DDL and the record of its GTID are not atomic: after a crash the binary log may be ahead.
+	if err := e.takeLogged(ctx); err != nil {
+		return err
+	}
+	applied, err := e.acting.applied(ctx)
+	if err == nil && !before.covers(applied) {
+		l, err = e.readRelay(ctx)
+	}
+	if err != nil || len(l.pending) == 0 {
+		return err
+	}
+	began := now()
+	found, err := e.acting.one(ctx, "select @@global.slave_parallel_mode as mode")
+	if err != nil {
+		return err
+	}
+	// Parallel workers drop their queue when the reader meets the torn end of a file.
+	if err := e.acting.do(ctx, append(applierSettings(), "set global slave_parallel_mode = 'none'")...); err != nil {
+		return err
+	}
+	for _, run := range l.runs {
+		if err = e.applyRun(ctx, l.files, run); err != nil {
+			break
+		}
+	}
+	if err = errors.Join(err, e.acting.exec(ctx, "set global slave_parallel_mode = ?", found["mode"])); err != nil {
+		return err
+	}
+	e.log.InfoContext(ctx, "applied the relay log", slog.Int("transactions", len(l.pending)),
+		slog.String("last", l.pending[len(l.pending)-1].String()), slog.Duration("took", since(began)))
+	return nil
+}
+
+// applierSettings lift the limits at which the applier would fail on a transaction that the primary has committed.
+func applierSettings() []string {
+	return []string{"set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824"}
+}
+
+// applyRun has the server apply consecutive transactions of its relay log.
+func (e *Engine) applyRun(ctx context.Context, files []string, run []transaction) error {
+	start, end := run[0].start, run[len(run)-1].end
+	wanted := position{}
+	for _, t := range run {
+		wanted.pass(t.gtid)
+	}
+	// Naming a place in the relay log keeps CHANGE MASTER from deleting it.
+	if err := e.acting.exec(ctx, "change master to master_use_gtid = no, master_delay = 0, relay_log_file = ?, "+
+		"relay_log_pos = ?", filepath.Base(files[start.file]), start.offset); err != nil {
+		return err
+	}
+	if err := e.acting.exec(ctx, "start slave sql_thread until relay_log_file = ?, relay_log_pos = ?",
+		filepath.Base(files[end.file]), end.offset); err != nil {
+		return err
+	}
+	return errors.Join(e.awaitApplied(ctx, wanted), e.acting.do(ctx, "stop slave"))
 }
 
 // takeLogged has a server whose replication is stopped go on behind what it has logged: what a client brings in moves
@@ -87,54 +199,6 @@ func (e *Engine) takeLogged(ctx context.Context) error {
 		}
 	}
 	return e.acting.exec(ctx, "set global gtid_slave_pos = ?", logged.String())
-}
-
-// pipeRelay has the server's own programs read the log and run it: they know all kinds of events, and keep the ids.
-func (e *Engine) pipeRelay(ctx context.Context, from string, files []string) error {
-	args := []string{"--no-defaults"}
-	if from != "" {
-		args = append(args, "--start-position="+from)
-	}
-	reader, err := e.tool(ctx, binlogProgram, append(args, files...)...)
-	if err != nil {
-		return err
-	}
-	writer, err := e.clientTool(ctx, "--binary-mode", "--max-allowed-packet=1G",
-		"--init-command=set session max_statement_time = 0")
-	if err != nil {
-		return err
-	}
-	// Of the operating system's, so that neither program waits for the agent.
-	read, write, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	var readerSaid, writerSaid bytes.Buffer
-	reader.Stdout, reader.Stderr = write, &readerSaid
-	writer.Stdin, writer.Stderr = read, &writerSaid
-	defer bound(reader)()
-	defer bound(writer)()
-	err = errors.Join(writer.Start(), reader.Start())
-	err = errors.Join(err, read.Close(), write.Close())
-	if err != nil {
-		return err
-	}
-	errRead, errWrite := reader.Wait(), writer.Wait()
-	switch {
-	case errWrite != nil:
-		return fmt.Errorf("%s: %w: %s", clientProgram, errWrite, lastLines(writerSaid.String()))
-	case errRead != nil:
-		// A log that ends in the middle of an event was cut off by the crash, and nobody was told of that event. Whether all
-		// that was acknowledged has come is compared afterwards.
-		e.log.WarnContext(ctx, "end of the received log", slog.String("said", lastLines(readerSaid.String())))
-	}
-	return nil
-}
-
-// clientTool prepares the command line client, which gets in as the agent does.
-func (e *Engine) clientTool(ctx context.Context, args ...string) (*exec.Cmd, error) {
-	return e.asAgent(ctx, clientProgram, append([]string{"--no-defaults", "--socket=" + e.cfg.Socket,
-		"--user=" + e.cfg.User}, args...)...)
 }
 
 // asAgent prepares a program that logs in at this host's server.

@@ -18,6 +18,7 @@ type replica struct {
 	address    string // of the primary that it was told to follow
 	receiving  bool
 	applying   bool
+	byGTID     bool     // false while the engine replays the relay log; received is then not known
 	confirming bool     // the primary's commits may wait for it
 	received   position // what it has acknowledged
 	master     uint32   // the primary's server id
@@ -41,6 +42,7 @@ func (s *session) replica(ctx context.Context) (replica, error) {
 	r := replica{
 		confirming: status["value"] == "ON",
 		configured: true,
+		byGTID:     found["using_gtid"] != "No",
 		address:    net.JoinHostPort(found["master_host"], found["master_port"]),
 		receiving:  found["slave_io_running"] == "Yes",
 		applying:   found["slave_sql_running"] == "Yes",
@@ -80,6 +82,10 @@ func (e *Engine) awaitApplied(ctx context.Context, received position) error {
 			return err
 		}
 		if !now.applying {
+			// It may have finished between the two queries.
+			if applied, err = e.acting.applied(ctx); err != nil || applied.covers(received) {
+				return err
+			}
 			return fmt.Errorf("%w: at %v, with all up to %v to do: %s", errNotApplying, applied, received, now.trouble)
 		}
 		if err := pause(ctx); err != nil {

@@ -273,3 +273,23 @@ func explain(ctx context.Context, err error) error {
 	}
 	return err
 }
+
+// kill terminates another session, if it still exists.
+func (s *session) kill(ctx context.Context, id string) error {
+	if err := s.do(ctx, "kill connection "+id); err != nil && !hasCode(err, codeNoThread) {
+		return err
+	}
+	return nil
+}
+
+// dumps reports whether a session of the process list sends the binary log to a replica.
+func (r row) dumps() bool { return strings.HasPrefix(r["command"], "Binlog Dump") }
+
+// client names the account and the host of a session of the process list.
+func (r row) client() string {
+	host := r["host"]
+	if at := strings.LastIndexByte(host, ':'); at >= 0 {
+		host = host[:at]
+	}
+	return r["user"] + " at " + host
+}

@@ -73,14 +73,14 @@ func missing(files []string, other history) (before position, found []gtid, err 
 	for _, name := range slices.Backward(files) {
 		here, shared := position{}, true
 		var more []gtid
-		err := transactions(name, func(begin position) {
+		err := transactions([]string{name}, func(begin position) {
 			maps.Copy(here, begin)
 			shared = other.hasAll(begin)
-		}, func(g gtid) {
-			if !other.has(g) {
-				more = append(more, g)
+		}, func(t transaction) {
+			if !other.has(t.gtid) {
+				more = append(more, t.gtid)
 			} else if len(more) == 0 {
-				here.pass(g)
+				here.pass(t.gtid)
 			}
 		})
 		if err != nil {
@@ -143,6 +143,8 @@ func (f *following) summarize(ctx context.Context, dir string) {
 		before, found, err = missing(files, f.up.history)
 	}
 	if s.Transactions = len(found); len(found) > 0 {
+		// A mirror holds no commit, so whoever wrote to it was told that the write had succeeded.
+		s.Acknowledged = s.Acknowledged || was.Written
 		s.From, s.To = found[0].String(), found[len(found)-1].String()
 		err = errors.Join(err, f.writeStatements(ctx, dir, before, files, &s))
 	}

@@ -1,0 +1,59 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"strings"
+	"testing"
+)
+
+// checksum returns what CHECKSUM TABLE says of tables.
+func (h *host) checksum(tables string) string {
+	h.t.Helper()
+	c := h.client("")
+	defer c.close()
+	rows, err := c.query(within(h.t, ample), "checksum table "+tables)
+	check(h.t, err)
+	var sums []string
+	for _, found := range rows {
+		sums = append(sums, found["table"]+"="+found["checksum"])
+	}
+	return strings.Join(sums, " ")
+}
+
+// TestRelayLogSpansFiles checks that transactions which span files of the relay log survive a crash of the mirror,
+// whether it follows again or is promoted.
+func TestRelayLogSpansFiles(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) {
+		c.Settings["max_relay_log_size"], c.Settings["log_bin_compress"] = "4096", "ON"
+		c.Settings["log_bin_compress_min_len"] = "10"
+	})
+	a.must("create table shop.item (n int primary key, body text)")
+	const rows = "insert into shop.item select seq, repeat(sha2(seq, 512), 8) from shop."
+
+	b.must("stop slave sql_thread")
+	a.must(rows+"seq_1_to_500", "insert into shop.t values (1, 'after')")
+	b.crash()
+	if steps := b.follows(a); strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	a.holds(b)
+	same(t, a, b)
+	if got := b.one("select count(*) from shop.item"); got != "500" {
+		t.Fatalf("the restarted mirror has %s of 500 rows", got)
+	}
+
+	// The local statement takes the number of the primary's next transaction, under a server id that ends with the crash.
+	b.must("stop slave sql_thread", "analyze table shop.t")
+	a.must("insert into shop.t values (2, 'same number')", "create table shop.compressed (n int primary key)",
+		"set session gtid_domain_id = 7", rows+"seq_501_to_600", "set session gtid_domain_id = 0", rows+"seq_601_to_1000")
+	const tables = "shop.item, shop.t, shop.compressed"
+	want := a.checksum(tables)
+	a.crash()
+	b.crash()
+	b.serve(a)
+	if got := b.checksum(tables); got != want {
+		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)
+	}
+}

@@ -144,6 +144,9 @@ instances:
         clone_rate: ""
       # Settings that override postgresql.conf when the agent starts the server.
       settings: {}
+      # Environment variables of the server, such as {PGBACKREST_STANZA: sales}. They override the file "environment"
+      # beside postgresql.conf and what an adopted server had. The agent's own environment is never passed on.
+      environment: {}
   # The demonstration database (demodb), to try the witness without one of your own; the engines for SQL Server are in
   # witness-agent-sqlserver.yaml. On the first host make its data: demodb init --dir /var/lib/demodb; the other copies it.
   # Then: witnessctl pair create NAME --host db1=try --host db2=try

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/dial"
 )
 
@@ -59,39 +61,55 @@ func Lookup(name, database string) (User, error) {
 	return found, nil
 }
 
-// Environment is what a database's programs get to see: nothing of the agent's own, and messages in the
-// language that the agent reads.
-func (u User) Environment() []string {
-	return []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LC_ALL=C.UTF-8", "LANGUAGE=C",
-		"HOME=" + u.Home, "USER=" + u.Name, "LOGNAME=" + u.Name}
-}
-
 // Dial connects to a socket as this user, so that a server that asks the kernel who connects lets a root agent in.
-// Linux tells the server who the connecting thread was at that moment; so one thread takes the user's identity for the
-// time of the call.
-func (u User) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if u.Credential == nil || network != "unix" {
+func (u User) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	if network != "unix" {
 		return dial.Context(ctx, network, address)
 	}
-	type dialed struct {
-		conn net.Conn
-		err  error
+	err = u.Do(func() error {
+		conn, err = dial.Context(ctx, network, address)
+		return err
+	})
+	return conn, err
+}
+
+// Do runs work on a thread that has this user's identity, so that the kernel applies the user's permissions and not
+// the agent's. Goroutines that work starts do not have that identity.
+func (u User) Do(work func() error) error {
+	if u.Credential == nil {
+		return work()
 	}
-	result := make(chan dialed, 1)
+	result := make(chan error, 1)
 	go func() {
+		// A thread whose identity cannot be restored stays locked, and ends with this goroutine.
 		runtime.LockOSThread()
-		if err := threadIdentity(u.UID, u.GID); err != nil {
-			result <- dialed{err: fmt.Errorf("act as %s: %w", u.Name, err)}
-			return // Still locked: the thread ends with this goroutine, and with it its identity.
+		gid := os.Getegid()
+		groups, err := unix.Getgroups()
+		if err == nil {
+			err = unix.Setgroups(u.groups()) // Unlike the function of package syscall, it changes this thread only.
 		}
-		conn, err := dial.Context(ctx, network, address)
-		if threadIdentity(0, os.Getegid()) == nil {
+		if err == nil {
+			err = threadIdentity(u.UID, u.GID)
+		}
+		if err != nil {
+			result <- fmt.Errorf("act as %s: %w", u.Name, err)
+			return
+		}
+		err = work()
+		if threadIdentity(0, gid) == nil && unix.Setgroups(groups) == nil {
 			runtime.UnlockOSThread()
 		}
-		result <- dialed{conn: conn, err: err}
+		result <- err
 	}()
-	r := <-result
-	return r.conn, r.err
+	return <-result
+}
+
+func (u User) groups() []int {
+	groups := make([]int, len(u.Credential.Groups))
+	for i, g := range u.Credential.Groups {
+		groups[i] = int(g)
+	}
+	return groups
 }
 
 // threadIdentity sets the effective user and group of the calling thread only. The functions of package

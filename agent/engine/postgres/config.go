@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
 // Config is the postgres section of an agent's configuration.
@@ -54,6 +55,9 @@ type Config struct {
 
 	// Settings are given to a server that the agent starts, over what postgresql.conf says.
 	Settings map[string]string `yaml:"settings"`
+	// Environment is given to the server and its programs. It overrides the file "environment" beside postgresql.conf
+	// and the variables that an adopted server had.
+	Environment map[string]string `yaml:"environment"`
 }
 
 // Rejoin says how far an instance may go to follow a primary again, after attaching as it is.
@@ -127,6 +131,7 @@ func (c Config) Validate() error {
 		}
 	}
 	wrong = append(wrong, c.validateMaps()...)
+	wrong = append(wrong, owner.CheckEnvironment(c.Environment))
 	if c.Rejoin.KeepDiverged < 0 {
 		say("rejoin.keep_diverged (%d) must be 0 or more", c.Rejoin.KeepDiverged)
 	}

@@ -125,6 +125,7 @@ func (e *Engine) find() (r *run, found bool, err error) {
 	e.log.Info("running server found", slog.String("run", adopted.ID),
 		slog.Bool("started_by_agent", adopted.managed), slog.Bool("adopted", adopted.adopted.Load()))
 	e.register(adopted)
+	e.saveEnvironment(adopted)
 	e.rememberPlace()
 	return adopted, true, nil
 }

@@ -134,7 +134,7 @@ func (e *Engine) serverCommand(output *os.File, more []setting) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(e.programs(), "postgres"), e.serverArgs(more)...)
 	cmd.Dir = "/"
 	// The agent's unit protects the agent from the out-of-memory killer; one backend must not be protected like it.
-	cmd.Env = append(e.user.Environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
+	cmd.Env = append(e.environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
 	return cmd

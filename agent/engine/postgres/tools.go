@@ -28,7 +28,7 @@ const longestLine = 4 << 20
 func (e *Engine) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(e.programs(), program), args...)
 	cmd.Dir = "/" // The agent's own directory may be closed to the instance's owner.
-	cmd.Env = append(e.user.Environment(), "TZ=UTC")
+	cmd.Env = append(e.environment(), "TZ=UTC", "PG_COLOR=never")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Credential: e.user.Credential, Setpgid: true,
 		// A copy that goes on after its agent's death would write into the next agent's copy.

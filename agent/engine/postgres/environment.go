@@ -1,0 +1,94 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/owner"
+)
+
+// environment is that of the server and its programs. A source that cannot be read is left out, because a server
+// without a variable is better than no server; environmentWarnings reports it.
+func (e *Engine) environment() []string {
+	layers, _ := e.environmentLayers()
+	return e.user.Environment(layers...)
+}
+
+// environmentLayers returns the sources of variables, the weakest first, and an error for those that are unreadable.
+func (e *Engine) environmentLayers() ([]map[string]string, error) {
+	adopted, errAdopted := owner.LoadEnvironment(e.savedEnvironmentFile())
+	// pg_ctl sets the first for one start. The others would take precedence over what the agent tells libpq.
+	for _, name := range []string{"PG_GRANDPARENT_PID", "PGPASSWORD", "PGHOSTADDR", "PGSERVICE"} {
+		delete(adopted, name)
+	}
+	file, errFile := e.readEnvironmentFile()
+	layers := []map[string]string{adopted, file, e.cfg.Environment, {"PGDATA": e.cfg.DataDir}}
+	return layers, errors.Join(errAdopted, errFile)
+}
+
+// savedEnvironmentFile holds the variables of the server that the agent took over; "" if the engine keeps no state.
+func (e *Engine) savedEnvironmentFile() string {
+	if e.cfg.StateFile == "" {
+		return ""
+	}
+	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + ".environment"
+}
+
+// saveEnvironment remembers the variables of a server that is still its administrator's, or that an earlier release
+// adopted. A later manual start of a pair's server does not replace them with those of somebody's shell.
+func (e *Engine) saveEnvironment(r *run) {
+	file := e.savedEnvironmentFile()
+	if file == "" || r.managed || exists(e.path(restFile)) && (!r.adopted.Load() || exists(file)) {
+		return
+	}
+	if err := owner.SaveEnvironment(file, r.PID); err != nil {
+		e.log.Warn("the agent's next start of the server will lack its environment variables", slog.Any("error", err))
+	}
+}
+
+// readEnvironmentFile reads the file that Debian's pg_ctlcluster reads. It does so as the server's user, who could
+// otherwise obtain root's files through a link.
+func (e *Engine) readEnvironmentFile() (map[string]string, error) {
+	name := filepath.Join(filepath.Dir(e.adminFile()), "environment")
+	var text []byte
+	err := e.user.Do(func() (err error) {
+		text, err = os.ReadFile(name)
+		return err
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the server's environment: %w", err)
+	}
+	vars, err := parseEnvironment(string(text))
+	if err != nil {
+		err = fmt.Errorf("read %s: %w", name, err)
+	}
+	return vars, err
+}
+
+var (
+	environmentLine = regexp.MustCompile(`^([A-Za-z_]\w*)(?:\s*=\s*|\s+)(?:'((?:[^'\\\x00]|''|\\[^\x00])*)'|([^\s'#\x00]+))\s*(?:#.*)?$`)
+	escapedInValue  = regexp.MustCompile(`\\(.)|'(')`)
+)
+
+// parseEnvironment reads lines of the form NAME = 'value'. It returns the valid ones also if others are not.
+func parseEnvironment(text string) (map[string]string, error) {
+	vars := map[string]string{}
+	var wrong []error
+	for i, line := range strings.Split(text, "\n") {
+		line = strings.TrimSpace(line)
+		if m := environmentLine.FindStringSubmatch(line); m != nil {
+			vars[m[1]] = escapedInValue.ReplaceAllString(m[2], "$1$2") + m[3]
+		} else if line != "" && line[0] != '#' {
+			wrong = append(wrong, fmt.Errorf("line %d is not of the form NAME = 'value'", i+1))
+		}
+	}
+	return vars, errors.Join(wrong...)
+}

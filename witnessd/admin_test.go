@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -328,10 +329,12 @@ func (c calls) force(a *host) {
 
 func (c calls) remove() {
 	replaced, err := c.admin.ReplaceMirror(c.ctx, &witnessv1.ReplaceMirrorRequest{
-		Pair: "sales", Member: &witnessv1.Member{Host: "c", Instance: "db"}, By: "me",
+		Pair: "sales", Member: &witnessv1.Member{Host: "c"}, By: "me", // the instance may be left out
 	})
 	c.must(err, "replace mirror")
-	if replaced.GetPair().GetMirror() != "c" {
+	if p := replaced.GetPair(); p.GetMirror() != "c" || !slices.ContainsFunc(p.GetMembers(), func(m *witnessv1.Member) bool {
+		return m.GetHost() == "c" && m.GetInstance() == "main"
+	}) {
 		c.t.Errorf("replace mirror: %v", replaced)
 	}
 	id := replaced.GetPair().GetId()

@@ -349,10 +349,12 @@ func (a adminService) ReplaceMirror(
 	ctx context.Context, req *witnessv1.ReplaceMirrorRequest,
 ) (*witnessv1.ReplaceMirrorResponse, error) {
 	member := named(req.GetMember())
-	for what, name := range map[string]string{"host name": string(member.Host), "instance name": member.Instance} {
-		if bad := checkName(what, name); bad != nil {
-			return nil, a.refused(bad, req.GetPair())
-		}
+	bad := checkName("host name", string(member.Host))
+	if bad == nil && member.Instance != "" { // the leader chooses an instance that is left out
+		bad = checkName("instance name", member.Instance)
+	}
+	if bad != nil {
+		return nil, a.refused(bad, req.GetPair())
 	}
 	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{
 		Body: pair.ReplaceMirror{Member: member, By: req.GetBy()},

@@ -38,3 +38,6 @@ func exchange(dir *os.File, from, to string) error {
 	}
 	return dir.Sync()
 }
+
+// IsFull says whether an error means that there is no space, or no quota, left.
+func IsFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }

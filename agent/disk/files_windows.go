@@ -67,3 +67,8 @@ func tryLock(f *os.File) error {
 func exchange(dir *os.File, from, to string) error {
 	return rename(filepath.Join(dir.Name(), from), filepath.Join(dir.Name(), to))
 }
+
+// IsFull says whether an error means that there is no space left.
+func IsFull(err error) bool {
+	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
+}

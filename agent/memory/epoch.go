@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -87,16 +88,68 @@ func (f EpochFile) Save(file hold.File) error {
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
 	}
-	if err := disk.Replace(f.path, append(raw, '\n'), true); err != nil {
+	if _, err := replaceEvenIfFull(f.path, append(raw, '\n'), true); err != nil {
 		return fmt.Errorf("save epoch file: %w", err)
 	}
 	return nil
+}
+
+// Reserve allocates the space that Save needs on a full disk; Save does so too. It must not run beside Save. A failure
+// shows in CheckSave as soon as it matters.
+func (f EpochFile) Reserve() { reserve(f.path) }
+
+// CheckSave is the dry run of Save, on a scratch file beside the epoch file. full says that Save depends on its reserved
+// space. It may run beside Save.
+func (f EpochFile) CheckSave() (full bool, err error) {
+	full, err = replaceEvenIfFull(f.path+checkSuffix, []byte("The agent tests here whether it can save its epoch file.\n"), false)
+	if err != nil || !full {
+		return false, err
+	}
+	if spare, err := os.Stat(f.path + disk.SpareSuffix); err != nil || spare.Size() == 0 {
+		return true, fmt.Errorf("%s is full, and no space could be reserved before", filepath.Dir(f.path))
+	}
+	return true, nil
+}
+
+const checkSuffix = ".check"
+
+// spareSize holds any epoch file: its names and addresses are limited to some hundred bytes each.
+const spareSize = 4 << 10
+
+// replaceEvenIfFull falls back on the file's spare, and says whether it had to.
+func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {
+	err = disk.Replace(path, content, durable)
+	if err == nil {
+		reserve(path)
+	}
+	if !disk.IsFull(err) {
+		return false, err
+	}
+	dir, failed := os.OpenRoot(filepath.Dir(path))
+	if failed == nil {
+		defer dir.Close()
+		failed = disk.ReplaceFromSpare(dir, filepath.Base(path), content)
+	}
+	if failed != nil {
+		return true, err // the full disk is the cause
+	}
+	return true, nil
+}
+
+func reserve(path string) {
+	if dir, err := os.OpenRoot(filepath.Dir(path)); err == nil {
+		defer dir.Close()
+		_ = disk.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a spare that is missing when it is needed
+	}
 }
 
 // Remove forgets a pair that is a tombstone.
 func (f EpochFile) Remove() error {
 	if err := disk.Remove(f.path); err != nil {
 		return fmt.Errorf("remove epoch file: %w", err)
+	}
+	for _, suffix := range []string{disk.SpareSuffix, checkSuffix, checkSuffix + disk.SpareSuffix} {
+		_ = disk.Remove(f.path + suffix) // one that stays does no harm
 	}
 	return disk.SyncDir(filepath.Dir(f.path))
 }

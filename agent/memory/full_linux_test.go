@@ -8,12 +8,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 const fullDisk = "EPOCHFILE_FULL_DISK"
 
-// TestEpochFileOnFullDisk saves to a disk without room, and to one that is read-only: that is an error, and the
-// file is what it was. It mounts the disk in a process of its own, where nobody else sees it.
+// TestEpochFileOnFullDisk saves to a disk without room, which works while the reserved space is there, and to one that
+// is read-only, which is an error and leaves the file as it was. CheckSave predicts each. It mounts the disk in a process of its own, where nobody else sees it.
 func TestEpochFileOnFullDisk(t *testing.T) {
 	if os.Getenv(fullDisk) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
@@ -47,6 +50,9 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 	old, next := goldenFiles()["primary.epoch"], goldenFiles()["released.epoch"]
 	refused := func(why error) {
 		t.Helper()
+		if _, err := f.CheckSave(); err == nil {
+			t.Errorf("CheckSave passes, and Save is going to fail with %v", why)
+		}
 		if err := f.Save(next); !errors.Is(err, why) || !strings.Contains(err.Error(), dir) {
 			t.Errorf("saved with %v, want %v", err, why)
 		}
@@ -57,10 +63,32 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 	if err := f.Save(old); err != nil {
 		t.Fatal(err)
 	}
-	filler := filepath.Join(dir, "filler")
-	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("filled: %v", err)
+	if full, err := f.CheckSave(); full || err != nil {
+		t.Fatalf("CheckSave with room: full %v, %v", full, err)
 	}
+	filler := filepath.Join(dir, "filler")
+	fill := func() {
+		t.Helper()
+		if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("filled: %v", err)
+		}
+	}
+	for _, file := range []hold.File{next, old, next, old} {
+		fill() // takes whatever the last save has freed
+		if full, err := f.CheckSave(); !full || err != nil {
+			t.Fatalf("CheckSave on a full disk: full %v, %v", full, err)
+		}
+		if err := f.Save(file); err != nil {
+			t.Fatal(err)
+		}
+		if got, _, err := f.Load(); err != nil || got != file {
+			t.Fatalf("the file holds %+v, %v", got, err)
+		}
+	}
+	if err := os.Remove(f.path + disk.SpareSuffix); err != nil {
+		t.Fatal(err)
+	}
+	fill()
 	refused(syscall.ENOSPC)
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)

@@ -50,6 +50,7 @@ type EngineSeen struct{ Engine Look }
 type EngineSilent struct {
 	// Answered: with an error, such as that of a database which is still starting. One that hangs does not answer.
 	Answered bool
+	Err      string // for people
 }
 
 // EngineExited says that the instance's process ended, not by our hand.

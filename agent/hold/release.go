@@ -34,7 +34,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 		// A hand-over without a mirror would only stop the database; the witness aborts it in time.
 	case asked:
 		s.beginRelease(true, "an operator asked", o)
-	case s.right != RightSole && (s.failures >= promoteTries && takes || s.failures >= lastTries):
+	case s.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be brought up as primary", o)
 	case s.right != RightSole && (s.hung.crashes >= promoteTries && takes || s.hung.crashes >= lastTries):
 		s.beginRelease(false, "the database dies again and again", o)
@@ -47,6 +47,17 @@ func (s *State) considerRelease(now Instant, o *out) {
 		}
 		s.shut(why, now, o) // and is started again
 	}
+}
+
+// promotionIsHopeless says whether failed promotions should end in a release. A release stops the database, and one that
+// is running may not start again, for instance over a mistake in its configuration. So it keeps running, and the
+// promotion is retried, unless the partner is known to be able to serve. If only the witness knows that, it forces the
+// failover after the promote timeout.
+func (s *State) promotionIsHopeless(now Instant) bool {
+	if s.engine.Running && s.engine.Role != RoleNone {
+		return s.failures >= promoteTries && s.partnerMet && s.partnerTakes(now)
+	}
+	return s.failures >= promoteTries && s.partnerTakes(now) || s.failures >= lastTries
 }
 
 // witnessed says whether the witness can act on a release now, as far as this host knows. Without it the

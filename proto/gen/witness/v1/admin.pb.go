@@ -224,7 +224,8 @@ type Pair struct {
 	EpochChanged *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=epoch_changed,json=epochChanged,proto3" json:"epoch_changed,omitempty"`
 	// What the hosts have reported to this leader, in the order of members; empty in a stale answer.
 	Hosts []*HostState `protobuf:"bytes,18,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// The mirror would be promoted if the primary were lost now; never set in a stale answer.
+	// The mirror would be promoted if the primary were lost now, and the readiness checks of both hosts pass; never set
+	// in a stale answer.
 	FailoverReady bool `protobuf:"varint,19,opt,name=failover_ready,json=failoverReady,proto3" json:"failover_ready,omitempty"`
 	// Why it would not, as the first precondition that fails; absent if it would, and in a stale answer.
 	FailoverBlocked *Precondition `protobuf:"bytes,20,opt,name=failover_blocked,json=failoverBlocked,proto3" json:"failover_blocked,omitempty"`
@@ -2065,9 +2066,11 @@ type SwitchoverRequest struct {
 	// Who asks.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// Why.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Switch over although the mirror reports a critical warning; otherwise that is refused with CRITICAL_WARNING.
+	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SwitchoverRequest) Reset() {
@@ -2140,6 +2143,13 @@ func (x *SwitchoverRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *SwitchoverRequest) GetAcceptWarnings() bool {
+	if x != nil {
+		return x.AcceptWarnings
+	}
+	return false
 }
 
 // SwitchoverResponse says that it is under way.
@@ -2906,9 +2916,11 @@ type RestartRequest struct {
 	// Who asks.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// Why, for the history.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Restart although the mirror, which becomes primary, reports a critical warning.
+	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RestartRequest) Reset() {
@@ -2981,6 +2993,13 @@ func (x *RestartRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *RestartRequest) GetAcceptWarnings() bool {
+	if x != nil {
+		return x.AcceptWarnings
+	}
+	return false
 }
 
 // RestartResponse says that it has begun.
@@ -4722,14 +4741,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x121\n" +
 	"\x06outage\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x06 \x01(\tR\x06detail\"\xbb\x01\n" +
+	"\x06detail\x18\x06 \x01(\tR\x06detail\"\xe4\x01\n" +
 	"\x11SwitchoverRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12+\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12%\n" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"X\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
+	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\"X\n" +
 	"\x12SwitchoverResponse\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
 	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xe2\x01\n" +
@@ -4779,14 +4799,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x11expected_revision\x18\x06 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\"9\n" +
 	"\x11ConfigureResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xbe\x01\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xe7\x01\n" +
 	"\x0eRestartRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1c\n" +
 	"\tinterrupt\x18\x02 \x01(\bR\tinterrupt\x12+\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12%\n" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"U\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
+	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\"U\n" +
 	"\x0fRestartResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
 	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xba\x01\n" +

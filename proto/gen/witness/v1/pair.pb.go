@@ -334,6 +334,63 @@ func (ProcedureStep) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{4}
 }
 
+// Severity ranks warnings.
+type Severity int32
+
+const (
+	// Not stated; treat it as SEVERITY_WARNING.
+	Severity_SEVERITY_UNSPECIFIED Severity = 0
+	// Information: nothing is wrong with the host.
+	Severity_SEVERITY_NOTICE Severity = 1
+	// It should be fixed, but a failover would work.
+	Severity_SEVERITY_WARNING Severity = 2
+	// A failover would fail, lose acknowledged data or lock clients out.
+	Severity_SEVERITY_CRITICAL Severity = 3
+)
+
+// Enum value maps for Severity.
+var (
+	Severity_name = map[int32]string{
+		0: "SEVERITY_UNSPECIFIED",
+		1: "SEVERITY_NOTICE",
+		2: "SEVERITY_WARNING",
+		3: "SEVERITY_CRITICAL",
+	}
+	Severity_value = map[string]int32{
+		"SEVERITY_UNSPECIFIED": 0,
+		"SEVERITY_NOTICE":      1,
+		"SEVERITY_WARNING":     2,
+		"SEVERITY_CRITICAL":    3,
+	}
+)
+
+func (x Severity) Enum() *Severity {
+	p := new(Severity)
+	*p = x
+	return p
+}
+
+func (x Severity) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Severity) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_pair_proto_enumTypes[5].Descriptor()
+}
+
+func (Severity) Type() protoreflect.EnumType {
+	return &file_witness_v1_pair_proto_enumTypes[5]
+}
+
+func (x Severity) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Severity.Descriptor instead.
+func (Severity) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+}
+
 // Procedure is what is under way for a pair.
 type Procedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -808,7 +865,7 @@ type EngineState struct {
 	Step string `protobuf:"bytes,12,opt,name=step,proto3" json:"step,omitempty"`
 	// Mirror: what reading clients can see of position.
 	Replayed uint64 `protobuf:"varint,13,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	// What an operator should mend although the host does its part, joined by "; ". No decision rests on it.
+	// The texts and remedies of warnings, joined by "; ".
 	Warning string `protobuf:"bytes,14,opt,name=warning,proto3" json:"warning,omitempty"`
 	// For how long, at most, clients may have been told of commits that the mirror lacks, when a primary ends without
 	// proof that there were none; zero: the engine holds commits.
@@ -830,7 +887,9 @@ type EngineState struct {
 	// It may be older: the agent has not seen the mirror have everything since it started.
 	LacksMore bool `protobuf:"varint,23,opt,name=lacks_more,json=lacksMore,proto3" json:"lacks_more,omitempty"`
 	// The warning is only about what earlier rejoins have kept aside: nothing is wrong with the host.
-	OnlyKept      bool `protobuf:"varint,30,opt,name=only_kept,json=onlyKept,proto3" json:"only_kept,omitempty"`
+	OnlyKept bool `protobuf:"varint,30,opt,name=only_kept,json=onlyKept,proto3" json:"only_kept,omitempty"`
+	// What an operator should fix, failed readiness checks included; the most severe first.
+	Warnings      []*Warning `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1033,6 +1092,131 @@ func (x *EngineState) GetOnlyKept() bool {
 	return false
 }
 
+func (x *EngineState) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// Warning is one thing that an operator should fix. No warning prevents an automatic failover.
+type Warning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of problem, in snake_case; stable across releases.
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// How urgent it is.
+	Severity Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=witness.v1.Severity" json:"severity,omitempty"`
+	// The host that reports it; filled in by the witness.
+	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	// What is wrong, and what follows from it.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// What to do, in words; may be empty.
+	Remedy string `protobuf:"bytes,5,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// A command or statement that fixes it and can be copied as it is; may be empty.
+	Command string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
+	// Where the command must run; empty: anywhere.
+	CommandHost string `protobuf:"bytes,7,opt,name=command_host,json=commandHost,proto3" json:"command_host,omitempty"`
+	// The pair is not ready while this lasts: it has not been shown to survive the loss of a host.
+	NotReady bool `protobuf:"varint,8,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
+	// A switchover is refused while this lasts.
+	BlocksSwitchover bool `protobuf:"varint,9,opt,name=blocks_switchover,json=blocksSwitchover,proto3" json:"blocks_switchover,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Warning) Reset() {
+	*x = Warning{}
+	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Warning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Warning) ProtoMessage() {}
+
+func (x *Warning) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Warning.ProtoReflect.Descriptor instead.
+func (*Warning) Descriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Warning) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Warning) GetSeverity() Severity {
+	if x != nil {
+		return x.Severity
+	}
+	return Severity_SEVERITY_UNSPECIFIED
+}
+
+func (x *Warning) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Warning) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Warning) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *Warning) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *Warning) GetCommandHost() string {
+	if x != nil {
+		return x.CommandHost
+	}
+	return ""
+}
+
+func (x *Warning) GetNotReady() bool {
+	if x != nil {
+		return x.NotReady
+	}
+	return false
+}
+
+func (x *Warning) GetBlocksSwitchover() bool {
+	if x != nil {
+		return x.BlocksSwitchover
+	}
+	return false
+}
+
 // Shared is what an operator set for both hosts of a pair, in the words of their engine.
 type Shared struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1050,7 +1234,7 @@ type Shared struct {
 
 func (x *Shared) Reset() {
 	*x = Shared{}
-	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	mi := &file_witness_v1_pair_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1246,7 @@ func (x *Shared) String() string {
 func (*Shared) ProtoMessage() {}
 
 func (x *Shared) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	mi := &file_witness_v1_pair_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1259,7 @@ func (x *Shared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shared.ProtoReflect.Descriptor instead.
 func (*Shared) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Shared) GetRevision() uint64 {
@@ -1119,7 +1303,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_witness_v1_pair_proto_msgTypes[6]
+	mi := &file_witness_v1_pair_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1315,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[6]
+	mi := &file_witness_v1_pair_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1328,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Setting) GetName() string {
@@ -1178,7 +1362,7 @@ type SharedState struct {
 
 func (x *SharedState) Reset() {
 	*x = SharedState{}
-	mi := &file_witness_v1_pair_proto_msgTypes[7]
+	mi := &file_witness_v1_pair_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1374,7 @@ func (x *SharedState) String() string {
 func (*SharedState) ProtoMessage() {}
 
 func (x *SharedState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[7]
+	mi := &file_witness_v1_pair_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1387,7 @@ func (x *SharedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedState.ProtoReflect.Descriptor instead.
 func (*SharedState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SharedState) GetRevision() uint64 {
@@ -1253,7 +1437,7 @@ type DatabaseState struct {
 
 func (x *DatabaseState) Reset() {
 	*x = DatabaseState{}
-	mi := &file_witness_v1_pair_proto_msgTypes[8]
+	mi := &file_witness_v1_pair_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1449,7 @@ func (x *DatabaseState) String() string {
 func (*DatabaseState) ProtoMessage() {}
 
 func (x *DatabaseState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[8]
+	mi := &file_witness_v1_pair_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1462,7 @@ func (x *DatabaseState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseState.ProtoReflect.Descriptor instead.
 func (*DatabaseState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DatabaseState) GetName() string {
@@ -1360,7 +1544,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\xb3\x06\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\xe4\x06\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -1390,7 +1574,18 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x05lacks\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05lacks\x12\x1d\n" +
 	"\n" +
 	"lacks_more\x18\x17 \x01(\bR\tlacksMore\x12\x1b\n" +
-	"\tonly_kept\x18\x1e \x01(\bR\bonlyKept\"\x83\x01\n" +
+	"\tonly_kept\x18\x1e \x01(\bR\bonlyKept\x12/\n" +
+	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\"\x96\x02\n" +
+	"\aWarning\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
+	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x16\n" +
+	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x18\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\x12!\n" +
+	"\fcommand_host\x18\a \x01(\tR\vcommandHost\x12\x1b\n" +
+	"\tnot_ready\x18\b \x01(\bR\bnotReady\x12+\n" +
+	"\x11blocks_switchover\x18\t \x01(\bR\x10blocksSwitchover\"\x83\x01\n" +
 	"\x06Shared\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12/\n" +
 	"\bsettings\x18\x02 \x03(\v2\x13.witness.v1.SettingR\bsettings\x12\x16\n" +
@@ -1441,7 +1636,12 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x14PROCEDURE_STEP_FENCE\x10\x03\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
-	"\x16PROCEDURE_STEP_RESTART\x10\x06B\xa1\x01\n" +
+	"\x16PROCEDURE_STEP_RESTART\x10\x06*f\n" +
+	"\bSeverity\x12\x18\n" +
+	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fSEVERITY_NOTICE\x10\x01\x12\x14\n" +
+	"\x10SEVERITY_WARNING\x10\x02\x12\x15\n" +
+	"\x11SEVERITY_CRITICAL\x10\x03B\xa1\x01\n" +
 	"\x0ecom.witness.v1B\tPairProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
 	"Witness\\V1\xe2\x02\x16Witness\\V1\\GPBMetadata\xea\x02\vWitness::V1b\x06proto3"
@@ -1458,53 +1658,57 @@ func file_witness_v1_pair_proto_rawDescGZIP() []byte {
 	return file_witness_v1_pair_proto_rawDescData
 }
 
-var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_witness_v1_pair_proto_goTypes = []any{
 	(Right)(0),                    // 0: witness.v1.Right
 	(Mode)(0),                     // 1: witness.v1.Mode
 	(Stage)(0),                    // 2: witness.v1.Stage
 	(ProcedureKind)(0),            // 3: witness.v1.ProcedureKind
 	(ProcedureStep)(0),            // 4: witness.v1.ProcedureStep
-	(*Procedure)(nil),             // 5: witness.v1.Procedure
-	(*Outcome)(nil),               // 6: witness.v1.Outcome
-	(*Policy)(nil),                // 7: witness.v1.Policy
-	(*Member)(nil),                // 8: witness.v1.Member
-	(*EngineState)(nil),           // 9: witness.v1.EngineState
-	(*Shared)(nil),                // 10: witness.v1.Shared
-	(*Setting)(nil),               // 11: witness.v1.Setting
-	(*SharedState)(nil),           // 12: witness.v1.SharedState
-	(*DatabaseState)(nil),         // 13: witness.v1.DatabaseState
-	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*DrillWindow)(nil),           // 16: witness.v1.DrillWindow
+	(Severity)(0),                 // 5: witness.v1.Severity
+	(*Procedure)(nil),             // 6: witness.v1.Procedure
+	(*Outcome)(nil),               // 7: witness.v1.Outcome
+	(*Policy)(nil),                // 8: witness.v1.Policy
+	(*Member)(nil),                // 9: witness.v1.Member
+	(*EngineState)(nil),           // 10: witness.v1.EngineState
+	(*Warning)(nil),               // 11: witness.v1.Warning
+	(*Shared)(nil),                // 12: witness.v1.Shared
+	(*Setting)(nil),               // 13: witness.v1.Setting
+	(*SharedState)(nil),           // 14: witness.v1.SharedState
+	(*DatabaseState)(nil),         // 15: witness.v1.DatabaseState
+	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*DrillWindow)(nil),           // 18: witness.v1.DrillWindow
 }
 var file_witness_v1_pair_proto_depIdxs = []int32{
 	3,  // 0: witness.v1.Procedure.kind:type_name -> witness.v1.ProcedureKind
 	4,  // 1: witness.v1.Procedure.step:type_name -> witness.v1.ProcedureStep
-	14, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
-	15, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
-	5,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
-	15, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
-	14, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
-	14, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
-	14, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
-	14, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
-	14, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
-	14, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
-	14, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
-	14, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
-	16, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
-	14, // 15: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
-	14, // 16: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
-	13, // 17: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
-	14, // 18: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
-	11, // 19: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	16, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
+	17, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
+	6,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
+	17, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
+	16, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
+	16, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
+	16, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
+	16, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
+	16, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
+	16, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
+	16, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
+	16, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
+	18, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
+	16, // 15: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
+	16, // 16: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
+	15, // 17: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
+	16, // 18: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
+	11, // 19: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
+	5,  // 20: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	13, // 21: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }
@@ -1518,8 +1722,8 @@ func file_witness_v1_pair_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_pair_proto_rawDesc), len(file_witness_v1_pair_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   9,
+			NumEnums:      6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

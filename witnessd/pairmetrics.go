@@ -3,6 +3,7 @@ package witnessd
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -31,6 +32,7 @@ type pairMetrics struct {
 	drilled, drillDone                      *family // its last drill
 	shared, nodesShared                     *family // what both hosts, and what nodes, may be lost with
 	primary, heard, serving, fence, restart *family // of each of its hosts
+	warning                                 *family // of each of their warnings
 }
 
 // family is the series of one gauge.
@@ -94,6 +96,7 @@ func newPairMetrics() *pairMetrics {
 		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
 		restart: desc("host_restart_pending_settings",
 			"Settings that wait for a restart of the host's database, by its last word."),
+		warning: desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
 	}
 	m.all = all
 	return m
@@ -182,10 +185,23 @@ func (m *pairMetrics) host(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.
 	m.heard.add(flag(h.GetFresh()), labels)
 	if h.GetFresh() {
 		m.serving.add(flag(h.GetReport().GetServing()), labels)
+		m.warnings(name, host, h.GetReport().GetEngine().GetWarnings())
 	}
 	if h.GetHeard() {
 		m.fence.add(1, []*dto.LabelPair{host, label("level", fenceLevel(h.GetReport().GetFenceLevel())), name})
 		m.restart.add(float64(len(h.GetReport().GetShared().GetRestartPending())), labels)
+	}
+}
+
+func (m *pairMetrics) warnings(name, host *dto.LabelPair, list []*witnessv1.Warning) {
+	for i, w := range list {
+		sameSeries := func(other *witnessv1.Warning) bool {
+			return other.GetCode() == w.GetCode() && other.GetSeverity() == w.GetSeverity()
+		}
+		if !slices.ContainsFunc(list[:i], sameSeries) {
+			severity := strings.ToLower(strings.TrimPrefix(w.GetSeverity().String(), "SEVERITY_"))
+			m.warning.add(1, []*dto.LabelPair{label("code", w.GetCode()), host, name, label("severity", severity)})
+		}
 	}
 }
 

@@ -67,7 +67,9 @@ func TestPairMetrics(t *testing.T) {
 		w, a, b := armedPair(t)
 		a.set(func(r *witnessv1.PairReport) {
 			r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Commits: "held", Position: 5000,
-				MirrorAttached: true, MirrorFlushed: 4000}
+				MirrorAttached: true, MirrorFlushed: 4000, Warnings: []*witnessv1.Warning{
+					{Code: "disk_filling", Text: "data"}, {Code: "disk_filling", Text: "WAL"},
+				}}
 		})
 		b.set(func(r *witnessv1.PairReport) { r.FenceLevel = "made up" })
 		time.Sleep(time.Second)
@@ -80,6 +82,8 @@ func TestPairMetrics(t *testing.T) {
 		}
 		before := w.scrape(t, leader)
 		expectSeries(t, before, map[string]float64{
+			`witnessd_pair_host_warning_info{code="disk_filling",host="a",pair="sales",severity="warning"}`: 1,
+
 			`witnessd_pair_armed{pair="sales"}`:                                    1,
 			`witnessd_pair_failover_ready{pair="sales"}`:                           1,
 			`witnessd_pair_commits_held{pair="sales"}`:                             1,

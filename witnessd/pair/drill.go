@@ -86,8 +86,7 @@ func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 
 // sound is what must be so before each change of primary.
 func (q *inquiry) sound(r Record, w Watch, now Instant) {
-	failover := FailoverVerdict(r, w, now)
-	blocked := failover.Blocked()
+	blocked := Obstacle(r, w, now)
 	reason := ReasonNone
 	if blocked != nil {
 		reason = blocked.Reason

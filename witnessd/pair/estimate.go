@@ -25,7 +25,11 @@ const promotionTime = 500 * time.Millisecond
 // EstimateOf looks at a pair whose Obstacle at that moment is blocked.
 func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate {
 	e := Estimate{Outage: Guess{AtLeast: outage(r, w, now)}}
-	if blocked != nil {
+	switch {
+	case blocked == nil:
+	case blocked.Reason == ReasonCheckFailed:
+		e.Outage.Open = "a failover would be attempted, but a readiness check fails: " + blocked.Detail
+	default:
 		e.Outage = Guess{AtLeast: unserved(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
 	lost, open := loss(r, w)

@@ -74,6 +74,8 @@ type WishSwitchover struct {
 	Campaign string // see Procedure
 	By       string
 	Reason   string
+	// AcceptWarnings waives the precondition that the mirror has no critical warning.
+	AcceptWarnings bool
 }
 
 // WishForce asks for a forced failover (rule R14).
@@ -100,6 +102,8 @@ type WishRestart struct {
 	Campaign  string // see Procedure
 	By        string
 	Reason    string
+	// AcceptWarnings is as in WishSwitchover.
+	AcceptWarnings bool
 }
 
 // WishDrill asks for a drill.

@@ -74,18 +74,20 @@ func (w *Watch) stopped(r Record, now Instant) bool {
 
 // takeover: the primary is lost.
 func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
-	blocked := FailoverVerdict(r, w, now).Blocked()
+	blocked := Obstacle(r, w, now)
 	switch {
 	case l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateDown, Reason: ReasonMirrorSilent, Detail: fmt.Sprintf("%s is lost, and %s has stopped",
 			r.Mirror, r.Primary)}
-	case l.Witness && (blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm):
+	case l.Witness && (blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm || blocked.Reason == ReasonCheckFailed):
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
 			Detail: fmt.Sprintf("too few nodes are left to decide that %s takes over", r.Mirror)}
 	case blocked == nil:
 		return Prediction{Fate: FateMoves, Outage: outage(r, w, now)}
 	case blocked.Reason == ReasonMirrorNotHeardTerm:
 		return unforeseen(blocked.Reason, blocked.Detail) // it will have in a moment
+	case blocked.Reason == ReasonCheckFailed:
+		return unforeseen(blocked.Reason, blocked.Detail) // the promotion is attempted, and may fail
 	default:
 		return Prediction{Fate: FateDown, Reason: blocked.Reason, Detail: blocked.Detail}
 	}
@@ -103,6 +105,8 @@ func service(r Record, w Watch, now Instant, l Lost) Prediction {
 		return Prediction{Fate: FateServes}
 	case r.Right == RightSole:
 		return on("%s serves alone and needs no lease", r.Primary)
+	case !l.Witness && p.Engine.NotReady != "":
+		return unforeseen(ReasonCheckFailed, fmt.Sprintf("%s: %s", r.Primary, p.Engine.NotReady))
 	case !l.Witness:
 		return on("commits wait for %v, then %s serves alone", r.Policy.MirrorTimeout, r.Primary)
 	case mirror:

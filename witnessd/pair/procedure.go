@@ -98,9 +98,7 @@ func askSwitchover(r Record, w Watch, wish WishSwitchover, now Instant) (Body, *
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s, its mirror, or leave the host out", r.Mirror),
 			"%s is not a host of pair %s", target, r.Name)
 	}
-	v := SwitchoverVerdict(r, w, now)
-	if bad := v.Refusal(); bad != nil {
-		bad.Do = "see witnessctl pair explain " + r.Name
+	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil {
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{

@@ -62,6 +62,8 @@ const (
 	ReasonDrillUnknown       Reason = "DRILL_NOT_KNOWN"
 	ReasonDrillPart          Reason = "DRILL_PART_FAILED"
 	ReasonNoDrill            Reason = "NO_DRILL"
+	ReasonCheckFailed        Reason = "READINESS_CHECK_FAILED"
+	ReasonCriticalWarning    Reason = "CRITICAL_WARNING"
 )
 
 // Refusal is a rule that says no: a value, not a failure.

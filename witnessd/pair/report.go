@@ -33,6 +33,10 @@ type Engine struct {
 	Lacks     time.Duration
 	LacksMore bool
 	Warning   string // what an operator should mend; only drills are refused for it
+	// Each of these is the text of the most severe warning of its kind; empty: there is none.
+	NotReady          string // a failed readiness check
+	SwitchoverBlocked string // a failed check of what a switchover needs
+	Critical          string // a critical warning
 }
 
 // later says whether an instance has changes that another copy of its database lacks, as far as they can be compared.

@@ -23,10 +23,8 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 		return nil, refuse(ReasonHostSilent, "start the database, or upgrade the host's agent",
 			"%s does not say which run of its database would end", target)
 	}
-	if v := SwitchoverVerdict(r, w, now); !wish.Interrupt && !v.OK() {
-		bad := v.Refusal()
-		bad.Do = "see witnessctl pair explain " + r.Name + "; with --interrupt the primary's database restarts in its " +
-			"place, and nobody is served meanwhile"
+	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil && !wish.Interrupt {
+		bad.Do += "; with --interrupt the primary's database restarts in its place, and nobody is served meanwhile"
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{
@@ -49,9 +47,12 @@ func restartDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s gave epoch %d back", r.Primary, r.Epoch))
 	case !w.Fresh(r, r.Primary, now) && now >= w.LeaseUntil:
 		return end(r, w, false, ReasonPrimarySilent, w.age(r, r.Primary, now))
-	case p.Target == r.Mirror && anew && s.Report.Engine.Following && s.Report.Engine.Promotable:
+	case p.Target == r.Mirror && anew && s.Report.Engine.Following && s.Report.Engine.Promotable &&
+		s.Report.Engine.SwitchoverBlocked == "":
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepRelease, Timeout: r.Policy.ReleaseTimeout,
 			Cause: fmt.Sprintf("the database of %s has started anew and follows", p.Target)}, 0, nil)
+	case late && anew && s.Report.Engine.SwitchoverBlocked != "":
+		return end(r, w, false, ReasonCheckFailed, fmt.Sprintf("%s: %s", p.Target, s.Report.Engine.SwitchoverBlocked))
 	case late:
 		return end(r, w, false, ReasonTimedOut,
 			fmt.Sprintf("the database of %s did not start anew within %v", p.Target, p.Timeout))

@@ -28,15 +28,6 @@ func mayFailOverOnLoss(r Record, w Watch, now Instant) bool {
 	return !q.noOnLoss
 }
 
-// Obstacle is what FailoverVerdict says is in the way also if the primary is lost; nil: nothing is. It is asked of
-// thousands of pairs, so sentences are made only where there is one.
-func Obstacle(r Record, w Watch, now Instant) *Precondition {
-	if mayFailOverOnLoss(r, w, now) {
-		return nil
-	}
-	return FailoverVerdict(r, w, now).Blocked()
-}
-
 func (q *inquiry) failover(r Record, w Watch, now Instant) {
 	operator := operatorAsked(r)
 	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return unready(r, w, now) })
@@ -222,6 +213,8 @@ func (q *inquiry) switchover(r Record, w Watch, now Instant) {
 	q.require(m.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*m))
 	})
+	q.checksPass(r, w, now, "switchover checks pass", func(e Engine) string { return e.SwitchoverBlocked })
+	q.noCriticalWarning(r, w, now)
 }
 
 // Explain answers, for people and programs, every question that a pair may raise.
@@ -234,7 +227,7 @@ func Explain(r Record, w Watch, now Instant) []Verdict {
 		}
 		return []Verdict{FormVerdict(r, w, now)}
 	case StageReady:
-		return []Verdict{FailoverVerdict(r, w, now), SwitchoverVerdict(r, w, now), FenceVerdict(r, w, now)}
+		return []Verdict{ReadinessVerdict(r, w, now), SwitchoverVerdict(r, w, now), FenceVerdict(r, w, now)}
 	default:
 		return nil
 	}

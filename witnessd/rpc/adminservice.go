@@ -239,6 +239,7 @@ func (a adminService) Switchover(
 ) (*witnessv1.SwitchoverResponse, error) {
 	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishSwitchover{
 		Target: pair.HostID(req.GetTarget()), By: req.GetBy(), Reason: req.GetReason(),
+		AcceptWarnings: req.GetAcceptWarnings(),
 	})
 	if err != nil {
 		return nil, err

@@ -120,6 +120,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		m.Member.Place = nil // nothing is decided on it, so it is no reason not to hear the agent
 	}
 	forScreens().trim(m.ProtoReflect())
+	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
 	sayNone(m)
 	program := toProgram(m.GetProgram())
 	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{
@@ -165,6 +166,9 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
 		LacksMore: m.GetLacksMore(), Warning: warning,
+		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
+		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
+		Critical:          firstWarning(m, isCritical),
 	}
 }
 

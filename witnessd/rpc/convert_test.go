@@ -148,6 +148,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 func TestReports(t *testing.T) {
 	said := reported(t)
 	said.Engine.OnlyKept = false // else its warning counts for nothing
+	said.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	got, bad := toReport(said)
 	if bad != nil {
 		t.Fatal(bad)

@@ -68,7 +68,7 @@ func (a adminService) Restart(ctx context.Context, req *witnessv1.RestartRequest
 		return nil, a.refused(bad, req.GetPair())
 	}
 	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishRestart{
-		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(),
+		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,67 @@
+package pair
+
+import "fmt"
+
+// ReadinessVerdict says whether the pair has been shown to survive the loss of a host: rule R5 would allow a failover,
+// and the readiness checks of both hosts pass. It is what people are told. The leader decides by [FailoverVerdict]
+// alone, because a safe attempt is better than none.
+func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
+	q := inquiry{verdict: FailoverVerdict(r, w, now)}
+	q.checksPass(r, w, now, "readiness checks pass", func(e Engine) string { return e.NotReady })
+	return q.verdict
+}
+
+// Obstacle is the first precondition of ReadinessVerdict that would fail even if the primary were lost; nil: the pair
+// is ready. It is asked of thousands of pairs, so sentences are made only where there is one.
+func Obstacle(r Record, w Watch, now Instant) *Precondition {
+	if mayFailOverOnLoss(r, w, now) && failedCheck(r, w, now, func(e Engine) string { return e.NotReady }) == "" {
+		return nil
+	}
+	return ReadinessVerdict(r, w, now).Blocked()
+}
+
+// failedCheck returns the first failure that a reporting host has, the mirror's first; "" if there is none.
+func failedCheck(r Record, w Watch, now Instant, failure func(Engine) string) string {
+	for _, host := range [...]HostID{r.Mirror, r.Primary} {
+		if text := failure(w.seen(r, host).Report.Engine); text != "" && w.Fresh(r, host, now) {
+			return fmt.Sprintf("%s: %s", host, text)
+		}
+	}
+	return ""
+}
+
+func (q *inquiry) checksPass(r Record, w Watch, now Instant, name string, failure func(Engine) string) {
+	if r.Stage != StageReady || !w.Fresh(r, r.Mirror, now) {
+		return // an earlier precondition has failed, and "pass" would claim what nobody has observed
+	}
+	failed := failedCheck(r, w, now, failure)
+	q.require(failed == "", name, ReasonCheckFailed, func() string {
+		return orElse(failed, "no host reports a failed check")
+	})
+}
+
+// noCriticalWarning is the one precondition of a switchover that an operator can waive.
+func (q *inquiry) noCriticalWarning(r Record, w Watch, now Instant) {
+	if !w.Fresh(r, r.Mirror, now) {
+		return
+	}
+	text := w.seen(r, r.Mirror).Report.Engine.Critical
+	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
+		return fmt.Sprintf("%s: %s", r.Mirror, orElse(text, "no critical warning"))
+	})
+}
+
+// switchoverRefusal says why a planned change of primary may not begin; nil: it may.
+func switchoverRefusal(r Record, w Watch, now Instant, acceptWarnings bool) *Refusal {
+	bad := SwitchoverVerdict(r, w, now).Refusal()
+	switch {
+	case bad == nil:
+	case bad.Reason != ReasonCriticalWarning:
+		bad.Do = "see witnessctl pair explain " + r.Name
+	case acceptWarnings: // it is the last precondition, so all others hold
+		return nil
+	default:
+		bad.Do = "fix that first (witnessctl pair show " + r.Name + " says how), or add --accept-warnings"
+	}
+	return bad
+}

@@ -1,0 +1,74 @@
+package pair_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestFailedCheck: a failed check on either host makes the pair not ready and is named, and the failover happens anyway.
+func TestFailedCheck(t *testing.T) {
+	failing := func(r *pair.Report) { r.Engine.NotReady = "no space left" }
+	for host, lost := range map[pair.HostID]pair.HostID{"a": "b", "b": "a"} {
+		l := armed(t)
+		l.hear("a", "b")
+		l.lease("a")
+		if blocked := pair.Obstacle(l.r, l.w, l.now); blocked != nil {
+			t.Fatalf("a healthy pair is not ready: %+v", blocked)
+		}
+		l.says(host, failing)
+		blocked := pair.Obstacle(l.r, l.w, l.now)
+		if blocked == nil || blocked.Reason != pair.ReasonCheckFailed || blocked.Detail != string(host)+": no space left" {
+			t.Errorf("a check fails on %s: obstacle %+v", host, blocked)
+		}
+		if pair.Explain(l.r, l.w, l.now)[0].Ready() {
+			t.Errorf("a check fails on %s, and explain says ready", host)
+		}
+		if p := pair.Predict(l.r, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{lost: true}}); p.Fate != pair.FateUnknown {
+			t.Errorf("a check fails on %s, and the loss of %s is predicted as %+v", host, lost, p)
+		}
+		l.after(4 * time.Second)
+		l.says("b", failing, func(r *pair.Report) { r.Promise, r.Engine.Critical = 0, "clients are locked out" })
+		if l.r.Primary != "b" {
+			t.Errorf("a failed check on %s has prevented the failover", host)
+		}
+	}
+}
+
+func TestSwitchoverAndWarnings(t *testing.T) {
+	blocks := func(r *pair.Report) { r.Engine.SwitchoverBlocked = "the cause" }
+	critical := func(r *pair.Report) { r.Engine.Critical = "the cause" }
+	for _, test := range []struct {
+		name   string
+		host   pair.HostID
+		change func(*pair.Report)
+		accept bool
+		want   pair.Reason
+	}{
+		{"mirror's check fails", "b", blocks, true, pair.ReasonCheckFailed},
+		{"primary's check fails", "a", blocks, true, pair.ReasonCheckFailed},
+		{"critical warning", "b", critical, false, pair.ReasonCriticalWarning},
+		{"critical warning, accepted", "b", critical, true, pair.ReasonNone},
+		{"away from a primary with a critical warning", "a", critical, false, pair.ReasonNone},
+	} {
+		for kind, wish := range map[string]pair.Wish{
+			"switchover": pair.WishSwitchover{AcceptWarnings: test.accept},
+			"restart":    pair.WishRestart{AcceptWarnings: test.accept},
+		} {
+			t.Run(test.name+"/"+kind, func(t *testing.T) {
+				running := func(r *pair.Report) { r.Engine.Run = "1" }
+				l := armed(t)
+				l.says("a", running)
+				l.says("b", running)
+				l.says(test.host, running, test.change)
+				bad := l.ask(wish)
+				if (bad == nil) != (test.want == pair.ReasonNone) ||
+					bad != nil && (bad.Reason != test.want || !strings.Contains(bad.Detail, "the cause")) {
+					t.Errorf("refusal %+v, want reason %q", bad, test.want)
+				}
+			})
+		}
+	}
+}

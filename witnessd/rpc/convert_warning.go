@@ -1,0 +1,59 @@
+package rpc
+
+import (
+	"cmp"
+	"slices"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// normalizeWarnings makes a host's warnings what the API promises, whatever the release of its agent: each has a code,
+// a known severity and the host's name, and the most severe comes first.
+func normalizeWarnings(e *witnessv1.EngineState, host string) {
+	if e == nil {
+		return
+	}
+	if len(e.GetWarnings()) == 0 && e.GetWarning() != "" { // an agent of an earlier release
+		w := &witnessv1.Warning{Text: e.GetWarning()}
+		if e.GetOnlyKept() {
+			w.Severity = witnessv1.Severity_SEVERITY_NOTICE
+		}
+		e.Warnings = append(e.Warnings, w)
+	}
+	for _, w := range e.GetWarnings() {
+		w.Host = host
+		if !validCode(w.GetCode()) {
+			w.Code = "other"
+		}
+		if w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && w.GetSeverity() != witnessv1.Severity_SEVERITY_CRITICAL {
+			w.Severity = witnessv1.Severity_SEVERITY_WARNING
+		}
+	}
+	slices.SortStableFunc(e.Warnings, func(a, b *witnessv1.Warning) int {
+		return cmp.Compare(b.GetSeverity(), a.GetSeverity())
+	})
+}
+
+// validCode keeps free text out of metric labels.
+func validCode(code string) bool {
+	for _, c := range code {
+		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '_' {
+			return false
+		}
+	}
+	return code != "" && len(code) <= maxName
+}
+
+// firstWarning returns the text of the most severe warning that matches; "" if none does.
+func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) bool) string {
+	for _, w := range e.GetWarnings() {
+		if matches(w) {
+			return cmp.Or(w.GetText(), w.GetCode())
+		}
+	}
+	return ""
+}
+
+func isCritical(w *witnessv1.Warning) bool {
+	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
+}

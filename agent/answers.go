@@ -114,7 +114,7 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 	if err := i.mark.Clear(); err != nil {
 		i.log.WarnContext(ctx, "forget pair", "error", err)
 	}
-	i.managed = false
+	i.setManaged(false)
 	i.pools.Resume() // nobody would later
 	i.shared.take("", nil)
 	a.beat.partners = true // one less may open links here

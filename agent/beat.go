@@ -168,6 +168,7 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 		} else {
 			r.Engine = i.lastSeen
 		}
+		r.Engine = i.withWarnings(r.Engine)
 		if step := i.step.get(); step != "" {
 			r.Engine.Step = step
 		}

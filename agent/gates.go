@@ -34,6 +34,7 @@ func (i *instance) tell(says hold.Says, now hold.Instant) hold.Says {
 	if i.gate != nil {
 		says.GateAddress = i.config.Gate.Reachable()
 	}
+	says.Engine.Warnings = nil // the partner has no use for them
 	says.Serving, says.Addresses = i.takesClients(i.state.Status(now)), i.vip.Held()
 	return says
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/vip"
@@ -69,7 +70,8 @@ type instance struct {
 	cameUp    atomic.Int64   // when an operation last brought the database up (hold.Instant); 0: in no start of the agent
 	ops       chan operation // the one to begin next; only the loop sends
 	ended     sync.WaitGroup
-	unmarked  bool // the mark could not be written last time
+	marked    hold.Mark // what the mark file holds
+	unmarked  bool      // the mark could not be written last time
 	cancelOp  context.CancelFunc
 	stopSteps func()
 	step      stepText
@@ -77,6 +79,11 @@ type instance struct {
 	beats     chan struct{} // wakes a probe that looks with the heartbeat
 	mayRest   atomic.Bool   // the probe may, see restfulLooks
 	lacking   lacking
+	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
+	paired    chan struct{} // wakes the probe when that ends
+
+	warnings hostWarnings
+	stateDir emergency.Monitor // checks that the epoch file can be saved
 
 	silence     memory.Silence // the last one that a drill has asked for
 	silenceFile memory.SilenceFile
@@ -88,9 +95,9 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	i := &instance{
 		name: name, config: c, engine: eng, log: a.log.With("instance", name), post: a.postEvent, settle: a.settle,
 		file: a.memory.Epoch(name), mark: a.memory.Mark(name),
-		ops: make(chan operation, 1), beats: make(chan struct{}, 1),
+		ops: make(chan operation, 1), beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
 		extend: newExtender(eng, a.clock, a.log.With("instance", name)),
-		reach:  &reach{dial: a.knock}, own: a.own,
+		reach:  a.newReach(eng), own: a.own,
 		pools:  pooler.New(ctx, c.PgBouncer, a.memory.Held(name), a.log.With("instance", name)),
 		shared: newSharing(eng, a.log.With("instance", name), func() { a.post(nudge{}) }),
 		askPassword: func(ctx context.Context, host, pair string) (string, error) {
@@ -116,10 +123,12 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		if i.mark.WasStopped() {
 			i.state = i.state.Stopped()
 		}
-		i.begun = file.Epoch
+		i.begun, i.marked = file.Epoch, mark
+		i.file.Reserve()
 		i.foundHooks(file, mark, now)
 		a.guardKernel(ctx, i)
 	}
+	i.setManaged(known)
 	a.openAddresses(ctx, i)
 	i.fence = fence.New(ctx, a.clock, a.alarm(), fenceBudget, i.stopNow, func(why string, err error) {
 		if err != nil {
@@ -158,18 +167,37 @@ func (i *instance) close() {
 // adopt begins the management for a pair that the witness told of.
 func (i *instance) adopt(host, pair, name string, now hold.Instant) {
 	i.state = hold.New(host, hold.File{Pair: pair, Name: name}, false, hold.Mark{}, now)
-	i.managed = true
+	i.setManaged(true)
 }
 
-// remember writes the mark. A file system without room must not end service: without a mark the next start is only
-// more careful.
+// setManaged notes whether the instance is in a pair, and tells an engine that must know.
+func (i *instance) setManaged(managed bool) {
+	i.managed = managed
+	aware, ok := i.engine.(engine.PairAware)
+	if !ok {
+		return
+	}
+	aware.SetPaired(managed)
+	if i.unpaired.Swap(!managed) && managed {
+		select {
+		case i.paired <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// remember writes the mark. A run_dir that is full or read-only must not end service: without a mark, or with one that
+// ends earlier than the right, the next start is only more careful.
 func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 	err := i.mark.Write(r)
 	if err == nil {
-		i.unmarked = false
+		i.marked, i.unmarked = hold.Mark(r), false
 		return nil
 	}
-	if failed := i.mark.Clear(); failed != nil {
+	switch failed := i.mark.Clear(); {
+	case failed == nil:
+		i.marked = hold.Mark{}
+	case i.marked.Epoch == r.Epoch && !r.Endless && (i.marked.Endless || i.marked.Until > r.Until):
 		return errors.Join(err, failed)
 	}
 	if !i.unmarked {
@@ -180,11 +208,8 @@ func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 }
 
 // observed keeps what is shown and announced also while no pair is known.
-func (i *instance) observed(ctx context.Context, e hold.Look) {
-	if e.Warning != i.lastSeen.Warning && e.Warning != "" {
-		i.log.WarnContext(ctx, "something wants attention", "what", e.Warning)
-	}
-	i.lastSeen = e
+func (i *instance) observed(e hold.Look) {
+	i.lastSeen, i.warnings.lookError = e, ""
 	if e.SystemID != "" {
 		i.systemID = e.SystemID
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +36,9 @@ func (l *lookOrder) begin(now hold.Instant) hold.Instant {
 // calmInterval is how often a calm database is looked at where no heartbeat leads to a look before.
 const calmInterval = 600 * time.Millisecond
 
+// unpairedInterval is how often a database in no pair is polled, if each poll needs a new connection.
+const unpairedInterval = 2 * time.Second
+
 // probe looks at the database again and again, and hears of its end at once. While nothing changes it does so with the
 // heartbeat, when the agent is awake anyway.
 func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
@@ -59,6 +61,9 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 		pause := probeInterval - clock().Sub(began)
 		if inRow >= calmLooks && i.mayRest.Load() {
 			pause, beats = calmInterval, i.beats
+		}
+		if i.unpaired.Load() {
+			pause, beats = unpairedInterval, i.paired
 		}
 		timer.Reset(pause) // once: Go wakes up for the earliest time that a timer was set to
 		select {
@@ -109,7 +114,7 @@ func (i *instance) lookOnce(ctx context.Context, clock func() hold.Instant) hold
 		if ctx.Err() == nil {
 			i.log.DebugContext(ctx, "look at database", "error", err)
 			hangs := errors.Is(err, engine.ErrHung) || errors.Is(err, context.DeadlineExceeded)
-			i.post(i.name, hold.EngineSilent{Answered: !hangs})
+			i.post(i.name, hold.EngineSilent{Answered: !hangs, Err: engine.OneLine(err.Error())})
 		}
 		return hold.Look{}
 	}
@@ -132,17 +137,7 @@ func (i *instance) observe(ctx context.Context, clock func() hold.Instant) (hold
 	if err != nil {
 		return hold.Look{}, err
 	}
-	if len(st.Warnings) > 0 {
-		st.Warning = strings.TrimSuffix(engine.JoinWarnings(st.Warnings)+"; "+st.Warning, "; ")
-	}
-	certificate := i.own.Warning()
-	for _, text := range []string{i.reach.warning(), certificate} {
-		if text != "" {
-			st.Warning, st.OnlyKept = strings.TrimPrefix(st.Warning+"; "+text, "; "), false
-		}
-	}
 	e := lookOf(st, began)
-	e.CertWarning = certificate != ""
 	e.Lacks, e.LacksMore = i.lacking.note(e)
 	e.Step = cmp.Or(i.step.get(), e.Step)
 	return e, nil
@@ -158,7 +153,8 @@ func lookOf(st engine.State, began hold.Instant) hold.Look {
 		Refused: engine.OneLine(st.Refused), Stalled: st.Stalled, LossBound: st.LossBound, NeedsRelease: st.NeedsRelease,
 		Watched: st.Watched, Shown: st.Shown,
 	}
-	e.Warning, e.Databases = engine.OneLine(st.Warning), slices.Clone(st.Databases)
+	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
+	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)
 	}

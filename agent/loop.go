@@ -212,7 +212,9 @@ func (a *Agent) byPair(pair string) *instance {
 func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	switch e := ev.(type) {
 	case hold.EngineSeen:
-		i.observed(ctx, e.Engine)
+		i.observed(e.Engine)
+	case hold.EngineSilent:
+		i.warnings.lookError = e.Err
 	case hold.Fenced:
 		a.metrics.fences.Inc()
 		i.endedBy = e.Why
@@ -309,7 +311,8 @@ func (a *Agent) attend(ctx context.Context, now hold.Instant) {
 		}
 		a.route(i, st, now)
 		a.runHooks(i, st)
-		i.reach.look(i.servedAt(now))
+		i.reach.setTarget(i.reachTarget(st, now))
+		a.refreshWarnings(ctx, i, now)
 		if takes := i.takesClients(st); takes != i.took {
 			i.took = takes
 			a.beat.partners = true // clients wait at the partner's gate

@@ -73,7 +73,7 @@ type statusMetrics struct {
 	clock func() hold.Instant
 	look  func() *snapshot
 
-	serving, following, epoch, right, fence, watchdog, warning, lag *prometheus.Desc
+	serving, following, epoch, right, fence, watchdog, warning, warnings, lag *prometheus.Desc
 }
 
 func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusMetrics {
@@ -90,6 +90,7 @@ func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusM
 		fence:     desc("fence_info", "1 for the level of the fence in force.", "level"),
 		watchdog:  desc("watchdog", "1 if a watchdog ends the agent, or the host, when the agent hangs."),
 		warning:   desc("warning", "1 if something wants attention although the host does its part: see pair show."),
+		warnings:  desc("warning_info", "1 for each code and severity of the instance's warnings.", "code", "severity"),
 		lag: desc("lag_bytes", "What readers at this mirror do not see yet of the primary's log. "+
 			"Absent while it is not known."),
 	}
@@ -97,7 +98,9 @@ func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusM
 
 // Describe implements prometheus.Collector.
 func (m *statusMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.serving, m.following, m.epoch, m.right, m.fence, m.watchdog, m.warning, m.lag} {
+	for _, d := range []*prometheus.Desc{
+		m.serving, m.following, m.epoch, m.right, m.fence, m.watchdog, m.warning, m.warnings, m.lag,
+	} {
 		ch <- d
 	}
 }
@@ -125,6 +128,13 @@ func (m *statusMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.fence, 1, st.fence)
 		gauge(m.watchdog, flag(st.watchdog))
 		gauge(m.warning, flag(st.status.Engine.Warning != ""))
+		series := map[[2]string]bool{}
+		for _, w := range st.status.Engine.Warnings {
+			series[[2]string{w.Code, w.Severity.String()}] = true
+		}
+		for labels := range series {
+			gauge(m.warnings, 1, labels[:]...)
+		}
 		if lag, known := st.behind(now); known {
 			gauge(m.lag, float64(lag))
 		}

@@ -2,80 +2,166 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
 const (
-	// reachEvery is how often a mirror's agent knocks at the address where clients reach the primary.
-	reachEvery = 5 * time.Second
-	// reachPatience bounds one knock.
-	reachPatience = 2 * time.Second
-	// reachTries is how many knocks in a row must fail before it is said.
-	reachTries = 3
+	// reachInterval is how often an agent connects to its partner's database anew.
+	reachInterval = 5 * time.Second
+	// reachTimeout bounds one attempt.
+	reachTimeout = 3 * time.Second
+	// reachRetryDelay is the pause after a first failure. Only a second one in a row is reported.
+	reachRetryDelay = 500 * time.Millisecond
 )
 
-// reach tells whether a primary that serves can be reached at the address that its clients have: from the partner's
-// host, which is the nearest thing to a client that there is. No decision rests on it: a client network that is down
-// looks the same from here as a rule of the network's that keeps only this host out.
+// reachTarget is the partner's database while it should accept connections. The zero value is none.
+type reachTarget struct {
+	pair    string
+	peer    hold.Peer
+	primary bool // the partner is the primary
+}
+
+// reach tests the partner's database from outside, at the address that clients use. An established replication
+// connection proves nothing about the next one: a port may have been closed, or a certificate may have expired.
+//
+// No failover rests on the result: from here, a client network that is down looks the same as a firewall rule that
+// keeps out only this host.
 type reach struct {
-	dial func(ctx context.Context, address string) error
+	probe   func(ctx context.Context, target reachTarget) error
+	changed func()        // called when the result changes
+	wake    chan struct{} // a new target is tried at once
 
-	mu      sync.Mutex
-	address string // where clients reach the partner, which serves; "": there is nothing to try
-	failed  int
-	err     error
+	mu       sync.Mutex
+	target   reachTarget
+	proven   bool // an attempt at this target has succeeded
+	failures int  // in a row
+	err      error
 }
 
-// look names the address to try from now on.
-func (r *reach) look(address string) {
+// newReach logs in as a mirror would if the engine can, and otherwise only opens a connection.
+func (a *Agent) newReach(eng engine.Engine) *reach {
+	r := &reach{changed: func() { a.post(nudge{}) }, wake: make(chan struct{}, 1)}
+	r.probe = func(ctx context.Context, t reachTarget) error {
+		prober, ok := eng.(engine.Prober)
+		if !ok {
+			return a.knock(ctx, t.peer.ServiceAddress)
+		}
+		return prober.ProbePartner(ctx, engine.Peer{
+			Pair: t.pair, Host: t.peer.Host, Address: t.peer.ServiceAddress, SystemID: t.peer.SystemID,
+			Password: func(ctx context.Context) (string, error) { return a.partners.Password(ctx, t.peer.Host, t.pair) },
+		})
+	}
+	return r
+}
+
+// setTarget names what to try from now on.
+func (r *reach) setTarget(target reachTarget) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if address != r.address {
-		r.address, r.failed, r.err = address, 0, nil
+	if target == r.target {
+		return
+	}
+	r.target, r.proven, r.failures, r.err = target, false, 0, nil
+	select {
+	case r.wake <- struct{}{}:
+	default:
 	}
 }
 
-// warning is what an operator should know; empty if nothing.
-func (r *reach) warning() string {
+// warnings reports the result. A mirror that nobody has reached yet is not ready to take over.
+func (r *reach) warnings() []hold.Warning {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failed < reachTries {
-		return ""
+	host, address, toMirror := r.target.peer.Host, r.target.peer.ServiceAddress, !r.target.primary
+	switch {
+	case address == "", r.failures < 2 && (r.proven || !toMirror):
+		return nil
+	case r.failures < 2:
+		return []hold.Warning{{
+			Code: "checks_pending", Severity: hold.SeverityNotice, NotReady: true, BlocksSwitchover: true,
+			Text: fmt.Sprintf("the first connection to the database of %s is still being tried", host),
+		}}
 	}
-	return fmt.Sprintf("the primary serves, and its clients' address %s cannot be reached from this host: %s", r.address,
-		engine.OneLine(r.err.Error()))
+	cause := engine.OneLine(r.err.Error())
+	switch {
+	case errors.Is(r.err, engine.ErrLoginRefused):
+		return []hold.Warning{{
+			Code: "replication_login_refused", Severity: hold.SeverityWarning, BlocksSwitchover: toMirror,
+			Text:   fmt.Sprintf("this host could not open a new replication connection to %s: %s", host, cause),
+			Remedy: "check the replication account's password, certificate and access rules on both hosts",
+		}}
+	case toMirror:
+		return []hold.Warning{{
+			Code: "mirror_unreachable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text: fmt.Sprintf("the database of %s cannot be reached at %s, where clients would connect after a failover: %s",
+				host, address, cause),
+			Remedy: "check the firewall and the listen address of " + host,
+		}}
+	}
+	return []hold.Warning{{
+		Code: "primary_unreachable", Severity: hold.SeverityWarning,
+		Text: fmt.Sprintf("the primary serves, and its clients' address %s cannot be reached from this host: %s",
+			address, cause),
+		Remedy: "check the firewall and the listen address of " + host,
+	}}
 }
 
-// run knocks until ctx ends.
+// run tries the target until ctx ends.
 func (r *reach) run(ctx context.Context) {
-	for clock.Pause(ctx, reachEvery) == nil {
-		r.mu.Lock()
-		address := r.address
-		r.mu.Unlock()
-		if address == "" {
-			continue
+	timer := time.NewTimer(reachInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-r.wake:
 		}
-		try, cancel := context.WithTimeout(ctx, reachPatience)
-		err := r.dial(try, address)
-		cancel()
-		r.mu.Lock()
-		if r.address == address && ctx.Err() == nil {
-			if r.err = err; err == nil {
-				r.failed = 0
-			} else {
-				r.failed++
-			}
+		if r.try(ctx) == 1 {
+			timer.Reset(reachRetryDelay)
+		} else {
+			timer.Reset(reachInterval)
 		}
-		r.mu.Unlock()
 	}
+}
+
+// try makes one attempt and returns the number of failures in a row.
+func (r *reach) try(ctx context.Context) int {
+	r.mu.Lock()
+	target := r.target
+	r.mu.Unlock()
+	if target.peer.ServiceAddress == "" {
+		return 0
+	}
+	attempt, cancel := context.WithTimeout(ctx, reachTimeout)
+	err := r.probe(attempt, target)
+	cancel()
+
+	r.mu.Lock()
+	if r.target != target || ctx.Err() != nil {
+		r.mu.Unlock()
+		return 0
+	}
+	unchanged := err == nil && r.proven && r.failures == 0
+	if r.err = err; err == nil {
+		r.proven, r.failures = true, 0
+	} else {
+		r.failures++
+	}
+	failures := r.failures
+	r.mu.Unlock()
+	if !unchanged {
+		r.changed()
+	}
+	return failures
 }
 
 // knock tries an address as the agent's other connections are made.
@@ -91,11 +177,17 @@ func (a *Agent) knock(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// servedAt is the address at which the partner serves clients, as far as it was heard a moment ago; "" if it does not.
-func (i *instance) servedAt(now hold.Instant) string {
+// reachTarget is the partner's database if it serves clients, or if it is this host's attached mirror. Only an engine
+// that can probe tries its mirror: of the others it is not known whether a mirror accepts connections.
+func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
 	f := i.state.File
-	if !i.managed || f.Primary != f.Peer.Host || !i.peer.serving || now.Sub(i.peer.at) > f.Timing.Lease {
-		return ""
+	_, probes := i.engine.(engine.Prober)
+	switch {
+	case !i.managed:
+	case f.Primary == f.Peer.Host && i.peer.serving && now.Sub(i.peer.at) <= f.Timing.Lease:
+		return reachTarget{pair: f.Pair, peer: f.Peer, primary: true}
+	case probes && st.Serving && st.Engine.MirrorAttached:
+		return reachTarget{pair: f.Pair, peer: f.Peer}
 	}
-	return f.Peer.ServiceAddress
+	return reachTarget{}
 }

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -10,55 +11,66 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestReach(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		var tried []string
-		var down atomic.Bool
-		r := &reach{dial: func(_ context.Context, address string) error {
-			tried = append(tried, address)
-			if down.Load() {
-				return errors.New("no route to host")
-			}
-			return nil
+		var tries atomic.Int32
+		var failure atomic.Pointer[error]
+		fail := func(err error) { failure.Store(&err) }
+		fail(nil)
+		r := &reach{changed: func() {}, wake: make(chan struct{}, 1), probe: func(context.Context, reachTarget) error {
+			tries.Add(1)
+			time.Sleep(time.Millisecond)
+			return *failure.Load()
 		}}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() { defer close(done); r.run(ctx) }()
-		rounds := func(n int) {
-			time.Sleep(time.Duration(n)*reachEvery + time.Millisecond)
+		after := func(d time.Duration, want string) {
+			t.Helper()
+			time.Sleep(d)
 			synctest.Wait()
+			got := ""
+			for _, w := range r.warnings() {
+				got += fmt.Sprintf("%s not-ready=%v blocks=%v", w.Code, w.NotReady, w.BlocksSwitchover)
+			}
+			if got != want {
+				t.Errorf("warnings: %q, want %q", got, want)
+			}
 		}
-		rounds(2)
-		if len(tried) > 0 {
-			t.Errorf("tried %q with nobody serving", tried)
+		const moment = 10 * time.Millisecond
+		const detection = reachInterval + reachRetryDelay + moment
+		after(2*reachInterval, "")
+		if n := tries.Load(); n > 0 {
+			t.Errorf("%d attempts without a target", n)
 		}
-		r.look("db1:5432")
-		rounds(2)
-		if len(tried) != 2 || r.warning() != "" {
-			t.Errorf("tried %q, said %q", tried, r.warning())
+
+		mirror := reachTarget{peer: hold.Peer{Host: "db2", ServiceAddress: "db2:5432"}}
+		r.setTarget(mirror)
+		after(0, "checks_pending not-ready=true blocks=true")
+		after(moment, "")
+		fail(errors.New("no route to host"))
+		after(reachInterval, "") // one failure is retried before it is reported
+		after(reachRetryDelay, "mirror_unreachable not-ready=true blocks=true")
+		if text := r.warnings()[0].Text; !strings.Contains(text, "db2:5432") || !strings.Contains(text, "no route") {
+			t.Errorf("the warning does not name address and cause: %q", text)
 		}
-		down.Store(true)
-		rounds(reachTries - 1)
-		if r.warning() != "" {
-			t.Errorf("said after %d failures: %q", reachTries-1, r.warning())
-		}
-		rounds(1)
-		if w := r.warning(); !strings.Contains(w, "db1:5432") || !strings.Contains(w, "no route") {
-			t.Errorf("said %q", w)
-		}
-		r.look("db2:5432") // another primary is another question
-		if r.warning() != "" {
-			t.Errorf("said of another: %q", r.warning())
-		}
-		rounds(reachTries)
-		down.Store(false)
-		rounds(1)
-		if r.warning() != "" {
-			t.Errorf("said when it is back: %q", r.warning())
-		}
+		fail(fmt.Errorf("%w: certificate expired", engine.ErrLoginRefused))
+		after(detection, "replication_login_refused not-ready=false blocks=true")
+
+		primary := mirror
+		primary.primary = true
+		r.setTarget(primary)
+		after(0, "")
+		after(detection, "replication_login_refused not-ready=false blocks=false")
+		fail(errors.New("no route to host"))
+		after(detection, "primary_unreachable not-ready=false blocks=false")
+		fail(nil)
+		after(detection, "")
 		cancel()
 		<-done
 	})

@@ -242,6 +242,7 @@ type fakeDB struct {
 	fenced   []time.Time
 	closed   int
 	exits    chan engine.Exit
+	lookErr  error
 	onLook   func() // called with mu held
 	onFollow func(ctx context.Context) error
 	onFence  func()
@@ -289,7 +290,12 @@ func (d *fakeDB) Observe(context.Context) (engine.State, error) {
 	if d.onLook != nil {
 		d.onLook()
 	}
-	return d.st, nil
+	return d.st, d.lookErr
+}
+func (d *fakeDB) failLooks(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lookErr = err
 }
 func (d *fakeDB) Follow(ctx context.Context, _ engine.Peer, _ func(engine.Progress)) error {
 	if d.onFollow != nil {

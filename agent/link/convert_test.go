@@ -91,6 +91,7 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	fill(reflect.ValueOf(&h).Elem())
 	m := heartbeatRequest(h).GetHeartbeat()
 	m.Same = []*witnessv1.Pulse{pulse.Of(m.GetPairs()[0])} // instead of the reports, see repeater
+	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
 	if forgotten := empty(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)
 	}
@@ -101,7 +102,7 @@ func TestSaysAreWhole(t *testing.T) {
 	var says hold.Says
 	fill(reflect.ValueOf(&says).Elem())
 	m := partnerSays([]hold.Says{says})[0]
-	if forgotten := empty(m.ProtoReflect()); len(forgotten) > 0 {
+	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" { // it is the witness's
 		t.Errorf("not converted: %v", forgotten)
 	}
 	if got := partnerSays(saysOf([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {

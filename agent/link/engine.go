@@ -23,6 +23,7 @@ func engineState(e hold.Look) *witnessv1.EngineState {
 		Step:           text(e.Step),
 		Replayed:       e.Replayed,
 		Warning:        text(e.Warning),
+		Warnings:       warnings(e.Warnings),
 		LossBound:      duration(e.LossBound),
 		NeedsRelease:   e.NeedsRelease,
 		ServeIn:        duration(e.ServeIn),
@@ -71,6 +72,7 @@ func engineOf(m *witnessv1.EngineState) hold.Look {
 			NotPromotable: text(m.GetNotPromotable()), Step: text(m.GetStep()), Warning: text(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
+			Warnings: warningsOf(m.GetWarnings()),
 		},
 	}
 }

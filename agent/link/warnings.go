@@ -1,0 +1,47 @@
+package link
+
+import (
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// maxWarningBytes bounds the texts of one instance's warnings, because the witness refuses a heartbeat that is too
+// large. Warnings past the limit keep their code, severity and effect on readiness.
+const maxWarningBytes = 6 << 10
+
+// maxWarnings bounds their number. They are sorted, so the least severe are dropped.
+const maxWarnings = 32
+
+func warnings(list []hold.Warning) []*witnessv1.Warning {
+	var out []*witnessv1.Warning
+	size := 0
+	for n, w := range list {
+		if n >= maxWarnings && !w.NotReady && !w.BlocksSwitchover {
+			continue
+		}
+		m := &witnessv1.Warning{
+			Code: text(w.Code), Severity: witnessv1.Severity(w.Severity), Text: text(w.Text), Remedy: text(w.Remedy),
+			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover,
+		}
+		if len(w.Command) <= maxText { // a truncated command could do harm
+			m.Command, m.CommandHost = utf(w.Command), text(w.CommandHost)
+		}
+		if size += len(m.GetText()) + len(m.GetRemedy()) + len(m.GetCommand()); size > maxWarningBytes {
+			m.Text, m.Remedy, m.Command, m.CommandHost = "see the agent's log", "", "", ""
+		}
+		out = append(out, m)
+	}
+	return out
+}
+
+func warningsOf(list []*witnessv1.Warning) []hold.Warning {
+	var out []hold.Warning
+	for _, m := range list[:min(len(list), maxWarnings)] {
+		out = append(out, hold.Warning{
+			Code: text(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: text(m.GetText()),
+			Remedy: text(m.GetRemedy()), Command: text(m.GetCommand()), CommandHost: text(m.GetCommandHost()),
+			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(),
+		})
+	}
+	return out
+}

@@ -1,0 +1,129 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// maxLookAge is how long the last successful health check counts. It leaves time for the loop to wake up and send a
+// heartbeat, so that the witness knows within five seconds.
+const maxLookAge = 3 * time.Second
+
+// hostWarnings are the warnings that the agent adds to an engine's. They are owned by the loop.
+type hostWarnings struct {
+	list      []hold.Warning
+	lookError string         // of the latest health check, if it failed
+	logged    []hold.Warning // all warnings, as of the last change that was logged
+}
+
+// refreshWarnings recomputes the agent's own warnings, and tells the log and the witness what has changed.
+func (a *Agent) refreshWarnings(ctx context.Context, i *instance, now hold.Instant) {
+	w := &i.warnings
+	w.list = i.reach.warnings()
+	if text := i.own.Warning(); text != "" {
+		w.list = append(w.list, hold.Warning{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text})
+	}
+	if i.managed {
+		w.list = append(w.list, i.healthWarnings(now)...)
+		w.list = append(w.list, i.stateDirWarnings(ctx)...)
+	}
+
+	all := i.withWarnings(i.lastSeen).Warnings
+	for _, one := range all {
+		if !slices.ContainsFunc(w.logged, func(old hold.Warning) bool { return sameKind(old, one) }) {
+			i.logWarning(ctx, one)
+		}
+	}
+	if !slices.EqualFunc(all, w.logged, sameKind) {
+		a.beat.now = true // a resting mirror reports only every few seconds
+	}
+	w.logged = all
+}
+
+const codeCertificate = "host_certificate"
+
+// sameKind ignores texts, which may contain a figure that changes with every poll.
+func sameKind(a, b hold.Warning) bool {
+	return a.Code == b.Code && a.Severity == b.Severity && a.NotReady == b.NotReady &&
+		a.BlocksSwitchover == b.BlocksSwitchover
+}
+
+func (i *instance) logWarning(ctx context.Context, w hold.Warning) {
+	level := slog.LevelWarn
+	if w.Severity == hold.SeverityNotice {
+		level = slog.LevelInfo
+	}
+	i.log.Log(ctx, level, "host warning", "code", w.Code, "severity", w.Severity.String(),
+		"what", hold.JoinWarnings([]hold.Warning{w}))
+}
+
+// healthWarnings makes the pair not ready while the database's state is unknown. The last known state stays in the
+// report, so that a promotion is still attempted.
+func (i *instance) healthWarnings(now hold.Instant) []hold.Warning {
+	if now.Sub(max(i.lastSeen.Began, i.state.Started)) <= maxLookAge {
+		return nil
+	}
+	return []hold.Warning{{
+		Code: "health_check_failed", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+		Text:   "the database's health check fails: " + cmp.Or(i.warnings.lookError, "it does not return"),
+		Remedy: "see the database's log, and run witness-agent doctor on this host",
+	}}
+}
+
+// stateDirWarnings checks the step that every emergency path has in common: saving the epoch file (rule R7).
+func (i *instance) stateDirWarnings(ctx context.Context) []hold.Warning {
+	spawn := func(round func()) bool { i.ended.Go(round); return true }
+	return i.stateDir.Warnings(ctx, "", spawn, func(context.Context) []engine.Warning {
+		switch full, err := i.file.CheckSave(); {
+		case err != nil:
+			return []engine.Warning{{
+				Code: "state_dir_unwritable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+				Text:   fmt.Sprintf("the epoch file could not be saved in state_dir, and every change of roles needs that: %v", err),
+				Remedy: "free some space there, or fix the directory's permissions or mount",
+			}}
+		case full:
+			return []engine.Warning{{
+				Code: "state_dir_full", Severity: hold.SeverityWarning,
+				Text:   "the file system of state_dir is full; the epoch file is saved in space that was reserved for it",
+				Remedy: "free some space there",
+			}}
+		}
+		return nil
+	})
+}
+
+// withWarnings returns a look with the agent's own warnings added, the most severe first, and with the fields that
+// earlier releases read in their place.
+func (i *instance) withWarnings(e hold.Look) hold.Look {
+	e.Warnings = slices.Concat(e.Warnings, i.warnings.list)
+	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
+	e.Warning = hold.JoinWarnings(e.Warnings)
+	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice
+	e.CertWarning = slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool { return w.Code == codeCertificate })
+	return e
+}
+
+// engineWarnings returns a state's warnings on one line each. An engine may still report a single text.
+func engineWarnings(st engine.State) []hold.Warning {
+	list := slices.Clone(st.Warnings)
+	if st.Warning != "" {
+		w := hold.Warning{Code: "other", Severity: hold.SeverityWarning, Text: st.Warning}
+		if st.OnlyKept {
+			w.Severity = hold.SeverityNotice
+		}
+		list = append(list, w)
+	}
+	for n := range list {
+		w := &list[n]
+		w.Severity = cmp.Or(w.Severity, hold.SeverityWarning)
+		w.Text, w.Remedy = engine.OneLine(w.Text), engine.OneLine(w.Remedy)
+	}
+	return list
+}

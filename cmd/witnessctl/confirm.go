@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
 	"github.com/witnessd/witnessd/proto/view/table"
 )
@@ -68,4 +70,28 @@ func (r *run) typed(ctx context.Context, question, host string) (string, error) 
 			return "", &declined{fmt.Sprintf("%q is not %s; nothing was changed", a.text, host)}
 		}
 	}
+}
+
+const reasonCriticalWarning = "CRITICAL_WARNING"
+
+func acceptWarningsFlag(flags *pflag.FlagSet, accept *bool) {
+	flags.BoolVar(accept, "accept-warnings", false, "make the mirror primary although it reports a critical warning")
+}
+
+// acceptingWarnings asks the witness. If it refuses only because the mirror has a critical warning, a user at a
+// terminal can confirm, and the witness is asked again.
+func (r *run) acceptingWarnings(
+	ctx context.Context, mirror string, accept *bool, ask func() (begun, error),
+) (begun, error) {
+	b, err := ask()
+	refusal, ok := errors.AsType[*endpoints.Refusal](err)
+	if !ok || refusal.Reason != reasonCriticalWarning || !r.canAsk() {
+		return b, err
+	}
+	if _, err := r.typed(ctx, fmt.Sprintf("%s has a critical warning.\n"+
+		"Type its name to make it primary anyway, or nothing to leave things as they are: ", mirror), mirror); err != nil {
+		return b, err
+	}
+	*accept = true
+	return ask()
 }

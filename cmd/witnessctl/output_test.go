@@ -299,11 +299,15 @@ func TestExplain(t *testing.T) {
 		}
 		c.expect("pair explain sales --exit-code -o json", exitRefused, `"verdicts"`)
 		warned := verdict(true)
-		warned.GetPair().GetHosts()[1].GetReport().GetEngine().Warning =
-			"the disk is nearly full; differs from db1: work_mem is 4MB, not 64MB"
+		full := &witnessv1.Warning{Code: "disk_filling", Host: "db2", Severity: witnessv1.Severity_SEVERITY_WARNING,
+			Text: "the disk is nearly full", Remedy: "free some space"}
+		warned.GetPair().GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{full}
 		c.Say("ExplainPair", warned)
-		c.expect("pair explain sales", exitDone,
-			"\n\ndb2 warns:\n- the disk is nearly full\n- differs from db1: work_mem is 4MB, not 64MB\n")
+		c.expect("pair explain sales --exit-code", exitDone,
+			"\n\nwarning from db2 (disk_filling): the disk is nearly full; free some space\n")
+		full.Severity = witnessv1.Severity_SEVERITY_CRITICAL
+		c.Say("ExplainPair", warned)
+		c.expect("pair explain sales --exit-code", exitRefused, "sales  at risk\nCRITICAL from db2 (disk_filling): ")
 	})
 }
 

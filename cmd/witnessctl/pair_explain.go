@@ -14,8 +14,8 @@ func (r *run) pairExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "explain NAME", Short: "say whether a pair would fail over, and why not",
 		Long: `Say what the witness would do with a pair now: every precondition of every decision, whether it holds, and the
-values and limits that decide it. Warnings from the hosts, and differences between them, are listed below
-that.
+values and limits that decide it. Critical warnings come first; other warnings, and differences between the hosts,
+are listed at the end.
 
   pass   it holds
   wait   it does not hold because the primary is healthy; it will when the primary is lost
@@ -31,12 +31,13 @@ that.
 		if err := r.show(a, func(v view.View) string { return v.Explain(a) + v.Warnings(a.GetPair()) }); err != nil {
 			return err
 		}
-		if code && !ready(a) {
+		if code && (!ready(a) || view.Critical(a.GetPair()) != "") {
 			return notReady{}
 		}
 		return nil
 	})
-	cmd.Flags().BoolVar(&code, "exit-code", false, "exit with 3 if the first answer is no, for scripts and monitoring")
+	cmd.Flags().BoolVar(&code, "exit-code", false,
+		"exit with 3 if the first answer is no or a warning is critical, for scripts and monitoring")
 	return cmd
 }
 

@@ -40,9 +40,11 @@ on the mirror than on the primary, such as max_connections.`,
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		b := begun{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART}
-		b, err = r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
-			a, err := admin(ctx, r, witnessv1.AdminServiceClient.Restart, q, e.again()...)
-			return a.GetProcedure(), a, err
+		b, err = r.acceptingWarnings(ctx, p.GetMirror(), &q.AcceptWarnings, func() (begun, error) {
+			return r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+				a, err := admin(ctx, r, witnessv1.AdminServiceClient.Restart, q, e.again()...)
+				return a.GetProcedure(), a, err
+			})
 		})
 		if err != nil {
 			return err
@@ -51,6 +53,7 @@ on the mirror than on the primary, such as max_connections.`,
 	})
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
 		"restart the primary in place; clients have no database meanwhile")
+	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)
 	e.define(cmd.Flags())

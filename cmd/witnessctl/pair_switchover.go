@@ -20,7 +20,8 @@ func (r *run) pairSwitchover() *cobra.Command {
 		Use: "switchover NAME", Short: "make the mirror primary, without loss",
 		Long: `Make the mirror primary. The present primary stops, and hands over when the mirror has everything: nothing is
 lost. If that is not possible, the primary continues. Warnings about the mirror, and the time that it needs to
-serve, are shown before it begins.
+serve, are shown before it begins. A critical warning, such as clients that the mirror would refuse, must be
+confirmed at the terminal or with --accept-warnings.
 
 Each step is printed as it happens. The procedure does not depend on this command: it goes on if you interrupt
 it, or if the node that it talks to fails.`,
@@ -34,7 +35,7 @@ it, or if the node that it talks to fails.`,
 		}
 		p := a.GetPair()
 		if dry {
-			return r.wouldSwitchOver(ctx, p.GetId())
+			return r.wouldSwitchOver(ctx, p.GetId(), q.GetAcceptWarnings())
 		}
 		if err := r.tell("%s", r.view().Beforehand(p, q.GetTarget())); err != nil {
 			return err
@@ -42,9 +43,11 @@ it, or if the node that it talks to fails.`,
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		b := begun{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER}
-		b, err = r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
-			a, err := admin(ctx, r, witnessv1.AdminServiceClient.Switchover, q, e.again()...)
-			return a.GetProcedure(), a, err
+		b, err = r.acceptingWarnings(ctx, p.GetMirror(), &q.AcceptWarnings, func() (begun, error) {
+			return r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+				a, err := admin(ctx, r, witnessv1.AdminServiceClient.Switchover, q, e.again()...)
+				return a.GetProcedure(), a, err
+			})
 		})
 		if err != nil {
 			return err
@@ -52,6 +55,7 @@ it, or if the node that it talks to fails.`,
 		return r.carry(ctx, b, noWait)
 	})
 	cmd.Flags().StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
+	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say whether it could begin now, and what would move")
@@ -61,7 +65,7 @@ it, or if the node that it talks to fails.`,
 }
 
 // wouldSwitchOver answers the question that the witness asks itself first, and names what would move.
-func (r *run) wouldSwitchOver(ctx context.Context, pair string) error {
+func (r *run) wouldSwitchOver(ctx context.Context, pair string, acceptWarnings bool) error {
 	a, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: pair})
 	if err != nil {
 		return err
@@ -73,7 +77,10 @@ func (r *run) wouldSwitchOver(ctx context.Context, pair string) error {
 	if err := r.show(a, text); err != nil {
 		return err
 	}
-	if len(a.GetVerdicts()) == 0 || !a.GetVerdicts()[0].GetOk() {
+	if len(a.GetVerdicts()) == 0 {
+		return notReady{}
+	}
+	if v := a.GetVerdicts()[0]; !v.GetOk() && !(acceptWarnings && view.OnlyCriticalWarning(v)) {
 		return notReady{}
 	}
 	return nil

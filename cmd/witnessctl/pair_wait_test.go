@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -129,9 +130,11 @@ func TestWitnessOfPair(t *testing.T) {
 func TestBeforehand(t *testing.T) {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		e := p.GetHosts()[1].GetReport().GetEngine()
-		e.Warning = "archive_command fails: exit code 1; nothing is archived; " +
-			`differs from db1: pg_hba.conf does not let in "host app app 10.0.0.0/8 md5" (mend: add it; then reload); ` +
-			"differs from db1: work_mem is 4MB, not 64MB (mend: witnessctl pair configure sales --set work_mem=64MB)"
+		e.Warnings = []*witnessv1.Warning{
+			{Code: "archive_failing", Host: "db2", Text: "archive_command fails: exit code 1", Remedy: "see the server's log"},
+			{Code: "setting_differs", Host: "db2", Text: "differs from db1: work_mem is 4MB, not 64MB",
+				Command: "witnessctl pair configure sales --set work_mem=64MB"},
+		}
 		e.ServeIn = seconds(12)
 	})
 	at(t, func(c *console) {
@@ -142,4 +145,36 @@ func TestBeforehand(t *testing.T) {
 		c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
 		c.golden("switchover-warned", "pair switchover sales")
 	})
+}
+
+// TestAcceptWarnings: a switchover to a mirror with a critical warning needs a flag, or its name typed at a terminal.
+func TestAcceptWarnings(t *testing.T) {
+	for _, test := range []struct {
+		name, flags, typed string
+		want               int
+	}{
+		{"script", "", "", exitRefused},
+		{"flag", " --accept-warnings", "", exitDone},
+		{"confirmed", "", "db2", exitDone},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			at(t, func(c *console) {
+				c.pair(nodetest.Pair("sales"))
+				c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
+				begin := c.Answering("Switchover")
+				c.Do("Switchover", func(call nodetest.Call, send func(proto.Message) error) error {
+					if !call.Request.(*witnessv1.SwitchoverRequest).GetAcceptWarnings() {
+						return nodetest.Refusal(codes.FailedPrecondition, "CRITICAL_WARNING", "db2 refuses clients", "")
+					}
+					return begin(call, send)
+				})
+				if test.typed != "" {
+					c.terminal(test.typed)
+				}
+				if got := c.run("pair switchover sales" + test.flags); got != test.want {
+					t.Errorf("exit code %d, want %d\n%s", got, test.want, c.err)
+				}
+			})
+		})
+	}
 }

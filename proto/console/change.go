@@ -29,6 +29,7 @@ type deed struct {
 type request struct {
 	subject, by, reason, target, typed string
 	epoch                              uint64
+	acceptWarnings                     bool
 }
 
 // deeds are the changes of what an address begins with.
@@ -54,6 +55,7 @@ type confirmData struct {
 	Given    string // the reason, if the form comes back
 	Wrong    string // why nothing was done
 	May      bool
+	Accept   bool // a critical warning must be accepted
 
 	id string // of the subject, for the witness
 }
@@ -109,7 +111,7 @@ func (c *Console) change(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := request{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"), target: r.PostFormValue("target"),
-		typed: r.PostFormValue("typed")}
+		typed: r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
 	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
 		http.Error(w, "nothing was changed: the form says no epoch", http.StatusBadRequest)
 		return

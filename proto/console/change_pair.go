@@ -16,6 +16,7 @@ func ofPairs() []deed {
 			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
 				_, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
 					Pair: q.subject, Target: q.target, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
+					AcceptWarnings: q.acceptWarnings,
 				})
 				return "", err
 			},
@@ -97,7 +98,8 @@ func (c *Console) of(d *confirmData, p *witnessv1.Pair) {
 }
 
 func questionOf(q *witnessv1.Verdict) question {
-	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), q.GetOk()}
+	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), q.GetOk(),
+		view.OnlyCriticalWarning(q)}
 }
 
 func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
@@ -105,7 +107,7 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 	if err != nil {
 		return err
 	}
-	d.May = d.Question.ok
+	d.May, d.Accept = d.Question.ok || d.Question.waivable, d.Question.waivable
 	d.Explains = fmt.Sprintf("%s stops, and hands over to %s when that has everything: nothing is lost. Clients cannot "+
 		"write for about a second, and their connections end. If it is not possible, %s goes on.",
 		p.GetPrimary(), p.GetMirror(), p.GetPrimary())

@@ -234,6 +234,27 @@ func TestSwitchover(t *testing.T) {
 	})
 }
 
+// TestSwitchoverDespiteCriticalWarning: the form is offered, with a box that must be ticked.
+func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
+	p := till()
+	p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{
+		{Host: "db8", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "db8 would refuse app"},
+	}
+	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
+			{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Ok: true}, {Reason: "CRITICAL_WARNING"}}},
+		}})
+		b.sees("/", "at risk", "db8 would refuse app")
+		page := b.sees("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
+		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
+		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: p})
+		b.do(http.MethodPost, "/pairs/till/switchover", url.Values{"token": {token}, "epoch": {"7"}, "accept": {"yes"}})
+		if calls := b.Calls("Switchover"); len(calls) != 1 || !calls[0].Request.(*witnessv1.SwitchoverRequest).GetAcceptWarnings() {
+			t.Errorf("asked %v", calls)
+		}
+	})
+}
+
 // stream is the answer that a browser listens to.
 type stream struct {
 	*httptest.ResponseRecorder

@@ -171,7 +171,9 @@ func (m *machine) says() []said {
 			if h.GetHost() == m.Name {
 				r := h.GetReport()
 				add(e.GetName(), r.GetComplaint(), table.Bad)
-				add(e.GetName(), r.GetEngine().GetWarning(), table.Warn)
+				for _, w := range view.HostWarnings(h) {
+					add(e.GetName(), w.GetText(), view.Remark{Severity: w.GetSeverity()}.Style())
+				}
 				add(e.GetName(), r.GetFenceNote(), table.Plain)
 			}
 		}

@@ -31,7 +31,7 @@ func (c *Console) rows(list []*entry) []row {
 	for _, e := range list {
 		rows = append(rows, row{
 			Name: e.GetName(), Word: e.State.Word, Look: look(e.State.Style()),
-			Note: table.Clean(view.WithoutRemedies(e.State.Note)), Since: since(e),
+			Note: table.Clean(e.State.Note), Since: since(e),
 			Primary: named(e, e.GetPrimary()), Mirror: named(e, e.GetMirror()),
 		})
 	}

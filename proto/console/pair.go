@@ -39,6 +39,7 @@ type question struct {
 	Answer        table.Cell
 	Preconditions [][]table.Cell
 	ok            bool
+	waivable      bool // only a critical warning is in the way
 }
 
 // epoch is one line of the history of who may serve.

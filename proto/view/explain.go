@@ -14,7 +14,7 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	s := StateOf(p)
 	var b strings.Builder
 	b.WriteString(v.header(p.GetAsOf()) + "\n\n")
-	b.WriteString(v.title(p, s) + "\n")
+	b.WriteString(v.title(p, s) + "\n" + v.remarks(p, Remark.Critical))
 	if len(e.GetVerdicts()) > 0 {
 		b.WriteString(v.verdict(p) + "\n" + v.targets(p))
 	}
@@ -71,4 +71,14 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 		rows = append(rows, []table.Cell{mark, {Text: c.GetName()}, {Text: detail}})
 	}
 	return rows
+}
+
+// OnlyCriticalWarning says that a switchover is refused for nothing but a critical warning, which an operator can accept.
+func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
+	for _, c := range q.GetPreconditions() {
+		if !c.GetOk() {
+			return c.GetReason() == "CRITICAL_WARNING" // the witness checks it last
+		}
+	}
+	return false
 }

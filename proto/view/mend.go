@@ -20,6 +20,8 @@ func Mend(p *witnessv1.Pair) string {
 		return "wait for its end: witnessctl pair watch " + name
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return "witnessctl pair resume " + name
+	case checkFailed(p):
+		return checkRemedy(p)
 	case sole && !host(p, p.GetPrimary()).GetFresh():
 		return fmt.Sprintf("bring %s back; or, if the commits that %s lacks may be lost: witnessctl pair failover %s "+
 			"--force --epoch %d --accept-loss", p.GetPrimary(), mirror, name, p.GetEpoch())
@@ -38,4 +40,21 @@ func Mend(p *witnessv1.Pair) string {
 	default:
 		return ""
 	}
+}
+
+// checkRemedy is the remedy of the failed readiness check that the witness names: the mirror's first.
+func checkRemedy(p *witnessv1.Pair) string {
+	const attempted = "until the check passes, a failover would still be attempted, but may fail"
+	for _, name := range []string{p.GetMirror(), p.GetPrimary()} {
+		for _, w := range HostWarnings(host(p, name)) {
+			switch {
+			case !w.GetNotReady() || !host(p, name).GetFresh():
+			case w.GetRemedy() == "":
+				return attempted
+			default:
+				return "on " + name + ": " + w.GetRemedy() + "; " + attempted
+			}
+		}
+	}
+	return attempted
 }

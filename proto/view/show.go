@@ -19,7 +19,7 @@ func (v View) Show(p *witnessv1.Pair) string {
 	b.WriteString(v.title(p, s))
 	if s.Note != "" {
 		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
-		b.WriteString(table.Behind(taken, ": "+WithoutRemedies(s.Note), v.Screen.Width))
+		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
 	}
 	b.WriteString("\n" + v.record(p) + "\n")
 	if len(p.GetHosts()) > 0 {

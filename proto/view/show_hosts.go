@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -112,11 +113,24 @@ func hostLines() []hostLine {
 		{"complaint", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			return table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad}
 		}},
-		{"warning", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
-			return table.Cell{Text: WithoutRemedies(h.GetReport().GetEngine().GetWarning()), Style: table.Warn}
-		}},
+		{"warning", false, false, warningCodes},
 		{"agent", true, false, agent},
 	}
+}
+
+// warningCodes leaves the texts to the list below the table.
+func warningCodes(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+	var codes []string
+	style := table.Warn
+	for _, w := range HostWarnings(h) {
+		if !slices.Contains(codes, w.GetCode()) {
+			codes = append(codes, w.GetCode())
+		}
+		if w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
+			style = table.Bad
+		}
+	}
+	return table.Cell{Text: strings.Join(codes, ", "), Style: style}
 }
 
 func recordedRole(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {

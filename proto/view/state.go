@@ -16,7 +16,7 @@ type Level int
 const (
 	Split     Level = iota // both hosts say that they serve
 	Outage                 // nobody is known to serve
-	Problem                // no automatic failover if something breaks now
+	Problem                // no automatic failover if something breaks now, or one that would do harm
 	Attention              // somebody's doing, or on its way
 	Fine
 )
@@ -119,6 +119,8 @@ func recorded(p *witnessv1.Pair) State {
 		return State{"exposed", Problem, mirrorTrouble(p)}
 	case !stale && !p.GetFailoverReady():
 		return State{"not ready", Problem, Blocked(p)}
+	case !stale && Critical(p) != "":
+		return State{"at risk", Problem, Critical(p)}
 	case complaint(p) != "":
 		return State{"armed", Attention, complaint(p)}
 	case !stale && warning(p) != "":
@@ -199,7 +201,7 @@ func unheard(p *witnessv1.Pair) string {
 
 // because is what holds a failover up.
 func because(p *witnessv1.Pair) string {
-	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil {
+	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil || checkFailed(p) {
 		return ""
 	}
 	return "; no failover: " + Blocked(p)
@@ -211,14 +213,15 @@ func Blocked(p *witnessv1.Pair) string {
 	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
 }
 
-// warning is what a host wants mended although it does its part.
-func warning(p *witnessv1.Pair) string {
-	for _, h := range p.GetHosts() {
-		if text := h.GetReport().GetEngine().GetWarning(); text != "" && h.GetFresh() {
-			return h.GetHost() + ": " + text
-		}
-	}
-	return ""
+// Serves says whether the recorded primary lets clients write.
+func Serves(p *witnessv1.Pair) bool {
+	h := host(p, p.GetPrimary())
+	return h.GetFresh() && h.GetReport().GetServing()
+}
+
+// checkFailed says that a pair is not ready only because of a readiness check: a failover would still be attempted.
+func checkFailed(p *witnessv1.Pair) bool {
+	return p.GetFailoverBlocked().GetReason() == "READINESS_CHECK_FAILED"
 }
 
 // mirrorTrouble says why a primary is exposed.

@@ -454,20 +454,35 @@ func TestChangeOfStep(t *testing.T) {
 // TestRemedies: a command to copy stays in one piece, however narrow the screen, and says where it belongs.
 func TestRemedies(t *testing.T) {
 	long := "sed -i -e '" + strings.Repeat("host app app samenet ", 9) + "' pg_hba.conf"
-	for text, want := range map[string]string{
-		"differs from db1: a rule (mend: " + long + ")":       "on db2:\n    " + long + "\n",
-		"differs from db1: a rule (mend: on db1: sed (x))":    "on db1:\n    sed (x)\n",
-		"differs from db1: a rule (mend: on and off: change)": "on db2:\n    on and off: change\n",
-		"differs from db1: a rule (mend: sed that was c":      "",
-		"the archive is full (mend: nothing)":                 "",
+	for want, w := range map[string]*witnessv1.Warning{
+		"on db1:\n    " + long + "\n": {Text: "a rule", Command: long, CommandHost: "db1"},
+		"run:\n    witnessctl (x)\n":  {Text: "a rule", Command: "witnessctl (x)"},
+		"a (mend: b); c\n":            {Text: "a (mend: b)", Remedy: "c"},
 	} {
 		p := nodetest.Pair("sales")
-		p.GetHosts()[1].GetReport().GetEngine().Warning = text
+		w.Host, w.Code = "db2", "x"
+		p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{w}
 		v := plain(60)
 		for name, said := range map[string]string{"show": v.Show(p), "explain": v.Warnings(p)} {
-			if want == "" && strings.Contains(said, "to mend") || !strings.Contains(said, want) {
-				t.Errorf("%s: %s: want %q in\n%s", text, name, want, said)
+			if !strings.Contains(said, want) {
+				t.Errorf("%s: want %q in\n%s", name, want, said)
 			}
+		}
+	}
+}
+
+// TestCriticalWarningLeadsList: whatever its name, and whichever host reports it.
+func TestCriticalWarningLeadsList(t *testing.T) {
+	risky := nodetest.Pair("zebra")
+	for n, severity := range []witnessv1.Severity{witnessv1.Severity_SEVERITY_WARNING, witnessv1.Severity_SEVERITY_CRITICAL} {
+		h := risky.GetHosts()[n]
+		h.GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Host: h.GetHost(), Severity: severity, Text: severity.String()}}
+	}
+	list := plain(200).List([]*witnessv1.Pair{nodetest.Pair("a"), nodetest.Pair("b", nodetest.Exposed), risky}, nodetest.AsOf())
+	first := strings.Split(list, "\n")[2]
+	for _, want := range []string{"!", "zebra", "at risk", "db2: SEVERITY_CRITICAL"} {
+		if !strings.Contains(first, want) {
+			t.Errorf("want %q in the first row of\n%s", want, list)
 		}
 	}
 }

@@ -71,13 +71,27 @@ func (h *Host) Configured(name string, lines ...string) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
+	if err := appendLines(path, lines); err != nil {
 		return fmt.Errorf("configure %s: %w", h.Name, err)
 	}
-	defer f.Close()
+	return nil
+}
+
+// mainConfigFile is postgresql.conf, or MariaDB's option file.
+func (h *Host) mainConfigFile() string {
+	if k, ok := h.engine.(*mariadbKit); ok {
+		return k.options()
+	}
+	return filepath.Join(h.engine.(*postgresKit).configuration(), "postgresql.conf")
+}
+
+func appendLines(path string, lines []string) error {
+	f, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
 	_, err = f.WriteString("\n" + strings.Join(lines, "\n") + "\n")
-	return err
+	return errors.Join(err, f.Close())
 }
 
 // Replaced changes what matches in a file of the host's configuration.
@@ -98,7 +112,7 @@ func (h *Host) Reload() error { return h.signalMain(syscall.SIGHUP) }
 
 // ServerLog is everything that the host's server has written.
 func (h *Host) ServerLog() string {
-	text, _ := os.ReadFile(filepath.Join(h.data(), "data.log"))
+	text, _ := os.ReadFile(h.serverLog())
 	return string(text)
 }
 

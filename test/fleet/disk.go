@@ -125,6 +125,20 @@ func (d *disk) breakDown() error {
 	return nil
 }
 
+// shutDown stops the file system, as the kernel does when its device has gone.
+func (d *disk) shutDown() error {
+	const ext4Shutdown, flushJournal = 0x8004587d, 1 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_LOGFLUSH
+	root, err := os.Open(d.at)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if err := unix.IoctlSetPointerInt(int(root.Fd()), ext4Shutdown, flushJournal); err != nil {
+		return fmt.Errorf("make %s unreadable: %w", d.at, err)
+	}
+	return nil
+}
+
 // device is the loop device's name.
 func (d *disk) device() (string, error) {
 	info, err := os.Stat(d.at)

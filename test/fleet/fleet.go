@@ -300,7 +300,7 @@ func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, err
 		return nil, err
 	}
 	if err := f.makeDatabases(ctx, p); err != nil {
-		return nil, err
+		return nil, errors.Join(err, f.Retire(p))
 	}
 	for _, h := range p.Hosts {
 		if err := h.Start(); err != nil {
@@ -358,6 +358,18 @@ func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 	if a.Made.Outside {
 		if err := a.engine.(*postgresKit).moveOutside(p.Hosts); err != nil {
 			return fmt.Errorf("configuration of pair %s: %w", p.Name, err)
+		}
+	}
+	if k, ok := a.engine.(*postgresKit); ok && a.Made.OwnDisk == WALDir {
+		if err := k.separateWAL(b.engine.(*postgresKit)); err != nil {
+			return fmt.Errorf("move the WAL of pair %s: %w", p.Name, err)
+		}
+	}
+	for i, h := range p.Hosts {
+		if lines := h.Made.Lines[i]; len(lines) > 0 {
+			if err := appendLines(h.mainConfigFile(), lines); err != nil {
+				return fmt.Errorf("configure %s: %w", h.Name, err)
+			}
 		}
 	}
 	if a.Made.Running {

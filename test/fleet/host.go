@@ -63,6 +63,9 @@ func (f *Fleet) newHost(name string, made Made) (*Host, error) {
 	if err := h.addDisks(); err != nil {
 		return nil, err
 	}
+	if err := h.makeSeparateDirs(); err != nil {
+		return nil, err
+	}
 	var err error
 	if f.opts.Clocks {
 		if h.clock, err = newClock(filepath.Join(dir, "clock")); err != nil {
@@ -126,6 +129,9 @@ func (h *Host) program(args ...string) program {
 	p := program{
 		space: h.space, log: filepath.Join(h.dir, "log"), path: filepath.Join(h.fleet.bin, "witness-agent"), args: args,
 		env: h.clock.env(),
+	}
+	if h.Made.Separate {
+		p.env = append(p.env, "TMPDIR="+h.Path(TempDir), "WITNESS_FAULTS="+h.FaultsDir())
 	}
 	if h.WithoutNetAdmin {
 		p.before = []string{"setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"}

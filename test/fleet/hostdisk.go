@@ -65,6 +65,14 @@ func (h *Host) DiskReadOnly() error {
 	return h.disk.breakDown()
 }
 
+// DiskUnreadable makes every read and write on the host's disk fail with an I/O error, for root too.
+func (h *Host) DiskUnreadable() error {
+	if h.disk == nil {
+		return errNoDisk
+	}
+	return h.disk.shutDown()
+}
+
 // DiskWritable repairs a disk that is read-only as an administrator would: who uses it is killed, it is unmounted,
 // checked and mounted again. The rest of the host stands still meanwhile: an agent that finds no database there
 // might get itself another.

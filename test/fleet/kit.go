@@ -181,11 +181,14 @@ func (k *postgresKit) initialize(ctx context.Context) error {
 	if err := k.directories(); err != nil {
 		return err
 	}
-	if err := postgrestest.InitPrimary(ctx, k.options()); err != nil {
-		return err
+	var err error
+	if k.h.Made.Template != "" {
+		err = k.h.copyTemplate(k.data())
+	} else {
+		err = postgrestest.InitPrimary(ctx, k.options())
 	}
-	if k.h.space == nil {
-		return nil
+	if err != nil || k.h.space == nil {
+		return err
 	}
 	// The mirror's database is a clone and has the same file.
 	rules, err := os.OpenFile(filepath.Join(k.data(), "pg_hba.conf"), os.O_APPEND|os.O_WRONLY, 0)
@@ -216,7 +219,7 @@ func (k *postgresKit) options() postgrestest.Options {
 
 // directories makes what the database's user must be able to write to.
 func (k *postgresKit) directories() error {
-	for _, dir := range []string{k.h.data(), k.h.log(), k.socketDir()} {
+	for _, dir := range []string{k.h.data(), k.h.log(), k.socketDir(), k.h.Path(LogDir)} {
 		if err := postgrestest.OwnDir(dir, postgrestest.OSUser()); err != nil {
 			return err
 		}
@@ -224,7 +227,7 @@ func (k *postgresKit) directories() error {
 	return nil
 }
 
-func (k *postgresKit) socketDir() string { return filepath.Join(k.h.dir, "s") }
+func (k *postgresKit) socketDir() string { return k.h.Path(SocketDir) }
 
 func (k *postgresKit) section() string {
 	// The mirror's directories are made here because only it is never initialized.
@@ -238,6 +241,9 @@ func (k *postgresKit) section() string {
 	}
 	if k.h.Made.Outside {
 		more = fmt.Sprintf("      config_file: %s\n", filepath.Join(k.configuration(), "postgresql.conf"))
+	}
+	if k.h.Made.Separate {
+		more += fmt.Sprintf("      log_file: %s\n", k.h.serverLog())
 	}
 	return fmt.Sprintf("    engine: postgres\n    postgres:\n      bin_dir: %s\n      data_dir: %s\n"+
 		"      listen: %s\n      advertise: %s\n      socket_dir: %s\n      os_user: %s\n%s",

@@ -43,15 +43,40 @@ func newMariaDBKit(h *Host) (*mariadbKit, error) {
 		}
 	}
 	// The mirror's directories are made here too, because only it is never initialized.
-	return k, errors.Join(mariadbtest.OwnDir(h.data()), mariadbtest.OwnDir(filepath.Dir(k.socket())),
-		mariadbtest.OptionFile(k.options(), base))
+	dirs := []Directory{DataDir, SocketDir}
+	var options []string
+	if h.Made.Separate {
+		dirs = append(dirs, WALDir, LogDir, ConfigDir)
+		options = []string{
+			"tmpdir=" + h.Path(TempDir), "log_bin=" + filepath.Join(h.Path(WALDir), "binlog"),
+			"relay_log=" + filepath.Join(h.Path(WALDir), "relay"),
+		}
+	}
+	for _, d := range dirs {
+		if err := mariadbtest.OwnDir(h.Path(d)); err != nil {
+			return nil, err
+		}
+	}
+	return k, mariadbtest.OptionFile(k.options(), base, options...)
 }
 
-func (k *mariadbKit) data() string    { return filepath.Join(k.h.data(), "data") }
-func (k *mariadbKit) socket() string  { return filepath.Join(k.h.dir, "s", "mariadb.sock") }
-func (k *mariadbKit) options() string { return filepath.Join(k.h.dir, "mariadb.cnf") }
+func (k *mariadbKit) data() string   { return filepath.Join(k.h.data(), "data") }
+func (k *mariadbKit) socket() string { return k.h.MariaDBSocket() }
+
+// MariaDBSocket is where an administrator on the host connects to its MariaDB.
+func (h *Host) MariaDBSocket() string { return filepath.Join(h.Path(SocketDir), "mariadb.sock") }
+
+func (k *mariadbKit) options() string {
+	if k.h.Made.Separate {
+		return filepath.Join(k.h.Path(ConfigDir), "mariadb.cnf")
+	}
+	return filepath.Join(k.h.dir, "mariadb.cnf")
+}
 
 func (k *mariadbKit) initialize(ctx context.Context) error {
+	if k.h.Made.Template != "" {
+		return k.h.copyTemplate(k.data())
+	}
 	return mariadbtest.Init(ctx, k.base, k.data())
 }
 
@@ -63,6 +88,9 @@ func (k *mariadbKit) section() string {
 	text := fmt.Sprintf("    engine: mariadb\n    mariadb:\n      data_dir: %s\n      config_file: %s\n      listen: %s\n"+
 		"      advertise: %s\n      socket: %s\n      os_user: %s\n      user: %s\n", k.data(), k.options(), listen,
 		k.h.Database, k.socket(), mariadbtest.OSUser(), mariadbtest.Administrator())
+	if k.h.Made.Separate {
+		text += fmt.Sprintf("      log_file: %s\n", k.h.serverLog())
+	}
 	if k.bin != "" {
 		text += fmt.Sprintf("      bin_dir: %s\n", k.bin)
 	}

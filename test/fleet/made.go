@@ -32,12 +32,24 @@ type Made struct {
 	Running bool
 	// TwoAddresses announces each host by a name that has two, of which the first is dead.
 	TwoAddresses bool
+
+	// The remaining fields also work with MariaDB.
+
+	// Template is a stopped server's data directory, which is copied instead of initializing a new one.
+	Template string
+	// Separate keeps each [Directory] apart from the others on both hosts. PostgreSQL's configuration is apart only with
+	// Outside, and its WAL only if that is the OwnDisk.
+	Separate bool
+	// OwnDisk puts one directory on a file system of its own, for FillDisk, DiskReadOnly and DiskUnreadable.
+	OwnDisk Directory
+	// Lines are added to the configuration file of each host before its first start. With PostgreSQL they need Outside.
+	Lines [2][]string
 }
 
 // configuration is the directory of postgresql.conf and pg_hba.conf.
 func (k *postgresKit) configuration() string {
 	if k.h.Made.Outside {
-		return filepath.Join(k.h.dir, "etc")
+		return k.h.Path(ConfigDir)
 	}
 	return k.data()
 }
@@ -69,6 +81,18 @@ func (k *postgresKit) moveOutside(hosts [2]*Host) error {
 		}
 	}
 	return nil
+}
+
+// separateWAL moves the WAL of both hosts to WALDir. A clone into an empty directory would keep its WAL among its data,
+// so the mirror starts as a copy made by hand.
+func (k *postgresKit) separateWAL(mirror *postgresKit) error {
+	err := errors.Join(run("cp", "-a", k.data(), mirror.data()),
+		mirror.write(filepath.Join(mirror.data(), "standby.signal"), ""))
+	for _, one := range []*postgresKit{k, mirror} {
+		link, target := filepath.Join(one.data(), "pg_wal"), filepath.Join(one.h.log(), "pg_wal")
+		err = errors.Join(err, run("mv", link, target), os.Symlink(target, link))
+	}
+	return err
 }
 
 // write makes a file of the database's user.

@@ -25,11 +25,17 @@ func (f *Fleet) ask(ctx context.Context, call func(context.Context, *grpc.Client
 	return last
 }
 
-func (n *Node) ask(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
-	conn, err := grpc.NewClient("passthrough:///"+n.API, grpc.WithTransportCredentials(n.fleet.Credentials()),
+// Connect returns an administrator's connection to the node, for callers that poll too often to pay for a TLS handshake
+// each time.
+func (n *Node) Connect() (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///"+n.API, grpc.WithTransportCredentials(n.fleet.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return n.fleet.outside.dial(ctx, "tcp", address)
 		}))
+}
+
+func (n *Node) ask(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
+	conn, err := n.Connect()
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func pastStates() []state {
 		}),
 		through("switchover", 0, func(ctx context.Context, d *draw) error {
 			// Refused or given up, the pair is as it was: what it says then is judged.
-			_, _ = d.fleet.Ctl(ctx, "pair", "switchover", d.pair.Name)
+			_, _ = d.fleet.Ctl(ctx, "pair", "switchover", d.pair.Name, "--accept-warnings")
 			return ctx.Err()
 		}),
 		through("primary-crashed", 0, func(ctx context.Context, d *draw) error {

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+type postgres struct{ bin string }
+
+func newPostgres() (postgres, error) {
+	bin, err := postgrestest.Binaries()
+	return postgres{bin: bin}, err
+}
+
+func (p postgres) initialize(ctx context.Context, data string) error {
+	return postgrestest.InitPrimary(ctx, postgrestest.Options{
+		BinDir: p.bin, DataDir: data, InitArgs: []string{"--wal-segsize=1", "--data-checksums"},
+		Settings: map[string]string{"shared_buffers": "16MB"},
+	})
+}
+
+func (postgres) schema() []string {
+	return []string{createTable, "CREATE ROLE app LOGIN", "GRANT ALL ON sweep TO app"}
+}
+
+func (postgres) readCatalog(ctx context.Context, admin session) (catalog, error) {
+	rows, err := admin.query(ctx, `SELECT lower(name), vartype, context, min_val, max_val, reset_val,
+		array_to_string(enumvals, ',') FROM pg_settings ORDER BY 1`)
+	var all catalog
+	for _, row := range rows {
+		s := setting{name: row[0]}
+		switch kind := row[1]; {
+		case row[2] == "internal":
+			s.excluded = excludedConstant
+		case kind == "string":
+			s.excluded = excludedText
+		case kind == "bool":
+			s.choices = []string{"on", "off"}
+		case kind == "enum":
+			s.choices = strings.Split(row[6], ",")
+		default:
+			s.min, s.max, s.current = row[3], row[4], row[5]
+		}
+		all = append(all, s)
+	}
+	return all, err
+}
+
+func (postgres) configLines(settings []fault) []string {
+	var lines []string
+	for _, f := range settings {
+		lines = append(lines, fmt.Sprintf("%s = '%s'", f.name(), f.value()))
+	}
+	return lines
+}
+
+func (p postgres) setLive(ctx context.Context, admin session, settings []fault) error {
+	for _, line := range p.configLines(settings) {
+		_, err := admin.query(ctx, "ALTER SYSTEM SET "+line)
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); err != nil && (!ok || refusal.Severity != "ERROR") {
+			return err
+		}
+	}
+	_, err := admin.query(ctx, "SELECT pg_reload_conf()")
+	return err
+}
+
+func (p postgres) loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endpoint, error) {
+	data := filepath.Join(dir, "data")
+	config := filepath.Join(dir, "postgresql.conf")
+	lines := append([]string{fmt.Sprintf("include '%s/postgresql.conf'", data)}, p.configLines(settings)...)
+	err := errors.Join(os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o644),
+		postgrestest.OwnDir(dir, postgrestest.OSUser()))
+	// Shared memory is touched only as it is used, so only a limit on address space keeps huge values out of the pairs.
+	cmd := exec.Command("prlimit", fmt.Sprintf("--as=%d", maxProcessMemory),
+		"setpriv", "--reuid", postgrestest.OSUser(), "--regid", postgrestest.OSUser(), "--init-groups",
+		filepath.Join(p.bin, "postgres"), "-D", data, "-c", "config_file="+config, "-h", ip, "-p", "5432", "-k", dir)
+	return cmd, endpoint{dial: dialer("tcp", net.JoinHostPort(ip, "5432"))}, err
+}
+
+func (postgres) hostEndpoint(h *fleet.Host) endpoint { return endpoint{dial: h.Dial} }
+
+func (p postgres) connect(ctx context.Context, to endpoint) (session, error) {
+	return p.login(ctx, to, "app")
+}
+
+func (p postgres) connectAdmin(ctx context.Context, to endpoint) (session, error) {
+	return p.login(ctx, to, "postgres")
+}
+
+func (postgres) login(ctx context.Context, to endpoint, user string) (session, error) {
+	config, err := pgconn.ParseConfig("host=127.0.0.1 dbname=postgres sslmode=disable user=" + user)
+	if err != nil {
+		return nil, err
+	}
+	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return to.dial(ctx) }
+	// A timeout of 1 ms must hit the agent's sessions, not the judge's. A standby refuses serializable transactions.
+	maps.Copy(config.RuntimeParams, map[string]string{
+		"statement_timeout": "0", "lock_timeout": "0", "idle_session_timeout": "0",
+		"idle_in_transaction_session_timeout": "0", "default_transaction_isolation": "read committed",
+	})
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	return postgresSession{conn}, nil
+}
+
+func (postgres) commit(ctx context.Context, s session, statements ...string) error {
+	_, err := s.query(ctx, strings.Join(statements, "; ")) // One message is one transaction.
+	return err
+}
+
+type postgresSession struct{ conn *pgconn.PgConn }
+
+func (s postgresSession) query(ctx context.Context, sql string) ([][]string, error) {
+	results, err := s.conn.Exec(ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	var rows [][]string
+	for _, fields := range results[len(results)-1].Rows {
+		row := make([]string, len(fields))
+		for i, field := range fields {
+			row[i] = string(field)
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
+}
+
+func (s postgresSession) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+	defer cancel()
+	_ = s.conn.Close(ctx)
+}

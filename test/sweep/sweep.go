@@ -1,0 +1,170 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/test/fleet"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// What -sample tries: values in one batch, and trials of directories and of steps.
+const (
+	sampleValues = 12
+	sampleTrials = 2
+)
+
+// sweep schedules the trials and collects their results.
+type sweep struct {
+	options
+	catalog catalog
+	store   *store
+	lone    *loneServers
+	pairs   *pairs
+	// Pairs mostly wait, while a lone server that starts keeps a CPU busy, so each kind has its own limit.
+	pairSlots, loneSlots chan struct{}
+
+	mu      sync.Mutex
+	results []result
+	err     error
+}
+
+// runSweep is the program inside the sandbox.
+func runSweep(ctx context.Context, o options, programs string) error {
+	began := time.Now()
+	if err := prepareSandbox(); err != nil {
+		return err
+	}
+	go limitMemory(ctx, logf)
+	db, err := newEngine(o.engine)
+	if err != nil {
+		return err
+	}
+	s := &sweep{
+		options: o, lone: &loneServers{db: db, dir: workDir, slack: o.slack},
+		pairSlots: make(chan struct{}, o.parallel), loneSlots: make(chan struct{}, min(o.parallel/2+1, runtime.NumCPU())),
+	}
+	if s.store, err = openStore(o.results, o.retryFailed); err != nil {
+		return err
+	}
+	defer s.store.close()
+	if s.catalog, err = s.lone.makeTemplate(ctx); err != nil {
+		return err
+	}
+	f, err := fleet.Start(ctx, fleet.Options{Engine: o.engine, Nodes: 1, Namespaces: true, Programs: programs})
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	conn, err := f.Nodes[0].Connect()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	s.pairs = &pairs{
+		db: db, fleet: f, admin: witnessv1.NewAdminServiceClient(conn), template: s.lone.template(), slack: o.slack,
+		logs: o.logs,
+	}
+
+	s.run(ctx)
+
+	failures := summarize(os.Stdout, o, s.results)
+	s.catalog.describe(os.Stdout)
+	onPairs, onLone := s.store.counts()
+	logf("%s, seed %d: %d trials on pairs and %d on lone servers; this run took %v.", o.engine, o.seed, onPairs, onLone,
+		time.Since(began).Round(time.Second))
+	if failures > 0 {
+		s.addError(fmt.Errorf("%d trials failed", failures))
+	}
+	return s.err
+}
+
+func (s *sweep) run(ctx context.Context) {
+	finder := search{try: func(t trial) result { return s.try(ctx, t) }, substitute: s.catalog.substitute}
+	if s.only != nil {
+		s.addResults(finder.narrow(*s.only))
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if slices.Contains(s.parts, partSettings) {
+		batches := s.catalog.batches(s.seed, s.batch)
+		if s.sample {
+			batches = s.catalog.batches(s.seed, sampleValues)[:1]
+		}
+		for _, batch := range batches {
+			wg.Go(func() { s.addResults(finder.settings(batch)) })
+		}
+	}
+	if slices.Contains(s.parts, partDirectories) {
+		wg.Go(func() { s.addResults(finder.narrowAll(s.choose(directoryTrials()))) })
+	}
+	if slices.Contains(s.parts, partSteps) {
+		trials, err := s.pairs.stepTrials(ctx)
+		if err != nil {
+			s.addError(fmt.Errorf("list the steps of the emergency paths: %w", err))
+		}
+		s.addResults(finder.narrowAll(s.choose(trials)))
+	}
+}
+
+// choose returns all trials, or the seed's sample of them.
+func (s *sweep) choose(trials []trial) []trial {
+	if !s.sample {
+		return trials
+	}
+	rand.New(rand.NewPCG(s.seed, 1)).Shuffle(len(trials), func(i, j int) { trials[i], trials[j] = trials[j], trials[i] })
+	return trials[:min(len(trials), sampleTrials)]
+}
+
+// try returns the result of a trial. Values that are usable one by one may conflict, so a lone server tries each set of
+// settings before a pair does.
+func (s *sweep) try(ctx context.Context, t trial) result {
+	if t.kind() == kindSetting && t.On != onLone {
+		if r := s.try(ctx, trial{Faults: t.Faults, On: onLone}); r.Outcome != passed {
+			r.trial = t
+			return r
+		}
+	}
+	r, err := s.store.get(t, func(t trial) result {
+		slots, run := s.pairSlots, s.pairs.try
+		if t.On == onLone {
+			slots, run = s.loneSlots, s.lone.try
+		}
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		began := time.Now()
+		r := run(ctx, t)
+		r.Seconds = time.Since(began).Round(100 * time.Millisecond).Seconds()
+		if t.On != onLone || r.Outcome != passed && len(t.Faults) == 1 {
+			logf("%s", r.progress())
+		}
+		return r
+	})
+	if err != nil {
+		s.addError(fmt.Errorf("save a result: %w", err))
+	}
+	return r
+}
+
+func (s *sweep) addResults(results []result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.results = append(s.results, results...)
+}
+
+func (s *sweep) addError(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.err = errors.Join(s.err, err)
+}
+
+func logf(format string, args ...any) { fmt.Printf(format+"\n", args...) }

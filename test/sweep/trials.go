@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/test/fleet"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// pairs runs trials, each on a new pair, all under one witness.
+type pairs struct {
+	db       engine
+	fleet    *fleet.Fleet
+	admin    witnessv1.AdminServiceClient
+	template string
+	slack    float64
+	logs     string // where the logs of failed trials are saved; empty: nowhere
+	count    atomic.Int32
+}
+
+// try runs one trial and judges it.
+func (p *pairs) try(ctx context.Context, t trial) result {
+	r, err := p.start(ctx, t)
+	if err != nil {
+		return judge(t, evidence{err: err})
+	}
+	switch {
+	case !r.awaitReady(ctx, 0):
+	case t.kind() == kindSetting:
+		r.trySettings(ctx)
+	case t.kind() == kindDirectory:
+		r.tryDirectory(ctx)
+	default:
+		r.trySteps(ctx)
+	}
+	r.writer.pause()
+	if judge(t, r.evidence).Outcome == failed && p.logs != "" {
+		r.err = errors.Join(r.err, p.fleet.SaveLogs(logDir(p.logs, t), r.pair))
+	}
+	r.err = errors.Join(r.err, p.fleet.Retire(r.pair))
+	return judge(t, r.evidence)
+}
+
+// start creates a pair, with the trial's settings in its configuration files, and starts the writer.
+func (p *pairs) start(ctx context.Context, t trial) (*pairRun, error) {
+	_, isPostgres := p.db.(postgres)
+	made := fleet.Made{Template: p.template, Separate: true, Outside: isPostgres}
+	for i := range made.Lines {
+		made.Lines[i] = p.db.configLines(nil)
+		if t.kind() == kindSetting && t.On.includes(i) {
+			made.Lines[i] = p.db.configLines(t.Faults)
+		}
+	}
+	if t.kind() == kindDirectory {
+		made.OwnDisk = fleet.Directory(t.Faults[0].name())
+		if !slices.Contains(fleet.Directories(), made.OwnDisk) {
+			return nil, fmt.Errorf("directory %q must be one of %v", made.OwnDisk, fleet.Directories())
+		}
+	}
+	pair, err := p.fleet.AddPair(ctx, fmt.Sprintf("p%d", p.count.Add(1)), made)
+	if err != nil {
+		if pair != nil {
+			err = errors.Join(err, p.fleet.Retire(pair))
+		}
+		return nil, err
+	}
+	r := &pairRun{
+		pairs: p, trial: t, pair: pair, writer: &writer{db: p.db},
+		primary: pair.Hosts[0], mirror: pair.Hosts[1], healthySince: time.Now(),
+	}
+	r.writer.writeTo(ctx, p.db.hostEndpoint(r.primary))
+	return r, nil
+}
+
+// faultyHosts returns the hosts that get the trial's faults.
+func (r *pairRun) faultyHosts() []*fleet.Host {
+	var hosts []*fleet.Host
+	for i, h := range r.pair.Hosts {
+		if r.trial.On.includes(i) {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+// loseEachHost loses one role, lets that host rejoin and loses the other role. A host with the faults survives the first
+// loss, because its restart may undo the faults or reveal them. prepare runs before each loss.
+func (r *pairRun) loseEachHost(ctx context.Context, prepare func() bool) {
+	first, second := r.losePrimary, r.loseMirror
+	if r.trial.On == onPrimary {
+		first, second = second, first
+	}
+	// The agents' checks run late on a busy machine, too.
+	hold := readyFor + scale(time.Second, r.slack-1)
+	_ = prepare() && r.awaitReady(ctx, hold) && first(ctx, 0) && r.rejoin(ctx) &&
+		prepare() && r.awaitReady(ctx, hold) && second(ctx, 0)
+}
+
+func (r *pairRun) trySettings(ctx context.Context) {
+	r.loseEachHost(ctx, func() bool {
+		for _, h := range r.faultyHosts() {
+			err := r.retry(ctx, func(ctx context.Context) error {
+				admin, err := r.db.connectAdmin(ctx, r.db.hostEndpoint(h))
+				if err != nil {
+					return err
+				}
+				defer admin.close()
+				return r.db.setLive(ctx, admin, r.trial.Faults)
+			})
+			if err != nil {
+				r.err = fmt.Errorf("change the settings on %s: %w", h.Name, err)
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// directoryTrials returns every directory with every fault on either host.
+func directoryTrials() []trial {
+	var trials []trial
+	for _, dir := range fleet.Directories() {
+		for _, condition := range []string{dirFull, dirReadOnly, dirUnreadable} {
+			for _, on := range []placement{onPrimary, onMirror} {
+				trials = append(trials, trial{Faults: []fault{newFault(kindDirectory, string(dir), condition)}, On: on})
+			}
+		}
+	}
+	return trials
+}
+
+func (r *pairRun) tryDirectory(ctx context.Context) {
+	f := r.trial.Faults[0]
+	for _, h := range r.faultyHosts() {
+		if dir := fleet.Directory(f.name()); dir == fleet.DataDir || dir == fleet.WALDir {
+			r.damaged = h
+		}
+		switch f.value() {
+		case dirFull:
+			r.err = h.FillDisk()
+		case dirReadOnly:
+			r.err = h.DiskReadOnly()
+		case dirUnreadable:
+			r.err = h.DiskUnreadable()
+		default:
+			r.err = fmt.Errorf("a directory can be %s, %s or %s", dirFull, dirReadOnly, dirUnreadable)
+		}
+		if r.err != nil {
+			return
+		}
+	}
+	r.loseEachHost(ctx, func() bool { return true })
+}
+
+// stepTrials starts a pair to learn from its agents which steps there are. Required steps are tried one by one, because
+// the first that fails ends its path.
+func (p *pairs) stepTrials(ctx context.Context) ([]trial, error) {
+	r, err := p.start(ctx, trial{On: onBoth})
+	if err != nil {
+		return nil, err
+	}
+	ready := r.awaitReady(ctx, 0)
+	r.writer.pause()
+	entries, err := os.ReadDir(r.mirror.FaultsDir())
+	if err := errors.Join(err, r.err, p.fleet.Retire(r.pair)); err != nil {
+		return nil, err
+	}
+	if !ready {
+		return nil, fmt.Errorf("a pair without faults is not ready: %s", r.blockers)
+	}
+	var files []string
+	for _, e := range entries {
+		files = append(files, e.Name())
+	}
+	return planStepTrials(files)
+}

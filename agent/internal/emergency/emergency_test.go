@@ -1,0 +1,144 @@
+package emergency_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// record is a step's function that notes its call.
+func record(name string, err error) emergency.Func[*[]string] {
+	return func(_ context.Context, calls *[]string) error {
+		*calls = append(*calls, name)
+		return err
+	}
+}
+
+func codes(list []engine.Warning) string {
+	var all []string
+	for _, w := range list {
+		all = append(all, w.Code)
+	}
+	return strings.Join(all, " ")
+}
+
+func TestRunAndCheck(t *testing.T) {
+	errFull := errors.New("disk full")
+	plan := emergency.NewPlan(emergency.Promote,
+		emergency.Required("first", record("check 1", emergency.WithRemedy(errFull, "free space")), record("run 1", nil)),
+		emergency.Deferred("tidy", record("tidy", errFull)),
+		emergency.Required("second", record("check 2", nil), record("run 2", errFull)),
+		emergency.Required("third", record("check 3", errFull), record("run 3", nil)),
+	)
+	var calls []string
+	failed := plan.Check(t.Context(), &calls)
+	if !slices.Equal(calls, []string{"check 1", "check 2", "check 3"}) || codes(failed) != "promote_first promote_third" {
+		t.Fatalf("Check called %q and returned %+v", calls, failed)
+	}
+	if w := failed[0]; !strings.Contains(w.Text, "disk full") || w.Remedy != "free space" {
+		t.Errorf("warning %+v", w)
+	}
+	calls = nil
+	if err := plan.Run(t.Context(), &calls); !errors.Is(err, errFull) || !slices.Equal(calls, []string{"run 1", "run 2"}) {
+		t.Errorf("Run called %q and returned %v", calls, err)
+	}
+}
+
+func TestRequiredStepNeedsCheck(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("a required step was declared without a check")
+		}
+	}()
+	emergency.Required("unchecked", nil, record("run", nil))
+}
+
+func TestWhatAFailedCheckBlocks(t *testing.T) {
+	for path, want := range map[emergency.Path][2]bool{
+		emergency.Promote: {true, true}, emergency.Release: {true, false}, emergency.HandOver: {false, true},
+	} {
+		if w := path.Failed("step", errors.New("no")); [2]bool{w.NotReady, w.BlocksSwitchover} != want {
+			t.Errorf("%s: %+v", path, w)
+		}
+	}
+}
+
+func TestDeferredStepsAreRetried(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var fixed atomic.Bool
+		var lastRuns atomic.Int32
+		plan := emergency.NewPlan(emergency.Promote,
+			emergency.Deferred("hangs", func(ctx context.Context, _ int) error {
+				if !fixed.Load() {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			}),
+			emergency.Deferred("last", func(context.Context, int) error { lastRuns.Add(1); return nil }),
+		)
+		done := make(chan struct{})
+		go func() { defer close(done); plan.RunDeferred(t.Context(), 0) }()
+		time.Sleep(5 * time.Minute)
+		if list := plan.DeferredWarnings(); codes(list) != "promote_hangs" || list[0].NotReady {
+			t.Errorf("warnings %+v", list)
+		}
+		fixed.Store(true)
+		<-done
+		if list := plan.DeferredWarnings(); len(list) > 0 || lastRuns.Load() != 1 {
+			t.Errorf("warnings %+v; the step after the one that hung ran %d times", list, lastRuns.Load())
+		}
+	})
+}
+
+// TestMonitor: only a fresh result for the present subject is ready, and a hanging check shows within five seconds.
+func TestMonitor(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var m emergency.Monitor
+		var hangs, fails atomic.Bool
+		poll := func(subject string) []engine.Warning {
+			defer synctest.Wait()
+			return m.Warnings(t.Context(), subject, func(f func()) bool { go f(); return true }, func(ctx context.Context) []engine.Warning {
+				if hangs.Load() {
+					<-ctx.Done() // and claims, too late, that all is well
+				}
+				if fails.Load() {
+					return []engine.Warning{emergency.Promote.Failed("step", errors.New("no"))}
+				}
+				return nil
+			})
+		}
+		after := func(d time.Duration, subject, want string) {
+			t.Helper()
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+				poll(subject)
+			}
+			list := poll(subject)
+			if codes(list) != want || len(list) > 0 && !list[0].NotReady {
+				t.Errorf("%s: got %s, want %q", subject, fmt.Sprint(list), want)
+			}
+		}
+		after(0, "mirror", "checks_pending")
+		after(0, "mirror", "")
+		after(0, "primary", "checks_pending")
+		after(time.Minute, "primary", "")
+		fails.Store(true)
+		after(2200*time.Millisecond, "primary", "promote_step")
+		fails.Store(false)
+		after(2200*time.Millisecond, "primary", "")
+		hangs.Store(true)
+		after(4200*time.Millisecond, "primary", "checks_stale")
+		after(time.Minute, "primary", "checks_stale")
+		hangs.Store(false)
+		after(11*time.Second, "primary", "")
+	})
+}

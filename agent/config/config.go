@@ -173,6 +173,7 @@ func (i Instance) MarshalYAML() (any, error) {
 	}
 	switch i.Engine {
 	case EnginePostgres:
+		i.Postgres.Environment = hideValues(i.Postgres.Environment)
 		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.Postgres})
 	case EngineMariaDB:
 		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.MariaDB})
@@ -182,6 +183,15 @@ func (i Instance) MarshalYAML() (any, error) {
 		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.Demo})
 	}
 	return m, nil
+}
+
+// hideValues keeps the names of environment variables only: their values are often credentials for an archive.
+func hideValues(environment map[string]string) map[string]string {
+	hidden := map[string]string{}
+	for name := range environment {
+		hidden[name] = "(hidden)"
+	}
+	return hidden
 }
 
 // Validate says in sentences what is wrong; nil means nothing.

@@ -244,7 +244,7 @@ func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
 			{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Ok: true}, {Reason: "CRITICAL_WARNING"}}},
 		}})
-		b.sees("/", "at risk", "db8 would refuse app")
+		b.sees("/", "Would not survive the next fault", "at risk", "db8 would refuse app")
 		page := b.sees("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
 		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: p})

@@ -146,7 +146,7 @@ func (c *Console) host(r *http.Request) (page, error) {
 	}
 	d := hostData{machine: all[i], Says: all[i].says()}
 	entries := slices.Clone(all[i].entries)
-	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.State.Level, b.State.Level) })
+	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
 	entries, d.Window = cut(r.URL, entries)
 	d.Rows = c.rows(entries)
 	return page{Template: "host", Title: name, Data: d}, nil

@@ -99,7 +99,7 @@ func (c *Console) pair(r *http.Request) (page, error) {
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], unsaid)
 	}
-	if p.GetFailoverReady() && len(d.Remarks) > 0 {
+	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
 		d.Note = "" // it is one of the remarks
 	}
 	d.Databases = view.DatabasesOf(p, view.Choice{})

@@ -34,12 +34,13 @@ type entry struct {
 	State view.State
 	Since time.Time // when the state began; zero: not known
 	Least bool      // it began earlier: that is when it was first seen
+	rank  int       // see view.Rank
 	words []string  // KEY=VALUE each: what it can be found by, and grouped by
 	text  string    // in lower case: where a word is looked for
 }
 
 func newEntry(p *witnessv1.Pair, before *entry) *entry {
-	e := &entry{Pair: p, State: view.StateOf(p), Since: view.Since(p)}
+	e := &entry{Pair: p, State: view.StateOf(p), Since: view.Since(p), rank: view.Rank(p)}
 	same := before != nil && before.State.Word == e.State.Word
 	switch {
 	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has heard nobody for long
@@ -74,9 +75,9 @@ func (e *entry) sameWords(next *entry) bool {
 // Down says whether nobody is known to serve as it should be.
 func (e *entry) Down() bool { return e.State.Level <= view.Outage }
 
-// Unprotected says whether the loss of the primary would be an outage that a person has to end.
+// Unprotected says whether the loss of the primary would be an outage that a person has to end, or lose rows.
 func (e *entry) Unprotected() bool {
-	return !e.Down() && !e.GetFailoverReady() && e.State.Level != view.Fine
+	return !e.Down() && (e.State.Level == view.Problem || !e.GetFailoverReady() && e.State.Level != view.Fine)
 }
 
 // Warned says whether something wants mending although the mirror would take over.
@@ -102,6 +103,6 @@ func (p *picture) which(holds func(*entry) bool) []*entry {
 			list = append(list, e)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b *entry) int { return cmp.Compare(a.State.Level, b.State.Level) })
+	slices.SortStableFunc(list, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
 	return list
 }

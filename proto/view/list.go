@@ -81,13 +81,13 @@ const whole = 63
 func sorted(pairs []*witnessv1.Pair) []*witnessv1.Pair {
 	pairs = slices.Clone(pairs)
 	slices.SortStableFunc(pairs, func(a, b *witnessv1.Pair) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.GetName(), b.GetName()))
+		return cmp.Or(cmp.Compare(Rank(a), Rank(b)), cmp.Compare(a.GetName(), b.GetName()))
 	})
 	return pairs
 }
 
-// rank orders by level, and within a level puts pairs with a critical warning first.
-func rank(p *witnessv1.Pair) int {
+// Rank orders pairs, the lowest first: by level, and within a level those with a critical warning first.
+func Rank(p *witnessv1.Pair) int {
 	n := 2 * int(StateOf(p).Level)
 	if Critical(p) == "" {
 		n++

@@ -33,6 +33,16 @@ groups:
             {{- with query (printf "witnessd_pair_failover_blocked_info{job=%q, pair=%q}" $labels.job $labels.pair) -}}
             : {{ . | first | label "reason" }}{{ end }}
           do: "witnessctl pair explain {{ $labels.pair }} names the reason. Most often the mirror is down or is being copied anew: pair show says how far it is."
+      - alert: WitnessPairAtRisk
+        # A pair that is not ready has its own alert.
+        expr: >-
+          max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical"}[1m]))
+          and on (job, pair) max_over_time(witnessd_pair_failover_ready[1m]) == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "A failover of pair {{ $labels.pair }} would lose rows or lock clients out: {{ $labels.code }} on {{ $labels.host }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessPairPaused
         expr: max by (job, pair) (max_over_time(witnessd_pair_failover_blocked_info{reason="MODE_NOT_AUTOMATIC"}[5m])) == 1
         for: 12h

@@ -183,3 +183,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="WitnessPairInOnePlace", pair="sales", place="rack=4"}', value: 1}
           - {labels: '{alertname="WitnessNodesInOnePlace", place="hypervisor=esx3"}', value: 1}
+
+  - name: a ready pair has a critical warning, another a lesser one
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="locked"}', values: "1x20"}
+      - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="fine"}', values: "1x20"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", instance="n1", pair="locked", host="db2", code="clients_locked_out", severity="critical"}', values: "1x20"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", instance="n1", pair="fine", host="db4", code="disk_filling", severity="warning"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'sum by (alertname, pair, code) (ALERTS{alertstate="firing", alertname="WitnessPairAtRisk"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="WitnessPairAtRisk", pair="locked", code="clients_locked_out"}', value: 1}

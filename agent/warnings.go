@@ -85,7 +85,7 @@ func (i *instance) stateDirWarnings(ctx context.Context) []hold.Warning {
 		case err != nil:
 			return []engine.Warning{{
 				Code: "state_dir_unwritable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-				Text:   fmt.Sprintf("the epoch file could not be saved in state_dir, and every change of roles needs that: %v", err),
+				Text:   fmt.Sprintf("a change of roles could not save the epoch file in state_dir: %v", err),
 				Remedy: "free some space there, or fix the directory's permissions or mount",
 			}}
 		case full:

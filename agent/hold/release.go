@@ -49,8 +49,8 @@ func (s *State) considerRelease(now Instant, o *out) {
 	}
 }
 
-// promotionIsHopeless says whether failed promotions should end in a release. A release stops the database, and one that
-// is running may not start again, for instance over a mistake in its configuration. So it keeps running, and the
+// promotionIsHopeless says whether failed promotions should end in a release. A release stops the database, and one
+// that is running may not start again, for instance over a mistake in its configuration. So it keeps running, and the
 // promotion is retried, unless the partner is known to be able to serve. If only the witness knows that, it forces the
 // failover after the promote timeout.
 func (s *State) promotionIsHopeless(now Instant) bool {

@@ -98,10 +98,10 @@ func (f EpochFile) Save(file hold.File) error {
 // shows in CheckSave as soon as it matters.
 func (f EpochFile) Reserve() { reserve(f.path) }
 
-// CheckSave is the dry run of Save, on a scratch file beside the epoch file. full says that Save depends on its reserved
-// space. It may run beside Save.
+// CheckSave is the dry run of Save, on a scratch file beside the epoch file. full says that Save depends on its
+// reserved space. It may run beside Save.
 func (f EpochFile) CheckSave() (full bool, err error) {
-	full, err = replaceEvenIfFull(f.path+checkSuffix, []byte("The agent tests here whether it can save its epoch file.\n"), false)
+	full, err = replaceEvenIfFull(f.path+checkSuffix, []byte("Scratch file of a readiness check.\n"), false)
 	if err != nil || !full {
 		return false, err
 	}

@@ -73,7 +73,7 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 	return rows
 }
 
-// OnlyCriticalWarning says that a switchover is refused for nothing but a critical warning, which an operator can accept.
+// OnlyCriticalWarning says that a switchover is refused only for a critical warning, which can be accepted.
 func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
 	for _, c := range q.GetPreconditions() {
 		if !c.GetOk() {

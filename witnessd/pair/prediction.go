@@ -79,7 +79,8 @@ func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	case l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateDown, Reason: ReasonMirrorSilent, Detail: fmt.Sprintf("%s is lost, and %s has stopped",
 			r.Mirror, r.Primary)}
-	case l.Witness && (blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm || blocked.Reason == ReasonCheckFailed):
+	case l.Witness &&
+		(blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm || blocked.Reason == ReasonCheckFailed):
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
 			Detail: fmt.Sprintf("too few nodes are left to decide that %s takes over", r.Mirror)}
 	case blocked == nil:

@@ -183,7 +183,7 @@ func (p Path) noun() string {
 	}
 }
 
-// WithRemedy attaches what to do to a step's error. It becomes the warning's remedy and is not part of the error's text.
+// WithRemedy attaches what to do to a step's error. It becomes the warning's remedy, not part of the error's text.
 func WithRemedy(err error, remedy string) error {
 	if err == nil {
 		return nil

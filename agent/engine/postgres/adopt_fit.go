@@ -178,40 +178,48 @@ func (e *Engine) restartable(ctx context.Context, r *run) error {
 	})
 }
 
-// adoptionWarning is what an operator should know of an adopted run, for State.Warning.
-func (e *Engine) adoptionWarning(ctx context.Context, r *run, ask asker) string {
+// adoptionWarnings covers a server that the agent governs but did not start.
+func (e *Engine) adoptionWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
 	if !r.adopted.Load() {
-		return ""
+		return nil, nil
 	}
 	rows, err := ask(ctx, `select current_setting('wal_log_hints') = 'off' and
 		current_setting('data_checksums') = 'off', current_setting('unix_socket_directories')`)
 	if err != nil {
-		return ""
+		return nil, err
 	}
-	var found []string
+	var all []engine.Warning
 	if rows[0].true(0) {
-		found = append(found, "adopted as it runs, without data checksums or wal_log_hints: if it is lost and comes "+
-			"back it is cloned, not rewound; the agent's next start of it has wal_log_hints on")
+		all = append(all, engine.Warning{
+			Code: "rewind_unavailable", Severity: engine.SeverityWarning,
+			Text: "adopted as it runs, without data checksums or wal_log_hints: if it is lost and comes back it is " +
+				"cloned, not rewound",
+			Remedy: "switch over or restart when convenient: the agent starts the server with wal_log_hints on",
+		})
 	}
 	if dirs := rows[0].text(1); dirs != e.cfg.SocketDir {
-		found = append(found, fmt.Sprintf("its sockets are in %s, and will be in %s (socket_dir) after the agent's next "+
-			"start of it", dirs, e.cfg.SocketDir))
+		all = append(all, engine.Warning{
+			Code: "socket_dir_differs", Severity: engine.SeverityWarning,
+			Text: fmt.Sprintf("its sockets are in %s, and will be in %s (socket_dir) after the agent's next start of it",
+				dirs, e.cfg.SocketDir),
+			Remedy: "set socket_dir to the directory that local clients use",
+		})
 	}
-	return strings.Join(found, "; ")
+	return all, nil
 }
 
 // logicalWarning warns of logical slots: PostgreSQL before 17 does not copy them to a mirror.
-func (e *Engine) logicalWarning(ctx context.Context, _ *run, ask asker) string {
+func (e *Engine) logicalWarning(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
 	rows, err := ask(ctx, logicalSlots)
 	if err != nil || rows[0].text(0) == "" {
-		return ""
+		return nil, err
 	}
-	return slotsLost(rows[0].text(0))
+	return []engine.Warning{{Code: "logical_slots", Severity: engine.SeverityWarning, Text: slotsLost(rows[0].text(0))}}, nil
 }
 
 // logicalSlots is what a primary has that its mirror will not have.
 const logicalSlots = `select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
-	from pg_replication_slots where slot_type = 'logical' and not temporary`
+	from pg_replication_slots where slot_type = 'logical' and not temporary and not pg_is_in_recovery()`
 
 // slotsLost says what becomes of logical slots.
 func slotsLost(names string) string {

@@ -23,17 +23,24 @@ where current_setting('archive_mode') <> 'off' and not pg_is_in_recovery()`
 
 // archiveWarning says that the archive does not take the log. A switchover does not wait for it (shutdown.go), and
 // a copy archives nothing, so what the archive lacks then it may lack for good.
-func (e *Engine) archiveWarning(ctx context.Context, _ *run, ask asker) string {
+func (e *Engine) archiveWarning(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
 	rows, err := ask(ctx, archiveSQL)
 	if err != nil || len(rows) == 0 {
-		return ""
+		return nil, err
 	}
 	files, _ := strconv.ParseInt(rows[0].text(2), 10, 64)
 	seconds, _ := strconv.ParseInt(rows[0].text(3), 10, 64)
-	return archiveState{
+	text := archiveState{
 		failed: rows[0].true(0), file: rows[0].text(1), files: files, oldest: time.Duration(seconds) * time.Second,
 		segment: e.segmentBytes(ctx),
 	}.warning()
+	if text == "" {
+		return nil, nil
+	}
+	return []engine.Warning{{
+		Code: "archive_failing", Severity: engine.SeverityWarning, Text: text,
+		Remedy: "fix archiving before a switchover; the server log has the output of archive_command",
+	}}, nil
 }
 
 // segmentBytes is the size of one file of the log.
@@ -65,7 +72,7 @@ func (a archiveState) warning() string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s; %d files (%s) wait, the oldest for %v. Mend it before a switchover: what it "+
-		"does not take then may be missing in the archive for good", what, a.files, engine.Bytes(a.files*a.segment),
+	return fmt.Sprintf("%s; %d files (%s) wait, the oldest for %v. After a change of roles they may be "+
+		"missing from the archive permanently", what, a.files, engine.Bytes(a.files*a.segment),
 		a.oldest)
 }

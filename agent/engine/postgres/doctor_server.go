@@ -194,8 +194,10 @@ func (x *examiner) checkServer(ctx context.Context, partner string) {
 	x.checkNeeds(ctx)
 	x.checkAutoConf(ctx)
 	x.checkLeftovers(ctx)
-	if text := x.archiveWarning(ctx, x.run, x.ask); text != "" {
-		x.Weak("archive", "look at what archive_command says in the server's log", "%s", text)
+	if found, err := x.archiveWarning(ctx, x.run, x.ask); err != nil {
+		x.Bad("archive", "see the message", "%s", firstLine(err))
+	} else {
+		x.report("archive", found)
 	}
 	x.checkDurable(ctx)
 	x.checkRole(ctx)

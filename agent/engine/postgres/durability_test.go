@@ -27,6 +27,13 @@ func (h *host) awaitWarnings(code string, count int) []engine.Warning {
 	}).Warnings, code)
 }
 
+// checkText returns the result of a check, which must have succeeded, as one line.
+func (h *host) checkText(found []engine.Warning, err error) string {
+	h.t.Helper()
+	check(h.t, err)
+	return engine.JoinWarnings(found)
+}
+
 // runRemedy runs a warning's command in a shell, as an operator would.
 func runRemedy(t *testing.T, w engine.Warning) {
 	t.Helper()

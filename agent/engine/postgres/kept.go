@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // keptDir is a directory that an earlier rejoin has set aside, with what is known of what only it holds.
@@ -76,14 +78,14 @@ func (e *Engine) prune() error {
 const keptShown = 3
 
 // discardedWarning names the kept directories that a person has to decide about, for as long as they are there.
-func (e *Engine) discardedWarning(context.Context, *run, asker) string {
+func (e *Engine) discardedWarning(context.Context, *run, asker) ([]engine.Warning, error) {
 	kept, err := e.keptDirs()
 	if err != nil {
-		return ""
+		return nil, err
 	}
 	kept = slices.DeleteFunc(kept, func(k keptDir) bool { return !k.onlyCopy() })
 	if len(kept) == 0 {
-		return ""
+		return nil, nil
 	}
 	var told []string
 	for _, k := range kept[max(0, len(kept)-keptShown):] {
@@ -99,5 +101,8 @@ func (e *Engine) discardedWarning(context.Context, *run, asker) string {
 	if more := len(kept) - len(told); more > 0 {
 		told = append(told, fmt.Sprintf("so do %d older ones", more))
 	}
-	return strings.Join(told, "; ") + "; move or delete what is not needed, the agent never does"
+	return []engine.Warning{{
+		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(told, "; "),
+		Remedy: "move or delete what is not needed, the agent never does",
+	}}, nil
 }

@@ -315,7 +315,7 @@ func TestLostSlot(t *testing.T) {
 	for range 30 {
 		c.must("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
 		c.must("checkpoint")
-		warning := a.slotWarning(within(t, ample), nil, ask)
+		warning := a.checkText(a.slotWarnings(within(t, ample), nil, ask))
 		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "beyond its bound", "has lost"} {
 			if strings.Contains(warning, part) {
 				told[part] = true
@@ -331,7 +331,7 @@ func TestLostSlot(t *testing.T) {
 	if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
 		t.Errorf("came back by %q", steps)
 	}
-	if got := a.slotWarning(within(t, ample), nil, ask); got != "" {
+	if got := a.checkText(a.slotWarnings(within(t, ample), nil, ask)); got != "" {
 		t.Errorf("afterwards: %s", got)
 	}
 }
@@ -345,14 +345,14 @@ func TestSlotWarning(t *testing.T) {
 		{slotState{name: "w", former: true, held: gb / 2, bound: 8 * gb}, ""},
 		{slotState{name: "w", former: true, held: 2 * gb, bound: 8 * gb}, "not this pair's mirror any more"},
 		{slotState{name: "w", status: "reserved", held: 6 * gb, bound: 8 * gb}, ""},
-		{slotState{name: "w", status: "extended", held: 7 * gb, bound: 8 * gb}, "7.5 GB of log for the mirror, which is away: 88 %"},
+		{slotState{name: "w", status: "extended", held: 7 * gb, bound: 8 * gb}, "7.5 GB of WAL for the mirror, which is away: 88 %"},
 		{slotState{name: "w", status: "unreserved", active: true, held: 9 * gb, bound: 8 * gb}, "beyond its bound (8.6 GB)"},
 		{slotState{name: "w", status: "lost", bound: 8 * gb}, "cloned anew when it comes back"},
 		{slotState{name: "w", status: "reserved", bound: -1}, "max_slot_wal_keep_size is -1"},
 		{slotState{name: "w", status: "extended", held: 3 * gb, bound: -1, disk: 10 * gb, free: gb}, "1.1 GB are free"},
 		{slotState{name: "w", status: "extended", held: 9 * gb, bound: -1, disk: 900 * gb, free: gb}, "keeps 9.7 GB"},
 	} {
-		if got := test.s.warning(); !strings.Contains(got, test.want) || test.want == "" && got != "" {
+		if got := test.s.warning().Text; !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("%+v:\n got %q\nwant %q", test.s, got, test.want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -114,22 +115,33 @@ const (
 	slotDisk      = 0.25    // of the log's disk, where there is no bound
 )
 
-// slotWarning says what is wrong with the slots that keep a primary's log for its mirror, and for former ones; "" if
-// nothing is.
-func (e *Engine) slotWarning(ctx context.Context, r *run, ask asker) string {
+// slotWarnings covers the slots that keep a primary's WAL for its mirror and for former ones.
+func (e *Engine) slotWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
 	slots, err := e.slots(ctx, ask)
-	if err == nil {
-		err = e.keepSlotBound(ctx, r, slots)
-	}
 	if err != nil {
-		e.log.DebugContext(ctx, "slots not looked at", slog.Any("error", err))
+		return nil, err
+	}
+	var all []engine.Warning
+	if err := e.keepSlotBound(ctx, r, slots); err != nil {
+		all = append(all, engine.Warning{
+			Code: "slot_limit_stale", Severity: engine.SeverityWarning, Remedy: "free some space in the data directory",
+			Text: "max_slot_wal_keep_size could not be adjusted to the free disk space: " + err.Error(),
+		})
 	}
 	for _, s := range slots {
-		if text := s.warning(); text != "" {
-			return text
+		w := s.warning()
+		if w.Code == codeFormerSlot {
+			w.Command, w.CommandHost = e.dropSlotCommand(s.name), e.hostName()
+		}
+		if w.Code != "" && !slices.Contains(all, w) {
+			all = append(all, w)
 		}
 	}
-	return ""
+	return all, nil
+}
+
+func (e *Engine) dropSlotCommand(name string) string {
+	return e.place("", "").psql("select pg_drop_replication_slot(" + quoteSQL(name) + ")")
 }
 
 // slots are those of mirrors, the present one's first.
@@ -198,43 +210,44 @@ func (s slotState) tooMuch() bool {
 	return s.disk > 0 && s.bound > leastSlotLog && s.bound > s.free+s.held-s.between
 }
 
-func (s slotState) warning() string {
-	who := "which is away"
-	if s.active {
-		who = "which is attached and behind"
+const codeFormerSlot = "slot_of_former_mirror"
+
+// warning returns the zero value if nothing is wrong.
+func (s slotState) warning() engine.Warning {
+	warn := func(code, remedy, format string, args ...any) engine.Warning {
+		return engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy}
 	}
+	who, remedy := "which is away", "bring the mirror back"
+	if s.active {
+		who, remedy = "which is attached and behind", "find out why the mirror is slow"
+	}
+	keeps := fmt.Sprintf("slot %s keeps %s of WAL for the mirror, %s", s.name, engine.Bytes(s.held), who)
 	switch {
 	case s.former && s.held < slotFormer:
-		return ""
 	case s.former:
-		return fmt.Sprintf("slot %s keeps %s of log for a host that is not this pair's mirror any more; stop the database "+
-			"there, and run select pg_drop_replication_slot('%s') here", s.name, engine.Bytes(s.held), s.name)
+		return warn(codeFormerSlot, "stop the database there, then drop the slot",
+			"slot %s keeps %s of WAL for a host that is not this pair's mirror any more", s.name, engine.Bytes(s.held))
 	case s.status == "lost":
-		return fmt.Sprintf("slot %s has lost the mirror's place in the log, because it kept more than "+
+		return warn("slot_lost", remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
 			"max_slot_wal_keep_size%s: the mirror is cloned anew when it comes back", s.name, s.boundText())
 	case s.status == "unreserved":
-		return fmt.Sprintf("slot %s keeps %s of log for the mirror, %s, and is beyond its bound%s: the log goes at "+
-			"one of the next checkpoints, and the mirror is then cloned anew", s.name, engine.Bytes(s.held), who,
-			s.boundText())
+		return warn("slot_retains_wal", remedy, "%s, and is beyond its bound%s: one of the next checkpoints removes the "+
+			"WAL, and the mirror is then cloned anew", keeps, s.boundText())
 	case s.bound < 0:
-		text := "max_slot_wal_keep_size is -1, so a mirror that stays away fills this primary's disk; set it in " +
-			"postgresql.conf (8GB if in doubt) and reload"
+		text := "max_slot_wal_keep_size is -1, so a mirror that stays away fills this primary's disk"
 		if s.held > slotUnbounded || s.disk > 0 && float64(s.held) > slotDisk*float64(s.disk) {
-			text = fmt.Sprintf("slot %s keeps %s of log for the mirror, %s; %s are free on the disk. ", s.name,
-				engine.Bytes(s.held), who, engine.Bytes(s.free)) + text
+			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.free), text)
 		}
-		return text
+		return warn("slot_limit_unsafe", "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
 	case s.tooMuch():
-		return fmt.Sprintf("max_slot_wal_keep_size is %s, and the log's disk has %s left: a mirror that stays away would "+
-			"fill it and stop this primary; lower it, or take it out of the configuration and the agent keeps it right",
-			engine.Bytes(s.bound), engine.Bytes(s.free))
+		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
+			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a mirror that stays away would fill it and stop "+
+				"this primary", engine.Bytes(s.bound), engine.Bytes(s.free))
 	case float64(s.held) > slotShare*float64(s.bound):
-		return fmt.Sprintf("slot %s keeps %s of log for the mirror, %s: %.0f %% of max_slot_wal_keep_size%s; beyond it "+
-			"the mirror has to be cloned anew", s.name, engine.Bytes(s.held), who,
-			100*float64(s.held)/float64(max(1, s.bound)), s.boundText())
-	default:
-		return ""
+		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has to "+
+			"be cloned anew", keeps, 100*float64(s.held)/float64(max(1, s.bound)), s.boundText())
 	}
+	return engine.Warning{}
 }
 
 func (s slotState) boundText() string {

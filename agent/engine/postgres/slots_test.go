@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -35,7 +36,7 @@ func TestSlotBoundKept(t *testing.T) {
 	ask := a.askActing(r)
 	check(t, os.WriteFile(a.path(slotsFile), slotsText(1<<50), 0o600))
 	a.must("select pg_reload_conf()")
-	a.slotWarning(t.Context(), r, ask)
+	a.checkText(a.slotWarnings(t.Context(), r, ask))
 	text, err := os.ReadFile(a.path(slotsFile))
 	check(t, err)
 	var disk unix.Statfs_t
@@ -47,10 +48,52 @@ func TestSlotBoundKept(t *testing.T) {
 	a.must("alter system set max_slot_wal_keep_size = '900TB'")
 	a.must("select pg_reload_conf()")
 	eventually(t, "warns of a bound that the disk has no room for", func() error {
-		if text := a.slotWarning(t.Context(), r, ask); !strings.Contains(text, "would fill it") {
+		if text := a.checkText(a.slotWarnings(t.Context(), r, ask)); !strings.Contains(text, "would fill it") {
 			return os.ErrNotExist
 		}
 		return nil
 	})
 	_ = b
+}
+
+// TestSlotLeftBehind: somebody else's slot on a former primary is named and keeps its WAL, but no longer holds back
+// vacuum on the new primary.
+func TestSlotLeftBehind(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t, func(c *Config) {
+		c.Settings = map[string]string{"hot_standby_feedback": "on", "wal_receiver_status_interval": "1s"}
+	})
+	const pinned = "select count(*) from pg_replication_slots where xmin is not null"
+	await := func(h *host, sql, want string) {
+		t.Helper()
+		eventually(t, sql, func() error {
+			if _, err := h.Observe(t.Context()); err != nil || h.one(sql) != want {
+				return errors.Join(err, errors.New("not "+want))
+			}
+			return nil
+		})
+	}
+	await(a, pinned, "1")
+	a.must("select pg_copy_physical_replication_slot(slot_name, 'reports') from pg_replication_slots")
+	const position = "select restart_lsn from pg_replication_slots where slot_name = 'reports'"
+	before, xmin := a.one(position), a.one("select xmin from pg_replication_slots where slot_name = 'reports'")
+	_, err := a.HandOver(within(t, ample), b.peer())
+	check(t, err)
+	b.serve(a)
+	a.rejoin(b)
+	b.must("insert into t values (1)")
+	holdsBack := "select count(*) from pg_replication_slots where xmin = '" + xmin + "'"
+	await(b, holdsBack, "1")
+
+	w := a.awaitWarnings("slot_left_behind", 1)[0]
+	if !strings.Contains(w.Text, "slot reports ") {
+		t.Errorf("%+v", w)
+	}
+	await(a, pinned, "0")
+	await(b, holdsBack, "0")
+	if after := a.one(position); after != before {
+		t.Errorf("the slot moved from %s to %s", before, after)
+	}
+	runRemedy(t, w)
+	a.awaitWarnings("slot_left_behind", 0)
 }

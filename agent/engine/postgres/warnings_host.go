@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
@@ -19,12 +20,13 @@ func (e *Engine) hostWarningSources() []warningSource {
 	return []warningSource{
 		e.checkedSource("the replication password", e.readPasswordVerifier),
 		e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings),
-		sentence("slot_retains_wal", engine.SeverityWarning, e.slotWarning),
-		sentence("saved_data", engine.SeverityNotice, e.discardedWarning),
-		sentence("adopted_server", engine.SeverityWarning, e.adoptionWarning),
-		sentence("logical_slots", engine.SeverityWarning, e.logicalWarning),
+		e.checkedSource("the mirror's slot", e.slotWarnings),
+		e.checkedSource("other replication slots", e.foreignSlotWarnings),
+		e.checkedSource("saved data directories", e.discardedWarning),
+		e.checkedSource("the adopted server's settings", e.adoptionWarnings),
+		e.checkedSource("logical slots", e.logicalWarning),
 		sentence("hosts_differ", engine.SeverityWarning, e.differencesWarning),
-		sentence("archive_failing", engine.SeverityWarning, e.archiveWarning),
+		e.checkedSource("WAL archiving", e.archiveWarning),
 		sentence("timeline_taken", engine.SeverityWarning, e.takenWarning),
 	}
 }
@@ -34,6 +36,8 @@ func (e *Engine) hostWarningSources() []warningSource {
 type knownTraps struct {
 	run       string
 	bySubject map[string][]engine.Warning
+	// slotIdle is since when each slot of somebody else's has been seen unused on a mirror.
+	slotIdle map[string]time.Time
 }
 
 // checkedSource keeps a failed check from looking like a clean one: its earlier warnings stay, and the failure is added.

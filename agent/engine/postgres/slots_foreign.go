@@ -1,0 +1,115 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// slotIdleDelay is how long a slot on a mirror must be unused to count as left behind. A standby that cascades from
+// the mirror reconnects sooner.
+const slotIdleDelay = 10 * time.Second
+
+// foreignSlotWarnings names unused slots on a mirror that are not the agent's, typically from its time as primary. They
+// are never dropped, because their consumer may come back. But hot_standby_feedback passes their xmin on to the
+// primary, where vacuum would then remove nothing, so the xmin of a physical slot is released.
+func (e *Engine) foreignSlotWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, `select slot_name, slot_type = 'physical',
+			coalesce(s.xmin, catalog_xmin) is not null and wal_status is distinct from 'lost',
+			coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::bigint
+		from pg_replication_slots s
+		where pg_is_in_recovery() and not active and not temporary and slot_name not like 'witness\_%'
+			and not coalesce((to_jsonb(s) ->> 'synced')::bool, false)
+		order by 1`)
+	if err != nil {
+		return nil, err
+	}
+	before := e.traps.slotIdle
+	e.traps.slotIdle = map[string]time.Time{}
+	var all []engine.Warning
+	for _, row := range rows {
+		name, physical, pinned := row.text(0), row.true(1), row.true(2)
+		idle, known := before[name]
+		if !known {
+			idle = now()
+		}
+		if e.traps.slotIdle[name] = idle; since(idle) < slotIdleDelay {
+			continue
+		}
+		held, _ := strconv.ParseInt(row.text(3), 10, 64)
+		text := fmt.Sprintf("replication slot %s on this mirror is unused and retains %s of WAL", name, engine.Bytes(held))
+		switch {
+		case pinned && !physical:
+			text += ". With hot_standby_feedback it keeps vacuum from cleaning the primary's system catalogs"
+		case pinned:
+			if err := e.releaseSlotXmin(ctx, r, name); err != nil {
+				text += ". It may hold back vacuum on the primary, and releasing its xmin failed: " + engine.OneLine(err.Error())
+			}
+		}
+		all = append(all, engine.Warning{
+			Code: "slot_left_behind", Severity: engine.SeverityWarning, Text: text,
+			Remedy:  "slots do not move with the primary; drop this one if its consumer has moved",
+			Command: e.dropSlotCommand(name), CommandHost: e.hostName(),
+		})
+	}
+	return limitWarnings(all, "slots on this mirror are unused; see pg_replication_slots"), nil
+}
+
+// releaseSlotXmin clears a physical slot's xmin and leaves its WAL position alone. No SQL function does that, so it
+// attaches to the slot and sends the feedback of a standby that needs no old rows.
+func (e *Engine) releaseSlotXmin(ctx context.Context, r *run, slot string) error {
+	conn, err := e.dialLocal(ctx, r, agentName, map[string]string{"replication": "true"})
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+	id, err := identify(ctx, conn)
+	if err != nil {
+		return err
+	}
+	send := func(messages ...pgproto3.FrontendMessage) error {
+		for _, m := range messages {
+			conn.Frontend().Send(m)
+		}
+		return conn.Frontend().Flush()
+	}
+	err = send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %v", quoteName(slot), id.end.at)})
+	for err == nil {
+		var message pgproto3.BackendMessage
+		message, err = conn.ReceiveMessage(ctx)
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			return pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.CopyBothResponse:
+			// 'h', a timestamp, then xmin and catalog_xmin with their epochs: all zero.
+			feedback := append([]byte{'h'}, make([]byte, 8+4*4)...)
+			err = send(&pgproto3.CopyData{Data: feedback}, &pgproto3.CopyDone{})
+		case *pgproto3.ReadyForQuery:
+			e.log.InfoContext(ctx, "xmin of an unused slot released", slog.String("slot", slot))
+			return nil
+		}
+	}
+	return err
+}
+
+// logForeignSlots names the slots that a rewind is about to remove, as it does with all slots.
+func (e *Engine) logForeignSlots(ctx context.Context) {
+	entries, _ := os.ReadDir(e.path("pg_replslot"))
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), receiverPrefix) {
+			e.log.WarnContext(ctx, "the rewind removes a replication slot; create it on the primary if it is still needed",
+				slog.String("slot", entry.Name()))
+		}
+	}
+}

@@ -26,7 +26,13 @@ type clones struct {
 	Began   time.Time `json:"began"` // the last one
 	Ended   time.Time `json:"ended"` // its copying
 	Trouble string    `json:"trouble,omitempty"`
+	// Installed is when the last one took the data directory's place; zero if it did not.
+	Installed time.Time `json:"installed,omitzero"`
 }
+
+// FreshPeriod is how long a complete clone counts as fresh. Whatever keeps a fresh clone from replicating would stop
+// the next one too; after that the primary may simply have moved on.
+const FreshPeriod = time.Hour
 
 // next is when another clone may begin: at once for a second try; after that the primary's network and disks rest for
 // as long as the clones have taken them.
@@ -60,7 +66,12 @@ func (c Clones) write(n clones) {
 // May refuses a clone that would only repeat others which came to nothing. A note from the future tells that the clock
 // was wrong, and nothing of when the next may begin.
 func (c Clones) May(why string) error {
-	if n := c.read(); n.next().After(now()) && !n.Ended.After(now()) {
+	n := c.read()
+	if age := now().Sub(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
+		return fmt.Errorf("%w: %s; but this copy is a fresh clone of %s, and another would fail in the same way; fix the "+
+			"cause, then delete %s to clone again", engine.ErrNeedsClone, why, c.Primary, c.Dir+clonesSuffix)
+	}
+	if n.next().After(now()) && !n.Ended.After(now()) {
 		return fmt.Errorf("%w: %s; %d clones of %s have not made a mirror (the last: %s), so the next one begins after %s; "+
 			"delete %s to have it now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
 			n.next().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
@@ -80,6 +91,21 @@ func (c Clones) Begin(why string) (ended func(error)) {
 		}
 		c.write(n)
 	}
+}
+
+// Installed notes that the clone has taken the data directory's place. Until Forget, May refuses to replace it while it
+// is fresh.
+func (c Clones) Installed() {
+	if n := c.read(); n.Count > 0 {
+		n.Installed = now()
+		c.write(n)
+	}
+}
+
+// hasData is false once an operator has emptied the data directory.
+func (c Clones) hasData() bool {
+	entries, _ := os.ReadDir(c.Dir)
+	return len(entries) > 0
 }
 
 // Trouble remembers why a clone has not become a mirror yet.

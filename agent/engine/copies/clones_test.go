@@ -45,4 +45,24 @@ func TestClones(t *testing.T) {
 	c.Forget()
 	c.Primary = "a"
 	may("a mirror since")
+
+	check(t, os.MkdirAll(filepath.Join(c.Dir, "base"), 0o700))
+	c.Begin("first")(nil)
+	may("the first clone never took the data directory's place")
+	c.Installed()
+	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
+		t.Errorf("a fresh clone is answered with another: %v", err)
+	}
+	check(t, os.Remove(filepath.Join(c.Dir, "base")))
+	may("an operator has emptied the directory")
+	check(t, os.Mkdir(filepath.Join(c.Dir, "base"), 0o700))
+	c.write(clones{Primary: "a", Count: 1, Installed: now().Add(-FreshPeriod)})
+	may("no longer fresh")
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

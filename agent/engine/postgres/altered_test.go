@@ -16,7 +16,9 @@ import (
 func TestReadOnly(t *testing.T) {
 	thorough(t)
 	a, _ := newPair(t)
-	warned := func(s engine.State) bool { return strings.Contains(warningText(s), "default_transaction_read_only is on") }
+	warned := func(s engine.State) bool {
+		return strings.Contains(warningText(s), "default_transaction_read_only is on")
+	}
 	c := a.client()
 	c.must("alter system set default_transaction_read_only = 'Yes'")
 	c.must("select pg_reload_conf()")

@@ -6,11 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -42,6 +40,9 @@ func (f *following) clone(ctx context.Context, why string) error {
 		if err := f.removeClone(left); err != nil {
 			return fmt.Errorf("remove an earlier clone: %w", err)
 		}
+	}
+	if err := os.RemoveAll(f.commonWALDir()); err != nil {
+		return fmt.Errorf("remove what an interrupted rewind has left: %w", err)
 	}
 	s, err := f.askShape(ctx)
 	if err != nil {
@@ -76,6 +77,7 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := f.swap(ctx); err != nil {
 		return err
 	}
+	f.clones().Installed()
 	f.unmark(ctx)
 	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", since(began)))
 	return f.begin(ctx)
@@ -83,6 +85,9 @@ func (f *following) clone(ctx context.Context, why string) error {
 
 // begin starts a copy that is whole. Why it does not come up, if it does not, is not mended by another copy.
 func (f *following) begin(ctx context.Context) error {
+	if err := f.dropSavedOwnFiles(); err != nil {
+		return err
+	}
 	r, err := f.launch(ctx, runSettings{upstream: f.conninfo, slot: f.receiver})
 	if err == nil {
 		err = f.stream(ctx, r)
@@ -209,51 +214,6 @@ func (f *following) stillFits(p engine.Progress, s shape) error {
 	return nil
 }
 
-// ownConfig is what of a data directory belongs to this host and not to the database.
-type ownConfig map[string]ownFile
-
-type ownFile struct {
-	text []byte
-	mode fs.FileMode
-}
-
-// readOwn reads the host's own configuration, unless the data directory has been moved away since it was read last.
-func (f *following) readOwn() error {
-	own, err := readOwnConfig(f.cfg.DataDir)
-	if len(own) > 0 || f.own == nil {
-		f.own = own
-	}
-	return err
-}
-
-// readOwnConfig reads the host's own configuration: a clone and a rewind bring the partner's.
-func readOwnConfig(dir string) (ownConfig, error) {
-	own := ownConfig{}
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return own, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read this host's configuration: %w", err)
-	}
-	for _, entry := range entries {
-		ext := filepath.Ext(entry.Name())
-		if !entry.Type().IsRegular() || !slices.Contains([]string{".conf", ".crt", ".key", ".pem"}, ext) {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
-		if err != nil {
-			return nil, fmt.Errorf("read this host's configuration: %w", err)
-		}
-		info, err := entry.Info()
-		if err != nil {
-			return nil, fmt.Errorf("read this host's configuration: %w", err)
-		}
-		own[entry.Name()] = ownFile{text: text, mode: info.Mode().Perm()}
-	}
-	return own, nil
-}
-
 // prepareCopy makes a new copy fit for this host before anybody can start it: gated, marked as not yet
 // consistent, with this host's configuration, and without the partner's leave to commit.
 func (f *following) prepareCopy(dir, step string) error {
@@ -262,10 +222,8 @@ func (f *following) prepareCopy(dir, step string) error {
 		return err
 	}
 	defer files.Close()
-	for name, own := range f.own {
-		if err := files.Write(name, own.text, own.mode, true); err != nil {
-			return err
-		}
+	if err := f.restoreOwn(files); err != nil {
+		return err
 	}
 	if err := files.Mkdir(agentDir); err != nil {
 		return err

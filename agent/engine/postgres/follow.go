@@ -32,7 +32,7 @@ type following struct {
 	conninfo string
 	progress func(engine.Progress)
 	// own is this host's configuration, read before anything replaces it.
-	own ownConfig
+	own ownFiles
 	// end is the end of the primary's log, when it was asked last.
 	end point
 	// lost is what only this host has, once the two logs were compared; nil if that is not known.
@@ -125,7 +125,7 @@ func (f *following) follow(ctx context.Context) error {
 	}
 	if data != engine.DataEmpty {
 		if why := f.spoiled(ctx); why != "" {
-			return f.clone(ctx, why)
+			return f.replaceSpoiled(ctx, why)
 		}
 	}
 	switch {
@@ -399,5 +399,5 @@ func (f *following) stream(ctx context.Context, r *run) error {
 		return err
 	}
 	f.clones().Forget()
-	return f.dropOwnSlots(ctx, r)
+	return errors.Join(f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
 }

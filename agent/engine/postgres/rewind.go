@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
 // errNoRewind is a rewind that no second try would bring to an end.
@@ -44,6 +45,10 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 	if err := f.readOwn(); err != nil {
 		return err
 	}
+	if err := f.beside().WriteBeside(ownFilesSuffix, f.own); err != nil {
+		return fmt.Errorf("save this host's configuration and certificates: %w", err)
+	}
+	f.logForeignSlots(ctx)
 	dir := f.cfg.DataDir + rewindingSuffix
 	if exists(dir) {
 		if err := copies.Rename(dir, f.beside().AsideName()); err != nil {
@@ -53,7 +58,7 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 	if err := copies.Rename(f.cfg.DataDir, dir); err != nil {
 		return err
 	}
-	if changed, err := f.runRewind(ctx, dir); err != nil {
+	if changed, err := f.rewindDirectory(ctx, dir); err != nil {
 		if changed {
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
@@ -70,6 +75,26 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 		return err
 	}
 	return f.begin(ctx)
+}
+
+// rewindDirectory rewinds dir. After an error, changed says whether the directory has become unusable.
+func (f *following) rewindDirectory(ctx context.Context, dir string) (changed bool, err error) {
+	files, err := owner.Open(dir, f.user)
+	if err != nil {
+		return false, err
+	}
+	defer files.Close()
+	undo, err := f.prepareTarget(ctx, files)
+	if err == nil {
+		restoreWAL := f.protectCommonWAL(ctx, dir)
+		changed, err = f.runRewind(ctx, dir)
+		restoreWAL()
+	}
+	if err == nil || changed {
+		return changed, err
+	}
+	undoErr := undo()
+	return undoErr != nil, errors.Join(err, undoErr)
 }
 
 // lasting tells a reason against a rewind from trouble on the way to the primary, which passes.

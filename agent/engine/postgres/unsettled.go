@@ -11,7 +11,10 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/copies"
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
@@ -196,6 +199,8 @@ type faults struct {
 	since point
 	run   string // the last
 	count int
+	// replaced is when a clone last replaced a copy because of such faults.
+	replaced time.Time
 }
 
 // faultsBorne is how often a copy may end for a reason in its data before it is cloned.
@@ -212,7 +217,7 @@ func (f *following) spoiled(ctx context.Context) string {
 		return ""
 	}
 	if f.faults.since != c.checkpoint {
-		f.faults = faults{since: c.checkpoint}
+		f.faults = faults{since: c.checkpoint, replaced: f.faults.replaced}
 	}
 	if f.faults.run != last.ID {
 		f.faults.run = last.ID
@@ -223,4 +228,18 @@ func (f *following) spoiled(ctx context.Context) string {
 	}
 	return fmt.Sprintf("this host's copy has ended %d times for the same reason, which lies in its data: %s",
 		f.faults.count, why)
+}
+
+// replaceSpoiled clones a copy that keeps failing in its data, unless it is itself a fresh answer to such a failure. It
+// may have streamed for a moment, but the fault then comes from the primary or this host's disk, and would come again.
+func (f *following) replaceSpoiled(ctx context.Context, why string) error {
+	if last := f.faults.replaced; !last.IsZero() && since(last) < copies.FreshPeriod {
+		return fmt.Errorf("%w: %s; a clone replaced this copy for such a reason only %v ago, so check both hosts' disks; "+
+			"restart the agent to clone again now", engine.ErrNeedsClone, why, since(last).Round(time.Second))
+	}
+	err := f.clone(ctx, why)
+	if err == nil {
+		f.faults.replaced = now()
+	}
+	return err
 }

@@ -1,0 +1,146 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// fillSegments writes a row into each of several WAL segments.
+func (h *host) fillSegments(count int) {
+	h.t.Helper()
+	for range count {
+		h.must("insert into t values (0); select pg_switch_wal()")
+	}
+}
+
+// TestRewindWithoutCheckpoint: a former primary is rewound, not cloned, if it was lost before the first checkpoint
+// after its promotion, and if the new primary no longer has the WAL from where the last common checkpoint began.
+func TestRewindWithoutCheckpoint(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t, func(c *Config) {
+		c.Settings = map[string]string{"checkpoint_timeout": "1d", "max_wal_size": "10GB", "wal_keep_size": "0"}
+	})
+	a.Engine.cfg.Rejoin.AllowClone, b.Engine.cfg.Rejoin.AllowClone = false, false
+	failOver := func(from, to *host, rows string, lose func()) {
+		t.Helper()
+		to.hasRows(rows)
+		check(t, to.Stop(within(t, ample)))
+		check(t, from.ReleaseCommits(within(t, ample)))
+		from.fillSegments(2)
+		lose()
+		to.serve(from)
+		check(t, to.ReleaseCommits(within(t, ample)))
+		check(t, from.Follow(within(t, ample), to.peer(), nil))
+		from.hasRows(rows)
+	}
+
+	// Dirty pages make the checkpoint after b's promotion take its time.
+	a.must("create table filler as select generate_series(1, 50000)")
+	a.must("insert into t values (0)")
+	b.hasRows("1")
+	a.crash()
+	b.serve(a)
+	check(t, b.ReleaseCommits(within(t, ample)))
+	a.Engine.cfg.Rejoin.AllowRewind = false // A rewind would ask b for a checkpoint.
+	a.rejoin(b)
+	a.Engine.cfg.Rejoin.AllowRewind = true
+	b.fillSegments(3)
+	failOver(b, a, "4", func() {
+		timeline := b.see().Position.Timeline
+		b.crash()
+		if c, err := b.readControl(t.Context(), b.cfg.DataDir); err != nil || uint64(c.checkpoint.timeline) >= timeline {
+			t.Fatalf("b has completed a checkpoint on timeline %d: %+v, %v", timeline, c, err)
+		}
+	})
+
+	// A checkpoint that spans several segments, as under load.
+	a.must("insert into filler select generate_series(1, 50000)")
+	backup, done := a.client(), make(chan error, 1)
+	go func() { done <- backup.exec("select pg_backup_start('spread checkpoint')", ample) }()
+	eventually(t, "the checkpoint has begun", func() error {
+		if a.one("select count(*) from pg_stat_activity where wait_event = 'CheckpointWriteDelay'") == "0" {
+			return os.ErrNotExist
+		}
+		return nil
+	})
+	a.fillSegments(3)
+	a.must("alter system set checkpoint_completion_target = 0")
+	a.must("select pg_reload_conf()")
+	check(t, <-done)
+	a.fillSegments(2)
+	failOver(a, b, "9", a.crash)
+}
+
+// TestOwnFilesKept: a host keeps its configuration and certificates through a rewind, through a clone, and when its
+// agent dies in the middle of a rewind.
+func TestOwnFilesKept(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t)
+	names := []string{"tls/deep/server-key", "tls/other.crt", "site/more.inc", "conf.d/site.conf", "crl/1a.r0", "admins", "bin/ask"}
+	for _, h := range []*host{a, b} {
+		for _, name := range names {
+			check(t, os.MkdirAll(filepath.Dir(h.path(name)), 0o700))
+			check(t, os.WriteFile(h.path(name), []byte("# of "+h.name+"\n"), 0o400))
+		}
+		check(t, appendText(h.path("conf.d/site.conf"), "include '../site/more.inc'\n"))
+		check(t, appendText(h.path("site/more.inc"), "ssl_key_file = '"+h.path("tls/deep/server-key")+"'\n"+
+			"ssl_crl_dir = 'crl'\nssl_passphrase_command = 'sh bin/ask %p'\n"))
+		check(t, appendText(h.path("postgresql.conf"), "include_dir 'conf.d'\ninclude_if_exists 'local.inc'\n"))
+		check(t, appendText(h.path("admins"), "somebody\n"))
+		check(t, appendText(h.path("pg_hba.conf"), "host all @admins 10.0.0.0/8 reject\n"))
+	}
+	partners := []string{"conf.d/only-b.conf", "local.inc"}
+	for _, name := range append(partners, "linked.crt") {
+		check(t, os.WriteFile(b.path(name), []byte("# of b\n"), 0o600))
+	}
+	check(t, os.Symlink("tls/other.crt", a.path("linked.crt")))
+	tool(t, "chown", "-hR", a.user.Name+":", a.cfg.DataDir, b.cfg.DataDir)
+	verify := func(want string) {
+		t.Helper()
+		if steps := a.rejoin(b); !strings.HasPrefix(steps, want) || want == "rewind" && strings.Contains(steps, "clone") {
+			t.Fatalf("came back by %q, want %s", steps, want)
+		}
+		for _, name := range append(names, "linked.crt") {
+			text, err := os.ReadFile(a.path(name))
+			check(t, err)
+			if info, _ := os.Stat(a.path(name)); !strings.HasPrefix(string(text), "# of a") || info.Mode() != 0o400 {
+				t.Errorf("after the %s, %s is %q, %v", want, name, text, info.Mode())
+			}
+		}
+		for _, name := range []string{a.path(partners[0]), a.path(partners[1]), a.cfg.DataDir + ownFilesSuffix} {
+			if exists(name) {
+				t.Errorf("after the %s there is %s", want, name)
+			}
+		}
+	}
+	diverge(t, a, b)
+	verify("rewind")
+
+	// a diverges again, and its agent dies once pg_rewind has begun to copy.
+	check(t, b.Stop(within(t, ample)))
+	a.serve(b)
+	check(t, a.ReleaseCommits(within(t, ample)))
+	b.rejoin(a)
+	a.must("truncate t")
+	diverge(t, a, b)
+	ctx, cancel := context.WithCancel(within(t, ample))
+	defer cancel()
+	err := a.Follow(ctx, b.peer(), func(p engine.Progress) {
+		if p.Step == "rewind" && p.Total > 0 {
+			cancel()
+		}
+	})
+	if err == nil || exists(a.cfg.DataDir) {
+		t.Fatalf("the rewind was not interrupted: %v", err)
+	}
+	check(t, a.Engine.Close())
+	a.open()
+	verify("clone")
+}

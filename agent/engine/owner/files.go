@@ -11,6 +11,8 @@ import (
 	"path"
 	"path/filepath"
 	"syscall"
+
+	"github.com/witnessd/witnessd/agent/disk"
 )
 
 // Files writes files into a directory as the instance's owner. It goes through os.Root and creates
@@ -48,9 +50,15 @@ func (s *Files) Mkdir(name string) error {
 	return nil
 }
 
-// Write replaces a file at once and whole: a server that reads it sees the old or the new content.
+// Write replaces a file at once and whole: a server that reads it sees the old or the new content. On a full disk
+// it uses the file's spare, if [Files.Reserve] has made one.
 func (s *Files) Write(name string, content []byte, mode fs.FileMode, durable bool) error {
-	if err := s.Replace(name, content, mode, durable); err != nil {
+	err := s.Replace(name, content, mode, durable)
+	if (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) && s.Has(name+disk.SpareSuffix) {
+		defer s.lockSpare(name)()
+		err = disk.ReplaceFromSpare(s.Root, name, content)
+	}
+	if err != nil {
 		return fmt.Errorf("write %s in the data directory: %w", name, err)
 	}
 	return nil
@@ -77,6 +85,7 @@ func (s *Files) Replace(name string, content []byte, mode fs.FileMode, durable b
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
+		_ = s.Root.Remove(draft)
 		return err
 	}
 	if err := s.Root.Rename(draft, name); err != nil || !durable {

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
@@ -100,7 +101,7 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 			return err
 		}
 	}
-	return files.Remove(adoptedFile)
+	return errors.Join(files.Remove(adoptedFile+disk.SpareSuffix), files.Remove(adoptedFile))
 }
 
 // toPromote returns the server that is to be the primary: a running primary as it is, if it is fit, and else
@@ -115,6 +116,9 @@ func (e *Engine) toPromote(ctx context.Context) (*run, error) {
 		if err := e.takeAdopted(ctx, r); err != nil {
 			return nil, fmt.Errorf("go on to adopt the running primary: %w", err)
 		}
+	}
+	if r != nil && r.governed() && e.acceptsConnections(r) {
+		return r, nil
 	}
 	if r == nil || r.governed() {
 		return e.running(ctx)

@@ -5,6 +5,8 @@ package postgres
 import (
 	"context"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // With synchronous_commit = remote_apply, for all, for a role, a database or a session, commits wait until the
@@ -96,12 +98,15 @@ func (a *applied) wait(who []values, flushed lsn, at time.Time) {
 	a.commits = commits
 }
 
-// warning says why the primary does not wait for such a mirror.
-func (a *applied) warning(run string) string {
+// warnings reports why the primary does not wait for such a mirror.
+func (a *applied) warnings(run string) []engine.Warning {
 	if a.run != run || !a.late || !a.waited {
-		return ""
+		return nil
 	}
-	return "synchronous_commit = remote_apply lets commits wait until the mirror has applied them, and it applies " +
-		"nothing or too late: commits do not wait for it until it keeps up; see on its host whether replay is paused " +
-		"or readers hold it up"
+	return []engine.Warning{{
+		Code: "remote_apply_late", Severity: engine.SeverityWarning,
+		Text: "synchronous_commit = remote_apply lets commits wait until the mirror has applied them, and it applies " +
+			"nothing or too late: commits do not wait for it until it keeps up",
+		Remedy: "check on the mirror whether replay is paused or readers hold it up",
+	}}
 }

@@ -39,7 +39,7 @@ with activity as materialized (
 		and held.database = wanted.database and held.relation = wanted.relation
 ), readers as (
 	select a.pid from startup s, activity a
-	where s.wait_event_type <> 'Lock' and a.backend_xmin is not null and a.xact_start is not null and a.pid <> s.pid
+	where s.wait_event_type <> 'Lock' and a.backend_xmin is not null and a.backend_type <> 'walsender' and a.pid <> s.pid
 		and a.pid <> pg_backend_pid()
 	order by age(a.backend_xmin) desc, a.xact_start limit $1::int
 )

@@ -5,33 +5,119 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// diskFull is from which share of a file system on, in percent, an operator is told.
-const diskFull = 90
+const (
+	// diskFull is the usage of a file system, in percent, from which an operator is warned.
+	diskFull = 90
+	// minDataRoom is the free space, in bytes, for the small files that a promotion and its checkpoint create.
+	minDataRoom = 1 << 20
 
-// diskWarning says how full the file systems are that the server writes to. A full one under the data ends
-// statements with an error and leaves the server up; a full one under the log ends the server.
-func (e *Engine) diskWarning(context.Context, *run, asker) string {
-	var said []string
-	seen := map[unix.Fsid]bool{}
-	for _, place := range []struct{ path, what string }{
-		{e.path("pg_wal"), "the log's disk"}, {e.cfg.DataDir, "the data's disk"},
+	storageRemedy = "free some space, or restore the directory's owner, permissions and mount"
+)
+
+// checkStorage fails if the server could not end recovery or go on writing. At a promotion PostgreSQL creates and
+// removes signal files, copies the last WAL segment to the new timeline, writes a history file and pg_control, resets
+// unlogged tables in every database and starts a checkpoint. If any of that fails, the server exits.
+func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
+	rows, err := a.ask(ctx, `select pg_size_bytes(current_setting('wal_segment_size')),
+		(select received_tli from pg_stat_get_wal_receiver()), pg_last_wal_replay_lsn() - 1`)
+	if err != nil {
+		return err
+	}
+	segmentSize, err := strconv.ParseUint(rows[0].text(0), 10, 64)
+	if err != nil {
+		return fmt.Errorf("read wal_segment_size: %w", err)
+	}
+	paths := []string{e.cfg.DataDir}
+	for _, name := range []string{
+		"global", "global/pg_control", "base", "pg_wal", "pg_wal/archive_status", "pg_xact", "pg_subtrans",
+		"pg_multixact/members", "pg_multixact/offsets", "pg_twophase", "pg_commit_ts", "pg_logical", "pg_logical/mappings",
+		"pg_logical/snapshots", "pg_replslot", "pg_tblspc", "pg_serial", "pg_notify", "pg_snapshots", "pg_dynshmem",
 	} {
+		paths = append(paths, e.path(name))
+	}
+	if err := e.user.CheckWritable(paths...); err != nil {
+		return err
+	}
+	spaces := subdirectories(e.path("pg_tblspc"), "")
+	paths = slices.Concat(spaces, subdirectories(e.path("base"), ""))
+	for _, space := range spaces {
+		for _, version := range subdirectories(space, "PG_"+e.major()+"_") {
+			paths = append(append(paths, version), subdirectories(version, "")...)
+		}
+	}
+	timeline, errTimeline := strconv.ParseUint(rows[0].text(1), 10, 32)
+	if at, err := parseLSN(rows[0].text(2)); err == nil && errTimeline == nil {
+		paths = append(paths, e.path("pg_wal/"+segmentName(uint32(timeline), at, segmentSize)))
+	}
+	// A database, a tablespace or a segment may be removed at any moment.
+	if err := e.user.CheckWritableIfExists(paths...); err != nil {
+		return err
+	}
+	if err := owner.CheckRoom(e.path("pg_wal"), 2*segmentSize); err != nil {
+		return err
+	}
+	for _, dir := range append(spaces, e.cfg.DataDir) {
+		if err := owner.CheckRoom(dir, minDataRoom); err != nil && exists(dir) {
+			return err
+		}
+	}
+	return nil
+}
+
+// subdirectories returns the entries of dir that are named by the prefix and a number, as PostgreSQL names its own.
+func subdirectories(dir, prefix string) []string {
+	entries, _ := os.ReadDir(dir) // The caller checks the access to dir itself.
+	var found []string
+	for _, entry := range entries {
+		if number, ok := strings.CutPrefix(entry.Name(), prefix); ok && strings.Trim(number, "0123456789") == "" {
+			found = append(found, filepath.Join(dir, entry.Name()))
+		}
+	}
+	return found
+}
+
+// checkEndRecovery is the dry run of endRecovery. The settings that could delay or redirect the end of recovery need no
+// check, because they are fixed on the server's command line (recoverySettings).
+func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
+	if err := e.checkStorage(ctx, a); err != nil {
+		return emergency.WithRemedy(err, storageRemedy)
+	}
+	return e.checkFunctions("pg_promote(boolean,integer) pg_wal_replay_resume()")(ctx, a)
+}
+
+// diskWarnings reports file systems that are nearly full. On a full data disk statements fail and the server keeps
+// running; on a full WAL disk it exits.
+func (e *Engine) diskWarnings(context.Context, *run, asker) []engine.Warning {
+	var found []engine.Warning
+	seen := map[unix.Fsid]bool{}
+	for _, place := range []struct{ path, what string }{{e.path("pg_wal"), "WAL"}, {e.cfg.DataDir, "data"}} {
 		var fs unix.Statfs_t
 		if err := unix.Statfs(place.path, &fs); err != nil || seen[fs.Fsid] || fs.Blocks == 0 {
-			continue
+			continue // checkStorage reports the error.
 		}
 		seen[fs.Fsid] = true
 		if share := usedPercent(fs); share >= diskFull {
-			said = append(said, fmt.Sprintf("%s (%s) is %d %% full, %d MB are left",
-				place.what, place.path, share, fs.Bavail*uint64(fs.Bsize)>>20))
+			found = append(found, engine.Warning{
+				Code: "disk_filling", Severity: engine.SeverityWarning, Remedy: "free some space or enlarge the disk",
+				Text: fmt.Sprintf("the %s disk (%s) is %d %% full, %d MB are left",
+					place.what, place.path, share, fs.Bavail*uint64(fs.Bsize)>>20),
+			})
 		}
 	}
-	return strings.Join(said, "; ")
+	return found
 }
 
 // usedPercent counts as df does: what is reserved for root is of no use to the server.

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/owner"
 	"github.com/witnessd/witnessd/agent/engine/process"
 	"github.com/witnessd/witnessd/agent/engine/turn"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
 var _ engine.Engine = (*Engine)(nil)
@@ -34,9 +37,16 @@ type Engine struct {
 	acting   *session       // the connection of the call that holds the turn
 	noticing *session       // the connection that looks for warnings
 	writing  *session       // the connection of health's writes
+	checking *session       // the connection of the readiness checks
 	closing  chan struct{}  // closed by Close
 	errands  sync.WaitGroup // work in the background
 	looks    turn.Looks     // of Observe
+
+	promotePlan, releasePlan, handoverPlan *plan
+	monitor                                emergency.Monitor
+
+	unpaired     atomic.Bool
+	lastUnpaired unpairedState
 
 	// adopting is held while a server becomes the current run, so that Observe does not adopt a server
 	// that the engine is just starting.
@@ -46,6 +56,8 @@ type Engine struct {
 	// it in place: Fence must find it whole after it has cut LetGo short, and must not wait for anybody
 	// else.
 	gating sync.RWMutex
+	// filling is held while the gate's files are written, which a deferred step may do beside another call.
+	filling sync.Mutex
 	// trying is set while tryGate works at a server that somebody else runs: what wins over the agent there is told, and
 	// not moved.
 	trying atomic.Bool
@@ -63,12 +75,14 @@ type Engine struct {
 	step     string // what a long Follow is doing
 	timeline knownTimeline
 	checked  checkedConfig
+	deferred map[*plan]deferredWork
 	fits     string // the major version that bin is of
 
 	control      control
 	controlStamp string
 
 	warned   kept
+	known    knownSettings
 	catching catchUp   // belongs to the look, of which there is one at a time
 	serving  readiness // as catching
 	applied  applied   // as catching
@@ -128,6 +142,8 @@ func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 		closing: make(chan struct{}),
 	}
 	e.looking, e.acting, e.noticing, e.writing = newSession(e), newSession(e), newSession(e), newSession(e)
+	e.checking, e.deferred = newSession(e), map[*plan]deferredWork{}
+	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	if e.bin, err = e.choosePrograms(); err != nil {
 		return nil, err
 	}
@@ -163,11 +179,22 @@ func (e *Engine) Close() error {
 	e.awaitBackground()
 	//nolint:forbidigo // An interface without a context; each connection is given 100 ms to say goodbye.
 	ctx := context.Background()
-	e.looking.close(ctx)
-	e.acting.close(ctx)
-	e.noticing.close(ctx)
-	e.writing.close(ctx)
+	for _, s := range e.sessions() {
+		s.close(ctx)
+	}
 	return nil
+}
+
+func (e *Engine) sessions() []*session {
+	return []*session{e.looking, e.acting, e.noticing, e.writing, e.checking}
+}
+
+// stateFile returns the name of one of the engine's files in the agent's state directory, or "" if it keeps none.
+func (e *Engine) stateFile(extension string) string {
+	if e.cfg.StateFile == "" {
+		return ""
+	}
+	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + extension
 }
 
 // closePatience is how long Close waits for work in the background, which a hung disk may hold for ever.
@@ -225,6 +252,9 @@ func (e *Engine) call(ctx context.Context, doing string, work func(context.Conte
 			e.mu.Lock()
 			e.step = ""
 			e.mu.Unlock()
+			if e.unpaired.Load() {
+				e.acting.disconnect(ctx)
+			}
 		}()
 		return work(ctx)
 	})

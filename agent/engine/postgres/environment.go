@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
@@ -24,7 +26,7 @@ func (e *Engine) environment() []string {
 
 // environmentLayers returns the sources of variables, the weakest first, and an error for those that are unreadable.
 func (e *Engine) environmentLayers() ([]map[string]string, error) {
-	adopted, errAdopted := owner.LoadEnvironment(e.savedEnvironmentFile())
+	adopted, errAdopted := owner.LoadEnvironment(e.stateFile(".environment"))
 	// pg_ctl sets the first for one start. The others would take precedence over what the agent tells libpq.
 	for _, name := range []string{"PG_GRANDPARENT_PID", "PGPASSWORD", "PGHOSTADDR", "PGSERVICE"} {
 		delete(adopted, name)
@@ -34,18 +36,20 @@ func (e *Engine) environmentLayers() ([]map[string]string, error) {
 	return layers, errors.Join(errAdopted, errFile)
 }
 
-// savedEnvironmentFile holds the variables of the server that the agent took over; "" if the engine keeps no state.
-func (e *Engine) savedEnvironmentFile() string {
-	if e.cfg.StateFile == "" {
-		return ""
+func (e *Engine) environmentWarnings(context.Context, *run, asker) []engine.Warning {
+	if _, err := e.environmentLayers(); err != nil {
+		return []engine.Warning{{
+			Code: "environment_unreadable", Severity: engine.SeverityWarning, Remedy: "correct the file",
+			Text: "the server's next start will lack environment variables: " + err.Error(),
+		}}
 	}
-	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + ".environment"
+	return nil
 }
 
 // saveEnvironment remembers the variables of a server that is still its administrator's, or that an earlier release
 // adopted. A later manual start of a pair's server does not replace them with those of somebody's shell.
 func (e *Engine) saveEnvironment(r *run) {
-	file := e.savedEnvironmentFile()
+	file := e.stateFile(".environment")
 	if file == "" || r.managed || exists(e.path(restFile)) && (!r.adopted.Load() || exists(file)) {
 		return
 	}

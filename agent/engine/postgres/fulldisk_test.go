@@ -47,7 +47,7 @@ func (h *host) logOn(dir string) {
 }
 
 // TestDataDiskFull: statements that need room fail, the server lives, and an operator is told before and then. The
-// engine leaves it alone.
+// engine leaves it alone, and can still release commits.
 func TestDataDiskFull(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -58,13 +58,23 @@ func TestDataDiskFull(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	c := a.client()
 	c.must("create table t (n int)")
+	c.must("create table import as select 1 n")
+	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	a.ready()
 	free := fill()
 	err := c.exec("insert into t select generate_series(1, 1000000)", ample)
 	if err == nil || !strings.Contains(err.Error(), "No space left on device") {
 		t.Fatalf("an insert on a full disk: %v", err)
 	}
+	a.notReady("primary_storage", "is full")
+	if text := warningText(a.see()); strings.Contains(text, "would fail") {
+		t.Errorf("the release has a spare, yet: %s", text)
+	}
+	waiting := a.waits("update import set n = 2")
+	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, <-waiting.done)
 	a.until("says so", func(s engine.State) bool {
-		return strings.Contains(warningText(s), "data's disk") && strings.Contains(warningText(s), "100 % full")
+		return strings.Contains(warningText(s), "data disk") && strings.Contains(warningText(s), "100 % full")
 	})
 	run := a.see().Run
 	got := a.watched(3*time.Second, func(s engine.State) bool { return s.Role != engine.RolePrimary })

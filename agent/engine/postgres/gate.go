@@ -3,19 +3,24 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
 // The restart gate (rule R10): what lies in the data directory so that a server which anybody starts comes
@@ -32,27 +37,72 @@ func (e *Engine) adminFile() string {
 	return e.path("postgresql.conf")
 }
 
-// assureGate puts the gate in place where it is not, durably. Nothing that lets a commit be acknowledged
-// happens before it has returned nil.
-func (e *Engine) assureGate() error {
+// assureGate puts the gate in place where it is not, durably.
+func (e *Engine) assureGate() error { return e.writeGate(e.fillGate) }
+
+// assureStandbySignal is the part of assureGate that no emergency path can go without: any start comes up as a copy.
+// The other parts have been in place since the server was started or adopted, unless somebody has edited them.
+func (e *Engine) assureStandbySignal(context.Context, *attempt) error {
+	if exists(e.path(standbySignal)) {
+		return nil
+	}
+	return e.writeGate(writeStandbySignal)
+}
+
+func (e *Engine) checkStandbySignal(context.Context, *attempt) error {
+	if exists(e.path(standbySignal)) {
+		return nil
+	}
+	return e.checkNewStandbySignal()
+}
+
+func (e *Engine) checkNewStandbySignal() error {
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if err := files.CheckWrite(standbySignal, 0); err != nil {
+		return emergency.WithRemedy(fmt.Errorf("create %s: %w", standbySignal, err), storageRemedy)
+	}
+	return nil
+}
+
+// repairGate restores the whole gate and verifies it. A configuration with errors passes, because nobody can start a
+// server with it.
+func (e *Engine) repairGate(ctx context.Context, _ *attempt) error {
+	if err := e.gateForCommits(ctx); !errors.Is(err, errCannotStart) {
+		return err
+	}
+	return nil
+}
+
+func (e *Engine) writeGate(write func(*owner.Files) error) error {
 	e.gating.RLock()
 	defer e.gating.RUnlock()
+	e.filling.Lock()
+	defer e.filling.Unlock()
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return fmt.Errorf("put the restart gate in place: %w", err)
 	}
 	defer files.Close()
-	if err := e.fillGate(files); err != nil {
+	if err := write(files); err != nil {
 		return fmt.Errorf("put the restart gate in place: %w", err)
 	}
 	return nil
 }
 
+func writeStandbySignal(files *owner.Files) error {
+	if files.Has(standbySignal) {
+		return nil
+	}
+	return files.Write(standbySignal, nil, 0o600, true)
+}
+
 func (e *Engine) fillGate(files *owner.Files) error {
-	if !files.Has(standbySignal) {
-		if err := files.Write(standbySignal, nil, 0o600, true); err != nil {
-			return err
-		}
+	if err := writeStandbySignal(files); err != nil {
+		return err
 	}
 	if err := files.Mkdir(agentDir); err != nil {
 		return err
@@ -149,7 +199,7 @@ func (e *Engine) undoGate(files *owner.Files, r *run, before gateParts) error {
 	} else {
 		err = errors.Join(files.Remove(restFile), files.Remove(agentDir+"/"+copyNotice))
 	}
-	err = errors.Join(err, files.Remove(adoptedFile))
+	err = errors.Join(err, files.Remove(adoptedFile), files.Remove(adoptedFile+disk.SpareSuffix))
 	if !before.dir {
 		_ = files.Root.Remove(agentDir) // Unless there is more in it.
 	}
@@ -225,50 +275,74 @@ func (e *Engine) assureOpts(files *owner.Files) error {
 	return files.Write("postmaster.opts", []byte(line+"\n"), 0o600, true)
 }
 
-// checkedConfig is a configuration that was asked for its effect.
+// checkedConfig is the cached result of plainCommits.
 type checkedConfig struct {
-	stamp string // the files' identities and times
-	err   error
+	stamp   string // of the files that were read
+	at      time.Time
+	commits string
+	err     error
 }
+
+// recheckInterval is how long a configuration counts as invalid before it is tried again. Its error may be in a file
+// that the stamp does not cover.
+const recheckInterval = 4 * time.Second
+
+var (
+	// errGateOpen says that a start without the agent could acknowledge commits.
+	errGateOpen = errors.New("the restart gate is open")
+	// errCannotStart says that PostgreSQL rejects the configuration.
+	errCannotStart = errors.New("the server could not start again")
+)
 
 // checkRest asks PostgreSQL itself what a start without the agent would do with commits. Somebody may have
-// overridden the rest file: after its include line, or with ALTER SYSTEM. Asked again only when the files
-// have changed, because Promote has no time for it.
+// overridden the rest file: after its include line, or with ALTER SYSTEM.
 func (e *Engine) checkRest(ctx context.Context) error {
-	stamp := e.configStamp()
-	e.mu.Lock()
-	checked := e.checked
-	e.mu.Unlock()
-	if checked.stamp == stamp {
-		return checked.err
-	}
-	var err error
 	if r := e.adoptedRun(); r != nil {
-		err = e.checkAdopted(ctx, r)
-	} else {
-		err = e.checkPlain(ctx)
+		return e.checkAdopted(ctx, r)
 	}
-	if err != nil && !errors.Is(err, errGateOpen) {
-		return err // No answer; asked again.
-	}
-	e.mu.Lock()
-	e.checked = checkedConfig{stamp: stamp, err: err}
-	e.mu.Unlock()
-	return err
-}
-
-// errGateOpen says that a start without the agent could acknowledge commits.
-var errGateOpen = errors.New("the restart gate is open")
-
-// checkPlain asks a server that does not start.
-func (e *Engine) checkPlain(ctx context.Context) error {
-	got, err := e.plainValue(ctx, "synchronous_standby_names")
+	got, err := e.plainCommits(ctx)
 	if err != nil || got == heldForNobody {
 		return err
 	}
 	return fmt.Errorf("%w: a start without the agent would have synchronous_standby_names = '%s', so it "+
 		"could acknowledge commits without the mirror; run ALTER SYSTEM RESET synchronous_standby_names "+
 		"and keep the agent's include the last line of %s", errGateOpen, got, e.adminFile())
+}
+
+// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs the server
+// program, and so only when the files have changed.
+func (e *Engine) plainCommits(ctx context.Context) (string, error) {
+	stamp := e.configStamp()
+	e.mu.Lock()
+	checked := e.checked
+	e.mu.Unlock()
+	if checked.stamp == stamp && (checked.err == nil || since(checked.at) < recheckInterval) {
+		return checked.commits, checked.err
+	}
+	commits, err := e.plainValue(ctx, "synchronous_standby_names")
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
+		err = fmt.Errorf("%w: %s", errCannotStart, configErrors(errors.Unwrap(err).Error()))
+	} else if err != nil {
+		return "", err
+	}
+	e.mu.Lock()
+	e.checked = checkedConfig{stamp: stamp, at: now(), commits: commits, err: err}
+	e.mu.Unlock()
+	return commits, err
+}
+
+var logMessage = regexp.MustCompile(`(?:LOG|FATAL): +(.*)`)
+
+// configErrors extracts the messages from the server program's output. Without their timestamps a warning keeps its
+// text from one check to the next.
+func configErrors(output string) string {
+	var messages []string
+	for _, m := range logMessage.FindAllStringSubmatch(output, -1) {
+		if !strings.Contains(m[1], copyNotice) {
+			messages = append(messages, m[1])
+		}
+	}
+	return cmp.Or(strings.Join(messages, "; "), output)
 }
 
 // plainValue asks PostgreSQL itself what a setting would be in a server that is started without the agent.
@@ -290,6 +364,9 @@ func (e *Engine) plainValue(ctx context.Context, name string) (string, error) {
 func (e *Engine) configStamp() string {
 	var b strings.Builder
 	b.WriteString(e.restTextNow())
+	e.known.mu.Lock()
+	b.WriteString(e.known.seen) // It covers the included files.
+	e.known.mu.Unlock()
 	names := []string{e.adminFile(), e.path("postgresql.auto.conf"), e.path(restFile)}
 	if dir := e.includeDir(); dir != "" {
 		names = append(names, dir, filepath.Join(dir, includeName))
@@ -303,11 +380,4 @@ func (e *Engine) configStamp() string {
 		fmt.Fprintf(&b, "%d %d;", info.ModTime().UnixNano(), info.Size())
 	}
 	return b.String()
-}
-
-// lastCheck is what checkRest found last, for Observe, which must not run programs.
-func (e *Engine) lastCheck() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.checked.err
 }

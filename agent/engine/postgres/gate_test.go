@@ -88,9 +88,7 @@ func TestGateOpen(t *testing.T) {
 	auto := a.path("postgresql.auto.conf")
 	check(t, os.WriteFile(auto, []byte("synchronous_standby_names = ''\n"), 0o600))
 	check(t, a.standby(within(t, ample)))
-	if got := a.see(); got.Promotable || !strings.Contains(got.NotPromotable, "ALTER SYSTEM RESET") {
-		t.Errorf("promotable with an open gate: %+v", got)
-	}
+	a.notReady("promote_hold_commits", "ALTER SYSTEM RESET")
 	if err := a.Promote(within(t, ample), b.peer()); err == nil {
 		t.Error("promoted with an open gate")
 	}
@@ -133,7 +131,7 @@ func TestConfigElsewhere(t *testing.T) {
 	if n := strings.Count(string(text), "witness-agent"); n != 1 {
 		t.Errorf("%d lines of the agent's in the configuration", n)
 	}
-	if a.see().Role != engine.RoleMirror || a.lastCheck() != nil {
-		t.Errorf("%+v, gate: %v", a.see(), a.lastCheck())
+	if err := a.checkRest(within(t, ample)); a.see().Role != engine.RoleMirror || err != nil {
+		t.Errorf("%+v, gate: %v", a.see(), err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
 // HandOver stops a primary cleanly. A fast shutdown ends the sessions, writes a last checkpoint, and lets
@@ -76,40 +78,78 @@ func (e *Engine) finishHandOver(ctx context.Context, r *run) {
 	})
 }
 
+// handover is the part of an attempt that only a handover needs.
+type handover struct {
+	engine.Handover
+	mirror  *pgconn.PgConn // to the mirror's server; may be nil
+	stopped bool
+}
+
+// newHandoverPlan lists the steps of HandOver. It has no deferred steps, because no server is left to run them on.
+func (e *Engine) newHandoverPlan() *plan {
+	return emergency.NewPlan(emergency.HandOver,
+		emergency.Required("standby_signal", e.checkStandbySignal, e.assureStandbySignal),
+		// A server that is stopped on purpose must be able to come back, as a mirror or because the switchover failed.
+		emergency.Required("stop_server", e.checkRestart, e.stopForHandover),
+		emergency.Required("confirm_wal", e.checkFinalEnd, e.confirmFinalEnd),
+	)
+}
+
 // handOver returns the server if it has closed its data and has not ended yet.
 func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.Handover) (*run, error) {
-	if err := e.assureGate(); err != nil {
-		return nil, err
-	}
 	r, err := e.server()
 	if err != nil {
 		return nil, err
 	}
-	var mirror *pgconn.PgConn
-	if r != nil {
-		mirror, err = e.drain(ctx, r, peer)
-		if mirror != nil {
-			defer closeConn(ctx, mirror)
-		}
-		if err != nil {
-			return nil, err
-		}
+	a := &attempt{run: r, peer: peer}
+	err = e.handoverPlan.Run(ctx, a)
+	if a.handover.mirror != nil {
+		defer closeConn(ctx, a.handover.mirror)
 	}
-	end, err := e.finalEnd(ctx)
-	if err == nil {
-		result.Final = end.position()
-		result.MirrorHasEverything = e.confirmed(ctx, peer, end, mirror)
-	}
-	if r == nil {
+	*result = a.handover.Handover
+	switch {
+	case r == nil || !a.handover.stopped:
 		return nil, err
-	}
-	if !result.MirrorHasEverything {
+	case !result.MirrorHasEverything:
 		return nil, errors.Join(err, e.endRest(ctx, r, handoverRest)) // This host may have to serve again.
-	}
-	if !r.Alive() {
+	case !r.Alive():
 		return nil, e.sweep(ctx)
 	}
 	return r, nil
+}
+
+func (e *Engine) stopForHandover(ctx context.Context, a *attempt) (err error) {
+	if err := e.assureGate(); err != nil {
+		e.log.WarnContext(ctx, "the restart gate is incomplete; the next start is a copy anyway", slog.Any("error", err))
+	}
+	if a.run != nil {
+		a.handover.mirror, err = e.drain(ctx, a.run, a.peer)
+	}
+	a.handover.stopped = err == nil
+	return err
+}
+
+func (e *Engine) confirmFinalEnd(ctx context.Context, a *attempt) error {
+	end, err := e.finalEnd(ctx)
+	if err == nil {
+		a.handover.Final = end.position()
+		a.handover.MirrorHasEverything = e.confirmed(ctx, a.peer, end, a.handover.mirror)
+	}
+	return err
+}
+
+// checkFinalEnd reads what finalEnd reads, with the latest checkpoint in place of the last one. ProbePartner checks the
+// connection to the mirror.
+func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
+	c, err := e.readControl(ctx, e.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	// A checkpoint may have removed the segment since; the last one's segment always exists.
+	if _, err := e.checkpointEnd(c); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // confirmed says whether the mirror has everything up to end. conn is a connection to its server; nil: there is none.
@@ -143,11 +183,12 @@ func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *p
 	for range mostCheckpoints {
 		began := now()
 		_, err := e.acting.query(ctx, r, "checkpoint")
-		if errors.Is(err, errRefused) {
-			break // Then the shutdown's own takes longer.
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("write a checkpoint: %w", context.Cause(ctx))
 		}
 		if err != nil {
-			return nil, err
+			e.log.WarnContext(ctx, "no checkpoint before the shutdown, which takes longer", slog.Any("error", err))
+			break
 		}
 		// While a long one went on, clients made as much anew; the next has only that to write.
 		if now().Sub(began) < quickCheckpoint {
@@ -188,6 +229,11 @@ func (e *Engine) finalEnd(ctx context.Context) (point, error) {
 		return point{}, fmt.Errorf("the server did not stop cleanly (it is %q), so its log may have more "+
 			"than the mirror; fail over instead, or start it again", c.state)
 	}
+	return e.checkpointEnd(c)
+}
+
+// checkpointEnd returns the position behind the latest checkpoint record.
+func (e *Engine) checkpointEnd(c control) (point, error) {
 	at := c.checkpoint.at
 	f, err := os.Open(e.path("pg_wal/" + segmentName(c.checkpoint.timeline, at, c.segmentSize)))
 	if err != nil {

@@ -4,12 +4,14 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -174,6 +176,54 @@ const ample = time.Minute
 func (h *host) serve(partner *host) {
 	h.t.Helper()
 	check(h.t, h.Promote(within(h.t, ample), partner.peer()))
+	h.awaitDeferred(h.promotePlan)
+}
+
+// awaitDeferred waits until the plan's deferred steps have all succeeded, or one has failed.
+func (h *host) awaitDeferred(p *plan) {
+	h.t.Helper()
+	h.mu.Lock()
+	work := h.deferred[p]
+	h.mu.Unlock()
+	eventually(h.t, h.name+": deferred steps", func() error {
+		select {
+		case <-work.done:
+		default:
+			if len(p.DeferredWarnings()) == 0 {
+				return errors.New("still running")
+			}
+		}
+		return nil
+	})
+}
+
+// ready waits until no warning keeps the pair from being ready or from switching over.
+func (h *host) ready() engine.State {
+	h.t.Helper()
+	return h.until("ready", func(s engine.State) bool {
+		return s.Role != engine.RoleNone &&
+			!slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.NotReady || w.BlocksSwitchover })
+	})
+}
+
+// warnedOf waits for a warning with this code whose text contains cause.
+func (h *host) warnedOf(code, cause string) (found engine.Warning) {
+	h.t.Helper()
+	h.until(code+" naming "+cause, func(s engine.State) bool {
+		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
+			found = w
+			return w.Code == code && strings.Contains(w.Text, cause)
+		})
+	})
+	return found
+}
+
+// notReady is warnedOf for a warning that must make the pair not ready.
+func (h *host) notReady(code, cause string) {
+	h.t.Helper()
+	if w := h.warnedOf(code, cause); !w.NotReady {
+		h.t.Errorf("%s: the pair stays ready despite %+v", h.name, w)
+	}
 }
 
 // follows makes the host the partner's mirror and returns the steps that it took. It is asked for until it succeeds, as by the
@@ -398,7 +448,8 @@ func number(t *testing.T, s string) int {
 	return n
 }
 
-// warningText is all of a state's warnings in one line.
+// warningText is all of a state's warnings in one line, except that the first checks have not finished yet.
 func warningText(s engine.State) string {
-	return strings.Trim(s.Warning+"; "+engine.JoinWarnings(s.Warnings), "; ")
+	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" }
+	return engine.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
 }

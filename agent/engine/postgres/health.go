@@ -8,11 +8,12 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -25,8 +26,8 @@ import (
 //     the disk to answer (writeSomething);
 //   - on any server, the greeting of a new client, which needs the postmaster to answer (knock).
 //
-// A third try, a login of the engine's own, finds out whether it would get in if it had to: its kept connections go on
-// when pg_hba.conf, a password or a role is changed, and a new start of the agent has none.
+// A third try, a login, finds out whether new sessions can start: kept connections go on when pg_hba.conf, a password or
+// a role is changed, or when the server has lost its shared memory. A login that succeeds makes the greeting needless.
 //
 // What is tried never holds up a look, and nothing is tried again before the last try has ended.
 
@@ -36,8 +37,10 @@ const (
 	// knockEvery is the pause between two greetings: each costs the server a process, and, with
 	// log_connections on, a line in its log.
 	knockEvery = 3 * time.Second
-	// loginEvery is the pause between two logins.
-	loginEvery = 10 * time.Second
+	// loginEvery is the pause between two logins. It is shorter than knockEvery, so that a healthy server is not knocked at.
+	loginEvery = 2500 * time.Millisecond
+	// stallNotReady is from when on a try that has not ended makes the pair not ready.
+	stallNotReady = 2 * time.Second
 )
 
 // health is what was tried, in one run of the server.
@@ -53,25 +56,22 @@ type tries struct {
 	flushedAt    time.Time // when it was seen to move
 	write, knock engine.Trial
 	login        engine.Trial
-}
-
-// checkedHealth is what health found: for how long something has stalled, and a sentence for operators.
-type checkedHealth struct {
-	stalled time.Duration
-	warning string
+	loginErr     error         // of the last login
+	admitted     time.Time     // when a login last succeeded
+	unusable     time.Duration // for how long no session could start
 }
 
 // checkHealth tells what the tries have found, and goes on with them. It is called from one look at a time; flushed is
 // where a primary's log ends on disk, 0 for a copy; alone says that a commit of the engine's own would be the end of
 // a log that nobody else has.
-func (e *Engine) checkHealth(ctx context.Context, r *run, flushed lsn, alone bool) checkedHealth {
+func (e *Engine) checkHealth(ctx context.Context, r *run, flushed lsn, alone bool) (time.Duration, []engine.Warning) {
 	h := &e.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at := now()
 	if h.run != r.ID {
 		// The first commit is tried at once, for its connection: later there may be none to be had.
-		h.tries = tries{run: r.ID, flushed: flushed, looked: at}
+		h.tries = tries{run: r.ID, flushed: flushed, looked: at, admitted: at}
 	}
 	passed := at.Sub(h.looked)
 	h.looked = at
@@ -82,11 +82,20 @@ func (e *Engine) checkHealth(ctx context.Context, r *run, flushed lsn, alone boo
 	primary := flushed != 0
 	h.write.Wait(passed, primary && !alone && at.Sub(h.flushedAt) >= writeEvery && at.Sub(h.write.Ended) >= writeEvery,
 		func() bool { return e.try(ctx, r, &h.write, e.writeSomething) })
-	h.knock.Wait(passed, at.Sub(h.knock.Ended) >= knockEvery,
+	h.knock.Wait(passed, min(at.Sub(h.knock.Ended), at.Sub(h.admitted)) >= knockEvery,
 		func() bool { return e.try(ctx, r, &h.knock, e.knock) })
 	h.login.Wait(passed, at.Sub(h.login.Ended) >= loginEvery,
 		func() bool { return e.try(ctx, r, &h.login, e.logIn) })
-	return checkedHealth{max(h.write.Stall(), h.knock.Stall()), h.warning()}
+	if errors.Is(h.loginErr, engine.ErrHung) {
+		h.unusable += min(passed, engine.StallShown) // An agent that stood still has not waited.
+	} else {
+		h.unusable = 0
+	}
+	stalled := max(h.write.Stall(), h.knock.Stall())
+	if h.unusable >= engine.StallShown {
+		stalled = max(stalled, h.unusable)
+	}
+	return stalled, h.warningsLocked(primary)
 }
 
 // lookAtHealth fills in what a server that has answered a look does not do all the same, and what an operator should
@@ -99,28 +108,50 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *run, state *engine.State) 
 	// While commits wait for a mirror that is not there, this host may be about to lose its right. What it wrote then
 	// would part its log from the next primary's, and make a rewind of what could attach.
 	alone := state.Commits == engine.CommitsHeld && !state.Mirror.Attached
-	found := e.checkHealth(ctx, r, flushed, alone)
-	state.Stalled = found.stalled
-	state.Warning, state.Warnings = found.warning, e.warnings(ctx, r)
+	stalled, found := e.checkHealth(ctx, r, flushed, alone)
+	state.Stalled = stalled
+	state.Warnings = slices.Concat(state.Warnings, found, e.applied.warnings(r.ID), e.warnings(ctx, r))
+	if state.Refused == "" {
+		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state.Role)...)
+	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == codeLoginRefused }) {
+		state.Warnings = append(state.Warnings, loginWarning(codeLoginRefused, state.Refused, state.Role == engine.RolePrimary))
+	}
 }
 
-// warning says what is wrong now. Its caller holds mu.
-func (h *health) warning() string {
-	var said []string
+const codeLoginRefused = "login_refused"
+
+// loginWarning reports a server that does not start new sessions. A switchover may be the way to leave such a primary.
+func loginWarning(code, text string, primary bool) engine.Warning {
+	return engine.Warning{Code: code, Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary}
+}
+
+func (h *health) warningsLocked(primary bool) []engine.Warning {
+	var found []engine.Warning
+	add := func(code string, lasts bool, remedy, format string, args ...any) {
+		found = append(found, engine.Warning{
+			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
+			NotReady: lasts, BlocksSwitchover: lasts && !primary,
+		})
+	}
+	const seeLog = "see the server log"
 	if d := h.write.Stall(); d > 0 {
-		said = append(said, fmt.Sprintf("the log's disk has taken no commit for %v", d.Round(time.Second)))
+		add("commit_stalled", d >= stallNotReady, "check the disk", "the WAL disk has taken no commit for %v", d.Round(time.Second))
 	} else if h.write.Failed != "" {
-		said = append(said, "a commit of the agent's own failed: "+h.write.Failed)
+		add("commit_failed", true, seeLog, "a commit of the agent's own failed: %s", h.write.Failed)
 	}
-	if d := h.knock.Stall(); d > 0 {
-		said = append(said, fmt.Sprintf("the server has answered no new client for %v", d.Round(time.Second)))
-	} else if h.knock.Failed != "" {
-		said = append(said, "a new client gets no answer: "+h.knock.Failed)
+	switch knock, login := h.knock.Stall(), h.login.Stall(); {
+	case knock > 0:
+		add("connect_stalled", true, seeLog, "the server has answered no new client for %v", knock.Round(time.Second))
+	case h.knock.Failed != "" && h.knock.Ended.After(h.admitted):
+		add("connect_failed", true, seeLog, "a new client gets no answer: %s", h.knock.Failed)
+	case errors.Is(h.loginErr, errRefused):
+		found = append(found, loginWarning(codeLoginRefused, h.loginErr.Error(), primary))
+	case h.loginErr != nil:
+		found = append(found, loginWarning("login_failed", h.loginErr.Error(), primary))
+	case login >= stallNotReady:
+		add("login_stalled", true, "look for locks on system catalogs", "a new session has not started for %v", login.Round(time.Second))
 	}
-	if h.login.Failed != "" {
-		said = append(said, h.login.Failed)
-	}
-	return strings.Join(said, "; ")
+	return found
 }
 
 // try runs one try in the background. It has no limit of time: how long it takes is what it is for. It ends with
@@ -136,8 +167,16 @@ func (e *Engine) try(ctx context.Context, r *run, t *engine.Trial, what func(con
 		if h.run != r.ID {
 			return // Of a run that has ended; the trial is another's now.
 		}
+		if errors.Is(err, context.Canceled) {
+			err = nil
+		}
+		if t == &h.login {
+			if h.loginErr = err; err == nil {
+				h.admitted = now()
+			}
+		}
 		failed := ""
-		if err != nil && !errors.Is(err, context.Canceled) && (t == &h.login || !errors.Is(err, errRefused)) {
+		if err != nil && !errors.Is(err, errRefused) && !r.Asked.Load() {
 			failed = err.Error()
 		}
 		t.End(now(), failed)
@@ -153,19 +192,48 @@ func (e *Engine) writeSomething(ctx context.Context, r *run) error {
 // loginPatience bounds a login: one that takes its time is no refusal, and knock finds out about a server that hangs.
 const loginPatience = 10 * time.Second
 
-// logIn connects anew and goes away. Only a refusal is news: whoever can log in no more must say so while the kept
-// connections last.
+// logIn starts a new session and ends it. Unlike the agent's other sessions it loads the libraries that clients' sessions
+// load, because a missing one rejects every client.
 func (e *Engine) logIn(ctx context.Context, r *run) error {
 	ctx, cancel := context.WithTimeout(ctx, loginPatience)
 	defer cancel()
-	conn, err := e.dialLocal(ctx, r, agentName, nil)
-	if errors.Is(err, errRefused) {
-		return fmt.Errorf("%w%s", err, e.refusingLine(ctx, r, err))
-	}
-	if err == nil {
+	settings := localSessionSettings(majorOf(e.major()))
+	delete(settings, "session_preload_libraries")
+	delete(settings, "local_preload_libraries")
+	conn, asClient := e.dialLocalWith(ctx, r, agentName, settings)
+	if asClient == nil {
 		closeConn(ctx, conn)
+		return nil
 	}
-	return nil
+	conn, err := e.dialLocal(ctx, r, agentName, nil)
+	switch {
+	case errors.Is(err, errRefused):
+		return fmt.Errorf("%w%s", err, e.refusingLine(ctx, r, err))
+	case errors.Is(err, errNotReady), r.Asked.Load():
+		return nil // Observe reports a server that starts or stops.
+	case err != nil:
+		return err
+	}
+	defer closeConn(ctx, conn)
+	return preloadFailure(ctx, conn, asClient)
+}
+
+// preloadFailure explains a login that failed only with preloaded libraries. It returns nil if these are set for the
+// agent's role alone, or if none are configured and the failure was therefore transient.
+func preloadFailure(ctx context.Context, conn *pgconn.PgConn, failure error) error {
+	rows, err := query(ctx, conn, `select name, setting from pg_show_all_file_settings()
+		where lower(name) in ('session_preload_libraries', 'local_preload_libraries') and setting <> '' limit 1`)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	cause := failure.Error()
+	if unusable, ok := errors.AsType[unusableError](failure); ok {
+		cause = unusable.cause.Message
+	} else if said, ok := errors.AsType[*pgconn.PgError](failure); ok {
+		cause = said.Message
+	}
+	// Not wrapped: neither a restart nor a failover repairs a setting.
+	return fmt.Errorf("new sessions fail with %s = '%s': %s", rows[0].text(0), rows[0].text(1), cause)
 }
 
 // refusingLine names the line of pg_hba.conf by which the agent's login is judged, as far as a kept connection can ask.

@@ -39,7 +39,20 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if err != nil {
 			return err
 		}
-		return e.hold(ctx, r, receiver)
+		if err := e.repairGate(ctx, nil); err != nil {
+			return err
+		}
+		if err := e.checkDurability(ctx, r); err != nil {
+			return err
+		}
+		if err := e.keepLog(ctx, r, receiver); err != nil {
+			return err
+		}
+		if err := e.hold(ctx, r, receiver); err != nil {
+			return err
+		}
+		e.dropFormer(ctx, r, receiver)
+		return nil
 	})
 }
 
@@ -79,28 +92,15 @@ func (e *Engine) hold(ctx context.Context, r *run, receiver string) error {
 	proof := e.proof
 	e.mu.Unlock()
 	if proof == (holdProof{r.ID, receiver}) && before == heldFor(receiver) {
-		e.dropFormer(ctx, r, receiver)
 		return nil
 	}
 	coming := e.openProbe(ctx, r) // Clients wait meanwhile, and a new connection takes longest.
 	defer coming.close(ctx)
-	if err := e.gateForCommits(ctx); err != nil {
-		return err
+	err = e.proveHold(ctx, r, coming, before, receiver)
+	if err != nil && before != heldForNobody && !errors.Is(context.Cause(ctx), engine.ErrFenced) {
+		e.restore(ctx, r, before)
 	}
-	if err := e.checkDurability(ctx, r); err != nil {
-		return err
-	}
-	if err := e.keepLog(ctx, r, receiver); err != nil {
-		return err
-	}
-	if err := e.proveHold(ctx, r, coming, before, receiver); err != nil {
-		if before != heldForNobody && !errors.Is(context.Cause(ctx), engine.ErrFenced) {
-			e.restore(ctx, r, before)
-		}
-		return err
-	}
-	e.dropFormer(ctx, r, receiver)
-	return nil
+	return err
 }
 
 // formerPatience bounds the wait for the end of a former mirror's receiver: the primary may be about to begin.
@@ -110,12 +110,15 @@ const formerPatience = 500 * time.Millisecond
 // is full. That comes after commits wait for the present one, because until then it is the former that lets them go.
 // What cannot be dropped now is tried again with the next call; it must not keep the pair from its mirror.
 func (e *Engine) dropFormer(ctx context.Context, r *run, receiver string) {
-	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its receiver always comes back"))
-	defer cancel()
-	former := func(slot string) bool { return slot != receiver && samePair(slot, receiver) }
-	if err := e.dropSlotsThat(ctx, r, former); err != nil {
+	if err := e.dropFormerSlots(ctx, r, receiver); err != nil {
 		e.log.WarnContext(ctx, "the slot of a former mirror is still there, and keeps the log", slog.Any("error", err))
 	}
+}
+
+func (e *Engine) dropFormerSlots(ctx context.Context, r *run, receiver string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its receiver always comes back"))
+	defer cancel()
+	return e.dropSlotsThat(ctx, r, func(slot string) bool { return slot != receiver && samePair(slot, receiver) })
 }
 
 // restore undoes a change of how commits are treated that did not succeed.
@@ -136,7 +139,7 @@ func (e *Engine) holding(ctx context.Context, r *run) (string, error) {
 	return rows[0].text(0), nil
 }
 
-// gateForCommits must have succeeded before any commit can be acknowledged.
+// gateForCommits puts the restart gate in place and verifies that it holds commits.
 func (e *Engine) gateForCommits(ctx context.Context) error {
 	if err := e.assureGate(); err != nil {
 		return err

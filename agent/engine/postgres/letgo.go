@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/copies"
 	"github.com/witnessd/witnessd/agent/engine/owner"
@@ -55,6 +56,9 @@ import (
 // server does not run, its slot can only be named in such a warning.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.call(ctx, "let go", func(ctx context.Context) error {
+		if err := e.stopDeferred(ctx); err != nil {
+			return err
+		}
 		e.forgetReached() // What comes here later belongs to another pair, or to none.
 		r, primary, err := e.lastRole(ctx)
 		if err != nil {
@@ -65,7 +69,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			return nil
 		}
 		if r != nil && r.governed() {
-			if err := e.release(ctx, r); err != nil {
+			if err := e.release(ctx, &attempt{run: r}); err != nil {
 				return err
 			}
 		}
@@ -216,7 +220,8 @@ func (e *Engine) ungate(files *owner.Files, r *run, first string) []func() error
 			if r != nil {
 				r.adopted.Store(false)
 			}
-			return files.Remove(adoptedFile)
+			return errors.Join(files.Remove(adoptedFile), files.Remove(adoptedFile+disk.SpareSuffix),
+				files.Remove(runFile+disk.SpareSuffix))
 		},
 		func() error {
 			if r != nil && r.managed {

@@ -10,10 +10,13 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // errNotReady is a server that runs and does not accept connections yet, or does not any more.
@@ -23,11 +26,42 @@ var errNotReady = errors.New("the server does not accept connections now")
 // it says which step mends it.
 var errRefused = errors.New("the server lives and refuses the agent's login")
 
+// unusableError is a server that runs but cannot start any session, for example because its shared memory segments were
+// deleted. It counts as a hang: a failover or a restart is the only way to serve new clients.
+type unusableError struct{ cause *pgconn.PgError }
+
+func (u unusableError) Error() string {
+	return "the server cannot start any session: " + u.cause.Error()
+}
+
+func (unusableError) Is(target error) bool { return target == engine.ErrHung }
+
+// serverFault reports whether a login failed in the server's storage or shared memory, whoever logs in. It names what
+// counts, so that an unknown way to reject one role, such as an extension's, never stops a healthy server.
+func serverFault(err error) bool {
+	said, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || strings.HasPrefix(said.Code, "53") || strings.HasPrefix(said.Routine, "write_") {
+		return false // Insufficient resources, or a cache file on a full disk: a restart could make it worse.
+	}
+	return strings.HasPrefix(said.Code, "58") || slices.Contains([]string{
+		"dsm.c", "dsm_impl.c", "dsa.c", "md.c", "bufmgr.c", "slru.c", "relmapper.c", "relcache.c",
+	}, said.File)
+}
+
 // dialLocal connects to run r over its socket, at the place that its pid file names: a server that somebody
 // else started may be elsewhere than the agent would have put it. What an administrator has changed for clients shall
 // not shut the agent out, as far as it can get in with what he has left to it.
 func (e *Engine) dialLocal(
 	ctx context.Context, r *run, name string, params map[string]string,
+) (*pgconn.PgConn, error) {
+	settings := localSessionSettings(majorOf(e.major()))
+	maps.Copy(settings, params)
+	return e.dialLocalWith(ctx, r, name, settings)
+}
+
+// dialLocalWith is dialLocal with exactly these settings.
+func (e *Engine) dialLocalWith(
+	ctx context.Context, r *run, name string, settings map[string]string,
 ) (*pgconn.PgConn, error) {
 	file, err := readPidFile(e.cfg.DataDir)
 	if err != nil {
@@ -49,20 +83,10 @@ func (e *Engine) dialLocal(
 		return nil, fmt.Errorf("connect to the server: %w", err)
 	}
 	cfg.DialFunc = e.user.Dial
-	cfg.RuntimeParams = map[string]string{
-		"application_name": name,
-		// The engine's own changes never wait for the mirror, but for the probe, which sets it anew.
-		"synchronous_commit": "local",
-		// Whatever the administrator set for clients must not end or refuse the engine's own work.
-		"statement_timeout": "0", "lock_timeout": "0", "idle_session_timeout": "0",
-		"default_transaction_read_only": "off", "client_encoding": "UTF8",
-	}
-	if version, _ := strconv.Atoi(e.major()); version >= 17 {
-		cfg.RuntimeParams["event_triggers"] = "off" // One at the login may refuse it, or take its time.
-	}
-	maps.Copy(cfg.RuntimeParams, params)
+	cfg.RuntimeParams = settings
+	cfg.RuntimeParams["application_name"] = name
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
-	if hasCode(err, codeNoDatabase) || hasCode(err, codeClosedDatabase) {
+	if hasCode(err, codeNoDatabase) || hasCode(err, codeClosedDatabase) || serverFault(err) {
 		conn, err = connectElsewhere(ctx, cfg, err)
 	}
 	if hasCode(err, codeTooMany) {
@@ -83,9 +107,10 @@ const (
 	codeNotNow         = "57P03" // cannot_connect_now
 )
 
-// connectElsewhere connects to another database when the configured one is gone or closed: nothing that the engine
+// connectElsewhere connects to another database when the configured one is gone, closed or damaged: nothing that the engine
 // asks depends on it. The first is only asked for names, because nobody can make a database while template1 is in use.
 func connectElsewhere(ctx context.Context, cfg *pgconn.Config, refused error) (*pgconn.PgConn, error) {
+	configured := cfg.Database
 	cfg = cfg.Copy()
 	cfg.Database = "template1"
 	first, err := pgconn.ConnectConfig(ctx, cfg)
@@ -94,7 +119,7 @@ func connectElsewhere(ctx context.Context, cfg *pgconn.Config, refused error) (*
 	}
 	defer closeConn(ctx, first)
 	rows, err := query(ctx, first, `select datname from pg_database where datallowconn and not datistemplate
-		order by datname <> 'postgres', oid limit 1`)
+		and datname <> $1 order by datname <> 'postgres', oid limit 1`, configured)
 	if err != nil || len(rows) == 0 {
 		return nil, refused
 	}
@@ -109,6 +134,9 @@ func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) e
 	case hasCode(err, codeNotNow):
 		errors.As(err, &said)
 		return fmt.Errorf("%w: %s", errNotReady, said.Message)
+	case serverFault(err):
+		errors.As(err, &said)
+		return unusableError{said}
 	case errors.As(err, &said) && !strings.HasPrefix(said.Code, "57P"): // Else it is being stopped, or crashed.
 		return fmt.Errorf("%w: %w; %s", errRefused, said, loginAdvice(said, cfg))
 	case ctx.Err() != nil:
@@ -142,7 +170,7 @@ func loginAdvice(said *pgconn.PgError, cfg Config) string {
 	case said.Code == codeNoDatabase, said.Code == codeClosedDatabase:
 		return fmt.Sprintf("make the database %s again, or name another one (database) in the agent's configuration",
 			cfg.Database)
-	case said.Code == codeNoLogin && !byRules(said):
+	case said.Code == codeNoLogin && !byRules(said), said.Code == codeForbidden:
 		return fmt.Sprintf("the role %[1]s must exist, be a superuser and be allowed to log in (ALTER ROLE %[1]s LOGIN); if "+
 			"it has another name now, say so (superuser) in the agent's configuration and restart the agent", cfg.Superuser)
 	case byRules(said):

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"strconv"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
@@ -61,22 +60,24 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	if err != nil {
 		return engine.State{}, err
 	}
-	e.first.Do(func() { e.finishHandOver(ctx, r) })
+	if !e.unpaired.Load() {
+		e.first.Do(func() { e.finishHandOver(ctx, r) })
+	}
 	if r != nil {
-		err = e.lookAtServer(ctx, r, &state)
-		if err == nil && state.Role != engine.RoleNone {
-			e.lookAtHealth(ctx, r, &state)
-		}
-		for _, text := range []string{e.applied.warning(r.ID), state.Refused} {
-			if !strings.Contains(state.Warning, text) {
-				state.Warning = strings.TrimSuffix(text+"; "+state.Warning, "; ")
-			}
+		if e.unpaired.Load() {
+			err = e.lookUnpaired(ctx, r, &state)
+		} else {
+			err = e.lookPaired(ctx, r, &state)
 		}
 		if e.ended(r) { // It ended while it was looked at.
 			r, state.Running, state.Run, state.Role = nil, false, "", engine.RoleNone
+			state.Warnings = nil
 		}
 	}
 	if r == nil {
+		if upgrade := e.checkNoUpgrade(); upgrade != nil {
+			state.NotPromotable = upgrade.Error()
+		}
 		err = e.lookAtFiles(ctx, &state)
 	}
 	if err != nil {
@@ -91,11 +92,17 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	if files := e.archiving.Load(); state.Step == "" && files > 0 {
 		state.Step = fmt.Sprintf("archive what the former primary has left: files to go: %d", files)
 	}
-	if gate := e.lastCheck(); state.NotPromotable == "" && gate != nil {
-		state.NotPromotable = gate.Error()
-	}
 	state.Promotable = state.NotPromotable == ""
 	return state, nil
+}
+
+func (e *Engine) lookPaired(ctx context.Context, r *run, state *engine.State) error {
+	e.lastUnpaired = unpairedState{}
+	err := e.lookAtServer(ctx, r, state)
+	if err == nil && state.Role != engine.RoleNone {
+		e.lookAtHealth(ctx, r, state)
+	}
+	return err
 }
 
 // lookAtFiles fills in what a stopped instance's files tell. The position is a lower bound then: what lies

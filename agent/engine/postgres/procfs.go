@@ -79,7 +79,20 @@ func serverProcesses(dataDir string) (family, error) {
 			f.masters = append(f.masters, p)
 		}
 	}
-	return f, nil
+	return f.withoutUpgrade(), nil
+}
+
+// withoutUpgrade leaves out pg_upgrade's server and its children.
+func (f family) withoutUpgrade() family {
+	i := slices.IndexFunc(f.masters, func(p process.Process) bool { return startedByUpgrade(p.PID) })
+	if i < 0 {
+		return f
+	}
+	upgrade := f.masters[i].PID
+	return family{
+		masters:  slices.Delete(f.masters, i, i+1),
+		children: slices.DeleteFunc(f.children, func(p process.Process) bool { return p.Parent == upgrade }),
+	}
 }
 
 // titled is true for a child of a postmaster, also after the postmaster's death: only children call

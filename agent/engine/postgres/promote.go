@@ -10,74 +10,140 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// Promote makes the instance the primary. The way is the same from every state: a copy that holds commits
-// for nobody is promoted, the restart gate is put back, a commit is seen to wait, and only then are commits
-// held for the peer, which is the first setting under which one can be acknowledged.
+// newPromotePlan lists the steps of Promote. They are the same from every state: a copy that holds commits for nobody
+// is promoted, standby.signal is put back, a commit is seen to wait, and only then are commits held for the peer, which
+// is the first setting under which one can be acknowledged.
+func (e *Engine) newPromotePlan() *plan {
+	return emergency.NewPlan(emergency.Promote,
+		emergency.Required("start_server", e.checkStart, e.startForPromotion),
+		emergency.Required("hold_first_commit", e.checkFirstCommit, onCopy(e.heldBefore)),
+		emergency.Required("replay_wal", e.checkReplay, onCopy(e.checkReached)),
+		emergency.Required("end_recovery", e.checkEndRecovery, onCopy(e.endRecovery)),
+		// PostgreSQL removes the file when it ends recovery.
+		emergency.Required("standby_signal",
+			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.assureStandbySignal),
+		// Its check also covers the release of commits that follows a failover.
+		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
+
+		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
+			return e.keepLog(ctx, a.run, a.receiver)
+		}),
+		emergency.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
+			return e.dropFormerSlots(ctx, a.run, a.receiver)
+		}),
+		emergency.Deferred("restart_gate", e.repairGate),
+		emergency.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
+	)
+}
+
+// Promote makes the instance the primary.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
-	receiver := e.named(peer)
+	a := &attempt{peer: peer, receiver: e.named(peer), stopClearing: func() {}}
 	e.promoting.Add(1)
 	defer e.promoting.Add(-1)
 	return e.call(ctx, "promote", func(ctx context.Context) error {
 		began := now()
-		if err := e.usable(); err != nil {
-			return err
-		}
-		r, err := e.toPromote(ctx)
+		err := e.promotePlan.Run(ctx, a)
+		a.stopClearing()
 		if err != nil {
 			return err
 		}
-		recovering, err := e.inRecovery(ctx, r)
-		if err != nil {
-			return err
-		}
-		if recovering {
-			if err := e.fromCopy(ctx, r); err != nil {
-				return err
-			}
-		}
-		if recovering && peer.Alone {
-			// Since its start as a copy it can acknowledge nothing, and that need not be seen again.
-			if err = e.checkDurability(ctx, r); err == nil {
-				err = e.keepLog(ctx, r, receiver)
-			}
-		} else {
-			err = e.hold(ctx, r, receiver)
-		}
-		if errors.Is(err, errStranger) {
-			// The primary is up and, if it was a copy, holds commits for nobody. Whoever has the mirror's name must
-			// not keep a pair from its primary; the mirror is not taken as attached, and State says why.
-			e.log.ErrorContext(ctx, "commits not held for the mirror", slog.Any("error", err))
-			err = nil
-		}
-		if err != nil {
-			return err
-		}
-		e.log.InfoContext(ctx, "promoted", slog.String("run", r.ID), slog.Bool("was_primary", !recovering),
+		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasCopy),
 			slog.Duration("took", since(began)))
+		e.startDeferred(ctx, e.promotePlan, a)
 		return nil
 	})
 }
 
-// fromCopy makes a primary of a copy, if the copy has what its host once had.
-func (e *Engine) fromCopy(ctx context.Context, r *run) error {
-	defer e.clearWay(ctx, r)()
-	if err := e.checkReached(ctx, r); err != nil {
+// onCopy makes a step of an action that a server skips if it already is a primary.
+func onCopy(action func(context.Context, *run) error) emergency.Func[*attempt] {
+	return func(ctx context.Context, a *attempt) error {
+		if !a.wasCopy {
+			return nil
+		}
+		return action(ctx, a.run)
+	}
+}
+
+// startForPromotion finds, adopts or starts the server. From here on, sessions that hold up its replay are terminated.
+func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) {
+	if err := e.usable(); err != nil {
 		return err
 	}
-	return e.endRecovery(ctx, r)
+	if a.run, err = e.toPromote(ctx); err != nil {
+		return err
+	}
+	if a.wasCopy, err = e.inRecovery(ctx, a.run); err != nil {
+		return err
+	}
+	if a.wasCopy {
+		a.stopClearing = e.clearWay(ctx, a.run)
+	}
+	// The next reload would let ALTER SYSTEM's value acknowledge commits that the mirror does not have.
+	return e.checkAutoConf()
+}
+
+func (e *Engine) checkStart(ctx context.Context, a *attempt) error {
+	if err := e.usable(); err != nil || a.run.governed() {
+		return err
+	}
+	return e.checkRestart(ctx, a) // A copy that somebody else started is restarted.
+}
+
+// checkRestart fails if the server's configuration would keep it from starting again.
+func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
+	if _, err := e.plainCommits(ctx); err != nil {
+		return emergency.WithRemedy(err, "correct the configuration")
+	}
+	rows, err := a.ask(ctx, `select current_setting('hba_file'), line_number, error from pg_hba_file_rules()
+		where type is null order by line_number limit 1`)
+	if err == nil && len(rows) > 0 {
+		err = fmt.Errorf("%s, line %s: %s", rows[0].text(0), rows[0].text(1), rows[0].text(2))
+	}
+	if err != nil {
+		return emergency.WithRemedy(fmt.Errorf("%w: %w", errCannotStart, err), "correct pg_hba.conf")
+	}
+	return nil
+}
+
+// checkReplay fails if the copy is older than this host once was, or if sessions that hold up replay could not be
+// terminated. Observe follows the replay's progress, which takes more than one sample.
+func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
+	why, _, err := e.reachedNow(ctx, a.run, a.ask)
+	if err != nil {
+		return err
+	}
+	if why != "" {
+		return errors.New(why)
+	}
+	return e.checkFunctions("pg_terminate_backend(integer,bigint) pg_lock_status()")(ctx, a)
+}
+
+// holdAfterPromotion holds commits for the mirror. Failing to prove that is no reason to give up a primary that cannot
+// acknowledge a commit alone: the mirror is not taken as attached then, and a warning says why.
+func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
+	if a.wasCopy && a.peer.Alone {
+		return nil // It has held commits for nobody since its start, and ReleaseCommits comes next.
+	}
+	err := e.hold(ctx, a.run, a.receiver)
+	harmless := errors.Is(err, errStranger)
+	if errors.Is(err, errUnloadable) {
+		held, _ := e.holding(ctx, a.run)
+		harmless = held == heldFor(a.receiver) // The agent was restarted, and the server holds commits as before.
+	}
+	if harmless {
+		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
+		return nil
+	}
+	return err
 }
 
 // endRecovery turns a copy into a primary that holds all commits. PostgreSQL first replays everything that
 // the copy has received.
 func (e *Engine) endRecovery(ctx context.Context, r *run) error {
-	if err := e.checkRest(ctx); err != nil {
-		return err
-	}
-	if err := e.heldBefore(ctx, r); err != nil {
-		return err
-	}
 	if err := e.avoidTaken(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "the new timeline's number may be taken in the archive", slog.Any("error", err))
 	}
@@ -102,7 +168,7 @@ func (e *Engine) endRecovery(ctx context.Context, r *run) error {
 			return fmt.Errorf("wait for the end of recovery: %w", err)
 		}
 		if !recovering {
-			return e.assureGate()
+			return nil
 		}
 		if err := pause(ctx); err != nil {
 			return fmt.Errorf("wait for the end of recovery: %w", err)
@@ -124,9 +190,8 @@ func (e *Engine) heldBefore(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
-		if held := rows[0].text(0); held != heldForNobody {
-			return fmt.Errorf("the copy runs with synchronous_standby_names = '%s', so its first commits as "+
-				"primary could be acknowledged alone; run ALTER SYSTEM RESET synchronous_standby_names", held)
+		if err := checkHeldForNobody(rows[0].text(0)); err != nil {
+			return err
 		}
 		if rows[0].true(1) {
 			return nil
@@ -135,4 +200,20 @@ func (e *Engine) heldBefore(ctx context.Context, r *run) error {
 			return fmt.Errorf("see that commits will be held: %w", err)
 		}
 	}
+}
+
+func (e *Engine) checkFirstCommit(ctx context.Context, a *attempt) error {
+	rows, err := a.ask(ctx, "select current_setting('synchronous_standby_names') where pg_is_in_recovery()")
+	if err != nil || len(rows) == 0 || !a.run.governed() {
+		return err
+	}
+	return checkHeldForNobody(rows[0].text(0))
+}
+
+func checkHeldForNobody(held string) error {
+	if held == heldForNobody {
+		return nil
+	}
+	return fmt.Errorf("the copy runs with synchronous_standby_names = '%s', so its first commits as primary could be "+
+		"acknowledged alone; run ALTER SYSTEM RESET synchronous_standby_names and reload the server", held)
 }

@@ -344,7 +344,7 @@ func (e *Engine) checkReached(ctx context.Context, r *run) error {
 		return nil
 	}
 	for {
-		why, replayed, err := e.reachedNow(ctx, r)
+		why, replayed, err := e.reachedNow(ctx, r, e.askActing(r))
 		if err != nil || why == "" {
 			return err
 		}
@@ -367,7 +367,7 @@ const replayPoll = 20 * time.Millisecond
 const replayedSQL = `select exists (select from pg_stat_activity where backend_type = 'startup'
 	and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`
 
-func (e *Engine) reachedNow(ctx context.Context, r *run) (why string, replayed bool, err error) {
+func (e *Engine) reachedNow(ctx context.Context, r *run, ask asker) (why string, replayed bool, err error) {
 	m := &e.remembered
 	receiver := e.receiverKnown()
 	m.mu.Lock()
@@ -378,7 +378,7 @@ func (e *Engine) reachedNow(ctx context.Context, r *run) (why string, replayed b
 		return "", false, nil
 	}
 	// Before the position: what is replayed after it was asked is not missed.
-	rows, err := e.acting.query(ctx, r, replayedSQL)
+	rows, err := ask(ctx, replayedSQL)
 	if err != nil {
 		return "", false, err
 	}

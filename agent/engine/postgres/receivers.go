@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // Whoever connects with the mirror's name acknowledges commits for it: PostgreSQL knows a receiver by nothing
@@ -36,8 +38,7 @@ func strangers(ctx context.Context, ask asker, receiver string) (string, error) 
 		who[i] = fmt.Sprintf("%s (sender %s)", row.text(1), row.text(0))
 	}
 	return fmt.Sprintf("%s receives under the mirror's name %s without its slot, so that it could acknowledge "+
-		"commits in the mirror's place and commits are not taken as held; give it another application_name, "+
-		"or end it", strings.Join(who, ", "), receiver), nil
+		"commits in the mirror's place and commits are not taken as held", strings.Join(who, ", "), receiver), nil
 }
 
 // strangerPatience is how long a stranger is given to go away: the sender of a mirror that connects anew
@@ -52,7 +53,7 @@ func (e *Engine) noStranger(ctx context.Context, r *run, receiver string) error 
 			return err
 		}
 		if now().After(deadline) {
-			return fmt.Errorf("%w: %s", errStranger, who)
+			return fmt.Errorf("%w: %s; %s", errStranger, who, strangerRemedy)
 		}
 		if err := pause(ctx); err != nil {
 			return fmt.Errorf("wait until no other receiver has the mirror's name: %w", err)
@@ -60,14 +61,19 @@ func (e *Engine) noStranger(ctx context.Context, r *run, receiver string) error 
 	}
 }
 
-// strangerWarning warns of receivers that have the mirror's name.
-func (e *Engine) strangerWarning(ctx context.Context, _ *run, ask asker) string {
-	e.mu.Lock()
-	receiver := e.receiver
-	e.mu.Unlock()
-	who, err := strangers(ctx, ask, receiver)
-	if receiver == "" || err != nil {
-		return ""
+// strangerWarnings reports receivers that have the mirror's name.
+func (e *Engine) strangerWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
+	receiver := e.receiverKnown()
+	if receiver == "" {
+		return nil, nil
 	}
-	return who
+	who, err := strangers(ctx, ask, receiver)
+	if err != nil || who == "" {
+		return nil, err
+	}
+	return []engine.Warning{{
+		Code: "duplicate_receiver", Severity: engine.SeverityCritical, NotReady: true, Text: who, Remedy: strangerRemedy,
+	}}, nil
 }
+
+const strangerRemedy = "give it another application_name, or end it"

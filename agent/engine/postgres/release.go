@@ -14,7 +14,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
+
+// newReleasePlan lists the steps of ReleaseCommits. Nobody else may serve while commits are released, so the rest of the
+// restart gate can wait; HoldCommits requires it again.
+func (e *Engine) newReleasePlan() *plan {
+	return emergency.NewPlan(emergency.Release,
+		emergency.Required("standby_signal", e.checkStandbySignal, e.assureStandbySignal),
+		emergency.Required("reload_settings", e.checkReload, e.reloadReleased),
+		emergency.Required("wake_commits", e.checkFunctions("pg_cancel_backend(integer)"), e.letWaitersGo),
+		emergency.Deferred("restart_gate", e.repairGate),
+	)
+}
 
 // ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
@@ -23,34 +35,34 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := e.assureGate(); err != nil {
+		a := &attempt{run: r}
+		if err := e.release(ctx, a); err != nil {
 			return err
 		}
-		if err := e.checkRest(ctx); err != nil {
-			// Nobody else may serve when commits are released, so a start without the agent does no harm now. Before
-			// the mirror counts again, holding commits takes a closed gate.
-			e.log.WarnContext(ctx, "commits are released all the same", slog.Any("error", err))
-		}
-		return e.release(ctx, r)
+		e.startDeferred(ctx, e.releasePlan, a)
+		return nil
 	})
 }
 
-// release lets commits go in run r, and sees one go. A server that refuses the login is told by file and signal all the
-// same: nothing rests on seeing it, because nobody else may serve when commits are released.
-func (e *Engine) release(ctx context.Context, r *run) error {
+// release runs the required steps of ReleaseCommits.
+func (e *Engine) release(ctx context.Context, a *attempt) error {
 	e.mu.Lock()
 	e.proof = holdProof{}
 	e.mu.Unlock()
-	coming := e.openProbe(ctx, r)
-	defer coming.close(ctx)
-	err := e.apply(ctx, r, runSettings{commits: notHeld})
+	a.probe = e.openProbe(ctx, a.run)
+	defer a.probe.close(ctx)
+	return e.releasePlan.Run(ctx, a)
+}
+
+// reloadReleased changes the setting. A server that refuses the login still gets the file and the signal: nothing
+// depends on seeing the result, because nobody else may serve when commits are released.
+func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
+	err := e.apply(ctx, a.run, runSettings{commits: notHeld})
 	if errors.Is(err, errRefused) {
-		return e.releaseUnseen(ctx, r, err)
+		a.probe = nil
+		return e.releaseUnseen(ctx, a.run, err)
 	}
-	if err != nil {
-		return err
-	}
-	return e.letWaitersGo(ctx, r, coming)
+	return err
 }
 
 // releaseUnseen releases commits of a server that lets the agent in no more.
@@ -60,6 +72,9 @@ func (e *Engine) releaseUnseen(ctx context.Context, r *run, refused error) error
 		err = e.releaseAdopted()
 	} else {
 		err = e.writeRunFile(runSettings{commits: notHeld})
+		if _, invalid := e.plainCommits(ctx); err == nil && errors.Is(invalid, errCannotStart) && e.validSettings(r) != "" {
+			err = e.freeze(ctx, r)
+		}
 	}
 	if err == nil {
 		err = r.Send(unix.SIGHUP)
@@ -102,8 +117,12 @@ const (
 // That is not done by synchronous_commit = local, which would spare those few milliseconds: a session reads its
 // settings only between two statements of its client. A long procedure would go on to commit alone when commits are
 // held again.
-func (e *Engine) letWaitersGo(ctx context.Context, r *run, coming *opening) error {
-	p, err := coming.await()
+func (e *Engine) letWaitersGo(ctx context.Context, a *attempt) error {
+	if a.probe == nil {
+		return nil
+	}
+	r := a.run
+	p, err := a.probe.await()
 	if errors.Is(err, errRefused) {
 		e.log.WarnContext(ctx, "commits are released; none was seen to go", slog.Any("error", err))
 		return nil // The connections that are kept have seen the server take the setting.
@@ -147,7 +166,7 @@ func (e *Engine) cancelWaits(
 	defer cancel()
 	// The probe's own wait is left: its end is the checkpointer's word.
 	const sql = `select id, case when id <> all (string_to_array($2, ',')) then pg_cancel_backend(pid) end
-		from (select pid, concat(pid, ' ', extract(epoch from xact_start)) as id from pg_stat_activity
+		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_activity
 			where wait_event = 'SyncRep' and pid <> $1
 				and current_setting('synchronous_standby_names') = '' offset 0) w`
 	rows, err := e.acting.query(ctx, r, sql,

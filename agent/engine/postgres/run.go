@@ -114,6 +114,9 @@ func (e *Engine) find() (r *run, found bool, err error) {
 	if !serves(file.PID, e.cfg.DataDir) {
 		return nil, false, nil // A file that a killed server left behind.
 	}
+	if startedByUpgrade(file.PID) {
+		return nil, false, nil
+	}
 	adopted, err := newRun(file.PID, startedByAgent(file.PID, e.cfg.DataDir), nil)
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return nil, false, err

@@ -29,6 +29,10 @@ const (
 	servesWithin = 30 * time.Second
 	// stuckAfter is how long a replay may do nothing before it is taken to be stuck.
 	stuckAfter = 5 * time.Second
+	// standstillNotReady is how long a replay may do nothing before the pair is not ready.
+	standstillNotReady = 3 * time.Second
+	// switchoverWithin is the longest replay for which a healthy primary is stopped.
+	switchoverWithin = 10 * time.Second
 	// longestRecord is more than a record of the log takes: so much behind the place where a replay waits for more is
 	// not the beginning of one.
 	longestRecord = 16 << 20
@@ -41,6 +45,9 @@ type readiness struct {
 	moved    time.Time // when replayed was last seen to grow
 	idle     lsn       // the end of the log at which the replay was seen to wait for more
 	replays  pace
+	// goal is what had been received at goalAt. The time until it is replayed shows a slow replay of few bytes.
+	goal   lsn
+	goalAt time.Time
 	// late says that the mirror would serve too late; Follow asks for it too.
 	late atomic.Bool
 }
@@ -57,13 +64,14 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	s := &e.serving
 	if s.run != r.ID {
 		s.run, s.replayed, s.moved, s.idle, s.replays = r.ID, 0, now(), 0, pace{}
+		s.goal = 0
 	}
 	left := int64(max(look.received, look.replayed) - look.replayed)
 	if look.replayed != s.replayed || left == 0 {
 		s.replayed, s.moved = look.replayed, now()
 	}
 	stood := now().Sub(s.moved)
-	why := ""
+	why, waits := "", look.paused // waits: for something that ends with the promotion
 	switch {
 	case look.paused:
 		low, err := e.tooLow(ctx, e.askLooking(r))
@@ -81,6 +89,7 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 		if err != nil {
 			return err
 		}
+		waits = doing.held
 		switch {
 		case doing.idle && left <= longestRecord:
 			s.idle = max(1, look.received)
@@ -92,6 +101,12 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 		case !doing.held && stood >= stuckAfter:
 			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of log left", stood.Round(time.Second),
 				doing.what, engine.Bytes(left))
+		case !doing.held && stood >= standstillNotReady:
+			state.Warnings = append(state.Warnings, engine.Warning{
+				Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+				Text:   "replay makes no progress; it " + doing.what,
+				Remedy: "check the mirror's disks and its server log",
+			})
 		}
 	}
 	if s.idle == look.received {
@@ -100,6 +115,10 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	s.replays.seen(look.replayed, look.received, now())
 	state.ServeIn = s.replays.takes(left)
 	s.late.Store(state.ServeIn > servesWithin)
+	if look.replayed >= s.goal || left == 0 || waits {
+		s.goal, s.goalAt = look.received, now()
+	}
+	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, since(s.goalAt)))...)
 	if why == "" && s.late.Load() {
 		why = fmt.Sprintf("it would serve only in about %v, because %s of log are not replayed yet",
 			state.ServeIn.Round(time.Second), engine.Bytes(left))
@@ -113,18 +132,38 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	return nil
 }
 
+// backlogWarnings reports a mirror whose replay is so far behind, in time, that clients would wait long for it.
+func backlogWarnings(behind time.Duration) []engine.Warning {
+	if behind <= switchoverWithin {
+		return nil
+	}
+	w := engine.Warning{
+		Code: "replay_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true, NotReady: behind > servesWithin,
+		Remedy: "wait until the mirror has caught up",
+	}
+	limit := switchoverWithin
+	if w.NotReady {
+		limit = servesWithin
+	}
+	w.Text = fmt.Sprintf("replay is more than %v behind", limit)
+	return []engine.Warning{w}
+}
+
 const pausedByHand = "replay was paused by hand; run select pg_wal_replay_resume() on this host"
 
-// pauseWarning says that somebody has paused the replay, which is easily forgotten.
-func (e *Engine) pauseWarning(ctx context.Context, _ *run, ask asker) string {
-	rows, err := ask(ctx, "select pg_is_in_recovery() and pg_is_wal_replay_paused()")
+// pauseWarnings reports that somebody has paused the replay, which is easily forgotten.
+func (e *Engine) pauseWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, "select case when pg_is_in_recovery() then pg_is_wal_replay_paused() end")
 	if err != nil || !rows[0].true(0) {
-		return ""
+		return nil, err
 	}
 	if low, err := e.tooLow(ctx, ask); err != nil || low != "" {
-		return ""
+		return nil, err
 	}
-	return pausedByHand
+	return []engine.Warning{{
+		Code: "replay_paused", Severity: engine.SeverityWarning, Text: "replay was paused by hand",
+		Command: e.place("", "").psql("select pg_wal_replay_resume()"), CommandHost: e.hostName(),
+	}}, nil
 }
 
 // askLooking asks run r over the connection of the looks.

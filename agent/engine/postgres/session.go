@@ -66,7 +66,7 @@ func (s *session) query(ctx context.Context, r *run, sql string, args ...string)
 		rows, err := s.ask(ctx, sql, args)
 		var refused *pgconn.PgError
 		switch {
-		case err == nil, errors.As(err, &refused) && refused.Severity == "ERROR":
+		case err == nil, errors.As(err, &refused) && refused.SeverityUnlocalized == "ERROR":
 			return rows, err
 		case kept && ctx.Err() == nil:
 			kept = false
@@ -113,6 +113,16 @@ func (s *session) drop(ctx context.Context) {
 	}
 	closeConn(ctx, s.conn)
 	s.conn = nil
+}
+
+// disconnect closes the connection unless it is in use. The next query opens a new one.
+func (s *session) disconnect(ctx context.Context) {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+		s.drop(ctx)
+	default:
+	}
 }
 
 // close drops the connection at the engine's end; a caller that hangs keeps it until its own deadline.

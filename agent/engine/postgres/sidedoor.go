@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // When clients have taken every connection, superusers' own included, the engine comes in by the side: places for
@@ -25,8 +27,6 @@ const sideDoor = "side door"
 func connectBeside(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
 	cfg = cfg.Copy()
 	cfg.RuntimeParams["replication"] = "database"
-	// What literal makes of a value rests on it.
-	cfg.RuntimeParams["standard_conforming_strings"] = "on"
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("every connection is taken, and none for replication is to be had: %w", err)
@@ -56,15 +56,19 @@ func queryPlain(ctx context.Context, conn *pgconn.PgConn, sql string, args []str
 
 func literal(value string) string { return "'" + strings.ReplaceAll(value, "'", "''") + "'" }
 
-// crowdWarning says when ordinary clients are turned away.
-func (e *Engine) crowdWarning(ctx context.Context, _ *run, ask asker) string {
+// crowdWarnings reports that ordinary clients are turned away.
+func crowdWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
 	rows, err := ask(ctx, `select used, most, used >= most from
 		(select count(*) as used from pg_stat_activity where backend_type = 'client backend') a,
 		(select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
 			- coalesce(current_setting('reserved_connections', true)::int, 0) as most) b`)
 	if err != nil || !rows[0].true(2) {
-		return ""
+		return nil, err
 	}
-	return fmt.Sprintf("%s of the %s connections that clients may have are taken; more are refused",
-		rows[0].text(0), rows[0].text(1))
+	return []engine.Warning{{
+		Code: "connections_exhausted", Severity: engine.SeverityWarning,
+		Text: fmt.Sprintf("%s of the %s connections that clients may have are taken; more are refused",
+			rows[0].text(0), rows[0].text(1)),
+		Remedy: "close idle connections, or raise max_connections",
+	}}, nil
 }

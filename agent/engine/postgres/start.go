@@ -27,6 +27,9 @@ import (
 // launch starts the server as a copy, with commits held for nobody, and returns when its process runs. There
 // is no other way to start it: whatever shall become a primary is promoted afterwards.
 func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
+	if err := e.checkNoUpgrade(); err != nil {
+		return nil, fmt.Errorf("start the server: %w", err)
+	}
 	if err := e.sweep(ctx); err != nil {
 		return nil, err
 	}
@@ -174,7 +177,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *run) error {
 	ticker := time.NewTicker(pollEvery)
 	defer ticker.Stop()
 	for {
-		if file, err := readPidFile(e.cfg.DataDir); err == nil && file.PID == r.PID && file.state == "ready" {
+		if e.acceptsConnections(r) {
 			return e.assureGate() // The server has written its command line meanwhile.
 		}
 		select {
@@ -185,6 +188,11 @@ func (e *Engine) awaitReady(ctx context.Context, r *run) error {
 		case <-ticker.C:
 		}
 	}
+}
+
+func (e *Engine) acceptsConnections(r *run) bool {
+	file, err := readPidFile(e.cfg.DataDir)
+	return err == nil && file.PID == r.PID && file.state == "ready"
 }
 
 // running returns the current server that the agent governs, started as a copy if none runs. A server that
@@ -235,71 +243,6 @@ func (e *Engine) killFenced(ctx context.Context, r *run) {
 		e.log.ErrorContext(ctx, "server that started during a fence not killed", slog.Any("error", err))
 	}
 }
-
-// writeRunFile sets what the server reads at its start or at the next reload. It need not be durable: no
-// other start reads it.
-func (e *Engine) writeRunFile(s runSettings) error {
-	if s.upstream != "" {
-		e.unsettled = unsettled{} // From here on its log is the upstream's.
-	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
-	if err != nil {
-		return err
-	}
-	defer files.Close()
-	if err := e.assureSlotBound(files); err != nil {
-		return err
-	}
-	text := runText(e.adminFile(), e.cfg.Settings, s)
-	return files.Write(runFile, []byte(text), 0o600, false)
-}
-
-// apply changes the settings of a running server and returns when the server has taken them. An adopted run is a
-// primary, and has no upstream.
-func (e *Engine) apply(ctx context.Context, r *run, s runSettings) error {
-	file, wanted := runFile, s.pairs()
-	var err error
-	if r.adopted.Load() {
-		file, wanted = adoptedFile, wanted[:1]
-		if err = e.keepSettings(ctx, r); err == nil {
-			err = e.writeAdopted(r, s.commits)
-		}
-	} else {
-		err = e.writeRunFile(s)
-	}
-	if err != nil {
-		return err
-	}
-	if err := r.Send(unix.SIGHUP); err != nil {
-		return err
-	}
-	const sql = `select current_setting('synchronous_standby_names'),
-		current_setting('primary_conninfo'), current_setting('primary_slot_name')`
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errNotTaken)
-	defer cancel()
-	for {
-		rows, err := e.acting.query(ctx, r, sql)
-		if err != nil {
-			return err
-		}
-		other := ""
-		for i, want := range wanted {
-			if rows[0].text(i) != want.value {
-				other = want.name
-			}
-		}
-		if other == "" {
-			return nil
-		}
-		if err := pause(ctx); err != nil {
-			return fmt.Errorf("set %s in %s: %w; its log says whether the configuration has errors; if it "+
-				"is also set in postgresql.auto.conf, which wins, run ALTER SYSTEM RESET %s",
-				other, e.path(file), err, other)
-		}
-	}
-}
-
-var errNotTaken = errors.New("the server has not taken the setting")
 
 // pause waits for one poll's time.
 func pause(ctx context.Context) error { return clock.Pause(ctx, pollEvery) }

@@ -161,7 +161,10 @@ func (e *Engine) attached() bool {
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.call(ctx, "stop", func(ctx context.Context) error {
 		if err := e.gateIfData(); err != nil {
-			return err
+			if !exists(e.path(standbySignal)) {
+				return err
+			}
+			e.log.WarnContext(ctx, "the restart gate is incomplete; the next start is a copy anyway", slog.Any("error", err))
 		}
 		r, err := e.server()
 		if err != nil {

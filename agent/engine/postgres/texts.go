@@ -27,9 +27,11 @@ func runText(adminFile string, extra map[string]string, s runSettings) string {
 		"# Change " + adminFile + " instead.\n" +
 		lines(defaultSettings()) +
 		"include_if_exists " + quote(filepath.Base(slotsFile)) + "\n" +
-		"include " + quote(adminFile) + "\n" +
+		includeAdmin(adminFile) +
 		lines(more) + lines(slices.Concat(fixedSettings(), recoverySettings(), s.pairs()))
 }
+
+func includeAdmin(adminFile string) string { return "include " + quote(adminFile) + "\n" }
 
 // includeLine is the agent's one line in the administrator's file. The server refuses to start if the file
 // that it names is missing, which is better than a start that may acknowledge commits.

@@ -4,6 +4,8 @@ package postgres
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -24,24 +26,38 @@ type asker func(ctx context.Context, sql string, args ...string) ([]values, erro
 // warningSource returns what an operator should fix although the instance works. It may be slow.
 type warningSource func(ctx context.Context, r *run, ask asker) []engine.Warning
 
-// sentence adapts a source that returns one sentence, or "".
+// sentence adapts a source that returns one sentence, or "". Such a source hides its errors, so a query that fails is
+// reported here.
 func sentence(code string, severity engine.Severity, source func(context.Context, *run, asker) string) warningSource {
 	return func(ctx context.Context, r *run, ask asker) []engine.Warning {
-		if text := source(ctx, r, ask); text != "" {
+		var failed error
+		text := source(ctx, r, func(ctx context.Context, sql string, args ...string) ([]values, error) {
+			rows, err := ask(ctx, sql, args...)
+			failed = err
+			return rows, err
+		})
+		switch {
+		case text != "":
 			return []engine.Warning{{Code: code, Severity: severity, Text: text}}
+		case failed == nil, errors.Is(failed, errNotReady), errors.Is(failed, errRefused), r.Asked.Load():
+			return nil
 		}
-		return nil
+		return []engine.Warning{{
+			Code: "check_failed", Severity: engine.SeverityWarning, Remedy: "see the server log; the check is repeated",
+			Text: "could not check for " + code + ": " + engine.OneLine(failed.Error()),
+		}}
 	}
 }
 
 // warningSources are asked one after the other.
 func (e *Engine) warningSources() []warningSource {
 	return append([]warningSource{
-		sentence("duplicate_receiver", engine.SeverityWarning, e.strangerWarning),
-		sentence("read_only_default", engine.SeverityWarning, e.readOnlyWarning),
-		sentence("replay_paused", engine.SeverityWarning, e.pauseWarning),
-		sentence("disk_filling", engine.SeverityWarning, e.diskWarning),
-		sentence("connections_exhausted", engine.SeverityWarning, e.crowdWarning),
+		e.diskWarnings,
+		e.environmentWarnings,
+		e.checkedSource("who else has the mirror's name", e.strangerWarnings),
+		e.checkedSource("whether replay is paused", e.pauseWarnings),
+		e.checkedSource("the number of connections", crowdWarnings),
+		e.checkedSource("the configuration", e.configurationWarnings),
 	}, e.hostWarningSources()...)
 }
 
@@ -51,7 +67,16 @@ type kept struct {
 	run     string
 	list    []engine.Warning
 	asked   time.Time
-	running bool // a round is under way
+	began   time.Time // of the round that is under way
+	running bool
+	expired bool // the next round is due at once
+}
+
+// expire makes the next round due, also if one is under way that has already asked.
+func (k *kept) expire() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.expired = true
 }
 
 // warnings is what an operator should mend about run r. It never waits: it returns
@@ -63,8 +88,16 @@ func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 	if k.run != r.ID {
 		k.run, k.list, k.asked = r.ID, nil, time.Time{}
 	}
-	if !k.running && now().Sub(k.asked) >= warningsEvery && e.background(func() { e.askWarnings(ctx, r) }) {
-		k.running = true
+	due := k.expired || since(k.asked) >= warningsEvery
+	if !k.running && due && e.background(func() { e.askWarnings(ctx, r) }) {
+		k.running, k.expired, k.began = true, false, now()
+	}
+	if k.running && since(k.began) > warningsPatience+time.Second { // Only a hanging disk outlasts the round's deadline.
+		return append(slices.Clone(k.list), engine.Warning{
+			Code: "check_failed", Severity: engine.SeverityWarning, NotReady: true,
+			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsPatience),
+			Remedy: "check whether the database or its disks hang",
+		})
 	}
 	return slices.Clone(k.list)
 }

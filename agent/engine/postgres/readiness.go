@@ -1,0 +1,151 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+)
+
+// attempt is what the steps of one promotion, release or handover share, or the checks of one dry run.
+type attempt struct {
+	run *run
+
+	// Of a real attempt.
+	peer     engine.Peer
+	receiver string
+	wasCopy  bool
+	probe    *opening // nil if the release cannot be verified
+	handover handover
+	// stopClearing ends the termination of sessions that hold up replay.
+	stopClearing func()
+
+	// Of a dry run.
+	ask   asker
+	files configRows
+}
+
+type plan = emergency.Plan[*attempt]
+
+// checkTimeout ends a dry run that hangs. Its result has counted as stale long before.
+const checkTimeout = 10 * time.Second
+
+// readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
+// steps that are failing. It never waits.
+func (e *Engine) readinessWarnings(ctx context.Context, r *run, role engine.Role) []engine.Warning {
+	found := e.monitor.Warnings(ctx, fmt.Sprint(r.ID, role), e.background, func(ctx context.Context) []engine.Warning {
+		ctx, cancel := e.whileRuns(ctx, r, checkTimeout)
+		defer cancel()
+		found := e.dryRun(ctx, r, role)
+		if r.Asked.Load() {
+			return []engine.Warning{{
+				Code: "server_stopping", Severity: engine.SeverityNotice, NotReady: true, Text: "the agent is stopping the server",
+			}}
+		}
+		return found
+	})
+	return slices.Concat(found, e.promotePlan.DeferredWarnings(), e.releasePlan.DeferredWarnings())
+}
+
+func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.Warning {
+	a := &attempt{run: r, ask: func(ctx context.Context, sql string, args ...string) ([]values, error) {
+		return e.checking.query(ctx, r, sql, args...)
+	}}
+	var err error
+	if a.files, err = readConfigRows(ctx, a.ask); err != nil {
+		return []engine.Warning{{
+			Code: "checks_failed", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: role == engine.RoleMirror,
+			Text: "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
+		}}
+	}
+	e.noteConfigRows(ctx, r, a.files)
+	found := readOnlyWarnings(a.files)
+	if role == engine.RoleMirror {
+		return append(found, e.promotePlan.Check(ctx, a)...)
+	}
+	if !r.governed() {
+		return append(found, engine.Warning{
+			Code: "server_not_managed", Severity: engine.SeverityNotice, NotReady: true,
+			Text: "the agent has not yet adopted or restarted this primary",
+		})
+	}
+	if err := e.checkStorage(ctx, a); err != nil {
+		// It must not block a switchover, which may be the way off this disk.
+		found = append(found, engine.Warning{
+			Code: "primary_storage", Severity: engine.SeverityCritical, NotReady: true,
+			Text: "the primary may be unable to store new data: " + err.Error(), Remedy: storageRemedy,
+		})
+	}
+	return slices.Concat(found, e.releasePlan.Check(ctx, a), e.handoverPlan.Check(ctx, a))
+}
+
+// checkFunctions fails unless the agent's role may call all of the given functions.
+func (e *Engine) checkFunctions(signatures string) emergency.Func[*attempt] {
+	return func(ctx context.Context, a *attempt) error {
+		rows, err := a.ask(ctx, `select f from unnest(string_to_array($1, ' ')) f
+			where not has_function_privilege(f, 'execute')`, signatures)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		return emergency.WithRemedy(errors.New("the agent may not call "+rows[0].text(0)),
+			"make the role "+e.cfg.Superuser+" a superuser")
+	}
+}
+
+// deferredWork is the goroutine that runs a plan's deferred steps.
+type deferredWork struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// startDeferred runs the plan's deferred steps in the background until they have succeeded or the server ends. They
+// replace those of the plan's previous run.
+func (e *Engine) startDeferred(ctx context.Context, p *plan, a *attempt) {
+	ctx, cancel := e.whileRuns(ctx, a.run, 0)
+	work := deferredWork{cancel: cancel, done: make(chan struct{})}
+	e.mu.Lock()
+	previous, replaces := e.deferred[p]
+	e.deferred[p] = work
+	e.mu.Unlock()
+	finish := func() { cancel(); close(work.done) }
+	started := e.background(func() {
+		defer finish()
+		if replaces {
+			previous.cancel()
+			<-previous.done
+		}
+		p.RunDeferred(ctx, a)
+	})
+	if !started {
+		finish()
+	}
+}
+
+// cancelDeferred cancels all deferred steps and returns channels that are closed when they have ended.
+func (e *Engine) cancelDeferred() (done []chan struct{}) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, work := range e.deferred {
+		work.cancel()
+		done = append(done, work.done)
+	}
+	return done
+}
+
+// stopDeferred is for a caller that removes what deferred steps would create again.
+func (e *Engine) stopDeferred(ctx context.Context) error {
+	for _, done := range e.cancelDeferred() {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return fmt.Errorf("wait for background work to end: %w", context.Cause(ctx))
+		}
+	}
+	return nil
+}

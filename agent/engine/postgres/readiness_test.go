@@ -1,0 +1,213 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/test/ports"
+)
+
+// configure appends to postgresql.conf, reloads the server, and returns what removes the lines again.
+func (h *host) configure(lines string) (undo func()) {
+	h.t.Helper()
+	check(h.t, appendText(h.adminFile(), lines))
+	h.postmaster(unix.SIGHUP)
+	return func() {
+		text, err := os.ReadFile(h.adminFile())
+		check(h.t, err)
+		check(h.t, os.WriteFile(h.adminFile(), []byte(strings.Replace(string(text), lines, "", 1)), 0o600))
+		h.postmaster(unix.SIGHUP)
+	}
+}
+
+// failOver does what the agent does when the primary is lost.
+func (h *host) failOver(lost *host) {
+	h.t.Helper()
+	lost.crash()
+	peer := lost.peer()
+	peer.Alone = true
+	check(h.t, h.Promote(within(h.t, ample), peer))
+	check(h.t, h.ReleaseCommits(within(h.t, ample)))
+}
+
+// TestDryRunNamesCause: what would make a path fail is reported beforehand, and forbids no attempt.
+func TestDryRunNamesCause(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t)
+	a.ready()
+	b.ready()
+
+	// Each host has one fault at a time, so that both are checked in the same round.
+	for _, dirs := range [][2]string{{"pg_xact", "pg_wal"}, {"pg_logical", "base/1"}} {
+		check(t, os.Chmod(a.path(dirs[0]), 0o500))
+		check(t, os.Chmod(b.path(dirs[1]), 0o500))
+		a.see()
+		b.notReady("promote_end_recovery", dirs[1])
+		a.notReady("primary_storage", dirs[0])
+		if got := b.see(); !got.Promotable {
+			t.Errorf("a failed check forbids the attempt: %s", got.NotPromotable)
+		}
+		check(t, os.Chmod(a.path(dirs[0]), 0o700))
+		check(t, os.Chmod(b.path(dirs[1]), 0o700))
+	}
+
+	check(t, appendText(a.path(autoConf), "no such = = syntax\n"))
+	undo := b.configure("default_transaction_read_only = on\n")
+	b.see()
+	a.notReady("release_reload_settings", autoConf)
+	b.notReady("read_only_default", "postgresql.conf")
+	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
+	undo()
+
+	check(t, appendText(a.path("pg_hba.conf"), "hots all all all trust\n"))
+	if w := a.warnedOf("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || w.NotReady {
+		t.Errorf("a primary that could not start again: %+v", w)
+	}
+	b.ready()
+}
+
+// TestNothingOptionalStopsPromotion: a typo, a lowered synchronous_commit and a lack of slots only raise warnings.
+func TestNothingOptionalStopsPromotion(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_replication_slots": "1"} })
+	b.must("select pg_create_physical_replication_slot('other')")
+	b.configure("synchronous_commit = remote_write\nstatement_timeout = '1h'\napp.tenant = 'it''s'\n")
+	b.until("has checked the new settings", func(engine.State) bool {
+		r, _ := b.server()
+		return strings.Contains(b.validSettings(r), "app.tenant")
+	})
+	correct := b.configure("log_min_duration_statment = 500\n")
+	check(t, b.Engine.Close()) // The last valid settings must outlive the agent.
+	b.open()
+	b.warnedOf("config_invalid", "statment")
+	b.ready()
+
+	b.failOver(a)
+	c := b.client()
+	c.must("insert into t values (1)")
+	if got := c.one("select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
+		t.Errorf("settings after the release: %s", got)
+	}
+	b.warnedOf("promote_create_slot", "slots are in use")
+
+	c.must("select pg_drop_replication_slot('other')")
+	correct()
+	b.configure("work_mem = '7MB'\n")
+	b.until("reads postgresql.conf again, and has its slot", func(s engine.State) bool {
+		return c.one("show work_mem") == "7MB" && !strings.Contains(warningText(s), "create_slot")
+	})
+	if got := c.one("select slot_name like 'witness%' from pg_replication_slots"); got != "t" {
+		t.Error("the slot was not created")
+	}
+}
+
+// TestSessionsInheritNothing: both hosts are observed, and change roles, under settings that break ordinary queries.
+func TestSessionsInheritNothing(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.must(`create role nobody; create schema trap;
+		create function trap.pg_is_in_recovery() returns bool language sql as 'select false';
+		alter database postgres set default_transaction_isolation = serializable;
+		alter database postgres set search_path = trap, pg_catalog;
+		alter database postgres set exit_on_error = on;
+		alter role postgres set role = nobody;
+		alter role postgres set default_transaction_read_only = on;
+		alter role postgres set statement_timeout = 1;
+		alter role postgres set idle_session_timeout = 1;
+		alter role postgres set array_nulls = off;
+		alter role postgres set session_preload_libraries = missing`)
+	_, err := a.HandOver(within(t, ample), b.peer())
+	check(t, err)
+	for _, h := range []*host{a, b} {
+		check(t, h.Engine.Close())
+		h.open()
+	}
+	if got := b.ready(); got.Role != engine.RoleMirror {
+		t.Errorf("%+v", got)
+	}
+	b.serve(a)
+	check(t, b.ReleaseCommits(within(t, ample)))
+	b.ready()
+}
+
+// TestServesNobody: a server on which no session can start counts as hung, unless a setting is the cause.
+func TestServesNobody(t *testing.T) {
+	thorough(t)
+	a, _ := alone(t)
+	a.ready()
+	undo := a.configure("session_preload_libraries = 'missing'\n")
+	a.notReady("login_failed", "session_preload_libraries")
+	a.health.mu.Lock()
+	if errors.Is(a.health.loginErr, engine.ErrHung) {
+		t.Errorf("a restart would not help: %v", a.health.loginErr)
+	}
+	a.health.mu.Unlock()
+	undo()
+
+	// The statistics of many tables do not fit into the main segment.
+	a.must(`do $$ begin for i in 1..1500 loop execute format('create table part_%s ()', i); end loop; end $$`)
+	segments, err := filepath.Glob(a.path("pg_dynshmem/mmap.*"))
+	check(t, err)
+	for _, name := range segments {
+		check(t, os.Remove(name))
+	}
+	a.until("stalled", func(s engine.State) bool {
+		return s.Stalled > 0 && s.Refused == "" && strings.Contains(warningText(s), "shared memory")
+	})
+	check(t, a.Engine.Close())
+	a.open()
+	if _, err := a.Observe(within(t, ample)); !errors.Is(err, engine.ErrHung) {
+		t.Errorf("without a kept connection: %v", err)
+	}
+}
+
+func TestProbePartner(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.ProbePartner(within(t, ample), b.peer()))
+	check(t, b.ProbePartner(within(t, ample), a.peer()))
+
+	closed := b.peer()
+	closed.Address = ports.For(t)
+	if err := a.ProbePartner(within(t, ample), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+		t.Errorf("a closed port: %v", err)
+	}
+	a.must("alter role witness_replication nologin")
+	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) {
+		t.Errorf("a role that may not log in: %v", err)
+	}
+}
+
+// TestLeftAlone: the engine keeps no connection to an instance in no pair, and does not touch pg_upgrade's server.
+func TestLeftAlone(t *testing.T) {
+	t.Parallel()
+	a, b := alone(t)
+	a.ready()
+	a.SetPaired(false)
+	a.until("has no connection", func(s engine.State) bool {
+		return s.Role == engine.RolePrimary &&
+			a.one("select count(*) from pg_stat_activity where application_name like 'witness%'") == "0"
+	})
+	a.SetPaired(true)
+	a.ready()
+
+	check(t, a.Stop(within(t, ample)))
+	a.byHand("-w", "-o", "-b "+a.handOptions()+" -c listen_addresses=''", "start")
+	defer a.byHand("-w", "-m", "immediate", "stop") // It fails if the engine has ended the server.
+	if got := a.see(); got.Running || got.Promotable {
+		t.Errorf("pg_upgrade's server is taken for the instance: %+v", got)
+	}
+	check(t, a.Fence(within(t, ample)))
+	check(t, a.Stop(within(t, ample)))
+	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, errUpgrade) {
+		t.Errorf("promotion during pg_upgrade: %v", err)
+	}
+}

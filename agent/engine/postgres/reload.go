@@ -1,0 +1,334 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+)
+
+// The agent holds and releases commits by rewriting a file and reloading the server. Two things that have nothing to
+// do with the pair must not prevent that:
+//
+//   - A full disk: the file has a preallocated spare.
+//   - An error in postgresql.conf, for which PostgreSQL rejects the whole reload: the run file is then "frozen", which
+//     means that it holds the last valid settings instead of including postgresql.conf, until that file is valid again.
+//     An adopted server reads postgresql.conf directly, so there the check fails instead.
+
+const (
+	// spareSize is room for a frozen run file with a long configuration.
+	spareSize = 64 << 10
+	// reloadTimeout bounds the wait for a server to take new settings.
+	reloadTimeout = 5 * time.Second
+	// diagnoseDelay is how long a reload may take before the configuration is searched for errors.
+	diagnoseDelay = 20 * time.Millisecond
+
+	frozenBegin = "# The configuration has errors. These are its last valid settings:\n"
+	frozenEnd   = "# End of the last valid settings.\n"
+)
+
+var (
+	errNotTaken   = errors.New("the server has not taken the setting")
+	errUnloadable = errors.New("the server cannot reload its configuration")
+)
+
+// knownSettings is what the readiness checks have seen of the configuration files.
+type knownSettings struct {
+	mu    sync.Mutex
+	seen  string // the administrator's settings, valid or not
+	valid string // the last valid ones, after the run's note; "" until they are known
+	state string // every line, to notice changes
+
+	runFile sync.Mutex // held while the run file is rewritten
+}
+
+// writeRunFile sets what the server reads at its start or at the next reload. It need not be durable: no other start
+// reads it.
+func (e *Engine) writeRunFile(s runSettings) error {
+	if s.upstream != "" {
+		e.unsettled = unsettled{} // From here on its log is the upstream's.
+	}
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if err := e.assureSlotBound(files); err != nil {
+		e.log.Warn("max_slot_wal_keep_size is not adapted to the free space", slog.Any("error", err))
+	}
+	e.known.runFile.Lock()
+	defer e.known.runFile.Unlock()
+	return files.Write(runFile, []byte(runText(e.adminFile(), e.cfg.Settings, s)), 0o600, false)
+}
+
+// apply changes the settings of a running server and returns when the server has taken them. An adopted run is a
+// primary, and has no upstream.
+func (e *Engine) apply(ctx context.Context, r *run, s runSettings) error {
+	wanted := s.pairs()
+	var err error
+	if r.adopted.Load() {
+		wanted = wanted[:1]
+		if err = e.keepSettings(ctx, r); err == nil {
+			err = e.writeAdopted(r, s.commits)
+		}
+	} else {
+		err = e.writeRunFile(s)
+	}
+	if err == nil {
+		err = r.Send(unix.SIGHUP)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, errNotTaken)
+	defer cancel()
+	for began, diagnosed := now(), false; ; {
+		other, err := e.notTaken(ctx, r, wanted)
+		if err != nil || other == "" {
+			return err
+		}
+		if !diagnosed && since(began) >= diagnoseDelay {
+			diagnosed = true
+			if err := e.repairReload(ctx, r); err != nil {
+				return err
+			}
+		}
+		if err := pause(ctx); err != nil {
+			return fmt.Errorf("set %s in %s: %w; its log says whether the configuration has errors; if it "+
+				"is also set in postgresql.auto.conf, which wins, run ALTER SYSTEM RESET %s",
+				other, e.path(r.settingsFile()), err, other)
+		}
+	}
+}
+
+// settingsFile is the file in the data directory through which the agent governs this run.
+func (r *run) settingsFile() string {
+	if r.adopted.Load() {
+		return adoptedFile
+	}
+	return runFile
+}
+
+// notTaken returns the name of a wanted setting that is not in force, or "".
+func (e *Engine) notTaken(ctx context.Context, r *run, wanted []setting) (string, error) {
+	rows, err := e.acting.query(ctx, r, `select current_setting('synchronous_standby_names'),
+		current_setting('primary_conninfo'), current_setting('primary_slot_name')`)
+	if err != nil {
+		return "", err
+	}
+	for i, want := range wanted {
+		if rows[0].text(i) != want.value {
+			return want.name, nil
+		}
+	}
+	return "", nil
+}
+
+// repairReload removes what keeps a reload from taking effect, if it can, and reloads again.
+func (e *Engine) repairReload(ctx context.Context, r *run) error {
+	files, err := readConfigRows(ctx, e.askActing(r))
+	switch {
+	case err != nil:
+		return err
+	case !files.loadable():
+		if err = e.checkFreeze(r, files); err == nil {
+			err = e.freeze(ctx, r)
+		}
+	case r.adopted.Load() && files.last("synchronous_standby_names").file != r.adoptedPath():
+		err = e.assureGate() // It moves the agent's include line behind what was appended since.
+	default:
+		return nil // The server is only slow.
+	}
+	if err != nil {
+		return err
+	}
+	return r.Send(unix.SIGHUP)
+}
+
+// checkReload is the dry run of apply.
+func (e *Engine) checkReload(_ context.Context, a *attempt) error {
+	r := a.run
+	if err := e.checkAutoConf(); err != nil || !r.governed() {
+		return err // A server that is not governed is restarted first, with new files.
+	}
+	size := len(runText(e.adminFile(), e.cfg.Settings, runSettings{commits: heldForNobody}))
+	switch last := a.files.last("synchronous_standby_names"); {
+	case !a.files.loadable():
+		if err := e.checkFreeze(r, a.files); err != nil {
+			return emergency.WithRemedy(err, "correct the file")
+		}
+		size += len(frozenBegin + e.validSettings(r) + frozenEnd)
+	case last.file != e.path(runFile) && last.file != r.adoptedPath():
+		return emergency.WithRemedy(fmt.Errorf("synchronous_standby_names in %s overrides the agent's", last.file),
+			"remove it there, and keep the agent's include the last line of "+e.adminFile())
+	}
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	return emergency.WithRemedy(files.CheckWrite(r.settingsFile(), size), storageRemedy)
+}
+
+// checkAutoConf fails if ALTER SYSTEM has taken the decision about commits away from the agent.
+func (e *Engine) checkAutoConf() error {
+	if value, set := said(e.path(autoConf))["synchronous_standby_names"]; set {
+		return fmt.Errorf("%w: %s sets synchronous_standby_names = '%s', which overrides the agent's; run ALTER SYSTEM "+
+			"RESET synchronous_standby_names and reload the server", errGateOpen, autoConf, value)
+	}
+	return nil
+}
+
+// checkFreeze fails unless freezing the run file would make a configuration with errors loadable.
+func (e *Engine) checkFreeze(r *run, files configRows) error {
+	// The server always reads the run file, whose errors have no source, and postgresql.auto.conf.
+	wrong := files.firstError(func(s configRow) bool { return s.file == "" || filepath.Base(s.file) == autoConf })
+	if wrong == "" && (!r.managed || e.validSettings(r) == "") {
+		wrong = files.firstError(func(configRow) bool { return true })
+	}
+	if wrong != "" {
+		return fmt.Errorf("%w: %s", errUnloadable, wrong)
+	}
+	return nil
+}
+
+// freeze replaces the run file's include of postgresql.conf with the last valid settings.
+func (e *Engine) freeze(ctx context.Context, r *run) error {
+	valid := e.validSettings(r)
+	if valid == "" {
+		return fmt.Errorf("%w: its last valid settings are unknown", errUnloadable)
+	}
+	e.log.WarnContext(ctx, "the configuration has errors; the server is reloaded with its last valid settings",
+		slog.String("config", e.adminFile()))
+	return e.editRunFile(func(text string) string {
+		return strings.Replace(text, includeAdmin(e.adminFile()), frozenBegin+valid+frozenEnd, 1)
+	})
+}
+
+// thaw undoes freeze, and does nothing if the run file is not frozen.
+func (e *Engine) thaw(r *run) error {
+	thawed := false
+	err := e.editRunFile(func(text string) string {
+		before, rest, _ := strings.Cut(text, frozenBegin)
+		_, after, found := strings.Cut(rest, frozenEnd)
+		if thawed = found; !found {
+			return text
+		}
+		return before + includeAdmin(e.adminFile()) + after
+	})
+	if err != nil || !thawed {
+		return err
+	}
+	return r.Send(unix.SIGHUP)
+}
+
+func (e *Engine) editRunFile(edit func(string) string) error {
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	e.known.runFile.Lock()
+	defer e.known.runFile.Unlock()
+	text, err := files.Root.ReadFile(runFile)
+	if err != nil {
+		return fmt.Errorf("read the server's settings: %w", err)
+	}
+	if changed := edit(string(text)); changed != string(text) {
+		return files.Write(runFile, []byte(changed), 0o600, false)
+	}
+	return nil
+}
+
+// noteConfigRows remembers valid settings for freeze, and starts a round of warnings if the configuration has changed.
+func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
+	own := lines(files.administrators(e.cfg.DataDir))
+	valid, state := r.runNote()+own, fmt.Sprint(files)
+	// A frozen run file includes none of the administrator's lines.
+	usable := r.managed && own != "" && files.loadable()
+	k := &e.known
+	k.mu.Lock()
+	changed, save := k.state != "" && k.state != state, usable && k.valid != valid
+	k.seen, k.state = own, state
+	if save {
+		k.valid = valid
+	}
+	k.mu.Unlock()
+	if changed {
+		e.warned.expire()
+	}
+	if name := e.stateFile(".settings"); save && name != "" {
+		err := os.WriteFile(name+".draft", []byte(valid), 0o600)
+		if err == nil {
+			err = os.Rename(name+".draft", name)
+		}
+		if err != nil {
+			e.log.WarnContext(ctx, "the last valid settings are not saved for the agent's next start", slog.Any("error", err))
+		}
+	}
+}
+
+// validSettings returns the last valid settings of run r as lines of a configuration file, or "" if they are unknown.
+func (e *Engine) validSettings(r *run) string {
+	e.known.mu.Lock()
+	text := e.known.valid
+	e.known.mu.Unlock()
+	if text == "" {
+		saved, _ := os.ReadFile(e.stateFile(".settings")) // By an earlier agent.
+		text = string(saved)
+	}
+	if !strings.HasPrefix(text, r.runNote()) {
+		return ""
+	}
+	return text
+}
+
+// reserveSpare allocates the spare of the file that apply rewrites.
+func (e *Engine) reserveSpare(r *run) error {
+	e.gating.RLock() // LetGo removes the spares with the gate.
+	defer e.gating.RUnlock()
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if !r.governed() || !files.Has(restFile) {
+		return nil
+	}
+	return files.Reserve(r.settingsFile(), spareSize)
+}
+
+// configurationWarnings keeps the spare and a frozen run file up to date, and reports a mirror that could not start
+// again. On a primary the check of the handover reports that.
+func (e *Engine) configurationWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+	if err := e.reserveSpare(r); err != nil {
+		e.log.DebugContext(ctx, "no spare for a full disk", slog.Any("error", err)) // checkReload reports the consequence.
+	}
+	_, invalid := e.plainCommits(ctx)
+	switch {
+	case invalid == nil && r.managed:
+		return nil, e.thaw(r)
+	case !errors.Is(invalid, errCannotStart):
+		return nil, invalid
+	}
+	rows, err := ask(ctx, "select pg_is_in_recovery()")
+	if err != nil || !rows[0].true(0) {
+		return nil, err
+	}
+	return []engine.Warning{{
+		Code: "config_invalid", Severity: engine.SeverityWarning, Text: invalid.Error(), Remedy: "correct the configuration",
+	}}, nil
+}

@@ -228,8 +228,13 @@ func (f *following) prepareCopy(dir, step string) error {
 	if err := files.Mkdir(agentDir); err != nil {
 		return err
 	}
-	if err := files.Remove(runFile); err != nil {
+	if err := errors.Join(files.Remove(runFile), files.Remove(newMirrorFile)); err != nil {
 		return err
+	}
+	if step == "clone" && len(f.own) == 0 {
+		if err := files.Write(newMirrorFile, nil, 0o600, true); err != nil {
+			return err
+		}
 	}
 	if err := files.Write(incompleteFile, []byte(step+" of "+f.peer.Host+"\n"), 0o600, true); err != nil {
 		return err

@@ -24,7 +24,12 @@ type description struct {
 	Database  string   `json:"database"`  // to which a rewind connects
 	Place     place    `json:"place"`
 
-	Rules      []loginRule             `json:"rules"` // of pg_hba.conf, as it says now
+	Rules []loginRule `json:"rules"` // of pg_hba.conf, as it says now
+	// LoadedRules are the rules in force, if they are known and the file now says something else.
+	LoadedRules []loginRule `json:"loaded_rules,omitempty"`
+	// MD5Passwords is true if some role's password is stored as an md5 hash.
+	MD5Passwords bool `json:"md5_passwords,omitempty"`
+
 	Maps       []userMap               `json:"maps"`
 	Settings   map[string]settingValue `json:"settings"`
 	Installed  []string                `json:"installed"` // libraries
@@ -65,15 +70,39 @@ type collation struct {
 type trouble struct {
 	Name string `json:"name"`
 	What string `json:"what"`
-	Do   string `json:"do"`
+	// Do is the remedy and the command in one, for agents of earlier releases. These send nothing else.
+	Do      string `json:"do"`
+	Code    string `json:"code,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
+	Command string `json:"command,omitempty"`
 }
 
-// difference is something of which clients would feel that another host serves them.
+const (
+	codeLockedOut          = "clients_locked_out"
+	codeCertificateExpired = "certificate_expired"
+)
+
+// difference is something that clients would notice if the other host served them.
 type difference struct {
-	name  string // in a few words, for lists
-	what  string
-	do    string // the command that mends it
-	minor bool   // clients are served all the same: for the doctor alone
+	name    string // in a few words, for lists
+	code    string
+	what    string
+	remedy  string // in words
+	command string
+	host    string // where command must run; "" for anywhere
+	minor   bool   // clients are served all the same: for the doctor alone
+}
+
+// advice is the remedy and the command in one, for a reader on the given host.
+func (d difference) advice(reader string) string {
+	command := d.command
+	if command != "" && d.host != "" && d.host != reader {
+		command = "on " + d.host + ": " + command
+	}
+	if d.remedy != "" && command != "" {
+		return d.remedy + ": " + command
+	}
+	return d.remedy + command
 }
 
 // compare says how clients would be served otherwise by the host that follows than by the one that serves. Whatever
@@ -82,12 +111,16 @@ type difference struct {
 func compare(serves, follows description) []difference {
 	var all []difference
 	add := func(d ...difference) { all = append(all, d...) }
-	for _, d := range []description{follows, serves} {
-		for _, own := range d.alone() {
-			own.do = on(d, follows, own.do)
-			add(own)
+	for _, d := range follows.alone() {
+		// Clients that verify certificates are used to a valid one.
+		if d.code == codeCertificateExpired && !slices.ContainsFunc(serves.Troubles, func(t trouble) bool {
+			return t.Name == d.name
+		}) {
+			d.code = codeLockedOut
 		}
+		add(d)
 	}
+	add(serves.alone()...)
 	add(compareRules(serves, follows)...)
 	add(comparePartnerRule(serves, follows)...)
 	add(compareMaps(serves, follows)...)
@@ -98,27 +131,24 @@ func compare(serves, follows description) []difference {
 	return all
 }
 
-// alone is what is to be mended at one host whatever the partner has.
+// alone is what should be fixed at one host whatever the partner has.
 func (d description) alone() []difference {
 	var all []difference
 	for _, t := range d.Troubles {
-		all = append(all, difference{name: t.Name, what: "on " + d.Host + " " + t.What, do: t.Do})
+		if t.Code == "" {
+			t.Code, t.Remedy = "hosts_differ", "on "+d.Host+": "+t.Do
+		}
+		all = append(all, difference{
+			name: t.Name, code: t.Code, what: "on " + d.Host + " " + t.What, remedy: t.Remedy, command: t.Command, host: d.Host,
+		})
 	}
 	if names := d.waitForRestart(); len(names) > 0 {
 		all = append(all, difference{
-			name: "restart pending", do: d.restart(),
+			name: "restart pending", code: "restart_pending", command: d.restart(),
 			what: fmt.Sprintf("%s waits for a restart of its server to take up %s", d.Host, few(names)),
 		})
 	}
 	return all
-}
-
-// on names the host where a command is typed, if that is not the one that follows.
-func on(d, follows description, do string) string {
-	if d.Host == follows.Host || do == "" {
-		return do
-	}
-	return "on " + d.Host + ": " + do
 }
 
 // compareLibraries: a library that is missing is found out by the first client that needs it.
@@ -131,12 +161,16 @@ func compareLibraries(serves, follows description) []difference {
 		if slices.Contains(follows.Installed, need.File) {
 			continue
 		}
-		do := "install on " + follows.Host + " what brings " + need.File + " on " + serves.Host
-		if need.Package != "" {
-			do = "apt-get install -y " + shellWord(need.Package)
+		d := difference{
+			name: "library " + need.File, code: "library_missing", host: follows.Host,
+			what: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
 		}
-		all = append(all, difference{name: "library " + need.File, do: do,
-			what: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of)})
+		if need.Package != "" {
+			d.command = "apt-get install -y " + shellWord(need.Package)
+		} else {
+			d.remedy = "install on " + follows.Host + " what brings " + need.File + " on " + serves.Host
+		}
+		all = append(all, d)
 	}
 	return all
 }
@@ -162,7 +196,7 @@ func compareCollations(serves, follows description) []difference {
 			do = follows.Place.makeLocale(locale) + " && " + do
 		}
 		all = append(all, difference{
-			name: "locale " + locale, do: do,
+			name: "locale " + locale, code: codeLockedOut, command: do, host: follows.Host,
 			what: fmt.Sprintf("%s does not have the locale %s, without which nobody can connect to %s", follows.Host, locale,
 				few(locales[locale])),
 		})
@@ -170,7 +204,8 @@ func compareCollations(serves, follows description) []difference {
 	order := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
 	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
 		all = append(all, difference{
-			name: "collation " + key[0], do: "give both hosts the same release of the operating system, with its updates",
+			name: "collation " + key[0], code: "collation_differs",
+			remedy: "give both hosts the same release of the operating system, with its updates",
 			what: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
 				"failover", serves.Host, key[0], key[1], follows.Host, key[2], few(versions[key])),
 		})
@@ -189,12 +224,16 @@ func compareVersions(serves, follows description) []difference {
 	if a < b {
 		older = serves
 	}
-	do := "install the newer one on " + older.Host
-	if older.Place.Cluster != "" {
-		do = on(older, follows, "apt-get update && apt-get install -y postgresql-"+older.Place.Version)
+	d := difference{
+		name: "version", minor: true, host: older.Host,
+		what: fmt.Sprintf("%s runs PostgreSQL %s, %s runs %s", serves.Host, serves.Version, follows.Host, follows.Version),
 	}
-	return []difference{{name: "version", do: do, minor: true,
-		what: fmt.Sprintf("%s runs PostgreSQL %s, %s runs %s", serves.Host, serves.Version, follows.Host, follows.Version)}}
+	if older.Place.Cluster != "" {
+		d.command = "apt-get update && apt-get install -y postgresql-" + shellWord(older.Place.Version)
+	} else {
+		d.remedy = "install the newer one on " + older.Host
+	}
+	return []difference{d}
 }
 
 func versionOf(text string) (major, minor int) {

@@ -76,17 +76,22 @@ func (e *Engine) databaseLibraries(ctx context.Context, r *run, ask asker) []lib
 	return all
 }
 
-func (e *Engine) librariesOf(ctx context.Context, r *run, database string) ([]library, error) {
+// queryIn runs one short query in another database, over a connection of its own.
+func (e *Engine) queryIn(ctx context.Context, r *run, database, sql string) ([]values, error) {
 	beside := &Engine{cfg: e.cfg, user: e.user, log: e.log}
 	beside.cfg.Database = database
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	conn, err := beside.dialLocal(ctx, r, agentName, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer closeConn(ctx, conn)
-	rows, err := query(ctx, conn, `select p.probin, coalesce(min(x.extname), '') from pg_proc p
+	return query(ctx, conn, sql)
+}
+
+func (e *Engine) librariesOf(ctx context.Context, r *run, database string) ([]library, error) {
+	rows, err := e.queryIn(ctx, r, database, `select p.probin, coalesce(min(x.extname), '') from pg_proc p
 		left join pg_depend d on d.classid = 'pg_proc'::regclass and d.objid = p.oid and d.deptype = 'e'
 		left join pg_extension x on x.oid = d.refobjid
 		where p.probin is not null group by p.probin order by p.probin`)

@@ -7,30 +7,35 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// debianPair is a primary and its mirror with their configuration in /etc, as pg_createcluster makes them.
-func debianPair(t *testing.T) (a, b *debian) {
+// debianPair is a primary and its mirror with their configuration in /etc, as pg_createcluster makes them. prepare runs
+// before the mirror is cloned.
+func debianPair(t *testing.T, prepare ...func(a, b *debian)) (a, b *debian) {
 	t.Helper()
 	base := newBase(t)
 	a, b = newDebian(t, base, "a", ""), newDebian(t, base, "b", "")
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
 	a.must("create role witness_replication login replication password 'secret'")
+	for _, f := range prepare {
+		f(a, b)
+	}
 	a.serve(b.host)
 	b.follows(a.host)
 	return a, b
 }
 
-// differences are what the mirror's warning has of them, after both hosts have looked and told each other.
-func (h *host) differences(partner *host) ([]string, error) {
+// differences are the mirror's warnings about them, after both hosts have looked and told each other.
+func (h *host) differences(partner *host) ([]engine.Warning, error) {
 	for _, of := range []*host{partner, h} {
 		if _, err := of.Observe(within(h.t, ample)); err != nil {
 			return nil, err
@@ -42,83 +47,102 @@ func (h *host) differences(partner *host) ([]string, error) {
 	h.Compare(engine.Partner{Pair: "sales", Self: h.name, Host: partner.name, Description: partner.Description()})
 	partner.Compare(engine.Partner{Pair: "sales", Self: partner.name, Host: h.name, Description: h.Description()})
 	state, err := h.Observe(within(h.t, ample))
-	_, text, found := strings.Cut("; "+warningText(state), "; differs from ")
-	if !found {
-		return nil, err
-	}
-	return strings.Split(text, "; differs from "), err
+	return slices.DeleteFunc(state.Warnings, func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
 }
 
-// TestHostsDiffer: two ordinary hosts do not differ. What is changed on one of them is named once, and the command
-// that is printed mends it, typed as it is.
+// TestHostsDiffer: a new mirror gets the primary's login rules, and then the hosts do not differ. What is changed on one
+// of them is named once, and the command that is printed fixes it, typed as it is.
 func TestHostsDiffer(t *testing.T) {
 	thorough(t)
-	a, b := debianPair(t)
-	await := func(what string, right func([]string) bool) (last []string) {
+	a, b := debianPair(t, func(a, _ *debian) {
+		a.must("create role shop login password 'shop'")
+		check(t, os.WriteFile(a.etc+"/shops", []byte("shop other\n"), 0o644))
+		check(t, appendText(a.etc+"/pg_ident.conf", "staff /^(.*)@example$ \\1\n"))
+		hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
+		check(t, err)
+		check(t, os.WriteFile(a.etc+"/pg_hba.conf", append([]byte("host postgres @shops \\\n 127.0.0.1/32 trust # why\n"+
+			"hostssl \"all\" all 9.0.0.0/8 cert map=staff\n"), hba...), 0o640))
+		a.ctl(t, "reload")
+	})
+	await := func(what string, right func([]engine.Warning) bool) (last []engine.Warning) {
 		eventually(t, what, func() error {
 			a.askWarningsSoon()
 			b.askWarningsSoon()
 			var err error
 			if last, err = b.differences(a.host); err == nil && !right(last) {
-				err = fmt.Errorf("differences: %q", last)
+				err = fmt.Errorf("differences: %+v", last)
 			}
 			return err
 		})
 		return last
 	}
-	none := func(all []string) bool { return len(all) == 0 }
-	await("nothing differs", none)
+	none := func(all []engine.Warning) bool { return len(all) == 0 }
+	await("the rules are copied", func(all []engine.Warning) bool { return none(all) && !exists(b.path(newMirrorFile)) })
+	conn, err := pgconn.Connect(within(t, ample), "postgres://shop@"+b.cfg.Listen+"/postgres")
+	check(t, err)
+	closeConn(t.Context(), conn)
+	for name, want := range map[string]string{
+		"pg_hba.conf": "\nhostssl \"all\" all 9.0.0.0/8 cert map=staff\n", "pg_ident.conf": `staff /^(.*)@example$ \1`,
+		"pg_hba.conf" + beforeCopySuffix: "witness_replication",
+	} {
+		if text, err := os.ReadFile(filepath.Join(b.etc, name)); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q: %v", name, want, err)
+		}
+	}
 	for _, way := range []struct {
 		name   string
 		change func()
 		want   string
+		codes  string
 	}{
 		{"a rule of the primary alone", func() {
 			check(t, appendText(a.etc+"/pg_hba.conf", "host app app 10.0.0.0/8 scram-sha-256\n"))
 			a.ctl(t, "reload")
-		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`},
+		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, codeLockedOut},
 		{"a rule of the mirror alone", func() {
 			check(t, appendText(b.etc+"/pg_hba.conf", "host all all 10.0.0.0/8 reject # why not\n"))
 			b.ctl(t, "reload")
-		}, `refuses by the rule "host all all 10.0.0.0/8 reject"`},
+		}, `refuses by the rule "host all all 10.0.0.0/8 reject"`, "hba_differs"},
 		{"a rule that was not loaded", func() {
 			for _, d := range []*debian{a, b} {
 				check(t, appendText(d.etc+"/pg_hba.conf", "host app app 11.0.0.0/8 scram-sha-256\n"))
 			}
 			a.ctl(t, "reload")
-		}, "on b pg_hba.conf was changed after the server had read it"},
+		}, "on b pg_hba.conf was changed after the server had read it", codeLockedOut + " config_not_reloaded"},
 		{"a file that was saved on Windows", func() {
 			name := b.etc + "/pg_hba.conf"
 			text, err := os.ReadFile(name)
 			check(t, err)
 			check(t, os.WriteFile(name, append([]byte("\ufeff"), strings.ReplaceAll(string(text), "\n", "\r\n")...), 0o640))
-		}, "it begins with a byte-order mark"},
+		}, "it begins with a byte-order mark", "config_invalid"},
 		{"a file in UTF-16", func() {
 			tool(t, "sh", "-c", `cd "$0" && iconv -f UTF-8 -t UTF-16 pg_ident.conf > x && cat x > pg_ident.conf && rm x`, b.etc)
-		}, "it was saved in UTF-16"},
+		}, "it was saved in UTF-16", "config_invalid"},
 		{"a map", func() {
 			check(t, appendText(a.etc+"/pg_ident.conf", "m \"o'neill\" app\n"))
 			a.ctl(t, "reload")
-		}, "pg_ident.conf of b lacks"},
+		}, "pg_ident.conf of b lacks", "ident_differs"},
 		{"a setting", func() {
 			tool(t, "pg_conftool", a.version, a.cluster, "set", "statement_timeout", "7s")
 			a.ctl(t, "reload")
-		}, "statement_timeout is 7000ms on a and 0 on b"},
+		}, "statement_timeout is 7000ms on a and 0 on b", "setting_differs"},
 		{"a setting in conf.d", func() {
 			check(t, os.WriteFile(b.etc+"/conf.d/site.conf", []byte("search_path = 'x, public'\n"), 0o644))
 			b.ctl(t, "reload")
-		}, "search_path is"},
+		}, "search_path is", "setting_differs"},
 	} {
 		way.change()
-		found := await(way.name, func(all []string) bool { return len(all) == 1 && strings.Contains(all[0], way.want) })
-		_, do, _ := strings.Cut(found[0], "(mend: ")
-		do = strings.TrimSuffix(do, ")")
-		t.Logf("%s", found[0])
-		out := exec.CommandContext(t.Context(), "sh", "-c", do)
-		out.Dir = "/"
-		if text, err := out.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", do, err, text)
+		found := await(way.name, func(all []engine.Warning) bool {
+			var codes []string
+			for _, w := range all {
+				codes = append(codes, w.Code)
+			}
+			return strings.Join(codes, " ") == way.codes && strings.Contains(engine.JoinWarnings(all), way.want)
+		})
+		if w := found[0]; w.CommandHost != b.name || (w.Severity == engine.SeverityCritical) != (w.Code == codeLockedOut) {
+			t.Errorf("%+v", w)
 		}
+		runRemedy(t, found[0])
 		await("mended: "+way.name, none)
 	}
 	hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
@@ -129,12 +153,12 @@ func TestHostsDiffer(t *testing.T) {
 	check(t, appendText(a.etc+"/pg_hba.conf",
 		"host app app 12.0.0.0/8 ldap ldapserver=l ldapbasedn=d ldapbinddn=b ldapbindpasswd=hunter2\n"))
 	a.ctl(t, "reload")
-	said := strings.Join(await("restart and secrets", func(all []string) bool {
+	said := engine.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
 		return len(all) == 3 && !slices.ContainsFunc([]string{
-			"a waits for a restart of its server to take up max_files_per_process (mend: on a: witnessctl pair restart sales)",
-			"app.key is not the same", `(mend: copy line 1`, "ldapbindpasswd=",
-		}, func(want string) bool { return !strings.Contains(strings.Join(all, "\n"), want) })
-	}), "\n")
+			"a waits for a restart of its server to take up max_files_per_process (mend: witnessctl pair restart sales)",
+			"app.key is not the same", "; copy line 1", "ldapbindpasswd=",
+		}, func(want string) bool { return !strings.Contains(engine.JoinWarnings(all), want) })
+	}))
 	if strings.Contains(said+string(a.Description()), "hunter2") {
 		t.Errorf("a secret leaves its host: %s", a.Description())
 	}

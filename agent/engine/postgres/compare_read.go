@@ -26,18 +26,18 @@ func (e *Engine) describe(ctx context.Context, r *run, ask asker) (description, 
 	d.Addresses = e.compared.addresses(ctx, e.cfg.Advertise)
 	rows, err := ask(ctx, `select pg_is_in_recovery(), current_setting('server_version'), current_setting('hba_file'),
 		current_setting('ident_file'), extract(epoch from pg_conf_load_time())::text,
-		coalesce((select setting from pg_config where name = 'PKGLIBDIR'), '')`)
+		coalesce((select setting from pg_config where name = 'PKGLIBDIR'), ''),
+		exists (select from pg_authid where rolcanlogin and rolpassword like 'md5%')`)
 	if err != nil {
 		return d, err
 	}
 	row := rows[0]
-	d.Mirror, d.Version = row.true(0), row.text(1)
+	d.Mirror, d.Version, d.MD5Passwords = row.true(0), row.text(1), row.true(6)
 	d.Place = e.place(row.text(2), row.text(3))
 	read := reader{engine: e, ask: ask, d: &d, loaded: instantOf(row.text(4)), run: r.ID}
 	err = errors.Join(read.rules(ctx), read.maps(ctx), read.settings(ctx), read.collations(ctx), read.spaces(ctx))
 	read.libraries(ctx, r, row.text(5))
-	read.certificates(ctx)
-	return d, err
+	return d, errors.Join(err, read.certificates(ctx))
 }
 
 // instantOf reads seconds since 1970, to the microsecond.
@@ -75,8 +75,9 @@ type reader struct {
 	run    string
 }
 
-func (r *reader) trouble(name, do, format string, args ...any) {
-	r.d.Troubles = append(r.d.Troubles, trouble{Name: name, What: fmt.Sprintf(format, args...), Do: do})
+func (r *reader) trouble(t trouble) {
+	t.Do = difference{remedy: t.Remedy, command: t.Command}.advice("")
+	r.d.Troubles = append(r.d.Troubles, t)
 }
 
 // unreadable tells of a line that the server cannot read, the first of each file: a file that was saved in a wrong way
@@ -86,12 +87,12 @@ func (r *reader) unreadable(file, line, why string) {
 	if slices.ContainsFunc(r.d.Troubles, func(t trouble) bool { return t.Name == name }) {
 		return
 	}
-	do := "correct that line, then " + r.d.Place.reload()
-	if mark, mend := wronglySaved(file); mark != "" {
-		why, do = mark, mend+" && "+r.d.Place.reload()
+	t := trouble{Name: name, Code: "config_invalid", Remedy: "correct that line, then reload", Command: r.d.Place.reload()}
+	if mark, fix := wronglySaved(file); mark != "" {
+		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
 	}
-	r.trouble(name, do, "the server would not start again with line %s of %s, and reads no change of it: %s", line, file,
-		why)
+	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and reads no change of it: %s", line, file, why)
+	r.trouble(t)
 }
 
 // wronglySaved recognizes what editors of other systems put at the beginning of a file, and how it goes away.
@@ -142,7 +143,8 @@ func (r *reader) lines(ctx context.Context, view, file string) ([]fileLine, erro
 		if !slices.Contains(files, l.File) {
 			files = append(files, l.File)
 		}
-		if l.Error != "" {
+		// A rule that parses can have an error too, such as hostssl while TLS is off. The server loads it.
+		if l.Error != "" && l.Type == "" {
 			r.unreadable(l.File, strconv.Itoa(l.Line), l.Error)
 			bad = true
 			continue
@@ -167,16 +169,32 @@ func (r *reader) unread(name, says string, files []string) {
 	if r.engine.compared.inForce(r.run, name, says, changed) {
 		return
 	}
-	r.trouble(name, r.d.Place.reload(),
-		"%s was changed after the server had read it, which goes by what it said before", name)
+	r.trouble(trouble{
+		Name: name, Code: "config_not_reloaded", Command: r.d.Place.reload(),
+		What: name + " was changed after the server had read it, which goes by what it said before",
+	})
 }
 
 func (r *reader) rules(ctx context.Context) error {
+	troubles := len(r.d.Troubles)
 	lines, err := r.lines(ctx, "pg_hba_file_rules", r.d.Place.HBA)
-	if err != nil || lines == nil {
+	if err != nil {
 		return err
 	}
-	r.d.Rules = []loginRule{}
+	if lines != nil {
+		r.d.Rules = parsedRules(lines)
+	}
+	loaded := &r.engine.compared.loaded
+	if len(r.d.Troubles) == troubles { // The file parses, and the server has read it.
+		loaded.run, loaded.rules = r.run, r.d.Rules
+	} else if loaded.run == r.run {
+		r.d.LoadedRules = loaded.rules
+	}
+	return nil
+}
+
+func parsedRules(lines []fileLine) []loginRule {
+	rules, files := []loginRule{}, map[string][]string{}
 	for _, l := range lines {
 		rule := loginRule{Type: l.Type, Databases: l.Database, Users: l.User, Address: l.Address, Mask: l.Netmask,
 			Method: l.Method, File: l.File, Line: l.Line}
@@ -187,9 +205,51 @@ func (r *reader) rules(ctx context.Context) error {
 			}
 			rule.Options = append(rule.Options, option)
 		}
-		r.d.Rules = append(r.d.Rules, rule)
+		if files[l.File] == nil {
+			text, _ := os.ReadFile(l.File) // Without it, the parsed rule has to do.
+			files[l.File] = strings.Split(string(text), "\n")
+		}
+		line := continuedLine(files[l.File], l.Line)
+		rule.Shared = strings.HasSuffix(line, sharedMark)
+		if text := portableRule(rule, hbaFields(line)); text != rule.String() {
+			rule.Text = text
+		}
+		rules = append(rules, rule)
 	}
-	return nil
+	return rules
+}
+
+// continuedLine returns the line with a number, joined with those that a backslash continues it on.
+func continuedLine(lines []string, number int) string {
+	var joined strings.Builder
+	for i, more := number-1, true; more && i >= 0 && i < len(lines); i++ {
+		var part string
+		part, more = strings.CutSuffix(strings.TrimRight(lines[i], "\r"), `\`)
+		joined.WriteString(part)
+	}
+	return joined.String()
+}
+
+// portableRule returns a rule's fields as a line that another host can use, with the names from @files filled in. The
+// server's view is not enough: it drops quotes and some options. It returns "" if the fields may hold a secret, or are
+// not the rule's because the file has just changed.
+func portableRule(r loginRule, fields []string) string {
+	if len(fields) < 4 || fields[0] != r.Type || r.Secret {
+		return ""
+	}
+	method := slices.Index(fields[3:], r.Method)
+	if method < 0 || slices.ContainsFunc(fields[3+method+1:], func(option string) bool {
+		key, _, _ := strings.Cut(option, "=")
+		return key != "ldapurl" && !slices.Contains(openOptions(), key)
+	}) {
+		return ""
+	}
+	for i, expanded := range [][]string{r.Databases, r.Users} {
+		if list := fields[1+i]; strings.HasPrefix(list, "@") || strings.Contains(list, ",@") {
+			fields[1+i] = names(expanded)
+		}
+	}
+	return strings.Join(fields, " ")
 }
 
 // openOptions of a login rule hold no secret. Others (ldapbindpasswd, radiussecrets) leave this host as a digest.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // agentFile says whether a configuration file is the agent's.
@@ -164,11 +165,11 @@ func unitSize(unit string) float64 {
 }
 
 // certificates looks at the files that a server with TLS needs. It reads them at a reload, and at its next start.
-func (r *reader) certificates(ctx context.Context) {
+func (r *reader) certificates(ctx context.Context) error {
 	rows, err := r.ask(ctx, `select name, setting from pg_settings where setting <> '' and current_setting('ssl')::bool
 		and name in ('ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'ssl_crl_file', 'ssl_dh_params_file') order by name`)
 	if err != nil {
-		return
+		return err
 	}
 	for _, row := range rows {
 		name, path := row.text(0), row.text(1)
@@ -177,8 +178,10 @@ func (r *reader) certificates(ctx context.Context) {
 		}
 		text, err := os.ReadFile(path)
 		if err != nil {
-			r.trouble("TLS", "put the file there, then "+r.d.Place.reload(),
-				"the server would not start again: %s: %v", name, err)
+			r.trouble(trouble{
+				Name: "TLS", Code: "tls_file_missing", What: fmt.Sprintf("the server would not start again: %s: %v", name, err),
+				Remedy: "put the file there, then reload", Command: r.d.Place.reload(),
+			})
 			continue
 		}
 		if name != "ssl_cert_file" {
@@ -189,18 +192,23 @@ func (r *reader) certificates(ctx context.Context) {
 			continue
 		}
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil && now().After(c.NotAfter) {
-			r.trouble("TLS", renewCertificate(path)+r.d.Place.reload(), "the server's certificate, %s, expired on %s", path,
-				c.NotAfter.UTC().Format("2006-01-02"))
+			r.expired(path, c.NotAfter)
 		}
 	}
+	return nil
 }
 
 // snakeoil is the certificate that Debian makes for each host, and gives to PostgreSQL.
 const snakeoil = "/etc/ssl/certs/ssl-cert-snakeoil.pem"
 
-func renewCertificate(path string) string {
-	if path == snakeoil {
-		return "make-ssl-cert generate-default-snakeoil --force-overwrite && "
+func (r *reader) expired(path string, end time.Time) {
+	t := trouble{
+		Name: "TLS", Code: codeCertificateExpired, Remedy: "replace it, then reload", Command: r.d.Place.reload(),
+		What: fmt.Sprintf("the server's certificate, %s, expired on %s", path, end.UTC().Format(time.DateOnly)),
 	}
-	return "replace it, then "
+	if path == snakeoil { // No client verifies it, so none is locked out.
+		t.Code, t.Remedy = "default_certificate_expired", ""
+		t.Command = "make-ssl-cert generate-default-snakeoil --force-overwrite && " + t.Command
+	}
+	r.trouble(t)
 }

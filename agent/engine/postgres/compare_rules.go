@@ -3,8 +3,10 @@
 package postgres
 
 import (
+	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +24,15 @@ type loginRule struct {
 	Secret    bool     `json:"secret,omitempty"` // an option is only a digest
 	File      string   `json:"file"`
 	Line      int      `json:"line"`
+	// Text is the rule as the file has it, where String would lose something, such as quotes. Never set with Secret.
+	Text   string `json:"text,omitempty"`
+	Shared bool   `json:"shared,omitempty"` // set for both hosts by witnessctl pair configure
+
+	prefix netip.Prefix // the network, parsed once by clientRules; invalid for names
 }
+
+// text is the rule as a line for another host's file.
+func (r loginRule) text() string { return cmp.Or(r.Text, r.String()) }
 
 // words are the rule as it would stand in the file, with the address given.
 func (r loginRule) words(address string) []string {
@@ -97,6 +107,7 @@ func clientRules(d description) []loginRule {
 			r.Type == "local" && r.Users[0] == d.Place.Super && slices.Equal(r.Databases, []string{"replication"}))
 		if text := r.String(); !own && !had[text] {
 			had[text] = true
+			r.prefix, _ = netip.ParsePrefix(r.network())
 			all = append(all, r)
 		}
 	}
@@ -109,26 +120,56 @@ func clientRules(d description) []loginRule {
 // Whom either host lets in, both shall: after a switchover it is the host that serves which lacks a rule. Only what
 // shuts somebody out goes by the host that serves.
 func compareRules(serves, follows description) []difference {
-	if serves.Rules == nil || follows.Rules == nil {
-		return nil
+	var lockouts []lockout
+	if primary, mirror := serves.inForce(), follows.inForce(); primary.Rules != nil && mirror.Rules != nil {
+		lockouts = findLockouts(primary, mirror)
 	}
+	var all []difference
+	if serves.Rules != nil && follows.Rules != nil {
+		all = compareRuleFiles(serves, follows, lockouts)
+	}
+	if len(lockouts) == 0 {
+		return all
+	}
+	refusal := fmt.Sprintf("%s would refuse clients that %s accepts, such as %v", follows.Host, serves.Host, lockouts[0])
+	if len(all) > 0 && all[0].host == follows.Host {
+		all[0].code, all[0].what = codeLockedOut, refusal+": "+all[0].what
+		return all
+	}
+	// The files agree or do not parse, so a server goes by an earlier version of its file.
+	stale := follows
+	if follows.LoadedRules == nil && serves.LoadedRules != nil {
+		stale = serves
+	}
+	return append(all, difference{
+		name: "login rules in force", code: codeLockedOut, what: refusal, command: stale.Place.reload(), host: stale.Host,
+		remedy: "make sure that pg_hba.conf of " + stale.Host + " is right, and reload it",
+	})
+}
+
+// inForce returns the description with the rules that the server goes by, as far as they are known.
+func (d description) inForce() description {
+	if d.LoadedRules != nil {
+		d.Rules = d.LoadedRules
+	}
+	return d
+}
+
+// compareRuleFiles returns what to change on the mirror, and then what to change on the primary.
+func compareRuleFiles(serves, follows description, lockouts []lockout) []difference {
 	want, have := clientRules(serves), clientRules(follows)
 	same := sameRules(want, have, serves, follows)
 	at, back := pairUp(len(want), len(have), same)
-	var lacks, refuses, here []string
-	for i, j := range at {
-		if j < 0 {
-			here = append(here, want[i].lackedBy(follows, serves))
-		}
+	missing, extra := effectiveUnmatched(want, at), effectiveUnmatched(have, back)
+	refuses := func(j int) bool {
+		return extra[j] && (have[j].Method == reject || slices.ContainsFunc(lockouts, func(l lockout) bool {
+			return l.blocker != nil && l.blocker.String() == have[j].String()
+		}))
 	}
-	for j, i := range back {
-		switch {
-		case i >= 0:
-		case have[j].Method == reject:
-			refuses = append(refuses, fmt.Sprintf("pg_hba.conf of %s refuses by the rule %q (line %d), which %s does not have",
-				follows.Host, have[j], have[j].Line, serves.Host))
-		default:
-			lacks = append(lacks, have[j].lackedBy(serves, follows))
+	var here, lacks []string
+	for i := range want {
+		if missing[i] {
+			here = append(here, want[i].lackedBy(follows, serves))
 		}
 	}
 	order := otherOrder(want, have, at)
@@ -136,23 +177,38 @@ func compareRules(serves, follows description) []difference {
 		here = append(here, fmt.Sprintf("pg_hba.conf of %s has %q before %q, which %s has the other way round", follows.Host,
 			pair[0], pair[1], serves.Host))
 	}
+	for j := range have {
+		if refuses(j) {
+			here = append(here, fmt.Sprintf("pg_hba.conf of %s refuses by the rule %q (line %d), which %s does not have",
+				follows.Host, have[j], have[j].Line, serves.Host))
+		} else if extra[j] {
+			lacks = append(lacks, have[j].lackedBy(serves, follows))
+		}
+	}
 	var all []difference
-	if here = append(here, refuses...); len(here) > 0 {
+	if len(here) > 0 {
 		e := edit{from: want, to: have, source: serves, target: follows, common: common(len(want), len(have), same)}
-		e.insert = func(i int) bool { return at[i] < 0 || len(order) > 0 }
-		e.drop = func(j int) bool { return back[j] < 0 && have[j].Method == reject || back[j] >= 0 && len(order) > 0 }
-		all = append(all, difference{name: "login rules of " + follows.Host, what: few(here), do: e.command()})
+		e.insert = func(i int) bool { return missing[i] || len(order) > 0 }
+		e.drop = func(j int) bool { return refuses(j) || back[j] >= 0 && len(order) > 0 }
+		all = append(all, e.difference(here))
 	}
 	if len(lacks) > 0 {
 		turned := func(j, i int) bool { return same(i, j) }
 		e := edit{from: have, to: want, source: follows, target: serves, common: common(len(have), len(want), turned)}
-		e.insert = func(j int) bool { return back[j] < 0 && have[j].Method != reject }
+		e.insert = func(j int) bool { return extra[j] && !refuses(j) }
 		e.drop = func(int) bool { return false }
-		all = append(all, difference{
-			name: "login rules of " + serves.Host, what: few(lacks), do: on(serves, follows, e.command()),
-		})
+		all = append(all, e.difference(lacks))
 	}
 	return all
+}
+
+// effectiveUnmatched marks the rules that have no equal on the other host and that some connection can reach.
+func effectiveUnmatched(rules []loginRule, equals []int) []bool {
+	marks := make([]bool, len(rules))
+	for i := range rules {
+		marks[i] = equals[i] < 0 && !shadowed(rules, i)
+	}
+	return marks
 }
 
 // reject is the method of a rule that shuts out.
@@ -243,7 +299,8 @@ type edit struct {
 	drop           func(to int) bool // it becomes a comment
 }
 
-func (e edit) command() string {
+func (e edit) difference(found []string) difference {
+	d := difference{name: "login rules of " + e.target.Host, code: "hba_differs", what: few(found), host: e.target.Host}
 	scripts := map[string]string{}
 	var files []string
 	add := func(file, text string) {
@@ -256,10 +313,11 @@ func (e edit) command() string {
 		switch {
 		case e.common[i] >= 0 || !e.insert(i):
 		case r.Secret:
-			return fmt.Sprintf("copy line %d of %s on %s to %s", r.Line, r.File, e.source.Host, e.target.Place.HBA)
+			d.remedy = fmt.Sprintf("copy line %d of %s on %s to %s", r.Line, r.File, e.source.Host, e.target.Place.HBA)
+			return d
 		default:
 			file, where := e.before(i)
-			add(file, where+`\`+strings.ReplaceAll(r.String(), `\`, `\\`))
+			add(file, where+`\`+strings.ReplaceAll(r.text(), `\`, `\\`))
 		}
 	}
 	for j, r := range e.to {
@@ -271,7 +329,8 @@ func (e edit) command() string {
 	for _, file := range files {
 		commands = append(commands, "sed -i"+scripts[file]+" "+shellWord(file))
 	}
-	return strings.Join(append(commands, e.target.Place.reload()), " && ")
+	d.command = strings.Join(append(commands, e.target.Place.reload()), " && ")
+	return d
 }
 
 // before says where a rule goes: in front of the next one that both hosts have, else to the end.
@@ -347,7 +406,8 @@ func comparePartnerRule(serves, follows description) []difference {
 				continue
 			}
 			return []difference{{
-				name: "replication from " + serves.Host, do: "witness-agent doctor --fix",
+				name: "replication from " + serves.Host, code: "replication_rule_missing",
+				command: "witness-agent doctor --fix", host: follows.Host,
 				what: fmt.Sprintf("pg_hba.conf of %s does not let %s in from %s (%s) to %s, so that %s cannot follow after a "+
 					"failover", follows.Host, follows.Role, serves.Host, ip, database, serves.Host),
 			}}
@@ -369,32 +429,44 @@ func (m userMap) String() string {
 
 // compareMaps finds lines that one host lacks. Any line that applies lets a user in, so their order is no matter.
 func compareMaps(serves, follows description) []difference {
-	if serves.Maps == nil || follows.Maps == nil {
-		return nil
-	}
 	var all []difference
-	lack := func(d, other description) {
-		var lines []string
-		for _, m := range other.Maps {
-			if !slices.Contains(d.Maps, m) && !slices.Contains(lines, m.String()) {
-				lines = append(lines, m.String())
-			}
-		}
+	for _, pair := range [][2]description{{follows, serves}, {serves, follows}} {
+		d, lines := pair[0], missingMaps(pair[0], pair[1])
 		if len(lines) == 0 {
-			return
+			continue
 		}
 		words := []string{`printf '\n%s\n'`}
 		for _, line := range lines {
 			words = append(words, shellWord(line))
 		}
+		code := "ident_differs"
+		if d.Host == follows.Host && slices.ContainsFunc(serves.Maps, func(m userMap) bool {
+			return !slices.Contains(follows.Maps, m) && m.usedBy(serves.Rules)
+		}) {
+			code = codeLockedOut
+		}
 		all = append(all, difference{
-			name: "users' maps of " + d.Host, what: fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, few(quoted(lines))),
-			do: on(d, follows, strings.Join(words, " ")+" >> "+shellWord(d.Place.Ident)+" && "+d.Place.reload()),
+			name: "users' maps of " + d.Host, code: code, host: d.Host,
+			what:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, few(quoted(lines))),
+			command: strings.Join(words, " ") + " >> " + shellWord(d.Place.Ident) + " && " + d.Place.reload(),
 		})
 	}
-	lack(follows, serves)
-	lack(serves, follows)
 	return all
+}
+
+func (m userMap) usedBy(rules []loginRule) bool {
+	return slices.ContainsFunc(rules, func(r loginRule) bool { return slices.Contains(r.Options, "map="+m.Map) })
+}
+
+// missingMaps returns the lines of the other host's pg_ident.conf that d lacks; none if d's are unknown.
+func missingMaps(d, other description) []string {
+	var lines []string
+	for _, m := range other.Maps {
+		if d.Maps != nil && !slices.Contains(d.Maps, m) && !slices.Contains(lines, m.String()) {
+			lines = append(lines, m.String())
+		}
+	}
+	return lines
 }
 
 func quoted(lines []string) []string {

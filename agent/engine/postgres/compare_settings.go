@@ -71,7 +71,10 @@ func compareSettings(serves, follows description) []difference {
 }
 
 func otherValue(name string, want, have settingValue, known bool, serves, follows description) difference {
-	d := difference{name: name}
+	d := difference{name: name, code: "setting_differs", host: follows.Host}
+	if name == "ssl" && want.Now == "on" {
+		d.code = codeLockedOut // Clients with sslmode=require, and those of hostssl rules.
+	}
 	place := follows.Place
 	if !known && have.Digest { // Whoever lacks it shall have it.
 		want, have, serves, follows = have, want, follows, serves
@@ -79,22 +82,22 @@ func otherValue(name string, want, have settingValue, known bool, serves, follow
 	switch {
 	case want.Digest || have.Digest:
 		d.what = fmt.Sprintf("%s is not the same on %s and %s (its value stays on its host)", name, serves.Host, follows.Host)
-		d.do = fmt.Sprintf("give %s in %s the value that it has in %s on %s", name, orConfig(have, follows),
+		d.remedy = fmt.Sprintf("give %s in %s the value that it has in %s on %s", name, orConfig(have, follows),
 			orConfig(want, serves), serves.Host)
 		return d
 	case !known:
 		want.Now = ""
 	}
 	d.what = fmt.Sprintf("%s is %s on %s and %s on %s", name, shown(want), serves.Host, shown(have), follows.Host)
-	d.do = place.set(name, have.File, want.Now+want.suffix())
+	d.command = place.set(name, have.File, want.Now+want.suffix())
 	if want.Restart || have.Restart {
-		d.do += " && " + follows.restart()
+		d.command += " && " + follows.restart()
 	} else {
-		d.do += " && " + place.reload()
+		d.command += " && " + place.reload()
 	}
 	if strings.HasSuffix(name, "_preload_libraries") {
 		if missing := missingPackages(want.Now, serves, follows); missing != "" {
-			d.do = missing + " && " + d.do
+			d.command = missing + " && " + d.command
 		}
 	}
 	return d
@@ -182,7 +185,7 @@ func higherOf(name string, serves, follows description) []difference {
 		return nil
 	}
 	return []difference{{
-		name: name, minor: true, do: follows.Place.set(name, have.File, want.Now),
+		name: name, minor: true, command: follows.Place.set(name, have.File, want.Now), host: follows.Host,
 		what: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: "+
 			"a copy does not run with less than its primary has", name, need, serves.Host, own, follows.Host, need),
 	}}
@@ -197,7 +200,8 @@ func lessMemory(name string, serves, follows description) []difference {
 		return nil
 	}
 	return []difference{{
-		name: name, minor: true, do: follows.Place.set(name, have.File, want.Now) + ", if the host has that much memory",
+		name: name, minor: true, command: follows.Place.set(name, have.File, want.Now), host: follows.Host,
+		remedy: "if the host has that much memory, raise it",
 		what: fmt.Sprintf("%s is %d times as much on %s as on %s: after a failover clients may be slower", name, there/here,
 			serves.Host, follows.Host),
 	}}

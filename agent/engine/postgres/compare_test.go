@@ -119,7 +119,7 @@ func TestCompare(t *testing.T) {
 		}, "app.key is not the same on db1 and db2 (its value stays on its host) | give app.key in /two the value that it has in /one on db1"},
 		{"a setting that awaits a restart", func(s, _ *description) {
 			set(s, "ssl", settingValue{Now: "on", Next: "off", Pending: true})
-		}, "db1 waits for a restart of its server to take up ssl | on db1: witnessctl pair restart sales"},
+		}, "db1 waits for a restart of its server to take up ssl | witnessctl pair restart sales"},
 		{"a library of an extension", func(s, _ *description) {
 			s.Needs = []library{{File: "plpgsql.so", Of: "x"}, {File: "postgis-3.so", Of: "extension postgis in database gis",
 				Package: "postgresql-15-postgis-3"}}
@@ -153,12 +153,67 @@ func TestCompare(t *testing.T) {
 			found := compare(serves, follows)
 			var said []string
 			for _, d := range found {
-				said = append(said, d.what+" | "+d.do)
+				said = append(said, d.what+" | "+d.advice("db2"))
 			}
 			if tt.want == "" && len(found) > 0 || tt.want != "" && (len(found) != 1 || !strings.Contains(said[0], tt.want)) {
 				t.Errorf("found %q, want %q", said, tt.want)
 			}
 		})
+	}
+}
+
+// TestLockouts: a difference is critical exactly if the mirror would refuse a client that the primary accepts.
+func TestLockouts(t *testing.T) {
+	const (
+		wide   = "host all all 10.0.0.0|255.0.0.0 scram-sha-256"
+		narrow = "host app app 10.1.0.0|255.255.0.0 scram-sha-256"
+	)
+	for _, tt := range []struct {
+		name, primary, mirror string // rules, separated by ";"
+		change                func(serves, follows *description)
+		want                  string // in the text of the critical difference; "" if there is none
+	}{
+		{name: "a missing rule", primary: narrow, mirror: "local all all peer", want: "user app to database app from 10.1.0.0"},
+		{name: "a wider rule", primary: narrow, mirror: wide},
+		{name: "a narrower rule", primary: wide, mirror: narrow, want: "from 10.0.0.0"},
+		{name: "two halves", primary: wide, mirror: "host all all 10.0.0.0|255.128.0.0 md5;host all all 10.128.0.0|255.128.0.0 md5"},
+		{name: "one half", primary: wide, mirror: "host all all 10.0.0.0|255.128.0.0 md5", want: "from 10.128.0.0"},
+		{name: "a rejected subnet", primary: wide, mirror: "host all bob 10.9.0.0|255.255.0.0 reject;" + wide, want: "user bob"},
+		{name: "a final reject", primary: wide, mirror: wide + ";host all all all reject"},
+		{name: "a reject of the primary", primary: "host all bob all reject;" + wide, mirror: wide},
+		{name: "a rule that never applies", primary: wide + ";host app app 10.1.0.0|255.255.0.0 trust", mirror: wide},
+		{name: "TLS only", primary: "host all all all md5", mirror: "hostssl all all all md5", want: "without TLS"},
+		{name: "TLS optional", primary: "hostssl all all all md5 clientcert=verify-ca", mirror: "host all all all md5"},
+		{name: "a client certificate", primary: "hostssl all all all md5", mirror: "hostssl all all all md5 clientcert=verify-ca", want: "(any)"},
+		{name: "a password for trust", primary: "host all all all trust", mirror: "host all all all md5", want: "(any)"},
+		{name: "SCRAM for md5", primary: "host all all all md5", mirror: "host all all all scram-sha-256"},
+		{name: "SCRAM for md5 hashes", primary: "host all all all md5", mirror: "host all all all scram-sha-256",
+			change: func(s, _ *description) { s.MD5Passwords = true }, want: "(any)"},
+		{name: "another standby", primary: "host replication barman all md5", mirror: "host all all all md5", want: "barman"},
+		{name: "IPv6", primary: "host all all all md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5", want: "from ::"},
+		{name: "a host name", primary: "host all +staff app.example md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5"},
+		{name: "not reloaded", primary: wide, mirror: wide,
+			change: func(_, f *description) { f.LoadedRules = loginRules(narrow) }, want: "would refuse"},
+		{name: "not reloaded on the primary", primary: wide, mirror: narrow,
+			change: func(s, _ *description) { s.LoadedRules = loginRules(narrow) }},
+		{name: "TLS off", primary: wide, mirror: wide, want: "ssl is on", change: func(s, f *description) {
+			s.Settings["ssl"], f.Settings["ssl"] = settingValue{Now: "on"}, settingValue{Now: "off"}
+		}},
+		{name: "a map in use", primary: "local all all peer map=m", mirror: "local all all peer map=m", want: "pg_ident.conf",
+			change: func(s, _ *description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
+		{name: "an unused map", primary: wide, mirror: wide,
+			change: func(s, _ *description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
+	} {
+		serves, follows := hostPair()
+		serves.Rules, follows.Rules = loginRules(strings.Split(tt.primary, ";")...), loginRules(strings.Split(tt.mirror, ";")...)
+		if tt.change != nil {
+			tt.change(&serves, &follows)
+		}
+		found := slices.DeleteFunc(compare(serves, follows), func(d difference) bool { return d.code != codeLockedOut })
+		if tt.want == "" && len(found) > 0 ||
+			tt.want != "" && (len(found) != 1 || !strings.Contains(found[0].what, tt.want) || found[0].command == "") {
+			t.Errorf("%s: found %+v, want %q", tt.name, found, tt.want)
+		}
 	}
 }
 
@@ -169,7 +224,7 @@ func TestMendRules(t *testing.T) {
 	universe := map[string]loginRule{}
 	var texts []string
 	for _, user := range []string{"a", `o'k`, `a\b`, "$HOME", "`id`", `q"q`, "ü", "%s", "my user", "all"} {
-		for _, method := range []string{"md5", "reject"} {
+		for _, method := range []string{"md5", "trust", "reject"} {
 			r := loginRule{Type: "host", Databases: []string{"all"}, Users: []string{user}, Address: "all", Method: method}
 			universe[r.String()], texts = r, append(texts, r.String())
 		}
@@ -211,7 +266,7 @@ func TestMendRules(t *testing.T) {
 				t.Fatalf("%+v after %q", found, commands)
 			}
 			for _, d := range found {
-				do := strings.TrimPrefix(strings.ReplaceAll(d.do, " && pg_ctlcluster 15 main reload", ""), "on db1: ")
+				do := strings.ReplaceAll(d.command, " && pg_ctlcluster 15 main reload", "")
 				commands = append(commands, do)
 				if out, err := exec.CommandContext(t.Context(), "sh", "-c", do).CombinedOutput(); err != nil {
 					t.Fatalf("%s: %v: %s", do, err, out)
@@ -233,8 +288,8 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
-// TestDifferencesText: what does not fit is counted, and a partner that says nothing, or nonsense, makes no difference.
-func TestDifferencesText(t *testing.T) {
+// TestDifferenceWarnings: what does not fit is counted, and a partner that says nothing, or nonsense, makes no difference.
+func TestDifferenceWarnings(t *testing.T) {
 	serves, follows := hostPair()
 	for _, name := range servingSettings() {
 		serves.Settings[name], follows.Settings[name] = settingValue{Now: "a"}, settingValue{Now: "b"}
@@ -242,15 +297,39 @@ func TestDifferencesText(t *testing.T) {
 	text, err := encodeDescription(serves)
 	check(t, err)
 	partner := engine.Partner{Pair: "sales", Self: "db2", Host: "db1", Description: text}
-	said := differencesText(differences(follows, partner), partner)
-	if len(said) > mostText+100 || !strings.HasSuffix(said, "more, which witness-agent doctor names") ||
-		!strings.HasPrefix(said, "differs from db1: ") {
-		t.Errorf("%d bytes: %s", len(said), said)
+	follows.Rules = follows.Rules[:3]
+	said := asWarnings(differences(follows, partner), partner)
+	if len(said) != 1+maxDifferences+1 || !strings.HasSuffix(said[len(said)-1].Text, "more, which witness-agent doctor names") {
+		t.Fatalf("%+v", said)
 	}
+	for i, w := range said {
+		if !strings.HasPrefix(w.Text, "differs from db1: ") || w.NotReady || (w.Severity == engine.SeverityCritical) != (i == 0) {
+			t.Errorf("warning %d: %+v", i, w)
+		}
+	}
+	follows.Rules = serves.Rules
 	for _, text := range []string{"", "{", `{"settings": 7}`, "{}", "null"} {
 		partner.Description = json.RawMessage(text)
 		if found := differences(follows, partner); len(found) > 0 {
 			t.Errorf("%q: %+v", text, found)
 		}
+	}
+}
+
+// TestRulesToCopy: the primary's rules cannot lock the agents out of a new mirror, and a withheld rule lets nobody in.
+func TestRulesToCopy(t *testing.T) {
+	serves, follows := hostPair()
+	if got := rulesToCopy(serves, follows); got != nil {
+		t.Errorf("equal hosts: %q", got)
+	}
+	serves.Rules = loginRules("local all all md5", "host a all all ldap ldapbindpasswd=0a0b0c", "host all all all trust",
+		"host b b all md5")
+	serves.Rules[1].Secret, serves.Rules[3].Shared = true, true
+	want := []string{
+		"host postgres,replication witness_replication all scram-sha-256", "local all postgres peer", "local all all md5",
+		"host a all all reject # holds a secret on the primary: copy its line 11 by hand", "host all all all trust",
+	}
+	if got := rulesToCopy(serves, follows); !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
 	}
 }

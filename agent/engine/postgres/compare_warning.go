@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,7 +30,18 @@ type comparison struct {
 	// verifier is the replication role's password hash. It never leaves this host.
 	verifier string
 
+	// hbaFile is held while the agent rewrites pg_hba.conf.
+	hbaFile sync.Mutex
+
 	// Of the one round of questions that runs at a time.
+	loaded struct { // the rules of pg_hba.conf when the server last read it
+		run   string
+		rules []loginRule
+	}
+	last struct { // comparing many rules is too slow to repeat in every round
+		inputs   string
+		warnings []engine.Warning
+	}
 	run       string
 	read      map[string]string // what files said when the server read them
 	libraries struct {
@@ -74,72 +86,113 @@ func (e *Engine) askWarningsSoon() {
 	e.warned.asked = time.Time{}
 }
 
-// differencesWarning describes this instance for the partner and, on a mirror, says what clients would find otherwise
-// after a failover. The primary says nothing: each difference is told once.
-func (e *Engine) differencesWarning(ctx context.Context, r *run, ask asker) string {
+// differenceWarnings describes this instance for the partner and, on a mirror, reports what clients would find
+// different after a failover. The primary reports nothing, so that each difference appears once.
+func (e *Engine) differenceWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
 	own, err := e.describe(ctx, r, ask)
 	if err != nil {
-		return "" // The next round may know more; until then the partner has what was known.
-	}
-	text, err := encodeDescription(own)
-	if err != nil {
-		return ""
+		return nil, err // The partner keeps the last description.
 	}
 	c := &e.compared
 	c.mu.Lock()
-	c.own = text
 	partner := c.partner
 	c.mu.Unlock()
-	if !own.Mirror {
-		return ""
+	own.Host = partner.Self
+	other, _ := partnerDescription(partner)
+	copied, err := e.copyLoginsOnce(ctx, r, ask, own, other)
+	if copied && err == nil {
+		own, err = e.describe(ctx, r, ask)
 	}
-	return differencesText(differences(own, partner), partner)
+	if err != nil {
+		return nil, err
+	}
+	text, err := encodeDescription(own)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	c.own = text
+	c.mu.Unlock()
+	if !own.Mirror {
+		return nil, nil
+	}
+	if inputs := partner.Host + partner.Pair + string(partner.Description) + string(text); inputs != c.last.inputs {
+		c.last.inputs, c.last.warnings = inputs, asWarnings(differences(own, partner), partner)
+	}
+	return c.last.warnings, nil
 }
 
 func encodeDescription(d description) ([]byte, error) {
 	text, err := json.Marshal(d)
 	if err == nil && len(text) > mostDescription {
-		d.Rules = nil
+		const remedy = "keep pg_hba.conf the same on both hosts yourself"
+		d.Rules, d.LoadedRules = nil, nil
+		d.Troubles = append(slices.Clip(d.Troubles), trouble{
+			Name: "login rules", Code: "check_failed", What: "pg_hba.conf is too large to compare", Remedy: remedy, Do: remedy,
+		})
 		text, err = json.Marshal(d)
 	}
 	return text, err
 }
 
+// partnerDescription decodes what the partner has said of its instance, if anything.
+func partnerDescription(partner engine.Partner) (d description, ok bool) {
+	if partner.Host == "" || json.Unmarshal(partner.Description, &d) != nil {
+		return description{}, false
+	}
+	d.Host, d.Pair = partner.Host, partner.Pair
+	return d, true
+}
+
 // differences compares an instance with its partner's, from whichever of the two hosts.
 func differences(own description, partner engine.Partner) []difference {
-	var other description
-	if partner.Host == "" || len(partner.Description) == 0 || json.Unmarshal(partner.Description, &other) != nil {
+	other, ok := partnerDescription(partner)
+	if !ok {
 		return nil
 	}
-	own.Host, other.Host = partner.Self, partner.Host
-	own.Pair, other.Pair = partner.Pair, partner.Pair
+	own.Host, own.Pair = partner.Self, partner.Pair
 	if own.Mirror {
 		return compare(other, own)
 	}
 	return compare(own, other)
 }
 
-// mostText bounds what is said of differences among the warnings, which are cut at 1 kB.
-const mostText = 700
+const (
+	// maxDifferences limits the warnings about differences that lock nobody out.
+	maxDifferences = 10
+	// maxCommandLength is the longest command, in bytes, that a host's report carries.
+	maxCommandLength = 1024
+)
 
-// differencesText is one line. The words at its beginnings tell a difference from other warnings.
-func differencesText(all []difference, partner engine.Partner) string {
-	var said []string
-	length, left := 0, 0
+// asWarnings converts differences, the critical ones first. Clients of the previous release recognize a difference by
+// the start of its text.
+func asWarnings(all []difference, partner engine.Partner) []engine.Warning {
+	prefix := "differs from " + partner.Host + ": "
+	var critical, others []engine.Warning
 	for _, d := range all {
-		text := fmt.Sprintf("differs from %s: %s (mend: %s)", partner.Host, d.what, d.do)
+		w := engine.Warning{Code: d.code, Severity: engine.SeverityWarning, Text: prefix + d.what, Remedy: d.remedy}
+		if len(d.command) > maxCommandLength {
+			w.Remedy, d.command = "the doctor prints the command that fixes it", "witness-agent doctor"
+		}
+		if d.command != "" {
+			w.Command, w.CommandHost = d.command, d.host
+		}
 		switch {
 		case d.minor:
-		case left > 0 || length > 0 && length+len(text) > mostText:
-			left++
+		case d.code == codeLockedOut:
+			w.Severity = engine.SeverityCritical
+			critical = append(critical, w)
 		default:
-			said, length = append(said, text), length+len(text)
+			others = append(others, w)
 		}
 	}
-	if left > 0 {
-		said = append(said, fmt.Sprintf("differs from %s: %d more, which witness-agent doctor names", partner.Host, left))
+	if more := len(others) - maxDifferences; more > 0 {
+		others = append(others[:maxDifferences], engine.Warning{
+			Code: "hosts_differ", Severity: engine.SeverityWarning,
+			Text: fmt.Sprintf("%s%d more, which witness-agent doctor names", prefix, more),
+		})
 	}
-	return strings.Join(said, "; ")
+	return append(critical, others...)
 }
 
 // usable says whether the server can take a locale. It is asked once: its log gets an error if it cannot.

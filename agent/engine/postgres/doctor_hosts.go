@@ -27,7 +27,7 @@ func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 		found = differences(own, partner)
 	}
 	for _, d := range found {
-		x.Weak(d.name, d.do, "%s", d.what)
+		x.Weak(d.name, d.advice(partner.Self), "%s", d.what)
 	}
 	switch {
 	case partner.Host == "":

@@ -48,7 +48,9 @@ func runRemedy(t *testing.T, w engine.Warning) {
 // the printed commands fix them.
 func TestDurabilityWarnings(t *testing.T) {
 	thorough(t)
-	a, _ := newPair(t)
+	a, b := newHosts(t)
+	a.serve(b)
+	check(t, a.ReleaseCommits(within(t, ample)))
 	a.must(`create role "the app" login`)
 	a.must(`create database "shop=1"`)
 	a.must(`alter role "the app" set synchronous_commit = local`)
@@ -57,7 +59,8 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.must("alter role postgres set synchronous_commit = remote_apply")
 	const source = " connection 'host=/nonexistent' publication p with (connect = false)"
 	runRemedy(t, engine.Warning{Command: a.place("", "").psqlIn("shop=1",
-		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source)})
+		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source,
+		"create unlogged table cart (n int primary key)")})
 
 	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings(codeNotSynchronous, 3)...)
 	for i, want := range []string{
@@ -71,6 +74,11 @@ func TestDurabilityWarnings(t *testing.T) {
 	}
 	a.awaitWarnings("subscription_not_synchronous", 0)
 	a.awaitWarnings(codeNotSynchronous, 0)
+
+	if w := a.awaitWarnings("unlogged_tables", 1)[0]; !strings.Contains(w.Text, "database shop=1 ") ||
+		!strings.Contains(w.Text, "(public.cart)") || w.Severity != engine.SeverityWarning {
+		t.Errorf("%+v", w)
+	}
 
 	for _, name := range []string{"r1", "r2", "r3", "r4", "r5", "r6", "r7"} {
 		a.must("create role " + name + "; alter role " + name + " set synchronous_commit = off")

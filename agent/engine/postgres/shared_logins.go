@@ -129,6 +129,8 @@ func (s *sharing) takeLogins(ask asks, rules []string) (changed bool, why string
 		return false, "", err
 	}
 	name := file[0]
+	s.engine.compared.hbaFile.Lock()
+	defer s.engine.compared.hbaFile.Unlock()
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return false, "", fmt.Errorf("read pg_hba.conf: %w", err)

@@ -20,12 +20,13 @@ func (e *Engine) hostWarningSources() []warningSource {
 	return []warningSource{
 		e.checkedSource("the replication password", e.readPasswordVerifier),
 		e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings),
+		e.checkedSource("unlogged tables", e.unloggedWarnings),
 		e.checkedSource("the mirror's slot", e.slotWarnings),
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
 		e.checkedSource("saved data directories", e.discardedWarning),
 		e.checkedSource("the adopted server's settings", e.adoptionWarnings),
 		e.checkedSource("logical slots", e.logicalWarning),
-		sentence("hosts_differ", engine.SeverityWarning, e.differencesWarning),
+		e.checkedSource("how the hosts differ", e.differenceWarnings),
 		e.checkedSource("WAL archiving", e.archiveWarning),
 		sentence("timeline_taken", engine.SeverityWarning, e.takenWarning),
 	}
@@ -38,6 +39,7 @@ type knownTraps struct {
 	bySubject map[string][]engine.Warning
 	// slotIdle is since when each slot of somebody else's has been seen unused on a mirror.
 	slotIdle map[string]time.Time
+	unlogged map[string]unloggedScan // by database
 }
 
 // checkedSource keeps a failed check from looking like a clean one: its earlier warnings stay, and the failure is added.

@@ -25,7 +25,7 @@ STAMP := -buildvcs=auto
 FUZZTIME ?= 3s
 
 .DEFAULT_GOAL := help
-.PHONY: help generate generate-check breaking lint format test build release systemd alerts faults matrix matrix-mariadb demo \
+.PHONY: help generate generate-check breaking lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites model sim mutants fuzz browser nightly check windows wine tools bench-scale
 
 help: ## list the targets
@@ -107,6 +107,16 @@ matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours)
 	go run ./test/matrix -engine mariadb -runs=$(RUNS) -random 100 -soak 30m -json $(RESULTS:.json=-mariadb.json) \
 		-doc docs/failure-matrix-mariadb.md
 
+# Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
+sweep: ENGINE = postgres
+sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 30 min)
+	go run ./test/sweep -engine $(ENGINE) -slack $(SLACK) $(if $(SEED),-seed $(SEED)) -results bin/sweep-$(ENGINE).jsonl \
+		-logs bin/sweep-$(ENGINE)-logs $(SWEEP)
+
+sweep-sample: ## a sample of the sweep on both engines, side by side (root; about 1 min)
+	go run ./test/sweep -engine postgres -sample -slack $(SLACK) & postgres=$$!; \
+	go run ./test/sweep -engine mariadb -sample -slack $(SLACK); mariadb=$$?; wait $$postgres && exit $$mariadb
+
 demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|postgres|mariadb|sqlserver-mirroring|sqlserver-ag)
 	go run ./test/matrix -demo $(ENGINE) -slack $(SLACK)
 
@@ -146,6 +156,8 @@ nightly: ## the long forms of all that make test and CI do a share of (hours)
 	for e in postgres mariadb sqlserver-mirroring sqlserver-ag; do $(MAKE) --no-print-directory demo ENGINE=$$e || exit 1; done
 	for v in 17 18; do POSTGRES_MAJOR=$$v go test -timeout 30m ./agent/engine/postgres || exit 1; done
 	MARIADB_VERSION=11.8 go test -timeout 30m ./agent/engine/mariadb
+	rm -f bin/sweep-*.jsonl
+	for e in postgres mariadb; do $(MAKE) --no-print-directory sweep ENGINE=$$e SLACK=2 SEED=$$(date +%Y%m%d) || exit 1; done
 	$(MAKE) --no-print-directory matrix matrix-mariadb
 
 check: ## everything CI does, in the same order

@@ -24,6 +24,8 @@ const (
 	// A value with which an idle server needs more than this, in bytes, would not leave room for many pairs.
 	maxLoneMemory = 250 << 20
 	maxLoneFiles  = 200 << 20
+
+	loneDirPrefix = "lone"
 )
 
 // loneServers runs servers without an agent, to tell what a setting does by itself from what it does to a pair.
@@ -67,7 +69,7 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 
 // try finds out whether a server with the trial's settings starts and serves a client.
 func (l *loneServers) try(ctx context.Context, t trial) result {
-	dir, err := os.MkdirTemp(l.dir, "lone")
+	dir, err := os.MkdirTemp(l.dir, loneDirPrefix)
 	if err == nil {
 		defer os.RemoveAll(dir) //nolint:errcheck // The sandbox's file system goes with the sweep.
 		err = exec.CommandContext(ctx, "cp", "-a", l.template(), dir).Run()

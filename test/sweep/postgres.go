@@ -26,10 +26,22 @@ func newPostgres() (postgres, error) {
 }
 
 func (p postgres) initialize(ctx context.Context, data string) error {
-	return postgrestest.InitPrimary(ctx, postgrestest.Options{
+	err := postgrestest.InitPrimary(ctx, postgrestest.Options{
 		BinDir: p.bin, DataDir: data, InitArgs: []string{"--wal-segsize=1", "--data-checksums"},
 		Settings: map[string]string{"shared_buffers": "16MB"},
 	})
+	if err != nil {
+		return err
+	}
+	// Without a certificate, ssl = on would count as unusable.
+	cmd := exec.CommandContext(ctx, "setpriv", "--reuid", postgrestest.OSUser(), "--regid", postgrestest.OSUser(),
+		"--init-groups", "openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+		"-days", "365", "-subj", "/CN=sweep", "-keyout", "server.key", "-out", "server.crt")
+	cmd.Dir = data
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("create the server's certificate with openssl: %w: %s", err, out)
+	}
+	return nil
 }
 
 func (postgres) schema() []string {

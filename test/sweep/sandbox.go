@@ -29,7 +29,7 @@ const (
 
 	// Limits in bytes. Servers allocate much more than they touch, so maxAllocation is generous.
 	maxWorkDir       = 5 << 30
-	maxFileSize      = 512 << 20
+	maxFileSize      = 1 << 30
 	maxAllocation    = 6 << 30
 	maxProcessMemory = 768 << 20
 )
@@ -81,8 +81,10 @@ func limitMemory(ctx context.Context, logf func(string, ...any)) {
 	for clock.Pause(ctx, 300*time.Millisecond) == nil {
 		for _, pid := range sandboxProcesses() {
 			if residentBytes(pid) > maxProcessMemory {
-				dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-				logf("killing a process in %s, which uses more than %d MB", dir, maxProcessMemory>>20)
+				// A lone server's result says that it was killed.
+				if dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); !strings.HasPrefix(dir, workDir+"/"+loneDirPrefix) {
+					logf("killing a process in %s, which uses more than %d MB", dir, maxProcessMemory>>20)
+				}
 				_ = unix.Kill(pid, unix.SIGKILL)
 			}
 		}

@@ -30,7 +30,7 @@ type sweep struct {
 	lone    *loneServers
 	pairs   *pairs
 	// Pairs mostly wait, while a lone server that starts keeps a CPU busy, so each kind has its own limit.
-	pairSlots, loneSlots chan struct{}
+	pairSlots, loneSlots *slots
 
 	mu      sync.Mutex
 	results []result
@@ -50,7 +50,7 @@ func runSweep(ctx context.Context, o options, programs string) error {
 	}
 	s := &sweep{
 		options: o, lone: &loneServers{db: db, dir: workDir, slack: o.slack},
-		pairSlots: make(chan struct{}, o.parallel), loneSlots: make(chan struct{}, min(o.parallel/2+1, runtime.NumCPU())),
+		pairSlots: &slots{free: o.parallel}, loneSlots: &slots{free: min(o.parallel/2+1, runtime.NumCPU())},
 	}
 	if s.store, err = openStore(o.results, o.retryFailed); err != nil {
 		return err
@@ -135,12 +135,12 @@ func (s *sweep) try(ctx context.Context, t trial) result {
 		}
 	}
 	r, err := s.store.get(t, func(t trial) result {
-		slots, run := s.pairSlots, s.pairs.try
+		limit, run := s.pairSlots, s.pairs.try
 		if t.On == onLone {
-			slots, run = s.loneSlots, s.lone.try
+			limit, run = s.loneSlots, s.lone.try
 		}
-		slots <- struct{}{}
-		defer func() { <-slots }()
+		limit.acquire(t)
+		defer limit.release()
 		began := time.Now()
 		r := run(ctx, t)
 		r.Seconds = time.Since(began).Round(100 * time.Millisecond).Seconds()

@@ -22,7 +22,8 @@ const lookToAdopt = `select current_setting('config_file'), current_setting('por
 	(select count(*) from pg_replication_slots where slot_name not like 'witness\_%'),
 	(select source from pg_settings where name = 'synchronous_standby_names'),
 	(select coalesce(min(coalesce(sourcefile, '?') || ' line ' || coalesce(sourceline, 0) || ': ' || error), '')
-		from pg_file_settings where error <> 'setting could not be applied'),
+		from pg_file_settings where error <> 'setting could not be applied'
+			and error not like '%cannot be changed without restarting the server'),
 	exists (select from pg_file_settings where name = 'synchronous_standby_names'
 		and sourcefile like '%/postgresql.auto.conf')`
 

@@ -35,8 +35,12 @@ type description struct {
 	Installed  []string                `json:"installed"` // libraries
 	Needs      []library               `json:"needs"`     // libraries that the databases or the settings name
 	Collations map[string]collation    `json:"collations"`
-	Spaces     []string                `json:"spaces"`   // directories of tablespaces
-	Troubles   []trouble               `json:"troubles"` // what is wrong here whatever the partner has
+	Spaces     []string                `json:"spaces"` // directories of tablespaces
+	// Variables are the names in the server's environment, and NeededVariables those that its commands seem to use.
+	Variables       []string `json:"variables"`
+	NeededVariables []string `json:"needed_variables,omitempty"`
+
+	Troubles []trouble `json:"troubles"` // what is wrong here whatever the partner has
 }
 
 // settingValue is one setting.
@@ -125,6 +129,7 @@ func compare(serves, follows description) []difference {
 	add(comparePartnerRule(serves, follows)...)
 	add(compareMaps(serves, follows)...)
 	add(compareLibraries(serves, follows)...)
+	add(compareEnvironments(serves, follows)...)
 	add(compareSettings(serves, follows)...)
 	add(compareCollations(serves, follows)...)
 	add(compareVersions(serves, follows)...)

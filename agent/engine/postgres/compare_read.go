@@ -35,7 +35,8 @@ func (e *Engine) describe(ctx context.Context, r *run, ask asker) (description, 
 	d.Mirror, d.Version, d.MD5Passwords = row.true(0), row.text(1), row.true(6)
 	d.Place = e.place(row.text(2), row.text(3))
 	read := reader{engine: e, ask: ask, d: &d, loaded: instantOf(row.text(4)), run: r.ID}
-	err = errors.Join(read.rules(ctx), read.maps(ctx), read.settings(ctx), read.collations(ctx), read.spaces(ctx))
+	err = errors.Join(read.rules(ctx), read.maps(ctx), read.settings(ctx, r), read.collations(ctx), read.spaces(ctx),
+		read.environment(ctx, r))
 	read.libraries(ctx, r, row.text(5))
 	return d, errors.Join(err, read.certificates(ctx))
 }

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -37,7 +38,8 @@ func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 	bad := false
 	for _, row := range rows {
 		name, file, wrong := row.text(0), row.text(2), row.text(4)
-		if agentFile(file) {
+		// The second is about a setting that was removed from the files, and takes its default at the next start.
+		if agentFile(file) || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
 			continue
 		}
 		// A setting that waits for a restart is an error there, too.
@@ -58,7 +60,7 @@ func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 	return last, nil
 }
 
-func (r *reader) settings(ctx context.Context) error {
+func (r *reader) settings(ctx context.Context, server *run) error {
 	files, err := r.inFiles(ctx)
 	if err != nil {
 		return err
@@ -76,14 +78,25 @@ func (r *reader) settings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	args, err := serverArguments(server)
+	if err != nil {
+		return err
+	}
+	for name, value := range r.engine.cfg.Settings {
+		if server.managed {
+			args = slices.Insert(args, 0, name+"="+value) // They override the files, and the command line overrides them.
+		}
+	}
 	r.d.Settings = map[string]settingValue{}
 	for _, row := range rows {
 		name, unit, kind := row.text(0), row.text(2), row.text(4)
 		said, set := files[name]
 		v := settingValue{Now: row.text(1), Unit: unit, File: said.file, Restart: row.true(5)}
 		next := canonical(said.value, kind, unit)
-		switch {
-		case row.true(7) && set: // The agent's own sessions have a value of their own.
+		switch given := commandLineSetting(args, name); {
+		case row.true(7) && given != "": // The agent's sessions have a value of their own, which hides the server's.
+			v.Now = canonical(given, kind, unit)
+		case row.true(7) && set:
 			v.Now = next
 		case row.true(7):
 			v.Now = row.text(3)
@@ -129,8 +142,8 @@ func (r *reader) withoutHost(command string) string {
 // lengths of time and sizes with a unit.
 func canonical(value, kind, unit string) string {
 	switch kind {
-	case "bool":
-		switch strings.ToLower(value) {
+	case "bool", "enum":
+		switch value = strings.ToLower(value); value {
 		case "on", "true", "yes", "1", "t", "y":
 			return "on"
 		case "off", "false", "no", "0", "f", "n":
@@ -149,6 +162,27 @@ func canonical(value, kind, unit string) string {
 		}
 	}
 	return value
+}
+
+// dateStyle returns a value of DateStyle in the form that the server shows.
+func dateStyle(value string) string {
+	style, order := "iso", ""
+	for word := range strings.SplitSeq(strings.ToLower(value), ",") {
+		switch word = strings.TrimSpace(word); {
+		case word == "ymd":
+			order = word
+		case word == "dmy", strings.HasPrefix(word, "euro"):
+			order = "dmy"
+		case word == "mdy", word == "us", strings.HasPrefix(word, "noneuro"):
+			order = "mdy"
+		case word != "default":
+			style = word
+		}
+	}
+	if order == "" && style == "german" {
+		order = "dmy"
+	}
+	return style + ", " + cmp.Or(order, "mdy")
 }
 
 // unitSize is a unit in microseconds or bytes, also one such as 8kB; 0: it is none.

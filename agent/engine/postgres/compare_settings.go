@@ -141,16 +141,20 @@ func librariesIn(list string) []string {
 
 // alike knows the names that mean one value.
 func alike(name, a, b string) bool {
-	if name == "timezone" {
+	switch name {
+	case "timezone":
 		return zone(a) == zone(b)
+	case "datestyle":
+		return dateStyle(a) == dateStyle(b)
+	default:
+		return a == b
 	}
-	return a == b
 }
 
 // zone is a time zone by one of its names.
 func zone(name string) string {
-	switch strings.TrimPrefix(name, "Etc/") {
-	case "UTC", "UCT", "Universal", "Zulu", "GMT", "GMT0", "GMT+0", "GMT-0", "Greenwich":
+	switch name = strings.ToUpper(name); strings.TrimPrefix(name, "ETC/") {
+	case "UTC", "UCT", "UNIVERSAL", "ZULU", "GMT", "GMT0", "GMT+0", "GMT-0", "GREENWICH":
 		return "UTC"
 	default:
 		return name

@@ -113,6 +113,14 @@ func TestCompare(t *testing.T) {
 			set(s, "timezone", settingValue{Now: "Etc/UTC"})
 			set(f, "timezone", settingValue{Now: "UTC"})
 		}, ""},
+		{"spellings of one date style", func(s, f *description) {
+			set(s, "datestyle", settingValue{Now: "ISO, DMY"})
+			set(f, "datestyle", settingValue{Now: "European,iso"})
+		}, ""},
+		{"a variable for the archive", func(s, f *description) {
+			f.Variables = []string{"PATH", "BUCKET"}
+			s.NeededVariables = neededVariables([]string{"AWS_REGION", "BUCKET", "EDITOR", "KEY", "KE"}, "put %p ${BUCKET}/$KEY")
+		}, "lacks the environment variables AWS_REGION, KEY, which"},
 		{"a secret setting", func(s, f *description) {
 			set(s, "app.key", settingValue{Now: "aa", Digest: true, File: "/one"})
 			set(f, "app.key", settingValue{Now: "bb", Digest: true, File: "/two"})

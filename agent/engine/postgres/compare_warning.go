@@ -81,9 +81,7 @@ func (e *Engine) Compare(partner engine.Partner) {
 
 // askWarningsSoon lets the next look begin a round of questions.
 func (e *Engine) askWarningsSoon() {
-	e.warned.mu.Lock()
-	defer e.warned.mu.Unlock()
-	e.warned.asked = time.Time{}
+	e.warned.expire()
 }
 
 // differenceWarnings describes this instance for the partner and, on a mirror, reports what clients would find
@@ -128,7 +126,7 @@ func encodeDescription(d description) ([]byte, error) {
 		const remedy = "keep pg_hba.conf the same on both hosts yourself"
 		d.Rules, d.LoadedRules = nil, nil
 		d.Troubles = append(slices.Clip(d.Troubles), trouble{
-			Name: "login rules", Code: "check_failed", What: "pg_hba.conf is too large to compare", Remedy: remedy, Do: remedy,
+			Name: "login rules", Code: codeCheckFailed, What: "pg_hba.conf is too large to compare", Remedy: remedy, Do: remedy,
 		})
 		text, err = json.Marshal(d)
 	}

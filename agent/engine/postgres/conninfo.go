@@ -119,10 +119,8 @@ func (e *Engine) dialPartnerWith(
 	cfg.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return dialFirst(ctx, network, all, params["port"])
 	}
-	cfg.RuntimeParams = map[string]string{
-		"application_name": agentName, "client_encoding": "UTF8",
-		"idle_session_timeout": "0", "statement_timeout": "0", "lock_timeout": "0",
-	}
+	cfg.RuntimeParams = portableSessionSettings()
+	cfg.RuntimeParams["application_name"] = agentName
 	if replication {
 		cfg.RuntimeParams["replication"] = "true"
 	}

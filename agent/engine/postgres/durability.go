@@ -39,6 +39,14 @@ func commitSettingInFiles(ctx context.Context, ask asker) (value, file string, e
 	return rows[0].text(0), rows[0].text(1), nil
 }
 
+func serverArguments(r *run) ([]string, error) {
+	text, err := os.ReadFile("/proc/" + strconv.Itoa(r.PID) + "/cmdline")
+	if err != nil {
+		return nil, fmt.Errorf("read the server's command line: %w", err)
+	}
+	return strings.Split(string(text), "\x00"), nil
+}
+
 // commandLineSetting returns the value that a server's arguments give a setting, or "".
 func commandLineSetting(args []string, name string) (value string) {
 	for _, arg := range args {
@@ -66,8 +74,9 @@ func (e *Engine) durabilityWarnings(ctx context.Context, r *run, ask asker) ([]e
 	var all []engine.Warning
 	if !rows[0].true(1) {
 		all = append(all, engine.Warning{
-			Code: "fsync_off", Severity: engine.SeverityCritical, Remedy: "set it to on and reload the server",
-			Text: "fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
+			Code: "fsync_off", Severity: engine.SeverityCritical, NotReady: true,
+			Remedy: "set it to on and reload the server",
+			Text:   "fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
 		})
 	}
 	if !rows[0].true(2) {
@@ -97,12 +106,12 @@ func (e *Engine) serverCommitWarning(ctx context.Context, r *run, ask asker) ([]
 	if err != nil {
 		return nil, err
 	}
-	args, err := os.ReadFile("/proc/" + strconv.Itoa(r.PID) + "/cmdline")
+	args, err := serverArguments(r)
 	if err != nil {
-		return nil, fmt.Errorf("read the server's command line: %w", err)
+		return nil, err
 	}
-	w := engine.Warning{Code: codeNotSynchronous, Severity: engine.SeverityCritical}
-	if given := commandLineSetting(strings.Split(string(args), "\x00"), "synchronous_commit"); given != "" {
+	w := engine.Warning{Code: codeNotSynchronous, Severity: engine.SeverityCritical, NotReady: true}
+	if given := commandLineSetting(args, "synchronous_commit"); given != "" {
 		value, w.Remedy = given, "remove it from the server's command line and restart the server"
 	} else {
 		w.Remedy = "set it to on in " + file + " and reload the server"

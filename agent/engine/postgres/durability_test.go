@@ -85,7 +85,7 @@ func TestDurabilityWarnings(t *testing.T) {
 	}
 	check(t, appendText(a.path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
 	found = a.awaitWarnings(codeNotSynchronous, 1+maxWarningsOfKind+1)
-	if !strings.Contains(found[0].Text, "all sessions") || !strings.HasPrefix(found[6].Text, "2 more") {
+	if !strings.Contains(found[0].Text, "all sessions") || !found[0].NotReady || !strings.HasPrefix(found[6].Text, "2 more") {
 		t.Errorf("%+v", found)
 	}
 }
@@ -109,16 +109,17 @@ func TestFailedCheck(t *testing.T) {
 	r, err := a.server()
 	check(t, err)
 	var failure error
-	source := (&Engine{}).checkedSource("it", func(context.Context, *run, asker) ([]engine.Warning, error) {
+	source := requiredForReadiness((&Engine{}).checkedSource("it", func(context.Context, *run, asker) ([]engine.Warning, error) {
 		if failure != nil {
 			return nil, failure
 		}
 		return []engine.Warning{{Code: "found"}}, nil
-	})
+	}))
 	source(t.Context(), r, nil)
 	failure = errors.New("no answer")
 	got := source(t.Context(), r, nil)
-	if len(got) != 2 || got[0].Code != "found" || got[1].Code != "check_failed" || !strings.Contains(got[1].Text, "no answer") {
+	if len(got) != 2 || got[0].Code != "found" || got[0].NotReady || got[1].Code != codeCheckFailed || !got[1].NotReady ||
+		!strings.Contains(got[1].Text, "no answer") {
 		t.Errorf("%+v", got)
 	}
 }

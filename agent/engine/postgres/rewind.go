@@ -143,6 +143,8 @@ func (f *following) runRewind(ctx context.Context, dir string) (changed bool, er
 	if err != nil {
 		return false, err
 	}
+	// pg_rewind runs ordinary queries, which the role's or the database's defaults must not break.
+	params["options"] += ` -c role=none -c default_transaction_isolation=read\ committed`
 	notNeeded := false
 	err = f.streamTool(ctx, func(line string) {
 		notNeeded = notNeeded || strings.Contains(line, "no rewind required")

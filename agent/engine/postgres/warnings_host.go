@@ -19,7 +19,7 @@ type hostCheck func(ctx context.Context, r *run, ask asker) ([]engine.Warning, e
 func (e *Engine) hostWarningSources() []warningSource {
 	return []warningSource{
 		e.checkedSource("the replication password", e.readPasswordVerifier),
-		e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings),
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings)),
 		e.checkedSource("unlogged tables", e.unloggedWarnings),
 		e.checkedSource("the mirror's slot", e.slotWarnings),
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
@@ -58,10 +58,23 @@ func (e *Engine) checkedSource(subject string, check hostCheck) warningSource {
 			return last.bySubject[subject] // Observe reports these, once for all checks.
 		}
 		return append(slices.Clone(last.bySubject[subject]), engine.Warning{
-			Code: "check_failed", Severity: engine.SeverityWarning,
+			Code: codeCheckFailed, Severity: engine.SeverityWarning,
 			Text:   fmt.Sprintf("could not check %s: %s", subject, engine.OneLine(err.Error())),
 			Remedy: "see the server log; the check is repeated",
 		})
+	}
+}
+
+const codeCheckFailed = "check_failed"
+
+// requiredForReadiness makes the pair not ready while a source's check fails, for sources whose findings would too.
+func requiredForReadiness(source warningSource) warningSource {
+	return func(ctx context.Context, r *run, ask asker) []engine.Warning {
+		all := slices.Clone(source(ctx, r, ask))
+		for i := range all {
+			all[i].NotReady = all[i].NotReady || all[i].Code == codeCheckFailed
+		}
+		return all
 	}
 }
 

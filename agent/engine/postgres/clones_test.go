@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // TestSlowRestore: an archive that answers late, or never, does not keep a copy from its primary.
@@ -91,6 +93,10 @@ func TestStartRefused(t *testing.T) {
 	if note, err := os.ReadFile(b.cfg.DataDir + ".clones"); err != nil || !strings.Contains(string(note), "nowhere") {
 		t.Errorf("the note of the clone: %s, %v", note, err)
 	}
+	f := &following{Engine: b.Engine, peer: a.peer()}
+	if err := f.clone(within(t, ample), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
+		t.Errorf("a fresh clone is answered with another: %v", err)
+	}
 	check(t, os.WriteFile(b.path("postgresql.conf"), append(text, "# b's own\n"...), 0o600))
 	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err != nil {
 		t.Errorf("after the correction %d clones: %v", clones, err)
@@ -100,6 +106,16 @@ func TestStartRefused(t *testing.T) {
 	}
 	if exists(b.cfg.DataDir + ".clones") {
 		t.Error("the note is still there")
+	}
+
+	// A copy that has streamed is replaced once for faults in its data, but not twice in a row.
+	for _, want := range []error{nil, engine.ErrNeedsClone} {
+		f := &following{Engine: b.Engine, peer: a.peer(), receiver: b.named(a.peer())}
+		f.conninfo, err = b.receiverConninfo(t.Context(), a.Address(), f.receiver)
+		check(t, err)
+		if err := f.replaceSpoiled(within(t, ample), "a fault"); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }
 

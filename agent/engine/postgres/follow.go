@@ -88,6 +88,7 @@ func (f *following) follow(ctx context.Context) error {
 	if r, err := f.already(ctx); err != nil {
 		return err
 	} else if r != nil {
+		f.clones().Forget() // It may have begun to stream after the last call gave up.
 		return f.dropOwnSlots(ctx, r)
 	}
 	up, err := f.askUpstream(ctx, f.peer)

@@ -9,6 +9,12 @@ import (
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
+		// On a file system that has turned read-only the agent must still start, to report that.
+		if existing, failed := os.Open(path); failed == nil {
+			f, err = existing, nil
+		}
+	}
+	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
 	if err := tryLock(f); err != nil {

@@ -93,7 +93,17 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
+	lock := func() {
+		t.Helper()
+		l, err := In(dir, dir).Lock()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = l.Close()
+	}
+	lock()
 	mount(dir, syscall.MS_REMOUNT|syscall.MS_RDONLY, "")
+	lock() // an agent can start, and report the problem
 	refused(syscall.EROFS)
 	mount(dir, syscall.MS_REMOUNT, "")
 	// What the failed attempts have left does not matter.

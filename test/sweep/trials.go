@@ -137,6 +137,10 @@ func directoryTrials() []trial {
 }
 
 func (r *pairRun) tryDirectory(ctx context.Context) {
+	// The agents save their epoch files just after the pair is armed. The fault must not race with that.
+	if !r.awaitReady(ctx, scale(time.Second, r.slack)) {
+		return
+	}
 	f := r.trial.Faults[0]
 	for _, h := range r.faultyHosts() {
 		if dir := fleet.Directory(f.name()); dir == fleet.DataDir || dir == fleet.WALDir {

@@ -45,8 +45,7 @@ type Engine struct {
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
 
-	unpaired     atomic.Bool
-	lastUnpaired unpairedState
+	unpaired atomic.Bool // see SetPaired
 
 	// adopting is held while a server becomes the current run, so that Observe does not adopt a server
 	// that the engine is just starting.

@@ -42,15 +42,20 @@ func (e *Engine) assureGate() error { return e.writeGate(e.fillGate) }
 
 // assureStandbySignal is the part of assureGate that no emergency path can go without: any start comes up as a copy.
 // The other parts have been in place since the server was started or adopted, unless somebody has edited them.
-func (e *Engine) assureStandbySignal(context.Context, *attempt) error {
-	if exists(e.path(standbySignal)) {
+func (e *Engine) assureStandbySignal(_ context.Context, a *attempt) error {
+	switch {
+	case a.lettingGo:
 		return nil
+	case !exists(e.path(restFile)): // LetGo has removed the gate, and the server joins a new pair.
+		return e.assureGate()
+	case !exists(e.path(standbySignal)):
+		return e.writeGate(writeStandbySignal)
 	}
-	return e.writeGate(writeStandbySignal)
+	return nil
 }
 
 func (e *Engine) checkStandbySignal(context.Context, *attempt) error {
-	if exists(e.path(standbySignal)) {
+	if exists(e.path(standbySignal)) && exists(e.path(restFile)) {
 		return nil
 	}
 	return e.checkNewStandbySignal()

@@ -47,6 +47,13 @@ const (
 type health struct {
 	mu sync.Mutex
 	tries
+	greetingDelay time.Duration // pre_auth_delay: a server that waits as it was told to does not hang
+}
+
+func (h *health) setGreetingDelay(delay time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.greetingDelay = delay
 }
 
 type tries struct {
@@ -91,7 +98,7 @@ func (e *Engine) checkHealth(ctx context.Context, r *run, flushed lsn, alone boo
 	} else {
 		h.unusable = 0
 	}
-	stalled := max(h.write.Stall(), h.knock.Stall())
+	stalled := max(h.write.Stall(), h.knock.Stall()-h.greetingDelay)
 	if h.unusable >= engine.StallShown {
 		stalled = max(stalled, h.unusable)
 	}
@@ -140,6 +147,9 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 		add("commit_failed", true, seeLog, "a commit of the agent's own failed: %s", h.write.Failed)
 	}
 	switch knock, login := h.knock.Stall(), h.login.Stall(); {
+	case h.greetingDelay > 0:
+		add("connect_delayed", true, "set it to 0 and reload the server", "pre_auth_delay delays every new connection by %v",
+			h.greetingDelay)
 	case knock > 0:
 		add("connect_stalled", true, seeLog, "the server has answered no new client for %v", knock.Round(time.Second))
 	case h.knock.Failed != "" && h.knock.Ended.After(h.admitted):

@@ -148,7 +148,7 @@ func TestKnockRefused(t *testing.T) {
 	socket := filepath.Join(file.socketDir, ".s.PGSQL."+strconv.Itoa(int(file.port)))
 	check(t, os.Rename(socket, socket+".away"))
 	got := a.watched(ample, func(st engine.State) bool { return warningText(st) != "" })
-	if !strings.Contains(warningText(got), "a new client gets no answer") {
+	if !strings.Contains(warningText(got), "no such file") {
 		t.Errorf("without its socket: %q", warningText(got))
 	}
 	check(t, os.Rename(socket+".away", socket))

@@ -69,7 +69,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			return nil
 		}
 		if r != nil && r.governed() {
-			if err := e.release(ctx, &attempt{run: r}); err != nil {
+			if err := e.release(ctx, &attempt{run: r, lettingGo: true}); err != nil {
 				return err
 			}
 		}

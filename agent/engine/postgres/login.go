@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"net"
 	"path/filepath"
@@ -91,6 +92,11 @@ func (e *Engine) dialLocalWith(
 	}
 	if hasCode(err, codeTooMany) {
 		conn, err = connectBeside(ctx, cfg)
+	}
+	if file.state == "ready" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist)) {
+		// The server runs and may be serving clients over TCP.
+		return nil, fmt.Errorf("%w: %w; restore the permissions of the socket and its directory, or restart the server if "+
+			"the socket was deleted", errRefused, err)
 	}
 	if err != nil {
 		return nil, loginFailed(ctx, err, file.socketDir, e.cfg)

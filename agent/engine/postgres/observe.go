@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
@@ -36,7 +37,8 @@ select r.recovering,
 	(select latest_end_lsn from pg_stat_wal_receiver where status = 'streaming'),
 	case when r.recovering then pg_last_wal_receive_lsn() is null end,
 	case when r.recovering then pg_get_wal_replay_pause_state() <> 'not paused' end,
-	(select replay_lsn from pg_stat_get_wal_senders() s where s.pid = m.pid)
+	(select replay_lsn from pg_stat_get_wal_senders() s where s.pid = m.pid),
+	extract(epoch from current_setting('pre_auth_delay')::interval)::int
 from (select pg_is_in_recovery() as recovering offset 0) r
 left join lateral (
 	select count(*) = 1 and bool_and(own and state <> 'stopping') as attached,
@@ -97,7 +99,6 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 }
 
 func (e *Engine) lookPaired(ctx context.Context, r *run, state *engine.State) error {
-	e.lastUnpaired = unpairedState{}
 	err := e.lookAtServer(ctx, r, state)
 	if err == nil && state.Role != engine.RoleNone {
 		e.lookAtHealth(ctx, r, state)
@@ -158,6 +159,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *run, state *engine.State) 
 		return err
 	}
 	state.SystemID = row.text(3)
+	e.health.setGreetingDelay(time.Duration(wholeNumber(row.text(15))) * time.Second)
 	timeline, err := e.timelineOf(ctx, r, row[2], at)
 	if err != nil {
 		return err

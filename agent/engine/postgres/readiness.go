@@ -18,11 +18,12 @@ type attempt struct {
 	run *run
 
 	// Of a real attempt.
-	peer     engine.Peer
-	receiver string
-	wasCopy  bool
-	probe    *opening // nil if the release cannot be verified
-	handover handover
+	peer      engine.Peer
+	receiver  string
+	wasCopy   bool
+	lettingGo bool     // the release is LetGo's, which removes the restart gate next
+	probe     *opening // nil if the release cannot be verified
+	handover  handover
 	// stopClearing ends the termination of sessions that hold up replay.
 	stopClearing func()
 

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/ports"
 )
 
 // configure appends to postgresql.conf, reloads the server, and returns what removes the lines again.
@@ -152,6 +151,14 @@ func TestServesNobody(t *testing.T) {
 	a.health.mu.Unlock()
 	undo()
 
+	socket, err := filepath.Glob(filepath.Join(a.cfg.SocketDir, ".s.PGSQL.*[0-9]"))
+	check(t, err)
+	check(t, os.Chmod(socket[0], 0))
+	if err := a.login(); !errors.Is(err, errRefused) {
+		t.Errorf("a server with a closed socket is alive: %v", err)
+	}
+	check(t, os.Chmod(socket[0], 0o777))
+
 	// The statistics of many tables do not fit into the main segment.
 	a.must(`do $$ begin for i in 1..1500 loop execute format('create table part_%s ()', i); end loop; end $$`)
 	segments, err := filepath.Glob(a.path("pg_dynshmem/mmap.*"))
@@ -166,23 +173,6 @@ func TestServesNobody(t *testing.T) {
 	a.open()
 	if _, err := a.Observe(within(t, ample)); !errors.Is(err, engine.ErrHung) {
 		t.Errorf("without a kept connection: %v", err)
-	}
-}
-
-func TestProbePartner(t *testing.T) {
-	t.Parallel()
-	a, b := newPair(t)
-	check(t, a.ProbePartner(within(t, ample), b.peer()))
-	check(t, b.ProbePartner(within(t, ample), a.peer()))
-
-	closed := b.peer()
-	closed.Address = ports.For(t)
-	if err := a.ProbePartner(within(t, ample), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
-		t.Errorf("a closed port: %v", err)
-	}
-	a.must("alter role witness_replication nologin")
-	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) {
-		t.Errorf("a role that may not log in: %v", err)
 	}
 }
 

@@ -48,6 +48,8 @@ type readiness struct {
 	// goal is what had been received at goalAt. The time until it is replayed shows a slow replay of few bytes.
 	goal   lsn
 	goalAt time.Time
+	// stalled is what the replay did when it was found to make no progress; "" once it has moved again.
+	stalled string
 	// late says that the mirror would serve too late; Follow asks for it too.
 	late atomic.Bool
 }
@@ -64,11 +66,11 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	s := &e.serving
 	if s.run != r.ID {
 		s.run, s.replayed, s.moved, s.idle, s.replays = r.ID, 0, now(), 0, pace{}
-		s.goal = 0
+		s.goal, s.stalled = 0, ""
 	}
 	left := int64(max(look.received, look.replayed) - look.replayed)
 	if look.replayed != s.replayed || left == 0 {
-		s.replayed, s.moved = look.replayed, now()
+		s.replayed, s.moved, s.stalled = look.replayed, now(), ""
 	}
 	stood := now().Sub(s.moved)
 	why, waits := "", look.paused // waits: for something that ends with the promotion
@@ -90,6 +92,11 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 			return err
 		}
 		waits = doing.held
+		// A replay may wait for the rest of a record, but not again after more has arrived.
+		waitsForRest := doing.idle && s.idle <= look.replayed
+		if s.stalled = ""; stood >= standstillNotReady && !doing.held && !waitsForRest && !look.fresh {
+			s.stalled = doing.what
+		}
 		switch {
 		case doing.idle && left <= longestRecord:
 			s.idle = max(1, look.received)
@@ -101,12 +108,6 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 		case !doing.held && stood >= stuckAfter:
 			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of log left", stood.Round(time.Second),
 				doing.what, engine.Bytes(left))
-		case !doing.held && stood >= standstillNotReady:
-			state.Warnings = append(state.Warnings, engine.Warning{
-				Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-				Text:   "replay makes no progress; it " + doing.what,
-				Remedy: "check the mirror's disks and its server log",
-			})
 		}
 	}
 	if s.idle == look.received {
@@ -117,6 +118,12 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	s.late.Store(state.ServeIn > servesWithin)
 	if look.replayed >= s.goal || left == 0 || waits {
 		s.goal, s.goalAt = look.received, now()
+	}
+	if s.stalled != "" {
+		state.Warnings = append(state.Warnings, engine.Warning{
+			Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+			Text: "replay makes no progress; it " + s.stalled, Remedy: "check the mirror's disks and its server log",
+		})
 	}
 	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, since(s.goalAt)))...)
 	if why == "" && s.late.Load() {

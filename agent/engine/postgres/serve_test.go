@@ -5,9 +5,12 @@ package postgres
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
@@ -54,11 +57,38 @@ func TestPausedByHand(t *testing.T) {
 	if late.ServeIn < time.Minute || !strings.Contains(late.NotPromotable, "pg_wal_replay_resume") {
 		t.Errorf("%+v", late)
 	}
+	if w := b.warnedOf("replay_behind", "30s"); !w.BlocksSwitchover {
+		t.Errorf("a healthy primary would be stopped: %+v", w)
+	}
 	a.crash()
 	r, err := b.server()
 	check(t, err)
 	check(t, b.goOn(within(t, ample), r))
 	b.until("goes on and can be promoted", func(s engine.State) bool { return s.Promotable && s.Replayed == s.Position })
+}
+
+// TestReplayStalls: a replay that makes no progress is not ready, however little is left. A reader in its way is.
+func TestReplayStalls(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
+	b.ready()
+	startup := number(t, b.one("select pid from pg_stat_activity where backend_type = 'startup'"))
+	check(t, unix.Kill(startup, unix.SIGSTOP))
+	b.until("not ready", func(s engine.State) bool {
+		a.see() // Its probe commits write a little WAL.
+		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "replay_stalled" && w.NotReady })
+	})
+	check(t, unix.Kill(startup, unix.SIGCONT))
+	b.ready()
+
+	b.client().must("begin; select from t")
+	a.must("truncate t")
+	got := b.watched(standstillNotReady+time.Second, func(s engine.State) bool {
+		return !s.Promotable || strings.Contains(warningText(s), "replay")
+	})
+	if !got.Promotable || got.Replayed == got.Position || strings.Contains(warningText(got), "replay") {
+		t.Errorf("while a report holds up replay: %+v", got)
+	}
 }
 
 // TestUnreadableLog: a mirror that has received a commit and cannot read it says that it would lose it.

@@ -58,10 +58,11 @@ func literal(value string) string { return "'" + strings.ReplaceAll(value, "'", 
 
 // crowdWarnings reports that ordinary clients are turned away.
 func crowdWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
-	rows, err := ask(ctx, `select used, most, used >= most from
-		(select count(*) as used from pg_stat_activity where backend_type = 'client backend') a,
+	rows, err := ask(ctx, `select used, most, used >= most, own >= most from
+		(select count(*) as used, count(*) filter (where application_name = $1) as own
+			from pg_stat_activity where backend_type = 'client backend') a,
 		(select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
-			- coalesce(current_setting('reserved_connections', true)::int, 0) as most) b`)
+			- coalesce(current_setting('reserved_connections', true)::int, 0) as most) b`, agentName)
 	if err != nil || !rows[0].true(2) {
 		return nil, err
 	}
@@ -69,6 +70,8 @@ func crowdWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, er
 		Code: "connections_exhausted", Severity: engine.SeverityWarning,
 		Text: fmt.Sprintf("%s of the %s connections that clients may have are taken; more are refused",
 			rows[0].text(0), rows[0].text(1)),
-		Remedy: "close idle connections, or raise max_connections",
+		Remedy: "close idle connections, raise max_connections, or lower superuser_reserved_connections",
+		// Clients come and go, but the agent's own sessions stay.
+		NotReady: rows[0].true(3),
 	}}, nil
 }

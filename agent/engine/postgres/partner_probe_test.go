@@ -1,0 +1,78 @@
+//go:build linux
+
+package postgres
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"math/big"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/test/ports"
+)
+
+// selfSigned writes NAME.crt and NAME.key into the data directory.
+func (h *host) selfSigned(name string, notAfter time.Time) {
+	h.t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(h.t, err)
+	cert := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: h.cfg.ReplicationUser},
+		NotBefore: notAfter.Add(-24 * time.Hour), NotAfter: notAfter,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
+	check(h.t, err)
+	private, err := x509.MarshalECPrivateKey(key)
+	check(h.t, err)
+	files, err := owner.Open(h.cfg.DataDir, h.user)
+	check(h.t, err)
+	defer files.Close()
+	check(h.t, files.Ensure(name+".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	check(h.t, files.Ensure(name+".key", pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})))
+}
+
+// TestProbePartner: a probe tells a refused login from an address at which nobody is served.
+func TestProbePartner(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.ProbePartner(within(t, ample), b.peer()))
+	check(t, b.ProbePartner(within(t, ample), a.peer()))
+
+	closed := b.peer()
+	closed.Address = ports.For(t)
+	if err := a.ProbePartner(within(t, ample), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+		t.Errorf("a closed port: %v", err)
+	}
+
+	a.must("alter role witness_replication nologin")
+	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) {
+		t.Errorf("a role that may not log in: %v", err)
+	}
+	a.must("alter role witness_replication login")
+
+	a.selfSigned("server", time.Now().Add(time.Hour))
+	a.selfSigned("client", time.Now().Add(-time.Hour))
+	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all trust\nhostssl replication all all cert\n"), 0o600))
+	a.configure("ssl = on\nssl_ca_file = 'client.crt'\n")
+	check(t, b.Engine.Close())
+	b.cfg.ReplicationTLS = map[string]string{"sslmode": "require", "sslcert": a.path("client.crt"), "sslkey": a.path("client.key")}
+	b.open()
+	eventually(t, "an expired certificate is named", func() error {
+		err := b.ProbePartner(within(t, ample), a.peer())
+		if !errors.Is(err, engine.ErrLoginRefused) || !strings.Contains(err.Error(), "client.crt expired") {
+			return fmt.Errorf("probe: %v", err) //nolint:errorlint // It may be nil.
+		}
+		return nil
+	})
+}

@@ -58,7 +58,8 @@ func TestLogicalSlots(t *testing.T) {
 		if got := slots(to); synced != strings.Contains(got, "subscriber") {
 			t.Errorf("the new primary's slots: %q", got)
 		}
-		if got := slots(from); !synced && got != "" || strings.Contains(got, "left") {
+		// From 16 on a mirror can serve a logical slot, so one without failover stays until a person drops it.
+		if got := slots(from); !synced && got != "" || synced && from == a && !strings.Contains(got, "left") {
 			t.Errorf("the former primary's slots: %q", got)
 		}
 		for _, sql := range []string{"insert into t select generate_series(1, 1000)", "vacuum full t", "checkpoint"} {

@@ -43,7 +43,7 @@ func TestVacate(t *testing.T) {
 	}
 	for what, named := range map[string]string{
 		"create database sales": "database sales", "create role app": "role app",
-		"create table customers (n int)": "table customers", "select lo_create(7)": "pg_largeobject_metadata",
+		"create table customers (n int)": "table public.customers", "select lo_create(7)": "pg_largeobject_metadata",
 	} {
 		d.must(what)
 		refused(named, "--set-aside")

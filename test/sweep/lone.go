@@ -86,7 +86,8 @@ func (l *loneServers) try(ctx context.Context, t trial) result {
 		if err := l.serveClient(ctx, server.endpoint); err != nil {
 			return fmt.Errorf("serve a client: %w", err)
 		}
-		if memory, files := residentBytes(server.cmd.Process.Pid), diskUsage(dir); memory > maxLoneMemory || files > maxLoneFiles {
+		memory, files := residentBytes(server.cmd.Process.Pid), diskUsage(dir)
+		if memory > maxLoneMemory || files > maxLoneFiles {
 			return fmt.Errorf("too large for the test machine: %d MB of memory, %d MB of files", memory>>20, files>>20)
 		}
 		return nil

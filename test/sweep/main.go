@@ -1,9 +1,9 @@
 // Sweep tests readiness with faults that nobody picks by hand: the values of every setting in the server's catalog,
 // every directory full, read-only or unreadable, and a failure in every step of the emergency paths.
 //
-// For each it checks one property. If the pair has been ready for five seconds, the loss of either host leaves a primary
-// that takes writes within the stated time, with every acknowledged row and equal table checksums. If the pair is not
-// ready, it names the cause. A healthy primary is never stopped.
+// For each it checks one property. If the pair has been ready for five seconds, the loss of either host leaves a
+// primary that takes writes within the stated time, with every acknowledged row and equal table checksums. If the pair
+// is not ready, it names the cause. A healthy primary is never stopped.
 //
 // It needs root. See docs/testing.md.
 package main

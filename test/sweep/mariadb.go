@@ -131,7 +131,9 @@ func (mariadb) login(ctx context.Context, dial func(context.Context) (net.Conn, 
 }
 
 func (mariadb) commit(ctx context.Context, s session, statements ...string) error {
-	for _, sql := range slices.Concat([]string{"START TRANSACTION"}, statements, []string{"COMMIT AND NO CHAIN NO RELEASE"}) {
+	// Spelled out, so that neither autocommit nor completion_type matters.
+	const begin, commit = "START TRANSACTION", "COMMIT AND NO CHAIN NO RELEASE"
+	for _, sql := range slices.Concat([]string{begin}, statements, []string{commit}) {
 		if _, err := s.query(ctx, sql); err != nil {
 			return err
 		}

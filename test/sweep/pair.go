@@ -17,9 +17,9 @@ const (
 	// readyFor is how long a pair must have said "ready" before it loses a host.
 	readyFor     = 5 * time.Second
 	pollInterval = 200 * time.Millisecond
-	// lastWordsDelay is how long a dying primary still reaches clients but no longer its mirror. A commit that does not
+	// cutOffDelay is how long a dying primary still reaches clients but no longer its mirror. A commit that does not
 	// wait for the mirror is then certain to be lost.
-	lastWordsDelay = 150 * time.Millisecond
+	cutOffDelay = 150 * time.Millisecond
 
 	// The remaining durations are multiplied by the slack.
 
@@ -80,7 +80,8 @@ func (r *pairRun) checkPrimary() string {
 		return "the pair failed over"
 	}
 	for _, h := range r.state.GetHosts() {
-		if run := h.GetReport().GetEngine().GetRun(); h.GetHost() == r.primary.Name && run != "" && r.state.GetFailoverReady() {
+		run := h.GetReport().GetEngine().GetRun()
+		if h.GetHost() == r.primary.Name && run != "" && r.state.GetFailoverReady() {
 			if r.primaryRun != "" && run != r.primaryRun {
 				return "its server was restarted"
 			}
@@ -88,7 +89,8 @@ func (r *pairRun) checkPrimary() string {
 		}
 	}
 	last, err := r.writer.latest()
-	if pause := min(time.Since(last), time.Since(r.healthySince)); !last.IsZero() && pause > scale(maxWritePause, r.slack) {
+	pause := min(time.Since(last), time.Since(r.healthySince))
+	if !last.IsZero() && pause > scale(maxWritePause, r.slack) {
 		return fmt.Sprintf("no commit for %v (the client's last error: %v)", pause.Round(time.Second), err)
 	}
 	return ""
@@ -179,7 +181,7 @@ func (r *pairRun) losePrimary(ctx context.Context, extra time.Duration) bool {
 	if r.err = r.primary.CutToward(r.mirror); r.err != nil {
 		return false
 	}
-	_ = clock.Pause(ctx, lastWordsDelay)
+	_ = clock.Pause(ctx, cutOffDelay)
 	r.primary.Kill()
 	r.swapRoles(ctx)
 	return r.awaitWrites(ctx, "the loss of the primary", time.Now(), stated+extra)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -38,7 +39,7 @@ func (c catalog) describe(out io.Writer) {
 		swept++
 		values += len(s.values())
 	}
-	_, _ = fmt.Fprintf(out, "The catalog has %d settings; %d are swept, with %d values. Excluded:\n", len(c), swept, values)
+	_, _ = fmt.Fprintf(out, "Of %d settings, %d are swept, with %d values. Excluded:\n", len(c), swept, values)
 	for _, reason := range slices.Sorted(maps.Keys(excluded)) {
 		_, _ = fmt.Fprintf(out, "  %4d  %s\n", excluded[reason], reason)
 	}
@@ -47,7 +48,9 @@ func (c catalog) describe(out io.Writer) {
 // summarize prints the final results, and returns the number of failures.
 func summarize(out io.Writer, o options, results []result) int {
 	printf := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
-	slices.SortFunc(results, func(a, b result) int { return strings.Compare(a.list()+string(a.On), b.list()+string(b.On)) })
+	slices.SortFunc(results, func(a, b result) int {
+		return cmp.Or(cmp.Compare(a.list(), b.list()), cmp.Compare(a.On, b.On))
+	})
 	byOutcome := map[outcome][]result{}
 	tried := map[faultKind]map[fault]bool{kindSetting: {}, kindDirectory: {}, kindRequired: {}, kindDeferred: {}}
 	var unusableValues []string
@@ -73,8 +76,8 @@ func summarize(out io.Writer, o options, results []result) int {
 			printf("  logs: %s", logDir(o.logs, r.trial))
 		}
 	}
-	printf("\nTried on pairs: %d values of settings, %d faults of directories, %d faults of steps.", len(tried[kindSetting]),
-		len(tried[kindDirectory]), len(tried[kindRequired])+len(tried[kindDeferred]))
+	printf("\nTried on pairs: %d values of settings, %d faults of directories, %d faults of steps.",
+		len(tried[kindSetting]), len(tried[kindDirectory]), len(tried[kindRequired])+len(tried[kindDeferred]))
 	printf("%d values are unusable, %d trials were not ready and named the cause, %d failed.", len(unusableValues),
 		len(byOutcome[notReady]), len(byOutcome[failed]))
 	return len(byOutcome[failed])

@@ -29,12 +29,9 @@ type result struct {
 	Seconds  float64 `json:"seconds"`
 }
 
-// severity tells whether a part's result can explain that of its group: only a failure explains a failure.
-func (r result) severity() int {
-	if r.Outcome == failed {
-		return 1
-	}
-	return 0
+// explainedBy reports whether a part of the trial accounts for its result. Only a failure explains a failure.
+func (r result) explainedBy(part result) bool {
+	return part.Outcome == failed || part.Outcome != passed && r.Outcome != failed
 }
 
 // store keeps results in a file with one JSON object in each line, so that a sweep can be killed at any time.

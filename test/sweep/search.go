@@ -25,7 +25,7 @@ func (s search) narrow(t trial) []result {
 		return []result{r}
 	}
 	found := s.narrowAll(split(t, r.Suspects))
-	if !slices.ContainsFunc(found, func(part result) bool { return part.Outcome != passed && part.severity() >= r.severity() }) {
+	if !slices.ContainsFunc(found, r.explainedBy) {
 		found = append(found, r)
 	}
 	return found
@@ -76,7 +76,7 @@ func culprits(results []result) []fault {
 
 // screen removes the values with which a server is unusable by itself, and adds substitutes for them.
 func (s search) screen(batch []fault) (usable []fault, unusableValues []result) {
-	for round := 0; round < 2; round++ {
+	for range 2 { // the values, then their substitutes
 		found := s.narrow(trial{Faults: batch, On: onLone})
 		bad := culprits(found)
 		usable = append(usable, without(batch, bad)...)

@@ -6,8 +6,7 @@ import (
 	"sync"
 )
 
-// slots limits how many trials run at once. Of those that wait, the smallest set of settings goes first: a bisection is a
-// chain of trials, and one that began late would decide how long the sweep takes.
+// slots limits how many trials run at once. Those with the lowest rank go first.
 type slots struct {
 	mu      sync.Mutex
 	free    int
@@ -19,9 +18,14 @@ type waiter struct {
 	start chan struct{}
 }
 
+// rank prefers trials that others wait for: a bisection is a chain, and one that began late would decide how long the
+// sweep takes.
 func rank(t trial) int {
-	if t.kind() != kindSetting {
-		return math.MaxInt // These lead to no chain, and fill the gaps.
+	switch {
+	case t.kind() != kindSetting:
+		return math.MaxInt
+	case t.On == onPrimary || t.On == onMirror:
+		return math.MaxInt/2 + len(t.Faults)
 	}
 	return len(t.Faults)
 }

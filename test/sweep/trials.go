@@ -90,8 +90,8 @@ func (r *pairRun) faultyHosts() []*fleet.Host {
 	return hosts
 }
 
-// loseEachHost loses one role, lets that host rejoin and loses the other role. A host with the faults survives the first
-// loss, because its restart may undo the faults or reveal them. prepare runs before each loss.
+// loseEachHost loses one role, lets that host rejoin and loses the other role. A host with the faults survives the
+// first loss, because its restart may undo the faults or reveal them. prepare runs before each loss.
 func (r *pairRun) loseEachHost(ctx context.Context, prepare func() bool) {
 	first, second := r.losePrimary, r.loseMirror
 	if r.trial.On == onPrimary {

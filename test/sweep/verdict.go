@@ -96,7 +96,7 @@ var directoryCauses = map[string]string{
 	dirUnreadable: `input/output error|i/o error|cannot be read|errno:? 5`,
 }
 
-// named returns the faults that a message names as a whole word: a setting or step by its name, a directory by its error.
+// named returns the faults that a message mentions: a setting or step by its name, a directory by its error.
 func named(faults []fault, message string) []fault {
 	var found []fault
 	for _, f := range faults {

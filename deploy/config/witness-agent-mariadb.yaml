@@ -1,4 +1,4 @@
-# The instances of witness-agent on a host with MariaDB 10.11 or later. The other keys are as in witness-agent.yaml. Every
+# The instances of witness-agent on a host with MariaDB 10.11 or 11.8. The other keys are as in witness-agent.yaml. Every
 # key of the mariadb section is shown with its default, but for those marked "site".
 
 # The name of this host, as pairs name it. (site)
@@ -12,7 +12,7 @@ instances:
   - name: main
     engine: mariadb
     mariadb:
-      # Directory of mariadbd, mariadb, mariadb-binlog, mariadb-backup and mbstream; empty: where packages put them.
+      # Directory of mariadbd, mariadb-binlog, mariadb-backup and mbstream; empty: where packages put them.
       bin_dir: ""
       # Its parent must have room for a second copy, because a clone is made beside it and then replaces it. (site)
       data_dir: /var/lib/mysql
@@ -55,3 +55,6 @@ instances:
         clone_rate: ""
       # Settings that override the option files when the agent starts the server.
       settings: {}
+      # Environment variables for a server that the agent starts, such as TZ or LD_PRELOAD. They override those of the
+      # server that the agent took over, which it keeps.
+      environment: {}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -40,6 +41,9 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if outside := f.outside(set); len(outside) > 0 {
 		return fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old files of %s; "+
 			"move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
+	}
+	if err := f.checkStartable(ctx); err != nil {
+		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
 	if err := f.clones().May(why); err != nil {
 		return err
@@ -73,12 +77,16 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := f.prepareCopy(ctx, dir); err != nil {
 		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
+	if err := f.keepHostFiles(dir, set); err != nil {
+		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
+	}
 	if err := copies.Rename(dir, whole); err != nil {
 		return err
 	}
 	if err := f.swap(ctx); err != nil {
 		return err
 	}
+	f.clones().Installed()
 	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", since(began)))
 	r, err := f.running(ctx, false)
 	if err == nil {
@@ -124,15 +132,17 @@ func (f *following) prepareCopy(ctx context.Context, dir string) error {
 	if said, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("make the copy consistent: %w: %s", err, lastLines(string(said)))
 	}
-	begin, err := backupPosition(dir)
+	begin, err := f.backupPosition(ctx, dir)
 	if err != nil {
 		return err
 	}
-	return f.writeNoteIn(dir, note{SystemID: f.up.systemID, Role: wasMirror, Behind: true, Begin: begin})
+	return f.writeNoteIn(dir, note{SystemID: f.up.systemID, Role: wasMirror, Behind: true, Begin: begin,
+		Fresh: true})
 }
 
-// backupPosition is the last transaction that a backup has, which the program notes beside file and position.
-func backupPosition(dir string) (string, error) {
+// backupPosition is the last transaction that a backup has. The primary translates it from file and offset: the GTIDs
+// that the program records are gtid_current_pos, which may name transactions that are not in the primary's log.
+func (f *following) backupPosition(ctx context.Context, dir string) (string, error) {
 	var text []byte
 	var err error
 	for _, name := range []string{"mariadb_backup_binlog_info", "xtrabackup_binlog_info"} {
@@ -144,10 +154,23 @@ func backupPosition(dir string) (string, error) {
 		return "", fmt.Errorf("find out where the copy begins to follow: %w", err)
 	}
 	fields := strings.Split(strings.TrimSpace(string(text)), "\t")
-	if _, err := parseGTIDs(fields[len(fields)-1]); err != nil || len(fields) < 3 {
+	offset, err := strconv.ParseUint(fields[min(1, len(fields)-1)], 10, 64)
+	if err != nil {
 		return "", fmt.Errorf("find out where the copy begins to follow: the backup says %q", text)
 	}
-	return fields[len(fields)-1], nil
+	s, err := f.meet(ctx, f.peer)
+	if err != nil {
+		return "", err
+	}
+	defer s.close()
+	found, err := s.one(ctx, "select binlog_gtid_pos(?, ?) as position", filepath.Base(fields[0]), offset)
+	if err == nil && found["position"] == "" {
+		err = fmt.Errorf("the primary no longer has %s; keep binary logs for longer (binlog_expire_logs_seconds)", fields[0])
+	}
+	if err != nil {
+		return "", fmt.Errorf("find out where the copy begins to follow: %w", err)
+	}
+	return found["position"], nil
 }
 
 // swap puts the whole clone in the data directory's place.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
 // Config is the mariadb section of an agent's configuration.
@@ -57,6 +58,8 @@ type Config struct {
 
 	// Settings are given to a server that the agent starts, over what the option files say.
 	Settings map[string]string `yaml:"settings"`
+	// Environment is given to a server that the agent starts, over the variables of the server that it took over.
+	Environment map[string]string `yaml:"environment"`
 }
 
 // MirrorSync names how safe a commit is on the mirror when a client hears of it.
@@ -144,7 +147,7 @@ func (c Config) Validate() error {
 		say("rejoin.clone_rate (%q): %w", c.Rejoin.CloneRate, err)
 	}
 	wrong = append(wrong, c.validateSettings()...)
-	return errors.Join(wrong...)
+	return errors.Join(append(wrong, owner.CheckEnvironment(c.Environment))...)
 }
 
 func (c Config) validatePaths() (wrong []error) {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
@@ -36,7 +37,16 @@ type note struct {
 	// Written is true of a mirror on which a client has changed data.
 	Written bool `json:"written,omitempty"`
 	// CutOff lists the replicas, as "user at host", that were reading this mirror's binary log when it was reset.
-	CutOff string `json:"cut_off,omitempty"`
+	CutOff   string `json:"cut_off,omitempty"`
+	CutOffAt int64  `json:"cut_off_at,omitempty"` // in Unix seconds
+	// SourceFilter is the binary log filter that the mirror's primary had when it was last asked.
+	SourceFilter string `json:"source_filter,omitempty"`
+	// Filtered names the filters with which a mirror has run: it may lack rows until it is cloned.
+	Filtered string `json:"filtered,omitempty"`
+	// Fresh is true of a clone until it has followed its primary.
+	Fresh bool `json:"fresh,omitempty"`
+	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
+	Events string `json:"events,omitempty"`
 }
 
 const (
@@ -80,6 +90,49 @@ func (e *Engine) writeNoteIn(dir string, n note) error {
 	}
 	defer files.Close()
 	return files.Write(noteFile, append(text, '\n'), 0o600, true)
+}
+
+// noteSpareSize is more than a note needs, and less than a block.
+const noteSpareSize = 2048
+
+// reserveNote allocates the space with which the note can be changed on a full disk.
+func (e *Engine) reserveNote() error {
+	e.noting.Lock()
+	defer e.noting.Unlock()
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if !files.Has(noteFile) {
+		return nil
+	}
+	return files.Reserve(noteFile, noteSpareSize)
+}
+
+// checkNote fails if the note could not be read or replaced.
+func (e *Engine) checkNote() error {
+	if _, err := os.ReadFile(e.path(noteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	return files.CheckWrite(noteFile, noteSpareSize)
+}
+
+// removeNote gives the data directory back to its administrator.
+func (e *Engine) removeNote() error {
+	e.noting.Lock()
+	defer e.noting.Unlock()
+	for _, name := range []string{noteFile + disk.SpareSuffix, noteFile} {
+		if err := os.Remove(e.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Directories beside the data directory, on the way to a new copy: what a crash leaves behind is told by its name.

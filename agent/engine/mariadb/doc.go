@@ -1,4 +1,4 @@
-// Package mariadb drives one MariaDB instance (version 10.11 and later, on Linux) for the agent: it starts the server,
+// Package mariadb drives one MariaDB instance (10.11 to 11.8, on Linux) for the agent: it starts the server,
 // makes it follow, promotes it, holds its commits for the mirror, hands over and fences.
 //
 // # Who may let a client write

@@ -5,7 +5,6 @@ package mariadb
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strconv"
@@ -143,6 +142,9 @@ func (x *examiner) checkOptions(ctx context.Context) {
 		return
 	}
 	before := len(x.Findings)
+	if err := x.checkStartable(ctx); err != nil {
+		x.Bad(name, fixOptions, "%v", err)
+	}
 	for _, setting := range parting() {
 		if value, found := set[setting]; found {
 			x.Bad(name, "take it out of the option files", "%s = %s: the mirror would lack rows", setting, value)
@@ -188,7 +190,8 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, examinePatience)
 	defer cancel()
-	found, err := x.acting.one(ctx, "select version() as version, @@global.read_only as closed, current_user() as me")
+	found, err := x.acting.one(ctx, "select version() as version, current_user() as me, @@global.binlog_format as format, "+
+		closedColumn)
 	if err != nil {
 		x.Bad("connection", "let "+x.cfg.User+" in over "+x.cfg.Socket+": by unix_socket, or with password_file", "%v", err)
 		return
@@ -199,11 +202,14 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 	}
 	x.Good("server", "runs as %s, version %s", role, found["version"])
 	x.Good("connection", "%s gets in over the socket", found["me"])
-	if lacks, err := x.lacks(ctx); err != nil {
+	if lacks, err := x.lacks(ctx, x.acting); err != nil {
 		x.Bad("adoption", "see the message", "%v", err)
 	} else if lacks != "" {
 		x.Weak("adoption", "create the pair when that suits you, or set it in the option files and restart the server before",
 			"will be restarted once when its pair begins, because %s", lacks)
+	} else if found["format"] == "STATEMENT" {
+		x.Weak("adoption", "set binlog_format = ROW and reconnect the clients before",
+			"its sessions will be terminated when its pair begins, because they have binlog_format = STATEMENT")
 	} else {
 		x.Good("adoption", "can go on as it runs; no session ends")
 	}
@@ -214,16 +220,18 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 func (x *examiner) checkPromise(ctx context.Context, primary bool) {
 	const name = "promise"
 	before := len(x.Findings)
-	if text := x.acting.otherEngines(ctx); text != "" {
-		x.Weak(name, "read docs/guarantees.md", "%s", text)
-	}
-	accounts, err := x.acting.unlogged(ctx, x.cfg.User)
-	if err != nil {
+	tables, errTables := x.acting.otherEngines(ctx)
+	accounts, errAccounts := x.acting.privilegedAccounts(ctx, x.cfg.User)
+	if err := errors.Join(errTables, errAccounts); err != nil {
 		x.Bad(name, "see the message", "%v", err)
-	} else if len(accounts) > 0 {
-		x.Weak(name, "revoke BINLOG ADMIN and SUPER from accounts of applications",
-			"%s may switch the binary log off for a session (sql_log_bin): what that commits is on no mirror",
-			strings.Join(accounts, ", "))
+	}
+	for _, found := range []struct{ text, remedy string }{
+		{tables, "convert them with ALTER TABLE ... ENGINE=InnoDB"},
+		{accounts.mirrorText(), revokeReadOnlyAdmin}, {accounts.binlogText(), revokeBinlogAdmin},
+	} {
+		if found.text != "" {
+			x.Weak(name, found.remedy, "%s", found.text)
+		}
 	}
 	if primary {
 		who, err := x.acting.receivers(ctx, x.cfg.ReplicationUser)
@@ -237,24 +245,6 @@ func (x *examiner) checkPromise(ctx context.Context, primary bool) {
 	if len(x.Findings) == before {
 		x.Good(name, "every commit of every table is covered")
 	}
-}
-
-// unlogged are the accounts that may commit without the binary log, but those of administrators on this host.
-func (s *session) unlogged(ctx context.Context, agent string) ([]string, error) {
-	rows, err := s.query(ctx, `select distinct grantee from information_schema.user_privileges
-		where privilege_type in ('BINLOG ADMIN', 'SUPER') order by 1`)
-	if err != nil {
-		return nil, fmt.Errorf("ask who may switch the binary log off: %w", err)
-	}
-	var found []string
-	for _, one := range rows {
-		switch who := one["grantee"]; who {
-		case "'root'@'localhost'", "'mysql'@'localhost'", "'mariadb.sys'@'localhost'", "'" + agent + "'@'localhost'":
-		default:
-			found = append(found, who)
-		}
-	}
-	return found, nil
 }
 
 // checkPartner logs in at the partner's server, as the mirror does, and as the primary asks its mirror.

@@ -17,9 +17,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/owner"
 	"github.com/witnessd/witnessd/agent/engine/process"
 	"github.com/witnessd/witnessd/agent/engine/turn"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-var _ engine.Engine = (*Engine)(nil)
+var (
+	_ engine.Engine    = (*Engine)(nil)
+	_ engine.PairAware = (*Engine)(nil)
+)
 
 // Engine drives one MariaDB instance.
 type Engine struct {
@@ -29,10 +33,24 @@ type Engine struct {
 	watcher *process.Watcher
 	turn    *turn.Turn // held by the one call that may change the instance
 
-	acting  *session // the connection of the call that holds the turn
-	looking *session // Observe's
-	proving *session // of commits that may wait for the mirror
-	writing *session // of health's commits
+	acting   *session // the connection of the call that holds the turn
+	looking  *session // Observe's
+	proving  *session // of commits that may wait for the mirror
+	writing  *session // of health's commits
+	checking *session // of the readiness checks
+	killing  *session // terminates clients while acting is blocked by them
+
+	promotePlan  *emergency.Plan[*promotion]
+	releasePlan  *emergency.Plan[*process.Run]
+	handoverPlan *emergency.Plan[*handover]
+	afterPromote deferredWork
+	afterRelease deferredWork
+	monitor      emergency.Monitor
+	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
+	settingsSeen runSettingsSeen
+	options      optionCache
+	unpaired     atomic.Bool
+	letGo        atomic.Bool // the gate and the note were removed, and checks must not bring them back
 
 	gating  sync.Mutex    // held while the restart gate changes
 	noting  sync.Mutex    // held while the note in the data directory changes
@@ -52,7 +70,8 @@ type Engine struct {
 
 	mirror  partnerLook
 	ended   endedLog // belongs to the look, of which there is one at a time
-	applies pace     // as ended
+	backlog backlog  // as ended
+	dump    dumpWatch
 	health  health
 	lending lending
 	notices notices
@@ -64,6 +83,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
+	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	if _, err := e.server(); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
@@ -95,13 +115,27 @@ func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if _, err := e.program(serverProgram); err != nil {
 		return nil, err
 	}
-	for _, s := range []**session{&e.acting, &e.looking, &e.proving, &e.writing} {
+	for _, s := range []**session{&e.acting, &e.looking, &e.proving, &e.writing, &e.checking, &e.killing} {
 		if *s, err = e.local(); err != nil {
 			return nil, err
 		}
 	}
 	e.watcher, err = process.NewWatcher()
 	return e, err
+}
+
+// keptSessions are the local sessions that stay open.
+func (e *Engine) keptSessions() []*session {
+	return []*session{e.acting, e.looking, e.proving, e.writing, e.checking, e.killing}
+}
+
+// SetPaired tells whether the instance belongs to a pair. Outside a pair each poll closes its connections.
+func (e *Engine) SetPaired(paired bool) {
+	e.unpaired.Store(!paired)
+	if !paired {
+		e.afterPromote.interrupt()
+		e.afterRelease.interrupt()
+	}
 }
 
 // Kind names the engine.
@@ -132,7 +166,7 @@ func (e *Engine) Close() error {
 	}
 	e.turn.Close()
 	close(e.closing)
-	for _, s := range []*session{e.acting, e.looking, e.proving, e.writing} {
+	for _, s := range e.keptSessions() {
 		s.close()
 	}
 	e.mirror.close()

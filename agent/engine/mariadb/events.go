@@ -3,10 +3,12 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -18,16 +20,22 @@ import (
 // event is an entry of the server's own timetable.
 type event struct{ schema, name string }
 
-// offEvents are those that are off here.
-func (s *session) offEvents(ctx context.Context, status string) (map[event]string, error) {
-	rows, err := s.query(ctx,
-		"select event_schema, event_name, definer from information_schema.events where status = ?", status)
+// What a new primary has yet to do for scheduled events.
+const (
+	eventsAll       = "all"       // give each event the state that it had at the last primary, and start the scheduler
+	eventsScheduler = "scheduler" // only start the scheduler: this host was the last primary
+)
+
+// events returns the rows of all events.
+func (s *session) events(ctx context.Context) (map[event]row, error) {
+	rows, err := s.query(ctx, `select event_schema, event_name, definer, status, character_set_client, collation_connection
+		from information_schema.events`)
 	if err != nil {
-		return nil, fmt.Errorf("look for events that are off: %w", err)
+		return nil, fmt.Errorf("list the events: %w", err)
 	}
-	found := map[event]string{}
+	found := map[event]row{}
 	for _, one := range rows {
-		found[event{one["event_schema"], one["event_name"]}] = one["definer"]
+		found[event{one["event_schema"], one["event_name"]}] = one
 	}
 	return found, nil
 }
@@ -47,10 +55,11 @@ func (s *session) notedEvents(ctx context.Context) ([]event, error) {
 
 // noteEvents writes for the next primary which events are off at this one.
 func (s *session) noteEvents(ctx context.Context) error {
-	off, err := s.offEvents(ctx, "DISABLED")
+	off, err := s.events(ctx)
 	if err != nil {
 		return err
 	}
+	maps.DeleteFunc(off, func(_ event, found row) bool { return found["status"] != "DISABLED" })
 	noted, err := s.notedEvents(ctx)
 	if err != nil {
 		return err
@@ -69,46 +78,82 @@ func (s *session) noteEvents(ctx context.Context) error {
 	return err
 }
 
-// restoreEvents lets the server's own timetable run again, if the administrator wants that.
-func (e *Engine) restoreEvents(ctx context.Context) error {
-	if err := e.enableEvents(ctx); err != nil {
-		// The pair has its primary all the same.
-		e.log.WarnContext(ctx, "events of the server's timetable may be off; ALTER EVENT ... ENABLE switches one on",
-			slog.Any("error", err))
+// restoreEvents lets scheduled events run on a new primary, if the administrator wants that.
+func (e *Engine) restoreEvents(ctx context.Context, s *session) error {
+	due := e.readNote().Events
+	if due == "" {
+		return nil
 	}
-	set, err := e.adminEvents(ctx)
-	if err != nil || !set {
+	var failed error
+	if due == eventsAll {
+		failed = s.alignEvents(ctx)
+	}
+	if errors.Is(failed, errMayRepeat) {
+		return failed
+	}
+	wanted, err := e.adminEvents(ctx)
+	if err == nil && wanted {
+		err = s.do(ctx, "set global event_scheduler = on")
+	}
+	if err = errors.Join(failed, err); err != nil {
 		return err
 	}
-	return e.acting.do(ctx, "set global event_scheduler = on")
+	return e.writeNote(func(n *note) { n.Events = "" })
 }
 
-// enableEvents switches on what was on at the last primary. It is not logged: at the mirror they stay off.
-func (e *Engine) enableEvents(ctx context.Context) error {
-	marked, err := e.acting.offEvents(ctx, "SLAVESIDE_DISABLED")
-	if err != nil || len(marked) == 0 {
-		return err
+// errMayRepeat means that an event may be enabled here although it was disabled at the last primary.
+var errMayRepeat = errors.New("the event scheduler stays off")
+
+// alignEvents gives each event the state that it had at the last primary. That includes events that came with a clone:
+// they are enabled here, even if they were to run once and have run. Nothing is logged, so at the mirror they stay off.
+func (s *session) alignEvents(ctx context.Context) (failed error) {
+	all, err := s.events(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errMayRepeat, err)
 	}
-	noted, err := e.acting.notedEvents(ctx)
+	noted, err := s.notedEvents(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errMayRepeat, err)
+	}
+	for one, found := range all {
+		switch off := slices.Contains(noted, one); {
+		case off && found["status"] != "DISABLED":
+			if err := s.alterEvent(ctx, one, found, "disable"); err != nil {
+				return fmt.Errorf("%w: %w", errMayRepeat, err)
+			}
+		case !off && found["status"] == "SLAVESIDE_DISABLED":
+			failed = errors.Join(failed, s.alterEvent(ctx, one, found, "enable"))
+		}
+	}
+	return failed
+}
+
+// alterEvent changes only an event's state. ALTER EVENT also stores the session's account and character set, so the
+// statement runs with the event's own.
+func (s *session) alterEvent(ctx context.Context, one event, found row, state string) error {
+	user, host := found["definer"], ""
+	if at := strings.LastIndexByte(user, '@'); at >= 0 {
+		user, host = user[:at], user[at+1:]
+	}
+	definer := quoteName(user)
+	if host != "" { // A role has none.
+		definer += "@" + quoteName(host)
+	}
+	charset := found["character_set_client"]
+	encoded, err := s.one(ctx, "select hex(convert(? using "+quoteName(charset)+")) as text",
+		"alter definer = "+definer+" event "+quoteName(one.schema)+"."+quoteName(one.name)+" "+state)
 	if err != nil {
 		return err
 	}
-	if err := e.acting.do(ctx, "set session sql_log_bin = 0"); err != nil {
+	statement, err := hex.DecodeString(encoded["text"])
+	if err != nil {
 		return err
 	}
-	for one, definer := range marked {
-		state := " enable"
-		if slices.Contains(noted, one) {
-			state = " disable"
-		}
-		user, host := definer, "%"
-		if at := strings.LastIndexByte(definer, '@'); at >= 0 {
-			user, host = definer[:at], definer[at+1:]
-		}
-		err = errors.Join(err, e.acting.do(ctx, "alter definer = "+quoteName(user)+"@"+quoteName(host)+" event "+
-			quoteName(one.schema)+"."+quoteName(one.name)+state))
+	if err := s.exec(ctx, "set session sql_log_bin = 0, character_set_client = ?, collation_connection = ?", charset,
+		found["collation_connection"]); err != nil {
+		return err
 	}
-	return errors.Join(err, e.acting.do(ctx, "set session sql_log_bin = 1"))
+	return errors.Join(s.do(ctx, string(statement)), s.do(ctx, "set session sql_log_bin = 1, names utf8mb4"))
 }
 
 // quoteName writes a name as SQL takes it.
@@ -126,12 +171,12 @@ func eventsBefore(options string) bool {
 	for line := range strings.Lines(options) {
 		for name, set := range settingsOf(line) {
 			if name == "event_scheduler" {
-				before, value = value, set
+				before, value = value, cmp.Or(set, "ON") // The bare option means ON.
 			}
 		}
 	}
 	if value != "OFF" { // The agent's file is not among them.
 		before = value
 	}
-	return sameValue(strings.ToUpper(before), "ON")
+	return sameValue(strings.ToUpper(before), "ON") || strings.EqualFold(before, "true")
 }

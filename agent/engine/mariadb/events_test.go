@@ -4,6 +4,7 @@ package mariadb
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -22,6 +23,11 @@ func TestEvents(t *testing.T) {
 	a.must("set global event_scheduler = on",
 		"create event shop.tick on schedule every 1 second do insert into shop.t values (rand() * 1e15, 'tick')",
 		"create event shop.off on schedule every 1 second disable do insert into shop.t values (rand() * 1e15, 'off')")
+	// As after a clone: the event is enabled on the mirror, and has since run once at the primary.
+	const once = "create event shop.once on schedule at now() on completion preserve %s do insert into shop.t values (1, 'off')"
+	a.must("set session sql_log_bin = 0", fmt.Sprintf(once, "disable"))
+	same(t, a, b)
+	b.must("set session sql_log_bin = 0", "set names latin1", fmt.Sprintf(once, "enable"))
 	ticks := func(h *host, what string) {
 		t.Helper()
 		before := h.one("select count(*) from shop.t where who = 'tick'")
@@ -40,6 +46,9 @@ func TestEvents(t *testing.T) {
 	a.follows(b)
 	b.holds(a)
 	ticks(b, "after a failover")
+	if got := b.one("select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
+		t.Errorf("the event's character set has become %s", got)
+	}
 	if _, err := b.HandOver(within(t, ample), a.peer()); err != nil {
 		t.Fatal(err)
 	}

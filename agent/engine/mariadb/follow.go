@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +35,8 @@ type following struct {
 	up       upstream
 	// tailDir keeps the transactions that only this host had, if they were kept before its log was cut.
 	tailDir string
+	// retrying is true if the applier has failed on the transaction with which it begins again.
+	retrying bool
 }
 
 // upstream is what the primary said of itself.
@@ -59,6 +62,7 @@ func (e *Engine) shown(step string) {
 }
 
 func (f *following) follow(ctx context.Context) error {
+	f.stopDeferred(ctx)
 	r, err := f.server()
 	if err != nil {
 		return err
@@ -135,8 +139,13 @@ func (f *following) already(ctx context.Context) (bool, error) {
 	if errors.Is(err, errNotReady) || errors.Is(err, context.DeadlineExceeded) {
 		return false, nil
 	}
-	return now.configured && now.address == f.peer.Address && now.receiving && now.applying && now.confirming &&
-		!f.readNote().Behind, err
+	if err != nil || now.address != f.peer.Address || !now.receiving || !now.applying || !now.confirming {
+		return false, err
+	}
+	found, err := f.acting.one(ctx, "select "+localColumns)
+	// Whether a filter is gone is decided with the primary's answer.
+	was := f.readNote()
+	return err == nil && !hasLocalTransactions(found) && !was.Behind && was.Filtered == "", err
 }
 
 // ask learns what the primary has.
@@ -154,7 +163,7 @@ func (f *following) ask(ctx context.Context) error {
 		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
 	}
 	found, err := s.one(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
-		@@global.read_only as closed`)
+		`+closedColumn)
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
 	}
@@ -195,7 +204,7 @@ func (f *following) related(ctx context.Context, r *process.Run) error {
 func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, error) {
 	was := f.readNote()
 	if r != nil {
-		found, err := f.acting.one(ctx, "select @@global.read_only as closed")
+		found, err := f.acting.one(ctx, "select "+closedColumn)
 		if err != nil {
 			return nil, err
 		}
@@ -297,25 +306,15 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	if err := f.ask(ctx); err != nil {
 		return err
 	}
-	if role := f.readNote().Role; role == wasPrimary || role == handedOver { // Its own transactions are in its log only.
-		if err := f.takeLogged(ctx); err != nil {
-			return err
-		}
-	}
-	found, err := f.acting.one(ctx, "select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied")
+	why, err := f.whyClone(ctx)
 	if err != nil {
 		return err
 	}
-	own, errOwn := parsePosition(found["logged"] + "," + found["applied"])
-	applied, errApplied := parsePosition(found["applied"])
-	if err := errors.Join(errOwn, errApplied); err != nil {
-		return err
+	if why != "" {
+		return f.clone(ctx, why)
 	}
-	switch {
-	case len(applied) == 0:
-		return f.clone(ctx, "this copy has no place in the pair's log, so nobody knows what it lacks")
-	case !f.up.history.hasAll(own):
-		return f.clone(ctx, fmt.Sprintf("this host has transactions up to %v, which %s does not have", own, f.peer.Host))
+	if err := f.govern(ctx, r); err != nil {
+		return err
 	}
 	if err := f.acting.do(ctx,
 		"set global read_only = on",
@@ -324,10 +323,8 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = on",
 		"set global sync_relay_log = "+f.cfg.MirrorSync.syncRelayLog(),
+		applierSettings,
 	); err != nil {
-		return err
-	}
-	if err := f.acting.do(ctx, applierSettings()...); err != nil {
 		return err
 	}
 	if err := f.relax(ctx); err != nil {
@@ -339,7 +336,51 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	if err := f.acting.do(ctx, "start slave"); err != nil {
 		return err
 	}
-	return f.stream(ctx, r)
+	return f.stream(ctx)
+}
+
+// whyClone sets the position from which the copy would follow, and returns why it cannot; "" if it can.
+func (f *following) whyClone(ctx context.Context) (string, error) {
+	found, err := f.acting.one(ctx, "select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied, "+
+		filterColumns())
+	if err != nil {
+		return "", err
+	}
+	logged, errLogged := parsePosition(found["logged"])
+	applied, errApplied := parsePosition(found["applied"])
+	if err := errors.Join(errLogged, errApplied); err != nil {
+		return "", err
+	}
+	was := f.readNote()
+	if was.Role == wasPrimary || was.Role == handedOver {
+		// Its own transactions are in its log only, and gtid_slave_pos may be left from a time before the pair.
+		maps.DeleteFunc(applied, func(domain uint32, _ gtid) bool { return f.up.position[domain] == gtid{} })
+		maps.Copy(applied, logged)
+		if err := f.acting.exec(ctx, "set global gtid_slave_pos = ?", applied.String()); err != nil {
+			return "", err
+		}
+	}
+	if was.SourceFilter != "" {
+		if err := f.recordSourceFilter(ctx); err != nil {
+			return "", err
+		}
+	}
+	filtered, err := f.recordFilters(filtersIn(found))
+	switch {
+	case err != nil:
+		return "", err
+	case was.Written:
+		return errWritten.Error(), nil
+	case filtered:
+		return "this copy has run with " + was.Filtered + " and may lack rows", nil
+	case len(applied) == 0:
+		return "this copy has no place in the pair's log, so nobody knows what it lacks", nil
+	case !f.up.history.hasAll(logged):
+		return fmt.Sprintf("this host has transactions up to %v, which %s does not have", logged, f.peer.Host), nil
+	case !f.up.history.hasAll(applied):
+		return fmt.Sprintf("this host has applied transactions up to %v, which %s does not have", applied, f.peer.Host), nil
+	}
+	return "", nil
 }
 
 // keepReceived applies what the mirror has received from its last primary, before START SLAVE deletes it. The primary
@@ -350,6 +391,9 @@ func (f *following) keepReceived(ctx context.Context) error {
 		return err
 	}
 	err = f.endReplica(ctx)
+	if err == nil && f.readNote().Role == wasMirror {
+		err = f.forgetLocal(ctx, relayLog{}) // The applier may not have run into them yet.
+	}
 	if err == nil {
 		return f.acting.forgetReplica(ctx)
 	}
@@ -358,6 +402,7 @@ func (f *following) keepReceived(ctx context.Context) error {
 	}
 	f.log.WarnContext(ctx, "what the mirror had received is not applied; the primary sends it again",
 		slog.Any("error", err))
+	f.retrying = true
 	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
 		return err
 	}
@@ -372,21 +417,32 @@ const (
 	codeNotInLog = 1236
 )
 
-// stream waits until the mirror has received all that the primary had when it was asked.
-func (f *following) stream(ctx context.Context, _ *process.Run) error {
+// stream waits until the mirror has received all that the primary had when it was asked. If the applier has failed
+// before, or has never run, it must also have applied that.
+func (f *following) stream(ctx context.Context) error {
+	proven := !f.retrying && !f.readNote().Fresh
 	letIn, before := now().Add(streamPatience), int64(0)
 	for {
 		at, err := f.acting.replica(ctx)
 		if err != nil {
 			return err
 		}
+		if !proven {
+			applied, err := f.acting.applied(ctx)
+			if err != nil {
+				return err
+			}
+			proven = applied.covers(f.up.position)
+		}
 		switch {
 		case at.code == codeNotInLog:
 			return f.clone(ctx, at.trouble)
-		case !at.applying && at.code != 0:
-			return f.clone(ctx, "the mirror cannot apply what comes: "+at.trouble)
-		case at.receiving && at.received.covers(f.up.position):
-			return f.arrived()
+		case at.diverged():
+			return f.clone(ctx, "the mirror cannot apply what comes: "+at.applyTrouble)
+		case !at.applying:
+			return fmt.Errorf("%w: %s", errNotApplying, at.applyTrouble)
+		case proven && at.receiving && at.received.covers(f.up.position):
+			return f.arrived(ctx)
 		case !at.receiving && now().After(letIn):
 			return fmt.Errorf("the primary at %s does not let this mirror in: %s", f.peer.Address, at.trouble)
 		}
@@ -401,7 +457,12 @@ func (f *following) stream(ctx context.Context, _ *process.Run) error {
 }
 
 // arrived notes that the mirror has everything that was acknowledged before, and confirms what comes.
-func (f *following) arrived() error {
+func (f *following) arrived(ctx context.Context) error {
+	if err := f.recordSourceFilter(ctx); err != nil {
+		return err
+	}
 	f.clones().Forget()
-	return f.writeNote(func(n *note) { n.Role, n.Behind, n.Alone, n.SystemID = wasMirror, false, false, f.up.systemID })
+	return f.writeNote(func(n *note) {
+		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = wasMirror, false, false, false, f.up.systemID
+	})
 }

@@ -49,8 +49,8 @@ func TestLogFull(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		return s.Stalled > 3*time.Second
 	})
-	if !strings.Contains(got.Warning, "full") {
-		t.Errorf("warning %q", got.Warning)
+	if !strings.Contains(engine.JoinWarnings(got.Warnings), "full") {
+		t.Errorf("warning %q", engine.JoinWarnings(got.Warnings))
 	}
 	check(t, a.Fence(within(t, ample)))
 	acknowledged := w.end()

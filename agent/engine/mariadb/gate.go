@@ -53,18 +53,32 @@ func restText(serverID string, set map[string]string) string {
 	return text.String()
 }
 
-// assureGate puts the gate in place where it is not, durably. Nothing that lets a commit be acknowledged happens
-// before it has returned nil.
-func (e *Engine) assureGate() error {
-	if err := e.fillGate(); err != nil {
+// assureGate brings the gate's files up to date, durably. It tolerates a failure as long as the gate is closed.
+func (e *Engine) assureGate(ctx context.Context) error {
+	e.letGo.Store(false)
+	if err := e.fillGate(ctx); err != nil && e.checkGate(ctx) != nil {
 		return fmt.Errorf("put the restart gate in place: %w", err)
 	}
 	return nil
 }
 
-func (e *Engine) fillGate() error {
+// closeGate writes the gate's files only if the gate is open. No commit is acknowledged before it has returned nil.
+func (e *Engine) closeGate(ctx context.Context) error {
+	if e.checkGate(ctx) == nil {
+		return nil
+	}
+	if err := e.fillGate(ctx); err != nil {
+		return fmt.Errorf("put the restart gate in place: %w", err)
+	}
+	return nil
+}
+
+func (e *Engine) fillGate(ctx context.Context) error {
 	e.gating.Lock()
 	defer e.gating.Unlock()
+	if e.letGo.Load() {
+		return errors.New("the server is no longer a pair's")
+	}
 	name, include, err := e.restFile()
 	if err != nil {
 		return err
@@ -77,8 +91,7 @@ func (e *Engine) fillGate() error {
 	if id == "" {
 		id = newServerID()
 	}
-	//nolint:forbidigo // It reads option files, and never waits for the server.
-	set, err := e.adminSettings(context.Background())
+	set, err := e.adminSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,31 +101,39 @@ func (e *Engine) fillGate() error {
 		}
 	}
 	if include == "" {
-		return e.checkGate(name)
+		return e.checkGate(ctx)
 	}
 	own, err := os.ReadFile(e.cfg.ConfigFile)
 	if err != nil {
 		return fmt.Errorf("read config_file: %w", err)
 	}
 	if strings.HasSuffix(strings.TrimRight(string(own), "\n"), include) {
-		return e.checkGate(name)
+		return e.checkGate(ctx)
 	}
 	text := strings.TrimRight(withoutLine(string(own), include), "\n") + "\n\n" + include + "\n"
 	if err := owner.Rewrite(e.cfg.ConfigFile, []byte(text), e.user); err != nil {
 		return err
 	}
-	return e.checkGate(name)
+	return e.checkGate(ctx)
 }
 
 // checkGate asks MariaDB's own program what a start would read: not every server reads the directories of the
 // packages, and what is read later wins.
-func (e *Engine) checkGate(name string) error {
-	//nolint:forbidigo // As above.
-	set, err := e.adminSettings(context.Background())
+func (e *Engine) checkGate(ctx context.Context) error {
+	name, include, err := e.restFile()
 	if err != nil {
 		return err
 	}
-	for _, s := range fixedSettings() {
+	set, err := e.adminSettings(ctx)
+	if err != nil {
+		// Nobody can start the server now, and once the files are corrected the gate is read again.
+		own, _ := os.ReadFile(e.cfg.ConfigFile) // An unreadable file does not have the line.
+		if exists(name) && (include == "" || withoutLine(string(own), include) != string(own)) {
+			return nil
+		}
+		return err
+	}
+	for _, s := range append(fixedSettings(), setting{"rpl_semi_sync_master_enabled", "ON"}) {
 		if !strings.EqualFold(set[s.name], s.value) {
 			return fmt.Errorf("a start without the agent would not have %s = %s, which is in %s: something else is read after "+
 				"it, or it is not read at all; set config_file to the server's own option file", s.name, s.value, name)
@@ -151,6 +172,7 @@ func writeOption(name, text string) error {
 func (e *Engine) removeGate() error {
 	e.gating.Lock()
 	defer e.gating.Unlock()
+	e.letGo.Store(true)
 	name, include, err := e.restFile()
 	if err != nil {
 		return err

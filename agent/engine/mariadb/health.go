@@ -3,12 +3,16 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"net"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
@@ -35,19 +39,49 @@ type health struct {
 	looked       time.Time
 	end          uint64 // of the log, as seen last
 	moved        time.Time
+	locked       time.Time     // since when a lock blocks the commit; zero if none does
+	unserved     time.Duration // for how long no new client has been served
+	servesNobody bool
 	write, knock engine.Trial
 }
 
-// warnOf says what is wrong with what was tried.
-func warnOf(t *engine.Trial, state *engine.State, what string) {
-	if d := t.Stall(); d > 0 {
-		warn(state, fmt.Sprintf("%s has not ended for %v", what, d.Round(time.Second)))
+// warnOf reports a trial that hangs or has failed.
+func warnOf(t *engine.Trial, state *engine.State, code, what string) {
+	if t.Stall() > 0 {
+		warn(state, engine.Warning{
+			Code: code + "_slow", Severity: engine.SeverityWarning,
+			Text: fmt.Sprintf("%s has not ended for more than %v", what, engine.StallShown),
+		})
 	} else if t.Failed != "" {
-		warn(state, what+" failed: "+t.Failed)
+		warn(state, engine.Warning{
+			Code: code + "_failed", Severity: engine.SeverityWarning, NotReady: true, Text: what + " failed: " + t.Failed,
+		})
 	}
 }
 
-const healthMark = "witness: does the disk take commits"
+// healthMark keeps the commit from waiting for a lock: a backup may hold one for hours on a healthy server.
+const healthMark = "/* witness: does the disk take commits */ " +
+	"set statement lock_wait_timeout = 0, innodb_lock_wait_timeout = 0 for "
+
+// lockShown is how long a lock must have blocked commits to be worth a warning.
+const lockShown = 3 * time.Second
+
+// tryCommit commits a row of the agent's own, and records whether a lock is in the way.
+func (e *Engine) tryCommit(ctx context.Context) error {
+	err := e.writing.touch(ctx, rowHealth, healthMark)
+	h := &e.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if hasCode(err, codeLockTimeout) {
+		h.locked = cmp.Or(h.locked, now())
+		return nil
+	}
+	h.locked = time.Time{}
+	if hasCode(err, codeNoTable, codeNoDatabase) {
+		return nil // It has not been in a pair yet.
+	}
+	return err
+}
 
 // lookAtHealth fills in what a server that has answered a look does not do all the same.
 func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine.State) {
@@ -58,6 +92,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 	if h.run != r.ID {
 		h.run, h.end, h.moved, h.looked = r.ID, state.Position.Offset, at, at
 		h.write, h.knock = engine.Trial{}, engine.Trial{}
+		h.locked, h.unserved, h.servesNobody = time.Time{}, 0, false
 	}
 	passed := at.Sub(h.looked)
 	h.looked = at
@@ -65,32 +100,36 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 		h.end, h.moved = state.Position.Offset, at
 	}
 	// Where nobody is there to confirm it, a commit would only wait; and this host may be about to lose its right.
-	due := state.Role == engine.RolePrimary && at.Sub(h.moved) >= writeEvery && at.Sub(h.write.Ended) >= writeEvery &&
+	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= writeEvery &&
+		(at.Sub(h.moved) >= writeEvery || h.write.Failed != "" || !h.locked.IsZero()) &&
 		(state.Commits == engine.CommitsAlone || state.Mirror.Attached)
-	h.write.Wait(passed, due, func() bool {
-		return e.try(ctx, r, &h.write, func(ctx context.Context) error {
-			err := e.writing.touch(ctx, rowHealth, healthMark)
-			if hasCode(err, codeNoTable, codeNoDatabase) {
-				return nil // It has not been in a pair yet.
-			}
-			return err
-		})
-	})
-	h.knock.Wait(passed, at.Sub(h.knock.Ended) >= knockEvery, func() bool { return e.try(ctx, r, &h.knock, e.greet) })
+	h.write.Wait(passed, due, func() bool { return e.try(ctx, r, &h.write, e.tryCommit) })
+	due = at.Sub(h.knock.Ended) >= knockEvery || h.knock.Failed != "" && at.Sub(h.knock.Ended) >= writeEvery
+	h.knock.Wait(passed, due, func() bool { return e.try(ctx, r, &h.knock, e.greet) })
 	if h.write.Stall() > 0 {
 		if full, waits := e.whyWaits(ctx); waits && !full {
 			h.write.Waited = 0
 		} else if full {
-			warn(state, "the disk of the binary log is full, and no commit ends; free some")
+			warn(state, engine.Warning{
+				Code: "binlog_disk_full", Severity: engine.SeverityCritical,
+				Text: "the disk of the binary log is full, and no commit ends", Remedy: "free some space",
+			})
 		}
 	}
-	state.Stalled = max(h.write.Stall(), h.knock.Stall())
-	warnOf(&h.write, state, "a commit of the agent's own")
-	warnOf(&h.knock, state, "the greeting of a new client")
-	if told := e.notices.told(ctx, e, r, state); told != "" {
-		state.OnlyKept = state.Warning == "" && !slices.ContainsFunc(e.notices.all(), func(n notice) bool { return !n.kept })
-		warn(state, told)
+	if h.unserved += min(passed, time.Second); !h.servesNobody {
+		h.unserved = 0
 	}
+	state.Stalled = max(h.write.Stall(), h.knock.Stall(), h.unserved.Truncate(engine.StallShown))
+	if state.Role == engine.RolePrimary {
+		warnOf(&h.write, state, "commit", "a commit of the agent's own")
+		if !h.locked.IsZero() && at.Sub(h.locked) >= lockShown {
+			warn(state, engine.Warning{
+				Code: "commits_locked", Severity: engine.SeverityWarning, Text: errLocked.Error(),
+				Remedy: "wait for the backup, or terminate its session",
+			})
+		}
+	}
+	warnOf(&h.knock, state, "connection", "a new connection to the server")
 }
 
 // whyWaits says whether commits wait for room on the disk, or for the mirror.
@@ -121,13 +160,32 @@ func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what 
 	})
 }
 
-// greet connects as a new client does, and goes away.
+// greet connects as a new client does, and records whether the server can serve nobody.
 func (e *Engine) greet(ctx context.Context) error {
-	s, err := e.local()
-	if err != nil {
-		return err
+	err := e.withSession(ctx, func(ctx context.Context, s *session) error { return s.do(ctx, "do 1") })
+	nobody := false
+	if err != nil && !errors.Is(err, errRefused) && ctx.Err() == nil {
+		// Only the socket may be gone, or only this account at fault. Without a password the server still answers.
+		password, _ := e.ownPassword()
+		s, errTCP := e.logIn(ctx, e.cfg.ownAddress(), password)
+		if errTCP == nil {
+			s.close()
+		}
+		_, answered := errors.AsType[*mysql.MySQLError](errTCP)
+		// Not reaching a server from its own host proves nothing about its clients, unless nothing listens.
+		nobody = !errors.Is(errTCP, errRefused) && !refusesLogin(errTCP) &&
+			(answered || errors.Is(errTCP, mysql.ErrInvalidConn) || errors.Is(errTCP, syscall.ECONNREFUSED))
 	}
-	defer s.close()
-	_, err = s.one(ctx, "select 1")
+	e.health.mu.Lock()
+	defer e.health.mu.Unlock()
+	e.health.servesNobody = nobody
 	return err
+}
+
+// ownAddress is where this host reaches its server over TCP.
+func (c Config) ownAddress() string {
+	if host, _, _ := net.SplitHostPort(c.Listen); engine.AnyHost(host) { // Validate has split it before.
+		return c.Advertise
+	}
+	return c.Listen
 }

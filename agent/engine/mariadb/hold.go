@@ -6,14 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
 )
@@ -64,14 +62,14 @@ const schema = "witness_agent"
 
 // Rows of the table for proofs: each use has its own, because a commit that waits keeps its row locked.
 const (
-	rowHeld     = 1
-	rowReleased = 2
-	rowHealth   = 3
+	rowHeld   = 1
+	rowReset  = 2
+	rowHealth = 3
 )
 
-// touch commits a change of one row.
-func (s *session) touch(ctx context.Context, id int, mark string) error {
-	return s.exec(ctx, "update /* "+mark+" */ "+schema+".proof set n = n + 1 where id = ?", id)
+// touch commits a change of one row. prefix may set variables for the statement.
+func (s *session) touch(ctx context.Context, id int, prefix string) error {
+	return s.exec(ctx, prefix+"update "+schema+".proof set n = n + 1 where id = ?", id)
 }
 
 // HoldCommits makes the primary hold commits for the peer.
@@ -85,7 +83,10 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if r == nil {
 			return errors.New("the server does not run")
 		}
-		return e.hold(ctx, r)
+		if err := e.govern(ctx, r); err != nil {
+			return err
+		}
+		return e.hold(ctx, r, false)
 	})
 }
 
@@ -94,8 +95,12 @@ const holdPatience = 10 * time.Second
 
 var errNotHeld = errors.New("a commit was neither seen to wait nor confirmed by the mirror")
 
-// hold switches the holding on and returns when it was seen.
-func (e *Engine) hold(ctx context.Context, r *process.Run) error {
+// errLocked means that no commit can be tried now, because a backup or another session holds a lock.
+var errLocked = errors.New("a backup or another session holds a lock that blocks commits")
+
+// hold switches the holding on and returns when it was seen. With impatient, it does not wait for a lock.
+func (e *Engine) hold(ctx context.Context, r *process.Run, impatient bool) error {
+	e.afterRelease.stop(ctx)
 	// First of all: whoever else may confirm commits, none is acknowledged by this host alone.
 	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = on"); err != nil {
 		return err
@@ -111,7 +116,7 @@ func (e *Engine) hold(ctx context.Context, r *process.Run) error {
 			return err
 		}
 		done, earlier := e.probe.begin(ctx, e, r)
-		held, err := e.seenHeld(ctx, before, done)
+		held, err := e.seenHeld(ctx, r, before, done, impatient)
 		if err != nil {
 			return fmt.Errorf("see that commits are held: %w", err)
 		}
@@ -126,10 +131,16 @@ func (e *Engine) hold(ctx context.Context, r *process.Run) error {
 }
 
 // seenHeld watches a commit until it is seen to wait, or comes back; then it says whether the mirror has confirmed it.
-func (e *Engine) seenHeld(ctx context.Context, before semiSync, done <-chan error) (bool, error) {
+func (e *Engine) seenHeld(
+	ctx context.Context, r *process.Run, before semiSync, done <-chan error, impatient bool,
+) (bool, error) {
 	for {
-		if waits, err := e.seenToWait(ctx); err != nil || waits {
+		all, err := e.acting.sessions(ctx)
+		if waits := slices.ContainsFunc(all, row.waits); err != nil || waits {
 			return waits, err
+		}
+		if impatient && slices.ContainsFunc(all, func(s row) bool { return s.isOneOf(r, e.proving) && s.waitsForLock() }) {
+			return false, errLocked
 		}
 		select {
 		case err := <-done:
@@ -176,7 +187,7 @@ func (e *Engine) confirmed(ctx context.Context, r *process.Run) error {
 	return e.writeNote(func(n *note) { n.Alone = false })
 }
 
-const holdMark = "witness: are commits held"
+const holdMark = "/* witness: are commits held */ "
 
 // begin starts the commit, or returns an earlier one that waits still.
 func (p *probe) begin(ctx context.Context, e *Engine, r *process.Run) (done chan error, earlier bool) {
@@ -271,37 +282,4 @@ func (r receivers) strange(clients uint64) string {
 		return strings.Join(r.others, " and ") + " would confirm commits in the mirror's place" + do
 	}
 	return ""
-}
-
-// ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
-func (e *Engine) ReleaseCommits(ctx context.Context) error {
-	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
-		r, err := e.server()
-		if err != nil || r == nil {
-			return errors.Join(err, errors.New("the server does not run"))
-		}
-		return e.release(ctx, r)
-	})
-}
-
-// release is seen, too: a commit of the engine's own comes back.
-func (e *Engine) release(ctx context.Context, r *process.Run) error {
-	e.mu.Lock()
-	e.proof = proof{}
-	e.mu.Unlock()
-	// First on disk: what is acknowledged alone must be kept if another host becomes the primary. A disk without room for
-	// that has none for a commit either, so it is noted as soon as there is.
-	alone := func(n *note) { n.Alone = true }
-	if err := e.writeNote(alone); err != nil {
-		e.log.WarnContext(ctx, "not noted yet that commits are acknowledged alone", slog.Any("error", err))
-		e.background(ctx, r, func(ctx context.Context) {
-			for e.writeNote(alone) != nil && clock.Pause(ctx, time.Second) == nil {
-			}
-		})
-	}
-	// Nothing else lets those go who wait already.
-	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
-		return err
-	}
-	return e.acting.touch(ctx, rowReleased, "witness: are commits released")
 }

@@ -122,8 +122,8 @@ func TestStranger(t *testing.T) {
 	c.follows(a)
 	a.named(b.peer())
 	got := a.until("notices", func(s engine.State) bool { return s.Commits != engine.CommitsHeld })
-	if !strings.Contains(got.Warning, "only the mirror may") {
-		t.Errorf("warning %q", got.Warning)
+	if !strings.Contains(engine.JoinWarnings(got.Warnings), "only the mirror may") {
+		t.Errorf("warning %q", engine.JoinWarnings(got.Warnings))
 	}
 	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errStranger) {
 		t.Errorf("held with a stranger: %v", err)

@@ -4,10 +4,7 @@ package mariadb
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
@@ -29,7 +26,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		}
 		primary := e.readNote().Role == wasPrimary
 		if r != nil {
-			found, err := e.acting.one(ctx, "select @@global.read_only as closed")
+			found, err := e.acting.one(ctx, "select "+closedColumn)
 			if err != nil {
 				return err
 			}
@@ -39,27 +36,30 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			e.log.InfoContext(ctx, "no primary is here to be let go of; nothing was changed")
 			return nil
 		}
+		e.stopDeferred(ctx)
 		if r != nil {
-			if err := e.release(ctx, r); err != nil {
+			if err := e.stopHolding(ctx, r); err != nil {
 				return err
 			}
 		}
 		if err := e.removeGate(); err != nil {
 			return err
 		}
-		if err := os.Remove(e.path(noteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := e.removeNote(); err != nil {
 			return err
 		}
 		e.log.InfoContext(ctx, "let go: the server is its administrator's", slog.Bool("running", r != nil))
-		return e.warnOfNextStart(ctx)
+		e.warnOfNextStart(ctx)
+		return nil
 	})
 }
 
 // warnOfNextStart tells what a start by the administrator's option files alone would do otherwise.
-func (e *Engine) warnOfNextStart(ctx context.Context) error {
+func (e *Engine) warnOfNextStart(ctx context.Context) {
 	set, err := e.adminSettings(ctx)
 	if err != nil {
-		return err
+		e.log.WarnContext(ctx, "the server could not start again", slog.Any("error", err))
+		return
 	}
 	if _, found := set["log_bin"]; !found {
 		e.log.WarnContext(ctx, "from its next start on the server writes no binary log, as its option files say")
@@ -68,5 +68,4 @@ func (e *Engine) warnOfNextStart(ctx context.Context) error {
 		e.log.WarnContext(ctx, "from its next start on the server listens at the port that its option files say",
 			slog.String("port", port), slog.String("now", e.cfg.Listen))
 	}
-	return nil
 }

@@ -66,6 +66,9 @@ func same(t testing.TB, a, b *host) {
 	t.Helper()
 	const sum = "select concat(count(*), ' ', coalesce(sum(crc32(concat(n, who))), 0)) from shop.t"
 	eventually(t, "the same rows", func() error {
+		if b.one("select count(*) from information_schema.tables where table_schema = 'shop' and table_name = 't'") == "0" {
+			return errors.New("the table has not arrived")
+		}
 		if x, y := a.one(sum), b.one(sum); x != y {
 			return errors.New(x + " and " + y)
 		}
@@ -143,7 +146,7 @@ func TestForced(t *testing.T) {
 	if len(kept) != 1 || kept[0].Transactions < 2 || !kept[0].onlyCopy() || kept[0].Rows["shop.t"] != 3 {
 		t.Errorf("kept: %+v", kept)
 	}
-	a.until("names what is kept", func(s engine.State) bool { return strings.Contains(s.Warning, "3 in shop.t") })
+	a.until("names what is kept", func(s engine.State) bool { return strings.Contains(engine.JoinWarnings(s.Warnings), "3 in shop.t") })
 	same(t, a, b)
 }
 

@@ -16,6 +16,14 @@ import (
 // number that the primary's next one has. The mirror then applies nothing any more, though it goes on confirming. The
 // rows are the same all the same, so its log begins anew, and it goes on from where it was.
 
+// localColumns selects what hasLocalTransactions needs.
+const localColumns = "@@global.server_id as server_id, @@global.gtid_binlog_state as history"
+
+// hasLocalTransactions reports whether a mirror has logged anything under its own server id.
+func hasLocalTransactions(found row) bool {
+	return strings.Contains(found["history"], "-"+found["server_id"]+"-")
+}
+
 // errWritten means that a client has changed data on a mirror.
 var errWritten = errors.New("a client has written to this mirror")
 
@@ -89,7 +97,7 @@ func (e *Engine) resetLog(ctx context.Context) error {
 	if len(readers) > 0 {
 		cutOff := strings.Join(readers, ", ")
 		e.log.WarnContext(ctx, "replicas of this mirror lose their position", slog.String("replicas", cutOff))
-		if err := e.writeNote(func(n *note) { n.CutOff = cutOff }); err != nil {
+		if err := e.writeNote(func(n *note) { n.CutOff, n.CutOffAt = cutOff, now().Unix() }); err != nil {
 			e.log.WarnContext(ctx, "the replicas that were cut off are not recorded", slog.Any("error", err))
 		}
 	}

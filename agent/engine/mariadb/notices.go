@@ -4,138 +4,197 @@ package mariadb
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
 	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
-// notice is something that an operator should mend or know although the instance does its part.
-type notice struct {
-	text string
-	kept bool // it is only about what earlier rejoins have kept aside
-}
-
-// notices are looked for in the background, for they cost more than a look may.
+// notices are warnings that cost more to find than a poll may, and do not change quickly.
 type notices struct {
 	mu       sync.Mutex
-	run      string
-	found    []notice
+	subject  string
+	found    []engine.Warning
 	looked   time.Time
 	underway bool
 }
 
-// noticeEvery is the pause between two looks for notices.
+// noticeEvery is the pause between two searches for notices, and bounds each.
 const noticeEvery = 30 * time.Second
 
-// told is what was found last, in one sentence after the other.
-func (n *notices) told(ctx context.Context, e *Engine, r *process.Run, state *engine.State) string {
+// latest returns what was found last, and starts the next search if it is due.
+func (n *notices) latest(ctx context.Context, e *Engine, r *process.Run, state *engine.State) []engine.Warning {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.run != r.ID {
-		n.run, n.found, n.looked = r.ID, nil, time.Time{}
-	}
 	primary := state.Role == engine.RolePrimary
+	subject := fmt.Sprint(r.ID, primary, state.Following)
+	if n.subject != subject {
+		n.subject, n.found, n.looked = subject, nil, time.Time{}
+	}
 	// Where nobody is there to confirm it, a commit would only wait.
 	writes := primary && (state.Commits == engine.CommitsAlone || state.Mirror.Attached)
 	if !n.underway && now().Sub(n.looked) >= noticeEvery {
 		n.underway = e.background(ctx, r, func(ctx context.Context) {
-			found := e.lookForNotices(ctx, primary, writes)
+			ctx, cancel := context.WithTimeout(ctx, noticeEvery)
+			defer cancel()
+			found := e.findNotices(ctx, primary, writes)
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.found, n.looked, n.underway = found, now(), false
+			if n.underway = false; n.subject == subject {
+				n.found, n.looked = found, now()
+			}
 		})
 	}
-	var texts []string
-	for _, one := range n.found {
-		texts = append(texts, one.text)
-	}
-	return strings.Join(texts, "; ")
-}
-
-func (n *notices) all() []notice {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	return slices.Clone(n.found)
 }
 
-func (e *Engine) lookForNotices(ctx context.Context, primary, writes bool) (found []notice) {
-	s, err := e.local()
-	if err != nil {
-		return nil
-	}
-	defer s.close()
-	say := func(text string) {
+func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {
+	add := func(code, text, remedy string) {
 		if text != "" {
-			found = append(found, notice{text: text})
+			found = append(found, engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: text, Remedy: remedy})
 		}
 	}
-	if writes {
-		if err := s.noteEvents(ctx); err != nil {
-			say("events that are off are not noted for the next primary, which would switch them on: " + err.Error())
+	err := e.withSession(ctx, func(ctx context.Context, s *session) error {
+		cutOff, err := e.cutOffReplicas(ctx, s)
+		add("replica_cut_off", cutOff, "point them at a position that this server has, or copy their data anew")
+		if !primary {
+			return err
 		}
+		// Until the events have their state from the last primary, the table is the only record of it.
+		if writes && e.readNote().Events != eventsAll {
+			if err := s.noteEvents(ctx); err != nil {
+				add("events_not_recorded", "disabled events are not recorded for the next primary, which would enable them: "+
+					err.Error(), "")
+			}
+		}
+		tables, errTables := s.otherEngines(ctx)
+		add("non_transactional_tables", tables, "convert them with ALTER TABLE ... ENGINE=InnoDB")
+		killed, errKilled := e.killedWaits(ctx, s)
+		add("commit_wait_killed", killed, "")
+		accounts, errAccounts := s.privilegedAccounts(ctx, e.cfg.User)
+		add("read_only_bypass", accounts.mirrorText(), revokeReadOnlyAdmin)
+		add("binlog_bypass", accounts.binlogText(), revokeBinlogAdmin)
+		return errors.Join(err, errTables, errKilled, errAccounts)
+	})
+	kept, errKept := e.keptNotice()
+	if _, err := owner.LoadEnvironment(e.environmentFile()); err != nil {
+		add("environment_unreadable", "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
-	if primary {
-		say(s.otherEngines(ctx))
-		say(e.killedWaits(ctx, s))
+	if err = errors.Join(err, errKept); err != nil {
+		add("warnings_incomplete", "the search for warnings failed: "+engine.OneLine(err.Error()), "")
 	}
-	if text := e.keptNotice(); text != "" {
-		found = append(found, notice{text: text, kept: true})
+	if kept != "" {
+		found = append(found, engine.Warning{
+			Code: "diverged_data_kept", Severity: engine.SeverityNotice, Text: kept,
+			Remedy: "move or delete what is not needed; the agent never does",
+		})
 	}
 	return found
+}
+
+const (
+	revokeReadOnlyAdmin = "revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles"
+	revokeBinlogAdmin   = "revoke BINLOG ADMIN and SUPER from applications and their roles"
+)
+
+func (p privileged) mirrorText() string {
+	if len(p.writeOnMirror) == 0 {
+		return ""
+	}
+	return firstFew(p.writeOnMirror) + " may write on the mirror in spite of read_only, and the primary would lack those rows"
+}
+
+func (p privileged) binlogText() string {
+	if len(p.skipBinlog) == 0 {
+		return ""
+	}
+	return firstFew(p.skipBinlog) + " may switch the binary log off (sql_log_bin), and the mirror would lack those rows"
+}
+
+// firstFew joins the first names of a list that may be long.
+func firstFew(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
+
+// cutOffReplicas names the replicas that lost their position when the log was reset and have not come back.
+func (e *Engine) cutOffReplicas(ctx context.Context, s *session) (string, error) {
+	was := e.readNote()
+	if was.CutOff == "" {
+		return "", nil
+	}
+	all, err := s.sessions(ctx)
+	if err != nil {
+		return "", err
+	}
+	const (
+		settled = 5 // seconds; a replica at a position that is gone is connected for a moment only
+		shown   = 24 * time.Hour
+	)
+	left := strings.Join(slices.DeleteFunc(strings.Split(was.CutOff, ", "), func(who string) bool {
+		return now().Sub(time.Unix(was.CutOffAt, 0)) > shown || slices.ContainsFunc(all, func(r row) bool {
+			seconds, _ := strconv.Atoi(r["time"])
+			return r.dumps() && r.client() == who && seconds >= settled
+		})
+	}), ", ")
+	if err = e.writeNote(func(n *note) { n.CutOff = left }); left == "" {
+		return "", err
+	}
+	return "the binary log had to be reset, which has cut off the replicas " + left, err
 }
 
 // ownSchemas are the server's and the agent's, as a list for a statement.
 const ownSchemas = "('mysql', 'information_schema', 'performance_schema', 'sys', '" + schema + "')"
 
-// tablesShown is how many tables a notice names.
-const tablesShown = 3
-
 // otherEngines names tables whose rows are not taken back with a transaction that was never acknowledged.
-func (s *session) otherEngines(ctx context.Context) string {
+func (s *session) otherEngines(ctx context.Context) (string, error) {
 	rows, err := s.query(ctx, `select concat(table_schema, '.', table_name) as name, engine from information_schema.tables
-		where table_type = 'BASE TABLE' and engine is not null and engine <> 'InnoDB' and table_schema not in `+ownSchemas+`
-		order by 1`)
-	if err != nil || len(rows) == 0 {
-		return ""
+		where table_type in ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') and engine is not null and engine <> 'InnoDB'
+		and table_schema not in `+ownSchemas+` order by 1`)
+	if err != nil {
+		return "", fmt.Errorf("list the tables: %w", err)
+	}
+	if len(rows) == 0 {
+		return "", nil
 	}
 	var names []string
-	for _, found := range rows[:min(len(rows), tablesShown)] {
+	for _, found := range rows {
 		names = append(names, found["name"]+" ("+found["engine"]+")")
 	}
-	more := ""
-	if len(rows) > tablesShown {
-		more = fmt.Sprintf(" and %d more", len(rows)-tablesShown)
-	}
-	return "tables without transactions are not covered by the promise to lose nothing: " + strings.Join(names, ", ") +
-		more + "; ALTER TABLE ... ENGINE=InnoDB changes that"
+	return "tables without transactions may lose or keep rows in a failover: " + firstFew(names), nil
 }
 
 // killedWaits tells of commits that were acknowledged without the mirror though they were held.
-func (e *Engine) killedWaits(ctx context.Context, s *session) string {
+func (e *Engine) killedWaits(ctx context.Context, s *session) (string, error) {
 	e.mu.Lock()
 	proved := e.proof
 	e.mu.Unlock()
 	status, err := s.semiSync(ctx)
 	if err != nil || proved.run == "" || status.alone.transactions <= proved.alone.transactions {
-		return ""
+		return "", err
 	}
 	return fmt.Sprintf("%d commits were acknowledged before the mirror had them, because somebody killed their wait",
-		status.alone.transactions-proved.alone.transactions)
+		status.alone.transactions-proved.alone.transactions), nil
 }
 
 // keptShown is how many kept directories a notice names.
 const keptShown = 3
 
 // keptNotice names the kept directories that a person has to decide about, for as long as they are there.
-func (e *Engine) keptNotice() string {
+func (e *Engine) keptNotice() (string, error) {
 	all, err := e.kept()
 	if err != nil {
-		return ""
+		return "", err
 	}
 	all = slices.DeleteFunc(all, func(k kept) bool { return !k.onlyCopy() })
 	var told []string
@@ -146,11 +205,8 @@ func (e *Engine) keptNotice() string {
 			told = append(told, fmt.Sprintf("%s holds %s", k.path, k.sentence()))
 		}
 	}
-	if len(told) == 0 {
-		return ""
-	}
 	if more := len(all) - len(told); more > 0 {
 		told = append(told, fmt.Sprintf("so do %d older ones", more))
 	}
-	return strings.Join(told, "; ") + "; move or delete what is not needed, the agent never does"
+	return strings.Join(told, "; "), nil
 }

@@ -7,12 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -23,6 +21,9 @@ import (
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) { return e.looks.Look(ctx, e.look) }
 
 func (e *Engine) look(ctx context.Context) (engine.State, error) {
+	if e.unpaired.Load() {
+		defer e.disconnect()
+	}
 	state := engine.State{}
 	e.mu.Lock()
 	state.Step = e.step
@@ -52,6 +53,14 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	}
 	state.Promotable = state.NotPromotable == "" && state.Refused == ""
 	return state, nil
+}
+
+// disconnect closes all idle connections.
+func (e *Engine) disconnect() {
+	for _, s := range e.keptSessions() {
+		s.disconnect()
+	}
+	e.mirror.close()
 }
 
 // lookAtFiles fills in what a stopped instance's files tell.
@@ -90,7 +99,7 @@ func (l *endedLog) position(base string) engine.Position {
 	return l.last.shown()
 }
 
-const lookSQL = `select @@global.read_only as closed, @@global.server_id as server_id,
+const lookSQL = `select ` + closedColumn + `, ` + localColumns + `, version() as version,
 	@@global.gtid_binlog_pos as position, @@global.gtid_slave_pos as applied,
 	@@global.rpl_semi_sync_master_enabled as held, @@global.rpl_semi_sync_master_timeout as timeout,
 	@@global.rpl_semi_sync_master_wait_point as wait_point, @@global.rpl_semi_sync_master_wait_no_slave as wait_alone`
@@ -105,6 +114,10 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	switch {
 	case errors.Is(err, errRefused):
 		state.Refused = fmt.Sprintf("%v; let %s in over the socket %s", err, e.cfg.User, e.cfg.Socket)
+		warn(state, engine.Warning{
+			Code: "agent_login_refused", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text: "the readiness checks cannot run: " + err.Error(), Remedy: "let " + e.cfg.User + " in over " + e.cfg.Socket,
+		})
 		e.lookAtFiles(state)
 		switch e.readNote().Role {
 		case wasPrimary:
@@ -136,7 +149,19 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	if err != nil {
 		return err
 	}
+	if err := checkVersion(found["version"]); err != nil {
+		state.NotPromotable = err.Error()
+		warn(state, engine.Warning{
+			Code: "version_unsupported", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text: err.Error(),
+		})
+	}
+	if e.unpaired.Load() {
+		return nil
+	}
 	e.lookAtHealth(ctx, r, state)
+	state.Warnings = slices.Concat(state.Warnings, e.readiness(ctx, r, state), e.promotePlan.DeferredWarnings(),
+		e.releasePlan.DeferredWarnings(), e.notices.latest(ctx, e, r, state))
 	return nil
 }
 
@@ -161,7 +186,7 @@ func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.Stat
 		state.NotPromotable = "it does not say how it replicates; the disk of its relay log may be full"
 		return nil
 	}
-	if !at.configured {
+	if !at.configured || e.unpaired.Load() {
 		return nil
 	}
 	// The number of a transaction counts through all terms; the term is the primary's id.
@@ -169,19 +194,17 @@ func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.Stat
 	state.Position.Offset = max(state.Position.Offset, at.received.shown().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// One that receives and applies nothing helps nobody: it has to be made to follow again.
-	state.Following = at.receiving && at.applying
-	left := int64(state.Position.Offset) - int64(state.Replayed.Offset)
-	switch {
-	case !at.applying && at.code == codeOutOfOrder:
-		// Of a statement on this mirror; a promotion sees to it (forgetLocal).
-	case !at.applying && at.code != 0:
-		state.NotPromotable = "it applies nothing any more: " + at.trouble
-	case left > 0:
-		state.ServeIn = e.applies.left(left, state.Replayed.Offset, now())
-	default:
-		e.applies.left(0, state.Replayed.Offset, now())
+	state.Following = at.receiving && at.applying && !hasLocalTransactions(found)
+	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (forgetLocal).
+	if at.diverged() && at.applyCode != codeOutOfOrder {
+		state.NotPromotable = "it applies nothing any more: " + at.applyTrouble
 	}
-	return nil
+	variables, err := e.looking.one(ctx, "select "+filterColumns())
+	if err != nil {
+		return err
+	}
+	e.lookAtFilters(append(filtersIn(variables), at.filters...), state)
+	return e.lookAtBacklog(ctx, at, state)
 }
 
 func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, state *engine.State) error {
@@ -196,6 +219,11 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 	if err != nil {
 		return err
 	}
+	if e.unpaired.Load() {
+		state.Commits = e.commits(r, found, semiSync{})
+		return nil
+	}
+	e.watchLog(ctx, r, last, all)
 	who := receiversOf(all, e.cfg.ReplicationUser)
 	if slices.ContainsFunc(all, func(s row) bool { return strings.Contains(s["info"], requestMark) }) {
 		if err := e.lendOnRequest(ctx, r); err != nil {
@@ -209,7 +237,10 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 	state.Commits = e.commits(r, found, status)
 	if why := who.strange(status.clients); why != "" {
 		state.Commits = engine.CommitsUnknown
-		warn(state, why)
+		warn(state, engine.Warning{
+			Code: "foreign_semi_sync_replica", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text: why,
+		})
 		return nil
 	}
 	if len(who.own) == 0 {
@@ -225,20 +256,28 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 		// One that receives and confirms nothing would let commits wait for ever.
 		Attached: at.receiving && at.confirming && (found["held"] != "1" || status.clients > 0), Flushed: flushed,
 	}
+	if e.dumpStuck(ctx, r, at, status, all) {
+		state.Mirror.Attached = false
+		warn(state, engine.Warning{
+			Code: "mirror_not_confirming", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+			Text: "commits wait for a mirror that is connected but receives nothing, as after RESET MASTER",
+		})
+	}
 	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, row.lacksRoom) {
 		// The server counts what it cannot write. All that was acknowledged is on the mirror, which must not seem to be
 		// behind.
 		state.Position.Offset = min(state.Position.Offset, flushed.Offset)
 	}
 	if at.trouble != "" {
-		warn(state, "the mirror is not asked how far it has come: "+at.trouble)
+		warn(state, engine.Warning{
+			Code: "mirror_position_unknown", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+			Text: "the mirror's position could not be read: " + at.trouble,
+		})
 	}
 	return nil
 }
 
-func warn(state *engine.State, text string) {
-	state.Warning = strings.TrimPrefix(state.Warning+"; "+text, "; ")
-}
+func warn(state *engine.State, w engine.Warning) { state.Warnings = append(state.Warnings, w) }
 
 // commits is how the primary treats a commit.
 func (e *Engine) commits(r *process.Run, found row, status semiSync) engine.Commits {
@@ -254,139 +293,4 @@ func (e *Engine) commits(r *process.Run, found row, status semiSync) engine.Comm
 		return engine.CommitsUnknown
 	}
 	return engine.CommitsHeld
-}
-
-// partnerLook asks the mirror how far it has come. The primary does not know: it keeps no place for those who confirm.
-type partnerLook struct {
-	mu       sync.Mutex
-	session  *session
-	address  string
-	underway chan struct{} // closed when the question that is asked has its answer; nil if none is
-	last     replica
-}
-
-const (
-	// partnerQuick is how long a look waits for the mirror's answer; one that takes longer is for the next look.
-	partnerQuick = 100 * time.Millisecond
-	// partnerSlow bounds the question itself.
-	partnerSlow = 2 * time.Second
-)
-
-// look returns what the mirror has said last, asked just now if it answers quickly.
-func (p *partnerLook) look(ctx context.Context, e *Engine, r *process.Run, address string) replica {
-	p.mu.Lock()
-	underway, waited := p.underway, p.underway != nil
-	if !waited {
-		underway = make(chan struct{})
-		p.underway = underway
-	}
-	silent := p.last.trouble != ""
-	p.mu.Unlock()
-	if !waited && !e.background(ctx, r, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, partnerSlow)
-		defer cancel()
-		answer, err := p.ask(ctx, e, address)
-		if err != nil {
-			answer = replica{trouble: err.Error()}
-		}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if err != nil {
-			answer.received = p.last.received
-		}
-		p.last, p.underway = answer, nil
-		close(underway)
-	}) {
-		return replica{}
-	}
-	if !silent {
-		timer := time.NewTimer(partnerQuick)
-		defer timer.Stop()
-		select {
-		case <-underway:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.last
-}
-
-// ask asks the mirror's server. It is called by one goroutine at a time.
-func (p *partnerLook) ask(ctx context.Context, e *Engine, address string) (replica, error) {
-	p.mu.Lock()
-	s := p.session
-	if s != nil && p.address != address {
-		s.close()
-		s = nil
-	}
-	p.mu.Unlock()
-	if s == nil {
-		password, err := e.ownPassword()
-		if err != nil {
-			return replica{}, err
-		}
-		if s, err = e.remote(address, password); err != nil {
-			return replica{}, err
-		}
-		p.mu.Lock()
-		p.session, p.address = s, address
-		p.mu.Unlock()
-	}
-	answer, err := s.replica(ctx)
-	answer.trouble = "" // It is for the mirror's own agent to tell.
-	return answer, err
-}
-
-// mirrorAddress is where the mirror's server is reached: as the witness's record says, or else as the mirror says
-// itself.
-func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
-	if known := e.partner().Address; known != "" {
-		return known, nil
-	}
-	hosts, err := e.looking.query(ctx, "show slave hosts")
-	if err != nil {
-		return "", fmt.Errorf("ask where the mirror is: %w", err)
-	}
-	for _, found := range hosts {
-		if found["host"] != "" {
-			return net.JoinHostPort(found["host"], found["port"]), nil
-		}
-	}
-	return "", nil
-}
-
-func (p *partnerLook) close() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.session != nil {
-		p.session.close()
-	}
-}
-
-// pace is how fast a mirror applies what it has received.
-type pace struct {
-	at   time.Time
-	done uint64
-	rate float64 // transactions in a second; 0: not known yet
-}
-
-// left is how long it takes to apply so many transactions, 0 if that is less than a second.
-func (p *pace) left(transactions int64, done uint64, at time.Time) time.Duration {
-	const settle = time.Second
-	if passed := at.Sub(p.at); passed >= settle || p.at.IsZero() {
-		if rate := float64(done-min(done, p.done)) / passed.Seconds(); !p.at.IsZero() && rate > 0 && transactions > 0 {
-			p.rate = rate
-		}
-		p.at, p.done = at, done
-	}
-	if p.rate == 0 || transactions <= 0 {
-		return 0
-	}
-	took := time.Duration(float64(transactions) / p.rate * float64(time.Second))
-	if took < time.Second {
-		return 0
-	}
-	return took
 }

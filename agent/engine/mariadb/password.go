@@ -119,6 +119,10 @@ func (e *Engine) logIn(ctx context.Context, address, password string) (*session,
 	}
 	if _, err := s.one(ctx, "select 1"); err != nil {
 		s.close()
+		// 10.11 answers so for a connection without TLS, too.
+		if hasCode(err, codeDenied, codeInsecure) && e.cfg.ReplicationTLS.CA == "" {
+			err = fmt.Errorf("%w; if the server has require_secure_transport = ON, set replication_tls", err)
+		}
 		return nil, fmt.Errorf("connect to %s as %s: %w", address, e.cfg.ReplicationUser, err)
 	}
 	return s, nil

@@ -49,7 +49,7 @@ func (e *Engine) tool(ctx context.Context, name string, args ...string) (*exec.C
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, file, args...)
-	cmd.Dir, cmd.Env = "/", append(e.user.Environment(), "TZ=UTC")
+	cmd.Dir, cmd.Env = "/", append(e.environment(), "TZ=UTC")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd, nil
@@ -61,33 +61,6 @@ func bound(cmd *exec.Cmd) (release func()) {
 	runtime.LockOSThread()
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	return runtime.UnlockOSThread
-}
-
-// optionFiles is the option with which every program reads the administrator's settings.
-func (e *Engine) optionFiles() []string {
-	if e.cfg.ConfigFile == "" {
-		return nil
-	}
-	return []string{"--defaults-file=" + e.cfg.ConfigFile}
-}
-
-// adminOptions are the settings in the option files, one in a line.
-func (e *Engine) adminOptions(ctx context.Context) (string, error) {
-	cmd, err := e.tool(ctx, optionsProgram, append(e.optionFiles(), "--mysqld")...)
-	if err != nil {
-		return "", err
-	}
-	text, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("read the server's option files: %w", toolError(err))
-	}
-	return string(text), nil
-}
-
-// adminSettings are what the option files say.
-func (e *Engine) adminSettings(ctx context.Context) (map[string]string, error) {
-	text, err := e.adminOptions(ctx)
-	return settingsOf(text), err
 }
 
 // toolError adds what a program said to how it ended.

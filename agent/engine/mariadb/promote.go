@@ -7,49 +7,122 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// Promote makes the instance the primary. The way is the same from every state: everything that was received is
-// applied, a commit is seen to be held, and only then clients may write.
+// promotion is what the steps of one promotion share.
+type promotion struct {
+	run *process.Run
+	// serving is true if the server took writes already: it is adopted without disturbing its clients.
+	serving bool
+	// stopEvicting ends the termination of client sessions; nil if that has not begun.
+	stopEvicting func()
+}
+
+func (p *promotion) endEviction() {
+	if p.stopEvicting != nil {
+		p.stopEvicting()
+	}
+}
+
+// newPromotePlan lists the way from every state to a primary: everything that was received is applied, a commit is seen
+// to be held, and only then clients may write.
+func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
+	type step = emergency.Func[*promotion]
+	plain := func(f func(context.Context) error) step {
+		return func(ctx context.Context, _ *promotion) error { return f(ctx) }
+	}
+	inSession := func(f sessionFunc) step {
+		return func(ctx context.Context, _ *promotion) error { return e.withSession(ctx, f) }
+	}
+	return emergency.NewPlan(emergency.Promote,
+		emergency.Required("data", e.checkData, e.checkData),
+		emergency.Required("server", e.checkServer, e.findOrStart),
+		emergency.Required("restart_gate", plain(e.checkGate), plain(e.closeGate)),
+		emergency.Required("apply_relay_log", e.checkApply, e.applyReceived),
+		emergency.Required("settings", e.checkTermSettings, e.beginTerm),
+		emergency.Required("agent_tables", e.checkTables, e.ensureTables),
+		emergency.Required("record_role", func(context.Context, *promotion) error { return e.checkNote() }, e.recordRole),
+		emergency.Required("hold_commits", e.checkHold, e.holdOrWarn),
+		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
+		// The commit by which holding was seen has brought everything before it to disk.
+		emergency.Deferred("record_durable", plain(func(context.Context) error {
+			return e.writeNote(func(n *note) { n.Boot = "" })
+		})),
+		emergency.Deferred("events", inSession(e.restoreEvents)),
+		emergency.Deferred("forget_primary", inSession(func(ctx context.Context, s *session) error {
+			if was, err := s.replica(ctx); err != nil || !was.configured {
+				return err
+			}
+			return s.forgetReplica(ctx)
+		})),
+		emergency.Deferred("replication_account", inSession(e.prepareAccount)),
+		emergency.Deferred("option_file", plain(e.fillGate)),
+	)
+}
+
+// Promote makes the instance the primary.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	e.named(peer)
 	return e.turn.Call(ctx, "promote", func(ctx context.Context) error {
-		began := now()
-		if err := e.usable(); err != nil {
+		began, p := now(), &promotion{}
+		e.letGo.Store(false)
+		e.afterPromote.stop(ctx)
+		defer p.endEviction()
+		if err := e.promotePlan.Run(ctx, p); err != nil {
 			return err
 		}
-		if why := e.mayLack(); why != "" {
-			return errors.New(why)
-		}
-		if err := e.prepareServing(ctx); err != nil {
-			return err
-		}
-		r, err := e.running(ctx, false)
-		if err != nil {
-			return err
-		}
-		if err := e.assureGate(); err != nil {
-			return err
-		}
-		was, err := e.acting.one(ctx, "select @@global.read_only as closed")
-		if err != nil {
-			return err
-		}
-		if was["closed"] == "1" {
-			err = e.open(ctx, r)
-		} else {
-			err = e.adopt(ctx, r)
-		}
-		if err != nil {
-			return err
-		}
-		e.log.InfoContext(ctx, "promoted", slog.String("run", r.ID), slog.Bool("was_primary", was["closed"] == "0"),
+		e.log.InfoContext(ctx, "promoted", slog.String("run", p.run.ID), slog.Bool("was_primary", p.serving),
 			slog.Duration("took", since(began)))
+		e.finishPromotion(ctx, p.run)
 		return nil
 	})
+}
+
+// finishPromotion starts the deferred steps.
+func (e *Engine) finishPromotion(ctx context.Context, r *process.Run) {
+	e.afterPromote.start(ctx, e, r, func(ctx context.Context) { e.promotePlan.RunDeferred(ctx, &promotion{run: r}) })
+}
+
+func (e *Engine) checkData(context.Context, *promotion) error {
+	if err := e.usable(); err != nil {
+		return err
+	}
+	if why := e.mayLack(); why != "" {
+		return errors.New(why)
+	}
+	return nil
+}
+
+func (e *Engine) checkServer(ctx context.Context, _ *promotion) error {
+	if err := checkConnected(ctx, e.acting); err != nil {
+		return err
+	}
+	lacks, err := e.lacks(ctx, e.checking)
+	if err != nil || lacks == "" {
+		return err
+	}
+	return emergency.WithRemedy(e.checkStartable(ctx), fixOptions)
+}
+
+func (e *Engine) findOrStart(ctx context.Context, p *promotion) (err error) {
+	if err := e.prepareServing(ctx); err != nil {
+		return err
+	}
+	if p.run, err = e.running(ctx, false); err != nil {
+		return err
+	}
+	found, err := e.acting.one(ctx, "select "+closedColumn)
+	p.serving = found["closed"] == "0"
+	// A primary that somebody has set to read_only keeps its sessions.
+	if err == nil && !p.serving && e.readNote().Role != wasPrimary {
+		p.stopEvicting = e.evictClients(ctx, p.run)
+	}
+	return err
 }
 
 // prepareServing makes what a pair needs in a server that serves and has never been in one, before that is restarted:
@@ -62,11 +135,148 @@ func (e *Engine) prepareServing(ctx context.Context) error {
 	if err := e.awaitReady(ctx, r); err != nil {
 		return err
 	}
-	found, err := e.acting.one(ctx, "select @@global.read_only as closed, @@global.rpl_semi_sync_master_enabled as held")
+	found, err := e.acting.one(ctx, "select version() as version, @@global.rpl_semi_sync_master_enabled as held, "+
+		closedColumn)
+	if err == nil {
+		err = checkVersion(found["version"])
+	}
 	if err != nil || found["closed"] == "1" || found["held"] == "1" {
 		return err
 	}
+	if err := e.prepare(ctx); err != nil || e.readNote().Role != "" {
+		return err
+	}
+	// The tables may be left from an earlier pair, with another password.
+	return e.prepareAccount(ctx, e.acting)
+}
+
+func (e *Engine) checkApply(ctx context.Context, _ *promotion) error {
+	if err := errors.Join(e.checkAllowed(ctx, tryApplier, tryKill), checkConnected(ctx, e.killing)); err != nil {
+		return err
+	}
+	at, err := e.checking.replica(ctx)
+	if err != nil || !at.configured {
+		return err
+	}
+	if !at.applying && at.applyCode != 0 {
+		return fmt.Errorf("the mirror has stopped applying transactions: %s", at.applyTrouble)
+	}
+	found, err := e.checking.one(ctx, "select @@global.relay_log_index as name, "+localColumns)
+	if err != nil {
+		return err
+	}
+	if hasLocalTransactions(found) && e.readNote().Role == wasMirror {
+		return emergency.WithRemedy(errors.New("the mirror has transactions of its own"),
+			"the agent repairs or clones it; keep accounts with READ_ONLY ADMIN from writing there")
+	}
+	return e.checkDirectory("the relay log", filepath.Dir(e.resolve(found["name"])))
+}
+
+func (e *Engine) applyReceived(ctx context.Context, p *promotion) error {
+	if p.serving {
+		return nil
+	}
+	return e.endReplica(ctx)
+}
+
+func (e *Engine) checkTermSettings(ctx context.Context, _ *promotion) error {
+	if _, err := e.checking.drifted(ctx); err != nil {
+		return err
+	}
+	return e.checkAllowed(ctx, tryServerID, trySyncLog, tryInnoDB, trySemiSync)
+}
+
+func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
+	if !p.serving {
+		// The id tells a commit of this term from one of any other. Open sessions keep the id that they began with.
+		id := newServerID()
+		if err := e.acting.do(ctx, "set global server_id = "+id+", session server_id = "+id,
+			"set global rpl_semi_sync_slave_enabled = off"); err != nil {
+			return err
+		}
+		e.writing.disconnect()
+		if e.proving.db.Stats().InUse == 0 {
+			if err := e.proving.do(ctx, "set session server_id = "+id); err != nil {
+				return err
+			}
+		}
+	}
+	// This also ends relax: the next commit brings to disk what the mirror has not.
+	return e.govern(ctx, p.run)
+}
+
+// checkTables only reads: a promotion creates what is missing.
+func (e *Engine) checkTables(ctx context.Context, _ *promotion) error {
+	_, err := e.checking.hasTables(ctx)
+	return err
+}
+
+func (e *Engine) ensureTables(ctx context.Context, p *promotion) error {
+	if p.serving {
+		// prepareServing has done it, unless commits are held and it would have waited for the mirror.
+		return nil
+	}
 	return e.prepare(ctx)
+}
+
+// recordRole precedes the first commit: from then on a crash leaves transactions that nobody may have heard of.
+func (e *Engine) recordRole(_ context.Context, p *promotion) error {
+	return e.writeNote(func(n *note) {
+		switch {
+		case p.serving:
+		case n.Role != wasPrimary:
+			n.Events = eventsAll
+		case n.Events == "":
+			n.Events = eventsScheduler
+		}
+		n.Role, n.Filtered, n.SourceFilter = wasPrimary, "", ""
+	})
+}
+
+func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
+	if err := errors.Join(e.checkAllowed(ctx, trySemiSync), checkConnected(ctx, e.proving)); err != nil {
+		return err
+	}
+	found, err := e.checking.one(ctx, `select @@global.innodb_read_only as innodb_read_only,
+		@@global.innodb_force_recovery as innodb_force_recovery`)
+	if err != nil {
+		return err
+	}
+	for name, value := range found {
+		if value != "0" {
+			return emergency.WithRemedy(fmt.Errorf("%s = %s may keep InnoDB from committing", name, value),
+				"remove the setting and restart the server")
+		}
+	}
+	return e.checkDirectories(ctx)
+}
+
+// holdOrWarn holds commits. A pair is not left without its primary because another replica could confirm them, a backup
+// locks a serving primary, or a filter drops the agent's own commit: commits then do not count as held, and State says why.
+func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
+	err := e.hold(ctx, p.run, p.stopEvicting == nil)
+	if errors.Is(err, errStranger) || errors.Is(err, errLocked) || errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
+		e.log.ErrorContext(ctx, "commits not seen to be held for the mirror", slog.Any("error", err))
+		return nil
+	}
+	return err
+}
+
+func (e *Engine) checkWrites(ctx context.Context, _ *promotion) error {
+	found, err := e.checking.one(ctx, "select @@global.tx_read_only as closed")
+	if err == nil && found["closed"] != "0" {
+		return emergency.WithRemedy(errors.New("tx_read_only (transaction_read_only) = ON would keep clients from writing"),
+			"run SET GLOBAL tx_read_only = OFF, and remove the setting from the option files")
+	}
+	return errors.Join(err, e.checkAllowed(ctx, tryReadOnly))
+}
+
+func (e *Engine) allowWrites(ctx context.Context, p *promotion) error {
+	if p.serving {
+		return nil
+	}
+	p.endEviction()
+	return e.acting.do(ctx, "set global read_only = off")
 }
 
 // mayLack says why the copy may lack what was acknowledged; "" if it has everything.
@@ -88,212 +298,4 @@ func (e *Engine) mayLack() string {
 func (e *Engine) forgot(n note) bool {
 	boot, err := process.Boot()
 	return err == nil && n.Boot != "" && boot != n.Boot
-}
-
-// open makes a primary of a copy.
-func (e *Engine) open(ctx context.Context, r *process.Run) error {
-	if err := e.endReplica(ctx); err != nil {
-		return err
-	}
-	// A commit of this term is told from one of any other by the id.
-	if err := e.acting.do(ctx,
-		"set global server_id = "+newServerID(),
-		"set global rpl_semi_sync_slave_enabled = off",
-		// The next commit brings to disk what the mirror has not (see relax).
-		"set global sync_binlog = 1",
-		"set global innodb_flush_log_at_trx_commit = 1",
-	); err != nil {
-		return err
-	}
-	if err := e.prepare(ctx); err != nil {
-		return err
-	}
-	// From here on a crash leaves transactions that nobody may have heard of.
-	if err := e.writeNote(func(n *note) { n.Role = wasPrimary }); err != nil {
-		return err
-	}
-	if err := e.holdOrWarn(ctx, r); err != nil {
-		return err
-	}
-	// The commit by which holding was seen has brought all before it to disk.
-	if err := e.writeNote(func(n *note) { n.Boot = "" }); err != nil {
-		return err
-	}
-	if err := e.acting.do(ctx, "set global read_only = off"); err != nil {
-		return err
-	}
-	e.forgetLater(ctx, r)
-	return e.restoreEvents(ctx)
-}
-
-// adopt takes over a primary that serves, without disturbing its clients.
-func (e *Engine) adopt(ctx context.Context, r *process.Run) error {
-	if err := e.govern(ctx); err != nil {
-		return err
-	}
-	status, err := e.acting.one(ctx, "select @@global.rpl_semi_sync_master_enabled as held")
-	if err != nil {
-		return err
-	}
-	if status["held"] == "0" {
-		if err := e.prepare(ctx); err != nil {
-			return err
-		}
-	}
-	if err := e.writeNote(func(n *note) { n.Role = wasPrimary }); err != nil {
-		return err
-	}
-	return e.holdOrWarn(ctx, r)
-}
-
-// holdOrWarn holds commits. Whoever else could confirm them must not keep a pair from its primary: the mirror is then
-// not taken as attached, and State says why.
-func (e *Engine) holdOrWarn(ctx context.Context, r *process.Run) error {
-	err := e.hold(ctx, r)
-	if errors.Is(err, errStranger) {
-		e.log.ErrorContext(ctx, "commits not held for the mirror", slog.Any("error", err))
-		return nil
-	}
-	return err
-}
-
-// govern gives a server that somebody else started the settings that need no restart.
-func (e *Engine) govern(ctx context.Context) error {
-	for _, s := range fixedSettings() {
-		switch s.name {
-		case "read_only", "event_scheduler", "skip_slave_start", "log_slave_updates", "rpl_semi_sync_slave_enabled",
-			"gtid_domain_id", "relay_log_recovery":
-			continue // The role's, or only for a start.
-		}
-		found, err := e.acting.one(ctx, "select @@global."+s.name+" as value")
-		if err != nil {
-			return fmt.Errorf("read %s: %w", s.name, err)
-		}
-		if sameValue(found["value"], s.value) {
-			continue
-		}
-		value := s.value
-		if s.name == "binlog_format" || s.name == "binlog_row_image" || s.name == "rpl_semi_sync_master_wait_point" {
-			value = "'" + value + "'"
-		}
-		if err := e.acting.do(ctx, "set global "+s.name+" = "+value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// sameValue compares a value as the server shows it with one as an option file has it.
-func sameValue(shown, wanted string) bool {
-	switch wanted {
-	case "ON":
-		return shown == "1" || shown == "ON"
-	case "OFF":
-		return shown == "0" || shown == "OFF"
-	}
-	return shown == wanted
-}
-
-// endReplica applies everything that a copy has received, and leaves its threads as they may be when it takes writes:
-// one that received can confirm nothing any more, and one that applied has ended. forgetReplica does the rest.
-func (e *Engine) endReplica(ctx context.Context) error {
-	// A server that somebody else has started holds commits, and would wait for a mirror with each that it applies.
-	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
-		return err
-	}
-	was, err := e.acting.replica(ctx)
-	if role := e.readNote().Role; err != nil || !was.configured || role == wasPrimary || role == handedOver {
-		return err // Of a primary only forgetReplica was cut short.
-	}
-	if was.applying && was.byGTID {
-		if err := e.endReceiver(ctx); err != nil {
-			return err
-		}
-		if was, err = e.acting.replica(ctx); err != nil {
-			return err
-		}
-		err = e.awaitApplied(ctx, was.received)
-		if err == nil {
-			return e.acting.do(ctx, "stop slave sql_thread")
-		}
-		if !errors.Is(err, errNotApplying) {
-			return err
-		}
-	}
-	if err := e.acting.do(ctx, "stop slave"); err != nil {
-		return err
-	}
-	if e.readNote().Role == "" {
-		return e.salvage(ctx)
-	}
-	if was, err = e.acting.replica(ctx); err != nil {
-		return err
-	}
-	if err := e.applyRelay(ctx); err != nil {
-		return err
-	}
-	applied, err := e.acting.applied(ctx)
-	if err == nil && !applied.covers(was.received) {
-		err = fmt.Errorf("the mirror has acknowledged transactions up to %v, but its relay log ends at %v", was.received,
-			applied)
-	}
-	return err
-}
-
-// salvage brings a mirror as far as it comes of which a person has said that it goes on with what it has. After a loss
-// of power its log may have transactions that its tables lack, and would refuse them when they come from the relay
-// log.
-func (e *Engine) salvage(ctx context.Context) error {
-	if err := e.resetLog(ctx); err != nil {
-		return err
-	}
-	if err := e.applyRelay(ctx); err != nil {
-		if ctx.Err() != nil {
-			return err
-		}
-		e.log.WarnContext(ctx, "not all that the mirror had received could be applied; it goes on without the rest, as it "+
-			"was told to", slog.Any("error", err))
-	}
-	return nil
-}
-
-// endReceiver ends the thread that receives, from its primary, and confirms. To stop it in order would take a second
-// or more where that host is silent: the thread first connects there once more. Killed, it has lost its connection
-// when the statement returns, and the rest of its end is nobody's affair.
-//
-// Nothing starts it again: that would delete what it has received.
-func (e *Engine) endReceiver(ctx context.Context) error {
-	all, err := e.acting.sessions(ctx)
-	if err != nil {
-		return fmt.Errorf("end the thread that receives: %w", err)
-	}
-	for _, found := range all {
-		if found["command"] != "Slave_IO" {
-			continue
-		}
-		if err := e.acting.do(ctx, "kill connection "+found["id"]); err != nil && !hasCode(err, codeNoThread) {
-			return fmt.Errorf("end the thread that receives: %w", err)
-		}
-	}
-	return nil
-}
-
-// forgetReplica takes away what a server knows of the primary that it followed.
-func (s *session) forgetReplica(ctx context.Context) error {
-	return s.do(ctx, "stop slave", "reset slave all")
-}
-
-// forgetLater does that while the server serves already.
-func (e *Engine) forgetLater(ctx context.Context, r *process.Run) {
-	e.background(ctx, r, func(ctx context.Context) {
-		s, err := e.local()
-		if err == nil {
-			defer s.close()
-			err = s.forgetReplica(ctx)
-		}
-		if err != nil && ctx.Err() == nil {
-			e.log.WarnContext(ctx, "the new primary still knows whom it followed; run STOP SLAVE; RESET SLAVE ALL",
-				slog.Any("error", err))
-		}
-	})
 }

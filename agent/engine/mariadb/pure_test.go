@@ -15,6 +15,7 @@ func TestEventsBefore(t *testing.T) {
 	for options, want := range map[string]bool{
 		"--event_scheduler=on\n--event_scheduler=OFF\n": true, "--event-scheduler=ON\n": true, "--event_scheduler=OFF\n": false,
 		"--event_scheduler=off\n--event_scheduler=OFF\n": false, "": false,
+		"--event_scheduler\n--event_scheduler=OFF\n": true,
 	} {
 		if got := eventsBefore(options); got != want {
 			t.Errorf("%q: %v", options, got)
@@ -84,17 +85,24 @@ func TestEnoughApplied(t *testing.T) {
 	}
 }
 
-// TestPace: what is left counts by the pace at which the mirror applies, and a moment is none.
-func TestPace(t *testing.T) {
-	var p pace
+// TestBacklog checks that the estimate follows the applier's full speed, the bytes, and the time without progress.
+func TestBacklog(t *testing.T) {
+	var b backlog
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	p.left(10_000, 0, at)
-	if got := p.left(9_000, 1_000, at.Add(time.Second)); got != 9*time.Second {
-		t.Errorf("9000 left at 1000/s: %v", got)
+	step := func(after time.Duration, left int64, applied uint64, locked bool, bytes int64, want time.Duration) {
+		t.Helper()
+		at = at.Add(after)
+		b.update(left, applied, locked, at)
+		if got := b.estimate(left, bytes, at); got != want {
+			t.Errorf("%d left after %d: %v, want %v", left, applied, got, want)
+		}
 	}
-	if got := p.left(10, 9_990, at.Add(2*time.Second)); got != 0 {
-		t.Errorf("10 left: %v", got)
-	}
+	step(0, 10_000, 0, false, 0, 10_000/assumedRate*time.Second)
+	step(time.Second, 9_000, 1_000, false, 0, 9*time.Second)
+	step(time.Minute, 9_000, 1_000, true, 0, 9*time.Second) // A backup's lock does not count as work.
+	step(time.Second, 0, 10_000, false, 0, 0)
+	step(time.Second, 1, 10_001, false, 3*assumedThroughput, 3*time.Second)
+	step(time.Minute, 1, 10_001, false, 0, time.Minute)
 }
 
 func TestConfigOf(t *testing.T) {

@@ -136,20 +136,13 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 		return err
 	}
 	began := now()
-	found, err := e.acting.one(ctx, "select @@global.slave_parallel_mode as mode")
-	if err != nil {
-		return err
-	}
-	// Parallel workers drop their queue when the reader meets the torn end of a file.
-	if err := e.acting.do(ctx, append(applierSettings(), "set global slave_parallel_mode = 'none'")...); err != nil {
-		return err
-	}
+	restore, err := e.liftLimits(ctx)
 	for _, run := range l.runs {
-		if err = e.applyRun(ctx, l.files, run); err != nil {
-			break
+		if err == nil {
+			err = e.applyRun(ctx, l.files, run)
 		}
 	}
-	if err = errors.Join(err, e.acting.exec(ctx, "set global slave_parallel_mode = ?", found["mode"])); err != nil {
+	if err = errors.Join(err, restore()); err != nil {
 		return err
 	}
 	e.log.InfoContext(ctx, "applied the relay log", slog.Int("transactions", len(l.pending)),
@@ -158,8 +151,37 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 }
 
 // applierSettings lift the limits at which the applier would fail on a transaction that the primary has committed.
-func applierSettings() []string {
-	return []string{"set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824"}
+// They affect no client.
+const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824"
+
+// liftLimits also lifts the limits that the applier shares with clients, until restore is called.
+func (e *Engine) liftLimits(ctx context.Context) (restore func() error, err error) {
+	const unlimited = "9223372036854771712"
+	lifted := []setting{
+		// Parallel workers drop their queue when the reader meets the torn end of a file.
+		{"slave_parallel_mode", "none"},
+		{"max_binlog_cache_size", unlimited}, {"max_binlog_stmt_cache_size", unlimited}, {"max_session_mem_used", unlimited},
+		{"lock_wait_timeout", "86400"}, {"innodb_lock_wait_timeout", "86400"}, {"tx_read_only", "0"},
+	}
+	before, err := e.acting.one(ctx, "select @@global."+strings.Join(names(lifted), ", @@global."))
+	if err != nil {
+		return func() error { return nil }, err
+	}
+	var lift, undo []string
+	for _, s := range lifted {
+		lift = append(lift, "global "+s.name+" = "+s.value)
+		undo = append(undo, "global "+s.name+" = "+before["@@global."+s.name]) // a number, or a word of the server's
+	}
+	return func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askPatience)
+		defer cancel()
+		// One by one: slave_parallel_mode cannot change while an interrupted replay is running.
+		var err error
+		for _, one := range slices.Backward(undo) {
+			err = errors.Join(err, e.acting.do(ctx, "set "+one))
+		}
+		return err
+	}, e.acting.do(ctx, applierSettings, "set "+strings.Join(lift, ", "))
 }
 
 // applyRun has the server apply consecutive transactions of its relay log.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -24,7 +25,13 @@ type replica struct {
 	master     uint32   // the primary's server id
 	trouble    string   // the last error, of either thread
 	code       int      // its number
-	behind     string   // seconds, "" if not known
+	// applyCode and applyTrouble are the applier's last error.
+	applyCode    int
+	applyTrouble string
+	delayed      bool     // by MASTER_DELAY
+	readTo       string   // file and offset in the primary's log
+	pendingBytes int64    // received and not applied; an upper bound
+	filters      []string // those that CHANGE MASTER has set
 }
 
 func (s *session) replica(ctx context.Context) (replica, error) {
@@ -40,13 +47,24 @@ func (s *session) replica(ctx context.Context) (replica, error) {
 		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
 	}
 	r := replica{
-		confirming: status["value"] == "ON",
-		configured: true,
-		byGTID:     found["using_gtid"] != "No",
-		address:    net.JoinHostPort(found["master_host"], found["master_port"]),
-		receiving:  found["slave_io_running"] == "Yes",
-		applying:   found["slave_sql_running"] == "Yes",
-		behind:     found["seconds_behind_master"],
+		confirming:   status["value"] == "ON",
+		configured:   true,
+		byGTID:       found["using_gtid"] != "No",
+		address:      net.JoinHostPort(found["master_host"], found["master_port"]),
+		receiving:    found["slave_io_running"] == "Yes",
+		applying:     found["slave_sql_running"] == "Yes",
+		applyTrouble: found["last_sql_error"],
+		delayed:      found["sql_delay"] != "0",
+		readTo:       found["master_log_file"] + ":" + found["read_master_log_pos"],
+		filters:      nonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids", "replicate_ignore_domain_ids"),
+	}
+	number := func(column string) int64 {
+		n, _ := strconv.ParseInt(found[column], 10, 64) // The server lists numbers.
+		return n
+	}
+	r.applyCode, r.pendingBytes = int(number("last_sql_errno")), number("relay_log_space")-number("relay_log_pos")
+	if found["master_log_file"] == found["relay_master_log_file"] {
+		r.pendingBytes = min(r.pendingBytes, number("read_master_log_pos")-number("exec_master_log_pos"))
 	}
 	if r.received, err = parsePosition(found["gtid_io_pos"]); err != nil {
 		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
@@ -86,12 +104,23 @@ func (e *Engine) awaitApplied(ctx context.Context, received position) error {
 			if applied, err = e.acting.applied(ctx); err != nil || applied.covers(received) {
 				return err
 			}
-			return fmt.Errorf("%w: at %v, with all up to %v to do: %s", errNotApplying, applied, received, now.trouble)
+			return fmt.Errorf("%w: at %v, with all up to %v to do: %s", errNotApplying, applied, received, now.applyTrouble)
 		}
 		if err := pause(ctx); err != nil {
 			return fmt.Errorf("wait until everything up to %v is applied; it has come to %v: %w", received, applied, err)
 		}
 	}
+}
+
+// diverged reports whether the applier has stopped on an error that neither another attempt nor another setting cures.
+func (r replica) diverged() bool {
+	transient := []int{
+		codeLockTimeout, codeStatementTimeout, 1213, 1317, 1927, 1964, // deadlock, killed, an earlier commit failed
+		1, 3, 1004, 1021, 1026, 1030, 1114, // a file cannot be created or written
+		1037, 1038, 1041, 1135, // out of memory or threads
+		1153, 1197, 1301, 1705, codeReadOnly, 1792, // limits and read-only modes
+	}
+	return !r.applying && r.applyCode != 0 && !slices.Contains(transient, r.applyCode)
 }
 
 // errNotApplying says that a mirror has stopped to apply what it receives.

@@ -29,11 +29,11 @@ func (h *host) exit() engine.Exit {
 }
 
 // byHand starts the server as a person would who knows nothing of an agent.
-func (h *host) byHand() {
+func (h *host) byHand(environment ...string) {
 	h.t.Helper()
 	cmd := exec.Command(testbed.base+"/sbin/mariadbd", "--defaults-file="+h.cfg.ConfigFile, "--innodb-buffer-pool-size=16M",
 		"--innodb-log-file-size=8M")
-	cmd.Dir = "/"
+	cmd.Dir, cmd.Env = "/", append(h.user.Environment(), environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.user.Credential, Setsid: true}
 	check(h.t, cmd.Start())
 	go func() { _ = cmd.Wait() }()

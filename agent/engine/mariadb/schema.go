@@ -25,37 +25,58 @@ func (s *session) systemID(ctx context.Context) (string, error) {
 	return found["system_id"], nil
 }
 
-// prepare makes what is missing. It is called before commits are held: the mirror may not be there to let these go.
+// hasTables reports whether the agent's tables are complete.
+func (s *session) hasTables(ctx context.Context) (bool, error) {
+	id, err := s.systemID(ctx)
+	if err != nil || id == "" {
+		return false, err
+	}
+	found, err := s.one(ctx, "select count(*) as n from "+schema+".proof where id = ?", rowHeld)
+	if hasCode(err, codeNoTable) {
+		return false, nil
+	}
+	return found["n"] == "1", err
+}
+
+// prepare creates the agent's tables and the replication account in a database that lacks the tables. It is called
+// before commits are held: the mirror may not be there to acknowledge these.
 func (e *Engine) prepare(ctx context.Context) error {
+	complete, err := e.acting.hasTables(ctx)
+	if err != nil {
+		return err
+	}
+	if !complete {
+		if err := e.createTables(ctx); err != nil {
+			return fmt.Errorf("create the agent's own tables: %w", err)
+		}
+		if err := e.prepareAccount(ctx, e.acting); err != nil {
+			return err
+		}
+	}
 	id, err := e.acting.systemID(ctx)
 	if err != nil {
 		return err
 	}
-	if id == "" {
-		id = cmp.Or(e.bornID(), "mariadb-"+rand.Text())
-		if err := e.acting.do(ctx,
-			"create database if not exists "+schema,
-			"create table if not exists "+schema+".proof (id int primary key, n bigint not null) engine=InnoDB",
-			fmt.Sprintf("insert ignore into %s.proof values (%d, 0), (%d, 0), (%d, 0)", schema, rowHeld, rowReleased,
-				rowHealth),
-			"create table if not exists "+schema+".events_off (event_schema varchar(64), event_name varchar(64), "+
-				"primary key (event_schema, event_name)) engine=InnoDB",
-			"create table if not exists "+schema+".pair (id int primary key, system_id varchar(64) not null) engine=InnoDB",
-		); err != nil {
-			return fmt.Errorf("make the agent's own tables: %w", err)
-		}
-		if err := e.acting.exec(ctx, "insert into "+schema+".pair values (1, ?)", id); err != nil {
-			return fmt.Errorf("name the database: %w", err)
-		}
-	}
-	if err := e.writeNote(func(n *note) { n.SystemID = id }); err != nil {
+	return e.writeNote(func(n *note) { n.SystemID = id })
+}
+
+func (e *Engine) createTables(ctx context.Context) error {
+	if err := e.acting.do(ctx,
+		"create database if not exists "+schema,
+		"create table if not exists "+schema+".proof (id int primary key, n bigint not null) engine=InnoDB",
+		fmt.Sprintf("insert ignore into %s.proof values (%d, 0), (%d, 0), (%d, 0)", schema, rowHeld, rowReset, rowHealth),
+		"create table if not exists "+schema+".events_off (event_schema varchar(64), event_name varchar(64), "+
+			"primary key (event_schema, event_name)) engine=InnoDB default charset utf8mb4 collate utf8mb4_bin",
+		"create table if not exists "+schema+".pair (id int primary key, system_id varchar(64) not null) engine=InnoDB",
+	); err != nil {
 		return err
 	}
-	return e.prepareAccount(ctx)
+	return e.acting.exec(ctx, "insert ignore into "+schema+".pair values (1, ?)",
+		cmp.Or(e.readNote().SystemID, e.bornID(), "mariadb-"+rand.Text()))
 }
 
 // prepareAccount lets the mirror in.
-func (e *Engine) prepareAccount(ctx context.Context) error {
+func (e *Engine) prepareAccount(ctx context.Context, s *session) error {
 	password, err := e.ownPassword()
 	if errors.Is(err, errNoPassword) {
 		password, err = e.makePassword()
@@ -65,21 +86,21 @@ func (e *Engine) prepareAccount(ctx context.Context) error {
 	}
 	// An account without a name, as mariadb-install-db makes them, comes before one of any host: whoever connects from its
 	// host would be nobody. One of the same host comes before it.
-	hosts, err := e.acting.query(ctx, "select host from mysql.global_priv where user = '' union select '%'")
+	hosts, err := s.query(ctx, "select host from mysql.global_priv where user = '' union select '%'")
 	if err != nil {
 		return fmt.Errorf("look for accounts that would stand before %s: %w", e.cfg.ReplicationUser, err)
 	}
 	for _, found := range hosts {
-		if err := e.prepareAccountOf(ctx, found["host"], password); err != nil {
+		if err := e.prepareAccountOf(ctx, s, found["host"], password); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (e *Engine) prepareAccountOf(ctx context.Context, host, password string) error {
+func (e *Engine) prepareAccountOf(ctx context.Context, s *session, host, password string) error {
 	user := e.cfg.ReplicationUser
-	found, err := e.acting.one(ctx, `select count(*) as there,
+	found, err := s.one(ctx, `select count(*) as there,
 		coalesce(max(json_value(priv, '$.authentication_string') = password(?)), 0) as same
 		from mysql.global_priv where user = ? and host = ?`, password, user, host)
 	if err != nil {
@@ -97,9 +118,9 @@ func (e *Engine) prepareAccountOf(ctx context.Context, host, password string) er
 		{"create user if not exists ?@? identified by ?", []any{user, host, newPassword()}},
 		{"grant replication slave, replica monitor, binlog monitor on *.* to ?@?", []any{user, host}},
 		{"grant select on " + schema + ".* to ?@?", []any{user, host}},
-		{"alter user ?@? identified by ?", []any{user, host, password}},
+		{"alter user ?@? identified by ? password expire never", []any{user, host, password}},
 	} {
-		if err := e.acting.exec(ctx, one.text, one.values...); err != nil {
+		if err := s.exec(ctx, one.text, one.values...); err != nil {
 			return fmt.Errorf("make the account %s@%s, by which the mirror receives: %w", user, host, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
@@ -24,7 +25,14 @@ import (
 type row map[string]string
 
 // session is one connection to a server, which is kept: when it is needed most there may be no other to be had.
-type session struct{ db *sql.DB }
+type session struct {
+	db        *sql.DB
+	id        atomic.Value // string: the connection's id in the process list
+	serverPID atomic.Int64 // of the local server that gave the id
+}
+
+// sessionFunc is work that needs a session.
+type sessionFunc func(context.Context, *session) error
 
 // Errors of a connection, which tell apart what a caller can do about them.
 var (
@@ -48,6 +56,19 @@ const (
 	codeNoDatabase     = 1049 // ER_BAD_DB_ERROR
 	codeTableDenied    = 1142 // ER_TABLEACCESS_DENIED_ERROR
 	codeDatabaseDenied = 1044 // ER_DBACCESS_DENIED_ERROR
+
+	codeLockTimeout      = 1205 // ER_LOCK_WAIT_TIMEOUT
+	codeStatementTimeout = 1969 // ER_STATEMENT_TIMEOUT
+	codeWrongValue       = 1231 // ER_WRONG_VALUE_FOR_VAR
+	codeWrongType        = 1232 // ER_WRONG_TYPE_FOR_VAR
+	codeNoConnectionName = 1617 // WARN_NO_MASTER_INFO
+	codeUserConnections  = 1203 // ER_TOO_MANY_USER_CONNECTIONS
+	codeUserLimit        = 1226 // ER_USER_LIMIT_REACHED
+	codeMustSetPassword  = 1820 // ER_MUST_CHANGE_PASSWORD
+	codePasswordExpired  = 1862 // ER_MUST_CHANGE_PASSWORD_LOGIN
+	codeInsecure         = 3159 // ER_SECURE_TRANSPORT_REQUIRED
+	codeUserBlocked      = 4150 // ER_USER_IS_BLOCKED
+	codeAccountLocked    = 4151 // ER_ACCOUNT_HAS_BEEN_LOCKED
 )
 
 func hasCode(err error, codes ...uint16) bool {
@@ -65,21 +86,42 @@ type quiet struct{}
 
 func (quiet) Print(...any) {}
 
-func openSession(cfg *mysql.Config) (*session, error) {
+// openSession prepares a session, which connects when it is first used. settings follow the common ones.
+func openSession(cfg *mysql.Config, settings ...string) (*session, error) {
 	cfg.InterpolateParams = true
 	cfg.Logger = quiet{}
-	connector, err := mysql.NewConnector(cfg)
+	plain, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("prepare a connection: %w", err)
 	}
-	db := sql.OpenDB(connector)
-	db.SetMaxOpenConns(1)
-	return &session{db: db}, nil
+	s := &session{}
+	s.db = sql.OpenDB(connector{Connector: plain, session: s, settings: append(sessionSettings(), settings...)})
+	s.db.SetMaxOpenConns(1)
+	return s, nil
 }
+
+// withSession runs work on a local session of its own.
+func (e *Engine) withSession(ctx context.Context, work sessionFunc) error {
+	s, err := e.local()
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	return work(ctx, s)
+}
+
+// disconnect closes the session's connection if it is idle. The next statement opens another.
+func (s *session) disconnect() {
+	s.db.SetMaxIdleConns(0)
+	s.db.SetMaxIdleConns(1)
+}
+
+// closedColumn selects read_only as "1" or "0". From MariaDB 12 on it has words for values.
+const closedColumn = "concat(@@global.read_only) not in ('0', 'OFF') as closed"
 
 // local is a session at this host's server. The kernel tells the server who connects, so an account that is named like
 // the instance's owner is used as that user.
-func (e *Engine) local() (*session, error) {
+func (e *Engine) local() (s *session, err error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Net, cfg.Addr = e.cfg.User, "unix", e.cfg.Socket
 	connect := dial.Context
@@ -91,9 +133,12 @@ func (e *Engine) local() (*session, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := e.isOurs(conn); err != nil {
+		pid, err := e.serverAt(conn)
+		if err != nil {
 			return nil, errors.Join(err, conn.Close())
 		}
+		s.id.Store("")
+		s.serverPID.Store(int64(pid))
 		return conn, nil
 	}
 	if e.cfg.PasswordFile != "" {
@@ -103,30 +148,30 @@ func (e *Engine) local() (*session, error) {
 		}
 		cfg.Passwd = password
 	}
-	return openSession(cfg)
+	return openSession(cfg, adminSessionSettings)
 }
 
-// isOurs says whether it is the instance's own server that listens at the socket: another may have taken its place.
-func (e *Engine) isOurs(conn net.Conn) error {
+// serverAt returns the process that listens at the socket, and fails if another server has taken this one's place.
+func (e *Engine) serverAt(conn net.Conn) (int, error) {
 	plain, ok := conn.(*net.UnixConn)
 	if !ok {
-		return errors.New("the server's socket is none")
+		return 0, errors.New("the server's socket is none")
 	}
 	raw, err := plain.SyscallConn()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var who *unix.Ucred
 	var asked error
 	if err := raw.Control(func(fd uintptr) {
 		who, asked = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	}); err != nil || asked != nil {
-		return fmt.Errorf("ask who listens at %s: %w", e.cfg.Socket, errors.Join(err, asked))
+		return 0, fmt.Errorf("ask who listens at %s: %w", e.cfg.Socket, errors.Join(err, asked))
 	}
 	if serves(int(who.Pid), e.cfg.DataDir) {
-		return nil
+		return int(who.Pid), nil
 	}
-	return fmt.Errorf("%w: process %d listens at %s, and it is not the server of %s; give each instance a socket of its "+
+	return 0, fmt.Errorf("%w: process %d listens at %s, and it is not the server of %s; give each instance a socket of its "+
 		"own", errNotReady, who.Pid, e.cfg.Socket, e.cfg.DataDir)
 }
 
@@ -265,7 +310,8 @@ func explain(ctx context.Context, err error) error {
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case hasCode(err, codeDenied, codeDeniedPlugin, codeTooMany, codeHostBlocked, codeHostDenied):
+	case hasCode(err, codeDenied, codeDeniedPlugin, codeTooMany, codeHostBlocked, codeHostDenied, codeUserConnections,
+		codeUserLimit, codeMustSetPassword, codePasswordExpired, codeInsecure, codeUserBlocked, codeAccountLocked):
 		return fmt.Errorf("%w: %w", errRefused, err)
 	}
 	if _, failed := errors.AsType[*net.OpError](err); failed || errors.Is(err, mysql.ErrInvalidConn) {

@@ -58,6 +58,7 @@ func (c Config) runSettings() []setting {
 		setting{"socket", c.Socket},
 		setting{"bind_address", host},
 		setting{"port", port},
+		setting{"skip_networking", "OFF"},
 		setting{"report_host", reported},
 		setting{"report_port", reportedPort},
 		setting{"log_error", c.LogFile},

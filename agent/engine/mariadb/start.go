@@ -3,16 +3,19 @@
 package mariadb
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -29,7 +32,7 @@ func newServerID() string { return strconv.FormatInt(1+rand.Int64N(1<<32-1), 10)
 // launch starts the server as a copy that lets nobody write. With cut, what the binary log has and the tables have not
 // committed is taken out of the log, as a former primary needs it that is to follow.
 func (e *Engine) launch(ctx context.Context, cut bool) (*process.Run, error) {
-	if err := e.assureGate(); err != nil {
+	if err := e.assureGate(ctx); err != nil {
 		return nil, err
 	}
 	set, err := e.adminSettings(ctx)
@@ -100,7 +103,7 @@ func (e *Engine) serverCommand(set map[string]string, cut bool) (*exec.Cmd, erro
 	}
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(file, args...)
-	cmd.Dir, cmd.Env = e.cfg.DataDir, e.user.Environment()
+	cmd.Dir, cmd.Env = e.cfg.DataDir, e.environment()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
 	return cmd, nil
 }
@@ -142,17 +145,17 @@ func (e *Engine) logSince() string {
 }
 
 // whyEnded is the errors in the server's log since its start.
-func (e *Engine) whyEnded() string {
-	var said []byte
-	for line := range bytes.Lines([]byte(e.logSince())) {
-		if bytes.Contains(line, []byte("[ERROR]")) {
-			said = append(said, line...)
+func (e *Engine) whyEnded() string { return cmp.Or(errorLines(e.logSince()), "see "+e.cfg.LogFile) }
+
+// errorLines returns the last errors in a server's output, on one line.
+func errorLines(output string) string {
+	var found strings.Builder
+	for line := range strings.Lines(output) {
+		if _, text, is := strings.Cut(line, "[ERROR] "); is {
+			found.WriteString(text)
 		}
 	}
-	if len(said) == 0 {
-		return "see " + e.cfg.LogFile
-	}
-	return lastLines(string(said))
+	return lastLines(found.String())
 }
 
 // awaitReady waits until the server lets the agent in.
@@ -196,9 +199,16 @@ func (e *Engine) running(ctx context.Context, cut bool) (*process.Run, error) {
 		if err := e.awaitReady(ctx, r); err != nil {
 			return nil, err
 		}
-		lacks, err := e.lacks(ctx)
+		e.saveEnvironment(r)
+		lacks, err := e.lacks(ctx, e.acting)
 		if err != nil || lacks == "" {
 			return r, err
+		}
+		if err := e.checkStartable(ctx); err != nil {
+			return nil, fmt.Errorf("the server needs a restart because %s, but %w", lacks, err)
+		}
+		if err := e.assureGate(ctx); err != nil {
+			return nil, err
 		}
 		e.log.WarnContext(ctx, "server is restarted, because it cannot be one of a pair as it runs",
 			slog.String("why", lacks))
@@ -221,16 +231,14 @@ func (e *Engine) running(ctx context.Context, cut bool) (*process.Run, error) {
 }
 
 // lacks says what a running server cannot be given without a restart; "" if nothing.
-func (e *Engine) lacks(ctx context.Context) (string, error) {
-	found, err := e.acting.one(ctx, `select @@global.log_bin as log_bin, @@global.log_slave_updates as log_slave_updates,
-		@@global.port as port, version() as version`)
+func (e *Engine) lacks(ctx context.Context, s *session) (string, error) {
+	found, err := s.one(ctx, `select @@global.log_bin as log_bin, @@global.log_slave_updates as log_slave_updates,
+		@@global.port as port, @@global.bind_address as bound, @@global.skip_networking as offline,
+		version() as version`)
 	if err != nil {
 		return "", err
 	}
-	v, err := parseVersion(found["version"])
-	if err == nil && !v.fits() {
-		err = v.unfit()
-	}
+	err = checkVersion(found["version"])
 	switch {
 	case err != nil:
 		return "", err
@@ -238,8 +246,33 @@ func (e *Engine) lacks(ctx context.Context) (string, error) {
 		return "it writes no binary log (log_bin)", nil
 	case found["log_slave_updates"] != "1":
 		return "it would not log what it receives (log_slave_updates)", nil
+	case found["offline"] == "1":
+		return "it accepts no TCP connections (skip_networking)", nil
+	case !e.cfg.listensOn(ctx, found["bound"]):
+		return "its bind_address is " + found["bound"] + ", and listen says " + e.cfg.Listen, nil
 	case found["port"] != e.cfg.port():
 		return "it serves at port " + found["port"] + ", and listen says " + e.cfg.Listen, nil
 	}
 	return "", nil
+}
+
+// listensOn reports whether a server with this bind_address can be reached where the configuration says.
+func (c Config) listensOn(ctx context.Context, bound string) bool {
+	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
+	if engine.AnyHost(wanted) {
+		wanted, _, _ = net.SplitHostPort(c.Advertise)
+	}
+	hosts := strings.Split(bound, ",")
+	if slices.ContainsFunc(hosts, func(host string) bool { return host == "*" || host == wanted || engine.AnyHost(host) }) {
+		return true
+	}
+	addresses, err := net.DefaultResolver.LookupHost(ctx, wanted)
+	for _, host := range hosts {
+		own, errOwn := net.DefaultResolver.LookupHost(ctx, host)
+		// A name that does not resolve just now is no reason to restart a server.
+		if err != nil || errOwn != nil || slices.ContainsFunc(own, func(a string) bool { return slices.Contains(addresses, a) }) {
+			return true
+		}
+	}
+	return false
 }

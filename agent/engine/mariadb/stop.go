@@ -71,12 +71,13 @@ const stopPatience = 30 * time.Second
 // Stop ends the instance, clean if it can be.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.turn.Call(ctx, "stop", func(ctx context.Context) error {
+		e.stopDeferred(ctx)
 		r, err := e.server()
 		if err != nil || r == nil {
 			return err
 		}
 		if data, _ := e.data(); data == engine.DataPresent {
-			if err := e.assureGate(); err != nil {
+			if err := e.assureGate(ctx); err != nil {
 				return err
 			}
 		}

@@ -146,12 +146,12 @@ func TestGateUnread(t *testing.T) {
 	check(t, os.WriteFile(a.cfg.ConfigFile, []byte("[mariadbd]\n"), 0o644))
 	check(t, a.Engine.Close())
 	a.open()
-	check(t, a.assureGate())
+	check(t, a.assureGate(t.Context()))
 	rest, _, err := a.restFile()
 	check(t, err)
 	check(t, os.Remove(rest))
 	check(t, os.Symlink(other, rest)) // As good as one that is read later.
-	if err := a.checkGate(rest); err == nil || !strings.Contains(err.Error(), "read_only = ON") {
+	if err := a.checkGate(t.Context()); err == nil || !strings.Contains(err.Error(), "read_only = ON") {
 		t.Errorf("an open gate: %v", err)
 	}
 	_ = b
@@ -174,6 +174,6 @@ func TestNobodysAccount(t *testing.T) {
 	if err := logIn(); !hasCode(err, codeDenied) {
 		t.Fatalf("the account without a name is not in the way: %v", err)
 	}
-	check(t, a.prepareAccount(within(t, ample)))
+	check(t, a.prepareAccount(within(t, ample), a.acting))
 	check(t, logIn())
 }

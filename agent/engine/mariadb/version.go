@@ -32,6 +32,8 @@ func (v version) fits() bool {
 	switch least := map[[2]int]int{{10, 11}: 11, {11, 4}: 5}; {
 	case v[0] < 10, v[0] == 10 && v[1] < 11:
 		return false
+	case v.untested():
+		return false
 	case v[0] == 11 && v[1] < 4:
 		return false // Series that are kept no more.
 	default:
@@ -55,5 +57,20 @@ func (e *Engine) programVersion(ctx context.Context, name string) (version, erro
 
 // unfit is the error of a version that does not fit.
 func (v version) unfit() error {
-	return fmt.Errorf("MariaDB %v may lose commits that were acknowledged; install 10.11.11, 11.4.5 or 11.8, or later", v)
+	if v.untested() {
+		return fmt.Errorf("MariaDB %v is a major version that this agent has not been tested with; install 10.11 or 11.8", v)
+	}
+	return fmt.Errorf("MariaDB %v may lose commits that were acknowledged; install 10.11 (10.11.11 or later) or 11.8", v)
+}
+
+// untested reports whether a version is newer than the last series that the tests run on.
+func (v version) untested() bool { return v[0] > 11 || v[0] == 11 && v[1] > 8 }
+
+// checkVersion refuses the version that a running server names, unless it fits.
+func checkVersion(text string) error {
+	v, err := parseVersion(text)
+	if err == nil && !v.fits() {
+		return v.unfit()
+	}
+	return err
 }

@@ -1,0 +1,122 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+const (
+	// assumedRate is in transactions per second. It stands in until the applier has been seen working at full speed.
+	assumedRate = 500
+	// assumedThroughput is in bytes of relay log per second.
+	assumedThroughput = 5 << 20
+	// applierStallLimit is how long one transaction may run before its end counts as unknown.
+	applierStallLimit = 3 * time.Second
+	// switchoverDelayLimit is the longest write downtime for which a healthy primary is stopped.
+	switchoverDelayLimit = 10 * time.Second
+)
+
+// backlog estimates how long a mirror needs to apply what it has received.
+type backlog struct {
+	rate float64 // transactions per second at full speed; 0: not measured yet
+
+	// The rate is measured over a window that begins at start, with startLeft transactions to apply.
+	start        time.Time
+	startApplied uint64
+	startLeft    int64
+
+	applied  uint64
+	progress time.Time // when the applier last committed, had nothing to do, or waited for a client's lock
+}
+
+// update records that left transactions follow the applied one. locked says that a client holds the applier up.
+func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) {
+	if applied != b.applied || left <= 0 || locked || b.progress.IsZero() {
+		b.applied, b.progress = applied, at
+	}
+	done, window := int64(applied)-int64(b.startApplied), at.Sub(b.start)
+	switch {
+	case locked || b.startLeft <= 0 || done < 0:
+	case done == 0 || window < time.Second:
+		return
+	case done <= b.startLeft && left > 0: // Otherwise the applier may have been idle for a part of the window.
+		b.rate = float64(done) / window.Seconds()
+	}
+	b.start, b.startApplied, b.startLeft = at, applied, left
+}
+
+// stalled is how long the applier has worked without committing.
+func (b *backlog) stalled(at time.Time) time.Duration { return at.Sub(b.progress) }
+
+// estimate returns the time needed for left transactions of so many bytes; 0 if it is less than a second.
+func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
+	if left <= 0 {
+		return 0
+	}
+	rate := b.rate
+	if rate == 0 {
+		rate = assumedRate
+	}
+	seconds := max(float64(left)/rate, float64(bytes)/assumedThroughput, b.stalled(at).Seconds())
+	if seconds < 1 {
+		return 0
+	}
+	return time.Duration(seconds * float64(time.Second))
+}
+
+// lookAtBacklog fills in when a mirror would serve, or that this cannot be told.
+func (e *Engine) lookAtBacklog(ctx context.Context, at replica, state *engine.State) error {
+	b, t := &e.backlog, now()
+	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset
+	locked := false
+	if left > 0 && applied == b.applied {
+		var err error
+		if locked, err = e.looking.applierLocked(ctx); err != nil {
+			return err
+		}
+	}
+	// A promotion terminates whoever holds the lock, and restarts an applier that has stopped.
+	b.update(left, applied, locked || !at.applying, t)
+	state.ServeIn = b.estimate(left, at.pendingBytes, t)
+	switch {
+	case b.stalled(t) > applierStallLimit:
+		warn(state, engine.Warning{
+			Code: "applier_stalled", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text:   "the mirror is applying one long transaction; a promotion would wait for its end, which cannot be estimated",
+			Remedy: "wait for it; if it changes a table without a primary key, add one",
+		})
+	case state.ServeIn > switchoverDelayLimit:
+		warn(state, engine.Warning{
+			Code: "mirror_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true,
+			Text: fmt.Sprintf("the mirror needs more than %v to apply what it has received", switchoverDelayLimit),
+		})
+	}
+	return nil
+}
+
+// applierLocked reports whether the applier waits for a lock that a client holds.
+func (s *session) applierLocked(ctx context.Context) (bool, error) {
+	all, err := s.sessions(ctx)
+	if err != nil || !slices.ContainsFunc(all, row.isClient) {
+		return false, err
+	}
+	if slices.ContainsFunc(all, func(r row) bool { return r["user"] == "system user" && r.waitsForLock() }) {
+		return true, nil
+	}
+	// A wait for a row lock has no state of its own.
+	found, err := s.one(ctx, "show global status like 'Innodb_row_lock_current_waits'")
+	return err == nil && found["value"] != "0", err
+}
+
+// waitsForLock reports whether a session waits for a table's lock or a backup's.
+func (r row) waitsForLock() bool {
+	state := r["state"]
+	return strings.HasPrefix(state, "Waiting") && (strings.HasSuffix(state, " lock") || strings.HasSuffix(state, "table flush"))
+}

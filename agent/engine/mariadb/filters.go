@@ -1,0 +1,249 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/process"
+)
+
+// Some settings let a mirror acknowledge a transaction and end up with other rows than its primary. The pair is not
+// ready while one is in force. Removing a filter does not bring the skipped rows back, so the mirror records that it has
+// run with one, and is cloned when none is left.
+
+// filterVariables returns the variables that filter what a replica applies, each with its harmless values.
+func filterVariables() map[string][]string {
+	return map[string][]string{
+		"replicate_do_db": {""}, "replicate_ignore_db": {""}, "replicate_do_table": {""}, "replicate_ignore_table": {""},
+		"replicate_wild_do_table": {""}, "replicate_wild_ignore_table": {""}, "replicate_rewrite_db": {""},
+		"replicate_events_marked_for_skip": {"REPLICATE"}, "slave_skip_errors": {"", "OFF"},
+		"slave_run_triggers_for_rbr": {"NO", "YES", "LOGGING"}, "sql_slave_skip_counter": {"0"},
+	}
+}
+
+// filterColumns selects the filter variables under their own names.
+func filterColumns() string {
+	var columns []string
+	for name := range filterVariables() {
+		columns = append(columns, "@@global."+name+" as "+name)
+	}
+	slices.Sort(columns)
+	return strings.Join(columns, ", ")
+}
+
+// filtersIn returns the filters in a row of filterColumns, as "name = value".
+func filtersIn(found row) (filters []string) {
+	for name, harmless := range filterVariables() {
+		if !slices.Contains(harmless, found[name]) {
+			filters = append(filters, name+" = "+found[name])
+		}
+	}
+	slices.Sort(filters)
+	return filters
+}
+
+// nonEmpty returns those of the columns that have a value, as "name = value".
+func nonEmpty(found row, columns ...string) (set []string) {
+	for _, name := range columns {
+		if found[name] != "" {
+			set = append(set, name+" = "+found[name])
+		}
+	}
+	return set
+}
+
+// logFilters returns what keeps transactions out of the server's binary log; "" if nothing does. It waits while
+// commits queue for the mirror or for disk space.
+func (s *session) logFilters(ctx context.Context) (string, error) {
+	found, err := s.one(ctx, "show master status")
+	if err != nil {
+		return "", fmt.Errorf("look for binary log filters: %w", err)
+	}
+	return strings.Join(nonEmpty(found, "binlog_do_db", "binlog_ignore_db"), ", "), nil
+}
+
+// recordSourceFilter records the filters of the primary's binary log.
+func (f *following) recordSourceFilter(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, partnerPatience, errors.New("the primary does not answer"))
+	defer cancel()
+	s, err := f.meet(ctx, f.peer)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	filters, err := s.logFilters(ctx)
+	if err != nil {
+		return err
+	}
+	return f.writeNote(func(n *note) { n.SourceFilter = filters })
+}
+
+// recordFilters records the filters that a mirror runs with, and reports whether it needs a clone because they have gone.
+func (e *Engine) recordFilters(filters []string) (needsClone bool, err error) {
+	was := e.readNote()
+	if was.SourceFilter != "" {
+		filters = append(filters, was.SourceFilter+" on the primary")
+	}
+	if len(filters) == 0 {
+		return was.Filtered != "", nil
+	}
+	return false, e.writeNote(func(n *note) { n.Filtered = strings.Join(filters, ", ") })
+}
+
+// lookAtFilters reports a mirror's filters with every poll, since rows are skipped from the first moment.
+func (e *Engine) lookAtFilters(filters []string, state *engine.State) {
+	needsClone, err := e.recordFilters(filters)
+	w := engine.Warning{
+		Code: "replication_filter", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+		Remedy: "remove the setting, also from the option files; the mirror is then cloned",
+	}
+	if err != nil {
+		warn(state, checkFailed("filter_record_failed", "whether the mirror has skipped rows", err))
+	}
+	switch was := e.readNote(); {
+	case needsClone:
+		state.Following = false
+		w.Text, w.Remedy = "the mirror has run with "+was.Filtered+" and may lack acknowledged rows", "let it be cloned"
+	case len(filters) > 0:
+		w.Text = "the mirror acknowledges rows that it does not store: " + strings.Join(filters, ", ")
+	case was.SourceFilter != "":
+		w.Text = "the mirror does not receive all rows: its primary has " + was.SourceFilter
+	default:
+		return
+	}
+	warn(state, w)
+}
+
+// runSettingsSeen is what settingWarnings remembers of one run. Only one round of checks runs at a time.
+type runSettingsSeen struct {
+	run string
+	// logFilters delivers the answer of the one query per run: these filters cannot change at run time.
+	logFilters func(context.Context) (string, error)
+	// Sessions with ids above statementFrom and up to statementTo were opened while binlog_format was STATEMENT.
+	statementFrom, statementTo uint64
+	statement                  bool
+}
+
+var errLogBusy = errors.New("commits are queued in the binary log")
+
+// askLogFilters starts the query and returns a function that fetches its answer. The query has no timeout, because
+// each abandoned one would leave a thread blocked in the server.
+func (e *Engine) askLogFilters(ctx context.Context, r *process.Run) func(context.Context) (string, error) {
+	var filters string
+	var err error
+	done := make(chan struct{})
+	e.background(ctx, r, func(ctx context.Context) {
+		defer close(done)
+		err = e.withSession(ctx, func(ctx context.Context, s *session) (err error) {
+			filters, err = s.logFilters(ctx)
+			return err
+		})
+	})
+	return func(ctx context.Context) (string, error) {
+		ctx, cancel := context.WithTimeout(ctx, askPatience)
+		defer cancel()
+		select {
+		case <-done:
+			return filters, err
+		case <-ctx.Done():
+			return "", errLogBusy
+		}
+	}
+}
+
+// settingWarnings reports the settings that endanger rows on either host, as they are now.
+func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bool) (list []engine.Warning) {
+	seen := &e.settingsSeen
+	if seen.run != r.ID {
+		*seen = runSettingsSeen{run: r.ID}
+	}
+	if seen.logFilters == nil {
+		seen.logFilters = e.askLogFilters(ctx, r)
+	}
+	logFilters, err := seen.logFilters(ctx)
+	if err != nil {
+		if !errors.Is(err, errLogBusy) {
+			seen.logFilters = nil
+		}
+		list = append(list, checkFailed("settings_unknown", "the binary log's filters", err))
+	}
+	found, err := e.checking.one(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
+		"@@global.gtid_strict_mode as strict, "+filterColumns())
+	if err != nil {
+		return append(list, checkFailed("settings_unknown", "the server's settings", err))
+	}
+	if logFilters != "" {
+		list = append(list, engine.Warning{
+			Code: "binlog_filter", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text:   "as a primary, this server acknowledges rows that no mirror receives: " + logFilters,
+			Remedy: "remove the setting from the option files and restart the server",
+		})
+	}
+	if found["mode"] != "STRICT" || found["strict"] != "1" {
+		list = append(list, engine.Warning{
+			Code: "divergence_hidden", Severity: engine.SeverityWarning,
+			Text:    "slave_exec_mode = IDEMPOTENT or gtid_strict_mode = OFF hides that a mirror has other rows",
+			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
+		})
+	}
+	if !primary {
+		return list
+	}
+	if filters := filtersIn(found); len(filters) > 0 {
+		list = append(list, engine.Warning{
+			Code: "replication_filter", Severity: engine.SeverityWarning, BlocksSwitchover: true,
+			Text:   "as a mirror, this server would skip rows: " + strings.Join(filters, ", "),
+			Remedy: "remove the setting, also from the option files",
+		})
+	}
+	return append(list, e.formatWarnings(ctx, r, found["format"])...)
+}
+
+// formatWarnings reports statement logging on a primary: in force, or kept by sessions that began while it was.
+func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format string) []engine.Warning {
+	all, err := e.checking.sessions(ctx)
+	if err != nil {
+		return []engine.Warning{checkFailed("settings_unknown", "the sessions' binlog_format", err)}
+	}
+	seen := &e.settingsSeen
+	wasStatement := seen.statement
+	seen.statement = format == "STATEMENT"
+	var affected []string
+	var newest uint64
+	for _, found := range all {
+		id, _ := strconv.ParseUint(found["id"], 10, 64) // The server lists numbers.
+		newest = max(newest, id)
+		if id > seen.statementFrom && (wasStatement || id <= seen.statementTo) && found.isClient() && !e.isAgent(r, found) {
+			affected = append(affected, found["id"])
+		}
+	}
+	if wasStatement {
+		seen.statementTo = newest
+	}
+	w := engine.Warning{Code: "binlog_format", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true}
+	switch {
+	case seen.statement:
+		w.Text = "binlog_format = STATEMENT lets the mirror compute other values than clients were told"
+		w.Command = "SET GLOBAL binlog_format = ROW"
+	case len(affected) > 0:
+		w.Text = "sessions " + firstFew(affected) + " still have binlog_format = STATEMENT, so the mirror may compute other values"
+		w.Remedy = "reconnect those clients"
+	default:
+		seen.statementFrom = max(seen.statementFrom, newest)
+		return nil
+	}
+	return []engine.Warning{w}
+}
+
+// filtersLog reports whether the option files keep some databases out of the binary log.
+func (e *Engine) filtersLog(ctx context.Context) bool {
+	set, err := e.adminSettings(ctx)
+	return err == nil && len(nonEmpty(set, "binlog_do_db", "binlog_ignore_db")) > 0
+}

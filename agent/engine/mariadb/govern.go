@@ -1,0 +1,59 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/process"
+)
+
+// drifted returns the fixed settings that need no restart and have another value now, with that value.
+func (s *session) drifted(ctx context.Context) (map[setting]string, error) {
+	wanted := slices.DeleteFunc(fixedSettings(), func(s setting) bool {
+		// The role's, or only for a start.
+		return slices.Contains([]string{"read_only", "event_scheduler", "skip_slave_start", "log_slave_updates",
+			"rpl_semi_sync_slave_enabled", "gtid_domain_id", "relay_log_recovery"}, s.name)
+	})
+	found, err := s.one(ctx, "select @@global."+strings.Join(names(wanted), ", @@global."))
+	if err != nil {
+		return nil, fmt.Errorf("read the server's settings: %w", err)
+	}
+	drift := map[setting]string{}
+	for _, one := range wanted {
+		if value := found["@@global."+one.name]; !sameValue(value, one.value) {
+			drift[one] = value
+		}
+	}
+	return drift, nil
+}
+
+// govern restores the fixed settings that need no restart.
+func (e *Engine) govern(ctx context.Context, r *process.Run) error {
+	drift, err := e.acting.drifted(ctx)
+	for s, was := range drift {
+		// The values are the engine's own words and numbers.
+		if err := e.acting.do(ctx, "set global "+s.name+" = "+s.value); err != nil {
+			return err
+		}
+		if s.name == "binlog_format" && was == "STATEMENT" {
+			e.log.WarnContext(ctx, "terminating client sessions, which would keep binlog_format = STATEMENT")
+			err = e.terminateClients(ctx, func(found row) bool { return !e.isAgent(r, found) })
+		}
+	}
+	return err
+}
+
+// sameValue compares a value as the server shows it with one as an option file has it.
+func sameValue(shown, wanted string) bool {
+	switch wanted {
+	case "ON":
+		return shown == "1" || shown == "ON"
+	case "OFF":
+		return shown == "0" || shown == "OFF"
+	}
+	return shown == wanted
+}

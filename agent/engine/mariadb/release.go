@@ -1,0 +1,64 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+)
+
+func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
+	return emergency.NewPlan(emergency.Release,
+		emergency.Required("semi_sync_off",
+			func(ctx context.Context, _ *process.Run) error { return e.checkAllowed(ctx, trySemiSync) }, e.stopHolding),
+		emergency.Deferred("record_alone", func(context.Context, *process.Run) error { return e.recordAlone() }),
+	)
+}
+
+// ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
+func (e *Engine) ReleaseCommits(ctx context.Context) error {
+	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
+		r, err := e.server()
+		if err != nil || r == nil {
+			return errors.Join(err, errors.New("the server does not run"))
+		}
+		if err := e.releasePlan.Run(ctx, r); err != nil {
+			return err
+		}
+		if !e.readNote().Alone {
+			e.afterRelease.start(ctx, e, r, func(ctx context.Context) { e.releasePlan.RunDeferred(ctx, r) })
+		}
+		return nil
+	})
+}
+
+// recordAlone makes a later rejoin keep the transactions that only this host has.
+func (e *Engine) recordAlone() error { return e.writeNote(func(n *note) { n.Alone = true }) }
+
+// stopHolding returns when no commit waits for the mirror any more. It commits nothing itself, so neither a backup's
+// lock nor a full disk delays it.
+func (e *Engine) stopHolding(ctx context.Context, _ *process.Run) error {
+	e.mu.Lock()
+	e.proof = proof{}
+	e.mu.Unlock()
+	// The record should precede the first commit that it is about, but must not keep commits waiting.
+	if err := e.recordAlone(); err != nil {
+		e.log.WarnContext(ctx, "not recorded yet that commits are acknowledged alone", slog.Any("error", err))
+	}
+	// Nothing else releases the commits that wait already.
+	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
+		return err
+	}
+	for {
+		if waits, err := e.seenToWait(ctx); err != nil || !waits {
+			return err
+		}
+		if err := pause(ctx); err != nil {
+			return err
+		}
+	}
+}

@@ -215,7 +215,9 @@ func (e *Engine) logicalWarning(ctx context.Context, _ *run, ask asker) ([]engin
 	if err != nil || rows[0].text(0) == "" {
 		return nil, err
 	}
-	return []engine.Warning{{Code: "logical_slots", Severity: engine.SeverityWarning, Text: slotsLost(rows[0].text(0))}}, nil
+	return []engine.Warning{{
+		Code: "logical_slots", Severity: engine.SeverityWarning, Text: slotsLost(rows[0].text(0)),
+	}}, nil
 }
 
 // logicalSlots is what a primary has that its mirror will not have.

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
-// A clone does not bring pg_hba.conf and pg_ident.conf if they lie outside the data directory, as on Debian. A new mirror
-// therefore takes the rules from the primary's description. It does so once, and while its server runs, so that
+// A clone does not bring pg_hba.conf and pg_ident.conf if they lie outside the data directory, as on Debian. A new
+// mirror therefore takes the rules from the primary's description. It does so once, and while its server runs, so that
 // PostgreSQL can check them. Later differences are the administrator's, and are only reported.
 
 // newMirrorFile marks a first clone that has not taken the primary's login rules yet.

@@ -92,7 +92,8 @@ func (r *reader) unreadable(file, line, why string) {
 	if mark, fix := wronglySaved(file); mark != "" {
 		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
 	}
-	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and reads no change of it: %s", line, file, why)
+	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and reads no change of it: %s",
+		line, file, why)
 	r.trouble(t)
 }
 

@@ -135,7 +135,8 @@ func (c *configRefs) setting(key, value string) {
 		}
 	}
 	c.name(path)
-	for word := range strings.FieldsFuncSeq(value, func(r rune) bool { return strings.ContainsRune(" \t\",;:=<|&()", r) }) {
+	separator := func(r rune) bool { return strings.ContainsRune(" \t\",;:=<|&()", r) }
+	for word := range strings.FieldsFuncSeq(value, separator) {
 		c.name(resolvePath(c.home, word))
 	}
 }

@@ -42,7 +42,7 @@ func verifies(verifier, role, password string) bool {
 		sum := md5.Sum([]byte(password + role)) //nolint:gosec // As above.
 		return hash == hex.EncodeToString(sum[:])
 	}
-	// SCRAM-SHA-256$iterations:salt$stored key:server key
+	// The format is "SCRAM-SHA-256$iterations:salt$stored key:server key".
 	parts := strings.FieldsFunc(verifier, func(r rune) bool { return r == '$' || r == ':' })
 	if len(parts) != 5 {
 		return false

@@ -45,11 +45,11 @@ func (f *following) prepareTarget(ctx context.Context, files *owner.Files) (undo
 
 // withCheckpointTimeline returns a PostgreSQL 15 pg_control whose last checkpoint is labelled with another timeline.
 //
-// pg_rewind 15 takes the target's timeline from its last checkpoint. A primary that was lost before the first checkpoint
-// after its promotion still has the previous timeline there, so pg_rewind looks for its WAL under the wrong file names.
-// Later versions also consider the minimum recovery point's timeline, and this gives version 15 the same input. No
-// server ever reads the result: pg_rewind replaces the file with the source's. The alternative, a checkpoint in
-// single-user mode, would replay all WAL a second time.
+// pg_rewind 15 takes the target's timeline from its last checkpoint. A primary that was lost before the first
+// checkpoint after its promotion still has the previous timeline there, so pg_rewind looks for its WAL under the wrong
+// file names. Later versions also consider the minimum recovery point's timeline, and this gives version 15 the same
+// input. No server ever reads the result: pg_rewind replaces the file with the source's. The alternative, a checkpoint
+// in single-user mode, would replay all WAL a second time.
 func withCheckpointTimeline(control []byte, from, to uint32) ([]byte, error) {
 	const (
 		timelineOffset = 48
@@ -72,9 +72,9 @@ func (e *Engine) commonWALDir() string {
 }
 
 // protectCommonWAL hard-links the segments from before the divergence, and returns a function that puts back those
-// that pg_rewind has deleted because the primary no longer has them. The rewound copy replays from where the last common
-// checkpoint began, which under load is many segments before the record that pg_rewind preserves. Often these segments
-// are not needed, so a failure is only logged.
+// that pg_rewind has deleted because the primary no longer has them. The rewound copy replays from where the last
+// common checkpoint began, which under load is many segments before the record that pg_rewind preserves. Often these
+// segments are not needed, so a failure is only logged.
 func (f *following) protectCommonWAL(ctx context.Context, dir string) (restore func()) {
 	wal, links := filepath.Join(dir, "pg_wal"), f.commonWALDir()
 	var names []string

@@ -137,13 +137,13 @@ func (s *sharing) takeLogins(ask asks, rules []string) (changed bool, why string
 	}
 	next, err := withLogins(text, rules)
 	if err != nil {
-		return false, name + ": " + err.Error(), nil //nolint:nilerr // A refusal, which the operator hears.
+		return false, name + ": " + err.Error(), nil // A refusal, which is reported to the operator.
 	}
 	if bytes.Equal(next, text) {
 		return false, "", nil
 	}
 	if err := owner.Rewrite(name, next, s.engine.user); err != nil {
-		return false, err.Error(), nil //nolint:nilerr // As above.
+		return false, err.Error(), nil
 	}
 	if why, err = unreadLogins(ask, bytes.Count(next, []byte(sharedMark)), next); why != "" || err != nil {
 		err = errors.Join(err, owner.Rewrite(name, text, s.engine.user))

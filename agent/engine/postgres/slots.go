@@ -215,7 +215,9 @@ const codeFormerSlot = "slot_of_former_mirror"
 // warning returns the zero value if nothing is wrong.
 func (s slotState) warning() engine.Warning {
 	warn := func(code, remedy, format string, args ...any) engine.Warning {
-		return engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy}
+		return engine.Warning{
+			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
+		}
 	}
 	who, remedy := "which is away", "bring the mirror back"
 	if s.active {

@@ -42,7 +42,8 @@ type knownTraps struct {
 	unlogged map[string]unloggedScan // by database
 }
 
-// checkedSource keeps a failed check from looking like a clean one: its earlier warnings stay, and the failure is added.
+// checkedSource keeps a failed check from looking like a clean one: its earlier warnings stay, and the failure is
+// added.
 func (e *Engine) checkedSource(subject string, check hostCheck) warningSource {
 	return func(ctx context.Context, r *run, ask asker) []engine.Warning {
 		last := &e.traps

@@ -27,7 +27,7 @@ import (
 //   - on any server, the greeting of a new client, which needs the postmaster to answer (knock).
 //
 // A third try, a login, finds out whether new sessions can start: kept connections go on when pg_hba.conf, a password or
-// a role is changed, or when the server has lost its shared memory. A login that succeeds makes the greeting needless.
+// a role is changed, or when the server has lost its shared memory. It also counts as a greeting.
 //
 // What is tried never holds up a look, and nothing is tried again before the last try has ended.
 
@@ -37,8 +37,11 @@ const (
 	// knockEvery is the pause between two greetings: each costs the server a process, and, with
 	// log_connections on, a line in its log.
 	knockEvery = 3 * time.Second
-	// loginEvery is the pause between two logins. It is shorter than knockEvery, so that a healthy server is not knocked at.
-	loginEvery = 2500 * time.Millisecond
+	// loginEvery is the pause between two logins, each of which costs the server about 10 ms. A change of the
+	// configuration is followed by one at once.
+	loginEvery = 10 * time.Second
+	// loginRetryDelay is that pause while logins fail.
+	loginRetryDelay = 2 * time.Second
 	// stallNotReady is from when on a try that has not ended makes the pair not ready.
 	stallNotReady = 2 * time.Second
 )
@@ -48,6 +51,12 @@ type health struct {
 	mu sync.Mutex
 	tries
 	greetingDelay time.Duration // pre_auth_delay: a server that waits as it was told to does not hang
+}
+
+func (h *health) expireLogin() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.loginDue = true
 }
 
 func (h *health) setGreetingDelay(delay time.Duration) {
@@ -63,6 +72,7 @@ type tries struct {
 	flushedAt    time.Time // when it was seen to move
 	write, knock engine.Trial
 	login        engine.Trial
+	loginDue     bool          // at once
 	loginErr     error         // of the last login
 	admitted     time.Time     // when a login last succeeded
 	unusable     time.Duration // for how long no session could start
@@ -91,8 +101,12 @@ func (e *Engine) checkHealth(ctx context.Context, r *run, flushed lsn, alone boo
 		func() bool { return e.try(ctx, r, &h.write, e.writeSomething) })
 	h.knock.Wait(passed, min(at.Sub(h.knock.Ended), at.Sub(h.admitted)) >= knockEvery,
 		func() bool { return e.try(ctx, r, &h.knock, e.knock) })
-	h.login.Wait(passed, at.Sub(h.login.Ended) >= loginEvery,
-		func() bool { return e.try(ctx, r, &h.login, e.logIn) })
+	pause := loginEvery
+	if h.loginErr != nil {
+		pause = loginRetryDelay
+	}
+	h.login.Wait(passed, h.loginDue || at.Sub(h.login.Ended) >= pause,
+		func() bool { h.loginDue = false; return e.try(ctx, r, &h.login, e.logIn) })
 	if errors.Is(h.loginErr, engine.ErrHung) {
 		h.unusable += min(passed, engine.StallShown) // An agent that stood still has not waited.
 	} else {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -132,9 +131,7 @@ func TestRefusedAgentActs(t *testing.T) {
 		return err
 	})
 	a.loginRules("local all all reject\n")
-	a.health.mu.Lock()
-	a.health.login.Ended = time.Time{} // The next login is due at once.
-	a.health.mu.Unlock()
+	a.health.expireLogin()
 	a.until("warns", func(s engine.State) bool {
 		// The line is named over a connection that was there before, which may be gone where the machine is busy.
 		r, _ := a.server()

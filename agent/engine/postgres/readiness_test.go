@@ -86,7 +86,6 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	correct := b.configure("log_min_duration_statment = 500\n")
 	check(t, b.Engine.Close()) // The last valid settings must outlive the agent.
 	b.open()
-	b.warnedOf("config_invalid", "statment")
 	b.ready()
 
 	b.failOver(a)
@@ -105,6 +104,28 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	})
 	if got := c.one("select slot_name like 'witness%' from pg_replication_slots"); got != "t" {
 		t.Error("the slot was not created")
+	}
+}
+
+// TestAdoptedWithTypo: an adopted primary could not release commits, and says so. A restarted agent keeps it serving.
+func TestAdoptedWithTypo(t *testing.T) {
+	thorough(t)
+	a, b := newHosts(t)
+	a.byHand("-w", "-o", a.handOptions(), "start")
+	a.serve(b)
+	run := a.ready().Run
+	correct := a.configure("log_min_duration_statment = 500\n")
+	check(t, a.Engine.Close())
+	a.open()
+	a.serve(b)
+	a.notReady("release_reload_settings", "statment")
+	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, errUnloadable) {
+		t.Errorf("the check fails, but the release returns %v", err)
+	}
+	correct()
+	check(t, a.ReleaseCommits(within(t, ample)))
+	if got := a.see(); got.Run != run || got.Commits != engine.CommitsAlone {
+		t.Errorf("%+v", got)
 	}
 }
 
@@ -166,6 +187,7 @@ func TestServesNobody(t *testing.T) {
 	for _, name := range segments {
 		check(t, os.Remove(name))
 	}
+	a.health.expireLogin()
 	a.until("stalled", func(s engine.State) bool {
 		return s.Stalled > 0 && s.Refused == "" && strings.Contains(warningText(s), "shared memory")
 	})

@@ -253,7 +253,7 @@ func (e *Engine) editRunFile(edit func(string) string) error {
 	return nil
 }
 
-// noteConfigRows remembers valid settings for freeze, and starts a round of warnings if the configuration has changed.
+// noteConfigRows remembers valid settings for freeze, and makes the slower checks due if the configuration has changed.
 func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
 	own := lines(files.administrators(e.cfg.DataDir))
 	valid, state := r.runNote()+own, fmt.Sprint(files)
@@ -269,6 +269,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
 	k.mu.Unlock()
 	if changed {
 		e.warned.expire()
+		e.health.expireLogin()
 	}
 	if name := e.stateFile(".settings"); save && name != "" {
 		err := os.WriteFile(name+".draft", []byte(valid), 0o600)
@@ -312,7 +313,7 @@ func (e *Engine) reserveSpare(r *run) error {
 }
 
 // configurationWarnings keeps the spare and a frozen run file up to date, and reports a mirror that could not start
-// again. On a primary the check of the handover reports that.
+// again. On a primary the check of the handover reports that, and the comparison of hosts reports unreadable lines.
 func (e *Engine) configurationWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
 	if err := e.reserveSpare(r); err != nil {
 		e.log.DebugContext(ctx, "no spare for a full disk", slog.Any("error", err)) // checkReload reports the consequence.
@@ -324,7 +325,8 @@ func (e *Engine) configurationWarnings(ctx context.Context, r *run, ask asker) (
 	case !errors.Is(invalid, errCannotStart):
 		return nil, invalid
 	}
-	rows, err := ask(ctx, "select pg_is_in_recovery()")
+	rows, err := ask(ctx, `select pg_is_in_recovery() and not exists (
+		select from pg_show_all_file_settings() where error <> 'setting could not be applied')`)
 	if err != nil || !rows[0].true(0) {
 		return nil, err
 	}

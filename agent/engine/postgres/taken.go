@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
@@ -43,15 +44,14 @@ type taken struct {
 	files map[uint32]string
 }
 
-// takenWarning looks for taken timelines. It never has anything to say, but belongs to the rounds of questions: it
-// may be slow, and needs no answer now.
-func (e *Engine) takenWarning(ctx context.Context, r *run, ask asker) string {
+// refreshTaken looks for taken timelines. It returns no warnings, and runs with their sources because it may be slow.
+func (e *Engine) refreshTaken(ctx context.Context, r *run, ask asker) []engine.Warning {
 	t := &e.taken
 	t.mu.Lock()
 	due := t.run != r.ID || now().Sub(t.asked) >= takenEvery
 	t.mu.Unlock()
 	if !due {
-		return ""
+		return nil
 	}
 	files, err := e.findTaken(ctx, ask)
 	if err != nil {
@@ -60,7 +60,7 @@ func (e *Engine) takenWarning(ctx context.Context, r *run, ask asker) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.run, t.asked, t.files = r.ID, now(), files
-	return ""
+	return nil
 }
 
 func (e *Engine) findTaken(ctx context.Context, ask asker) (map[uint32]string, error) {

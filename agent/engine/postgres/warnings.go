@@ -4,7 +4,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -25,29 +24,6 @@ type asker func(ctx context.Context, sql string, args ...string) ([]values, erro
 
 // warningSource returns what an operator should fix although the instance works. It may be slow.
 type warningSource func(ctx context.Context, r *run, ask asker) []engine.Warning
-
-// sentence adapts a source that returns one sentence, or "". Such a source hides its errors, so a query that fails is
-// reported here.
-func sentence(code string, severity engine.Severity, source func(context.Context, *run, asker) string) warningSource {
-	return func(ctx context.Context, r *run, ask asker) []engine.Warning {
-		var failed error
-		text := source(ctx, r, func(ctx context.Context, sql string, args ...string) ([]values, error) {
-			rows, err := ask(ctx, sql, args...)
-			failed = err
-			return rows, err
-		})
-		switch {
-		case text != "":
-			return []engine.Warning{{Code: code, Severity: severity, Text: text}}
-		case failed == nil, errors.Is(failed, errNotReady), errors.Is(failed, errRefused), r.Asked.Load():
-			return nil
-		}
-		return []engine.Warning{{
-			Code: "check_failed", Severity: engine.SeverityWarning, Remedy: "see the server log; the check is repeated",
-			Text: "could not check for " + code + ": " + engine.OneLine(failed.Error()),
-		}}
-	}
-}
 
 // warningSources are asked one after the other.
 func (e *Engine) warningSources() []warningSource {

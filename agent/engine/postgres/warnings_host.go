@@ -28,7 +28,7 @@ func (e *Engine) hostWarningSources() []warningSource {
 		e.checkedSource("logical slots", e.logicalWarning),
 		e.checkedSource("how the hosts differ", e.differenceWarnings),
 		e.checkedSource("WAL archiving", e.archiveWarning),
-		sentence("timeline_taken", engine.SeverityWarning, e.takenWarning),
+		e.refreshTaken,
 	}
 }
 

@@ -16,5 +16,10 @@
 // # What a mirror has received
 //
 // It is acknowledged when it is in the relay log, and START SLAVE deletes that log after a restart. So the engine
-// applies it first, whatever comes next (relay.go).
+// has the server apply it first, whatever comes next (relay.go).
+//
+// # What makes a pair ready
+//
+// Promotion, release and handover are plans (promote.go, release.go, handover.go). Each required step has a check, and
+// checks.go runs those of the instance's role all the time.
 package mariadb

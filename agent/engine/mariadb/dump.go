@@ -34,7 +34,8 @@ func (e *Engine) watchLog(ctx context.Context, r *process.Run, logged position, 
 	if w.run != r.ID {
 		*w, before = dumpWatch{run: r.ID}, nil
 	}
-	if w.logged = logged; logged.covers(before) {
+	// Only the agent's own domain tells: an administrator may delete another.
+	if w.logged = logged; logged[0].number >= before[0].number {
 		return
 	}
 	e.log.WarnContext(ctx, "the primary's binary log was reset; the mirror will be cloned",
@@ -50,7 +51,8 @@ func (e *Engine) watchLog(ctx context.Context, r *process.Run, logged position, 
 // dumpStuck reports whether commits have waited too long for a mirror that answers and receives nothing. The mirror's
 // connection is then closed, so that it connects anew and learns the reason.
 func (e *Engine) dumpStuck(ctx context.Context, r *process.Run, mirror replica, status semiSync, all []row) bool {
-	w, progress := &e.dump, fmt.Sprint(mirror.readTo, status.confirmed)
+	// A new connection starts with the full limit.
+	w, progress := &e.dump, fmt.Sprint(mirror.readTo, status.confirmed, receiversOf(all, e.cfg.ReplicationUser).own)
 	if progress != w.progress || !slices.ContainsFunc(all, row.waits) || !mirror.receiving {
 		w.progress, w.since = progress, now()
 	}

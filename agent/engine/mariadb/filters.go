@@ -175,7 +175,8 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		list = append(list, checkFailed("settings_unknown", "the binary log's filters", err))
 	}
 	found, err := e.checking.one(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
-		"@@global.gtid_strict_mode as strict, "+filterColumns())
+		"@@global.gtid_strict_mode as strict, @@global.sql_select_limit as select_limit, "+
+		"@@global.read_binlog_speed_limit as speed_limit, "+filterColumns())
 	if err != nil {
 		return append(list, checkFailed("settings_unknown", "the server's settings", err))
 	}
@@ -193,9 +194,23 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
 		})
 	}
+	if found["select_limit"] == "0" {
+		list = append(list, engine.Warning{
+			Code: "replication_impossible", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+			Text:    "no mirror can connect to this server while it has sql_select_limit = 0",
+			Command: "SET GLOBAL sql_select_limit = DEFAULT",
+		})
+	}
 	if !primary {
+		if found["speed_limit"] != "0" {
+			list = append(list, engine.Warning{
+				Code: "replication_throttled", Severity: engine.SeverityWarning,
+				Text: "read_binlog_speed_limit delays the primary's commits", Command: "SET GLOBAL read_binlog_speed_limit = 0",
+			})
+		}
 		return list
 	}
+	list = append(list, e.driftWarnings(ctx)...)
 	if filters := filtersIn(found); len(filters) > 0 {
 		list = append(list, engine.Warning{
 			Code: "replication_filter", Severity: engine.SeverityWarning, BlocksSwitchover: true,

@@ -139,13 +139,13 @@ func (f *following) already(ctx context.Context) (bool, error) {
 	if errors.Is(err, errNotReady) || errors.Is(err, context.DeadlineExceeded) {
 		return false, nil
 	}
-	if err != nil || now.address != f.peer.Address || !now.receiving || !now.applying || !now.confirming {
+	if err != nil || now.address != f.peer.Address {
 		return false, err
 	}
-	found, err := f.acting.one(ctx, "select "+localColumns)
+	found, err := f.acting.one(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+localColumns)
 	// Whether a filter is gone is decided with the primary's answer.
 	was := f.readNote()
-	return err == nil && !hasLocalTransactions(found) && !was.Behind && was.Filtered == "", err
+	return err == nil && now.follows(found) && !was.Behind && was.Filtered == "", err
 }
 
 // ask learns what the primary has.

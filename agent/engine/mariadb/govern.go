@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
@@ -56,4 +57,26 @@ func sameValue(shown, wanted string) bool {
 		return shown == "0" || shown == "OFF"
 	}
 	return shown == wanted
+}
+
+// driftWarnings names the fixed settings that somebody has changed on a running primary.
+func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
+	drift, err := e.checking.drifted(ctx)
+	if err != nil {
+		return []engine.Warning{checkFailed("settings_unknown", "the server's settings", err)}
+	}
+	var changed, restore []string
+	for _, s := range fixedSettings() {
+		if value, found := drift[s]; found {
+			changed, restore = append(changed, s.name+" = "+value), append(restore, "GLOBAL "+s.name+" = "+s.value)
+		}
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+	return []engine.Warning{{
+		Code: "settings_changed", Severity: engine.SeverityWarning,
+		Text:    "settings that the agent manages were changed at run time: " + strings.Join(changed, ", "),
+		Command: "SET " + strings.Join(restore, ", "),
+	}}
 }

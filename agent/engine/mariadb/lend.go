@@ -347,13 +347,32 @@ func (e *Engine) lend(ctx context.Context, wanted request) error {
 		_ = cmd.Cancel() // Else it would wait for somebody to read.
 	}
 	if err = errors.Join(sent, cmd.Wait()); err != nil {
-		err = fmt.Errorf("%s: %w: %s", backupProgram, err, lastLines(string(said)))
+		err = fmt.Errorf("%s: %w: %s%s", backupProgram, err, lastLines(string(said)), e.inheritedLimits(ctx))
 	}
 	trouble := ""
 	if err != nil {
 		trouble = err.Error()
 	}
 	return errors.Join(err, writeFrame(conn, nil), writeFrame(conn, []byte(trouble)), conn.Close())
+}
+
+// inheritedLimits names the server's limits that may have ended mariadb-backup, whose session the agent cannot set up.
+func (e *Engine) inheritedLimits(ctx context.Context) string {
+	var limits row
+	err := e.withSession(ctx, func(ctx context.Context, s *session) (err error) {
+		limits, err = s.one(ctx, `select group_concat(lower(variable_name), ' = ', global_value separator ', ') as text
+			from information_schema.system_variables where global_value + 0 <> default_value + 0 and variable_name in
+			('max_statement_time', 'max_join_size', 'sql_select_limit', 'tmp_disk_table_size', 'max_session_mem_used',
+			'lock_wait_timeout', 'idle_transaction_timeout', 'idle_readonly_transaction_timeout', 'max_allowed_packet')`)
+		return err
+	})
+	if err != nil {
+		return "; the server's limits could not be read: " + err.Error()
+	}
+	if limits["text"] == "" {
+		return ""
+	}
+	return "; its session inherits " + limits["text"]
 }
 
 // send passes a stream on in pieces, at most so many bytes in a second.

@@ -194,7 +194,7 @@ func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.Stat
 	state.Position.Offset = max(state.Position.Offset, at.received.shown().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// One that receives and applies nothing helps nobody: it has to be made to follow again.
-	state.Following = at.receiving && at.applying && !hasLocalTransactions(found)
+	state.Following = at.follows(found)
 	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (forgetLocal).
 	if at.diverged() && at.applyCode != codeOutOfOrder {
 		state.NotPromotable = "it applies nothing any more: " + at.applyTrouble

@@ -248,7 +248,18 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 				"remove the setting and restart the server")
 		}
 	}
-	return e.checkDirectories(ctx)
+	return errors.Join(e.checking.checkCommitDelay(ctx), e.checkDirectories(ctx))
+}
+
+// checkCommitDelay fails if a lone commit would wait for others to join it for a second or more.
+func (s *session) checkCommitDelay(ctx context.Context) error {
+	found, err := s.one(ctx, `select @@global.binlog_commit_wait_count > 1 and @@global.binlog_commit_wait_usec >= 1000000
+		as delayed_commit`)
+	if err == nil && found["delayed_commit"] != "0" {
+		return emergency.WithRemedy(errors.New("binlog_commit_wait_count and binlog_commit_wait_usec delay each commit by "+
+			"a second or more"), "lower binlog_commit_wait_usec")
+	}
+	return err
 }
 
 // holdOrWarn holds commits. A pair is not left without its primary because another replica could confirm them, a backup

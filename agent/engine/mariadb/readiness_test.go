@@ -77,13 +77,19 @@ func TestSessionsInheritNothing(t *testing.T) {
 	const limits = "set global sql_select_limit = 0, global max_join_size = 1, global max_statement_time = 0.000001, " +
 		"global tmp_disk_table_size = 1024"
 	a.must(limits, "insert into shop.t values (1, 'one')")
-	b.must(limits, "set global max_session_mem_used = 8192")
+	b.must(limits, "set global max_session_mem_used = 65536")
 	b.reopen()
 	a.reopen()
 	a.serve(b)
 	a.holds(b)
-	a.ready()
-	b.ready()
+	b.notReady("replication_impossible", "sql_select_limit")
+	if got := a.inheritedLimits(within(t, ample)); !strings.Contains(got, "max_join_size = 1") {
+		t.Errorf("limits of a backup: %q", got)
+	}
+	for _, h := range []*host{a, b} {
+		h.must("set global sql_select_limit = 1")
+		h.ready()
+	}
 	check(t, a.ProbePartner(within(t, ample), b.peer()))
 	a.crash()
 	b.serve(a)
@@ -134,7 +140,7 @@ func TestChecks(t *testing.T) {
 	a.ready()
 	b.ready()
 
-	b.must("set global tx_read_only = on")
+	b.must("set global tx_read_only = on, global binlog_commit_wait_count = 9, global binlog_commit_wait_usec = 1000000")
 	check(t, os.Chmod(b.cfg.Settings["tmpdir"], 0o555))
 	a.must("set global binlog_format = statement", "set global replicate_ignore_db = 'shop'")
 	b.notReady("promote_allow_writes", "tx_read_only")
@@ -143,7 +149,9 @@ func TestChecks(t *testing.T) {
 	if w := a.warns("replication_filter", "replicate_ignore_db = shop"); !w.BlocksSwitchover {
 		t.Errorf("%+v", w)
 	}
-	b.must("set global tx_read_only = off")
+	b.notReady("promote_hold_commits", "binlog_commit_wait_usec")
+	a.warns("settings_changed", "binlog_format = STATEMENT")
+	b.must("set global tx_read_only = off, global binlog_commit_wait_count = 0")
 	check(t, os.Chmod(b.cfg.Settings["tmpdir"], 0o755))
 
 	// A session that logs statements is terminated when the agent restores the format.

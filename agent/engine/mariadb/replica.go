@@ -112,6 +112,12 @@ func (e *Engine) awaitApplied(ctx context.Context, received position) error {
 	}
 }
 
+// follows reports whether the mirror receives, acknowledges and applies. variables has localColumns and held: an applier
+// that holds commits waits forever for a mirror of its own.
+func (r replica) follows(variables row) bool {
+	return r.receiving && r.applying && r.confirming && variables["held"] == "0" && !hasLocalTransactions(variables)
+}
+
 // diverged reports whether the applier has stopped on an error that neither another attempt nor another setting cures.
 func (r replica) diverged() bool {
 	transient := []int{

@@ -75,7 +75,7 @@ func checkAccess(name string) error {
 }
 
 // spareLocks has a mutex for each file with a spare: a spare that is being filled must not become the file.
-var spareLocks sync.Map
+var spareLocks sync.Map //nolint:gochecknoglobals // Every caller opens its own Files for the same directory.
 
 func (s *Files) lockSpare(name string) (unlock func()) {
 	lock, _ := spareLocks.LoadOrStore(filepath.Join(s.Root.Name(), name), new(sync.Mutex))

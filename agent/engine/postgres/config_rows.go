@@ -88,7 +88,7 @@ func (all configRows) administrators(dataDir string) []setting {
 func readOnlyWarnings(files configRows) []engine.Warning {
 	s := files.last("default_transaction_read_only")
 	value := strings.ToLower(s.value)
-	if value == "" || value != "on" && value != "1" && !strings.HasPrefix("true", value) && !strings.HasPrefix("yes", value) {
+	if !slices.Contains([]string{"on", "1", "t", "tr", "tru", "true", "y", "ye", "yes"}, value) {
 		return nil
 	}
 	return []engine.Warning{{

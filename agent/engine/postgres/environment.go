@@ -78,8 +78,9 @@ func (e *Engine) readEnvironmentFile() (map[string]string, error) {
 }
 
 var (
-	environmentLine = regexp.MustCompile(`^([A-Za-z_]\w*)(?:\s*=\s*|\s+)(?:'((?:[^'\\\x00]|''|\\[^\x00])*)'|([^\s'#\x00]+))\s*(?:#.*)?$`)
-	escapedInValue  = regexp.MustCompile(`\\(.)|'(')`)
+	environmentLine = regexp.MustCompile(`^([A-Za-z_]\w*)(?:\s*=\s*|\s+)` +
+		`(?:'((?:[^'\\\x00]|''|\\[^\x00])*)'|([^\s'#\x00]+))\s*(?:#.*)?$`)
+	escapedInValue = regexp.MustCompile(`\\(.)|'(')`)
 )
 
 // parseEnvironment reads lines of the form NAME = 'value'. It returns the valid ones also if others are not.

@@ -314,8 +314,8 @@ func (e *Engine) checkRest(ctx context.Context) error {
 		"and keep the agent's include the last line of %s", errGateOpen, got, e.adminFile())
 }
 
-// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs the server
-// program, and so only when the files have changed.
+// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs the
+// server program, and so only when the files have changed.
 func (e *Engine) plainCommits(ctx context.Context) (string, error) {
 	stamp := e.configStamp()
 	e.mu.Lock()

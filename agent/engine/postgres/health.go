@@ -26,8 +26,8 @@ import (
 //     the disk to answer (writeSomething);
 //   - on any server, the greeting of a new client, which needs the postmaster to answer (knock).
 //
-// A third try, a login, finds out whether new sessions can start: kept connections go on when pg_hba.conf, a password or
-// a role is changed, or when the server has lost its shared memory. It also counts as a greeting.
+// A third try, a login, finds out whether new sessions can start: kept connections go on when pg_hba.conf, a password
+// or a role is changed, or when the server has lost its shared memory. It also counts as a greeting.
 //
 // What is tried never holds up a look, and nothing is tried again before the last try has ended.
 
@@ -135,7 +135,8 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *run, state *engine.State) 
 	if state.Refused == "" {
 		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state.Role)...)
 	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == codeLoginRefused }) {
-		state.Warnings = append(state.Warnings, loginWarning(codeLoginRefused, state.Refused, state.Role == engine.RolePrimary))
+		primary := state.Role == engine.RolePrimary
+		state.Warnings = append(state.Warnings, loginWarning(codeLoginRefused, state.Refused, primary))
 	}
 }
 
@@ -143,7 +144,9 @@ const codeLoginRefused = "login_refused"
 
 // loginWarning reports a server that does not start new sessions. A switchover may be the way to leave such a primary.
 func loginWarning(code, text string, primary bool) engine.Warning {
-	return engine.Warning{Code: code, Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary}
+	return engine.Warning{
+		Code: code, Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary,
+	}
 }
 
 func (h *health) warningsLocked(primary bool) []engine.Warning {
@@ -156,7 +159,8 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 	}
 	const seeLog = "see the server log"
 	if d := h.write.Stall(); d > 0 {
-		add("commit_stalled", d >= stallNotReady, "check the disk", "the WAL disk has taken no commit for %v", d.Round(time.Second))
+		add("commit_stalled", d >= stallNotReady, "check the disk",
+			"the WAL disk has taken no commit for %v", d.Round(time.Second))
 	} else if h.write.Failed != "" {
 		add("commit_failed", true, seeLog, "a commit of the agent's own failed: %s", h.write.Failed)
 	}
@@ -173,7 +177,8 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 	case h.loginErr != nil:
 		found = append(found, loginWarning("login_failed", h.loginErr.Error(), primary))
 	case login >= stallNotReady:
-		add("login_stalled", true, "look for locks on system catalogs", "a new session has not started for %v", login.Round(time.Second))
+		add("login_stalled", true, "look for locks on system catalogs",
+			"a new session has not started for %v", login.Round(time.Second))
 	}
 	return found
 }
@@ -216,8 +221,8 @@ func (e *Engine) writeSomething(ctx context.Context, r *run) error {
 // loginPatience bounds a login: one that takes its time is no refusal, and knock finds out about a server that hangs.
 const loginPatience = 10 * time.Second
 
-// logIn starts a new session and ends it. Unlike the agent's other sessions it loads the libraries that clients' sessions
-// load, because a missing one rejects every client.
+// logIn starts a new session and ends it. Unlike the agent's other sessions it loads the libraries that clients'
+// sessions load, because a missing one rejects every client.
 func (e *Engine) logIn(ctx context.Context, r *run) error {
 	ctx, cancel := context.WithTimeout(ctx, loginPatience)
 	defer cancel()

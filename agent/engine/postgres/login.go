@@ -113,8 +113,8 @@ const (
 	codeNotNow         = "57P03" // cannot_connect_now
 )
 
-// connectElsewhere connects to another database when the configured one is gone, closed or damaged: nothing that the engine
-// asks depends on it. The first is only asked for names, because nobody can make a database while template1 is in use.
+// connectElsewhere connects to another database when the configured one is gone, closed or damaged: nothing that the
+// engine asks depends on it. template1 is only asked for names, because no database can be created while it is in use.
 func connectElsewhere(ctx context.Context, cfg *pgconn.Config, refused error) (*pgconn.PgConn, error) {
 	configured := cfg.Database
 	cfg = cfg.Copy()

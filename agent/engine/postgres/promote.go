@@ -25,7 +25,6 @@ func (e *Engine) newPromotePlan() *plan {
 		// PostgreSQL removes the file when it ends recovery.
 		emergency.Required("standby_signal",
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.assureStandbySignal),
-		// Its check also covers the release of commits that follows a failover.
 		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
 
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {

@@ -61,14 +61,19 @@ func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.
 	var err error
 	if a.files, err = readConfigRows(ctx, a.ask); err != nil {
 		return []engine.Warning{{
-			Code: "checks_failed", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: role == engine.RoleMirror,
-			Text: "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
+			Code: "checks_failed", Severity: engine.SeverityCritical, NotReady: true,
+			BlocksSwitchover: role == engine.RoleMirror,
+			Text:             "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
 		}}
 	}
 	e.noteConfigRows(ctx, r, a.files)
 	found := readOnlyWarnings(a.files)
 	if role == engine.RoleMirror {
-		return append(found, e.promotePlan.Check(ctx, a)...)
+		failed := e.promotePlan.Check(ctx, a)
+		if len(failed) == 0 {
+			failed = e.releasePlan.Check(ctx, a) // After a failover, no commit returns until commits are released.
+		}
+		return append(found, failed...)
 	}
 	if !r.governed() {
 		return append(found, engine.Warning{

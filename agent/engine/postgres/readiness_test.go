@@ -83,7 +83,7 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 		r, _ := b.server()
 		return strings.Contains(b.validSettings(r), "app.tenant")
 	})
-	correct := b.configure("log_min_duration_statment = 500\n")
+	correct := b.configure("log_min_duration_typo = 500\n")
 	check(t, b.Engine.Close()) // The last valid settings must outlive the agent.
 	b.open()
 	b.ready()
@@ -114,11 +114,11 @@ func TestAdoptedWithTypo(t *testing.T) {
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	a.serve(b)
 	run := a.ready().Run
-	correct := a.configure("log_min_duration_statment = 500\n")
+	correct := a.configure("log_min_duration_typo = 500\n")
 	check(t, a.Engine.Close())
 	a.open()
 	a.serve(b)
-	a.notReady("release_reload_settings", "statment")
+	a.notReady("release_reload_settings", "log_min_duration_typo")
 	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, errUnloadable) {
 		t.Errorf("the check fails, but the release returns %v", err)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// newReleasePlan lists the steps of ReleaseCommits. Nobody else may serve while commits are released, so the rest of the
-// restart gate can wait; HoldCommits requires it again.
+// newReleasePlan lists the steps of ReleaseCommits. Nobody else may serve while commits are released, so the rest of
+// the restart gate can wait; HoldCommits requires it again.
 func (e *Engine) newReleasePlan() *plan {
 	return emergency.NewPlan(emergency.Release,
 		emergency.Required("standby_signal", e.checkStandbySignal, e.assureStandbySignal),

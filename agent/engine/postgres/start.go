@@ -27,16 +27,7 @@ import (
 // launch starts the server as a copy, with commits held for nobody, and returns when its process runs. There
 // is no other way to start it: whatever shall become a primary is promoted afterwards.
 func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
-	if err := e.checkNoUpgrade(); err != nil {
-		return nil, fmt.Errorf("start the server: %w", err)
-	}
-	if err := e.sweep(ctx); err != nil {
-		return nil, err
-	}
-	if err := e.awaitReaped(ctx); err != nil {
-		return nil, err
-	}
-	if err := e.dropStaleLocks(ctx); err != nil {
+	if err := e.clearFormerServer(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := e.choosePrograms(); err != nil {
@@ -103,6 +94,20 @@ func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
 	e.register(r)
 	e.rememberPlace()
 	return r, nil
+}
+
+// clearFormerServer removes the processes and lock files that would keep a new server from starting.
+func (e *Engine) clearFormerServer(ctx context.Context) error {
+	if err := e.checkNoUpgrade(); err != nil {
+		return fmt.Errorf("start the server: %w", err)
+	}
+	if err := e.sweep(ctx); err != nil {
+		return err
+	}
+	if err := e.awaitReaped(ctx); err != nil {
+		return err
+	}
+	return e.dropStaleLocks(ctx)
 }
 
 // awaitReaped waits until the last postmaster is no process any more. One that somebody else started is reaped by

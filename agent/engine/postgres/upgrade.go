@@ -23,7 +23,8 @@ func startedByUpgrade(pid int) bool {
 
 // checkNoUpgrade returns errUpgrade while pg_upgrade's server holds the data directory.
 func (e *Engine) checkNoUpgrade() error {
-	if file, err := readPidFile(e.cfg.DataDir); err == nil && serves(file.PID, e.cfg.DataDir) && startedByUpgrade(file.PID) {
+	file, err := readPidFile(e.cfg.DataDir)
+	if err == nil && serves(file.PID, e.cfg.DataDir) && startedByUpgrade(file.PID) {
 		return errUpgrade
 	}
 	return nil

@@ -176,6 +176,7 @@ func (i Instance) MarshalYAML() (any, error) {
 		i.Postgres.Environment = hideValues(i.Postgres.Environment)
 		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.Postgres})
 	case EngineMariaDB:
+		i.MariaDB.Environment = hideValues(i.MariaDB.Environment)
 		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.MariaDB})
 	case EngineMirroring, EngineGroup, EngineRescue:
 		m = append(m, yaml.MapItem{Key: "sqlserver", Value: i.SQLServer})

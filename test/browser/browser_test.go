@@ -266,7 +266,10 @@ func TestPictures(t *testing.T) {
 	s := open(t)
 	till := nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) {
 		p.Cost.At = nodetest.Ago(2 * time.Minute)
-		p.GetHosts()[1].GetReport().Engine.Warning = "differs from db7: locale de_DE.UTF-8 is missing (mend: on db8: locale-gen)"
+		p.GetHosts()[1].GetReport().Engine.Warnings = []*witnessv1.Warning{{
+			Code: "clients_locked_out", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Host: "db8",
+			Text: "differs from db7: locale de_DE.UTF-8 is missing", Command: "locale-gen", CommandHost: "db8",
+		}}
 	})
 	s.Set(till, nodetest.FailedOver(till)...)
 	s.Set(nodetest.Pair("orders", nodetest.At("db9001", "db9002", 2), nodetest.Silent("db9001", 90*time.Second)))

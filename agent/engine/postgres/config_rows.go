@@ -98,3 +98,16 @@ func readOnlyWarnings(files configRows) []engine.Warning {
 		Remedy: "set it to off and reload the server",
 	}}
 }
+
+// loginDelayWarnings reports a delay for every new session, which the agent's own sessions are exempt from.
+func loginDelayWarnings(files configRows) []engine.Warning {
+	s := files.last("post_auth_delay")
+	if !strings.ContainsAny(s.value, "123456789") {
+		return nil
+	}
+	return []engine.Warning{{
+		Code: "connect_delayed", Severity: engine.SeverityWarning, NotReady: true,
+		Text:   fmt.Sprintf("post_auth_delay is %s (%s, line %s), which delays every new session", s.value, s.file, s.line),
+		Remedy: "set it to 0 and reload the server",
+	}}
+}

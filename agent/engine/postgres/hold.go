@@ -220,6 +220,9 @@ func (e *Engine) localSlot(ctx context.Context, r *run, name string) error {
 		}
 	}
 	_, err = e.acting.query(ctx, r, "select pg_create_physical_replication_slot($1, true)", name)
+	if hasCode(err, codeNoSlotLeft) {
+		return fmt.Errorf("make the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
+	}
 	if err != nil && !hasCode(err, codeDuplicate) {
 		return fmt.Errorf("make the slot %s: %w", name, err)
 	}

@@ -95,8 +95,8 @@ func (e *Engine) dialLocalWith(
 	}
 	if file.state == "ready" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist)) {
 		// The server runs and may be serving clients over TCP.
-		return nil, fmt.Errorf("%w: %w; restore the permissions of the socket and its directory, or restart the server if "+
-			"the socket was deleted", errRefused, err)
+		return nil, fmt.Errorf("%w: %w; restore the permissions of the socket (unix_socket_permissions) and its "+
+			"directory, or restart the server if the socket was deleted", errRefused, err)
 	}
 	if err != nil {
 		return nil, loginFailed(ctx, err, file.socketDir, e.cfg)

@@ -67,7 +67,7 @@ func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.
 		}}
 	}
 	e.noteConfigRows(ctx, r, a.files)
-	found := readOnlyWarnings(a.files)
+	found := append(readOnlyWarnings(a.files), loginDelayWarnings(a.files)...)
 	if role == engine.RoleMirror {
 		failed := e.promotePlan.Check(ctx, a)
 		if len(failed) == 0 {

@@ -59,10 +59,12 @@ func TestDryRunNamesCause(t *testing.T) {
 	}
 
 	check(t, appendText(a.path(autoConf), "no such = = syntax\n"))
-	undo := b.configure("default_transaction_read_only = on\n")
+	undo := b.configure("default_transaction_read_only = on\npost_auth_delay = 1000\n")
 	b.see()
 	a.notReady("release_reload_settings", autoConf)
 	b.notReady("read_only_default", "postgresql.conf")
+	b.notReady("connect_delayed", "post_auth_delay")
+	check(t, b.login()) // The agent does not wait.
 	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
 	undo()
 

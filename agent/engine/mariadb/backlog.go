@@ -118,5 +118,6 @@ func (s *session) applierLocked(ctx context.Context) (bool, error) {
 // waitsForLock reports whether a session waits for a table's lock or a backup's.
 func (r row) waitsForLock() bool {
 	state := r["state"]
-	return strings.HasPrefix(state, "Waiting") && (strings.HasSuffix(state, " lock") || strings.HasSuffix(state, "table flush"))
+	return strings.HasPrefix(state, "Waiting") &&
+		(strings.HasSuffix(state, " lock") || strings.HasSuffix(state, "table flush"))
 }

@@ -105,11 +105,9 @@ const (
 )
 
 // checkAllowed fails unless the session that acts in an emergency has the privileges for the statements. A connection
-// keeps its global privileges, so each statement is tried once per connection.
+// keeps its global privileges, so each statement is tried once per connection. An earlier check of the
+// round must have called checkConnected for the session.
 func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
-	if err := checkConnected(ctx, e.acting); err != nil {
-		return err
-	}
 	connection := fmt.Sprint(e.acting.serverPID.Load(), "/", e.acting.id.Load())
 	for _, text := range statements {
 		if tried, _ := e.allowed.Load(text); tried == connection {

@@ -20,32 +20,8 @@ import (
 // clone makes a new copy of the primary beside the data directory, which stays as it is until the copy is whole. Its
 // callers have proved that nothing less will do, and why says how.
 func (f *following) clone(ctx context.Context, why string) error {
-	if data, _ := f.data(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
-		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
-	}
-	for _, name := range []string{backupProgram, unpackProgram} { // Before anything is given up.
-		if _, err := f.program(name); err != nil {
-			return err
-		}
-	}
-	if mount, err := copies.MountPoint(f.cfg.DataDir); err != nil {
-		return err
-	} else if mount {
-		return fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
-			"place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
-	}
-	set, err := f.adminSettings(ctx)
+	set, err := f.checkClone(ctx, why)
 	if err != nil {
-		return err
-	}
-	if outside := f.outside(set); len(outside) > 0 {
-		return fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old files of %s; "+
-			"move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
-	}
-	if err := f.checkStartable(ctx); err != nil {
-		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
-	}
-	if err := f.clones().May(why); err != nil {
 		return err
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
@@ -96,6 +72,36 @@ func (f *following) clone(ctx context.Context, why string) error {
 		f.clones().Trouble(err) // Another copy would not mend it.
 	}
 	return err
+}
+
+// checkClone refuses a clone that is not allowed or could not succeed. It returns what the option files say.
+func (f *following) checkClone(ctx context.Context, why string) (map[string]string, error) {
+	if data, _ := f.data(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
+		return nil, fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
+	}
+	for _, name := range []string{backupProgram, unpackProgram} { // Before anything is given up.
+		if _, err := f.program(name); err != nil {
+			return nil, err
+		}
+	}
+	if mount, err := copies.MountPoint(f.cfg.DataDir); err != nil {
+		return nil, err
+	} else if mount {
+		return nil, fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
+			"place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
+	}
+	set, err := f.adminSettings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if outside := f.outside(set); len(outside) > 0 {
+		return nil, fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old files of %s; "+
+			"move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
+	}
+	if err := f.checkStartable(ctx); err != nil {
+		return nil, fmt.Errorf("clone %s: %w", f.peer.Host, err)
+	}
+	return set, f.clones().May(why)
 }
 
 // outside are the settings by which parts of the tables lie outside of the data directory.

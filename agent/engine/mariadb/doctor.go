@@ -190,8 +190,8 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, examinePatience)
 	defer cancel()
-	found, err := x.acting.one(ctx, "select version() as version, current_user() as me, @@global.binlog_format as format, "+
-		closedColumn)
+	found, err := x.acting.one(ctx, "select version() as version, current_user() as me, "+
+		"@@global.binlog_format as format, "+closedColumn)
 	if err != nil {
 		x.Bad("connection", "let "+x.cfg.User+" in over "+x.cfg.Socket+": by unix_socket, or with password_file", "%v", err)
 		return

@@ -16,7 +16,7 @@ import (
 // The thread that sends the binary log can be alive and useless. After RESET MASTER it stays at the deleted file and
 // sends heartbeats only, while the mirror seems to be ahead of its primary.
 
-// unconfirmedLimit is how long commits may wait while the mirror receives nothing, before it no longer counts as attached.
+// unconfirmedLimit is how long commits may wait while the mirror receives nothing and still counts as attached.
 const unconfirmedLimit = 2 * time.Second
 
 // dumpWatch belongs to the poll, of which there is one at a time.

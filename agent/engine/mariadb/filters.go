@@ -15,8 +15,8 @@ import (
 )
 
 // Some settings let a mirror acknowledge a transaction and end up with other rows than its primary. The pair is not
-// ready while one is in force. Removing a filter does not bring the skipped rows back, so the mirror records that it has
-// run with one, and is cloned when none is left.
+// ready while one is in force. Removing a filter does not bring the skipped rows back, so the mirror records that it
+// has run with one, and is cloned when none is left.
 
 // filterVariables returns the variables that filter what a replica applies, each with its harmless values.
 func filterVariables() map[string][]string {
@@ -85,7 +85,7 @@ func (f *following) recordSourceFilter(ctx context.Context) error {
 	return f.writeNote(func(n *note) { n.SourceFilter = filters })
 }
 
-// recordFilters records the filters that a mirror runs with, and reports whether it needs a clone because they have gone.
+// recordFilters records a mirror's filters, and reports whether it needs a clone because they have gone.
 func (e *Engine) recordFilters(filters []string) (needsClone bool, err error) {
 	was := e.readNote()
 	if was.SourceFilter != "" {
@@ -248,7 +248,8 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 		w.Text = "binlog_format = STATEMENT lets the mirror compute other values than clients were told"
 		w.Command = "SET GLOBAL binlog_format = ROW"
 	case len(affected) > 0:
-		w.Text = "sessions " + firstFew(affected) + " still have binlog_format = STATEMENT, so the mirror may compute other values"
+		w.Text = "sessions " + firstFew(affected) + " still have binlog_format = STATEMENT, " +
+			"so the mirror may compute other values"
 		w.Remedy = "reconnect those clients"
 	default:
 		seen.statementFrom = max(seen.statementFrom, newest)

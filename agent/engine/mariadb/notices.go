@@ -108,7 +108,7 @@ func (p privileged) mirrorText() string {
 	if len(p.writeOnMirror) == 0 {
 		return ""
 	}
-	return firstFew(p.writeOnMirror) + " may write on the mirror in spite of read_only, and the primary would lack those rows"
+	return firstFew(p.writeOnMirror) + " may write on the mirror despite read_only, and the primary would lack those rows"
 }
 
 func (p privileged) binlogText() string {

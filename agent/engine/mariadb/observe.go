@@ -110,7 +110,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
-	found, err := e.looking.one(ctx, lookSQL)
+	found, err := e.looking.one(ctx, lookSQL+", "+filterColumns())
 	switch {
 	case errors.Is(err, errRefused):
 		state.Refused = fmt.Sprintf("%v; let %s in over the socket %s", err, e.cfg.User, e.cfg.Socket)
@@ -199,11 +199,7 @@ func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.Stat
 	if at.diverged() && at.applyCode != codeOutOfOrder {
 		state.NotPromotable = "it applies nothing any more: " + at.applyTrouble
 	}
-	variables, err := e.looking.one(ctx, "select "+filterColumns())
-	if err != nil {
-		return err
-	}
-	e.lookAtFilters(append(filtersIn(variables), at.filters...), state)
+	e.lookAtFilters(append(filtersIn(found), at.filters...), state)
 	return e.lookAtBacklog(ctx, at, state)
 }
 

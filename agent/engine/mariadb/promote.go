@@ -263,7 +263,8 @@ func (s *session) checkCommitDelay(ctx context.Context) error {
 }
 
 // holdOrWarn holds commits. A pair is not left without its primary because another replica could confirm them, a backup
-// locks a serving primary, or a filter drops the agent's own commit: commits then do not count as held, and State says why.
+// locks a serving primary, or a filter drops the agent's own commit: commits then do not count as held, and State
+// says why.
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	err := e.hold(ctx, p.run, p.stopEvicting == nil)
 	if errors.Is(err, errStranger) || errors.Is(err, errLocked) || errors.Is(err, errNotHeld) && e.filtersLog(ctx) {

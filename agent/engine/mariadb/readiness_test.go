@@ -5,6 +5,7 @@ package mariadb
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -62,16 +63,14 @@ func (h *host) release() {
 func TestSessionsInheritNothing(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, func(c *Config) {
-		for name, value := range map[string]string{
+		maps.Copy(c.Settings, map[string]string{
 			"autocommit": "0", "completion_type": "RELEASE", "sql_safe_updates": "ON",
 			"transaction_isolation": "SERIALIZABLE", "sql_mode": "ORACLE,NO_BACKSLASH_ESCAPES,EMPTY_STRING_IS_NULL",
 			"wait_timeout": "1", "idle_transaction_timeout": "1", "lock_wait_timeout": "0",
 			"max_allowed_packet": "1024", "net_buffer_length": "1024", "old_passwords": "ON",
 			"init_connect":             "set names latin1, tx_read_only = 1",
 			"slave_max_statement_time": "0.000001", "max_binlog_cache_size": "1048576",
-		} {
-			c.Settings[name] = value
-		}
+		})
 	})
 	// mariadb-backup's own session would inherit these.
 	const limits = "set global sql_select_limit = 0, global max_join_size = 1, global max_statement_time = 0.000001, " +

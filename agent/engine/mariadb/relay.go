@@ -150,8 +150,8 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 	return nil
 }
 
-// applierSettings lift the limits at which a mirror would fail on a transaction that the primary has committed, or delay
-// its acknowledgement. They affect no client.
+// applierSettings lift the limits at which a mirror would fail on a transaction that the primary has committed, or
+// delay its acknowledgement. They affect no client.
 const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824, " +
 	"global read_binlog_speed_limit = 0"
 

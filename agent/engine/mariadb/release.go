@@ -14,7 +14,12 @@ import (
 func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
 	return emergency.NewPlan(emergency.Release,
 		emergency.Required("semi_sync_off",
-			func(ctx context.Context, _ *process.Run) error { return e.checkAllowed(ctx, trySemiSync) }, e.stopHolding),
+			func(ctx context.Context, _ *process.Run) error {
+				if err := checkConnected(ctx, e.acting); err != nil {
+					return err
+				}
+				return e.checkAllowed(ctx, trySemiSync)
+			}, e.stopHolding),
 		emergency.Deferred("record_alone", func(context.Context, *process.Run) error { return e.recordAlone() }),
 	)
 }

@@ -56,7 +56,8 @@ func (s *session) replica(ctx context.Context) (replica, error) {
 		applyTrouble: found["last_sql_error"],
 		delayed:      found["sql_delay"] != "0",
 		readTo:       found["master_log_file"] + ":" + found["read_master_log_pos"],
-		filters:      nonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids", "replicate_ignore_domain_ids"),
+		filters: nonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids",
+			"replicate_ignore_domain_ids"),
 	}
 	number := func(column string) int64 {
 		n, _ := strconv.ParseInt(found[column], 10, 64) // The server lists numbers.
@@ -112,8 +113,8 @@ func (e *Engine) awaitApplied(ctx context.Context, received position) error {
 	}
 }
 
-// follows reports whether the mirror receives, acknowledges and applies. variables has localColumns and held: an applier
-// that holds commits waits forever for a mirror of its own.
+// follows reports whether the mirror receives, acknowledges and applies. variables has localColumns and held: an
+// applier that holds commits waits forever for a mirror of its own.
 func (r replica) follows(variables row) bool {
 	return r.receiving && r.applying && r.confirming && variables["held"] == "0" && !hasLocalTransactions(variables)
 }

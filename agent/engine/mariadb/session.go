@@ -171,8 +171,8 @@ func (e *Engine) serverAt(conn net.Conn) (int, error) {
 	if serves(int(who.Pid), e.cfg.DataDir) {
 		return int(who.Pid), nil
 	}
-	return 0, fmt.Errorf("%w: process %d listens at %s, and it is not the server of %s; give each instance a socket of its "+
-		"own", errNotReady, who.Pid, e.cfg.Socket, e.cfg.DataDir)
+	return 0, fmt.Errorf("%w: process %d listens at %s, and it is not the server of %s; give each instance a socket "+
+		"of its own", errNotReady, who.Pid, e.cfg.Socket, e.cfg.DataDir)
 }
 
 // remote is a session at the partner's server, as the mirror's account.

@@ -263,14 +263,15 @@ func (c Config) listensOn(ctx context.Context, bound string) bool {
 		wanted, _, _ = net.SplitHostPort(c.Advertise)
 	}
 	hosts := strings.Split(bound, ",")
-	if slices.ContainsFunc(hosts, func(host string) bool { return host == "*" || host == wanted || engine.AnyHost(host) }) {
+	if slices.Contains(hosts, "*") || slices.Contains(hosts, wanted) || slices.ContainsFunc(hosts, engine.AnyHost) {
 		return true
 	}
 	addresses, err := net.DefaultResolver.LookupHost(ctx, wanted)
 	for _, host := range hosts {
 		own, errOwn := net.DefaultResolver.LookupHost(ctx, host)
 		// A name that does not resolve just now is no reason to restart a server.
-		if err != nil || errOwn != nil || slices.ContainsFunc(own, func(a string) bool { return slices.Contains(addresses, a) }) {
+		if err != nil || errOwn != nil ||
+			slices.ContainsFunc(own, func(a string) bool { return slices.Contains(addresses, a) }) {
 			return true
 		}
 	}

@@ -108,7 +108,8 @@ func (r *pairRun) recordStatus() {
 		report := h.GetReport()
 		blockers = append(blockers, report.GetComplaint(), report.GetEngine().GetNotPromotable())
 		for _, w := range report.GetEngine().GetWarnings() {
-			if text := w.GetCode() + ": " + w.GetText(); w.GetNotReady() {
+			text := strings.TrimSuffix(w.GetCode()+": "+w.GetText()+"; "+w.GetRemedy(), "; ")
+			if w.GetNotReady() {
 				blockers = append(blockers, text)
 			} else {
 				warnings = append(warnings, text)

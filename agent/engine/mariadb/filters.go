@@ -28,11 +28,12 @@ func filterVariables() map[string][]string {
 	}
 }
 
-// filterColumns selects the filter variables under their own names.
+// filterColumns selects the filter variables. Aliases would make the poll's statement longer than the smallest
+// max_allowed_packet.
 func filterColumns() string {
 	var columns []string
 	for name := range filterVariables() {
-		columns = append(columns, "@@global."+name+" as "+name)
+		columns = append(columns, "@@global."+name)
 	}
 	slices.Sort(columns)
 	return strings.Join(columns, ", ")
@@ -41,8 +42,8 @@ func filterColumns() string {
 // filtersIn returns the filters in a row of filterColumns, as "name = value".
 func filtersIn(found row) (filters []string) {
 	for name, harmless := range filterVariables() {
-		if !slices.Contains(harmless, found[name]) {
-			filters = append(filters, name+" = "+found[name])
+		if value := found["@@global."+name]; !slices.Contains(harmless, value) {
+			filters = append(filters, name+" = "+value)
 		}
 	}
 	slices.Sort(filters)

@@ -104,10 +104,13 @@ func TestDeferredStepsAreRetried(t *testing.T) {
 func TestMonitor(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var m emergency.Monitor
-		var hangs, fails atomic.Bool
+		var hangs, slow, fails atomic.Bool
 		poll := func(subject string) []engine.Warning {
 			defer synctest.Wait()
 			return m.Warnings(t.Context(), subject, func(f func()) bool { go f(); return true }, func(ctx context.Context) []engine.Warning {
+				if slow.Load() {
+					time.Sleep(2300 * time.Millisecond) // a busy disk is no failure
+				}
 				if hangs.Load() {
 					<-ctx.Done() // and claims, too late, that all is well
 				}
@@ -135,8 +138,14 @@ func TestMonitor(t *testing.T) {
 		after(2200*time.Millisecond, "primary", "promote_step")
 		fails.Store(false)
 		after(2200*time.Millisecond, "primary", "")
+		slow.Store(true)
+		for range 20 {
+			after(400*time.Millisecond, "primary", "")
+		}
+		slow.Store(false)
+		after(3*time.Second, "primary", "")
 		hangs.Store(true)
-		after(4200*time.Millisecond, "primary", "checks_stale")
+		after(4800*time.Millisecond, "primary", "checks_stale")
 		after(time.Minute, "primary", "checks_stale")
 		hangs.Store(false)
 		after(11*time.Second, "primary", "")

@@ -14,9 +14,12 @@ import (
 const (
 	// checkInterval is the time from the start of one round of checks to the start of the next.
 	checkInterval = 2 * time.Second
-	// maxResultAge is how long a round's result counts, from the round's start. It leaves a second for the next poll and
-	// heartbeat, so that the witness learns of a problem within five seconds.
-	maxResultAge = 4 * time.Second
+	// maxRoundTime is how long a round may take before the previous result no longer counts. Together with checkInterval
+	// it is less than the five seconds within which a check that hangs must be reported.
+	maxRoundTime = 2500 * time.Millisecond
+	// maxResultAge is how long a result counts at most, from its round's start: nobody may have polled since, or the
+	// round may have been slow.
+	maxResultAge = 6 * time.Second
 	// roundTimeout ends a round that hangs, so that a new one can start.
 	roundTimeout = 10 * time.Second
 )
@@ -27,7 +30,7 @@ type Monitor struct {
 	mu      sync.Mutex
 	subject string
 	since   time.Time // when the subject was first seen
-	running bool
+	running time.Time // when the round under way started; zero: there is none
 	started time.Time // of the round whose result is kept; zero: there is none for this subject
 	result  []engine.Warning
 }
@@ -47,19 +50,20 @@ func (m *Monitor) Warnings(ctx context.Context, subject string, spawn func(func(
 	if subject != m.subject || m.since.IsZero() {
 		m.subject, m.since, m.started, m.result = subject, now, time.Time{}, nil
 	}
-	if !m.running && now.Sub(m.started) >= checkInterval {
-		m.running = spawn(func() { m.run(context.WithoutCancel(ctx), subject, now, round) })
+	if m.running.IsZero() && now.Sub(m.started) >= checkInterval &&
+		spawn(func() { m.run(context.WithoutCancel(ctx), subject, now, round) }) {
+		m.running = now
 	}
-	switch age := now.Sub(m.started); {
+	switch slow := !m.running.IsZero() && now.Sub(m.running) > maxRoundTime; {
 	case m.started.IsZero() && now.Sub(m.since) <= maxResultAge:
 		return []engine.Warning{{
 			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
 			Text: "the first readiness checks are still running",
 		}}
-	case age > maxResultAge:
+	case slow, now.Sub(m.started) > maxResultAge:
 		return append(slices.Clone(m.result), engine.Warning{
 			Code: "checks_stale", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text:   fmt.Sprintf("the readiness checks have not finished for more than %v", maxResultAge),
+			Text:   fmt.Sprintf("the readiness checks take more than %v", maxRoundTime),
 			Remedy: "check whether the database or its disks hang",
 		})
 	}
@@ -72,7 +76,7 @@ func (m *Monitor) run(ctx context.Context, subject string, started time.Time, ro
 	result := round(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.running = false
+	m.running = time.Time{}
 	if subject == m.subject && !started.Before(m.since) {
 		m.started, m.result = started, result
 	}

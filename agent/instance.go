@@ -209,7 +209,7 @@ func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 
 // observed keeps what is shown and announced also while no pair is known.
 func (i *instance) observed(e hold.Look) {
-	i.lastSeen, i.warnings.lookError = e, ""
+	i.lastSeen, i.warnings.healthError = e, ""
 	if e.SystemID != "" {
 		i.systemID = e.SystemID
 	}

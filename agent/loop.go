@@ -214,7 +214,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	case hold.EngineSeen:
 		i.observed(e.Engine)
 	case hold.EngineSilent:
-		i.warnings.lookError = e.Err
+		i.warnings.healthError = e.Err
 	case hold.Fenced:
 		a.metrics.fences.Inc()
 		i.endedBy = e.Why

@@ -108,7 +108,7 @@ func (r *reach) warnings() []hold.Warning {
 	}
 	return []hold.Warning{{
 		Code: "primary_unreachable", Severity: hold.SeverityWarning,
-		Text: fmt.Sprintf("the primary serves, and its clients' address %s cannot be reached from this host: %s",
+		Text: fmt.Sprintf("the primary accepts writes, but its client address %s cannot be reached from this host: %s",
 			address, cause),
 		Remedy: "check the firewall and the listen address of " + host,
 	}}

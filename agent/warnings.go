@@ -12,15 +12,15 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// maxLookAge is how long the last successful health check counts. It leaves time for the loop to wake up and send a
-// heartbeat, so that the witness knows within five seconds.
-const maxLookAge = 3 * time.Second
+// maxHealthCheckAge is how long the last successful health check counts. It leaves time for the loop to wake up and
+// send a heartbeat, so that the witness knows within five seconds.
+const maxHealthCheckAge = 3 * time.Second
 
 // hostWarnings are the warnings that the agent adds to an engine's. They are owned by the loop.
 type hostWarnings struct {
-	list      []hold.Warning
-	lookError string         // of the latest health check, if it failed
-	logged    []hold.Warning // all warnings, as of the last change that was logged
+	list        []hold.Warning
+	healthError string         // of the latest health check, if it failed
+	logged      []hold.Warning // all warnings, as of the last change that was logged
 }
 
 // refreshWarnings recomputes the agent's own warnings, and tells the log and the witness what has changed.
@@ -52,7 +52,7 @@ const codeCertificate = "host_certificate"
 // sameKind ignores texts, which may contain a figure that changes with every poll.
 func sameKind(a, b hold.Warning) bool {
 	return a.Code == b.Code && a.Severity == b.Severity && a.NotReady == b.NotReady &&
-		a.BlocksSwitchover == b.BlocksSwitchover
+		a.BlocksSwitchover == b.BlocksSwitchover && a.BlocksRestart == b.BlocksRestart
 }
 
 func (i *instance) logWarning(ctx context.Context, w hold.Warning) {
@@ -67,12 +67,12 @@ func (i *instance) logWarning(ctx context.Context, w hold.Warning) {
 // healthWarnings makes the pair not ready while the database's state is unknown. The last known state stays in the
 // report, so that a promotion is still attempted.
 func (i *instance) healthWarnings(now hold.Instant) []hold.Warning {
-	if now.Sub(max(i.lastSeen.Began, i.state.Started)) <= maxLookAge {
+	if now.Sub(max(i.lastSeen.Began, i.state.Started)) <= maxHealthCheckAge {
 		return nil
 	}
 	return []hold.Warning{{
 		Code: "health_check_failed", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-		Text:   "the database's health check fails: " + cmp.Or(i.warnings.lookError, "it does not return"),
+		Text:   "the database's health check fails: " + cmp.Or(i.warnings.healthError, "it does not return"),
 		Remedy: "see the database's log, and run witness-agent doctor on this host",
 	}}
 }
@@ -99,8 +99,8 @@ func (i *instance) stateDirWarnings(ctx context.Context) []hold.Warning {
 	})
 }
 
-// withWarnings returns a look with the agent's own warnings added, the most severe first, and with the fields that
-// earlier releases read in their place.
+// withWarnings returns an observation with the agent's own warnings added, the most severe first, and with the fields
+// that earlier releases read in their place.
 func (i *instance) withWarnings(e hold.Look) hold.Look {
 	e.Warnings = slices.Concat(e.Warnings, i.warnings.list)
 	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })

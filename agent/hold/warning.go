@@ -45,6 +45,8 @@ type Warning struct {
 	NotReady bool
 	// BlocksSwitchover means that a healthy primary must not be stopped for a planned change of roles.
 	BlocksSwitchover bool
+	// BlocksRestart means that this host's database would not start again, so it must not be restarted.
+	BlocksRestart bool
 }
 
 // JoinWarnings returns the warnings with their remedies as one line, for logs and for clients of earlier releases.

@@ -16,12 +16,12 @@ func warnings(list []hold.Warning) []*witnessv1.Warning {
 	var out []*witnessv1.Warning
 	size := 0
 	for n, w := range list {
-		if n >= maxWarnings && !w.NotReady && !w.BlocksSwitchover {
+		if n >= maxWarnings && !w.NotReady && !w.BlocksSwitchover && !w.BlocksRestart {
 			continue
 		}
 		m := &witnessv1.Warning{
 			Code: text(w.Code), Severity: witnessv1.Severity(w.Severity), Text: text(w.Text), Remedy: text(w.Remedy),
-			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover,
+			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover, BlocksRestart: w.BlocksRestart,
 		}
 		if len(w.Command) <= maxText { // a truncated command could do harm
 			m.Command, m.CommandHost = utf(w.Command), text(w.CommandHost)
@@ -40,7 +40,7 @@ func warningsOf(list []*witnessv1.Warning) []hold.Warning {
 		out = append(out, hold.Warning{
 			Code: text(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: text(m.GetText()),
 			Remedy: text(m.GetRemedy()), Command: text(m.GetCommand()), CommandHost: text(m.GetCommandHost()),
-			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(),
+			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(), BlocksRestart: m.GetBlocksRestart(),
 		})
 	}
 	return out

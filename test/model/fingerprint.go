@@ -81,7 +81,8 @@ var forPeople = map[string]bool{
 	"State.requestWhy": true, "State.opID": true, "File.Name": true, "WitnessSays.Name": true,
 	"Look.Shown": true, "Report.Shown": true, "Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // what it costs
-	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.Critical": true, // no check fails here
+	// No check fails here.
+	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,
 	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // what is set for both hosts
 	"Says.Addresses": true, "Procedure.Campaign": true,

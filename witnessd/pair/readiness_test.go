@@ -72,3 +72,15 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 		}
 	}
 }
+
+// TestRestartOfServerThatWouldNotStart is refused, even with a request to interrupt service.
+func TestRestartOfServerThatWouldNotStart(t *testing.T) {
+	for host, wish := range map[pair.HostID]pair.WishRestart{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {
+		l := armed(t)
+		l.hear("a", "b")
+		l.says(host, func(r *pair.Report) { r.Engine.Run, r.Engine.RestartBlocked = "1", "a typo" })
+		if bad := l.ask(wish); bad == nil || bad.Reason != pair.ReasonCheckFailed || bad.Detail != string(host)+": a typo" {
+			t.Errorf("restart of %s: refusal %+v", host, bad)
+		}
+	}
+}

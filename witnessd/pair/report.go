@@ -36,6 +36,7 @@ type Engine struct {
 	// Each of these is the text of the most severe warning of its kind; empty: there is none.
 	NotReady          string // a failed readiness check
 	SwitchoverBlocked string // a failed check of what a switchover needs
+	RestartBlocked    string // why the database would not start again
 	Critical          string // a critical warning
 }
 

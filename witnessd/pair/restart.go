@@ -22,6 +22,9 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 	case s.Report.Engine.Run == "":
 		return nil, refuse(ReasonHostSilent, "start the database, or upgrade the host's agent",
 			"%s does not say which run of its database would end", target)
+	case s.Report.Engine.RestartBlocked != "":
+		return nil, refuse(ReasonCheckFailed, "fix that first: witnessctl pair show "+r.Name+" says how", "%s: %s", target,
+			s.Report.Engine.RestartBlocked)
 	}
 	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil && !wish.Interrupt {
 		bad.Do += "; with --interrupt the primary's database restarts in its place, and nobody is served meanwhile"

@@ -168,6 +168,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		LacksMore: m.GetLacksMore(), Warning: warning,
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
+		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		Critical:          firstWarning(m, isCritical),
 	}
 }

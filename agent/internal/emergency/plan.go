@@ -37,6 +37,9 @@ const (
 // deferredTimeout bounds one attempt, so that a step that hangs is reported and does not starve the steps after it.
 const deferredTimeout = time.Minute
 
+// ErrCannotStart is wrapped by a check that finds that the server would not start again, if it were stopped.
+var ErrCannotStart = errors.New("the server could not start again")
+
 // Func runs or checks a step. T is what the steps of one plan share, such as the server and the peer.
 type Func[T any] func(ctx context.Context, arg T) error
 
@@ -168,7 +171,7 @@ func (p Path) Failed(step string, err error) engine.Warning {
 		Code: string(p) + "_" + step, Severity: engine.SeverityCritical,
 		Text: fmt.Sprintf("a %s would fail: %v", p.noun(), err), Remedy: remedyOf(err),
 		// A primary that could not release commits may still hand over: that may be the way off a full disk.
-		NotReady: p != HandOver, BlocksSwitchover: p != Release,
+		NotReady: p != HandOver, BlocksSwitchover: p != Release, BlocksRestart: errors.Is(err, ErrCannotStart),
 	}
 }
 

@@ -1120,8 +1120,10 @@ type Warning struct {
 	NotReady bool `protobuf:"varint,8,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
 	// A switchover is refused while this lasts.
 	BlocksSwitchover bool `protobuf:"varint,9,opt,name=blocks_switchover,json=blocksSwitchover,proto3" json:"blocks_switchover,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The host's database would not start again, so a restart of it is refused while this lasts.
+	BlocksRestart bool `protobuf:"varint,10,opt,name=blocks_restart,json=blocksRestart,proto3" json:"blocks_restart,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Warning) Reset() {
@@ -1213,6 +1215,13 @@ func (x *Warning) GetNotReady() bool {
 func (x *Warning) GetBlocksSwitchover() bool {
 	if x != nil {
 		return x.BlocksSwitchover
+	}
+	return false
+}
+
+func (x *Warning) GetBlocksRestart() bool {
+	if x != nil {
+		return x.BlocksRestart
 	}
 	return false
 }
@@ -1575,7 +1584,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\n" +
 	"lacks_more\x18\x17 \x01(\bR\tlacksMore\x12\x1b\n" +
 	"\tonly_kept\x18\x1e \x01(\bR\bonlyKept\x12/\n" +
-	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\"\x96\x02\n" +
+	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
@@ -1585,7 +1594,9 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\acommand\x18\x06 \x01(\tR\acommand\x12!\n" +
 	"\fcommand_host\x18\a \x01(\tR\vcommandHost\x12\x1b\n" +
 	"\tnot_ready\x18\b \x01(\bR\bnotReady\x12+\n" +
-	"\x11blocks_switchover\x18\t \x01(\bR\x10blocksSwitchover\"\x83\x01\n" +
+	"\x11blocks_switchover\x18\t \x01(\bR\x10blocksSwitchover\x12%\n" +
+	"\x0eblocks_restart\x18\n" +
+	" \x01(\bR\rblocksRestart\"\x83\x01\n" +
 	"\x06Shared\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12/\n" +
 	"\bsettings\x18\x02 \x03(\v2\x13.witness.v1.SettingR\bsettings\x12\x16\n" +

@@ -87,16 +87,16 @@ func (f *following) checkClone(ctx context.Context, why string) (map[string]stri
 	if mount, err := copies.MountPoint(f.cfg.DataDir); err != nil {
 		return nil, err
 	} else if mount {
-		return nil, fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
-			"place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
+		return nil, fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not "+
+			"take its place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
 	}
 	set, err := f.adminSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if outside := f.outside(set); len(outside) > 0 {
-		return nil, fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old files of %s; "+
-			"move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
+		return nil, fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old "+
+			"files of %s; move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
 	}
 	if err := f.checkStartable(ctx); err != nil {
 		return nil, fmt.Errorf("clone %s: %w", f.peer.Host, err)

@@ -82,6 +82,9 @@ func (mariadb) setLive(ctx context.Context, admin session, settings []fault) err
 		return err
 	}
 	for _, f := range settings {
+		if f.name() == "innodb_max_purge_lag_wait" {
+			continue // Setting it changes nothing: the statement waits for the purge, which a busy table never finishes.
+		}
 		value := f.value()
 		if !plainNumber.MatchString(value) {
 			value = "'" + value + "'"

@@ -6,10 +6,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
 const (
@@ -72,13 +74,13 @@ func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
 }
 
 // lookAtBacklog fills in when a mirror would serve, or that this cannot be told.
-func (e *Engine) lookAtBacklog(ctx context.Context, at replica, state *engine.State) error {
+func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, state *engine.State) error {
 	b, t := &e.backlog, now()
 	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset
 	locked := false
 	if left > 0 && applied == b.applied {
 		var err error
-		if locked, err = e.looking.applierLocked(ctx); err != nil {
+		if locked, err = e.applierLocked(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -102,17 +104,30 @@ func (e *Engine) lookAtBacklog(ctx context.Context, at replica, state *engine.St
 }
 
 // applierLocked reports whether the applier waits for a lock that a client holds.
-func (s *session) applierLocked(ctx context.Context) (bool, error) {
-	all, err := s.sessions(ctx)
-	if err != nil || !slices.ContainsFunc(all, row.isClient) {
+func (e *Engine) applierLocked(ctx context.Context, r *process.Run) (bool, error) {
+	all, err := e.looking.sessions(ctx)
+	if err != nil || !slices.ContainsFunc(all, func(s row) bool { return s.isClient() && !e.isAgent(r, s) }) {
 		return false, err
 	}
-	if slices.ContainsFunc(all, func(r row) bool { return r["user"] == "system user" && r.waitsForLock() }) {
-		return true, nil
+	found, err := e.looking.one(ctx, "show global status like 'Innodb_row_lock_current_waits'")
+	rowWaits, _ := strconv.Atoi(found["value"]) // The server lists a number.
+	return err == nil && allAppliersLocked(all, rowWaits), err
+}
+
+// allAppliersLocked reports whether every applier thread that has work waits for a lock. If one is running, the others
+// may be waiting for its locks, and terminating clients would not help.
+func allAppliersLocked(sessions []row, rowWaits int) bool {
+	busy, tableWaits := 0, 0
+	for _, s := range sessions {
+		switch state := s["state"]; {
+		case s["user"] != "system user" || s["command"] == "Daemon" || s["command"] == "Slave_IO":
+		case s.waitsForLock():
+			tableWaits++
+		case !strings.HasPrefix(state, "Waiting") && !strings.HasPrefix(state, "Slave has read all"):
+			busy++ // or waiting for a row lock, which has no state of its own
+		}
 	}
-	// A wait for a row lock has no state of its own.
-	found, err := s.one(ctx, "show global status like 'Innodb_row_lock_current_waits'")
-	return err == nil && found["value"] != "0", err
+	return busy+tableWaits > 0 && busy <= rowWaits
 }
 
 // waitsForLock reports whether a session waits for a table's lock or a backup's.

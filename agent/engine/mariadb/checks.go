@@ -61,6 +61,7 @@ func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 	if err := e.checkStartable(ctx); err != nil {
 		return []engine.Warning{{
 			Code: "option_files_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: fixOptions,
+			BlocksRestart: errors.Is(err, emergency.ErrCannotStart),
 		}}
 	}
 	return nil
@@ -114,6 +115,9 @@ func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
 			continue
 		}
 		err := e.acting.do(ctx, text)
+		if ctx.Err() != nil {
+			return err
+		}
 		if err != nil && !hasCode(err, codeWrongValue, codeWrongType, codeNoConnectionName) {
 			return emergency.WithRemedy(err, "grant ALL PRIVILEGES to the agent's account, "+e.cfg.User)
 		}

@@ -98,7 +98,8 @@ func (f *following) checkClone(ctx context.Context, why string) (map[string]stri
 		return nil, fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old "+
 			"files of %s; move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
 	}
-	if err := f.checkStartable(ctx); err != nil {
+	// The clone brings the list of plugins with it.
+	if err := f.checkStartable(ctx); err != nil && !errors.Is(err, errPluginsUnknown) {
 		return nil, fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
 	return set, f.clones().May(why)

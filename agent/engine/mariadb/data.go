@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
@@ -36,13 +37,18 @@ type note struct {
 	Begin string `json:"begin,omitempty"`
 	// Written is true of a mirror on which a client has changed data.
 	Written bool `json:"written,omitempty"`
-	// CutOff lists the replicas, as "user at host", that were reading this mirror's binary log when it was reset.
+	// CutOff has a line "user at host" for each replica that was reading this mirror's binary log when it was reset.
 	CutOff   string `json:"cut_off,omitempty"`
 	CutOffAt int64  `json:"cut_off_at,omitempty"` // in Unix seconds
 	// SourceFilter is the binary log filter that the mirror's primary had when it was last asked.
 	SourceFilter string `json:"source_filter,omitempty"`
 	// Filtered names the filters with which a mirror has run: it may lack rows until it is cloned.
 	Filtered string `json:"filtered,omitempty"`
+	// PromotedWith is what Filtered was at a promotion, until skippedRowsWarning has moved it to a file.
+	PromotedWith string `json:"promoted_with,omitempty"`
+	// Limits are the assignments that undo liftLimits in the run LimitsRun, one in a line.
+	Limits    string `json:"limits,omitempty"`
+	LimitsRun string `json:"limits_run,omitempty"`
 	// Fresh is true of a clone until it has followed its primary.
 	Fresh bool `json:"fresh,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
@@ -56,6 +62,14 @@ const (
 )
 
 func (e *Engine) path(name string) string { return filepath.Join(e.cfg.DataDir, name) }
+
+// stateFile is a file of this instance that outlives a clone.
+func (e *Engine) stateFile(extension string) string {
+	if e.cfg.StateFile == "" {
+		return e.cfg.DataDir + extension
+	}
+	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + extension
+}
 
 func (e *Engine) readNote() note { return readNoteIn(e.cfg.DataDir) }
 

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -122,14 +124,6 @@ func (x *examiner) checkData() {
 	}
 }
 
-// parting are settings that let a mirror have other rows than its primary, or lack some.
-func parting() []string {
-	return []string{
-		"replicate_do_db", "replicate_ignore_db", "replicate_do_table", "replicate_ignore_table", "replicate_wild_do_table",
-		"replicate_wild_ignore_table", "replicate_rewrite_db", "binlog_do_db", "binlog_ignore_db", "slave_skip_errors",
-	}
-}
-
 func (x *examiner) checkOptions(ctx context.Context) {
 	const name = "option files"
 	set, err := x.adminSettings(ctx)
@@ -142,11 +136,15 @@ func (x *examiner) checkOptions(ctx context.Context) {
 		return
 	}
 	before := len(x.Findings)
-	if err := x.checkStartable(ctx); err != nil {
+	if err := x.checkStartable(ctx); errors.Is(err, errPluginsUnknown) {
+		x.Weak(name, "check its spelling", "%v", err)
+	} else if err != nil {
 		x.Bad(name, fixOptions, "%v", err)
 	}
-	for _, setting := range parting() {
-		if value, found := set[setting]; found {
+	filters := filterVariables()
+	filters["binlog_do_db"], filters["binlog_ignore_db"] = nil, nil
+	for _, setting := range slices.Sorted(maps.Keys(filters)) {
+		if value, found := set[setting]; found && !slices.Contains(filters[setting], strings.ToUpper(value)) {
 			x.Bad(name, "take it out of the option files", "%s = %s: the mirror would lack rows", setting, value)
 		}
 	}
@@ -220,18 +218,13 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 func (x *examiner) checkPromise(ctx context.Context, primary bool) {
 	const name = "promise"
 	before := len(x.Findings)
-	tables, errTables := x.acting.otherEngines(ctx)
-	accounts, errAccounts := x.acting.privilegedAccounts(ctx, x.cfg.User)
+	accounts, errAccounts := x.acting.accountWarnings(ctx, x.cfg.User)
+	tables, errTables := x.acting.tableWarnings(ctx)
 	if err := errors.Join(errTables, errAccounts); err != nil {
 		x.Bad(name, "see the message", "%v", err)
 	}
-	for _, found := range []struct{ text, remedy string }{
-		{tables, "convert them with ALTER TABLE ... ENGINE=InnoDB"},
-		{accounts.mirrorText(), revokeReadOnlyAdmin}, {accounts.binlogText(), revokeBinlogAdmin},
-	} {
-		if found.text != "" {
-			x.Weak(name, found.remedy, "%s", found.text)
-		}
+	for _, w := range append(tables, accounts...) {
+		x.Weak(name, w.Remedy, "%s", w.Text)
 	}
 	if primary {
 		who, err := x.acting.receivers(ctx, x.cfg.ReplicationUser)

@@ -37,9 +37,10 @@ func TestExamine(t *testing.T) {
 	text, err := os.ReadFile(a.cfg.ConfigFile)
 	check(t, err)
 	check(t, os.WriteFile(a.cfg.ConfigFile, []byte(strings.Replace(string(text), "[mariadbd]\n",
-		"[mariadbd]\nreplicate-ignore-db=shop\n", 1)), 0o644))
+		"[mariadbd]\nreplicate-ignore-db=shop\nslave_run_triggers_for_rbr=enforce\n", 1)), 0o644))
 	found := examine(a, b)
-	for _, want := range []string{"shop.old (MyISAM)", "'clerk'@'%' may switch", "replicate_ignore_db = shop"} {
+	for _, want := range []string{"shop.old (MyISAM)", "'clerk'@'%' may switch", "replicate_ignore_db = shop",
+		"slave_run_triggers_for_rbr"} {
 		if !strings.Contains(found, want) {
 			t.Errorf("%q is not in:\n%s", want, found)
 		}

@@ -73,6 +73,7 @@ type Engine struct {
 	backlog backlog  // as ended
 	dump    dumpWatch
 	health  health
+	storage storageWatch
 	lending lending
 	notices notices
 }
@@ -180,8 +181,8 @@ func (e *Engine) Close() error {
 	return e.watcher.Close()
 }
 
-// background runs work on a goroutine of its own, unless the engine is closed. Its context ends with run r, with the
-// engine, and not with the call that began the work.
+// background runs work on a goroutine of its own, unless the engine is closed. Its context ends with run r, unless
+// that is nil, with the engine, and not with the call that began the work.
 func (e *Engine) background(ctx context.Context, r *process.Run, work func(context.Context)) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -195,9 +196,13 @@ func (e *Engine) background(ctx context.Context, r *process.Run, work func(conte
 		defer close(done)
 		work(ctx)
 	})
+	var gone <-chan struct{}
+	if r != nil {
+		gone = r.Gone
+	}
 	go func() {
 		select {
-		case <-r.Gone:
+		case <-gone:
 		case <-e.closing:
 		case <-done:
 		}

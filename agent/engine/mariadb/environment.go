@@ -4,20 +4,13 @@ package mariadb
 
 import (
 	"log/slog"
-	"path/filepath"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/owner"
 	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
 // environmentFile holds the variables of the server that the agent took over.
-func (e *Engine) environmentFile() string {
-	if e.cfg.StateFile == "" {
-		return e.cfg.DataDir + ".environment"
-	}
-	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + ".environment"
-}
+func (e *Engine) environmentFile() string { return e.stateFile(".environment") }
 
 // environment is that of the server and its programs. A server without a variable is better than no server, so a file
 // that cannot be read is left out; findNotices reports it.

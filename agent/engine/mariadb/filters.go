@@ -3,13 +3,17 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
 )
@@ -122,6 +126,30 @@ func (e *Engine) lookAtFilters(filters []string, state *engine.State) {
 	warn(state, w)
 }
 
+// skippedRowsWarning reports that this host was promoted although it had skipped rows. Both hosts have the same GTIDs,
+// so nothing else shows the difference. The record is a file of its own, which the operator deletes.
+func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
+	name, filters := e.stateFile(".filtered"), e.readNote().PromotedWith
+	var err error
+	if filters == "" {
+		text, err := os.ReadFile(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		filters = strings.TrimSpace(string(text))
+	} else if err = disk.Replace(name, []byte(filters+"\n"), true); err == nil {
+		err = e.writeNote(func(n *note) { n.PromotedWith = "" })
+	}
+	return []engine.Warning{{
+		Code: "promoted_with_filter", Severity: engine.SeverityCritical,
+		Text: "this host was promoted after it had run with " + filters + ", and may lack acknowledged rows",
+		Remedy: "copy the missing rows from the former primary, or from its DATA_DIR.diverged-TIME if it was cloned; " +
+			"then delete " + name,
+	}}, err
+}
+
 // runSettingsSeen is what settingWarnings remembers of one run. Only one round of checks runs at a time.
 type runSettingsSeen struct {
 	run string
@@ -177,7 +205,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 	}
 	found, err := e.checking.one(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
 		"@@global.gtid_strict_mode as strict, @@global.sql_select_limit as select_limit, "+
-		"@@global.read_binlog_speed_limit as speed_limit, "+filterColumns())
+		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+filterColumns())
 	if err != nil {
 		return append(list, checkFailed("settings_unknown", "the server's settings", err))
 	}
@@ -203,6 +231,13 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		})
 	}
 	if !primary {
+		if found["encrypted"] == "1" {
+			list = append(list, engine.Warning{
+				Code: "relay_log_encrypted", Severity: engine.SeverityWarning, Remedy: "encrypt the disk instead",
+				Text: "with encrypt_binlog, a mirror whose server or applier has stopped cannot be promoted until it has " +
+					"replicated again",
+			})
+		}
 		if found["speed_limit"] != "0" {
 			list = append(list, engine.Warning{
 				Code: "replication_throttled", Severity: engine.SeverityWarning,
@@ -224,8 +259,9 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 
 // formatWarnings reports statement logging on a primary: in force, or kept by sessions that began while it was.
 func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format string) []engine.Warning {
+	forced, errForced := e.checking.forcesStatements(ctx)
 	all, err := e.checking.sessions(ctx)
-	if err != nil {
+	if err = cmp.Or(err, errForced); err != nil {
 		return []engine.Warning{checkFailed("settings_unknown", "the sessions' binlog_format", err)}
 	}
 	seen := &e.settingsSeen
@@ -245,6 +281,9 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	}
 	w := engine.Warning{Code: "binlog_format", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true}
 	switch {
+	case forced:
+		w.Text = "wsrep_forced_binlog_format = STATEMENT lets the mirror compute other values than clients were told"
+		w.Command = unforceFormat
 	case seen.statement:
 		w.Text = "binlog_format = STATEMENT lets the mirror compute other values than clients were told"
 		w.Command = "SET GLOBAL binlog_format = ROW"

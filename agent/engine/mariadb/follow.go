@@ -116,12 +116,8 @@ func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, err
 	if err != nil || !slices.ContainsFunc(all, row.lacksRoom) {
 		return r, err
 	}
-	var disk unix.Statfs_t
-	if err := unix.Statfs(f.cfg.DataDir, &disk); err != nil {
-		return nil, fmt.Errorf("look for room on the mirror's disk: %w", err)
-	}
-	if free := int64(disk.Bavail) * disk.Bsize; free < room {
-		return nil, fmt.Errorf("the mirror's disk is full (%s free); free some", engine.Bytes(free))
+	if err := f.checkRoom(room); err != nil {
+		return nil, fmt.Errorf("%w; free some space", err)
 	}
 	f.log.InfoContext(ctx, "the mirror's disk has room again; its server is restarted")
 	r.Asked.Store(true)
@@ -145,7 +141,7 @@ func (f *following) already(ctx context.Context) (bool, error) {
 	found, err := f.acting.one(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+localColumns)
 	// Whether a filter is gone is decided with the primary's answer.
 	was := f.readNote()
-	return err == nil && now.follows(found) && !was.Behind && was.Filtered == "", err
+	return err == nil && now.follows(found) && was.Role == wasMirror && !was.Behind && was.Filtered == "", err
 }
 
 // ask learns what the primary has.
@@ -185,6 +181,9 @@ func (f *following) ask(ctx context.Context) error {
 
 // related refuses to touch another database.
 func (f *following) related(ctx context.Context, r *process.Run) error {
+	if err := checkOpens(f.path(noteFile)); err != nil {
+		return fmt.Errorf("find out which database this host has: %w", err)
+	}
 	own := f.readNote().SystemID
 	if own == "" && r != nil {
 		var err error
@@ -313,7 +312,7 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	if why != "" {
 		return f.clone(ctx, why)
 	}
-	if err := f.govern(ctx, r); err != nil {
+	if err := errors.Join(f.govern(ctx, r), f.restoreLimits(ctx, f.acting)); err != nil {
 		return err
 	}
 	if err := f.acting.do(ctx,
@@ -331,6 +330,10 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	if err := f.changeMaster(ctx, f.peer); err != nil {
+		return err
+	}
+	// It acknowledges commits from here on, and until arrived has recorded its role, a promotion would not apply them.
+	if err := f.writeNote(func(n *note) { n.Behind = n.Behind || n.Role != wasMirror }); err != nil {
 		return err
 	}
 	if err := f.acting.do(ctx, "start slave"); err != nil {

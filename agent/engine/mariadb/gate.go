@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/owner"
@@ -46,8 +47,8 @@ func restText(serverID string, set map[string]string) string {
 	var text strings.Builder
 	text.WriteString("# Written by witness-agent. A server that somebody else starts takes no writes: the witness\n" +
 		"# decides which host does. When the pair is removed (witnessctl pair remove), this file goes too.\n[mariadbd]\n")
-	settings := append(unlessSet(defaultSettings(), set), fixedSettings()...)
-	for _, s := range append(settings, setting{"rpl_semi_sync_master_enabled", "ON"}, setting{"server_id", serverID}) {
+	settings := append(unlessSet(defaultSettings(), set), gateSettings()...)
+	for _, s := range append(settings, setting{"server_id", serverID}) {
 		text.WriteString(s.name + " = " + s.value + "\n")
 	}
 	return text.String()
@@ -67,7 +68,7 @@ func (e *Engine) closeGate(ctx context.Context) error {
 	if e.checkGate(ctx) == nil {
 		return nil
 	}
-	if err := e.fillGate(ctx); err != nil {
+	if err := e.fillGate(ctx); err != nil && e.checkGate(ctx) != nil {
 		return fmt.Errorf("put the restart gate in place: %w", err)
 	}
 	return nil
@@ -77,7 +78,7 @@ func (e *Engine) fillGate(ctx context.Context) error {
 	e.gating.Lock()
 	defer e.gating.Unlock()
 	if e.letGo.Load() {
-		return errors.New("the server is no longer a pair's")
+		return errors.New("the server no longer belongs to a pair")
 	}
 	name, include, err := e.restFile()
 	if err != nil {
@@ -101,25 +102,38 @@ func (e *Engine) fillGate(ctx context.Context) error {
 		}
 	}
 	if include == "" {
-		return e.checkGate(ctx)
+		return e.checkRead(ctx, gateSettings())
 	}
 	own, err := os.ReadFile(e.cfg.ConfigFile)
 	if err != nil {
 		return fmt.Errorf("read config_file: %w", err)
 	}
 	if strings.HasSuffix(strings.TrimRight(string(own), "\n"), include) {
-		return e.checkGate(ctx)
+		return e.checkRead(ctx, gateSettings())
 	}
 	text := strings.TrimRight(withoutLine(string(own), include), "\n") + "\n\n" + include + "\n"
 	if err := owner.Rewrite(e.cfg.ConfigFile, []byte(text), e.user); err != nil {
 		return err
 	}
-	return e.checkGate(ctx)
+	return e.checkRead(ctx, gateSettings())
 }
 
-// checkGate asks MariaDB's own program what a start would read: not every server reads the directories of the
-// packages, and what is read later wins.
+// gateSettings are those that the gate's file has on every host.
+func gateSettings() []setting {
+	return append(fixedSettings(), setting{"rpl_semi_sync_master_enabled", "ON"})
+}
+
+// checkGate fails unless a manual start would be safe. The agent corrects the other settings in a running server.
 func (e *Engine) checkGate(ctx context.Context) error {
+	return e.checkRead(ctx, slices.DeleteFunc(gateSettings(), func(s setting) bool {
+		return !strings.HasPrefix(s.name, "rpl_semi_sync_master_") &&
+			!slices.Contains([]string{"read_only", "skip_slave_start", "event_scheduler", "relay_log_recovery"}, s.name)
+	}))
+}
+
+// checkRead asks MariaDB's own program what a start would read: not every server reads the directories of the
+// packages, and what is read later wins.
+func (e *Engine) checkRead(ctx context.Context, wanted []setting) error {
 	name, include, err := e.restFile()
 	if err != nil {
 		return err
@@ -133,7 +147,7 @@ func (e *Engine) checkGate(ctx context.Context) error {
 		}
 		return err
 	}
-	for _, s := range append(fixedSettings(), setting{"rpl_semi_sync_master_enabled", "ON"}) {
+	for _, s := range wanted {
 		if !strings.EqualFold(set[s.name], s.value) {
 			return fmt.Errorf("a start without the agent would not have %s = %s, which is in %s: something else is read after "+
 				"it, or it is not read at all; set config_file to the server's own option file", s.name, s.value, name)

@@ -32,8 +32,27 @@ func (s *session) drifted(ctx context.Context) (map[setting]string, error) {
 	return drift, nil
 }
 
+const unforceFormat = "SET GLOBAL wsrep_forced_binlog_format = NONE"
+
+// forcesStatements reports whether Galera's variable overrides every session's binlog_format, as it does even without
+// Galera. Not every build has it.
+func (s *session) forcesStatements(ctx context.Context) (bool, error) {
+	found, err := s.one(ctx, "select @@global.wsrep_forced_binlog_format as format")
+	if hasCode(err, codeNoVariable) {
+		return false, nil
+	}
+	return found["format"] == "STATEMENT", err
+}
+
 // govern restores the fixed settings that need no restart.
 func (e *Engine) govern(ctx context.Context, r *process.Run) error {
+	if forced, err := e.acting.forcesStatements(ctx); err != nil {
+		return err
+	} else if forced {
+		if err := e.acting.do(ctx, unforceFormat); err != nil {
+			return err
+		}
+	}
 	drift, err := e.acting.drifted(ctx)
 	for s, was := range drift {
 		// The values are the engine's own words and numbers.

@@ -42,6 +42,7 @@ type health struct {
 	locked       time.Time     // since when a lock blocks the commit; zero if none does
 	unserved     time.Duration // for how long no new client has been served
 	servesNobody bool
+	large        largeCommit
 	write, knock engine.Trial
 }
 
@@ -92,12 +93,13 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 	if h.run != r.ID {
 		h.run, h.end, h.moved, h.looked = r.ID, state.Position.Offset, at, at
 		h.write, h.knock = engine.Trial{}, engine.Trial{}
-		h.locked, h.unserved, h.servesNobody = time.Time{}, 0, false
+		h.locked, h.unserved, h.servesNobody, h.large = time.Time{}, 0, false, largeCommit{}
 	}
 	passed := at.Sub(h.looked)
 	h.looked = at
 	if state.Position.Offset != h.end {
 		h.end, h.moved = state.Position.Offset, at
+		h.large.bytes, h.large.deadline = 0, time.Time{}
 	}
 	// Where nobody is there to confirm it, a commit would only wait; and this host may be about to lose its right.
 	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= writeEvery &&
@@ -107,9 +109,10 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 	due = at.Sub(h.knock.Ended) >= knockEvery || h.knock.Failed != "" && at.Sub(h.knock.Ended) >= writeEvery
 	h.knock.Wait(passed, due, func() bool { return e.try(ctx, r, &h.knock, e.greet) })
 	if h.write.Stall() > 0 {
-		if full, waits := e.whyWaits(ctx); waits && !full {
+		switch full, waits := e.whyWaits(ctx); {
+		case !full && (waits || e.writesLargeCommitLocked(ctx, r, at)):
 			h.write.Waited = 0
-		} else if full {
+		case full:
 			warn(state, engine.Warning{
 				Code: "binlog_disk_full", Severity: engine.SeverityCritical,
 				Text: "the disk of the binary log is full, and no commit ends", Remedy: "free some space",

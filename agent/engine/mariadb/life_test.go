@@ -99,6 +99,25 @@ func TestSwitchover(t *testing.T) {
 		same(t, a, b)
 		a, b = b, a
 	}
+
+	// An agent that died before it recorded its new role has left a mirror that acknowledges commits.
+	check(t, b.writeNote(func(n *note) { n.Role = handedOver }))
+	if b.see().Following {
+		t.Error("a mirror counts as following before its role is recorded")
+	}
+	b.follows(a)
+	if got := b.readNote(); got.Role != wasMirror || got.Behind {
+		t.Errorf("after following again: %+v", got)
+	}
+	a.holds(b)
+	check(t, b.writeNote(func(n *note) { n.Role = handedOver }))
+	check(t, b.client("").do(within(t, ample), "lock tables shop.t read"))
+	a.must("insert into shop.t values (-1, 'in the relay log')")
+	a.crash()
+	b.serve(a)
+	if len(b.lost([]int64{-1})) > 0 {
+		t.Error("the promotion has discarded the relay log")
+	}
 }
 
 // TestSwitchoverLocked hands over while one session waits for a row of another, which goes on only when writes are

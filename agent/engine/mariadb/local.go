@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // An administrator's ANALYZE, OPTIMIZE or FLUSH on a mirror is a transaction of its own in the mirror's log, with the
@@ -56,7 +57,7 @@ func (e *Engine) forgetLocal(ctx context.Context, relay relayLog) error {
 	if err != nil {
 		return err
 	}
-	before, own, err := missing(files, replicated)
+	before, own, files, err := missing(files, replicated)
 	if err != nil || len(own) == 0 {
 		return err
 	}
@@ -95,14 +96,29 @@ func (e *Engine) resetLog(ctx context.Context) error {
 		}
 	}
 	if len(readers) > 0 {
-		cutOff := strings.Join(readers, ", ")
-		e.log.WarnContext(ctx, "replicas of this mirror lose their position", slog.String("replicas", cutOff))
+		cutOff := strings.Join(readers, "\n")
+		e.log.WarnContext(ctx, "replicas of this mirror lose their position", slog.Any("replicas", readers))
 		if err := e.writeNote(func(n *note) { n.CutOff, n.CutOffAt = cutOff, now().Unix() }); err != nil {
 			e.log.WarnContext(ctx, "the replicas that were cut off are not recorded", slog.Any("error", err))
 		}
 	}
-	return e.acting.do(ctx, "reset master")
+	// The statement waits for InnoDB's next flush of its log, which innodb_flush_log_at_timeout may put off for long.
+	reset := make(chan error, 1)
+	go func() { reset <- e.acting.do(ctx, "reset master") }()
+	ticker := time.NewTicker(flushInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case err := <-reset:
+			return err
+		case <-ticker.C:
+			_ = e.killing.do(ctx, "flush local engine logs") // Without it the reset only takes longer.
+		}
+	}
 }
+
+// flushInterval is how often InnoDB's log is flushed while RESET MASTER waits.
+const flushInterval = 100 * time.Millisecond
 
 // statements are the transactions behind one, as MariaDB's own program writes them.
 func (e *Engine) statements(ctx context.Context, before position, files []string) (string, error) {

@@ -24,6 +24,11 @@ type notices struct {
 	found    []engine.Warning
 	looked   time.Time
 	underway bool
+
+	// The scan of all tables belongs to the search under way.
+	tables   []engine.Warning
+	errScan  error
+	nextScan time.Time
 }
 
 // noticeEvery is the pause between two searches for notices, and bounds each.
@@ -74,21 +79,21 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 					err.Error(), "")
 			}
 		}
-		tables, errTables := s.otherEngines(ctx)
-		add("non_transactional_tables", tables, "convert them with ALTER TABLE ... ENGINE=InnoDB")
 		killed, errKilled := e.killedWaits(ctx, s)
 		add("commit_wait_killed", killed, "")
-		accounts, errAccounts := s.privilegedAccounts(ctx, e.cfg.User)
-		add("read_only_bypass", accounts.mirrorText(), revokeReadOnlyAdmin)
-		add("binlog_bypass", accounts.binlogText(), revokeBinlogAdmin)
-		return errors.Join(err, errTables, errKilled, errAccounts)
+		accounts, errAccounts := s.accountWarnings(ctx, e.cfg.User)
+		tables, errTables := e.notices.scanTables(ctx, s) // Last: it may take long.
+		found = slices.Concat(found, accounts, tables)
+		return errors.Join(err, errKilled, errAccounts, errTables)
 	})
+	skipped, errSkipped := e.skippedRowsWarning()
+	found = append(found, skipped...)
 	kept, errKept := e.keptNotice()
 	if _, err := owner.LoadEnvironment(e.environmentFile()); err != nil {
 		add("environment_unreadable", "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
-	if err = errors.Join(err, errKept); err != nil {
-		add("warnings_incomplete", "the search for warnings failed: "+engine.OneLine(err.Error()), "")
+	if err = errors.Join(err, errKept, errSkipped); err != nil {
+		add("check_failed", "the search for warnings failed: "+engine.OneLine(err.Error()), "")
 	}
 	if kept != "" {
 		found = append(found, engine.Warning{
@@ -99,23 +104,36 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	return found
 }
 
-const (
-	revokeReadOnlyAdmin = "revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles"
-	revokeBinlogAdmin   = "revoke BINLOG ADMIN and SUPER from applications and their roles"
-)
-
-func (p privileged) mirrorText() string {
-	if len(p.writeOnMirror) == 0 {
-		return ""
+// scanTables returns tableWarnings. The scan opens every table's definition, so a slow one is repeated only so often
+// that it takes a thousandth of the time.
+func (n *notices) scanTables(ctx context.Context, s *session) ([]engine.Warning, error) {
+	if began := now(); !began.Before(n.nextScan) {
+		n.tables, n.errScan = s.tableWarnings(ctx)
+		if n.errScan == nil || hasCode(n.errScan, codeStatementTimeout) {
+			n.nextScan = began.Add(1000 * since(began))
+		}
 	}
-	return firstFew(p.writeOnMirror) + " may write on the mirror despite read_only, and the primary would lack those rows"
+	return n.tables, n.errScan
 }
 
-func (p privileged) binlogText() string {
-	if len(p.skipBinlog) == 0 {
-		return ""
+// accountWarnings names the accounts that can commit rows which only one host has.
+func (s *session) accountWarnings(ctx context.Context, agent string) (list []engine.Warning, err error) {
+	accounts, err := s.privilegedAccounts(ctx, agent)
+	if who := accounts.writeOnMirror; len(who) > 0 {
+		list = append(list, engine.Warning{
+			Code: "read_only_bypass", Severity: engine.SeverityWarning,
+			Text:   firstFew(who) + " may write on the mirror despite read_only, and the primary would lack those rows",
+			Remedy: "revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles",
+		})
 	}
-	return firstFew(p.skipBinlog) + " may switch the binary log off (sql_log_bin), and the mirror would lack those rows"
+	if who := accounts.skipBinlog; len(who) > 0 {
+		list = append(list, engine.Warning{
+			Code: "binlog_bypass", Severity: engine.SeverityWarning,
+			Text:   firstFew(who) + " may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
+			Remedy: "revoke BINLOG ADMIN and SUPER from applications and their roles",
+		})
+	}
+	return list, err
 }
 
 // firstFew joins the first names of a list that may be long.
@@ -141,37 +159,42 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *session) (string, error)
 		settled = 5 // seconds; a replica at a position that is gone is connected for a moment only
 		shown   = 24 * time.Hour
 	)
-	left := strings.Join(slices.DeleteFunc(strings.Split(was.CutOff, ", "), func(who string) bool {
+	left := slices.DeleteFunc(strings.Split(was.CutOff, "\n"), func(who string) bool {
 		return now().Sub(time.Unix(was.CutOffAt, 0)) > shown || slices.ContainsFunc(all, func(r row) bool {
 			seconds, _ := strconv.Atoi(r["time"])
 			return r.dumps() && r.client() == who && seconds >= settled
 		})
-	}), ", ")
-	if err = e.writeNote(func(n *note) { n.CutOff = left }); left == "" {
+	})
+	if err = e.writeNote(func(n *note) { n.CutOff = strings.Join(left, "\n") }); len(left) == 0 {
 		return "", err
 	}
-	return "the binary log had to be reset, which has cut off the replicas " + left, err
+	return "the binary log had to be reset, which has cut off the replicas " + firstFew(left), err
 }
 
 // ownSchemas are the server's and the agent's, as a list for a statement.
 const ownSchemas = "('mysql', 'information_schema', 'performance_schema', 'sys', '" + schema + "')"
 
-// otherEngines names tables whose rows are not taken back with a transaction that was never acknowledged.
-func (s *session) otherEngines(ctx context.Context) (string, error) {
-	rows, err := s.query(ctx, `select concat(table_schema, '.', table_name) as name, engine from information_schema.tables
+// tableWarnings names tables whose rows are not taken back with a transaction that was never acknowledged.
+func (s *session) tableWarnings(ctx context.Context) ([]engine.Warning, error) {
+	rows, err := s.query(ctx, `set statement max_statement_time = 20 for
+		select concat(table_schema, '.', table_name) as name, engine from information_schema.tables
 		where table_type in ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') and engine is not null and engine <> 'InnoDB'
 		and table_schema not in `+ownSchemas+` order by 1`)
 	if err != nil {
-		return "", fmt.Errorf("list the tables: %w", err)
+		return nil, fmt.Errorf("list the tables: %w", err)
 	}
 	if len(rows) == 0 {
-		return "", nil
+		return nil, nil
 	}
 	var names []string
 	for _, found := range rows {
 		names = append(names, found["name"]+" ("+found["engine"]+")")
 	}
-	return "tables without transactions may lose or keep rows in a failover: " + firstFew(names), nil
+	return []engine.Warning{{
+		Code: "non_transactional_tables", Severity: engine.SeverityWarning,
+		Text:   "tables without transactions may lose or keep rows in a failover: " + firstFew(names),
+		Remedy: "convert them with ALTER TABLE ... ENGINE=InnoDB",
+	}}, nil
 }
 
 // killedWaits tells of commits that were acknowledged without the mirror though they were held.

@@ -45,6 +45,7 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	if r == nil {
 		e.lookAtFiles(&state)
 	}
+	e.lookAtStorage(ctx, &state)
 	if state.NotPromotable == "" {
 		state.NotPromotable = e.mayLack()
 	}
@@ -142,7 +143,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 		state.SystemID = cmp.Or(state.SystemID, e.bornID())
 	}
 	if found["closed"] == "1" {
-		err = e.lookAtMirror(ctx, found, state)
+		err = e.lookAtMirror(ctx, r, found, state)
 	} else {
 		err = e.lookAtPrimary(ctx, r, found, state)
 	}
@@ -169,7 +170,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 // full.
 const mirrorPatience = 500 * time.Millisecond
 
-func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.State) error {
+func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, state *engine.State) error {
 	state.Role = engine.RoleMirror
 	applied, err := parsePosition(found["position"] + "," + found["applied"])
 	if err != nil {
@@ -194,13 +195,13 @@ func (e *Engine) lookAtMirror(ctx context.Context, found row, state *engine.Stat
 	state.Position.Offset = max(state.Position.Offset, at.received.shown().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// One that receives and applies nothing helps nobody: it has to be made to follow again.
-	state.Following = at.follows(found)
+	state.Following = at.follows(found) && e.readNote().Role == wasMirror
 	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (forgetLocal).
 	if at.diverged() && at.applyCode != codeOutOfOrder {
 		state.NotPromotable = "it applies nothing any more: " + at.applyTrouble
 	}
 	e.lookAtFilters(append(filtersIn(found), at.filters...), state)
-	return e.lookAtBacklog(ctx, at, state)
+	return e.lookAtBacklog(ctx, r, at, state)
 }
 
 func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, state *engine.State) error {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
 // optionCache keeps what MariaDB's programs have said about the option files until one of the files changes, so that
@@ -28,8 +30,17 @@ type optionCache struct {
 
 	validating sync.Mutex
 	validated  string // the stamp for which invalid is known
-	invalid    error
+	invalid    objection
 }
+
+// objection is why the server rejects its options. The zero value is none.
+type objection struct {
+	text    string
+	unknown string // the option that the server does not know, if that is why
+}
+
+// errPluginsUnknown means that an unknown option may be a plugin's, and no server could be asked.
+var errPluginsUnknown = errors.New("the installed plugins could not be listed")
 
 // optionMaxAge bounds the cache's life, because the server may read files that optionStamp does not know.
 const optionMaxAge = time.Minute
@@ -87,6 +98,10 @@ func (e *Engine) adminOptions(ctx context.Context) (string, error) {
 	text, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("read the server's option files: %w", toolError(err))
+		// The program does not say why it cannot open a file.
+		if _, cause := os.ReadFile(e.cfg.ConfigFile); cause != nil && e.cfg.ConfigFile != "" {
+			err = fmt.Errorf("read the server's option files: %w", cause)
+		}
 	}
 	if cmd.ProcessState != nil && cmd.ProcessState.Exited() {
 		c.stamp, c.readAt, c.text, c.err = stamp, now(), string(text), err
@@ -100,15 +115,16 @@ func (e *Engine) adminSettings(ctx context.Context) (map[string]string, error) {
 	return settingsOf(text), err
 }
 
-// checkStartable fails if the installed server would refuse to start with the option files as they are now.
+// checkStartable fails if the installed server would refuse to start with the option files as they are now. The error
+// wraps emergency.ErrCannotStart unless the check itself has failed.
 func (e *Engine) checkStartable(ctx context.Context) error {
 	set, err := e.adminSettings(ctx)
 	if err != nil {
-		return fmt.Errorf("the server could not start again: %w", err)
+		return fmt.Errorf("%w: %w", emergency.ErrCannotStart, err)
 	}
 	file, err := e.program(serverProgram)
 	if err != nil {
-		return fmt.Errorf("the server could not start again: %w", err)
+		return fmt.Errorf("%w: %w", emergency.ErrCannotStart, err)
 	}
 	var program unix.Stat_t
 	if err := unix.Stat(file, &program); err != nil {
@@ -117,28 +133,37 @@ func (e *Engine) checkStartable(ctx context.Context) error {
 	c, stamp := &e.options, fmt.Sprint(program.Ino, program.Mtim, set)
 	c.validating.Lock()
 	defer c.validating.Unlock()
-	if stamp == c.validated {
-		return c.invalid
+	if stamp != c.validated {
+		invalid, err := e.validateOptions(ctx)
+		if err != nil {
+			return fmt.Errorf("validate the option files: %w", err)
+		}
+		c.validated, c.invalid = stamp, invalid
 	}
-	invalid, err := e.validateOptions(ctx)
-	if err != nil {
-		return fmt.Errorf("validate the option files: %w", err)
+	// Without its data directory the server does not load plugins that INSTALL PLUGIN has added, nor know their options.
+	if option := c.invalid.unknown; option != "" {
+		found, err := e.checking.one(ctx, "select count(*) as n from mysql.plugin where locate(lower(name), ?) > 0", option)
+		if err != nil {
+			return fmt.Errorf("the option %s is a plugin's or misspelled, and %w: %w", option, errPluginsUnknown, err)
+		}
+		if found["n"] != "0" {
+			return nil
+		}
 	}
-	c.validated, c.invalid = stamp, nil
-	if invalid != "" {
-		c.invalid = errors.New("the server could not start again: " + invalid)
+	if c.invalid.text != "" {
+		return fmt.Errorf("%w: %s", emergency.ErrCannotStart, c.invalid.text)
 	}
-	return c.invalid
+	return nil
 }
 
-// validateOptions has the server parse its options and exit. It returns the server's objections.
-func (e *Engine) validateOptions(ctx context.Context) (invalid string, err error) {
+// validateOptions has the server parse its options and exit.
+func (e *Engine) validateOptions(ctx context.Context) (objection, error) {
 	v, err := e.programVersion(ctx, serverProgram)
 	if err != nil {
-		return "", err
+		return objection{}, err
 	}
 	if !v.fits() {
-		return v.unfit().Error(), nil
+		return objection{text: v.unfit().Error()}, nil
 	}
 	args := e.optionFiles()
 	for name, value := range e.cfg.Settings {
@@ -148,19 +173,15 @@ func (e *Engine) validateOptions(ctx context.Context) (invalid string, err error
 	args = append(args, "--datadir=/", "--skip-log-bin", "--skip-log-error", "--help", "--verbose")
 	cmd, err := e.tool(ctx, serverProgram, args...)
 	if err != nil {
-		return "", err
+		return objection{}, err
 	}
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	err = cmd.Run()
-	if err == nil || cmd.ProcessState == nil || ctx.Err() != nil {
-		return "", err
+	if err == nil || cmd.ProcessState == nil || !cmd.ProcessState.Exited() {
+		return objection{}, err
 	}
-	// Without its data directory the server does not load plugins that INSTALL PLUGIN has added, nor know their options.
-	if name := unknownOption(stderr.String()); name != "" && e.isPluginOption(ctx, name) {
-		return "", nil
-	}
-	return cmp.Or(errorLines(stderr.String()), err.Error()), nil
+	return objection{text: cmp.Or(errorLines(stderr.String()), err.Error()), unknown: unknownOption(stderr.String())}, nil
 }
 
 // unknownOption returns the option that the server's output calls unknown.
@@ -171,10 +192,4 @@ func unknownOption(output string) string {
 		}
 	}
 	return ""
-}
-
-// isPluginOption reports whether an option belongs to a plugin that the running server has installed.
-func (e *Engine) isPluginOption(ctx context.Context, option string) bool {
-	found, err := e.checking.one(ctx, "select count(*) as n from mysql.plugin where locate(lower(name), ?) > 0", option)
-	return err == nil && found["n"] != "0"
 }

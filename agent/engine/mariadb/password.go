@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -10,7 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/owner"
@@ -23,14 +23,7 @@ var errNoPassword = errors.New("this host has no password for the replication ac
 
 // passwordFile is where the replication account's password is: the administrator's file, or the agent's own.
 func (e *Engine) passwordFile() string {
-	switch {
-	case e.cfg.ReplicationPasswordFile != "":
-		return e.cfg.ReplicationPasswordFile
-	case e.cfg.StateFile != "":
-		return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + ".replication"
-	default:
-		return e.cfg.DataDir + ".replication"
-	}
+	return cmp.Or(e.cfg.ReplicationPasswordFile, e.stateFile(".replication"))
 }
 
 // Password is that of the replication account, which is the same on both hosts.

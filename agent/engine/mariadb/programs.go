@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -71,9 +72,12 @@ func toolError(err error) error {
 	return err
 }
 
+// unknownValue matches the value of an option that a program rejects. It may be a secret, and errors reach the witness.
+var unknownValue = regexp.MustCompile(`(unknown variable '[^=\n]*)=.*`)
+
 // lastLines is the end of what a program said, on one line.
 func lastLines(text string) string {
 	const most = 4
-	lines := strings.Split(strings.TrimSpace(text), "\n")
+	lines := strings.Split(strings.TrimSpace(unknownValue.ReplaceAllString(text, "$1'")), "\n")
 	return strings.Join(lines[max(0, len(lines)-most):], "; ")
 }

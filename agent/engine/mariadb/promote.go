@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,7 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 			}
 			return s.forgetReplica(ctx)
 		})),
+		emergency.Deferred("restore_limits", inSession(e.restoreLimits)),
 		emergency.Deferred("replication_account", inSession(e.prepareAccount)),
 		emergency.Deferred("option_file", plain(e.fillGate)),
 	)
@@ -161,13 +163,21 @@ func (e *Engine) checkApply(ctx context.Context, _ *promotion) error {
 	if !at.applying && at.applyCode != 0 {
 		return fmt.Errorf("the mirror has stopped applying transactions: %s", at.applyTrouble)
 	}
-	found, err := e.checking.one(ctx, "select @@global.relay_log_index as name, "+localColumns)
+	found, err := e.checking.one(ctx, "select @@global.relay_log_index as name, "+
+		"@@global.encrypt_binlog as encrypted, "+localColumns)
 	if err != nil {
 		return err
 	}
 	if hasLocalTransactions(found) && e.readNote().Role == wasMirror {
 		return emergency.WithRemedy(errors.New("the mirror has transactions of its own"),
 			"the agent repairs or clones it; keep accounts with READ_ONLY ADMIN from writing there")
+	}
+	// A running applier needs no help. Otherwise the agent has to find the pending transactions in the files.
+	if _, err := e.relayFilesIn(found["name"]); err != nil {
+		return err
+	}
+	if found["encrypted"] == "1" && (!at.applying || at.delayed) {
+		return fmt.Errorf("the applier is stopped or delayed, and with encrypt_binlog %w", errEncrypted)
 	}
 	return e.checkDirectory("the relay log", filepath.Dir(e.resolve(found["name"])))
 }
@@ -219,7 +229,7 @@ func (e *Engine) ensureTables(ctx context.Context, p *promotion) error {
 	return e.prepare(ctx)
 }
 
-// recordRole precedes the first commit: from then on a crash leaves transactions that nobody may have heard of.
+// recordRole precedes the first commit: from then on a crash leaves transactions that may not have been acknowledged.
 func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 	return e.writeNote(func(n *note) {
 		switch {
@@ -229,6 +239,7 @@ func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 		case n.Events == "":
 			n.Events = eventsScheduler
 		}
+		n.PromotedWith = cmp.Or(n.Filtered, n.SourceFilter, n.PromotedWith)
 		n.Role, n.Filtered, n.SourceFilter = wasPrimary, "", ""
 	})
 }
@@ -268,7 +279,7 @@ func (s *session) checkCommitDelay(ctx context.Context) error {
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	err := e.hold(ctx, p.run, p.stopEvicting == nil)
 	if errors.Is(err, errStranger) || errors.Is(err, errLocked) || errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
-		e.log.ErrorContext(ctx, "commits not seen to be held for the mirror", slog.Any("error", err))
+		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
 		return nil
 	}
 	return err

@@ -105,6 +105,32 @@ func TestBacklog(t *testing.T) {
 	step(time.Minute, 1, 10_001, false, 0, time.Minute)
 }
 
+func TestAllAppliersLocked(t *testing.T) {
+	const working, idle, table = "Update_rows_log_event::find_row(-1)", "Waiting for work from SQL thread", "Waiting for backup lock"
+	for _, test := range []struct {
+		states   []string
+		rowWaits int
+		want     bool
+	}{
+		{[]string{idle}, 1, false}, {[]string{working, idle}, 0, false}, {[]string{working, idle}, 1, true},
+		{[]string{working, working}, 1, false}, {[]string{table, idle}, 0, true}, {[]string{table, working}, 0, false},
+	} {
+		all := []row{{"user": "system user", "command": "Slave_IO", "state": "Queueing master event to the relay log"}}
+		for _, state := range test.states {
+			all = append(all, row{"user": "system user", "command": "Slave_worker", "state": state})
+		}
+		if got := allAppliersLocked(all, test.rowWaits); got != test.want {
+			t.Errorf("%+v", test)
+		}
+	}
+}
+
+func TestTornRelayLogIsNoDivergence(t *testing.T) {
+	if (replica{applyCode: codeRelayLogRead}).diverged() || !(replica{applyCode: codeRelayLogRead, byGTID: true}).diverged() {
+		t.Error("only a replay may run into the end of the relay log")
+	}
+}
+
 func TestConfigOf(t *testing.T) {
 	for options, want := range map[string][3]string{
 		"": {"/var/lib/mysql", "/run/mysqld/mysqld.sock", ":3306"},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/test/ports"
 )
 
 // ready waits until no warning keeps the pair from being ready.
@@ -125,6 +126,18 @@ func TestBackupLock(t *testing.T) {
 		return since(began) > applierStallLimit+applierStallLimit/4
 	})
 	b.ready()
+
+	// A report's row lock is no long transaction either.
+	check(t, backup.do(within(t, ample), "unlock tables"))
+	same(t, a, b)
+	check(t, backup.do(within(t, ample), "begin", "select * from shop.t lock in share mode"))
+	a.must("update shop.t set who = 'locked'")
+	eventually(t, "the applier waits for the row", func() error {
+		if locked, err := b.applierLocked(within(t, ample), b.known()); err != nil || !locked {
+			return errors.Join(err, errors.New("it does not count as locked"))
+		}
+		return nil
+	})
 	a.crash()
 	b.serve(a)
 	if got := b.one("select count(*) from shop.t"); got != "1" {
@@ -165,6 +178,10 @@ func TestChecks(t *testing.T) {
 		}
 		return nil
 	})
+
+	a.must("set global wsrep_forced_binlog_format = statement")
+	a.notReady("binlog_format", "wsrep_forced_binlog_format")
+	a.holds(b)
 
 	a.must("create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
 		"grant inner_role to outer_role", "create user webshop", "grant outer_role to webshop",
@@ -215,21 +232,108 @@ func TestChecks(t *testing.T) {
 func TestBrokenOptionFiles(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.option("inodb_buffer_pool_size = 1G")
+	a.option("inodb_buffer_pool_size = secret")
 	b.option("[unclosed")
-	if w := a.warns("handover_startable", "inodb_buffer_pool_size"); w.NotReady || !w.BlocksSwitchover {
+	if w := a.warns("handover_startable", "inodb_buffer_pool_size"); w.NotReady || !w.BlocksSwitchover ||
+		!w.BlocksRestart || strings.Contains(w.Text, "secret") {
 		t.Errorf("%+v", w)
 	}
 	if _, err := a.HandOver(within(t, ample), b.peer()); err == nil || a.see().Role != engine.RolePrimary {
 		t.Errorf("a server that could not start again was handed over: %v", err)
 	}
-	b.warns("option_files_invalid", "could not start")
+	if w := b.warns("option_files_invalid", "could not start"); !w.BlocksRestart {
+		t.Errorf("%+v", w)
+	}
 	b.ready()
 	a.crash()
 	b.serve(a)
 	b.release()
 	b.must("insert into shop.t values (1, 'served')")
 	b.warns("promote_option_file", "option files")
+}
+
+// TestPluginOption checks that a host without a server is cloned although only a plugin knows one of its options.
+func TestPluginOption(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	b.option("server_audit_logging = OFF")
+	if _, err := (&following{Engine: b.Engine, peer: a.peer()}).checkClone(within(t, ample), "a test"); err != nil {
+		t.Error(err)
+	}
+	if err := b.checkStartable(within(t, ample)); !errors.Is(err, errPluginsUnknown) {
+		t.Errorf("without a server: %v", err)
+	}
+}
+
+// TestImperfectMirrorIsPromoted checks what a promotion tolerates, reports and repairs afterwards.
+func TestImperfectMirrorIsPromoted(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.must("stop slave", "set global replicate_ignore_db = 'shop', global lock_wait_timeout = 77", "start slave")
+	b.notReady("replication_filter", "replicate_ignore_db")
+	a.crash()
+
+	// Two agents have died during a replay.
+	b.must("stop slave")
+	for range 2 {
+		_, err := b.liftLimits(within(t, ample))
+		check(t, err)
+		b.reopen()
+	}
+	// A setting that is read after the agent's own.
+	gate, _, err := b.restFile()
+	check(t, err)
+	text, err := os.ReadFile(gate)
+	check(t, err)
+	later := strings.Replace(string(text), "slave_net_timeout = 4", "slave_net_timeout = 60", 1)
+	check(t, os.WriteFile(gate, []byte(later), 0o644))
+	check(t, b.checkGate(within(t, ample)))
+
+	b.serve(a)
+	eventually(t, "the limits are restored", func() error {
+		if got := b.one("select @@global.lock_wait_timeout"); got != "77" {
+			return errors.New(got)
+		}
+		return nil
+	})
+	b.warns("promoted_with_filter", "replicate_ignore_db = shop")
+	b.reopen()
+	b.warns("promoted_with_filter", b.stateFile(".filtered"))
+	check(t, os.Remove(b.stateFile(".filtered")))
+	if left, err := b.skippedRowsWarning(); err != nil || len(left) > 0 {
+		t.Errorf("after the record was deleted: %v, %v", left, err)
+	}
+}
+
+// TestStalls checks which primaries count as hung.
+func TestStalls(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.serve(b)
+	a.release()
+
+	// The agent's commit waits for others to join it. Then the log looks as it does while a bulk load is synced.
+	a.must("set global binlog_commit_wait_count = 100, global binlog_commit_wait_usec = 600000000")
+	a.until("a commit that hangs is a stall", func(s engine.State) bool { return s.Stalled > 0 })
+	files, err := logFiles(a.readNote().Binlog)
+	check(t, err)
+	info, err := os.Stat(files[len(files)-1])
+	check(t, err)
+	check(t, os.Truncate(files[len(files)-1], 4<<30))
+	a.until("a large commit is no stall", func(s engine.State) bool { return s.Stalled == 0 })
+	check(t, os.Truncate(files[len(files)-1], info.Size()))
+	a.crash()
+	a.serve(b)
+	a.release()
+
+	// The established sessions go on. For this agent nothing listens at the clients' address, and then at no socket.
+	a.cfg.Listen = ports.For(t)
+	a.reopen()
+	a.until("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	check(t, a.greet(within(t, ample)))
+	check(t, os.Remove(a.cfg.Socket))
+	a.notReady("connection_failed", "")
+	a.until("can serve nobody", func(s engine.State) bool { return s.Stalled > 0 })
 }
 
 // TestNoteOnFullDisk checks that the role can be recorded without a free block.
@@ -255,6 +359,8 @@ func TestNoteOnFullDisk(t *testing.T) {
 	if err := h.checkDirectory("the data directory", h.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "full") {
 		t.Errorf("a full disk: %v", err)
 	}
+	check(t, h.writeNote(func(n *note) { n.Binlog = h.path("bin") }))
+	h.notReady("storage_unusable", "full")
 	check(t, os.Rename(h.path(noteFile+disk.SpareSuffix), h.path("taken")))
 	if h.checkNote() == nil {
 		t.Error("the check passes without a spare")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,13 +35,9 @@ func (l relayLog) has(g gtid) bool {
 	return slices.ContainsFunc(l.pending, func(t transaction) bool { return t.gtid == g })
 }
 
-// relayFiles returns the relay log's files, oldest first.
-func (e *Engine) relayFiles(ctx context.Context, s *session) (paths []string, err error) {
-	found, err := s.one(ctx, "select @@global.relay_log_index as name")
-	if err != nil {
-		return nil, err
-	}
-	text, err := os.ReadFile(e.resolve(found["name"]))
+// relayFilesIn returns the files that the relay log's index lists, oldest first.
+func (e *Engine) relayFilesIn(index string) (paths []string, err error) {
+	text, err := os.ReadFile(e.resolve(index))
 	if err != nil {
 		return nil, fmt.Errorf("read the index of the relay log: %w", err)
 	}
@@ -66,7 +63,11 @@ func (e *Engine) readRelay(ctx context.Context) (relayLog, error) {
 	if err != nil {
 		return relayLog{}, err
 	}
-	paths, err := e.relayFiles(ctx, e.acting)
+	found, err := e.acting.one(ctx, "select @@global.relay_log_index as name")
+	if err != nil {
+		return relayLog{}, err
+	}
+	paths, err := e.relayFilesIn(found["name"])
 	if err != nil {
 		return relayLog{}, err
 	}
@@ -78,7 +79,14 @@ func pendingIn(paths []string, applied position) (relayLog, error) {
 	var gap error
 	var starts []int
 	seen, contiguous := map[uint32]bool{}, false
-	err := transactions(paths, func(position) {}, func(t transaction) {
+	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
+	reached := maps.Clone(applied)
+	err := transactions(paths, func(before position) {
+		if !reached.covers(before) {
+			gap = fmt.Errorf("the mirror has received transactions up to %v, but has only those up to %v", before, reached)
+		}
+	}, func(t transaction) {
+		reached.pass(t.gtid)
 		last, first := applied[t.domain], !seen[t.domain]
 		seen[t.domain] = true
 		if t.number <= last.number {
@@ -137,52 +145,18 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 	}
 	began := now()
 	restore, err := e.liftLimits(ctx)
-	for _, run := range l.runs {
-		if err == nil {
-			err = e.applyRun(ctx, l.files, run)
-		}
-	}
-	if err = errors.Join(err, restore()); err != nil {
+	if err != nil {
 		return err
+	}
+	defer restore()
+	for _, run := range l.runs {
+		if err := e.applyRun(ctx, l.files, run); err != nil {
+			return err
+		}
 	}
 	e.log.InfoContext(ctx, "applied the relay log", slog.Int("transactions", len(l.pending)),
 		slog.String("last", l.pending[len(l.pending)-1].String()), slog.Duration("took", since(began)))
 	return nil
-}
-
-// applierSettings lift the limits at which a mirror would fail on a transaction that the primary has committed, or
-// delay its acknowledgement. They affect no client.
-const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824, " +
-	"global read_binlog_speed_limit = 0"
-
-// liftLimits also lifts the limits that the applier shares with clients, until restore is called.
-func (e *Engine) liftLimits(ctx context.Context) (restore func() error, err error) {
-	const unlimited = "9223372036854771712"
-	lifted := []setting{
-		// Parallel workers drop their queue when the reader meets the torn end of a file.
-		{"slave_parallel_mode", "none"},
-		{"max_binlog_cache_size", unlimited}, {"max_binlog_stmt_cache_size", unlimited}, {"max_session_mem_used", unlimited},
-		{"lock_wait_timeout", "86400"}, {"innodb_lock_wait_timeout", "86400"}, {"tx_read_only", "0"},
-	}
-	before, err := e.acting.one(ctx, "select @@global."+strings.Join(names(lifted), ", @@global."))
-	if err != nil {
-		return func() error { return nil }, err
-	}
-	var lift, undo []string
-	for _, s := range lifted {
-		lift = append(lift, "global "+s.name+" = "+s.value)
-		undo = append(undo, "global "+s.name+" = "+before["@@global."+s.name]) // a number, or a word of the server's
-	}
-	return func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askPatience)
-		defer cancel()
-		// One by one: slave_parallel_mode cannot change while an interrupted replay is running.
-		var err error
-		for _, one := range slices.Backward(undo) {
-			err = errors.Join(err, e.acting.do(ctx, "set "+one))
-		}
-		return err
-	}, e.acting.do(ctx, applierSettings, "set "+strings.Join(lift, ", "))
 }
 
 // applyRun has the server apply consecutive transactions of its relay log.

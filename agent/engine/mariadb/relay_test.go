@@ -3,6 +3,10 @@
 package mariadb
 
 import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -55,5 +59,46 @@ func TestRelayLogSpansFiles(t *testing.T) {
 	b.serve(a)
 	if got := b.checksum(tables); got != want {
 		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)
+	}
+}
+
+// logFile writes a log that begins with a list of earlier GTIDs, and then has the transactions.
+func logFile(t *testing.T, before []gtid, logged ...gtid) string {
+	t.Helper()
+	le, text := binary.LittleEndian, []byte("\xfebin")
+	add := func(kind byte, server uint32, body []byte) {
+		text = le.AppendUint32(le.AppendUint32(append(text, 0, 0, 0, 0, kind), server), uint32(eventHeader+len(body)))
+		text = append(append(text, make([]byte, 6)...), body...)
+	}
+	list := le.AppendUint32(nil, uint32(len(before)))
+	for _, g := range before {
+		list = le.AppendUint64(le.AppendUint32(le.AppendUint32(list, g.domain), g.server), g.number)
+	}
+	add(eventGTIDList, 1, list)
+	for _, g := range logged {
+		add(eventGTID, g.server, append(le.AppendUint32(le.AppendUint64(nil, g.number), g.domain), 0))
+		add(eventXID, g.server, nil)
+	}
+	name := filepath.Join(t.TempDir(), "log")
+	check(t, os.WriteFile(name, text, 0o600))
+	return name
+}
+
+// TestPurgedDomain checks that a replay notices a domain whose last transaction was purged before it was applied.
+func TestPurgedDomain(t *testing.T) {
+	files := []string{logFile(t, []gtid{{0, 1, 10}, {1, 1, 5}}, gtid{0, 1, 11}), logFile(t, []gtid{{0, 1, 11}, {1, 1, 5}})}
+	if l, err := pendingIn(files, position{0: {0, 1, 10}, 1: {1, 1, 5}}); err != nil || len(l.pending) != 1 {
+		t.Errorf("a complete log: %+v, %v", l, err)
+	}
+	if _, err := pendingIn(files, position{0: {0, 1, 10}, 1: {1, 1, 4}}); err == nil {
+		t.Error("the loss of 1-1-5 is not noticed")
+	}
+}
+
+func TestMissingSkipsSharedFiles(t *testing.T) {
+	files := []string{logFile(t, nil, gtid{0, 1, 1}), logFile(t, []gtid{{0, 1, 1}}, gtid{0, 1, 2}, gtid{0, 2, 3})}
+	_, found, rest, err := missing(files, history{{0, 1}: 2})
+	if err != nil || len(found) != 1 || !slices.Equal(rest, files[1:]) {
+		t.Errorf("%v in %v: %v", found, rest, err)
 	}
 }

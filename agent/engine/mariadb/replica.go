@@ -127,6 +127,9 @@ func (r replica) diverged() bool {
 		1037, 1038, 1041, 1135, // out of memory or threads
 		1153, 1197, 1301, 1705, codeReadOnly, 1792, // limits and read-only modes
 	}
+	if !r.byGTID && r.applyCode == codeRelayLogRead {
+		return false // A replay has run into the torn end of the relay log. It verifies its own result.
+	}
 	return !r.applying && r.applyCode != 0 && !slices.Contains(transient, r.applyCode)
 }
 

@@ -17,8 +17,11 @@ func (e *Engine) endReplica(ctx context.Context) error {
 		return err
 	}
 	was, err := e.acting.replica(ctx)
-	if role := e.readNote().Role; err != nil || !was.configured || role == wasPrimary || role == handedOver {
-		return err // Of a primary only forgetReplica was cut short.
+	if err != nil || !was.configured {
+		return err
+	}
+	if role := e.readNote().Role; !was.applying && (role == wasPrimary || role == handedOver) {
+		return nil // Only forgetReplica was cut short, after its promotion.
 	}
 	if was.applying && was.byGTID && !was.delayed {
 		if err := e.endReceiver(ctx); err != nil {

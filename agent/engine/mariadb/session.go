@@ -62,6 +62,8 @@ const (
 	codeWrongValue       = 1231 // ER_WRONG_VALUE_FOR_VAR
 	codeWrongType        = 1232 // ER_WRONG_TYPE_FOR_VAR
 	codeNoConnectionName = 1617 // WARN_NO_MASTER_INFO
+	codeRelayLogRead     = 1594 // ER_SLAVE_RELAY_LOG_READ_FAILURE
+	codeNoVariable       = 1193 // ER_UNKNOWN_SYSTEM_VARIABLE
 	codeUserConnections  = 1203 // ER_TOO_MANY_USER_CONNECTIONS
 	codeUserLimit        = 1226 // ER_USER_LIMIT_REACHED
 	codeMustSetPassword  = 1820 // ER_MUST_CHANGE_PASSWORD

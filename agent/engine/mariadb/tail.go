@@ -67,10 +67,10 @@ func (s summary) sentence() string {
 	return text
 }
 
-// missing are the transactions in the files of a log, oldest first, that another log does not have, and what was before
-// them.
-func missing(files []string, other history) (before position, found []gtid, err error) {
-	for _, name := range slices.Backward(files) {
+// missing are the transactions in the files of a log, oldest first, that another log does not have, what was before
+// them, and the files from the one in which they begin.
+func missing(files []string, other history) (before position, found []gtid, rest []string, err error) {
+	for i, name := range slices.Backward(files) {
 		here, shared := position{}, true
 		var more []gtid
 		err := transactions([]string{name}, func(begin position) {
@@ -84,14 +84,14 @@ func missing(files []string, other history) (before position, found []gtid, err 
 			}
 		})
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, nil, err
 		}
-		before, found = here, append(more, found...)
+		before, found, rest = here, append(more, found...), files[i:]
 		if shared {
 			break
 		}
 	}
-	return before, found, nil
+	return before, found, rest, nil
 }
 
 // keepTail counts what the primary does not have, and keeps what was acknowledged. An error says that it would be lost.
@@ -102,9 +102,9 @@ func (f *following) keepTail(ctx context.Context) error {
 	if was.Binlog == "" || err != nil {
 		return err
 	}
-	before, found, err := missing(files, f.up.history)
+	before, found, rest, err := missing(files, f.up.history)
 	if err != nil {
-		s.Incomplete = err.Error()
+		s.Incomplete, rest = err.Error(), files
 	}
 	if s.Transactions = len(found); len(found) > 0 {
 		s.From, s.To = found[0].String(), found[len(found)-1].String()
@@ -115,7 +115,7 @@ func (f *following) keepTail(ctx context.Context) error {
 		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
 			return fmt.Errorf("keep %d transactions that only this host has: %w", s.Transactions, err)
 		}
-		if err := f.writeStatements(ctx, s.Directory, before, files, &s); err != nil {
+		if err := f.writeStatements(ctx, s.Directory, before, rest, &s); err != nil {
 			return errors.Join(fmt.Errorf("keep %d transactions that only this host has: %w", s.Transactions, err),
 				os.RemoveAll(s.Directory))
 		}
@@ -140,7 +140,7 @@ func (f *following) summarize(ctx context.Context, dir string) {
 	var before position
 	var found []gtid
 	if err == nil {
-		before, found, err = missing(files, f.up.history)
+		before, found, files, err = missing(files, f.up.history)
 	}
 	if s.Transactions = len(found); len(found) > 0 {
 		// A mirror holds no commit, so whoever wrote to it was told that the write had succeeded.

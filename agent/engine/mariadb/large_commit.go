@@ -1,0 +1,66 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/process"
+)
+
+// A bulk load is copied to the binary log and synced while all other commits queue behind it, the agent's too. That is
+// no hung disk, so it gets the time that a slow disk needs for its size.
+
+// slowDiskThroughput is in bytes per second.
+const slowDiskThroughput = 20 << 20
+
+// largeCommit is what is known of the commit that is being written. health.mu guards it.
+type largeCommit struct {
+	measuring bool
+	bytes     int64
+	deadline  time.Time // by which those bytes should be on disk
+}
+
+// writesLargeCommitLocked reports whether a commit's size explains a stall. It measures in the background, because the
+// disk may hang after all.
+func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at time.Time) bool {
+	h := &e.health
+	if !h.large.measuring {
+		h.large.measuring = e.background(ctx, r, func(ctx context.Context) {
+			bytes := e.uncommittedBytes(ctx)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if h.run != r.ID {
+				return
+			}
+			if h.large.measuring = false; bytes > h.large.bytes {
+				h.large.bytes, h.large.deadline = bytes, now().Add(time.Duration(bytes/slowDiskThroughput)*time.Second)
+			}
+		})
+	}
+	return at.Before(h.large.deadline)
+}
+
+// uncommittedBytes returns how much the binary log has behind its last commit; 0 if that cannot be told.
+func (e *Engine) uncommittedBytes(ctx context.Context) int64 {
+	// SHOW MASTER STATUS would wait for the commit.
+	rows, err := e.checking.query(ctx, "show global status like 'Binlog_snapshot_%'")
+	if err != nil {
+		return 0
+	}
+	status := row{}
+	for _, found := range rows {
+		status[strings.ToLower(found["variable_name"])] = found["value"]
+	}
+	committed, errPosition := strconv.ParseInt(status["binlog_snapshot_position"], 10, 64)
+	file, err := os.Stat(filepath.Join(filepath.Dir(e.readNote().Binlog), status["binlog_snapshot_file"]))
+	if err != nil || errPosition != nil {
+		return 0
+	}
+	return file.Size() - committed
+}

@@ -1,0 +1,76 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+)
+
+// applierSettings lift the limits at which a mirror would fail on a transaction that the primary has committed, or
+// delay its acknowledgement. They affect no client.
+const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824, " +
+	"global read_binlog_speed_limit = 0"
+
+// liftLimits also lifts the limits that the applier shares with clients, until restore is called. The note keeps their
+// values for restoreLimits, in case that restore fails or the agent dies first.
+func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
+	const unlimited = "9223372036854771712"
+	lifted := []setting{
+		{"max_binlog_cache_size", unlimited}, {"max_binlog_stmt_cache_size", unlimited}, {"max_session_mem_used", unlimited},
+		{"lock_wait_timeout", "86400"}, {"innodb_lock_wait_timeout", "86400"}, {"tx_read_only", "0"},
+		// Parallel workers drop their queue when the reader meets the torn end of a file.
+		{"slave_parallel_mode", "none"},
+	}
+	before, err := e.acting.one(ctx, "select @@global."+strings.Join(names(lifted), ", @@global."))
+	if err != nil {
+		return nil, err
+	}
+	var lift, assignments []string
+	for _, s := range lifted {
+		lift = append(lift, "global "+s.name+" = "+s.value)
+		assignments = append(assignments, s.name+" = "+before["@@global."+s.name]) // a number, or a word of the server's
+	}
+	undo, run := strings.Join(assignments, "\n"), e.known().ID
+	if was := e.readNote(); was.LimitsRun == run {
+		undo = was.Limits // They are still lifted.
+	}
+	if err := e.writeNote(func(n *note) { n.Limits, n.LimitsRun = undo, run }); err != nil {
+		e.log.WarnContext(ctx, "the limits that are lifted for the replay are not recorded", slog.Any("error", err))
+	}
+	restore = func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askPatience)
+		defer cancel()
+		if err := e.setLimits(ctx, e.acting, undo); err != nil {
+			e.log.WarnContext(ctx, "the limits that were lifted for the replay are not restored yet", slog.Any("error", err))
+		}
+	}
+	if err := e.acting.do(ctx, applierSettings, "set "+strings.Join(lift, ", ")); err != nil {
+		restore()
+		return nil, err
+	}
+	return restore, nil
+}
+
+// restoreLimits restores what an interrupted replay has left lifted. A restart of the server has done that already.
+func (e *Engine) restoreLimits(ctx context.Context, s *session) error {
+	was := e.readNote()
+	if was.LimitsRun != e.known().ID {
+		was.Limits = ""
+	}
+	return e.setLimits(ctx, s, was.Limits)
+}
+
+// setLimits runs the assignments and deletes their record.
+func (e *Engine) setLimits(ctx context.Context, s *session, assignments string) (err error) {
+	// One by one: slave_parallel_mode cannot change while an interrupted replay is running.
+	for one := range strings.Lines(assignments) {
+		err = errors.Join(err, s.do(ctx, "set global "+one))
+	}
+	if err != nil {
+		return err
+	}
+	return e.writeNote(func(n *note) { n.Limits, n.LimitsRun = "", "" })
+}

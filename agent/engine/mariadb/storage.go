@@ -1,0 +1,91 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/owner"
+)
+
+// A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent checks
+// the directories itself.
+
+const storageCheckInterval = 2 * time.Second
+
+// storageWatch keeps the latest result of checkStorage, which runs in the background because a disk may hang.
+type storageWatch struct {
+	mu       sync.Mutex
+	underway bool
+	checked  time.Time
+	err      error
+}
+
+// lookAtStorage reports a directory in which the server cannot write.
+func (e *Engine) lookAtStorage(ctx context.Context, state *engine.State) {
+	w := &e.storage
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if state.Following || e.unpaired.Load() { // A promotion's dry run checks the same directories.
+		w.err = nil
+		return
+	}
+	if !w.underway && since(w.checked) >= storageCheckInterval {
+		w.underway = e.background(ctx, nil, func(context.Context) {
+			err := e.checkStorage()
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.underway, w.checked, w.err = false, now(), err
+		})
+	}
+	if w.err != nil {
+		// A switchover stays allowed: it is the way off this disk.
+		warn(state, engine.Warning{
+			Code: "storage_unusable", Severity: engine.SeverityCritical, NotReady: true,
+			Text: "the server cannot write its files: " + w.err.Error(), Remedy: "free some space, or repair the file system",
+		})
+	}
+}
+
+// checkStorage checks the data directory and that of the binary log.
+func (e *Engine) checkStorage() error {
+	// A file system that has failed may still answer questions about its directories.
+	if err := checkOpens(e.path(noteFile)); err != nil {
+		return err
+	}
+	binlog := e.readNote().Binlog
+	if binlog == "" {
+		return nil // No server of a pair has run here yet.
+	}
+	if err := checkOpens(binlog + ".index"); err != nil {
+		return err
+	}
+	return e.checkRoom(minFreeSpace)
+}
+
+// checkRoom fails unless the data directory and that of the binary log have so many bytes free.
+func (e *Engine) checkRoom(bytes uint64) error {
+	if err := owner.CheckRoom(e.cfg.DataDir, bytes); err != nil {
+		return err
+	}
+	return owner.CheckRoom(filepath.Dir(e.resolve(e.readNote().Binlog+".index")), bytes)
+}
+
+// checkOpens fails if a file exists and cannot be opened for writing. It writes nothing.
+func checkOpens(name string) error {
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}

@@ -68,14 +68,15 @@ type Engine struct {
 	probe   probe
 	step    string // what a long Follow is doing
 
-	mirror  partnerLook
-	ended   endedLog // belongs to the look, of which there is one at a time
-	backlog backlog  // as ended
-	dump    dumpWatch
-	health  health
-	storage storageWatch
-	lending lending
-	notices notices
+	mirror     partnerLook
+	ended      endedLog  // belongs to the look, of which there is one at a time
+	backlog    backlog   // as ended
+	confirming time.Time // as ended; see pollReplica
+	dump       dumpWatch
+	health     health
+	storage    storageWatch
+	lending    lending
+	notices    notices
 }
 
 // New prepares to drive an instance. It changes nothing, on disk or in a running server.

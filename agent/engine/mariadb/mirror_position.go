@@ -20,6 +20,8 @@ type partnerLook struct {
 	address  string
 	underway chan struct{} // closed when the question that is asked has its answer; nil if none is
 	last     replica
+
+	confirming time.Time // belongs to ask; see pollReplica
 }
 
 const (
@@ -91,7 +93,7 @@ func (p *partnerLook) ask(ctx context.Context, e *Engine, address string) (repli
 		p.session, p.address = s, address
 		p.mu.Unlock()
 	}
-	answer, err := s.replica(ctx)
+	answer, err := s.pollReplica(ctx, &p.confirming)
 	answer.trouble = "" // It is for the mirror's own agent to tell.
 	return answer, err
 }

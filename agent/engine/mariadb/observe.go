@@ -179,7 +179,7 @@ func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, st
 	state.Position, state.Replayed = applied.shown(), applied.shown()
 	asking, cancel := context.WithTimeout(ctx, mirrorPatience)
 	defer cancel()
-	at, err := e.looking.replica(asking)
+	at, err := e.looking.pollReplica(asking, &e.confirming)
 	if err != nil {
 		if asking.Err() == nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
@@ -35,6 +36,15 @@ type replica struct {
 }
 
 func (s *session) replica(ctx context.Context) (replica, error) {
+	return s.pollReplica(ctx, new(time.Time))
+}
+
+// confirmingMaxAge is how long a poll trusts that a receiving mirror still acknowledges commits. The question costs the
+// server more than the rest of the poll, and the primary counts those who acknowledge anyway.
+const confirmingMaxAge = 3 * time.Second
+
+// pollReplica is replica for repeated calls. confirmed keeps when the mirror was last seen to acknowledge commits.
+func (s *session) pollReplica(ctx context.Context, confirmed *time.Time) (replica, error) {
 	found, err := s.one(ctx, "show slave status")
 	if err != nil {
 		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
@@ -42,12 +52,17 @@ func (s *session) replica(ctx context.Context) (replica, error) {
 	if found["master_host"] == "" {
 		return replica{}, nil
 	}
-	status, err := s.one(ctx, "show global status like 'Rpl_semi_sync_slave_status'")
-	if err != nil {
-		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
+	if found["slave_io_running"] != "Yes" || since(*confirmed) >= confirmingMaxAge {
+		status, err := s.one(ctx, "show global status like 'Rpl_semi_sync_slave_status'")
+		if err != nil {
+			return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
+		}
+		if *confirmed = (time.Time{}); status["value"] == "ON" {
+			*confirmed = now()
+		}
 	}
 	r := replica{
-		confirming:   status["value"] == "ON",
+		confirming:   !confirmed.IsZero(),
 		configured:   true,
 		byGTID:       found["using_gtid"] != "No",
 		address:      net.JoinHostPort(found["master_host"], found["master_port"]),

@@ -199,10 +199,11 @@ func (s *session) tableWarnings(ctx context.Context) ([]engine.Warning, error) {
 
 // killedWaits tells of commits that were acknowledged without the mirror though they were held.
 func (e *Engine) killedWaits(ctx context.Context, s *session) (string, error) {
+	status, err := s.semiSync(ctx)
+	// After the counters: a release clears the proof first, and its commits were not killed.
 	e.mu.Lock()
 	proved := e.proof
 	e.mu.Unlock()
-	status, err := s.semiSync(ctx)
 	if err != nil || proved.run == "" || status.alone.transactions <= proved.alone.transactions {
 		return "", err
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
-// A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent checks
-// the directories itself.
+// A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent
+// checks the directories itself.
 
 const storageCheckInterval = 2 * time.Second
 

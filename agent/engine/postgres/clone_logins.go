@@ -107,7 +107,9 @@ func (e *Engine) verifyLogins(ctx context.Context, r *run, ask asker, reload fun
 // prependLines puts lines in front of a file's content, which is saved beside it. restore is never nil.
 func (e *Engine) prependLines(file, from string, lines []string) (restore func() error, err error) {
 	restore = func() error { return nil }
-	before, err := os.ReadFile(file)
+	var before []byte
+	// As the instance's user, who gets the copy, and who could have replaced the file with a link.
+	err = e.user.Do(func() (err error) { before, err = os.ReadFile(file); return err })
 	if err != nil {
 		return restore, err
 	}

@@ -79,21 +79,25 @@ func (f *following) protectCommonWAL(ctx context.Context, dir string) (restore f
 	wal, links := filepath.Join(dir, "pg_wal"), f.commonWALDir()
 	var names []string
 	size := lsn(f.lost.segmentSize)
-	err := errors.Join(os.RemoveAll(links), os.Mkdir(links, 0o700))
+	err := errors.Join(os.RemoveAll(links), os.Mkdir(links, 0o700), os.Lchown(links, f.user.UID, f.user.GID))
+	// As the instance's user, who could redirect either directory with a symbolic link.
+	link := func(from, to, name string) error {
+		return f.user.Do(func() error { return os.Link(filepath.Join(from, name), filepath.Join(to, name)) })
+	}
 	for end := f.lost.common.at / size * size; end >= size && err == nil; end -= size {
 		// A segment in which a timeline begins is complete only under the new timeline's name.
 		name := segmentName(f.lost.own.before(end).timeline, end-size, uint64(size))
 		if !exists(filepath.Join(wal, name)) {
 			break
 		}
-		if err = os.Link(filepath.Join(wal, name), filepath.Join(links, name)); err == nil {
+		if err = link(wal, links, name); err == nil {
 			names = append(names, name)
 		}
 	}
 	return func() {
 		for _, name := range names {
 			if !exists(filepath.Join(wal, name)) {
-				err = errors.Join(err, os.Link(filepath.Join(links, name), filepath.Join(wal, name)))
+				err = errors.Join(err, link(links, wal, name))
 			}
 		}
 		if err = errors.Join(err, disk.SyncDir(wal), os.RemoveAll(links)); err != nil {

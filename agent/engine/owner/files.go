@@ -54,7 +54,7 @@ func (s *Files) Mkdir(name string) error {
 // it uses the file's spare, if [Files.Reserve] has made one.
 func (s *Files) Write(name string, content []byte, mode fs.FileMode, durable bool) error {
 	err := s.Replace(name, content, mode, durable)
-	if (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) && s.Has(name+disk.SpareSuffix) {
+	if disk.IsFull(err) && s.Has(name+disk.SpareSuffix) {
 		defer s.lockSpare(name)()
 		err = disk.ReplaceFromSpare(s.Root, name, content)
 	}

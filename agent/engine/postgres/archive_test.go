@@ -28,7 +28,7 @@ func TestArchiveWarning(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		eventually(t, "warning: "+want, func() error {
-			got := a.checkText(a.archiveWarning(t.Context(), r, a.askActing(r)))
+			got := a.checkText(a.archiveWarning(t.Context(), r, a.acting.asker(r)))
 			if !strings.HasPrefix(got, want) || want == "" && got != "" {
 				return os.ErrNotExist
 			}

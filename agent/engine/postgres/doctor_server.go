@@ -256,7 +256,10 @@ func (x *examiner) checkAutoConf(ctx context.Context) {
 
 func (x *examiner) checkDurable(ctx context.Context) {
 	const name = "durability"
-	found, err := x.durabilityWarnings(ctx, x.run, x.ask)
+	files, errFiles := readConfigRows(ctx, x.ask)
+	found, errServer := serverDurabilityWarnings(ctx, x.checking.asker(x.run), files, !x.copy)
+	objects, errObjects := x.durabilityWarnings(ctx, x.run, x.ask)
+	found, err := append(found, objects...), cmp.Or(errFiles, errServer, errObjects)
 	switch {
 	case err != nil:
 		x.Bad(name, "see the message", "%s", firstLine(err))

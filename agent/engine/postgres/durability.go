@@ -18,27 +18,6 @@ func waitsForMirror(value string) bool {
 	return slices.Contains([]string{"on", "true", "yes", "1", "remote_apply"}, strings.ToLower(value))
 }
 
-// serverTrap returns a sentence if the configuration files lower synchronous_commit for all sessions, or "". It asks
-// the files because the engine's own sessions set another value.
-func serverTrap(ctx context.Context, ask asker) (string, error) {
-	value, file, err := commitSettingInFiles(ctx, ask)
-	if err != nil || waitsForMirror(value) {
-		return "", err
-	}
-	return lowered(value, "all sessions") + "; set it to on in " + file, nil
-}
-
-// commitSettingInFiles returns the last valid synchronous_commit in the files. It ignores the column "applied", which
-// is false for every line as soon as one unrelated line has a syntax error.
-func commitSettingInFiles(ctx context.Context, ask asker) (value, file string, err error) {
-	rows, err := ask(ctx, `select lower(setting), sourcefile from pg_file_settings
-		where lower(name) = 'synchronous_commit' and error is null order by seqno desc limit 1`)
-	if err != nil || len(rows) == 0 {
-		return "on", "", err
-	}
-	return rows[0].text(0), rows[0].text(1), nil
-}
-
 func serverArguments(r *run) ([]string, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(r.PID) + "/cmdline")
 	if err != nil {
@@ -63,64 +42,76 @@ func lowered(value, scope string) string {
 		value, scope)
 }
 
-// durabilityWarnings names everything through which a failover or a crash can lose an acknowledged commit. What a
-// session sets for itself is not visible to others.
-func (e *Engine) durabilityWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
-	rows, err := ask(ctx, `select pg_is_in_recovery(), current_setting('fsync')::bool,
-		current_setting('full_page_writes')::bool`)
+const codeNotSynchronous = "commits_not_synchronous"
+
+// serverDurabilityWarnings names the server-wide settings through which a failover or a crash can lose an acknowledged
+// commit. ask must be a session that inherits synchronous_commit.
+func serverDurabilityWarnings(ctx context.Context, ask asker, files configRows, primary bool) ([]engine.Warning, error) {
+	rows, err := ask(ctx, `select current_setting('fsync')::bool, current_setting('full_page_writes')::bool`)
 	if err != nil {
 		return nil, err
 	}
 	var all []engine.Warning
-	if !rows[0].true(1) {
+	if !rows[0].true(0) {
 		all = append(all, engine.Warning{
 			Code: "fsync_off", Severity: engine.SeverityCritical, NotReady: true,
 			Remedy: "set it to on and reload the server",
 			Text:   "fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
 		})
 	}
-	if !rows[0].true(2) {
+	if !rows[0].true(1) {
 		all = append(all, engine.Warning{
 			Code: "full_page_writes_off", Severity: engine.SeverityWarning, Remedy: "set it to on and reload the server",
 			Text: "full_page_writes is off, so a crash can leave torn pages on most file systems, and pg_rewind " +
 				"refuses this server as its source",
 		})
 	}
-	if rows[0].true(0) {
-		return all, nil // Roles and subscriptions are the primary's, and can only be changed there.
+	value, remedy, err := loweredForAll(ctx, ask, files)
+	if value != "" {
+		// A mirror would still take over with every commit, but the pair could not arm again.
+		all = append(all, engine.Warning{
+			Code: codeNotSynchronous, Severity: engine.SeverityCritical, NotReady: primary,
+			Text: lowered(value, "all sessions"), Remedy: remedy,
+		})
 	}
-	for _, find := range []hostCheck{e.serverCommitWarning, e.subscriptionWarnings, e.roleCommitWarnings} {
-		found, err := find(ctx, r, ask)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, found...)
-	}
-	return all, nil
+	return all, err
 }
 
-const codeNotSynchronous = "commits_not_synchronous"
+// loweredForAll returns the server-wide synchronous_commit if it does not wait for the mirror, and otherwise "". Both
+// the value in force and that in the files count: they differ until the server has been reloaded.
+func loweredForAll(ctx context.Context, ask asker, files configRows) (value, remedy string, err error) {
+	if s := files.last("synchronous_commit"); s.name != "" && !waitsForMirror(s.value) {
+		return strings.ToLower(s.value), "set it to on in " + s.file + " and reload the server", nil
+	}
+	rows, err := ask(ctx, "select current_setting('synchronous_commit')")
+	if err != nil || waitsForMirror(rows[0].text(0)) {
+		return "", "", err
+	}
+	// pg_settings is too expensive to read in every round. Values of a role or database have their own warning.
+	rows, err = ask(ctx, `select setting, source = 'command line' from pg_settings
+		where name = 'synchronous_commit' and source in ('configuration file', 'command line')`)
+	switch {
+	case err != nil || len(rows) == 0 || waitsForMirror(rows[0].text(0)):
+		return "", "", err
+	case rows[0].true(1):
+		return rows[0].text(0), "remove it from the server's command line and restart the server", nil
+	}
+	return rows[0].text(0), "reload the server, which still runs with an earlier value", nil
+}
 
-func (e *Engine) serverCommitWarning(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
-	value, file, err := commitSettingInFiles(ctx, ask)
+// durabilityWarnings names the subscriptions, roles and databases whose commits do not wait for the mirror. What a
+// session sets for itself is not visible to others.
+func (e *Engine) durabilityWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+	rows, err := ask(ctx, "select pg_is_in_recovery()")
+	if err != nil || rows[0].true(0) {
+		return nil, err // They are the primary's, and can only be changed there.
+	}
+	subscriptions, err := e.subscriptionWarnings(ctx, r, ask)
 	if err != nil {
 		return nil, err
 	}
-	args, err := serverArguments(r)
-	if err != nil {
-		return nil, err
-	}
-	w := engine.Warning{Code: codeNotSynchronous, Severity: engine.SeverityCritical, NotReady: true}
-	if given := commandLineSetting(args, "synchronous_commit"); given != "" {
-		value, w.Remedy = given, "remove it from the server's command line and restart the server"
-	} else {
-		w.Remedy = "set it to on in " + file + " and reload the server"
-	}
-	if waitsForMirror(value) {
-		return nil, nil
-	}
-	w.Text = lowered(value, "all sessions")
-	return []engine.Warning{w}, nil
+	roles, err := e.roleCommitWarnings(ctx, r, ask)
+	return append(subscriptions, roles...), err
 }
 
 // subscriptionWarnings covers all databases: pg_subscription is a shared catalog. An apply worker overrides the

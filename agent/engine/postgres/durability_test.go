@@ -5,12 +5,16 @@ package postgres
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
 // withCode returns the warnings that have a code.
@@ -85,8 +89,24 @@ func TestDurabilityWarnings(t *testing.T) {
 	}
 	check(t, appendText(a.path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
 	found = a.awaitWarnings(codeNotSynchronous, 1+maxWarningsOfKind+1)
-	if !strings.Contains(found[0].Text, "all sessions") || !found[0].NotReady || !strings.HasPrefix(found[6].Text, "2 more") {
+	if !strings.Contains(found[6].Text, "all sessions") || !found[6].NotReady || !strings.HasPrefix(found[5].Text, "2 more") {
 		t.Errorf("%+v", found)
+	}
+
+	// The file is corrected, and nobody reloads the server.
+	a.must("alter role postgres reset synchronous_commit")
+	a.checking.close(t.Context())
+	check(t, os.WriteFile(a.path(autoConf), []byte("synchronous_commit = off\n"), 0o600))
+	a.postmaster(unix.SIGHUP)
+	a.until("has reloaded", func(engine.State) bool {
+		r, _ := a.server()
+		rows, err := a.checking.query(t.Context(), r, "show synchronous_commit")
+		return err == nil && rows[0].text(0) == "off"
+	})
+	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
+	a.until("asks for a reload", func(s engine.State) bool { return strings.Contains(warningText(s), "earlier value") })
+	if err := a.HoldCommits(within(t, ample), b.peer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
+		t.Errorf("HoldCommits while commits do not wait: %v", err)
 	}
 }
 
@@ -103,11 +123,7 @@ func TestCommandLineSetting(t *testing.T) {
 
 // TestFailedCheck: a check that fails keeps its warnings and reports the failure.
 func TestFailedCheck(t *testing.T) {
-	thorough(t)
-	a, b := newHosts(t)
-	a.serve(b)
-	r, err := a.server()
-	check(t, err)
+	r := &run{Run: &process.Run{Handle: &process.Handle{ID: "1"}}}
 	var failure error
 	source := requiredForReadiness((&Engine{}).checkedSource("it", func(context.Context, *run, asker) ([]engine.Warning, error) {
 		if failure != nil {

@@ -48,6 +48,8 @@ func (e *Engine) unloggedWarnings(ctx context.Context, r *run, ask asker) ([]eng
 		tables, err := column(e.queryIn(ctx, r, row.text(0), `select format('%s.%I', relnamespace::regnamespace, relname)
 			from pg_class where relpersistence = 'u' and relkind = 'r' order by 1`))
 		if err != nil {
+			last := scans[row.text(0)]
+			scans[row.text(0)] = unloggedScan{at: now(), tables: last.tables} // Other databases come first next time.
 			return nil, fmt.Errorf("database %s: %w", row.text(0), err)
 		}
 		scans[row.text(0)] = unloggedScan{at: now(), writes: row.text(1), tables: tables}

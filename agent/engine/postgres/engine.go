@@ -142,6 +142,7 @@ func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e.looking, e.acting, e.noticing, e.writing = newSession(e), newSession(e), newSession(e), newSession(e)
 	e.checking, e.deferred = newSession(e), map[*plan]deferredWork{}
+	e.checking.inherits = "synchronous_commit" // It never commits.
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	if e.bin, err = e.choosePrograms(); err != nil {
 		return nil, err
@@ -266,6 +267,13 @@ func (e *Engine) named(peer engine.Peer) string {
 	defer e.mu.Unlock()
 	e.receiver = name
 	return name
+}
+
+// currentReceiver returns the name of the mirror that was named last.
+func (e *Engine) currentReceiver() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.receiver
 }
 
 // listenHost and listenPort are the two halves of the listen address, as PostgreSQL's settings want them.

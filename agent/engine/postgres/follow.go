@@ -161,7 +161,7 @@ func (f *following) already(ctx context.Context) (*run, error) {
 		return nil, err
 	}
 	same := rows[0].text(0) == f.conninfo && rows[0].text(1) == f.receiver
-	if why, err := f.tooLow(ctx, f.askActing(r)); err != nil {
+	if why, err := f.tooLow(ctx, f.acting.asker(r)); err != nil {
 		return nil, err
 	} else if why != "" {
 		return nil, f.raise(ctx, r, same, why)

@@ -296,7 +296,7 @@ var (
 	// errGateOpen says that a start without the agent could acknowledge commits.
 	errGateOpen = errors.New("the restart gate is open")
 	// errCannotStart says that PostgreSQL rejects the configuration.
-	errCannotStart = errors.New("the server could not start again")
+	errCannotStart = emergency.ErrCannotStart
 )
 
 // checkRest asks PostgreSQL itself what a start without the agent would do with commits. Somebody may have

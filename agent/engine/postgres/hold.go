@@ -45,13 +45,13 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if err := e.checkDurability(ctx, r); err != nil {
 			return err
 		}
-		if err := e.keepLog(ctx, r, receiver); err != nil {
+		if err := e.keepLog(ctx, e.acting.asker(r), receiver); err != nil {
 			return err
 		}
 		if err := e.hold(ctx, r, receiver); err != nil {
 			return err
 		}
-		e.dropFormer(ctx, r, receiver)
+		e.dropFormer(ctx, e.acting.asker(r), receiver)
 		return nil
 	})
 }
@@ -109,16 +109,16 @@ const formerPatience = 500 * time.Millisecond
 // dropFormer ends the following of a host that was the pair's mirror before: its slot would keep the log until the disk
 // is full. That comes after commits wait for the present one, because until then it is the former that lets them go.
 // What cannot be dropped now is tried again with the next call; it must not keep the pair from its mirror.
-func (e *Engine) dropFormer(ctx context.Context, r *run, receiver string) {
-	if err := e.dropFormerSlots(ctx, r, receiver); err != nil {
+func (e *Engine) dropFormer(ctx context.Context, ask asker, receiver string) {
+	if err := e.dropFormerSlots(ctx, ask, receiver); err != nil {
 		e.log.WarnContext(ctx, "the slot of a former mirror is still there, and keeps the log", slog.Any("error", err))
 	}
 }
 
-func (e *Engine) dropFormerSlots(ctx context.Context, r *run, receiver string) error {
+func (e *Engine) dropFormerSlots(ctx context.Context, ask asker, receiver string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its receiver always comes back"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, r, func(slot string) bool { return slot != receiver && samePair(slot, receiver) })
+	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && samePair(slot, receiver) })
 }
 
 // restore undoes a change of how commits are treated that did not succeed.
@@ -150,18 +150,16 @@ func (e *Engine) gateForCommits(ctx context.Context) error {
 // checkDurability refuses a server whose ordinary commits do not wait for the mirror's disk. A session may
 // still lower synchronous_commit for itself; that is its own choice.
 func (e *Engine) checkDurability(ctx context.Context, r *run) error {
-	trap, err := serverTrap(ctx, e.askActing(r))
-	if err == nil && trap != "" {
-		err = errors.New(trap)
+	ask := e.checking.asker(r)
+	files, err := readConfigRows(ctx, ask)
+	if err != nil {
+		return err
+	}
+	value, remedy, err := loweredForAll(ctx, ask, files)
+	if value != "" {
+		return errors.New(lowered(value, "all sessions") + "; " + remedy)
 	}
 	return err
-}
-
-// askActing asks run r over the connection of the call that holds the turn.
-func (e *Engine) askActing(r *run) asker {
-	return func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return e.acting.query(ctx, r, sql, args...)
-	}
 }
 
 // proveHold holds commits for nobody, sees one wait, and then holds them for the receiver. Clients wait for
@@ -194,19 +192,19 @@ func (e *Engine) proveHold(ctx context.Context, r *run, coming *opening, before,
 }
 
 // keepLog makes the primary keep its log for the mirror, if need be in a former one's place.
-func (e *Engine) keepLog(ctx context.Context, r *run, receiver string) error {
-	err := e.localSlot(ctx, r, receiver)
+func (e *Engine) keepLog(ctx context.Context, ask asker, receiver string) error {
+	err := e.localSlot(ctx, ask, receiver)
 	if hasCode(err, codeNoSlotLeft) {
-		e.dropFormer(ctx, r, receiver)
-		err = e.localSlot(ctx, r, receiver)
+		e.dropFormer(ctx, ask, receiver)
+		err = e.localSlot(ctx, ask, receiver)
 	}
 	return err
 }
 
 // localSlot makes the slot of that name.
-func (e *Engine) localSlot(ctx context.Context, r *run, name string) error {
+func (e *Engine) localSlot(ctx context.Context, ask asker, name string) error {
 	// One that was invalidated may keep its restart_lsn, and has lost the log all the same.
-	rows, err := e.acting.query(ctx, r,
+	rows, err := ask(ctx,
 		"select coalesce(wal_status, 'lost') <> 'lost' from pg_replication_slots where slot_name = $1", name)
 	if err != nil {
 		return err
@@ -215,11 +213,11 @@ func (e *Engine) localSlot(ctx context.Context, r *run, name string) error {
 		return nil
 	}
 	if len(rows) > 0 {
-		if _, err := e.acting.query(ctx, r, "select pg_drop_replication_slot($1)", name); err != nil {
+		if _, err := ask(ctx, "select pg_drop_replication_slot($1)", name); err != nil {
 			return fmt.Errorf("drop the lost slot %s: %w", name, err)
 		}
 	}
-	_, err = e.acting.query(ctx, r, "select pg_create_physical_replication_slot($1, true)", name)
+	_, err = ask(ctx, "select pg_create_physical_replication_slot($1, true)", name)
 	if hasCode(err, codeNoSlotLeft) {
 		return fmt.Errorf("make the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
 	}

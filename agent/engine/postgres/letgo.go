@@ -124,13 +124,13 @@ func (e *Engine) dropSlots(ctx context.Context, r *run) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its receiver always comes back"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, r, func(string) bool { return true })
+	return e.dropSlotsThat(ctx, e.acting.asker(r), func(string) bool { return true })
 }
 
 // dropSlotsThat drops the slots of mirrors that are unwanted.
-func (e *Engine) dropSlotsThat(ctx context.Context, r *run, unwanted func(name string) bool) error {
+func (e *Engine) dropSlotsThat(ctx context.Context, ask asker, unwanted func(name string) bool) error {
 	for {
-		rows, err := e.acting.query(ctx, r, slotNames)
+		rows, err := ask(ctx, slotNames)
 		if err != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func (e *Engine) dropSlotsThat(ctx context.Context, r *run, unwanted func(name s
 			return nil
 		}
 		for _, row := range rows {
-			if err := e.dropSlot(ctx, r, row.text(0)); err != nil {
+			if err := dropSlot(ctx, ask, row.text(0)); err != nil {
 				return err
 			}
 		}
@@ -151,11 +151,11 @@ func (e *Engine) dropSlotsThat(ctx context.Context, r *run, unwanted func(name s
 
 // dropSlot drops a slot, or leaves it to the next attempt if somebody took it first. The end of its sender is not
 // waited for: PostgreSQL looks for that ten times a second, and the receiver is back sooner.
-func (e *Engine) dropSlot(ctx context.Context, r *run, name string) error {
-	_, err := e.acting.query(ctx, r, `select pg_terminate_backend(active_pid)
+func dropSlot(ctx context.Context, ask asker, name string) error {
+	_, err := ask(ctx, `select pg_terminate_backend(active_pid)
 		from pg_replication_slots where slot_name = $1 and active_pid is not null`, name)
 	if err == nil {
-		_, err = e.acting.query(ctx, r, "select pg_drop_replication_slot($1)", name)
+		_, err = ask(ctx, "select pg_drop_replication_slot($1)", name)
 	}
 	if err != nil && !hasCode(err, codeInUse) && !hasCode(err, codeUndefined) {
 		return fmt.Errorf("drop the slot %s: %w", name, err)

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
@@ -27,11 +29,13 @@ func (e *Engine) newPromotePlan() *plan {
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.assureStandbySignal),
 		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
 
+		// These can wait for the disk, so they must not take the connection that releases commits. The mirror may have
+		// been replaced by the time they are retried.
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
-			return e.keepLog(ctx, a.run, a.receiver)
+			return e.keepLog(ctx, e.noticing.asker(a.run), e.currentReceiver())
 		}),
 		emergency.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
-			return e.dropFormerSlots(ctx, a.run, a.receiver)
+			return e.dropFormerSlots(ctx, e.noticing.asker(a.run), e.currentReceiver())
 		}),
 		emergency.Deferred("restart_gate", e.repairGate),
 		emergency.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
@@ -100,12 +104,11 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 	rows, err := a.ask(ctx, `select current_setting('hba_file'), line_number, error from pg_hba_file_rules()
 		where type is null order by line_number limit 1`)
 	if err == nil && len(rows) > 0 {
-		err = fmt.Errorf("%s, line %s: %s", rows[0].text(0), rows[0].text(1), rows[0].text(2))
+		err = fmt.Errorf("%w: %s, line %s: %s", errCannotStart, rows[0].text(0), rows[0].text(1), rows[0].text(2))
+	} else if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Severity == "ERROR" {
+		err = fmt.Errorf("%w: %w", errCannotStart, err) // The server cannot read the file.
 	}
-	if err != nil {
-		return emergency.WithRemedy(fmt.Errorf("%w: %w", errCannotStart, err), "correct pg_hba.conf")
-	}
-	return nil
+	return emergency.WithRemedy(err, "correct pg_hba.conf")
 }
 
 // checkReplay fails if the copy is older than this host once was, or if sessions that hold up replay could not be

@@ -344,7 +344,7 @@ func (e *Engine) checkReached(ctx context.Context, r *run) error {
 		return nil
 	}
 	for {
-		why, replayed, err := e.reachedNow(ctx, r, e.askActing(r))
+		why, replayed, err := e.reachedNow(ctx, r, e.acting.asker(r))
 		if err != nil || why == "" {
 			return err
 		}

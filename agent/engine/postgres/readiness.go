@@ -55,19 +55,21 @@ func (e *Engine) readinessWarnings(ctx context.Context, r *run, role engine.Role
 }
 
 func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.Warning {
-	a := &attempt{run: r, ask: func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return e.checking.query(ctx, r, sql, args...)
-	}}
+	a := &attempt{run: r, ask: e.checking.asker(r)}
 	var err error
-	if a.files, err = readConfigRows(ctx, a.ask); err != nil {
+	var durability []engine.Warning
+	if a.files, err = readConfigRows(ctx, a.ask); err == nil {
+		durability, err = serverDurabilityWarnings(ctx, a.ask, a.files, role == engine.RolePrimary)
+	}
+	if err != nil {
 		return []engine.Warning{{
-			Code: "checks_failed", Severity: engine.SeverityCritical, NotReady: true,
+			Code: codeCheckFailed, Severity: engine.SeverityCritical, NotReady: true,
 			BlocksSwitchover: role == engine.RoleMirror,
 			Text:             "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
 		}}
 	}
 	e.noteConfigRows(ctx, r, a.files)
-	found := append(readOnlyWarnings(a.files), loginDelayWarnings(a.files)...)
+	found := slices.Concat(durability, readOnlyWarnings(a.files), loginDelayWarnings(a.files))
 	if role == engine.RoleMirror {
 		failed := e.promotePlan.Check(ctx, a)
 		if len(failed) == 0 {

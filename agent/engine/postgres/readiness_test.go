@@ -68,9 +68,26 @@ func TestDryRunNamesCause(t *testing.T) {
 	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
 	undo()
 
-	check(t, appendText(a.path("pg_hba.conf"), "hots all all all trust\n"))
-	if w := a.warnedOf("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || w.NotReady {
+	included := a.path("tuning.conf")
+	check(t, os.WriteFile(included, nil, 0o644))
+	a.configure("include 'tuning.conf'\n")
+	a.until("has checked the include", func(engine.State) bool {
+		_, err := a.plainCommits(t.Context())
+		return err == nil
+	})
+	a.ready()
+	check(t, appendText(included, "foo bar baz\n"))
+	a.warnedOf("handover_stop_server", "tuning.conf")
+	check(t, os.WriteFile(included, nil, 0o644))
+
+	for _, h := range []*host{a, b} {
+		check(t, appendText(h.path("pg_hba.conf"), "hots all all all trust\n"))
+	}
+	if w := a.warnedOf("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || !w.BlocksRestart || w.NotReady {
 		t.Errorf("a primary that could not start again: %+v", w)
+	}
+	if w := b.warnedOf("config_invalid", "could not start again"); !w.BlocksRestart {
+		t.Errorf("a mirror that could not start again: %+v", w)
 	}
 	b.ready()
 }

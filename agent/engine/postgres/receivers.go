@@ -48,7 +48,7 @@ const strangerPatience = 300 * time.Millisecond
 // noStranger refuses to hold commits for a name that somebody else has too.
 func (e *Engine) noStranger(ctx context.Context, r *run, receiver string) error {
 	for deadline := now().Add(strangerPatience); ; {
-		who, err := strangers(ctx, e.askActing(r), receiver)
+		who, err := strangers(ctx, e.acting.asker(r), receiver)
 		if err != nil || who == "" {
 			return err
 		}

@@ -139,7 +139,7 @@ func (e *Engine) notTaken(ctx context.Context, r *run, wanted []setting) (string
 
 // repairReload removes what keeps a reload from taking effect, if it can, and reloads again.
 func (e *Engine) repairReload(ctx context.Context, r *run) error {
-	files, err := readConfigRows(ctx, e.askActing(r))
+	files, err := readConfigRows(ctx, e.acting.asker(r))
 	switch {
 	case err != nil:
 		return err
@@ -262,7 +262,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
 	k := &e.known
 	k.mu.Lock()
 	changed, save := k.state != "" && k.state != state, usable && k.valid != valid
-	k.seen, k.state = own, state
+	k.seen, k.state = own+files.firstError(func(configRow) bool { return true }), state // A syntax error is no setting.
 	if save {
 		k.valid = valid
 	}
@@ -313,24 +313,25 @@ func (e *Engine) reserveSpare(r *run) error {
 }
 
 // configurationWarnings keeps the spare and a frozen run file up to date, and reports a mirror that could not start
-// again. On a primary the check of the handover reports that, and the comparison of hosts reports unreadable lines.
+// again. On a primary the check of the handover reports that.
 func (e *Engine) configurationWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
 	if err := e.reserveSpare(r); err != nil {
 		e.log.DebugContext(ctx, "no spare for a full disk", slog.Any("error", err)) // checkReload reports the consequence.
 	}
-	_, invalid := e.plainCommits(ctx)
-	switch {
-	case invalid == nil && r.managed:
-		return nil, e.thaw(r)
-	case !errors.Is(invalid, errCannotStart):
-		return nil, invalid
+	if _, invalid := e.plainCommits(ctx); invalid == nil && r.managed {
+		if err := e.thaw(r); err != nil {
+			return nil, err
+		}
 	}
-	rows, err := ask(ctx, `select pg_is_in_recovery() and not exists (
-		select from pg_show_all_file_settings() where error <> 'setting could not be applied')`)
+	rows, err := ask(ctx, "select pg_is_in_recovery()")
 	if err != nil || !rows[0].true(0) {
 		return nil, err
 	}
+	if err = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(err, errCannotStart) {
+		return nil, err
+	}
 	return []engine.Warning{{
-		Code: "config_invalid", Severity: engine.SeverityWarning, Text: invalid.Error(), Remedy: "correct the configuration",
+		Code: "config_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: "correct the configuration",
+		BlocksRestart: true,
 	}}, nil
 }

@@ -76,7 +76,7 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	why, waits := "", look.paused // waits: for something that ends with the promotion
 	switch {
 	case look.paused:
-		low, err := e.tooLow(ctx, e.askLooking(r))
+		low, err := e.tooLow(ctx, e.looking.asker(r))
 		if err != nil {
 			return err
 		}
@@ -171,13 +171,6 @@ func (e *Engine) pauseWarnings(ctx context.Context, _ *run, ask asker) ([]engine
 		Code: "replay_paused", Severity: engine.SeverityWarning, Text: "replay was paused by hand",
 		Command: e.place("", "").psql("select pg_wal_replay_resume()"), CommandHost: e.hostName(),
 	}}, nil
-}
-
-// askLooking asks run r over the connection of the looks.
-func (e *Engine) askLooking(r *run) asker {
-	return func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return e.looking.query(ctx, r, sql, args...)
-	}
 }
 
 // doing is what the process that replays does.

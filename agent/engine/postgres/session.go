@@ -22,10 +22,12 @@ const (
 // session is a kept connection to the instance, over its socket, for one caller at a time.
 type session struct {
 	engine *Engine
-	turn   chan struct{}
-	run    string
-	conn   *pgconn.PgConn
-	asked  map[string]*statement // over conn, by text
+	// inherits names a setting that this session takes from the server, in order to report it; usually "".
+	inherits string
+	turn     chan struct{}
+	run      string
+	conn     *pgconn.PgConn
+	asked    map[string]*statement // over conn, by text
 }
 
 // statement is one that was asked before.
@@ -36,6 +38,13 @@ type statement struct {
 
 func newSession(e *Engine) *session {
 	return &session{engine: e, turn: make(chan struct{}, 1)}
+}
+
+// asker returns a function that queries run r over this session.
+func (s *session) asker(r *run) asker {
+	return func(ctx context.Context, sql string, args ...string) ([]values, error) {
+		return s.query(ctx, r, sql, args...)
+	}
 }
 
 // values is one row of an answer, in PostgreSQL's text form; nil is NULL.
@@ -57,7 +66,9 @@ func (s *session) query(ctx context.Context, r *run, sql string, args ...string)
 	for {
 		if !kept {
 			s.drop(ctx)
-			conn, err := s.engine.dialLocal(ctx, r, agentName, nil)
+			settings := localSessionSettings(majorOf(s.engine.major()))
+			delete(settings, s.inherits)
+			conn, err := s.engine.dialLocalWith(ctx, r, agentName, settings)
 			if err != nil {
 				return nil, err
 			}

@@ -33,7 +33,7 @@ func TestSlotBoundKept(t *testing.T) {
 	a, b := newPair(t)
 	r, err := a.server()
 	check(t, err)
-	ask := a.askActing(r)
+	ask := a.acting.asker(r)
 	check(t, os.WriteFile(a.path(slotsFile), slotsText(1<<50), 0o600))
 	a.must("select pg_reload_conf()")
 	a.checkText(a.slotWarnings(t.Context(), r, ask))

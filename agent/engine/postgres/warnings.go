@@ -27,14 +27,25 @@ type warningSource func(ctx context.Context, r *run, ask asker) []engine.Warning
 
 // warningSources are asked one after the other.
 func (e *Engine) warningSources() []warningSource {
-	return append([]warningSource{
+	return []warningSource{
 		e.diskWarnings,
 		e.environmentWarnings,
 		e.checkedSource("who else has the mirror's name", e.strangerWarnings),
 		e.checkedSource("whether replay is paused", e.pauseWarnings),
 		e.checkedSource("the number of connections", crowdWarnings),
 		e.checkedSource("the configuration", e.configurationWarnings),
-	}, e.hostWarningSources()...)
+		e.checkedSource("the replication password", e.readPasswordVerifier),
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings)),
+		e.checkedSource("unlogged tables", e.unloggedWarnings),
+		e.checkedSource("the mirror's slot", e.slotWarnings),
+		e.checkedSource("other replication slots", e.foreignSlotWarnings),
+		e.checkedSource("saved data directories", e.discardedWarning),
+		e.checkedSource("the adopted server's settings", e.adoptionWarnings),
+		e.checkedSource("logical slots", e.logicalWarning),
+		e.checkedSource("how the hosts differ", e.differenceWarnings),
+		e.checkedSource("WAL archiving", e.archiveWarning),
+		e.refreshTaken,
+	}
 }
 
 // kept are the warnings of the last round of questions.
@@ -45,6 +56,7 @@ type kept struct {
 	asked   time.Time
 	began   time.Time // of the round that is under way
 	running bool
+	done    bool // a round has finished in this run
 	expired bool // the next round is due at once
 }
 
@@ -55,14 +67,14 @@ func (k *kept) expire() {
 	k.expired = true
 }
 
-// warnings is what an operator should mend about run r. It never waits: it returns
-// what the last round of questions found, and begins another one in the background when that is old.
+// warnings returns the warnings of run r. It never waits: it returns what
+// the last round of questions found, and begins another one in the background when that is old.
 func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 	k := &e.warned
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.run != r.ID {
-		k.run, k.list, k.asked = r.ID, nil, time.Time{}
+		k.run, k.list, k.asked, k.done = r.ID, nil, time.Time{}, false
 	}
 	due := k.expired || since(k.asked) >= warningsEvery
 	if !k.running && due && e.background(func() { e.askWarnings(ctx, r) }) {
@@ -70,10 +82,16 @@ func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 	}
 	if k.running && since(k.began) > warningsPatience+time.Second { // Only a hanging disk outlasts the round's deadline.
 		return append(slices.Clone(k.list), engine.Warning{
-			Code: "check_failed", Severity: engine.SeverityWarning, NotReady: true,
+			Code: codeCheckFailed, Severity: engine.SeverityWarning, NotReady: true,
 			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsPatience),
 			Remedy: "check whether the database or its disks hang",
 		})
+	}
+	if !k.done { // A critical warning may be about to appear.
+		return []engine.Warning{{
+			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
+			Text: "the first checks for warnings are still running",
+		}}
 	}
 	return slices.Clone(k.list)
 }
@@ -82,9 +100,7 @@ func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 func (e *Engine) askWarnings(ctx context.Context, r *run) {
 	ctx, cancel := e.whileRuns(ctx, r, warningsPatience)
 	defer cancel()
-	ask := func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return e.noticing.query(ctx, r, sql, args...)
-	}
+	ask := e.noticing.asker(r)
 	var all []engine.Warning
 	for _, source := range e.warningSources() {
 		all = append(all, source(ctx, r, ask)...)
@@ -92,8 +108,8 @@ func (e *Engine) askWarnings(ctx context.Context, r *run) {
 	k := &e.warned
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.running, k.asked = false, now()
+	k.running = false
 	if k.run == r.ID {
-		k.list = all
+		k.list, k.asked, k.done = all, now(), true
 	}
 }

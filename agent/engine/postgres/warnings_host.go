@@ -15,23 +15,6 @@ import (
 // hostCheck returns what an operator should fix, or an error if that is unknown.
 type hostCheck func(ctx context.Context, r *run, ask asker) ([]engine.Warning, error)
 
-// hostWarningSources cover what a change of roles could lose or damage.
-func (e *Engine) hostWarningSources() []warningSource {
-	return []warningSource{
-		e.checkedSource("the replication password", e.readPasswordVerifier),
-		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings)),
-		e.checkedSource("unlogged tables", e.unloggedWarnings),
-		e.checkedSource("the mirror's slot", e.slotWarnings),
-		e.checkedSource("other replication slots", e.foreignSlotWarnings),
-		e.checkedSource("saved data directories", e.discardedWarning),
-		e.checkedSource("the adopted server's settings", e.adoptionWarnings),
-		e.checkedSource("logical slots", e.logicalWarning),
-		e.checkedSource("how the hosts differ", e.differenceWarnings),
-		e.checkedSource("WAL archiving", e.archiveWarning),
-		e.refreshTaken,
-	}
-}
-
 // knownTraps holds the last successful result of each check in one run of the server. Only the goroutine that collects
 // warnings uses it.
 type knownTraps struct {

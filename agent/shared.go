@@ -75,12 +75,28 @@ func (s *sharing) run(ctx context.Context) {
 	if s.engine == nil {
 		return
 	}
-	instance := s.engine.Sharing()
-	defer instance.Close()
+	var instance engine.Sharing // nil while there is no pair: an open session would block a smart shutdown
+	disconnect := func() {
+		if instance != nil {
+			instance.Close()
+			instance = nil
+		}
+	}
+	defer disconnect()
 	ticker := time.NewTicker(shareAgain)
 	defer ticker.Stop()
 	for {
-		s.apply(ctx, instance)
+		s.mu.Lock()
+		pair, want := s.pair, s.want
+		s.mu.Unlock()
+		if pair == "" {
+			disconnect()
+		} else {
+			if instance == nil {
+				instance = s.engine.Sharing()
+			}
+			s.apply(ctx, instance, pair, want)
+		}
 		select {
 		case <-ctx.Done():
 			return
@@ -92,13 +108,7 @@ func (s *sharing) run(ctx context.Context) {
 
 // apply is repeated also for what was refused, for the reason may have gone. What cannot be told now is told later;
 // until then the witness knows that this host lacks it.
-func (s *sharing) apply(ctx context.Context, instance engine.Sharing) {
-	s.mu.Lock()
-	pair, want := s.pair, s.want
-	s.mu.Unlock()
-	if pair == "" {
-		return
-	}
+func (s *sharing) apply(ctx context.Context, instance engine.Sharing, pair string, want *engine.Shared) {
 	ctx, cancel := context.WithTimeout(ctx, sharePatience)
 	defer cancel()
 	state, err := instance.Apply(ctx, want)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +23,7 @@ type sharingDB struct {
 	asked []*engine.Shared
 	says  engine.SharedState
 	err   error
+	open  atomic.Int32 // sessions
 }
 
 // set changes how it answers from now on.
@@ -41,7 +43,7 @@ func (d *sharingDB) heard() (times int, last *engine.Shared) {
 	return len(d.asked), last
 }
 
-func (d *sharingDB) Sharing() engine.Sharing { return sharingRun{d} }
+func (d *sharingDB) Sharing() engine.Sharing { d.open.Add(1); return sharingRun{d} }
 
 type sharingRun struct{ db *sharingDB }
 
@@ -51,7 +53,7 @@ func (r sharingRun) Apply(_ context.Context, want *engine.Shared) (engine.Shared
 	r.db.asked = append(r.db.asked, want)
 	return r.db.says, r.db.err
 }
-func (r sharingRun) Close() {}
+func (r sharingRun) Close() { r.db.open.Add(-1) }
 
 // TestSharing: what is set for both hosts is carried out at once and looked at again, and the witness hears of it.
 func TestSharing(t *testing.T) {
@@ -110,4 +112,22 @@ func TestNothingShared(t *testing.T) {
 	if got := s.say(); got.Revision != 6 || len(got.Refused) != 0 {
 		t.Errorf("it says %+v", got)
 	}
+}
+
+// TestSharingDisconnectsWithoutPair: the session of a removed pair would block a smart shutdown.
+func TestSharingDisconnectsWithoutPair(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		db := &sharingDB{fakeDB: newDB()}
+		s := newSharing(db, slog.New(slog.DiscardHandler), func() {})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go s.run(ctx)
+		for _, pair := range []string{"p-1", "", "p-2"} {
+			s.take(pair, nil)
+			time.Sleep(shareAgain + time.Millisecond)
+			if open := db.open.Load(); (open == 1) != (pair != "") {
+				t.Errorf("in pair %q, %d sessions are open", pair, open)
+			}
+		}
+	})
 }

@@ -91,6 +91,9 @@ func (r *reach) warnings() []hold.Warning {
 		}}
 	}
 	cause := engine.OneLine(r.err.Error())
+	if errors.Is(r.err, context.DeadlineExceeded) {
+		cause = fmt.Sprintf("no answer within %v", reachTimeout)
+	}
 	switch {
 	case errors.Is(r.err, engine.ErrLoginRefused):
 		return []hold.Warning{{

@@ -48,6 +48,10 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 		return table.Cell{Text: "yes", Style: table.Good}
 	case q.GetReady():
 		return table.Cell{Text: "yes, when the primary's leases are over", Style: table.Good}
+	case OnlyCriticalWarning(q):
+		return table.Cell{Text: "only with --accept-warnings", Style: table.Bad}
+	case q.GetAsked() == "FAILOVER" && firstFailure(q) == "READINESS_CHECK_FAILED":
+		return table.Cell{Text: "it would be attempted, and may fail", Style: table.Bad}
 	default:
 		return table.Cell{Text: "no", Style: table.Bad}
 	}
@@ -75,10 +79,15 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 
 // OnlyCriticalWarning says that a switchover is refused only for a critical warning, which can be accepted.
 func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
+	return firstFailure(q) == "CRITICAL_WARNING" // the witness checks it last
+}
+
+// firstFailure is the reason of the first precondition that would fail even if the primary were lost.
+func firstFailure(q *witnessv1.Verdict) string {
 	for _, c := range q.GetPreconditions() {
-		if !c.GetOk() {
-			return c.GetReason() == "CRITICAL_WARNING" // the witness checks it last
+		if !c.GetOk() && !c.GetPrimaryLoss() {
+			return c.GetReason()
 		}
 	}
-	return false
+	return ""
 }

@@ -52,7 +52,7 @@ func checkRemedy(p *witnessv1.Pair) string {
 			case w.GetRemedy() == "":
 				return attempted
 			default:
-				return "on " + name + ": " + w.GetRemedy() + "; " + attempted
+				return w.GetRemedy() + "; " + attempted
 			}
 		}
 	}

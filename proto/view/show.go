@@ -194,7 +194,11 @@ func (v View) verdict(p *witnessv1.Pair) string {
 		if reason := p.GetFailoverBlocked().GetReason(); reason != "" {
 			why += " (" + reason + ")"
 		}
-		text := question + v.Screen.Paint("no", table.Bad) + table.Behind(len(question+"no"), why, v.Screen.Width)
+		answer := "no"
+		if checkFailed(p) {
+			answer = "not proven"
+		}
+		text := question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
 		if do := Mend(p); do != "" {
 			text += "\n" + table.Wrap(table.Clean("do: "+do), v.Screen.Width, "    ")
 		}

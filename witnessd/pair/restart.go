@@ -27,7 +27,9 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 			s.Report.Engine.RestartBlocked)
 	}
 	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil && !wish.Interrupt {
-		bad.Do += "; with --interrupt the primary's database restarts in its place, and nobody is served meanwhile"
+		if w.seen(r, r.Primary).Report.Engine.RestartBlocked == "" {
+			bad.Do += "; with --interrupt the primary's database restarts in place, and nobody is served meanwhile"
+		}
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{

@@ -316,6 +316,10 @@ func (e edit) difference(found []string) difference {
 			d.remedy = fmt.Sprintf("copy line %d of %s on %s to %s", r.Line, r.File, e.source.Host, e.target.Place.HBA)
 			return d
 		default:
+			if r.Method == "reject" {
+				d.remedy = fmt.Sprintf("%s refuses clients by that rule; if that is a mistake, remove line %d of %s there "+
+					"instead, because the command makes %s refuse them too", e.source.Host, r.Line, r.File, e.target.Host)
+			}
 			file, where := e.before(i)
 			add(file, where+`\`+strings.ReplaceAll(r.text(), `\`, `\\`))
 		}

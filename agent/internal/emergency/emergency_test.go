@@ -67,7 +67,8 @@ func TestWhatAFailedCheckBlocks(t *testing.T) {
 	for path, want := range map[emergency.Path][2]bool{
 		emergency.Promote: {true, true}, emergency.Release: {true, false}, emergency.HandOver: {false, true},
 	} {
-		if w := path.Failed("step", errors.New("no")); [2]bool{w.NotReady, w.BlocksSwitchover} != want {
+		if w := path.Failed("step", errors.New("no")); [2]bool{w.NotReady, w.BlocksSwitchover} != want ||
+			(w.Severity == engine.SeverityCritical) != w.NotReady {
 			t.Errorf("%s: %+v", path, w)
 		}
 	}

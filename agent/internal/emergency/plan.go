@@ -167,8 +167,12 @@ func (p *Plan[T]) DeferredWarnings() []engine.Warning {
 
 // Failed returns the warning for a required step of this path whose check has failed.
 func (p Path) Failed(step string, err error) engine.Warning {
+	severity := engine.SeverityCritical
+	if p == HandOver {
+		severity = engine.SeverityWarning // a failover would still work
+	}
 	return engine.Warning{
-		Code: string(p) + "_" + step, Severity: engine.SeverityCritical,
+		Code: string(p) + "_" + step, Severity: severity,
 		Text: fmt.Sprintf("a %s would fail: %v", p.noun(), err), Remedy: remedyOf(err),
 		// A primary that could not release commits may still hand over: that may be the way off a full disk.
 		NotReady: p != HandOver, BlocksSwitchover: p != Release, BlocksRestart: errors.Is(err, ErrCannotStart),

@@ -63,7 +63,7 @@ func runSweep(ctx context.Context, o options, programs string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	// The fleet is not closed: that takes minutes for hundreds of hosts, and all of it goes away with the sandbox.
 	conn, err := f.Nodes[0].Connect()
 	if err != nil {
 		return err

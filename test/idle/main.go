@@ -1,4 +1,4 @@
-// Command idle measures what a pair of PostgreSQL servers costs its hosts while nobody uses it.
+// Command idle measures what a pair of database servers costs its hosts while nobody uses it.
 //
 //	go run ./test/idle -for 2m
 //
@@ -24,16 +24,17 @@ func main() {
 	length := flag.Duration("for", 2*time.Minute, "how long to measure")
 	settle := flag.Duration("settle", 30*time.Second, "how long a new pair is left alone before")
 	programs := flag.String("programs", "", "directory of the programs to run; empty: those of this module are built")
+	engine := flag.String("engine", "postgres", "postgres or mariadb")
 	flag.Parse()
-	if err := measure(ctx, *settle, *length, *programs); err != nil {
+	if err := measure(ctx, *engine, *settle, *length, *programs); err != nil {
 		fmt.Fprintln(os.Stderr, "idle:", err)
 		os.Exit(1) //nolint:gocritic // nothing is left to be undone
 	}
 }
 
-func measure(ctx context.Context, settle, length time.Duration, programs string) error {
+func measure(ctx context.Context, engine string, settle, length time.Duration, programs string) error {
 	f, err := fleet.Start(ctx, fleet.Options{
-		Engine: "postgres", Pairs: []string{"payroll"}, Namespaces: true, Programs: programs, Log: os.Stderr,
+		Engine: engine, Pairs: []string{"payroll"}, Namespaces: true, Programs: programs, Log: os.Stderr,
 	})
 	if err != nil {
 		return err
@@ -59,7 +60,7 @@ func measure(ctx context.Context, settle, length time.Duration, programs string)
 	if err := clock.Pause(ctx, length); err != nil {
 		return err
 	}
-	fmt.Println("| host | agent | programs it runs | PostgreSQL | agent's memory |")
+	fmt.Println("| host | agent | programs it runs | database | agent's memory |")
 	fmt.Println("|---|---:|---:|---:|---:|")
 	for _, role := range []string{"primary", "mirror"} {
 		now, err := hosts[role].Usage()

@@ -109,7 +109,7 @@ matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours)
 
 # Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
 sweep: ENGINE = postgres
-sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 30 min)
+sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 15 min)
 	go run ./test/sweep -engine $(ENGINE) -slack $(SLACK) $(if $(SEED),-seed $(SEED)) -results bin/sweep-$(ENGINE).jsonl \
 		-logs bin/sweep-$(ENGINE)-logs $(SWEEP)
 

@@ -46,7 +46,9 @@ const codeNotSynchronous = "commits_not_synchronous"
 
 // serverDurabilityWarnings names the server-wide settings through which a failover or a crash can lose an acknowledged
 // commit. ask must be a session that inherits synchronous_commit.
-func serverDurabilityWarnings(ctx context.Context, ask asker, files configRows, primary bool) ([]engine.Warning, error) {
+func serverDurabilityWarnings(
+	ctx context.Context, ask asker, files configRows, primary bool,
+) ([]engine.Warning, error) {
 	rows, err := ask(ctx, `select current_setting('fsync')::bool, current_setting('full_page_writes')::bool`)
 	if err != nil {
 		return nil, err

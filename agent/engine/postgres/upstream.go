@@ -175,7 +175,8 @@ func (u *upstream) ensureSlot(ctx context.Context, name string, lost bool) error
 	}
 	_, err = command(ctx, u.conn, "CREATE_REPLICATION_SLOT "+name+" PHYSICAL RESERVE_WAL", 0)
 	if hasCode(err, codeNoSlotLeft) {
-		return fmt.Errorf("make the slot %s: %w; on the primary, drop an unused slot or raise max_replication_slots", name, err)
+		return fmt.Errorf("make the slot %s: %w; on the primary, drop an unused slot or raise max_replication_slots",
+			name, err)
 	}
 	if err != nil && !hasCode(err, codeDuplicate) {
 		return fmt.Errorf("make the slot %s: %w", name, err)

@@ -45,7 +45,7 @@ var passing = map[string]string{
 	"agent/engine/demo.drillClient":                "plays a client that the fence must cut off",
 	"agent/engine/postgres.Engine.dialPartnerWith": "its sockets come from its dialFirst",
 	"agent/engine/postgres.dialUnix":               "a Unix socket",
-	"agent/engine/postgres.Engine.dialLocal":       "a Unix socket",
+	"agent/engine/postgres.Engine.dialLocalWith":   "a Unix socket",
 	"agent/pooler.parse":                           "is for PgBouncer, which no fence keeps from anybody",
 	"agent/link.connOptions.client":                "its sockets come from its dialOptions",
 	"agent/link.once":                              "its sockets come from its dialOptions",

@@ -95,12 +95,13 @@ func TestDurabilityWarnings(t *testing.T) {
 
 	// The file is corrected, and nobody reloads the server.
 	a.must("alter role postgres reset synchronous_commit")
-	a.checking.close(t.Context())
+	check(t, a.Engine.Close()) // Its sessions have the role's earlier value.
+	a.open()
 	check(t, os.WriteFile(a.path(autoConf), []byte("synchronous_commit = off\n"), 0o600))
 	a.postmaster(unix.SIGHUP)
 	a.until("has reloaded", func(engine.State) bool {
 		r, _ := a.server()
-		rows, err := a.checking.query(t.Context(), r, "show synchronous_commit")
+		rows, err := a.checking.query(within(t, ample), r, "show synchronous_commit")
 		return err == nil && rows[0].text(0) == "off"
 	})
 	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))

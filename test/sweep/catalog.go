@@ -29,6 +29,7 @@ type exclusion struct{ name, reason string }
 
 var exclusions = []exclusion{
 	{"jit_profiling_support", "writes files to the home directory of the database's user, outside the test"},
+	{"pre_auth_delay", "a debugging aid that stalls every new connection, which cannot be told from a hung server"},
 }
 
 // threadCounts matches the MariaDB settings for which a server starts that many threads, some only once it replicates,

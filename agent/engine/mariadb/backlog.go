@@ -84,7 +84,7 @@ func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, 
 			return err
 		}
 	}
-	// A promotion terminates whoever holds the lock, and restarts an applier that has stopped.
+	// A promotion terminates the session that holds the lock, and restarts an applier that has stopped.
 	b.update(left, applied, locked || !at.applying, t)
 	state.ServeIn = b.estimate(left, at.pendingBytes, t)
 	switch {

@@ -143,7 +143,7 @@ func (f *following) summarize(ctx context.Context, dir string) {
 		before, found, files, err = missing(files, f.up.history)
 	}
 	if s.Transactions = len(found); len(found) > 0 {
-		// A mirror holds no commit, so whoever wrote to it was told that the write had succeeded.
+		// A mirror holds no commit, so a client that wrote to it was told that the write had succeeded.
 		s.Acknowledged = s.Acknowledged || was.Written
 		s.From, s.To = found[0].String(), found[len(found)-1].String()
 		err = errors.Join(err, f.writeStatements(ctx, dir, before, files, &s))

@@ -54,7 +54,7 @@ func TestHungDisk(t *testing.T) {
 	mend()
 	got = a.watched(ample, func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	if got.Stalled != 0 || warningText(got) != "" {
-		t.Fatalf("a mended disk: stalled %v, %q", got.Stalled, warningText(got))
+		t.Fatalf("a repaired disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
 	fenceHung(t, s, a)
 }

@@ -37,7 +37,7 @@ func (u unusableError) Error() string {
 
 func (unusableError) Is(target error) bool { return target == engine.ErrHung }
 
-// serverFault reports whether a login failed in the server's storage or shared memory, whoever logs in. It names what
+// serverFault reports whether a login failed in the server's storage or shared memory, for every role. It names what
 // counts, so that an unknown way to reject one role, such as an extension's, never stops a healthy server.
 func serverFault(err error) bool {
 	said, ok := errors.AsType[*pgconn.PgError](err)

@@ -15,6 +15,3 @@ const (
 	SeverityWarning  = hold.SeverityWarning
 	SeverityCritical = hold.SeverityCritical
 )
-
-// JoinWarnings returns the warnings with their remedies as one line.
-func JoinWarnings(list []Warning) string { return hold.JoinWarnings(list) }

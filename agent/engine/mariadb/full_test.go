@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // TestLogFull: a server whose log has no room goes on answering, while no commit ends. The mirror has everything, so it
@@ -49,8 +50,8 @@ func TestLogFull(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		return s.Stalled > 3*time.Second
 	})
-	if !strings.Contains(engine.JoinWarnings(got.Warnings), "full") {
-		t.Errorf("warning %q", engine.JoinWarnings(got.Warnings))
+	if !strings.Contains(hold.JoinWarnings(got.Warnings), "full") {
+		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
 	}
 	check(t, a.Fence(within(t, ample)))
 	acknowledged := w.end()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // alone is a host that serves without a mirror, with commits held for one.
@@ -122,8 +123,8 @@ func TestStranger(t *testing.T) {
 	c.follows(a)
 	a.named(b.peer())
 	got := a.until("notices", func(s engine.State) bool { return s.Commits != engine.CommitsHeld })
-	if !strings.Contains(engine.JoinWarnings(got.Warnings), "only the mirror may") {
-		t.Errorf("warning %q", engine.JoinWarnings(got.Warnings))
+	if !strings.Contains(hold.JoinWarnings(got.Warnings), "only the mirror may") {
+		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
 	}
 	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errStranger) {
 		t.Errorf("held with a stranger: %v", err)

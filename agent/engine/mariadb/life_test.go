@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // TestFailover: the primary is killed under load, the mirror takes over with every acknowledged row, and the old
@@ -165,7 +166,7 @@ func TestForced(t *testing.T) {
 	if len(kept) != 1 || kept[0].Transactions < 2 || !kept[0].onlyCopy() || kept[0].Rows["shop.t"] != 3 {
 		t.Errorf("kept: %+v", kept)
 	}
-	a.until("names what is kept", func(s engine.State) bool { return strings.Contains(engine.JoinWarnings(s.Warnings), "3 in shop.t") })
+	a.until("names what is kept", func(s engine.State) bool { return strings.Contains(hold.JoinWarnings(s.Warnings), "3 in shop.t") })
 	same(t, a, b)
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -120,7 +121,7 @@ func TestBackupLock(t *testing.T) {
 	a.must("insert into shop.t values (1, 'during')")
 	began := now()
 	b.until("outlasts the limit for a stall", func(s engine.State) bool {
-		if strings.Contains(engine.JoinWarnings(s.Warnings), "long transaction") {
+		if strings.Contains(hold.JoinWarnings(s.Warnings), "long transaction") {
 			t.Fatalf("a lock counts as a long transaction: %+v", s)
 		}
 		return since(began) > applierStallLimit+applierStallLimit/4

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // debianPair is a primary and its mirror with their configuration in /etc, as pg_createcluster makes them. prepare runs
@@ -137,7 +138,7 @@ func TestHostsDiffer(t *testing.T) {
 			for _, w := range all {
 				codes = append(codes, w.Code)
 			}
-			return strings.Join(codes, " ") == way.codes && strings.Contains(engine.JoinWarnings(all), way.want)
+			return strings.Join(codes, " ") == way.codes && strings.Contains(hold.JoinWarnings(all), way.want)
 		})
 		if w := found[0]; w.CommandHost != b.name || (w.Severity == engine.SeverityCritical) != (w.Code == codeLockedOut) {
 			t.Errorf("%+v", w)
@@ -153,11 +154,11 @@ func TestHostsDiffer(t *testing.T) {
 	check(t, appendText(a.etc+"/pg_hba.conf",
 		"host app app 12.0.0.0/8 ldap ldapserver=l ldapbasedn=d ldapbinddn=b ldapbindpasswd=hunter2\n"))
 	a.ctl(t, "reload")
-	said := engine.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
+	said := hold.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
 		return len(all) == 3 && !slices.ContainsFunc([]string{
 			"a waits for a restart of its server to take up max_files_per_process (mend: witnessctl pair restart sales)",
 			"app.key is not the same", "; copy line 1", "ldapbindpasswd=",
-		}, func(want string) bool { return !strings.Contains(engine.JoinWarnings(all), want) })
+		}, func(want string) bool { return !strings.Contains(hold.JoinWarnings(all), want) })
 	}))
 	if strings.Contains(said+string(a.Description()), "hunter2") {
 		t.Errorf("a secret leaves its host: %s", a.Description())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // withCode returns the warnings that have a code.
@@ -35,7 +36,7 @@ func (h *host) awaitWarnings(code string, count int) []engine.Warning {
 func (h *host) checkText(found []engine.Warning, err error) string {
 	h.t.Helper()
 	check(h.t, err)
-	return engine.JoinWarnings(found)
+	return hold.JoinWarnings(found)
 }
 
 // runRemedy runs a warning's command in a shell, as an operator would.

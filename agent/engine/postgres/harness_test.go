@@ -25,6 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/scratch"
 )
@@ -451,5 +452,5 @@ func number(t *testing.T, s string) int {
 // warningText is all of a state's warnings in one line, except that the first checks have not finished yet.
 func warningText(s engine.State) string {
 	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" }
-	return engine.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
+	return hold.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
 }

@@ -16,7 +16,7 @@ func (e *Engine) environmentFile() string { return e.stateFile(".environment") }
 // that cannot be read is left out; findNotices reports it.
 func (e *Engine) environment() []string {
 	saved, _ := owner.LoadEnvironment(e.environmentFile())
-	return e.user.Environment(saved, e.cfg.Environment)
+	return e.user.EnvironmentWith(saved, e.cfg.Environment)
 }
 
 // saveEnvironment records the variables of a server that is still its administrator's. A later manual start of a

@@ -15,10 +15,12 @@ import (
 	"strings"
 )
 
-// Environment returns the environment of a database's server and programs: a minimal default, overridden by each layer
-// in turn. Nothing comes from the agent's own environment, which may hold secrets. No layer can change the locale,
-// because the agent reads the programs' messages.
-func (u User) Environment(layers ...map[string]string) []string {
+// Environment returns the minimal default environment of a database's server and programs.
+func (u User) Environment() []string { return u.EnvironmentWith() }
+
+// EnvironmentWith returns the default environment, overridden by each layer in turn. Nothing comes from the agent's own
+// environment, which may hold secrets. No layer can change the locale, because the agent reads the programs' messages.
+func (u User) EnvironmentWith(layers ...map[string]string) []string {
 	vars := map[string]string{"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": u.Home, "USER": u.Name, "LOGNAME": u.Name}
 	for _, layer := range layers {
 		maps.Copy(vars, layer)

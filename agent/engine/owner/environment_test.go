@@ -36,7 +36,7 @@ func TestEnvironmentOfAdoptedServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := User{Name: "db", Home: "/var/db"}.Environment(saved, map[string]string{"REGION": "new"})
+	got := User{Name: "db", Home: "/var/db"}.EnvironmentWith(saved, map[string]string{"REGION": "new"})
 	want := []string{"BUCKET=a=b", "HOME=/var/db", "LANGUAGE=C", "LC_ALL=C.UTF-8", "LOGNAME=db", "PATH=/opt/bin",
 		"REGION=new", "USER=db"}
 	if !slices.Equal(got, want) {

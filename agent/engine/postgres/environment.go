@@ -21,7 +21,7 @@ import (
 // without a variable is better than no server; environmentWarnings reports it.
 func (e *Engine) environment() []string {
 	layers, _ := e.environmentLayers()
-	return e.user.Environment(layers...)
+	return e.user.EnvironmentWith(layers...)
 }
 
 // environmentLayers returns the sources of variables, the weakest first, and an error for those that are unreadable.

@@ -25,7 +25,7 @@ STAMP := -buildvcs=auto
 FUZZTIME ?= 3s
 
 .DEFAULT_GOAL := help
-.PHONY: help generate generate-check breaking lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
+.PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites model sim mutants fuzz browser nightly check windows wine tools bench-scale
 
 help: ## list the targets
@@ -40,6 +40,9 @@ generate-check: ## fail unless proto/gen is what `make generate` writes
 
 breaking: ## compare the schemas with the released ones, or a commit's (AGAINST=.git#branch=main)
 	$(BUF) breaking --against '$(AGAINST)'
+
+go-api: ## compare the exported Go API with the last release's (deploy/ci/check-go-api)
+	deploy/ci/check-go-api
 
 lint: ## gofmt, golangci-lint (go vet included), go mod tidy, buf lint and buf format
 	@out=$$(gofmt -l .) && test -z "$$out" || { echo "not formatted: run make format"; echo "$$out"; exit 1; }

@@ -253,20 +253,40 @@ func TestStatus(t *testing.T) {
 		want    string
 	}{
 		{"all well", map[string]string{"w1": "w1", "w2": "w1", "w3": "w1"}, exitDone, "answered by w1, the leader"},
-		{"the first is cut off", map[string]string{"w2": "w3", "w3": "w3"}, exitDone, "answered by w2, leader w3"},
-		{"no leader", nil, exitUnreached, "NO LEADER IS KNOWN"},
+		{"the first is cut off", map[string]string{"w2": "w2", "w3": "w2"}, exitDone, "answered by w2, the leader"},
+		{"nobody reaches the leader", map[string]string{"w1": "w4", "w2": "w4"}, exitUnreached, "the quorum is unknown"},
+		{"no leader", nil, exitUnreached, "no leader, so no quorum"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			at(t, func(c *console) {
 				c.Do("GetStatus", func(call nodetest.Call, send func(proto.Message) error) error {
 					node := strings.TrimSuffix(call.Node, ":7401")
-					return send(witnessStatus(node, tt.leaders[node]))
+					s := nodetest.Status()
+					s.Node, s.Leader = node, tt.leaders[node]
+					return send(s)
 				})
 				c.expect("status", tt.code, tt.want)
+				if tt.code != exitDone && strings.Contains(c.out.String(), "may fail") {
+					t.Errorf("without a leader's answer:\n%s", c.out.String())
+				}
 			})
 		})
 	}
+	at(t, func(c *console) { // every API answers, and only the leader takes part in Raft
+		s := nodetest.Status()
+		s.Nodes[1].Participation = witnessv1.Participation_PARTICIPATION_DISCONNECTED
+		s.Nodes[2].Participation = witnessv1.Participation_PARTICIPATION_EMPTY
+		c.Say("GetStatus", s)
+		c.expect("status", exitUnreached)
+		c.golden("status-no-quorum", "status")
+	})
+	at(t, func(c *console) { // all addresses have changed
+		s := nodetest.Status()
+		s.Leader, s.Ready, s.Nodes[0].Leader = "", false, false
+		c.Say("GetStatus", s)
+		c.golden("status-no-leader", "status")
+	})
 	at(t, func(c *console) { // one that is no part of a witness
 		s := witnessStatus("w4", "")
 		s.Nodes = []*witnessv1.NodeStatus{{Id: "w4", Reachable: true, Version: "1.0.0"}}

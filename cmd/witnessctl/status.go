@@ -15,8 +15,9 @@ func (r *run) status() *cobra.Command {
 	q := &witnessv1.GetStatusRequest{}
 	cmd := &cobra.Command{
 		Use: "status", Short: "show the nodes of the witness, and how many may fail",
-		Long: `Show the nodes of the witness, which one leads, and how many more may fail before nothing can be decided. The
-exit code is 4 if there is no leader; what the first node knows is shown all the same.`,
+		Long: `Show the nodes of the witness, which one leads, and how many more may fail before nothing can be decided. A node
+counts only if it has just answered the leader in Raft. The exit code is 4 unless the leader itself reports a quorum;
+what the first node knows is shown all the same. With --stale it is 4 only if that node knows of no leader.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -29,37 +30,51 @@ exit code is 4 if there is no leader; what the first node knows is shown all the
 			return err
 		}
 		alone := q.GetLocal()
-		if a.GetLeader() == "" && !alone {
+		if a.GetLeader() != a.GetNode() && !alone {
 			a, alone = r.anotherView(ctx, nodes, a)
 		}
 		if err := r.show(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
 			return err
 		}
-		if view.Outside(a) {
-			return &outside{a.GetNode()}
-		}
-		if a.GetLeader() == "" {
-			return &endpoints.Unanswered{NoLeader: true,
-				Tries: []endpoints.Try{{Endpoint: a.GetNode(), Why: "knows of no leader", Do: startNodes(a)}}}
-		}
-		return nil
+		return statusError(a, q.GetLocal())
 	})
 	staleFlag(cmd.Flags(), &q.Local)
 	return cmd
 }
 
-// startNodes says which nodes must come back for a leader; empty: it is not known, or none has to.
-func startNodes(a *witnessv1.GetStatusResponse) string {
+// statusError is nil only if the status shows a witness that can decide, or with stale, a node that knows its leader.
+func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
+	try := endpoints.Try{Endpoint: a.GetNode()}
+	switch {
+	case view.Outside(a):
+		return &outside{a.GetNode()}
+	case a.GetLeader() == "":
+		try.Why, try.Do = "knows of no leader", noLeaderAdvice(a)
+	case stale, view.Voters(a).HasQuorum():
+		return nil
+	case a.GetLeader() != a.GetNode():
+		try.Why = "cannot reach the API of the leader " + a.GetLeader()
+		try.Do = "try again in a few seconds; if it lasts, check the firewall of " + a.GetLeader()
+	default:
+		try.Why, try.Do = "leads, but no majority of the nodes has confirmed that", "try again in a few seconds"
+	}
+	return &endpoints.Unanswered{NoLeader: true, Tries: []endpoints.Try{try}}
+}
+
+// noLeaderAdvice says what to do about a witness without a leader.
+func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 	var down []string
 	for _, n := range a.GetNodes() {
-		if n.GetVoter() && !n.GetReachable() {
+		if !n.GetReachable() {
 			down = append(down, n.GetId())
 		}
 	}
-	if len(down) == 0 {
-		return ""
+	check := "check the network between the nodes"
+	if len(down) > 0 {
+		check = "look at witnessd on " + strings.Join(down, " and ") + ", and at the network between the nodes"
 	}
-	return "look at witnessd on " + strings.Join(down, " and ") + ", and at the network between the nodes; " + meanwhile
+	return check + "; if most nodes have lost their data for good, or their addresses have changed, use witnessd " +
+		"recover (docs/recovery.md); " + meanwhile
 }
 
 // anotherView asks the other nodes, of which one may know of a leader that this one is cut off from. Alone is

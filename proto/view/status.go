@@ -116,7 +116,7 @@ func (v View) sentences(list []table.Cell) string {
 
 // ToMend says what about the nodes wants a person, a sentence each.
 func ToMend(s *witnessv1.GetStatusResponse) []table.Cell {
-	return append(certificates(s), sharedPlaces(s)...)
+	return slices.Concat(participationWarnings(s), certificates(s), sharedPlaces(s))
 }
 
 // certificates says what somebody must do about the certificates of nodes and hosts, a sentence each.
@@ -170,7 +170,9 @@ func (v View) Witness(s *witnessv1.GetStatusResponse) string {
 // Outside says whether an answer is that of a node that is no part of a witness: not yet, or no more.
 func Outside(s *witnessv1.GetStatusResponse) bool {
 	return s.GetLeader() == "" && !slices.ContainsFunc(s.GetNodes(), func(n *witnessv1.NodeStatus) bool {
-		return n.GetId() == s.GetNode() && n.GetVoter()
+		// An empty node that knows other nodes is listed in their configuration, and needs no node add.
+		waits := n.GetParticipation() == witnessv1.Participation_PARTICIPATION_EMPTY && len(s.GetNodes()) > 1
+		return n.GetId() == s.GetNode() && (n.GetVoter() || waits)
 	})
 }
 
@@ -178,31 +180,6 @@ func Outside(s *witnessv1.GetStatusResponse) bool {
 func (v View) quorum(s *witnessv1.GetStatusResponse) string {
 	c := Quorum(s)
 	return v.Screen.Paint(c.Text, c.Style)
-}
-
-// Quorum says how many more nodes may fail.
-func Quorum(s *witnessv1.GetStatusResponse) table.Cell {
-	up, voters := 0, 0
-	for _, n := range s.GetNodes() {
-		if n.GetVoter() {
-			voters++
-			if n.GetReachable() {
-				up++
-			}
-		}
-	}
-	need := voters/2 + 1
-	text := fmt.Sprintf("%d of %d voting nodes answer, %d are needed: ", up, voters, need)
-	switch spare := up - need; {
-	case spare < 0:
-		return table.Cell{Text: text + "nothing can be decided", Style: table.Bad}
-	case spare == 0 && voters > 1:
-		return table.Cell{Text: text + "no other may fail", Style: table.Warn}
-	case spare == 0:
-		return table.Cell{Text: text + "a single node is no protection", Style: table.Warn}
-	default:
-		return table.Cell{Text: text + fmt.Sprintf("%d may fail", spare)}
-	}
 }
 
 func (v View) nodes(s *witnessv1.GetStatusResponse, alone bool) string {
@@ -224,6 +201,8 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 		switch {
 		case n.GetLeader():
 			role = table.Cell{Text: "leader", Style: table.Good}
+		case absence(s, n) != "" && !alone:
+			mark, role = table.Cell{Text: "!", Style: table.Bad}, table.Cell{Text: absence(s, n), Style: table.Bad}
 		case !n.GetVoter():
 			role = table.Cell{Text: "no vote", Style: table.Warn}
 		}
@@ -232,12 +211,13 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 			{Text: places(n.GetPlace())}}
 		switch {
 		case n.GetReachable():
-			behind := max(s.GetCommitIndex(), n.GetAppliedIndex()) - n.GetAppliedIndex()
-			row[4].Text = strconv.FormatUint(behind, 10)
+			row[4].Text = behind(s, n)
 			row[5].Text = strconv.FormatUint(uint64(n.GetSessions()), 10)
 			row[6].Text = Duration(n.GetUptime().AsDuration())
 		case alone:
 			row[3].Text = "not asked"
+		case TakesPart(s, n):
+			row[0], row[2] = table.Cell{Text: "!", Style: table.Warn}, table.Cell{Text: "no API", Style: table.Warn}
 		default:
 			row[0] = table.Cell{Text: "!", Style: table.Bad}
 			row[2] = table.Cell{Text: "down", Style: table.Bad}
@@ -251,6 +231,19 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 		t.Rows = append(t.Rows, row)
 	}
 	return t
+}
+
+// behind is how many log entries a node lacks; "-" if there is no leader's log to compare with.
+func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
+	if s.GetLeader() == "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_OTHER_WITNESS {
+		return "-"
+	}
+	newest := s.GetCommitIndex()
+	if fromLeader(s) {
+		// In older releases the commit index counts the entries that begin a term, which no node ever applies.
+		newest = s.GetAppliedIndex()
+	}
+	return strconv.FormatUint(newest-min(newest, n.GetAppliedIndex()), 10)
 }
 
 // contact is how long ago the leader heard from a node.

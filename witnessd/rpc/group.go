@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -40,6 +41,8 @@ type Status struct {
 	// took; zero: it has made none.
 	DiskFree   func() uint64
 	CommitTime time.Duration
+	// Describe adds what other parts of this node report to its status; nil: nothing.
+	Describe func(*witnessv1.NodeStatus)
 }
 
 // Member is a node that takes part in the log.

@@ -104,6 +104,9 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	if st.CommitTime > 0 {
 		self.CommitTime = durationpb.New(st.CommitTime)
 	}
+	if st.Describe != nil {
+		st.Describe(self)
+	}
 	leader := w.group.Leader()
 	all := make([]*witnessv1.NodeStatus, 0, len(byID))
 	for _, m := range byID {
@@ -142,6 +145,7 @@ func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
 					n.Insecure, n.CertificateSuperseded = own.GetInsecure(), own.GetCertificateSuperseded()
 					n.CertificateRenewBy, n.Place = own.GetCertificateRenewBy(), own.GetPlace()
 					n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
+					n.CaExpiry, n.Backup = own.GetCaExpiry(), own.GetBackup()
 				}
 			}
 		})

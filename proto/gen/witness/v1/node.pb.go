@@ -23,6 +23,71 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Participation says whether a node takes part in Raft.
+type Participation int32
+
+const (
+	// Not known: the answer is not the leader's, or comes from an older release.
+	Participation_PARTICIPATION_UNSPECIFIED Participation = 0
+	// It leads, or it accepted a Raft message that the leader sent after this request arrived.
+	Participation_PARTICIPATION_ACTIVE Participation = 1
+	// It does not answer the leader's Raft messages.
+	Participation_PARTICIPATION_DISCONNECTED Participation = 2
+	// Its data directory is empty. It has no vote until a leader admits it, or until all first nodes have met.
+	Participation_PARTICIPATION_EMPTY Participation = 3
+	// It started with an empty data directory, and has no vote until it has received the leader's log.
+	Participation_PARTICIPATION_CATCHING_UP Participation = 4
+	// Its data directory belongs to another witness, or to this one before a restore.
+	Participation_PARTICIPATION_OTHER_WITNESS Participation = 5
+)
+
+// Enum value maps for Participation.
+var (
+	Participation_name = map[int32]string{
+		0: "PARTICIPATION_UNSPECIFIED",
+		1: "PARTICIPATION_ACTIVE",
+		2: "PARTICIPATION_DISCONNECTED",
+		3: "PARTICIPATION_EMPTY",
+		4: "PARTICIPATION_CATCHING_UP",
+		5: "PARTICIPATION_OTHER_WITNESS",
+	}
+	Participation_value = map[string]int32{
+		"PARTICIPATION_UNSPECIFIED":   0,
+		"PARTICIPATION_ACTIVE":        1,
+		"PARTICIPATION_DISCONNECTED":  2,
+		"PARTICIPATION_EMPTY":         3,
+		"PARTICIPATION_CATCHING_UP":   4,
+		"PARTICIPATION_OTHER_WITNESS": 5,
+	}
+)
+
+func (x Participation) Enum() *Participation {
+	p := new(Participation)
+	*p = x
+	return p
+}
+
+func (x Participation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Participation) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_node_proto_enumTypes[0].Descriptor()
+}
+
+func (Participation) Type() protoreflect.EnumType {
+	return &file_witness_v1_node_proto_enumTypes[0]
+}
+
+func (x Participation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Participation.Descriptor instead.
+func (Participation) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{0}
+}
+
 // GetStatusRequest asks how the witness is.
 type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -78,7 +143,7 @@ type GetStatusResponse struct {
 	Leader string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	// Term of that node.
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	// Index of the last log entry known to be committed.
+	// Index of the last log entry known to be committed. Raft's own entries, which change no state, do not count.
 	CommitIndex uint64 `protobuf:"varint,4,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	// Index of the last log entry that is in this node's state.
 	AppliedIndex uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
@@ -313,7 +378,15 @@ type NodeStatus struct {
 	DiskFree uint64 `protobuf:"varint,18,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
 	// How long its last change as the leader took until it was in force, most of it the disks of a majority; absent: it has
 	// made none since it started.
-	CommitTime    *durationpb.Duration `protobuf:"bytes,19,opt,name=commit_time,json=commitTime,proto3" json:"commit_time,omitempty"`
+	CommitTime *durationpb.Duration `protobuf:"bytes,19,opt,name=commit_time,json=commitTime,proto3" json:"commit_time,omitempty"`
+	// Whether it takes part in Raft, and why not. Unlike `reachable`, which is about its API, this decides the quorum.
+	Participation Participation `protobuf:"varint,20,opt,name=participation,proto3,enum=witness.v1.Participation" json:"participation,omitempty"`
+	// The witness that its data directory belongs to; empty: it has joined none, or the witness has no identity yet.
+	WitnessId string `protobuf:"bytes,21,opt,name=witness_id,json=witnessId,proto3" json:"witness_id,omitempty"`
+	// The CA certificate that expires first among those its connections depend on; absent: not known.
+	CaExpiry *CAExpiry `protobuf:"bytes,30,opt,name=ca_expiry,json=caExpiry,proto3" json:"ca_expiry,omitempty"`
+	// Its periodic backups; absent: its release writes none.
+	Backup        *BackupStatus `protobuf:"bytes,31,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +554,189 @@ func (x *NodeStatus) GetCommitTime() *durationpb.Duration {
 	return nil
 }
 
+func (x *NodeStatus) GetParticipation() Participation {
+	if x != nil {
+		return x.Participation
+	}
+	return Participation_PARTICIPATION_UNSPECIFIED
+}
+
+func (x *NodeStatus) GetWitnessId() string {
+	if x != nil {
+		return x.WitnessId
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetCaExpiry() *CAExpiry {
+	if x != nil {
+		return x.CaExpiry
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// CAExpiry is when a root or intermediate CA certificate expires.
+type CAExpiry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The certificate's subject.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// It is a root CA, not an intermediate one.
+	Root bool `protobuf:"varint,2,opt,name=root,proto3" json:"root,omitempty"`
+	// The file that holds it on the node.
+	File string `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
+	// When it expires.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	// When warnings about it begin.
+	RenewBy       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=renew_by,json=renewBy,proto3" json:"renew_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CAExpiry) Reset() {
+	*x = CAExpiry{}
+	mi := &file_witness_v1_node_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CAExpiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CAExpiry) ProtoMessage() {}
+
+func (x *CAExpiry) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CAExpiry.ProtoReflect.Descriptor instead.
+func (*CAExpiry) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *CAExpiry) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *CAExpiry) GetRoot() bool {
+	if x != nil {
+		return x.Root
+	}
+	return false
+}
+
+func (x *CAExpiry) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *CAExpiry) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
+func (x *CAExpiry) GetRenewBy() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RenewBy
+	}
+	return nil
+}
+
+// BackupStatus describes the periodic backups of a node.
+type BackupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the newest backup was written; absent: there is none.
+	Last *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=last,proto3" json:"last,omitempty"`
+	// Time between backups; absent: they are turned off.
+	Interval *durationpb.Duration `protobuf:"bytes,2,opt,name=interval,proto3" json:"interval,omitempty"`
+	// The directory that holds them on the node.
+	Dir string `protobuf:"bytes,3,opt,name=dir,proto3" json:"dir,omitempty"`
+	// Why the last attempt failed; empty: it did not.
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_witness_v1_node_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BackupStatus) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetInterval() *durationpb.Duration {
+	if x != nil {
+		return x.Interval
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetDir() string {
+	if x != nil {
+		return x.Dir
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // AddNodeRequest names a new node.
 type AddNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -496,7 +752,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +764,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +777,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AddNodeRequest) GetId() string {
@@ -554,7 +810,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +822,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +835,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 // RemoveNodeRequest names a node.
@@ -593,7 +849,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +861,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +874,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -637,7 +893,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +905,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +918,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 // TransferLeadershipRequest asks for another leader.
@@ -676,7 +932,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +944,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +957,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -722,7 +978,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +990,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +1003,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -766,7 +1022,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +1034,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +1047,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 // SnapshotResponse is a part of the file.
@@ -805,7 +1061,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +1073,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +1086,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotResponse) GetChunk() []byte {
@@ -866,7 +1122,7 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\rshared_places\x18\f \x03(\v2\x17.witness.v1.SharedPlaceR\fsharedPlaces\"9\n" +
 	"\vSharedPlace\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x14\n" +
-	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"\x86\x06\n" +
+	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"\xcb\a\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -890,7 +1146,23 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\x05place\x18\x11 \x03(\tR\x05place\x12\x1b\n" +
 	"\tdisk_free\x18\x12 \x01(\x04R\bdiskFree\x12:\n" +
 	"\vcommit_time\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"commitTime\"d\n" +
+	"commitTime\x12?\n" +
+	"\rparticipation\x18\x14 \x01(\x0e2\x19.witness.v1.ParticipationR\rparticipation\x12\x1d\n" +
+	"\n" +
+	"witness_id\x18\x15 \x01(\tR\twitnessId\x121\n" +
+	"\tca_expiry\x18\x1e \x01(\v2\x14.witness.v1.CAExpiryR\bcaExpiry\x120\n" +
+	"\x06backup\x18\x1f \x01(\v2\x18.witness.v1.BackupStatusR\x06backup\"\xb9\x01\n" +
+	"\bCAExpiry\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x12\x12\n" +
+	"\x04root\x18\x02 \x01(\bR\x04root\x12\x12\n" +
+	"\x04file\x18\x03 \x01(\tR\x04file\x124\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x125\n" +
+	"\brenew_by\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\arenewBy\"\x9d\x01\n" +
+	"\fBackupStatus\x12.\n" +
+	"\x04last\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x125\n" +
+	"\binterval\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x10\n" +
+	"\x03dir\x18\x03 \x01(\tR\x03dir\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"d\n" +
 	"\x0eAddNodeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -906,7 +1178,14 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x11\n" +
 	"\x0fSnapshotRequest\"(\n" +
 	"\x10SnapshotResponse\x12\x14\n" +
-	"\x05chunk\x18\x01 \x01(\fR\x05chunk2\x99\x03\n" +
+	"\x05chunk\x18\x01 \x01(\fR\x05chunk*\xc1\x01\n" +
+	"\rParticipation\x12\x1d\n" +
+	"\x19PARTICIPATION_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14PARTICIPATION_ACTIVE\x10\x01\x12\x1e\n" +
+	"\x1aPARTICIPATION_DISCONNECTED\x10\x02\x12\x17\n" +
+	"\x13PARTICIPATION_EMPTY\x10\x03\x12\x1d\n" +
+	"\x19PARTICIPATION_CATCHING_UP\x10\x04\x12\x1f\n" +
+	"\x1bPARTICIPATION_OTHER_WITNESS\x10\x052\x99\x03\n" +
 	"\x0eWitnessService\x12H\n" +
 	"\tGetStatus\x12\x1c.witness.v1.GetStatusRequest\x1a\x1d.witness.v1.GetStatusResponse\x12B\n" +
 	"\aAddNode\x12\x1a.witness.v1.AddNodeRequest\x1a\x1b.witness.v1.AddNodeResponse\x12K\n" +
@@ -930,47 +1209,58 @@ func file_witness_v1_node_proto_rawDescGZIP() []byte {
 	return file_witness_v1_node_proto_rawDescData
 }
 
-var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_witness_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_witness_v1_node_proto_goTypes = []any{
-	(*GetStatusRequest)(nil),           // 0: witness.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 1: witness.v1.GetStatusResponse
-	(*SharedPlace)(nil),                // 2: witness.v1.SharedPlace
-	(*NodeStatus)(nil),                 // 3: witness.v1.NodeStatus
-	(*AddNodeRequest)(nil),             // 4: witness.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 5: witness.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 6: witness.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 7: witness.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 8: witness.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 9: witness.v1.TransferLeadershipResponse
-	(*SnapshotRequest)(nil),            // 10: witness.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),           // 11: witness.v1.SnapshotResponse
-	(*timestamppb.Timestamp)(nil),      // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 13: google.protobuf.Duration
+	(Participation)(0),                 // 0: witness.v1.Participation
+	(*GetStatusRequest)(nil),           // 1: witness.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 2: witness.v1.GetStatusResponse
+	(*SharedPlace)(nil),                // 3: witness.v1.SharedPlace
+	(*NodeStatus)(nil),                 // 4: witness.v1.NodeStatus
+	(*CAExpiry)(nil),                   // 5: witness.v1.CAExpiry
+	(*BackupStatus)(nil),               // 6: witness.v1.BackupStatus
+	(*AddNodeRequest)(nil),             // 7: witness.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 8: witness.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 9: witness.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 10: witness.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 11: witness.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 12: witness.v1.TransferLeadershipResponse
+	(*SnapshotRequest)(nil),            // 13: witness.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),           // 14: witness.v1.SnapshotResponse
+	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 16: google.protobuf.Duration
 }
 var file_witness_v1_node_proto_depIdxs = []int32{
-	3,  // 0: witness.v1.GetStatusResponse.nodes:type_name -> witness.v1.NodeStatus
-	12, // 1: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
-	2,  // 2: witness.v1.GetStatusResponse.shared_places:type_name -> witness.v1.SharedPlace
-	13, // 3: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	13, // 4: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	12, // 5: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	12, // 6: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
-	13, // 7: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
-	0,  // 8: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
-	4,  // 9: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
-	6,  // 10: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
-	8,  // 11: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
-	10, // 12: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
-	1,  // 13: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
-	5,  // 14: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
-	7,  // 15: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
-	9,  // 16: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
-	11, // 17: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
-	13, // [13:18] is the sub-list for method output_type
-	8,  // [8:13] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	4,  // 0: witness.v1.GetStatusResponse.nodes:type_name -> witness.v1.NodeStatus
+	15, // 1: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
+	3,  // 2: witness.v1.GetStatusResponse.shared_places:type_name -> witness.v1.SharedPlace
+	16, // 3: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	16, // 4: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	15, // 5: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	15, // 6: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
+	16, // 7: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
+	0,  // 8: witness.v1.NodeStatus.participation:type_name -> witness.v1.Participation
+	5,  // 9: witness.v1.NodeStatus.ca_expiry:type_name -> witness.v1.CAExpiry
+	6,  // 10: witness.v1.NodeStatus.backup:type_name -> witness.v1.BackupStatus
+	15, // 11: witness.v1.CAExpiry.expires:type_name -> google.protobuf.Timestamp
+	15, // 12: witness.v1.CAExpiry.renew_by:type_name -> google.protobuf.Timestamp
+	15, // 13: witness.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	16, // 14: witness.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
+	1,  // 15: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
+	7,  // 16: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
+	9,  // 17: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
+	11, // 18: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
+	13, // 19: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
+	2,  // 20: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
+	8,  // 21: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
+	10, // 22: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
+	12, // 23: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
+	14, // 24: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_node_proto_init() }
@@ -983,13 +1273,14 @@ func file_witness_v1_node_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_node_proto_rawDesc), len(file_witness_v1_node_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   12,
+			NumEnums:      1,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_witness_v1_node_proto_goTypes,
 		DependencyIndexes: file_witness_v1_node_proto_depIdxs,
+		EnumInfos:         file_witness_v1_node_proto_enumTypes,
 		MessageInfos:      file_witness_v1_node_proto_msgTypes,
 	}.Build()
 	File_witness_v1_node_proto = out.File

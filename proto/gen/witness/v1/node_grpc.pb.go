@@ -34,9 +34,10 @@ const (
 type WitnessServiceClient interface {
 	// GetStatus says how the witness is. It is answered also without a leader.
 	GetStatus(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
-	// AddNode takes a started, empty node into the witness.
+	// AddNode takes a started, empty node into the witness, or gives a member new addresses. It is refused with
+	// QUORUM_AT_RISK if the voters that answer would be no majority afterwards.
 	AddNode(ctx context.Context, in *AddNodeRequest, opts ...grpc.CallOption) (*AddNodeResponse, error)
-	// RemoveNode takes a node out of the witness, for good.
+	// RemoveNode takes a node out of the witness, for good. It is refused with QUORUM_AT_RISK like AddNode.
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error)
 	// TransferLeadership makes another node the leader, without a pause that anyone notices.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
@@ -119,9 +120,10 @@ type WitnessService_SnapshotClient = grpc.ServerStreamingClient[SnapshotResponse
 type WitnessServiceServer interface {
 	// GetStatus says how the witness is. It is answered also without a leader.
 	GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
-	// AddNode takes a started, empty node into the witness.
+	// AddNode takes a started, empty node into the witness, or gives a member new addresses. It is refused with
+	// QUORUM_AT_RISK if the voters that answer would be no majority afterwards.
 	AddNode(context.Context, *AddNodeRequest) (*AddNodeResponse, error)
-	// RemoveNode takes a node out of the witness, for good.
+	// RemoveNode takes a node out of the witness, for good. It is refused with QUORUM_AT_RISK like AddNode.
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error)
 	// TransferLeadership makes another node the leader, without a pause that anyone notices.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)

@@ -7,12 +7,12 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
@@ -60,11 +60,11 @@ func (s *signer) read() (*signing, error) {
 	if err := identity.Private(s.config.Key); err != nil {
 		return nil, fmt.Errorf("authority: %w", err)
 	}
-	cert, err := os.ReadFile(s.config.Cert)
+	cert, err := textfile.ReadRaw(s.config.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("read the authority: %w", err)
 	}
-	key, err := os.ReadFile(s.config.Key)
+	key, err := textfile.ReadRaw(s.config.Key)
 	if err != nil {
 		return nil, fmt.Errorf("read the authority: %w", err)
 	}

@@ -126,18 +126,8 @@ func LoadConfig(path string) (Config, error) {
 func ParseConfig(raw []byte) (Config, error) {
 	c := DefaultConfig()
 	err := textfile.YAML(raw, &c)
-	if errors.Is(err, io.EOF) {
-		c, err = DefaultConfig(), nil // the decoder leaves zeroes behind where a file says nothing at all
-	}
-	if err != nil {
-		text := err.Error()
-		if strings.HasPrefix(text, "time: ") {
-			text = "fencing.timeout or webhooks.timeout: " + text // the only durations; the decoder does not say where
-		}
-		if strings.Contains(text, "time.Duration") || strings.Contains(text, ": time: ") {
-			text += "\nwrite a duration with its unit, such as 30s"
-		}
-		return Config{}, errors.New(text)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return Config{}, err
 	}
 	c.takeWords()
 	c.advertise()
@@ -146,7 +136,7 @@ func ParseConfig(raw []byte) (Config, error) {
 		c.Place = nil // an empty map and none mean the same
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, errors.New(strings.Join(bad, "; "))
+		return Config{}, textfile.Problems(bad)
 	}
 	return c, nil
 }
@@ -216,7 +206,7 @@ func (c Config) Validate() []string {
 			bad = append(bad, fmt.Sprintf(format, args...))
 		}
 	}
-	check(nodeName(c.Node), "node (%q) must be a name of up to 63 letters, digits, '-', '_' and '.'", c.Node)
+	check(nodeName(c.Node), "node (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", c.Node)
 	check(c.DataDir != "", "data_dir must name a directory")
 	if err := place.Check(c.Place.Texts()); err != nil {
 		bad = append(bad, err.Error())
@@ -269,7 +259,7 @@ func (c Config) validateNodes() []string {
 		"nodes must list the first nodes of the witness; a node that is added later sets join: true instead")
 	seen := map[string]bool{}
 	for _, n := range c.Nodes {
-		check(nodeName(n.ID), "nodes: id (%q) must be a name of up to 63 letters, digits, '-', '_' and '.'", n.ID)
+		check(nodeName(n.ID), "nodes: id (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", n.ID)
 		check(dials(n.Raft), "nodes: raft (%q) of %s must be host:port", n.Raft, n.ID)
 		check(dials(n.API), "nodes: api (%q) of %s must be host:port", n.API, n.ID)
 		for _, key := range []string{"id " + n.ID, "address " + n.Raft, "address " + n.API} {

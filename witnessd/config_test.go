@@ -92,7 +92,7 @@ func TestConfigRefusals(t *testing.T) {
 		{"unknown key", replace("join: false", "joyn: false"), `[27:1] unknown field "joyn"`},
 		{"unknown key below", replace("  profile: local", "  profil: local"), `unknown field "profil"`},
 		{"key twice", replace("join: false", "join: false\njoin: true"), "already defined"},
-		{"wrong type", replace("join: false", "join: perhaps"), "cannot unmarshal"},
+		{"wrong type", replace("join: false", "join: perhaps"), "join must be true or false"},
 		{"tab", replace("  profile: local", "\tprofile: local"), "a tab in the indentation: type spaces instead"},
 		{"no node", replace("node: n1\n", ""), "node (\"\") must be a name"},
 		{"node not listed", replace("node: n1\n", "node: n4\n"), "nodes must list this node (n4) too"},
@@ -106,7 +106,7 @@ func TestConfigRefusals(t *testing.T) {
 		{"profile", replace("profile: local", "profile: moon"), "raft.profile (\"moon\") must be local or wide"},
 		{"fencing", replace("timeout: 30s", "timeout: 2m"), "fencing.timeout (2m0s) must be between 1s and 1m"},
 		{"webhook", replace("webhooks: []", "webhooks: [{name: a b, events: [BOOM], pairs: [\"x y\"], timeout: 2h}]"),
-			"webhook \"a b\": name must be up to 63 letters"},
+			"webhook \"a b\": name must be up to 63 ASCII letters"},
 		{"webhook twice", replace("webhooks: []", "webhooks: [{name: a, url: \"https://x\", secret_file: /s}, "+
 			"{name: a, url: \"https://x\", secret_file: /s}]"), "webhooks: name a is given twice"},
 		{"webhook's time without a unit", replace("webhooks: []", "webhooks: [{name: a, timeout: 5}]"), "with its unit"},

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // Enroll gets this host's first certificate with a token, and writes it, its key and the authorities' certificates
@@ -74,7 +75,7 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 		return false, fmt.Errorf("the key %s is there already, without a certificate, as an enrolment leaves it that was "+
 			"broken off: remove it", c.TLS.Key)
 	}
-	raw, err := os.ReadFile(c.TLS.CA)
+	raw, err := textfile.ReadRaw(c.TLS.CA)
 	trusted = err == nil
 	switch {
 	case trusted && !includes(raw, t):

@@ -140,18 +140,18 @@ func Load(path string) (Config, error) {
 func Parse(raw []byte) (Config, error) {
 	c := Default()
 	err := textfile.YAML(raw, &c)
-	if errors.Is(err, io.EOF) {
-		c, err = Default(), nil // the decoder leaves zeroes behind where a file says nothing at all
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
 	c.takeWords()
+	for n, endpoint := range c.Witness.Endpoints {
+		c.Witness.Endpoints[n] = withDefaultPort(endpoint)
+	}
 	if c.Link.Advertise == "" {
 		c.Link.Advertise = c.Link.Listen
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, errors.New(strings.Join(bad, "; "))
+		return Config{}, textfile.Problems(bad)
 	}
 	return c, nil
 }
@@ -269,4 +269,18 @@ func (c Config) IsOf(k *identity.Keeper) error {
 func hostPort(s string) bool {
 	host, port, err := net.SplitHostPort(s)
 	return err == nil && host != "" && port != ""
+}
+
+// withDefaultPort adds the default API port to a witness endpoint that is only a host name or an IP address. Anything
+// else is returned as it is, for Validate to judge.
+func withDefaultPort(endpoint string) string {
+	const port = "7401"
+	if ip, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(endpoint, "["), "]")); err == nil {
+		return net.JoinHostPort(ip.String(), port)
+	}
+	// Digits alone are a port without a host.
+	if strings.Trim(endpoint, "0123456789") == "" || strings.ContainsAny(endpoint, ":/,; []") {
+		return endpoint
+	}
+	return net.JoinHostPort(endpoint, port)
 }

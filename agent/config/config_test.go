@@ -209,7 +209,7 @@ instances: [{name: main, engine: demo, demo: {data_dir: /srv/demo}}]
 		"unknown key of engine":   {"data_dir: /srv/demo", "data_dir: /srv/demo, data: x", "[5:"},
 		"no host":                 {"host: db1", "", "host must name this host"},
 		"no witness":              {`["w1:7401"]`, "[]", "witness.endpoints must name the nodes"},
-		"endpoint without port":   {"w1:7401", "w1", `"w1" must be host:port`},
+		"endpoint without host":   {"w1:7401", "7401", `"7401" must be host:port`},
 		"link nobody can reach":   {`"db1:7412"`, `":7412"`, "link.advertise"},
 		"engine unknown":          {"engine: demo", "engine: oracle", "must be one of postgres, mariadb, sqlserver-mirroring"},
 		"relative data directory": {"/srv/demo", "srv/demo", "data_dir"},

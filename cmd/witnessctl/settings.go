@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/witnessd/witnessd/proto/textfile"
@@ -157,11 +156,7 @@ func (r *run) loadFile(s *settings) error {
 	case err == nil:
 		*s = read
 	default:
-		text := yaml.FormatError(err, false, false)
-		if strings.HasPrefix(text, "time: ") {
-			text = "timeout: " + text // the only duration, and the decoder does not say where
-		}
-		return &usageError{text: fmt.Sprintf("configuration %s: %s", path, text),
+		return &usageError{text: fmt.Sprintf("configuration %s: %v", path, err),
 			do: "the file may say endpoints, tls, timeout, output and color: see docs/witnessctl.md"}
 	}
 	return nil

@@ -190,7 +190,7 @@ func CheckName(what, s string) error {
 	if ok {
 		return nil
 	}
-	return fmt.Errorf("%s (%q) must be up to %d letters, digits, '-', '_' and '.'", what, s, maxName)
+	return fmt.Errorf("%s (%q) must be up to %d ASCII letters, digits, '-', '_' and '.'", what, s, maxName)
 }
 
 // CheckLabel refuses what is not KEY=VALUE of two names.

@@ -9,10 +9,14 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/witnessd/witnessd/proto/textfile"
 )
+
+// maxListsSize is the size limit of the file of revocation lists, in bytes: room for 300,000 serial numbers.
+const maxListsSize = 16 << 20
 
 // errRevoked says that a certificate is on its authority's list.
 var errRevoked = errors.New("the certificate was revoked")
@@ -34,7 +38,7 @@ type revocations struct {
 // a list that is a day old. That of an authority which is not trusted, or no more, has no effect and is no fault.
 func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, error) {
 	path := f.listsPath()
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.ReadAtMost(path, maxListsSize)
 	if f.Revoked == "" && len(former) == 0 && errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -6,19 +6,44 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
-// Read returns the text of a file in UTF-8, see [Decode].
+// MaxSize is the size limit of a file, in bytes. It keeps a log or a disk image that was named by mistake out of memory.
+const MaxSize = 1 << 20
+
+// Read returns the text of a file of up to [MaxSize] bytes in UTF-8, see [Decode].
 func Read(path string) ([]byte, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := ReadRaw(path)
 	if err != nil {
 		return nil, err
 	}
 	return Decode(raw), nil
+}
+
+// ReadRaw returns the bytes of a file of up to [MaxSize] bytes.
+func ReadRaw(path string) ([]byte, error) { return ReadAtMost(path, MaxSize) }
+
+// ReadAtMost returns the bytes of a file, and refuses one of more than limit bytes, which is a multiple of 1 MiB. It
+// counts what it reads, because pipes and devices report no size.
+func ReadAtMost(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	raw, err := io.ReadAll(io.LimitReader(f, limit+1))
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(raw)) > limit {
+		return nil, fmt.Errorf("%s is larger than the limit of %d MiB: check that it is the right file", path, limit>>20)
+	}
+	return raw, nil
 }
 
 // Decode returns text in UTF-8 without a byte-order mark. UTF-16 is known by its mark; what has none is left as it is.

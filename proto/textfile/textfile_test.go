@@ -86,7 +86,7 @@ func TestMistyped(t *testing.T) {
 		"UTF-16 that was appended": {string(littleEndian("host: a\r\n")) + "join: true\n", "[2:6] a character that is no UTF-8"},
 		"UTF-16 without its mark":  {string(littleEndian("host: a\n")[2:]), "[1:2] the character NUL"},
 		"fence of a page":          {"```yaml\nhost: a\n```\n", "[1:1] ``` belongs to the page"},
-		"a word for a boolean":     {"join: yes\n", "write true or false, without quotes"},
+		"a word for a boolean":     {"join: ja\n", "join must be true or false"},
 		"unknown key":              {"hots: a\n", `[1:1] unknown field "hots"`},
 		"another line's fault":     {"host: now\u00a0!\nhots: b\n", `[2:1] unknown field "hots"`},
 		"another character's":      {"host: it’s – a\nnodes: [\n", "']' not found"},

@@ -2,6 +2,7 @@ package textfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -18,13 +19,18 @@ const (
 
 // typed is the text of a configuration file as somebody has typed it.
 type typed struct {
-	lines  []string
-	tokens token.Tokens
+	lines   []string
+	invalid []bool // by line: it is not UTF-8
+	tokens  token.Tokens
 }
 
-func newTyped(text []byte) typed {
-	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
-	return typed{lines: strings.Split(plain, "\n"), tokens: lexer.Tokenize(plain)}
+// newTyped takes text whose lines end in LF.
+func newTyped(text string) typed {
+	t := typed{lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(text)}
+	for _, line := range t.lines {
+		t.invalid = append(t.invalid, !utf8.ValidString(line))
+	}
+	return t
 }
 
 // misread finds what YAML takes without a word, as something else than was typed: bytes of another encoding, which it
@@ -38,7 +44,7 @@ func (t typed) misread() error {
 		if strings.ContainsRune(one.Origin, 0) {
 			return t.at(one, 0, "the character NUL: this is UTF-16 without a byte-order mark, or no text; save it as UTF-8")
 		}
-		if strings.ContainsRune(one.Origin, utf8.RuneError) && !utf8.ValidString(t.linesOf(one)) {
+		if strings.ContainsRune(one.Origin, utf8.RuneError) && t.onInvalidLine(one) {
 			return t.at(one, utf8.RuneError, "a character that is no UTF-8: save the file with that encoding, or type it again")
 		}
 		if !isPlain(one) || one.Value == "" {
@@ -139,11 +145,16 @@ type place struct {
 
 func (p place) Error() string { return fmt.Sprintf("[%d:%d] %s", p.line, p.column, p.what) }
 
-// linesOf are the lines on which a token stands.
-func (t typed) linesOf(one *token.Token) string {
+// errorAt is an error at the start of a token.
+func errorAt(at *token.Token, format string, args ...any) place {
+	return place{at.Position.Line, at.Position.Column, fmt.Sprintf(format, args...)}
+}
+
+// onInvalidLine reports whether one of a token's lines is not UTF-8.
+func (t typed) onInvalidLine(one *token.Token) bool {
 	first := min(max(one.Position.Line, 1), len(t.lines))
 	last := min(first+strings.Count(one.Origin, "\n"), len(t.lines))
-	return strings.Join(t.lines[first-1:last], "\n")
+	return slices.Contains(t.invalid[first-1:last], true)
 }
 
 // at is an error at the first place of a character in or behind the beginning of a token.

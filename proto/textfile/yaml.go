@@ -1,53 +1,92 @@
 package textfile
 
 import (
-	"bytes"
 	"errors"
+	"fmt"
+	"io"
 	"reflect"
 	"strconv"
 	"strings"
 
 	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
 )
 
-// YAML decodes a configuration file strictly: an unknown key is an error. Errors say where, as [line:column]. Where the
-// cause is a character that looks like another one, they name it and say what to type. io.EOF says that there was
-// nothing but comments; into is not to be used then.
+// YAML decodes a configuration file strictly into what a pointer points to: an unknown key is an error, and a key
+// without a value keeps its default. Errors say where, as [line:column]. Where the cause is a character that looks like
+// another one, they name it and say what to type. io.EOF says that there was nothing but comments.
+//
+// Time and memory are bounded for any input: see limits.go.
 func YAML(raw []byte, into any) error {
-	raw = Decode(raw)
-	text := newTyped(raw)
-	if bad := text.misread(); bad != nil {
-		return bad
-	}
-	err := yaml.NewDecoder(bytes.NewReader(raw), yaml.Strict(), yaml.DisallowUnknownField()).Decode(into)
-	var inText yaml.Error
-	if !errors.As(err, &inText) || inText.GetToken() == nil {
+	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
+	if err := checkText(plain); err != nil {
 		return err
 	}
-	var syntax *yaml.SyntaxError
-	if bad := text.mistyped(inText.GetToken().Position.Line, errors.As(err, &syntax)); bad != nil {
-		return bad
+	text := newTyped(plain)
+	if err := checkTokens(text.tokens); err != nil {
+		return err
 	}
-	if unknown, ok := errors.AsType[*yaml.UnknownFieldError](err); ok {
-		if keys := near(unknown.GetToken().Value, reflect.TypeOf(into)); len(keys) > 0 {
-			return hinted{err, "did you mean " + strings.Join(keys, " or ") + "?"}
+	if err := text.misread(); err != nil {
+		return err
+	}
+	body, err := text.parse()
+	if err != nil {
+		return err
+	}
+	aliases, err := resolveAliases(body)
+	if err != nil {
+		return err
+	}
+	err = decoder{aliases: aliases, root: reflect.TypeOf(into)}.decode(body, reflect.ValueOf(into).Elem(), "")
+	if at, ok := errors.AsType[place](err); ok {
+		if bad := text.mistyped(at.line, false); bad != nil {
+			return bad
 		}
 	}
-	var kind *yaml.TypeError
-	if errors.As(err, &kind) && kind.DstType != nil && kind.DstType.Kind() == reflect.Bool {
-		return hinted{err, "write true or false, without quotes"}
-	}
 	return err
+}
+
+// parse returns the only document of the file, or io.EOF.
+func (t typed) parse() (ast.Node, error) {
+	file, err := parser.Parse(t.tokens, 0)
+	if syntax, ok := errors.AsType[yaml.Error](err); ok && syntax.GetToken() != nil {
+		if bad := t.mistyped(syntax.GetToken().Position.Line, true); bad != nil {
+			return nil, bad
+		}
+		// The library's own text quotes the surrounding lines, which may be long or hold a password.
+		return nil, errorAt(syntax.GetToken(), "%s", shorten(syntax.GetMessage(), maxMessage))
+	}
+	if err != nil {
+		return nil, err
+	}
+	var body ast.Node
+	for _, doc := range file.Docs {
+		switch {
+		case doc.Body == nil || doc.Body.Type() == ast.DirectiveType || doc.Body.Type() == ast.NullType:
+		case body != nil:
+			return nil, errorAt(doc.Body.GetToken(), "a second YAML document would be ignored: remove the --- above it")
+		default:
+			body = doc.Body
+		}
+	}
+	if body == nil {
+		return nil, io.EOF
+	}
+	return body, nil
 }
 
 // Print writes a configuration so that YAML reads the same again.
 func Print(value any) (string, error) {
 	raw, err := yaml.MarshalWithOptions(value, yaml.CustomMarshaler(func(s string) ([]byte, error) {
+		if len(s) > maxMessage { // the library would tokenize it, whatever it holds
+			return []byte(strconv.QuoteToASCII(s)), nil
+		}
 		plain, err := yaml.Marshal(s)
 		if err != nil {
 			return nil, err
 		}
-		if bad := newTyped(plain).misread(); bad != nil {
+		if bad := newTyped(string(plain)).misread(); bad != nil {
 			plain = []byte(strconv.QuoteToASCII(s))
 		}
 		return plain, nil
@@ -55,11 +94,27 @@ func Print(value any) (string, error) {
 	return string(raw), err
 }
 
-// hinted is an error of the decoder with what to do. The decoder's excerpt of the file stays in front.
-type hinted struct {
-	error
-	hint string
+const (
+	maxMessage  = 600 // bytes of one problem
+	maxProblems = 20
+)
+
+// Problems joins the problems of a configuration into one error that fits on a screen.
+func Problems(problems []string) error {
+	var shown []string
+	for _, problem := range problems[:min(len(problems), maxProblems)] {
+		shown = append(shown, shorten(problem, maxMessage))
+	}
+	if more := len(problems) - len(shown); more > 0 {
+		shown = append(shown, fmt.Sprintf("and %d more", more))
+	}
+	return errors.New(strings.Join(shown, "; "))
 }
 
-func (h hinted) Error() string { return h.error.Error() + "\n" + h.hint }
-func (h hinted) Unwrap() error { return h.error }
+// shorten removes the middle of a long text: a message names the key at its start and the remedy at its end.
+func shorten(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit/2]+"..."+text[len(text)-limit/2:], "")
+}

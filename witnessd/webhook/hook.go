@@ -37,7 +37,7 @@ func (h Hook) Validate() []string {
 		}
 	}
 	check(h.Name != "" && len(h.Name) <= maxName && plain(h.Name, ""),
-		"name must be up to %d letters, digits, '-', '_' and '.'", maxName)
+		"name must be up to %d ASCII letters, digits, '-', '_' and '.'", maxName)
 	u, err := url.Parse(h.URL)
 	check(err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
 		"url must begin with https:// and name a host")

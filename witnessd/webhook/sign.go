@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"unicode"
@@ -24,7 +23,7 @@ const minKey = 24
 // ReadKeys reads the keys that sign: "whsec_" and base64, or else the file's bytes as they are but for a line's end.
 // Of several whsec_ keys, one to a line, each signs, so that a receiver can change from one to the next.
 func ReadKeys(file string) ([][]byte, error) {
-	raw, err := os.ReadFile(file)
+	raw, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, fmt.Errorf("read secret_file: %w", err)
 	}

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // row is one row of a result, by the names of its columns in lower case. NULL is "".
@@ -198,7 +198,7 @@ func (t TLS) client(address string) (*tls.Config, error) {
 	if t.CA == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(t.CA)
+	text, err := textfile.ReadRaw(t.CA)
 	if err != nil {
 		return nil, fmt.Errorf("replication_tls.ca: %w", err)
 	}
@@ -219,7 +219,7 @@ func (t TLS) client(address string) (*tls.Config, error) {
 
 // firstLine is the first line of a file that holds a password.
 func firstLine(name string) (string, error) {
-	text, err := os.ReadFile(name)
+	text, err := textfile.ReadRaw(name)
 	if err != nil {
 		return "", err
 	}

@@ -3,6 +3,7 @@ package witnessd
 import (
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"time"
 
@@ -24,7 +25,7 @@ func (n *Node) newWallScreen(o Options) (*wallScreen, error) {
 	if !n.config.HTTP.Console {
 		return nil, nil
 	}
-	api, err := grpc.NewClient("passthrough:///"+n.config.API.Advertise,
+	api, err := grpc.NewClient("passthrough:///"+url.PathEscape(n.config.API.Advertise),
 		grpc.WithTransportCredentials(n.identity.Dialer(identity.Only(identity.Node))),
 		grpc.WithContextDialer(o.DialAPI), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MaxAnswer)))
 	if err != nil {

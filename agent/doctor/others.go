@@ -23,10 +23,7 @@ func (h host) checkOthers(ctx context.Context) []Finding {
 	if err != nil {
 		who = nil // checkCertificate says why
 	}
-	var found []Finding
-	for _, e := range h.config.Witness.Endpoints {
-		found = append(found, checkOther(ctx, "witness "+e, e, who, identity.Only(identity.Node)))
-	}
+	found := h.checkNodes(ctx, who)
 	partners := h.partnersOnFile()
 	for _, host := range slices.Sorted(maps.Keys(partners)) {
 		address := partners[host]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/url"
 	"sync"
 	"time"
 
@@ -72,7 +73,7 @@ func (o connOptions) client(
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
 ) (client grpc.ClientConnInterface, done func(), err error) {
 	if o.newClient == nil {
-		c, err := grpc.NewClient("passthrough:///"+endpoint, dialOptions(dial, who, o.pings)...)
+		c, err := grpc.NewClient(target(endpoint), dialOptions(dial, who, o.pings)...)
 		return c, func() { _ = c.Close() }, err
 	}
 	conn, err := dial(ctx, endpoint)
@@ -84,6 +85,9 @@ func (o connOptions) client(
 	}
 	return o.newClient(conn, o.pings.Time), func() { _ = conn.Close() }, nil
 }
+
+// target is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
+func target(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
 
 // connect opens a connection with one stream on it, has talk use it, and closes both when talk returns.
 // Every try gets a connection of its own, so that nothing of an old one, a half-dead socket, a window, a

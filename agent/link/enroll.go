@@ -77,7 +77,7 @@ func once(
 	call func(context.Context, *grpc.ClientConn) error,
 ) error {
 	obstacle := &identity.Obstacle{}
-	conn, err := grpc.NewClient("passthrough:///"+endpoint,
+	conn, err := grpc.NewClient(target(endpoint),
 		dialOptions(dial, obstacle.Noting(who, judge), withPartners().pings)...)
 	if err != nil {
 		return err

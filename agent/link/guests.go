@@ -43,6 +43,7 @@ func TurnedAway() []string {
 // door lets connections of hosts in. The limits are far above what the partners of one host need; links are counted
 // apart.
 func (p *Partners) door(l net.Listener) (net.Listener, credentials.TransportCredentials) {
+	l = withUserTimeout(l)
 	if p.options.Identity == nil {
 		return l, insecure.NewCredentials()
 	}

@@ -29,6 +29,7 @@ type WitnessOptions struct {
 	HTTPAddress string // of the agent's own HTTP endpoints; may be empty
 
 	Endpoints []string     // host:port of nodes; the others are learned from them
+	NodesFile string       // where learned nodes are saved, see KnownNodes; empty: nowhere
 	Dial      dialFunc     // nil: TCP
 	Logger    *slog.Logger // nil: none
 	// Identity proves who this host is; nil: nobody proves anything.
@@ -141,6 +142,7 @@ type Witness struct {
 	oddly    oddities
 	running  sync.WaitGroup   // one for each session
 	welcomes outbox[struct{}] // rung when one has come
+	reviews  outbox[struct{}] // rung when the sessions were brought in line with it
 
 	mu       sync.Mutex
 	sessions map[string]*session // by endpoint
@@ -187,6 +189,7 @@ func NewWitness(o WitnessOptions) *Witness {
 		}}},
 		oddly:    oddities{log: o.Logger},
 		welcomes: newOutbox[struct{}](),
+		reviews:  newOutbox[struct{}](),
 		sessions: map[string]*session{},
 	}
 }
@@ -204,10 +207,14 @@ func (w *Witness) Run(ctx context.Context) error {
 	}
 	w.start()
 	w.mu.Unlock()
+	if w.options.NodesFile != "" {
+		w.running.Go(func() { w.keepKnownNodes(ctx) })
+	}
 	for {
 		select {
 		case <-w.welcomes:
 			w.review(ctx)
+			w.reviews.put(struct{}{})
 		case <-ctx.Done():
 			w.running.Wait()
 			return nil

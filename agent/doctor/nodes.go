@@ -1,0 +1,36 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+// checkNodes greets the nodes that the agent would call: those of its configuration and those that it has learned.
+func (h host) checkNodes(ctx context.Context, who *identity.Keeper) []Finding {
+	path := link.KnownNodesFile(h.config.StateDir)
+	known, err := link.LoadKnownNodes(path)
+	var found []Finding
+	if err != nil {
+		found = append(found, Finding{Check: "learned witness nodes"}.weak(err.Error(),
+			"check that witness.endpoints is up to date; the agent rewrites the file when it reaches the witness"))
+	}
+	configured := h.config.Witness.Endpoints
+	for _, e := range configured {
+		f := checkOther(ctx, "witness "+e, e, who, identity.Only(identity.Node))
+		if f.Do == startIt && len(known.Learned) > 0 && !slices.Contains(known.Learned, e) {
+			f.Do = "if that node was replaced, set witness.endpoints to " + strings.Join(known.Learned, ", ") +
+				", which the agent has learned and uses (" + path + "); otherwise " + startIt
+		}
+		found = append(found, f)
+	}
+	for _, e := range known.Learned {
+		if !slices.Contains(configured, e) {
+			found = append(found, checkOther(ctx, "witness "+e+" (learned)", e, who, identity.Only(identity.Node)))
+		}
+	}
+	return found
+}

@@ -1,0 +1,140 @@
+package link
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/proto/textfile"
+)
+
+const (
+	// maxKnownNodes leaves room below maxNodes for a whole witness, so that outdated addresses never keep the agent from
+	// learning current ones.
+	maxKnownNodes = 9
+	// saveRetryInterval applies after a failed write, on a full disk for example.
+	saveRetryInterval = 30 * time.Second
+	// reconfiguredDelay is how long changed endpoints are tried alone. They may name another witness, and the agent must
+	// not report to two.
+	reconfiguredDelay = 10 * time.Second
+)
+
+// KnownNodes are the nodes of the witness that an agent has learned. They are saved, so that it finds the witness after
+// a reboot even if every node in its configuration has been replaced.
+type KnownNodes struct {
+	Learned    []string `json:"learned"`    // API addresses
+	Configured []string `json:"configured"` // the endpoints of the configuration at that time, sorted
+}
+
+// KnownNodesFile is where an agent with this state directory saves them.
+func KnownNodesFile(stateDir string) string { return filepath.Join(stateDir, "witness-nodes.json") }
+
+// LoadKnownNodes reads the file. A missing file means none.
+func LoadKnownNodes(path string) (KnownNodes, error) {
+	var known KnownNodes
+	raw, err := textfile.Read(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return known, nil
+	}
+	if err != nil {
+		return known, err
+	}
+	if err := json.Unmarshal(raw, &known); err != nil {
+		return KnownNodes{}, fmt.Errorf("%s is damaged", path)
+	}
+	known.Learned = slices.DeleteFunc(known.Learned, func(address string) bool { return checkAddress(address) != nil })
+	known.Learned = known.Learned[:min(len(known.Learned), maxKnownNodes)]
+	return known, nil
+}
+
+// keepKnownNodes adds the saved nodes to the sessions, and saves the current ones whenever they change. It has its own
+// goroutine, so that a slow disk delays no session.
+func (w *Witness) keepKnownNodes(ctx context.Context) {
+	path, log := w.options.NodesFile, w.options.Logger
+	saved, err := LoadKnownNodes(path)
+	if err != nil {
+		log.WarnContext(ctx, "saved witness nodes not read; using the configured endpoints", "error", err)
+	}
+	configured := slices.Sorted(slices.Values(w.options.Endpoints))
+	var fallback, retry <-chan time.Time
+	if slices.Equal(saved.Configured, configured) {
+		w.addEndpoints(ctx, saved.Learned)
+	} else {
+		fallback = time.After(reconfiguredDelay)
+	}
+	learned, failed := saved.Learned, false
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-fallback:
+			w.addEndpoints(ctx, learned)
+			continue
+		case <-retry:
+		case <-w.reviews:
+			current := w.currentNodes(learned)
+			if current == nil {
+				continue
+			}
+			learned, fallback = current, nil
+		}
+		if slices.Equal(learned, saved.Learned) && slices.Equal(configured, saved.Configured) {
+			continue
+		}
+		next := KnownNodes{Learned: learned, Configured: configured}
+		raw, _ := json.Marshal(next) // strings always can be
+		if err := disk.Replace(path, append(raw, '\n'), true); err != nil {
+			if !failed {
+				log.WarnContext(ctx, "witness nodes not saved; retrying", "error", err)
+			}
+			retry, failed = time.After(saveRetryInterval), true
+			continue
+		}
+		saved, failed = next, false
+	}
+}
+
+// addEndpoints begins a session for each new address, as if a node had named it.
+func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	added := false
+	for _, address := range addresses {
+		if w.sessions[address] == nil {
+			w.begin(ctx, address, false)
+			added = true
+		}
+	}
+	if added && !w.connected() {
+		w.calls.Reset(callTime)
+	}
+}
+
+// currentNodes returns the addresses to save; nil if no node names any. Only the leader's list replaces the former one:
+// another node may be behind, or may have been removed.
+func (w *Witness) currentNodes(former []string) []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	source, reserve := w.two()
+	if source != nil {
+		former = nil
+	} else {
+		source = reserve
+	}
+	if source == nil || len(source.nodes) == 0 {
+		return nil
+	}
+	all := slices.Clone(former)
+	for _, n := range source.nodes {
+		if !slices.Contains(all, n.GetApiAddress()) {
+			all = append(all, n.GetApiAddress())
+		}
+	}
+	return all[max(0, len(all)-maxKnownNodes):]
+}

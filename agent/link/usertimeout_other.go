@@ -1,0 +1,8 @@
+//go:build !linux
+
+package link
+
+import "net"
+
+// withUserTimeout does nothing: only Linux has TCP_USER_TIMEOUT.
+func withUserTimeout(l net.Listener) net.Listener { return l }

@@ -63,8 +63,22 @@ func (n *Node) identityMetrics() []prometheus.Collector {
 	return append(all,
 		gauge("certificate_renew_by_seconds", "When that certificate should have been replaced, in seconds since 1970.",
 			func() float64 { return float64(k.RenewBy().Unix()) }),
+		gauge("ca_expires_seconds",
+			"When the first CA certificate that this node depends on expires, in seconds since 1970; 0: not known.",
+			func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.Expires }) }),
+		gauge("ca_renew_by_seconds", "When warnings about that CA certificate begin, in seconds since 1970; 0: not known.",
+			func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.RenewBy }) }),
 		gauge("certificate_trouble", "1 if the certificate's files, as they lie there, are not all in force: see status.",
 			func() float64 { return flag(k.Broken()) }))
+}
+
+// caTime is one of the times of the first CA certificate to expire, in seconds since 1970; 0 if none is known.
+func caTime(k *identity.Keeper, which func(identity.CAExpiry) time.Time) float64 {
+	ca, known := k.CAExpiry()
+	if !known {
+		return 0
+	}
+	return float64(which(ca).Unix())
 }
 
 func flag(b bool) float64 {

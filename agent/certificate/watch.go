@@ -48,7 +48,13 @@ func Warning(k *identity.Keeper) string {
 	if trouble := k.Trouble(); trouble != "" {
 		all = append(all, "certificates are not in order, to be mended before the next start of the agent: "+trouble)
 	}
+	caWarning := k.CAWarning()
+	if caWarning != "" {
+		all = append(all, caWarning)
+	}
+	ca, _ := k.CAExpiry()
 	switch date := end.UTC().Format(DateFormat); {
+	case caWarning != "" && !ca.Expires.After(end): // renewing this certificate would not help
 	case identity.Due(end):
 		all = append(all, "the certificate of this host has expired ("+date+"): its next connection to the witness fails")
 	case identity.Due(k.RenewBy()):

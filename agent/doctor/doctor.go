@@ -117,9 +117,14 @@ func checkCertificate(c config.Config) Finding {
 	}
 	end := k.Expires()
 	f.Detail = k.Self().URI().String() + ", until " + end.UTC().Format(certificate.DateFormat)
+	ca, _ := k.CAExpiry()
 	switch text := certificate.Warning(k); {
+	case k.CAWarning() != "" && identity.Due(ca.Expires):
+		return f.bad(errors.New(text), "replace the CA certificate in "+ca.File)
 	case identity.Due(end):
 		return f.bad(errors.New(text), do)
+	case k.CAWarning() != "":
+		return f.weak(text, "replace the CA certificate in "+ca.File)
 	case text != "":
 		return f.weak(text, "mend its files, or replace it: the agent's log says why it was not renewed")
 	}

@@ -56,6 +56,11 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	if err != nil {
 		return nil, &usageError{text: err.Error(), do: "see witnessctl certs --help"}
 	}
+	ca, _ := k.CAExpiry()
+	caWarning := k.CAWarning()
+	if caWarning != "" && identity.Due(ca.Expires) {
+		return nil, &usageError{text: ca.Warning(time.Now()), do: ca.Remedy()}
+	}
 	left := time.Until(k.Expires())
 	if left <= 0 {
 		return nil, &usageError{
@@ -65,7 +70,10 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	if err := k.OutOfDate(); err != nil { // it has not begun: a matter of clocks
 		return nil, &usageError{text: err.Error(), do: "set this machine's clock, if that is wrong"}
 	}
-	if identity.Due(k.RenewBy()) {
+	if caWarning != "" {
+		r.progress.say(caWarning)
+	}
+	if identity.Due(k.RenewBy()) && (caWarning == "" || ca.Expires.After(k.Expires())) {
 		r.progress.say("your certificate expires in " + view.Duration(left) + "; get a new one: " + renewal(k.Self()))
 	}
 	r.who = k.Self()

@@ -23,6 +23,21 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired: its next connection fails"
           do: "Replace its files now: a primary whose agent or nodes restart loses its lease."
+      - alert: WitnessCAExpires
+        # 90 days ahead; 0 means that no CA certificate is known.
+        expr: >-
+          (witnessd_ca_expires_seconds - time() and (witnessd_ca_renew_by_seconds > 0) < time())
+          or (witness_agent_ca_expires_seconds - time() and (witness_agent_ca_renew_by_seconds > 0) < time())
+        labels: {severity: warning}
+        annotations:
+          summary: "A CA certificate that {{ $labels.instance }} depends on expires in {{ $value | humanizeDuration }}"
+          do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/security.md); a new certificate from the same CA does not help."
+      - alert: WitnessCAExpired
+        expr: (witnessd_ca_expires_seconds > 0) < time() or (witness_agent_ca_expires_seconds > 0) < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "A CA certificate that {{ $labels.instance }} depends on has expired: new connections fail"
+          do: "Replace it now (docs/security.md): a primary whose agent or nodes restart loses its lease."
       - alert: WitnessCertificateTrouble
         expr: witnessd_certificate_trouble == 1 or witness_agent_certificate_trouble == 1
         for: 1m # while files are being replaced they may not fit

@@ -39,6 +39,7 @@ type material struct {
 	issuer  *x509.Certificate   // of pair, if it signed that itself; else nil
 	signers []*x509.Certificate // whose lists of revoked certificates can be judged: roots, and intermediate ones of pair
 	revoked revoked             // the lists in force
+	chains  *chains
 }
 
 // read reads and checks certificate, key and authorities. A file that is being replaced gives an error, and the next
@@ -70,6 +71,7 @@ func (f Files) read(known *material) (*material, error) {
 	if err != nil {
 		return nil, fmt.Errorf("authorities %s: %w", f.CA, err)
 	}
+	m.chains = newChains(f, m.pair.Leaf, m.signers, authorities)
 	m.signers = append(m.signers, authorities...)
 	for _, a := range authorities {
 		m.roots.AddCert(a)

@@ -80,20 +80,27 @@ const (
 // a twelfth is: Vault's agent renews when a tenth is left.
 func (k *Keeper) RenewBy() time.Time {
 	m := k.now.Load()
-	leaf, before := m.pair.Leaf, lastMonth
 	if m.self.Kind == Host {
-		before = lastWeek
+		return renewBy(m.pair.Leaf, lastWeek)
 	}
-	lifetime, share := leaf.NotAfter.Sub(leaf.NotBefore), time.Duration(4)
+	return renewBy(m.pair.Leaf, lastMonth)
+}
+
+// renewBy is at most before ahead of a certificate's end, and less for a short-lived one.
+func renewBy(c *x509.Certificate, before time.Duration) time.Time {
+	lifetime, share := c.NotAfter.Sub(c.NotBefore), time.Duration(4)
 	if lifetime < 2*lastWeek {
 		share = 12
 	}
-	return leaf.NotAfter.Add(-min(before, lifetime/share))
+	return c.NotAfter.Add(-min(before, lifetime/share))
 }
 
 // OutOfDate says why, by this machine's clock, peers refuse this party's own certificate in new connections: it has run
-// out, or has not begun; nil: neither.
+// out or has not begun, or a CA certificate of its chain has expired; nil: none of these.
 func (k *Keeper) OutOfDate() error {
+	if ca := k.now.Load().chains.own; ca != nil && now().After(ca.Expires) {
+		return fmt.Errorf("%s: %s", ca.Warning(now()), ca.Remedy())
+	}
 	if err := outOfDate(k.now.Load().pair.Leaf); err != nil {
 		return fmt.Errorf("the certificate %s of %v %w", k.files.Cert, k.Self(), err)
 	}
@@ -208,7 +215,9 @@ func (k *Keeper) sweep(ctx context.Context, m *material) {
 				"error", err)
 			k.forget(c)
 			_ = c.raw.Close() // whoever uses it learns why
+			continue
 		}
+		m.chains.addPeer(c.chain)
 	}
 }
 
@@ -363,6 +372,7 @@ func (k *Keeper) shake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, ha
 	k.mu.Lock()
 	k.open[c] = struct{}{}
 	k.mu.Unlock()
+	k.now.Load().chains.addPeer(c.chain)
 	// What came between the handshake and the line above has not seen this connection.
 	if m := k.now.Load(); m != trusted {
 		if err := m.refuses(c.chain, use, false); err != nil {

@@ -1,0 +1,108 @@
+package identity_test
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/proto/identity/identitytest"
+)
+
+const day = 24 * hour
+
+// lasting returns b's certificate again with the same key, ten years old and with another end.
+func (b *branch) lasting(t *testing.T, issuer *branch, left time.Duration) *branch {
+	t.Helper()
+	template := *b.cert
+	template.NotBefore, template.NotAfter = time.Now().AddDate(-10, 0, 0), time.Now().Add(left)
+	raw, err := x509.CreateCertificate(rand.Reader, &template, issuer.cert, b.key.Public(), issuer.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, err := x509.ParseCertificate(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &branch{cert, b.key}
+}
+
+func pems(all ...*branch) (raw []byte) {
+	for _, b := range all {
+		raw = slices.Concat(raw, certPEM(b))
+	}
+	return raw
+}
+
+func TestCAExpiry(t *testing.T) {
+	root, other := (*branch)(nil).sign(t, signing("root")), (*branch)(nil).sign(t, signing("other"))
+	middle := root.sign(t, signing("middle"))
+	rootFor := func(left time.Duration) *branch { return root.lasting(t, root, left) }
+	middleFor := func(left time.Duration) *branch { return middle.lasting(t, root, left) }
+	const long = 1000 * day
+	for name, c := range map[string]struct {
+		chain, trusted []*branch
+		want           []string
+	}{
+		"all last long": {[]*branch{middleFor(long)}, []*branch{rootFor(long)}, nil},
+		"root": {[]*branch{middleFor(long)}, []*branch{rootFor(80 * day)},
+			[]string{`the root CA certificate "root" in `, "ca.crt expires on", "every node, host and user"}},
+		"intermediate": {[]*branch{middleFor(day)}, []*branch{rootFor(long)},
+			[]string{`the intermediate CA certificate "middle" in `, "tls.crt expires on", "renewed intermediate"}},
+		"trusted intermediate": {nil, []*branch{middleFor(day)}, []string{`"middle"`, "ca.crt expires on"}},
+		"expired":              {[]*branch{middleFor(long)}, []*branch{rootFor(-day)}, []string{"ca.crt expired on"}},
+		"own root not trusted": {[]*branch{middleFor(day)}, []*branch{other}, []string{`"middle"`}},
+		"renewed beside old":   {[]*branch{middleFor(long)}, []*branch{rootFor(day), rootFor(long)}, nil},
+		"old root in own file": {[]*branch{middleFor(long), rootFor(day)}, []*branch{rootFor(long)}, nil},
+		"unused root":          {[]*branch{middleFor(long)}, []*branch{other, rootFor(long)}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, leaf := middle.files(t, root, "witness://house/host/db1")
+			put(t, f.Cert, pems(append([]*branch{leaf}, c.chain...)...))
+			put(t, f.CA, pems(c.trusted...))
+			k := identitytest.Open(t, f, identity.Host)
+			got := k.CAWarning()
+			if (got == "") != (c.want == nil) ||
+				slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(got, part) }) {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+			if err := k.OutOfDate(); (err != nil) != (name == "expired") {
+				t.Errorf("out of date: %v", err)
+			}
+		})
+	}
+}
+
+// A node's own chain is in order, but its copy of the hosts' root is not.
+func TestCAExpiryOfPeers(t *testing.T) {
+	var files []identity.Files
+	var roots []*branch
+	for _, who := range []string{"node/n1", "host/db1"} {
+		root := (*branch)(nil).sign(t, signing("root of "+who))
+		root = root.lasting(t, root, 1000*day)
+		f, _ := root.sign(t, signing("middle")).lasting(t, root, 1000*day).files(t, root, "witness://house/"+who)
+		files, roots = append(files, f), append(roots, root)
+	}
+	put(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], day)))
+	put(t, files[1].CA, pems(roots...))
+	node, host := identitytest.Open(t, files[0], identity.Node), identitytest.Open(t, files[1], identity.Host)
+	anyone := identity.Only(identity.Node, identity.Host)
+	if _, _, err := identitytest.Connect(t, host, node, anyone, anyone); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		left time.Duration
+		warn bool
+	}{{day, true}, {2 * day, true}, {1000 * day, false}} {
+		if step.left != day {
+			put(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], step.left)))
+			node.Reload(t.Context())
+		}
+		if got := node.CAWarning(); strings.Contains(got, "root of host/db1") != step.warn || host.CAWarning() != "" {
+			t.Errorf("with %v left: node %q, host %q", step.left, got, host.CAWarning())
+		}
+	}
+}

@@ -151,11 +151,15 @@ func (r *run) fleetShow() *cobra.Command {
 func (r *run) fleetWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait CAMPAIGN", Short: "follow a campaign to its end",
+		Long: `Follow a campaign to its end. After a drain, check as "host drain" does whether a reboot is safe now.`,
 		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		_, err := r.followCampaign(ctx, args[0], false)
-		return err
+		c, err := r.followCampaign(ctx, args[0], false)
+		if c.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN || c.GetOutcome() == nil {
+			return err
+		}
+		return r.checkReboot(ctx, c, places(c.GetHosts()), err)
 	})
 	return cmd
 }

@@ -38,11 +38,23 @@ func TestHostDrain(t *testing.T) {
 			&witnessv1.WatchCampaignResponse{Campaign: end})
 		moved := &witnessv1.Pair{Name: "paira", Primary: "db8", Mirror: "db7"}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
+		lost := &witnessv1.ListPredictionsResponse{VotersLeft: 3, VotersNeeded: 2,
+			Pairs: []*witnessv1.Prediction{{Pair: "paira", Fate: witnessv1.Fate_FATE_SERVES}}}
+		c.Say("ListPredictions", lost)
 		c.golden("host-drain", "host drain db7 site=north")
 		order := c.last("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
 		if got := order.GetWhere(); len(got) != 2 || got[0] != "host=db7" || got[1] != "site=north" {
 			t.Errorf("asked for %q", got)
 		}
+
+		// A drain that is done is not safe unless what-if says so now.
+		lost.VotersLeft = 1
+		c.Say("ListPredictions", lost)
+		c.expect("host drain db7", exitNotDone, "do NOT reboot db7", "lose its quorum")
+		lost.VotersLeft, lost.Pairs[0].Fate, lost.Pairs[0].Detail = 3, witnessv1.Fate_FATE_UNKNOWN, "db8 is silent"
+		c.Say("ListPredictions", lost)
+		c.expect("host drain db7", exitNotDone, "do NOT reboot db7", "paira may stop serving (db8 is silent)")
+		c.expect("fleet wait drain-k3x", exitNotDone, "do NOT reboot db7")
 
 		// What counts is where primaries are now, and not what the campaign did.
 		moved.Primary, moved.Mirror = "db7", "db8"

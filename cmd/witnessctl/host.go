@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -13,7 +12,7 @@ import (
 )
 
 func (r *run) host() *cobra.Command {
-	return group("host", "empty hosts for maintenance, and fill them again",
+	return group("host", "list hosts, and move primaries away for maintenance and back",
 		"A host has one database of each pair that it is in: the primary or the mirror.",
 		r.hostList(), r.hostDrain(), r.hostUndrain())
 }
@@ -45,7 +44,10 @@ func (r *run) hostDrain() *cobra.Command {
 site=north: all hosts that stand there.
 
 If a pair fails to move, no further one begins. Pairs that cannot move now are tried again for a minute, and
-named at the end. "not done" (exit code 5) means that the host still has a primary.
+named at the end.
+
+The exit code is 0 only if a reboot is safe: no primary is left, "what-if" says that every pair of the hosts would keep
+serving without them, and the witness would keep its quorum. Otherwise, also if that is not known, it is 5.
 
 The host stays drained until "host undrain": no switchover and no restart of a pair brings a primary back to it.
 A failover does, if the partner dies: a database on a drained host is better than none.
@@ -63,19 +65,7 @@ use "fleet stop".`,
 		if c.GetOutcome() == nil {
 			return err
 		}
-		pairs, unread := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
-		if unread != nil {
-			r.progress.say("how the hosts are now could not be read: do not reboot them yet")
-			return cmp.Or(err, unread)
-		}
-		text, safe := r.view().Emptied(c.GetHosts(), pairs.GetPairs())
-		if told := r.tell("%s", text); told != nil {
-			return told
-		}
-		if err == nil && !safe { // scripts go on with the reboot
-			err = &notDone{&witnessv1.Outcome{Reason: "PRIMARY_CAME_BACK", Detail: "a primary is there again"}}
-		}
-		return err
+		return r.checkReboot(ctx, c, o.order.GetWhere(), err)
 	})
 	o.define(cmd.Flags())
 	return cmd

@@ -37,11 +37,15 @@ are listed at the end.
 		return nil
 	})
 	cmd.Flags().BoolVar(&code, "exit-code", false,
-		"exit with 3 if the first answer is no or a warning is critical, for scripts and monitoring")
+		"exit with 3 if the first answer is no, the primary does not serve or a warning is critical")
 	return cmd
 }
 
-// ready: the first question, which for a pair that works is automatic failover, could be answered yes.
+// ready: the first question, which for a pair that works is automatic failover, could be answered yes. A pair that
+// would fail over and does not serve is not ready.
 func ready(a *witnessv1.ExplainPairResponse) bool {
+	if a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
+		return false
+	}
 	return len(a.GetVerdicts()) > 0 && a.GetVerdicts()[0].GetReady()
 }

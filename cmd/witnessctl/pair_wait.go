@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,13 +17,17 @@ import (
 // defaultWait is long enough for a small mirror to be cloned and short enough for a script that nobody watches.
 const defaultWait = 10 * time.Minute
 
+// confirmInterval is how often a pair that seems to be in the wanted state is read until its hosts have reported again.
+const confirmInterval = 100 * time.Millisecond
+
 func (r *run) pairWait() *cobra.Command {
 	w := &awaiting{run: r}
 	limit := defaultWait
 	cmd := &cobra.Command{
 		Use: "wait NAME --armed|--serving", Short: "wait until a pair is armed, or serves clients",
-		Long: `Wait until a pair is armed, that is, until it would fail over if the primary were lost; or until clients can
-write. Meanwhile it says what it is waiting for.
+		Long: `Wait until a pair is armed: clients can write, and it would survive the loss of either host, as "what-if"
+predicts it. Or wait until clients can write. Only reports that the hosts send after the wait has begun count.
+Meanwhile it says what it is waiting for.
 
 The exit code is 0 on success, 3 if the time is over, and 4 if the witness could not be reached at the end.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --for 1h
@@ -35,7 +40,7 @@ The exit code is 0 on success, 3 if the time is over, and 4 if the witness could
 		}
 		return w.wait(ctx, args[0], limit)
 	})
-	cmd.Flags().BoolVar(&w.armed, "armed", false, "until the pair would fail over if the primary were lost")
+	cmd.Flags().BoolVar(&w.armed, "armed", false, "until the pair serves and would survive the loss of either host")
 	cmd.Flags().BoolVar(&w.serving, "serving", false, "until clients can write")
 	cmd.MarkFlagsOneRequired("armed", "serving")
 	cmd.Flags().DurationVar(&limit, "for", limit, "how `long` to wait")
@@ -47,7 +52,8 @@ type awaiting struct {
 	run            *run
 	armed, serving bool
 	last           *witnessv1.Pair // nil: nothing was heard
-	heard          time.Time
+	began, heard   time.Time       // when the first and the last answer came
+	polled         bool
 }
 
 // notYet means that a pair did not come into a state in time.
@@ -65,7 +71,7 @@ func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) e
 	err = endpoints.Follow(until, nodes, endpoints.Patience{Quiet: watchQuiet},
 		endpoints.Stream[witnessv1.WatchPairsResponse]{
 			Open: adminStream(witnessv1.AdminServiceClient.WatchPairs, &witnessv1.WatchPairsRequest{Pair: name}),
-			Each: w.each,
+			Each: func(m *witnessv1.WatchPairsResponse) (bool, error) { return w.each(until, m) },
 		})
 	switch {
 	case err == nil:
@@ -94,21 +100,55 @@ func (w *awaiting) state() string {
 }
 
 // each says what is waited for whenever that changes.
-func (w *awaiting) each(m *witnessv1.WatchPairsResponse) (done bool, err error) {
+func (w *awaiting) each(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	view.Date(m.GetPairs(), m.GetAsOf())
-	w.heard = time.Now()
+	if w.heard = time.Now(); w.began.IsZero() {
+		w.began = w.heard
+	}
 	if len(m.GetRemoved()) > 0 {
 		return true, &notYet{what: "not " + w.state(), why: "the pair was removed"}
 	}
 	for _, p := range m.GetPairs() {
 		news := w.last == nil || view.Change(w.last) != view.Change(p)
 		w.last = p
-		if (!w.armed || p.GetFailoverReady()) && (!w.serving || view.Serves(p)) {
+		if w.confirm(ctx) {
 			return true, nil
 		}
-		if news {
-			w.run.progress.say(view.Line(p))
+		if news && ctx.Err() == nil {
+			w.run.progress.say(view.Line(w.last))
 		}
 	}
 	return false, nil
+}
+
+// confirm reports whether the pair is in the wanted state by reports that are newer than the wait. An older one may be
+// the last of a host that has just died. It polls, because the watch sends reports only once a second.
+func (w *awaiting) confirm(ctx context.Context) bool {
+	// Messages of the watch queue up while it polls, and then seem newer than they are.
+	for current := !w.polled; w.reached(); current = true {
+		if current && !slices.ContainsFunc(w.last.GetHosts(), w.outdated) {
+			return true
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(confirmInterval):
+		}
+		asked := time.Now()
+		a, err := w.run.getPair(ctx, w.last.GetId(), false)
+		if err != nil {
+			return false // the watch goes on, and tells what is wrong
+		}
+		w.last, w.heard, w.polled = a.GetPair(), asked, true
+	}
+	return false
+}
+
+func (w *awaiting) reached() bool {
+	return (!w.armed || view.Protected(w.last)) && (!w.serving || view.Serves(w.last))
+}
+
+// outdated reports whether a report that the wanted state rests on is older than the wait.
+func (w *awaiting) outdated(h *witnessv1.HostState) bool {
+	return (w.armed || h.GetHost() == w.last.GetPrimary()) && h.GetAge().AsDuration() > w.heard.Sub(w.began)
 }

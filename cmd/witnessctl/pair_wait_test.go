@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -17,13 +18,22 @@ import (
 // arms lets a pair be exposed until some time has passed. It is refreshed each second, as the witness does.
 func (c *console) arms(after time.Duration) {
 	began := time.Now()
+	c.reports(func() *witnessv1.Pair {
+		if time.Since(began) >= after {
+			return nodetest.Pair("sales")
+		}
+		return nodetest.Pair("sales", nodetest.Exposed)
+	})
+}
+
+// reports answers GetPair and WatchPairs with what now returns.
+func (c *console) reports(now func() *witnessv1.Pair) {
+	c.Do("GetPair", func(_ nodetest.Call, send func(proto.Message) error) error {
+		return send(&witnessv1.GetPairResponse{Pair: now()})
+	})
 	c.Do("WatchPairs", func(call nodetest.Call, send func(proto.Message) error) error {
 		for {
-			p := nodetest.Pair("sales", nodetest.Exposed)
-			if time.Since(began) >= after {
-				p = nodetest.Pair("sales")
-			}
-			m := &witnessv1.WatchPairsResponse{Pairs: []*witnessv1.Pair{p}, AsOf: nodetest.AsOf(), Complete: true}
+			m := &witnessv1.WatchPairsResponse{Pairs: []*witnessv1.Pair{now()}, AsOf: nodetest.AsOf(), Complete: true}
 			if err := send(m); err != nil {
 				return err
 			}
@@ -61,6 +71,32 @@ func TestWait(t *testing.T) {
 				if c.took.Round(time.Second) != tt.took {
 					t.Errorf("took %v, want %v", c.took, tt.took)
 				}
+			})
+		})
+	}
+}
+
+// TestWaitNeedsProof: a pair that would fail over is not armed unless its primary is known to serve.
+func TestWaitNeedsProof(t *testing.T) {
+	for name, change := range map[string]func(*witnessv1.Pair, time.Duration){
+		"nobody serves": func(p *witnessv1.Pair, _ time.Duration) { p.Hosts[0].Report.Serving = false },
+		"the witness does not know": func(p *witnessv1.Pair, _ time.Duration) {
+			p.NextFault = &witnessv1.Prediction{Fate: witnessv1.Fate_FATE_UNKNOWN}
+		},
+		"the primary died just before": func(p *witnessv1.Pair, waited time.Duration) {
+			p.Hosts[0].Age, p.Hosts[0].Fresh = durationpb.New(waited+100*time.Millisecond), waited < 3*time.Second
+		},
+		"the mirror died just before": func(p *witnessv1.Pair, waited time.Duration) {
+			p.Hosts[1].Age, p.FailoverReady = durationpb.New(waited+100*time.Millisecond), waited < 3*time.Second
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			at(t, func(c *console) {
+				began := time.Now()
+				c.reports(func() *witnessv1.Pair {
+					return nodetest.Pair("sales", func(p *witnessv1.Pair) { change(p, time.Since(began)) })
+				})
+				c.expect("pair wait sales --armed --for 5s", exitRefused, "not armed within 5.0s")
 			})
 		})
 	}
@@ -111,6 +147,7 @@ func TestWitnessOfPair(t *testing.T) {
 		for i, id := range []string{"w1", "w2", "w3"} {
 			w.Nodes = append(w.Nodes, &witnessv1.NodeStatus{Id: id, Voter: true, Reachable: i < 2})
 		}
+		w.Nodes[1].Participation = witnessv1.Participation_PARTICIPATION_ACTIVE
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales"), Witness: w})
 		c.golden("show", "pair show sales")
 		if !c.last("GetPair").(*witnessv1.GetPairRequest).GetWitness() {

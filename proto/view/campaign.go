@@ -181,28 +181,3 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 		return ""
 	}
 }
-
-// Emptied says whether hosts may be rebooted, as all their pairs are now.
-func (v View) Emptied(hosts []string, pairs []*witnessv1.Pair) (text string, safe bool) {
-	var primaries []string
-	mirrors := 0
-	for _, p := range pairs {
-		switch {
-		case slices.Contains(hosts, p.GetPrimary()):
-			primaries = append(primaries, p.GetName()+" on "+p.GetPrimary())
-		case slices.Contains(hosts, p.GetMirror()):
-			mirrors++
-		}
-	}
-	where := few(hosts, manyAlike)
-	if len(primaries) > 0 {
-		text = "do NOT reboot " + where + ": there are still primaries: " + few(primaries, manyAlike)
-		return v.paragraph(text, "", table.Bad), false
-	}
-	text = "a reboot of " + where + " is safe: no primary is there"
-	if mirrors > 0 {
-		text += fmt.Sprintf("; meanwhile %s cannot fail over, and each waits once for its mirror time-out", counted(mirrors))
-	}
-	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
-	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain), true
-}

@@ -187,8 +187,11 @@ func (v View) verdict(p *witnessv1.Pair) string {
 	switch {
 	case p.GetAsOf().GetStale():
 		return question + v.Screen.Paint("not known", table.Warn) + ": this answer is stale"
-	case p.GetFailoverReady():
+	case Protected(p):
 		return question + v.Screen.Paint("yes", table.Good)
+	case p.GetFailoverReady():
+		return question + v.Screen.Paint("yes", table.Warn) +
+			table.Behind(len(question+"yes"), table.Clean(", but "+Unprotected(p)), v.Screen.Width)
 	default:
 		why := ", because " + Blocked(p)
 		if reason := p.GetFailoverBlocked().GetReason(); reason != "" {

@@ -49,7 +49,9 @@ func StateOf(p *witnessv1.Pair) State {
 	default:
 	}
 	if p.GetAsOf().GetStale() {
-		return recorded(p)
+		s := recorded(p)
+		s.Level = min(s.Level, Attention) // the record alone does not show that all is well
+		return s
 	}
 	if s, bad := serving(p); bad {
 		return s
@@ -123,6 +125,8 @@ func recorded(p *witnessv1.Pair) State {
 		return State{"at risk", Problem, Critical(p)}
 	case complaint(p) != "":
 		return State{"armed", Attention, complaint(p)}
+	case !stale && !Protected(p):
+		return State{"armed", Attention, Unprotected(p)}
 	case !stale && warning(p) != "":
 		return State{"armed", Attention, warning(p)}
 	case drained(p) != "":
@@ -216,7 +220,7 @@ func Blocked(p *witnessv1.Pair) string {
 // Serves says whether the recorded primary lets clients write.
 func Serves(p *witnessv1.Pair) bool {
 	h := host(p, p.GetPrimary())
-	return h.GetFresh() && h.GetReport().GetServing()
+	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch()
 }
 
 // checkFailed says that a pair is not ready only because of a readiness check: a failover would still be attempted.

@@ -29,8 +29,8 @@ func TestPredictions(t *testing.T) {
 	}
 }
 
-// foretell plays a part of the plan, predicts what a loss would do, and lets it happen.
-func (s *schedule) foretell(r *rand.Rand) []pair.Prediction {
+// playPartOfPlan leaves the pairs in a random state, with working links and nodes. Hosts that are lost stay so.
+func (s *schedule) playPartOfPlan(r *rand.Rand) {
 	s.chance = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}
 	s.begin()
 	s.until(20*time.Second, s.settled)
@@ -46,6 +46,11 @@ func (s *schedule) foretell(r *rand.Rand) []pair.Prediction {
 		a.thaw()
 	}
 	s.run(7*time.Second + millis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
+}
+
+// foretell plays a part of the plan, predicts what a loss would do, and lets it happen.
+func (s *schedule) foretell(r *rand.Rand) []pair.Prediction {
+	s.playPartOfPlan(r)
 	loss, at := s.anyLoss(r), s.now
 	told, before := make([]pair.Prediction, len(s.pairs)), make([]pair.Record, len(s.pairs))
 	for i, w := range s.pairs {

@@ -57,7 +57,7 @@ type Observer interface {
 	PutOff(kind string)
 }
 
-// Options say what an arbiter works with. All but ChangesAtOnce, Fence, Observer and Logger are needed.
+// Options say what an arbiter works with. All but Nodes, ChangesAtOnce, Fence, Observer and Logger are needed.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -67,6 +67,8 @@ type Options struct {
 	Wall func() int64
 	// NewID makes an id that was never given to a pair before.
 	NewID func() pair.ID
+	// Nodes returns the nodes of the witness without blocking, for the safety check of a drain.
+	Nodes func() []pair.Node
 	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
 	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing

@@ -93,6 +93,9 @@ func (t *Term) sight(c campaign.Campaign) campaign.Sight {
 		for _, host := range c.Hosts {
 			of(host)
 		}
+		if t.Nodes != nil {
+			s.Nodes = t.Nodes()
+		}
 	}
 	return s
 }

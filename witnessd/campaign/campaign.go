@@ -73,6 +73,7 @@ const (
 	ReasonDrained    pair.Reason = "HOST_DRAINED"
 	ReasonNotDrained pair.Reason = "HOST_NOT_DRAINED"
 	ReasonCameBack   pair.Reason = "PRIMARY_CAME_BACK"
+	ReasonNotSafe    pair.Reason = "NOT_SAFE"
 	ReasonUnderWay   pair.Reason = "CAMPAIGN_UNDER_WAY"
 )
 

@@ -40,6 +40,7 @@ type Program struct {
 type Sight struct {
 	Pairs    []Pair                  // all that have a host, or a step, of the campaign
 	Programs map[pair.HostID]Program // of hosts whose agents are heard
+	Nodes    []pair.Node             // of the witness; only a drain needs them
 	Now      pair.Instant
 }
 
@@ -47,6 +48,9 @@ type Sight struct {
 type Watch struct {
 	begun bool
 	since pair.Instant // since when nothing was under way
+	// checking says that only the safety check is left, checkingSince from when on.
+	checking      bool
+	checkingSince pair.Instant
 }
 
 // Action is what the leader must do. The set is closed.
@@ -86,6 +90,10 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 	if !w.begun || v.moving > 0 {
 		w.begun, w.since = true, s.Now
 	}
+	idle := v.moving == 0 && len(v.todo) == 0 && len(v.bare) == 0
+	if checking := idle && program != Begun; checking != w.checking {
+		w.checking, w.checkingSince = checking, s.Now
+	}
 	if len(v.failed) > 0 {
 		if v.moving > 0 {
 			return w, nil
@@ -110,14 +118,38 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 		return w, nil
 	case program == Begun: // whatever it does to the databases
 		return c.runOn(host, program, w, s)
-	case len(v.todo) == 0 && len(v.bare) == 0 && host != "":
-		return c.runOn(host, program, w, s)
-	case len(v.todo) == 0 && len(v.bare) == 0:
-		return w, []Action{Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}}
+	case idle:
+		return c.proceedIfSafe(host, w, s)
 	case len(v.bare) > 0 && waited < settleTime, waited < readyTime:
 		return w, nil
 	}
 	return w, []Action{c.leave(v, s)}
+}
+
+// proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving without
+// the hosts that are about to be worked on.
+func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Action) {
+	var risks []Step
+	timeout := drainCheckTimeout
+	for _, p := range s.Pairs {
+		timeout = max(timeout, p.Record.Policy.Lease) // a primary reports at least once per lease
+	}
+	switch {
+	case c.Kind == Drain:
+		risks = Risks(c.Hosts, s, w.checkingSince)
+	case host != "":
+		s.Nodes = nil // a program must not restart its host
+		risks, timeout = Risks([]pair.HostID{host}, s, w.checkingSince), max(timeout, readyTime)
+	}
+	switch {
+	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:
+		return w, nil
+	case len(risks) > 0:
+		return w, []Action{finishUnsafe(risks, s)}
+	case host != "":
+		return c.runOn(host, Waiting, w, s)
+	}
+	return w, []Action{Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}}
 }
 
 // current is the host whose turn it is in a Run, and how far its program has come; empty: none is left.
@@ -148,7 +180,7 @@ func (c Campaign) survey(s Sight, current pair.HostID) (v survey) {
 			v.moving++
 		case wanted:
 			v.todo = append(v.todo, p)
-		case (taken || current != "" && has(p.Record, current)) && !settled(p.Record):
+		case (taken || current != "" && has(p.Record, current)) && !c.recovered(p, s.Now):
 			v.bare = append(v.bare, p)
 		}
 	}
@@ -187,6 +219,18 @@ func has(r pair.Record, host pair.HostID) bool {
 
 // settled says whether the pair would fail over again, as far as its record says; a paused one never does.
 func settled(r pair.Record) bool { return r.Armed() || r.Mode != pair.ModeAutomatic }
+
+// recovered reports whether a pair that the campaign has touched needs no more waiting for. A drained host is about to
+// go away, so its failed readiness checks must not hold up the drain.
+func (c Campaign) recovered(p Pair, now pair.Instant) bool {
+	switch {
+	case c.Kind == Drain:
+		return settled(p.Record)
+	case p.Record.Mode != pair.ModeAutomatic:
+		return pair.PredictUninterrupted(p.Record, p.Watch, now, pair.Lost{}).Fate == pair.FateServes
+	}
+	return pair.PredictNextFault(p.Record, p.Watch, now).Fate == pair.FateMoves
+}
 
 func (c Campaign) wish() pair.Wish {
 	reason := c.Title()

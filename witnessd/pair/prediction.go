@@ -12,6 +12,16 @@ type Lost struct {
 	Leader, Witness bool
 }
 
+// Members returns the members of a pair whose hosts are lost.
+func (l Lost) Members(r Record) (lost []Member) {
+	for _, m := range r.Members {
+		if l.Hosts[m.Host] {
+			lost = append(lost, m)
+		}
+	}
+	return lost
+}
+
 // Fate is what becomes of a pair.
 type Fate int
 
@@ -57,8 +67,32 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unforeseen(ReasonPrimarySilent, w.age(r, r.Primary, now))
 	case !p.Report.Serving || p.Report.Epoch != r.Epoch:
 		return unforeseen(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s lets no client write now", r.Primary)))
+	case l.Hosts[r.Mirror] && r.Drill != nil && r.Drill.Step != DrillCount:
+		return unforeseen(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))
 	}
 	return service(r, w, now, l)
+}
+
+// PredictUninterrupted is [Predict] for planned work, which must not stop the primary: the result is FateServes, or
+// it has a reason and a detail. A takeover counts as FateDown, because nobody serves until it has happened.
+func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
+	p := Predict(r, w, now, l)
+	switch {
+	case p.Fate != FateMoves:
+		return p
+	case l.Hosts[r.Primary]:
+		return Prediction{Fate: FateDown, Reason: ReasonAlreadyPrimary, Detail: fmt.Sprintf("%s is the primary", r.Primary)}
+	}
+	return Prediction{Fate: FateDown, Reason: ReasonPrimarySilent, Detail: w.age(r, r.Primary, now)}
+}
+
+// PredictNextFault reports whether the pair serves now and would survive the loss of either host. It returns the first
+// prediction that says otherwise, or else that for the loss of the primary, which is FateMoves.
+func PredictNextFault(r Record, w Watch, now Instant) Prediction {
+	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
+		return p
+	}
+	return Predict(r, w, now, Lost{Hosts: map[HostID]bool{r.Primary: true}})
 }
 
 func unforeseen(reason Reason, detail string) Prediction {

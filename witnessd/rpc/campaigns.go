@@ -31,8 +31,16 @@ func (a adminService) ExplainCampaign(
 	if err != nil {
 		return nil, err
 	}
+	planned := c.Steps
+	if c.Kind == campaign.Drain {
+		sight := campaign.Sight{Nodes: a.Nodes()}
+		for _, l := range all {
+			sight.Pairs, sight.Now = append(sight.Pairs, campaign.Pair{Record: l.Record, Watch: l.Watch}), l.Now
+		}
+		c.Steps = append(slices.Clip(planned), c.RisksAfter(sight)...)
+	}
 	m := a.shownCampaign(c)
-	for i, step := range c.Steps {
+	for i, step := range planned {
 		j := slices.IndexFunc(all, func(l arbiter.Live) bool { return l.Record.ID == step.Pair })
 		if j < 0 {
 			continue // a host

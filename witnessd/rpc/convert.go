@@ -192,6 +192,7 @@ func fromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	if m.FailoverReady = blocked == nil; blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
+	m.NextFault = fromPrediction(l.Record, pair.PredictNextFault(l.Record, l.Watch, l.Now))
 	if l.Record.Stage == pair.StageReady {
 		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, blocked))
 	} else {

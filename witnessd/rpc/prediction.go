@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -18,6 +19,8 @@ import (
 const (
 	maxLost   = 1000 // things of one question
 	manyKnown = 5    // names that a refusal lists
+	// nodeContactTimeout is how long the leader may have had no contact with a node that counts as up.
+	nodeContactTimeout = 2 * time.Second
 )
 
 // ListPredictions says what would become of each pair if hosts and nodes were lost now.
@@ -41,28 +44,22 @@ func (a adminService) ListPredictions(
 	defer done()
 	m := &witnessv1.ListPredictionsResponse{AsOf: a.asOf(false)}
 	l := pair.Lost{Hosts: map[pair.HostID]bool{}}
-	voters := 0
-	for _, n := range nodes {
-		lost := hosts[nodeIs+n.GetId()]
-		if lost {
-			m.Nodes = append(m.Nodes, n.GetId())
-			l.Leader = l.Leader || n.GetLeader()
-		}
-		if n.GetVoter() {
-			voters++
-		}
-		if n.GetVoter() && n.GetReachable() && !lost {
-			m.VotersLeft++
-		}
-	}
-	m.VotersNeeded = uint32(voters/2 + 1)
-	l.Witness = m.GetVotersLeft() < m.GetVotersNeeded()
+	var named []string
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
 		if host, ok := strings.CutPrefix(name, hostIs); ok {
 			m.Hosts = append(m.Hosts, host)
 			l.Hosts[pair.HostID(host)] = true
+		} else {
+			named = append(named, strings.TrimPrefix(name, nodeIs))
 		}
 	}
+	var members []pair.Member
+	for _, one := range all {
+		members = append(members, l.Members(one.Record)...)
+	}
+	loss := pair.LoseNodes(toNodes(nodes), named, members)
+	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
+	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
 	for _, one := range all {
 		p := fromPrediction(one.Record, pair.Predict(one.Record, one.Watch, one.Now, l))
 		if c, drained := a.ledger.Drain(one.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
@@ -74,6 +71,30 @@ func (a adminService) ListPredictions(
 		return cmp.Compare(a.GetFate(), b.GetFate())
 	})
 	return m, nil
+}
+
+func toNodes(list []*witnessv1.NodeStatus) []pair.Node {
+	nodes := make([]pair.Node, len(list))
+	for i, n := range list {
+		nodes[i] = pair.Node{ID: n.GetId(), Addresses: []string{n.GetRaftAddress(), n.GetApiAddress()},
+			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: takesPart(n)}
+	}
+	return nodes
+}
+
+// takesPart goes by the leader's last contact unless the node's participation has just been probed.
+func takesPart(n *witnessv1.NodeStatus) bool {
+	if n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED {
+		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
+	}
+	return n.GetLeader() || n.GetLastContact() != nil && n.GetLastContact().AsDuration() < nodeContactTimeout
+}
+
+// Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the arbiter may wait for it.
+func (s *Server) Nodes() []pair.Node {
+	status := s.group.Status()
+	status.DiskFree = nil // a stalled disk must not block the caller
+	return toNodes(witnessService{Server: s}.members(status))
 }
 
 // A machine's own name is a part of where it stands, in keys that no place can have.

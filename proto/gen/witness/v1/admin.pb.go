@@ -239,7 +239,7 @@ type Pair struct {
 	Shared *Shared `protobuf:"bytes,24,opt,name=shared,proto3" json:"shared,omitempty"`
 	// What it would cost if the primary's host were lost now; absent in a stale answer, and until the pair works.
 	Estimate *Estimate `protobuf:"bytes,25,opt,name=estimate,proto3" json:"estimate,omitempty"`
-	// What the last failover or switchover has cost; absent before the first.
+	// What the last failover, switchover or outage has cost; absent before the first.
 	Cost *Cost `protobuf:"bytes,26,opt,name=cost,proto3" json:"cost,omitempty"`
 	// What both hosts stand in and may be lost with, KEY=VALUE each: a rack, a hypervisor, but not a site.
 	SharedPlaces []string `protobuf:"bytes,27,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
@@ -250,7 +250,10 @@ type Pair struct {
 	// When the last drill began, by the leader's wall clock; absent: none ever did.
 	Drilled *timestamppb.Timestamp `protobuf:"bytes,31,opt,name=drilled,proto3" json:"drilled,omitempty"`
 	// The last drill that has ended did all that it was for.
-	DrillDone     bool `protobuf:"varint,32,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
+	DrillDone bool `protobuf:"varint,32,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
+	// FATE_MOVES if the primary serves now and the pair would survive the loss of either host; else the prediction that
+	// says otherwise, as ListPredictions makes it. Absent in a stale answer, and from a node of an earlier release.
+	NextFault     *Prediction `protobuf:"bytes,33,opt,name=next_fault,json=nextFault,proto3" json:"next_fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,6 +505,13 @@ func (x *Pair) GetDrillDone() bool {
 	return false
 }
 
+func (x *Pair) GetNextFault() *Prediction {
+	if x != nil {
+		return x.NextFault
+	}
+	return nil
+}
+
 // Estimate is what it would cost clients if the primary's host were lost now. policy.rto and policy.rpo are the targets.
 type Estimate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -575,12 +585,12 @@ func (x *Estimate) GetLossOpen() string {
 	return ""
 }
 
-// Cost is what a change of primary has cost clients.
+// Cost is what a change of primary, or an outage without one, has cost clients.
 type Cost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The procedure that it belongs to.
+	// The procedure that it belongs to; empty: the primary stayed the same.
 	Procedure string `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// What kind of change it was.
+	// What kind of change it was; unspecified: the primary stayed the same.
 	Kind ProcedureKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witness.v1.ProcedureKind" json:"kind,omitempty"`
 	// The new primary.
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
@@ -4322,7 +4332,9 @@ type ListEventsRequest struct {
 	Stale bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	// Only what is kept for years: who served and why, what it cost, and what people changed. There are gaps between the
 	// sequences then, and a node of an earlier release answers with events of all kinds.
-	Lasting       bool `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`
+	Lasting bool `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`
+	// Of the lasting events, only those that end a failover, an outage or a drill. A node of an earlier release ignores it.
+	Incidents     bool `protobuf:"varint,6,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4388,6 +4400,13 @@ func (x *ListEventsRequest) GetStale() bool {
 func (x *ListEventsRequest) GetLasting() bool {
 	if x != nil {
 		return x.Lasting
+	}
+	return false
+}
+
+func (x *ListEventsRequest) GetIncidents() bool {
+	if x != nil {
+		return x.Incidents
 	}
 	return false
 }
@@ -4597,7 +4616,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x8c\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xc3\n" +
 	"\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -4633,7 +4652,9 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05drill\x18\x1e \x01(\v2\x11.witness.v1.DrillR\x05drill\x124\n" +
 	"\adrilled\x18\x1f \x01(\v2\x1a.google.protobuf.TimestampR\adrilled\x12\x1d\n" +
 	"\n" +
-	"drill_done\x18  \x01(\bR\tdrillDone\"\xaa\x01\n" +
+	"drill_done\x18  \x01(\bR\tdrillDone\x125\n" +
+	"\n" +
+	"next_fault\x18! \x01(\v2\x16.witness.v1.PredictionR\tnextFault\"\xaa\x01\n" +
 	"\bEstimate\x121\n" +
 	"\x06outage\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x1f\n" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
@@ -4894,13 +4915,14 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\arequest\x18\x0e \x01(\tR\arequest\x12\x19\n" +
 	"\bbased_on\x18\x0f \x01(\x04R\abasedOn\x12\x18\n" +
 	"\aoutcome\x18\x10 \x01(\tR\aoutcome\x12\x12\n" +
-	"\x04hash\x18\x11 \x01(\fR\x04hash\"\x92\x01\n" +
+	"\x04hash\x18\x11 \x01(\fR\x04hash\"\xb0\x01\n" +
 	"\x11ListEventsRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05stale\x18\x04 \x01(\bR\x05stale\x12\x18\n" +
-	"\alasting\x18\x05 \x01(\bR\alastingB\b\n" +
+	"\alasting\x18\x05 \x01(\bR\alasting\x12\x1c\n" +
+	"\tincidents\x18\x06 \x01(\bR\tincidentsB\b\n" +
 	"\x06_after\"\x96\x01\n" +
 	"\x12ListEventsResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.witness.v1.EventR\x06events\x12\x16\n" +
@@ -5092,131 +5114,132 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	71,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
 	72,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
 	62,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
-	61,  // 23: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	61,  // 24: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	73,  // 25: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	62,  // 26: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	61,  // 27: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	61,  // 28: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 29: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	61,  // 30: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	74,  // 31: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	75,  // 32: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	9,   // 33: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	62,  // 34: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	62,  // 35: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	64,  // 36: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	66,  // 37: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	67,  // 38: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 39: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 40: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	76,  // 41: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 42: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 43: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 44: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 45: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 46: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	20,  // 47: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	21,  // 48: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	24,  // 49: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 50: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	0,   // 51: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	61,  // 52: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 53: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 54: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	66,  // 55: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 56: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 57: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	67,  // 58: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 59: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	77,  // 60: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 61: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 62: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	64,  // 63: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 64: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 65: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 66: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	78,  // 67: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 68: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	20,  // 69: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	61,  // 70: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	61,  // 71: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	61,  // 72: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	78,  // 73: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 74: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 75: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	55,  // 76: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	55,  // 77: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	68,  // 78: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	69,  // 79: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 80: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	62,  // 81: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	56,  // 82: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 83: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	56,  // 84: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	10,  // 85: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	12,  // 86: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	14,  // 87: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	16,  // 88: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	18,  // 89: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	22,  // 90: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	25,  // 91: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	27,  // 92: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	29,  // 93: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	31,  // 94: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	33,  // 95: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	35,  // 96: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	37,  // 97: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	39,  // 98: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	41,  // 99: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 100: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	43,  // 101: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	51,  // 102: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	53,  // 103: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	79,  // 104: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	80,  // 105: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	81,  // 106: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	82,  // 107: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	83,  // 108: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	45,  // 109: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	47,  // 110: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	49,  // 111: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	57,  // 112: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	59,  // 113: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	11,  // 114: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	13,  // 115: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	15,  // 116: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	17,  // 117: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	19,  // 118: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	23,  // 119: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	26,  // 120: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	28,  // 121: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	30,  // 122: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	32,  // 123: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	34,  // 124: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	36,  // 125: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	38,  // 126: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	40,  // 127: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	42,  // 128: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 129: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	44,  // 130: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	52,  // 131: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	54,  // 132: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	84,  // 133: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	85,  // 134: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	86,  // 135: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	87,  // 136: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	88,  // 137: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	46,  // 138: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	48,  // 139: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	50,  // 140: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	58,  // 141: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	60,  // 142: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	114, // [114:143] is the sub-list for method output_type
-	85,  // [85:114] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	24,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
+	61,  // 24: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	61,  // 25: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	73,  // 26: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	62,  // 27: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	61,  // 28: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	61,  // 29: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 30: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	61,  // 31: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	74,  // 32: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	75,  // 33: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	9,   // 34: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	62,  // 35: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	62,  // 36: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	64,  // 37: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	66,  // 38: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	67,  // 39: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 40: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 41: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	76,  // 42: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 43: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 44: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 45: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 46: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 47: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	20,  // 48: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	21,  // 49: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	24,  // 50: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 51: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	0,   // 52: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	61,  // 53: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 54: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 55: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	66,  // 56: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 57: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 58: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	67,  // 59: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 60: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	77,  // 61: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 62: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 63: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	64,  // 64: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 65: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 66: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 67: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	78,  // 68: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 69: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	20,  // 70: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	61,  // 71: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	61,  // 72: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	61,  // 73: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	78,  // 74: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 75: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 76: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	55,  // 77: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	55,  // 78: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	68,  // 79: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	69,  // 80: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 81: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	62,  // 82: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	56,  // 83: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 84: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	56,  // 85: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	10,  // 86: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	12,  // 87: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	14,  // 88: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	16,  // 89: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	18,  // 90: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	22,  // 91: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	25,  // 92: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	27,  // 93: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	29,  // 94: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	31,  // 95: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	33,  // 96: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	35,  // 97: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	37,  // 98: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	39,  // 99: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	41,  // 100: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 101: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	43,  // 102: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	51,  // 103: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	53,  // 104: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	79,  // 105: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	80,  // 106: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	81,  // 107: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	82,  // 108: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	83,  // 109: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	45,  // 110: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	47,  // 111: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	49,  // 112: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	57,  // 113: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	59,  // 114: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	11,  // 115: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	13,  // 116: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	15,  // 117: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	17,  // 118: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	19,  // 119: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	23,  // 120: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	26,  // 121: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	28,  // 122: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	30,  // 123: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	32,  // 124: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	34,  // 125: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	36,  // 126: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	38,  // 127: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	40,  // 128: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	42,  // 129: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 130: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	44,  // 131: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	52,  // 132: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	54,  // 133: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	84,  // 134: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	85,  // 135: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	86,  // 136: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	87,  // 137: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	88,  // 138: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	46,  // 139: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	48,  // 140: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	50,  // 141: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	58,  // 142: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	60,  // 143: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	115, // [115:144] is the sub-list for method output_type
+	86,  // [86:115] is the sub-list for method input_type
+	86,  // [86:86] is the sub-list for extension type_name
+	86,  // [86:86] is the sub-list for extension extendee
+	0,   // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }

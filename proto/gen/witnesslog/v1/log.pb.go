@@ -2432,7 +2432,7 @@ func (x *Adopt) GetCause() string {
 	return ""
 }
 
-// Note writes a line into the history and changes nothing else.
+// Note writes a line into the history, and changes nothing that a decision rests on.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fact's stable name.
@@ -2440,7 +2440,9 @@ type Note struct {
 	// The fact, as a sentence.
 	Cause string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The host that it is about; empty for the primary. Of level 1.
-	Host          string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	// What an outage without a change of primary has cost; it becomes the pair's last cost. Of level 5.
+	Toll          *Toll `protobuf:"bytes,4,opt,name=toll,proto3" json:"toll,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2494,6 +2496,13 @@ func (x *Note) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *Note) GetToll() *Toll {
+	if x != nil {
+		return x.Toll
+	}
+	return nil
 }
 
 // Share gives both hosts other settings and login rules. They are on trial until SettleShared.
@@ -5953,11 +5962,12 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x05Adopt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x14\n" +
-	"\x05cause\x18\x03 \x01(\tR\x05cause\"D\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"m\n" +
 	"\x04Note\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x12\n" +
-	"\x04host\x18\x03 \x01(\tR\x04host\"y\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12'\n" +
+	"\x04toll\x18\x04 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\"y\n" +
 	"\x05Share\x122\n" +
 	"\bsettings\x18\x01 \x03(\v2\x16.witnesslog.v1.SettingR\bsettings\x12,\n" +
 	"\x06logins\x18\x02 \x03(\v2\x14.witnesslog.v1.LoginR\x06logins\x12\x0e\n" +
@@ -6407,62 +6417,63 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	65,  // 46: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
 	4,   // 47: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
 	62,  // 48: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
-	39,  // 49: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
-	40,  // 50: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
-	7,   // 51: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
-	7,   // 52: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
-	8,   // 53: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
-	34,  // 54: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
-	33,  // 55: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
-	8,   // 56: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
-	34,  // 57: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
-	39,  // 58: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
-	40,  // 59: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
-	61,  // 60: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
-	46,  // 61: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
-	47,  // 62: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
-	52,  // 63: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
-	54,  // 64: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
-	5,   // 65: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
-	56,  // 66: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
-	57,  // 67: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
-	58,  // 68: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	6,   // 69: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	57,  // 70: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	58,  // 71: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	57,  // 72: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	32,  // 73: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 74: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 75: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	52,  // 76: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	65,  // 77: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 78: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	62,  // 79: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 80: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 81: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	64,  // 82: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	63,  // 83: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	65,  // 84: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	66,  // 85: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	38,  // 86: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	38,  // 87: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 88: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	33,  // 89: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	54,  // 90: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	70,  // 91: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	61,  // 92: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	67,  // 93: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	68,  // 94: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	71,  // 95: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	46,  // 96: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	51,  // 97: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	47,  // 98: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	55,  // 99: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	100, // [100:100] is the sub-list for method output_type
-	100, // [100:100] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	17,  // 49: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
+	39,  // 50: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
+	40,  // 51: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
+	7,   // 52: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
+	7,   // 53: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
+	8,   // 54: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
+	34,  // 55: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
+	33,  // 56: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
+	8,   // 57: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
+	34,  // 58: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
+	39,  // 59: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
+	40,  // 60: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
+	61,  // 61: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
+	46,  // 62: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
+	47,  // 63: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
+	52,  // 64: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
+	54,  // 65: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
+	5,   // 66: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
+	56,  // 67: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
+	57,  // 68: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
+	58,  // 69: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	6,   // 70: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
+	57,  // 71: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	58,  // 72: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	57,  // 73: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	32,  // 74: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 75: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 76: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	52,  // 77: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	65,  // 78: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 79: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	62,  // 80: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 81: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 82: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	64,  // 83: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	63,  // 84: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	65,  // 85: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	66,  // 86: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	38,  // 87: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	38,  // 88: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 89: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	33,  // 90: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	54,  // 91: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	70,  // 92: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	61,  // 93: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	67,  // 94: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	68,  // 95: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	71,  // 96: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	46,  // 97: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	51,  // 98: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	47,  // 99: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	55,  // 100: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	101, // [101:101] is the sub-list for method output_type
+	101, // [101:101] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }

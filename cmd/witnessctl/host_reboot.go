@@ -1,0 +1,69 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view"
+)
+
+// A prediction is unknown while any change of its pair is being recorded, even a line of the history. That passes, so
+// it is asked for again.
+const (
+	predictionRetries       = 10
+	predictionRetryInterval = 200 * time.Millisecond
+)
+
+// checkReboot tells whether the hosts of a drain that has ended may be rebooted now, and fails unless they may. It asks
+// what "what-if" asks, because the drain may have ended long ago, or under a leader of an earlier release. ended is
+// the result of following the drain.
+func (r *run) checkReboot(ctx context.Context, c *witnessv1.Campaign, where []string, ended error) error {
+	pairs, lost, err := r.predictLoss(ctx, where)
+	if err != nil {
+		r.progress.say("how the hosts are now could not be read: do not reboot them yet")
+		return cmp.Or(ended, err)
+	}
+	risks := view.RebootRisks(c.GetHosts(), pairs, lost)
+	if len(risks) == 0 && !c.GetOutcome().GetDone() {
+		risks = []string{"the drain is not done; run it again"}
+	}
+	if err := r.tell("%s", r.view().Reboot(c.GetHosts(), pairs, risks)); err != nil {
+		return err
+	}
+	if ended != nil || len(risks) == 0 {
+		return ended
+	}
+	outcome := &witnessv1.Outcome{Reason: "NOT_SAFE", Detail: risks[0]}
+	if slices.ContainsFunc(pairs, func(p *witnessv1.Pair) bool { return slices.Contains(c.GetHosts(), p.GetPrimary()) }) {
+		outcome = &witnessv1.Outcome{Reason: "PRIMARY_CAME_BACK", Detail: "a primary is there again"}
+	}
+	return &notDone{outcome}
+}
+
+// predictLoss returns all pairs, and what would become of them if hosts or places were lost now.
+func (r *run) predictLoss(
+	ctx context.Context, where []string,
+) ([]*witnessv1.Pair, *witnessv1.ListPredictionsResponse, error) {
+	pairs, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	changing := func(p *witnessv1.Prediction) bool {
+		return p.GetReason() == "PROCEDURE_UNDER_WAY" || p.GetReason() == "CHANGE_UNDECIDED"
+	}
+	for try := 0; ; try++ {
+		lost, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPredictions,
+			&witnessv1.ListPredictionsRequest{Lost: where})
+		if err != nil || try == predictionRetries || !slices.ContainsFunc(lost.GetPairs(), changing) {
+			return pairs.GetPairs(), lost, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, nil, ctx.Err()
+		case <-time.After(predictionRetryInterval):
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package campaign
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// drainCheckTimeout is how long a drain with nothing left to move waits for its hosts to become safe to lose. It
+// covers an election and the heartbeats after it.
+const drainCheckTimeout = 10 * time.Second
+
+// Risks returns what speaks against losing the hosts now, as steps that are left: one for each of their pairs that
+// would not keep serving, and one without a pair if the witness would lose its quorum.
+//
+// A primary must have reported at or after since. An older report may be the last one of a host that has just died.
+func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
+	lost := pair.Lost{Hosts: make(map[pair.HostID]bool, len(hosts))}
+	for _, host := range hosts {
+		lost.Hosts[host] = true
+	}
+	var members []pair.Member
+	for _, p := range s.Pairs {
+		members = append(members, lost.Members(p.Record)...)
+	}
+	nodes := pair.LoseNodes(s.Nodes, nil, members)
+	lost.Leader, lost.Witness = nodes.Leader, nodes.QuorumLost()
+	if nodes.QuorumLost() {
+		risks = append(risks, Step{Host: hosts[0], State: Left, Reason: pair.ReasonWitnessLost, Detail: quorumText(nodes)})
+	}
+	for _, p := range s.Pairs {
+		r := p.Record
+		if len(lost.Members(r)) == 0 {
+			continue
+		}
+		prediction := pair.PredictUninterrupted(r, p.Watch, s.Now, lost)
+		_, age, _ := p.Watch.SeenOf(r, r.Primary, s.Now)
+		if prediction.Fate == pair.FateServes && age > s.Now.Sub(since) {
+			prediction = pair.Prediction{Fate: pair.FateUnknown, Reason: pair.ReasonPrimarySilent,
+				Detail: fmt.Sprintf("%s has not reported since the check began", r.Primary)}
+		}
+		if prediction.Fate != pair.FateServes {
+			// The step names the primary, so that it does not replace the step that has moved the pair.
+			risks = append(risks, Step{Pair: r.ID, Host: r.Primary, State: Left, Reason: prediction.Reason,
+				Detail: prediction.Detail[:min(len(prediction.Detail), longestReason)]})
+		}
+	}
+	return risks
+}
+
+// RisksAfter returns the risks that a drain which has not begun would still have after it has moved its pairs.
+func (c Campaign) RisksAfter(s Sight) []Step {
+	moved := make(map[pair.ID]bool, len(c.Steps))
+	for _, step := range c.Steps {
+		moved[step.Pair] = true
+	}
+	return slices.DeleteFunc(Risks(c.Hosts, s, 0), func(risk Step) bool { return moved[risk.Pair] })
+}
+
+func quorumText(l pair.NodeLoss) string {
+	text := fmt.Sprintf("the witness would lose its quorum (%d voting nodes left, %d needed)", l.Left, l.Needed)
+	if len(l.Nodes) > 0 {
+		text += ", because it would lose " + strings.Join(l.Nodes, ", ") + " too"
+	}
+	return text
+}
+
+// finishUnsafe ends a campaign whose hosts have not become safe to lose.
+func finishUnsafe(risks []Step, s Sight) Finish {
+	f := Finish{Outcome: Outcome{Reason: ReasonNotSafe}}
+	var why []string
+	unsafe := map[pair.ID]bool{}
+	for _, risk := range risks {
+		if risk.Pair == "" {
+			why = append(why, risk.Detail)
+			continue
+		}
+		if unsafe[risk.Pair] = true; len(f.Left) < mostLeft {
+			f.Left = append(f.Left, risk)
+		}
+	}
+	pairs := slices.DeleteFunc(slices.Clone(s.Pairs), func(p Pair) bool { return !unsafe[p.Record.ID] })
+	if len(pairs) > 0 {
+		why = append(why, names(pairs)+" may not keep serving without the host")
+	}
+	f.Outcome.Detail = strings.Join(why, "; ")
+	return f
+}

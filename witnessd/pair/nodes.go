@@ -1,0 +1,70 @@
+package pair
+
+import (
+	"slices"
+	"strings"
+)
+
+// Node is a node of the witness, as far as a prediction depends on it.
+type Node struct {
+	ID        string
+	Addresses []string // host:port each
+	Voter     bool
+	Up        bool // it takes part in Raft now
+	Leader    bool
+}
+
+// RunsOn reports whether the node is known to run on a member's machine: they have a name or an address in common.
+// Names are not resolved. Loopback addresses prove nothing, because every machine has them.
+func (n Node) RunsOn(m Member) bool {
+	names := machineNames(string(m.Host), m.LinkAddress, m.ServiceAddress)
+	return slices.ContainsFunc(machineNames(n.ID, n.Addresses...), func(name string) bool {
+		return slices.Contains(names, name)
+	})
+}
+
+// machineNames returns a machine's own name and the host parts of its addresses, in comparable form.
+func machineNames(name string, addresses ...string) []string {
+	names := []string{strings.ToLower(name)}
+	for _, address := range addresses {
+		host := strings.ToLower(address[:max(0, strings.LastIndexByte(address, ':'))])
+		host = strings.TrimSuffix(strings.Trim(host, "[]"), ".")
+		if host != "" && !slices.Contains([]string{"localhost", "::1", "::", "0.0.0.0"}, host) &&
+			!strings.HasPrefix(host, "127.") {
+			names = append(names, host)
+		}
+	}
+	return names
+}
+
+// NodeLoss is what a loss does to the witness.
+type NodeLoss struct {
+	Nodes        []string // the ids of the lost nodes
+	Leader       bool     // the leader is among them
+	Left, Needed int      // voters
+}
+
+// QuorumLost reports whether the remaining voters are no majority.
+func (l NodeLoss) QuorumLost() bool { return l.Left < l.Needed }
+
+// LoseNodes returns what remains of the witness without the named nodes and those that run on the given hosts.
+func LoseNodes(nodes []Node, named []string, hosts []Member) NodeLoss {
+	var l NodeLoss
+	voters := 0
+	for _, n := range nodes {
+		lost := slices.Contains(named, n.ID) || slices.ContainsFunc(hosts, n.RunsOn)
+		if lost {
+			l.Nodes, l.Leader = append(l.Nodes, n.ID), l.Leader || n.Leader
+		}
+		if n.Voter {
+			voters++
+		}
+		if n.Voter && n.Up && !lost {
+			l.Left++
+		}
+	}
+	if voters > 0 {
+		l.Needed = voters/2 + 1
+	}
+	return l
+}

@@ -20,7 +20,7 @@ import (
 func (c *certs) party(kind identity.Kind) *cobra.Command {
 	who := identity.Identity{Kind: kind}
 	var role, request string
-	var labels []string
+	var labels, addresses []string
 	var days int
 	var renew bool
 	cmd := &cobra.Command{
@@ -34,13 +34,19 @@ func (c *certs) party(kind identity.Kind) *cobra.Command {
 		cmd.Flags().StringVar(&role, "role", "", "what the user may do: viewer, operator or admin; `ROLE` is needed")
 		cmd.Flags().StringArrayVar(&labels, "label", nil, "only pairs with this label (`KEY=VALUE`, repeatable)")
 	}
+	if kind == identity.Node {
+		cmd.Long = nodeCertHelp
+		cmd.Example = "  witnessctl certs node n1 --address witness1.example.org --address 10.0.0.1"
+		cmd.Flags().StringSliceVar(&addresses, "address", nil,
+			"DNS name or IP `address` at which clients reach the node (repeatable)")
+	}
 	cmd.Flags().IntVar(&days, "days", lasts, "how many `days` it lasts")
 	cmd.Flags().StringVar(&request, "request", "", "sign this `file`'s request (PKCS #10, PEM) instead of making a key")
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the existing certificate and key; the former certificate "+
 		"is kept as tls-SERIAL.crt")
 	cmd.RunE = c.does(func(_ context.Context, args []string) error {
 		who.Name, who.Role, who.Labels = args[0], identity.Role(role), labels
-		m, err := c.issue(who, request, time.Duration(days)*day, renew)
+		m, err := c.issue(who, addresses, request, time.Duration(days)*day, renew)
 		if err != nil {
 			return err
 		}
@@ -53,12 +59,17 @@ func (c *certs) party(kind identity.Kind) *cobra.Command {
 			next = "one authority takes the place of another: everybody must have the new " + fileAuthority +
 				" before anybody\ngets this certificate (witnessctl certs trust --help). Then " + next
 		}
+		if kind == identity.Node {
+			next = addressesText(m.Addresses) + next
+		}
 		return c.wrote(m, next+m.former)
 	})
 	return cmd
 }
 
-func (c *certs) issue(who identity.Identity, request string, valid time.Duration, renew bool) (made, error) {
+func (c *certs) issue(
+	who identity.Identity, addresses []string, request string, valid time.Duration, renew bool,
+) (made, error) {
 	a, err := c.open()
 	if err != nil {
 		return made{}, err
@@ -67,11 +78,16 @@ func (c *certs) issue(who identity.Identity, request string, valid time.Duration
 	if err := who.Validate(); err != nil {
 		return made{}, usagef("%v", err)
 	}
+	if who.Kind == identity.Node {
+		if addresses, err = c.nodeAddresses(who.Name, addresses); err != nil {
+			return made{}, err
+		}
+	}
 	dir := c.path(filepath.Join(string(who.Kind)+"s", who.Name))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return made{}, fmt.Errorf("make the party's directory: %w", err)
 	}
-	key, cert, err := sign(a, who, request, valid)
+	key, cert, err := sign(a, who, addresses, request, valid)
 	if err != nil {
 		return made{}, err
 	}
@@ -80,7 +96,7 @@ func (c *certs) issue(who identity.Identity, request string, valid time.Duration
 		return made{}, fmt.Errorf("read what was signed: %w", err)
 	}
 	m := made{Identity: who.URI().String(), Serial: serialText(signed[0]), Expires: signed[0].NotAfter,
-		authorities: 1 + len(a.Others())}
+		Addresses: authority.Addresses(signed[0]), authorities: 1 + len(a.Others())}
 	files := []file{{filepath.Join(dir, fileCert), cert, 0o644}}
 	if key != nil {
 		files = append(files, file{filepath.Join(dir, fileKey), key, 0o600})
@@ -125,7 +141,7 @@ func (c *certs) keepFormer(dir string) (said string, err error) {
 
 // sign makes a key, or takes the one of a request, and its certificate. key is nil with a request.
 func sign(
-	a *authority.Authority, who identity.Identity, request string, valid time.Duration,
+	a *authority.Authority, who identity.Identity, addresses []string, request string, valid time.Duration,
 ) (key, cert []byte, err error) {
 	if request != "" {
 		raw, err := os.ReadFile(request)
@@ -136,14 +152,14 @@ func sign(
 		if err != nil {
 			return nil, nil, err
 		}
-		cert, err = a.Sign(public, who, time.Now(), valid)
+		cert, err = a.SignWithAddresses(public, who, addresses, time.Now(), valid)
 		return nil, cert, err
 	}
 	private, err := authority.NewKey()
 	if err != nil {
 		return nil, nil, err
 	}
-	if cert, err = a.Sign(private.Public(), who, time.Now(), valid); err != nil {
+	if cert, err = a.SignWithAddresses(private.Public(), who, addresses, time.Now(), valid); err != nil {
 		return nil, nil, err
 	}
 	key, err = authority.KeyPEM(private)

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/proto/identity/authority"
 	"github.com/witnessd/witnessd/proto/textfile"
 	"github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/view/table"
@@ -29,6 +30,8 @@ type made struct {
 	Files    []string  `json:"files"`
 	Expires  time.Time `json:"expires,omitzero"`
 	Revoked  []revoked `json:"revoked,omitempty"`
+	// Addresses are the DNS names and IP addresses for which a node's certificate is valid.
+	Addresses []string `json:"addresses,omitempty"`
 
 	authorities int    // that ca.crt names
 	former      string // what to do about the certificate that was replaced
@@ -47,6 +50,7 @@ type shown struct {
 	Authority string    `json:"authority,omitempty"`
 	Revoked   time.Time `json:"revoked,omitzero"`
 	Trouble   string    `json:"trouble,omitempty"`
+	Addresses []string  `json:"addresses,omitempty"`
 }
 
 func (c *certs) show() *cobra.Command {
@@ -117,6 +121,7 @@ func (c *certs) contents(path string) ([]shown, error) {
 func shownOf(path string, cert *x509.Certificate) shown {
 	one := shown{File: path, Identity: ownerOf(cert), Serial: serialText(cert), From: cert.NotBefore,
 		Expires: cert.NotAfter, Issuer: cert.Issuer.String(), Authority: hex.EncodeToString(cert.AuthorityKeyId)}
+	one.Addresses = authority.Addresses(cert)
 	if cert.IsCA {
 		one.Identity, one.Authority = "authority "+cert.Subject.CommonName, hex.EncodeToString(cert.SubjectKeyId)
 	} else if _, err := identity.Of(cert); err != nil {
@@ -185,7 +190,13 @@ func certTable(v view.View, all []shown, now time.Time) string {
 		t.Rows = append(t.Rows, []table.Cell{{Text: s.File}, who, left, {Text: end},
 			{Text: s.Authority[:min(keyDigits, len(s.Authority))]}, {Text: s.Serial}})
 	}
-	return t.Render(v.Screen)
+	text := t.Render(v.Screen)
+	for _, s := range all {
+		if len(s.Addresses) > 0 {
+			text += table.Clean(s.File+" is valid for "+strings.Join(s.Addresses, ", ")) + "\n"
+		}
+	}
+	return text
 }
 
 // leftOf is for how long a certificate is good.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/proto/identity/authority"
 	"github.com/witnessd/witnessd/proto/view"
 )
 
@@ -37,7 +38,7 @@ on that node as it is. The answer says what to copy and what to run. With --copy
 root; without it nothing is sent over the network.
 
 NODE is the name by which the other nodes, the database hosts and you reach it, or NAME=ADDRESS. Name three
-nodes, or five.
+nodes, or five. Each node's certificate is valid for its name and its address.
 
 The nodes get the authority's key too, so that database hosts fetch and renew their certificates by themselves
 (witnessctl token create). Whoever reads that key can be anybody. With --tokens=false it stays here, and you make
@@ -136,6 +137,9 @@ func parseNode(arg string) (node, error) {
 		if err := identity.CheckName("the address of a node", address); err != nil {
 			return node{}, usagef("%v; its ports are in the files that are written", err)
 		}
+	}
+	if _, err := authority.ParseAddress(address); err != nil {
+		return node{}, usagef("%v", err)
 	}
 	if err := identity.CheckName("the name of a node", name); err != nil {
 		return node{}, usagef("%v", err)

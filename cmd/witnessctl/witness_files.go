@@ -49,7 +49,7 @@ const (
 )
 
 // folder is what is copied to /etc on a node.
-func (i *installation) folder(n node) string { return i.path(filepath.Join("etc", n.name, "witnessd")) }
+func (i *installation) folder(n node) string { return i.nodeFolder(n.name) }
 
 // parts are the folders in a node's folder.
 func (i *installation) parts() []string {
@@ -103,12 +103,12 @@ func (i *installation) authority() (*authority.Authority, error) {
 }
 
 // party makes a certificate unless there is one, and puts what its owner needs into a folder.
-func (i *installation) party(who identity.Identity, days int, folder string) error {
+func (i *installation) party(who identity.Identity, days int, folder string, addresses ...string) error {
 	from := i.path(filepath.Join(string(who.Kind)+"s", who.Name))
 	for _, name := range []string{fileCert, fileKey} {
 		if _, err := os.Stat(filepath.Join(from, name)); errors.Is(err, fs.ErrNotExist) {
 			// One without its key, as after it was copied, is of no use here.
-			if _, err := i.issue(who, "", time.Duration(days)*day, true); err != nil {
+			if _, err := i.issue(who, addresses, "", time.Duration(days)*day, true); err != nil {
 				return err
 			}
 			break
@@ -137,7 +137,7 @@ func modeOf(name string) os.FileMode {
 func (i *installation) writeNode(a *authority.Authority, n node) error {
 	folder := i.folder(n)
 	who := identity.Identity{Kind: identity.Node, Name: n.name}
-	if err := i.party(who, partyFor, filepath.Join(folder, nodeTLS)); err != nil {
+	if err := i.party(who, partyFor, filepath.Join(folder, nodeTLS), n.address); err != nil {
 		return err
 	}
 	if i.tokens {

@@ -146,10 +146,22 @@ func (a *Authority) CertPEM() []byte {
 func (a *Authority) KeyPEM() ([]byte, error) { return KeyPEM(a.key) }
 
 // Sign makes the certificate of a party that has the key. It lasts for valid, but never longer than the authority; one
-// that would be over before it begins is refused.
+// that would be over before it begins is refused. A node's certificate is valid for the node's name as a DNS name.
 func (a *Authority) Sign(key crypto.PublicKey, who identity.Identity, now time.Time, valid time.Duration) (
 	[]byte, error,
 ) {
+	return a.SignWithAddresses(key, who, nil, now, valid)
+}
+
+// SignWithAddresses is Sign for a node whose certificate is also valid for the given DNS names and IP addresses.
+// Standard TLS clients check only these, not the witness:// URI, so no host or user may have any: it could pose as a
+// node.
+func (a *Authority) SignWithAddresses(
+	key crypto.PublicKey, who identity.Identity, addresses []string, now time.Time, valid time.Duration,
+) ([]byte, error) {
+	if who.Kind != identity.Node && len(addresses) > 0 {
+		return nil, fmt.Errorf("sign the certificate of %v: only a node's certificate has addresses", who)
+	}
 	if err := cmp.Or(who.Validate(), checkKey(key)); err != nil {
 		return nil, fmt.Errorf("sign the certificate of %v: %w", who, err)
 	}
@@ -173,6 +185,11 @@ func (a *Authority) Sign(key crypto.PublicKey, who identity.Identity, now time.T
 	}
 	if who.Kind != identity.User { // a person's key must not be able to pose as a node
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	}
+	if who.Kind == identity.Node {
+		if err := addAddresses(template, who.Name, addresses); err != nil {
+			return nil, fmt.Errorf("sign the certificate of %v: %w", who, err)
+		}
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, a.cert, key, a.key)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // The files of an authority's directory, and of a party's.
@@ -125,7 +126,7 @@ func (c *certs) path(name string) string { return filepath.Join(c.dir, name) }
 
 // open reads the authority.
 func (c *certs) open() (*authority.Authority, error) {
-	cert, err := os.ReadFile(c.path(fileAuthority))
+	cert, err := textfile.ReadRaw(c.path(fileAuthority))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &usageError{text: "no authority is in " + c.dir,
 			do: "name its directory with --dir, or make one with witnessctl certs init"}
@@ -133,7 +134,7 @@ func (c *certs) open() (*authority.Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the authority: %w", err)
 	}
-	key, err := os.ReadFile(c.path(fileAuthorityKey))
+	key, err := textfile.ReadRaw(c.path(fileAuthorityKey))
 	if err != nil {
 		return nil, fmt.Errorf("read the authority: %w", err)
 	}

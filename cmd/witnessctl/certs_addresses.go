@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -43,26 +44,23 @@ func (c *certs) nodeAddresses(name string, given []string) ([]string, error) {
 	return append(authority.Addresses(former), addresses...), nil
 }
 
-// configuredAddresses returns the API address in the configuration that witness init wrote for a node, if there is
-// one. This is how a certificate of an older release, which has no addresses, gets them when it is renewed.
+// configuredAddresses returns the advertised addresses in the configuration that witness init wrote for a node, if
+// there is one. This is how a certificate of an older release, which has no addresses, gets them when it is renewed.
+// The file is searched, not decoded: only the node knows all of its keys.
 func (c *certs) configuredAddresses(name string) ([]string, error) {
-	path := filepath.Join(c.nodeFolder(name), nodeConfig)
-	raw, err := textfile.Read(path)
+	raw, err := textfile.Read(filepath.Join(c.nodeFolder(name), nodeConfig))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	var config map[string]any // only the node knows all keys
-	if err == nil {
-		err = textfile.YAML(raw, &config)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("read the node's address from %s: %w", path, err)
+		return nil, fmt.Errorf("read the node's addresses from its configuration: %w", err)
 	}
-	api, _ := config["api"].(map[string]any)
-	if advertise, _ := api["advertise"].(string); advertise != "" {
-		return []string{advertise}, nil
+	advertise := regexp.MustCompile(`(?m)^[^#\n]*\badvertise: +["']?([^\s"',}#]+)`)
+	var addresses []string
+	for _, match := range advertise.FindAllSubmatch(raw, -1) {
+		addresses = append(addresses, string(match[1]))
 	}
-	return nil, nil
+	return addresses, nil
 }
 
 // nodeFolder is the folder that witness init writes for a node, to be copied to /etc there.

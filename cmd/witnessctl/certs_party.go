@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // party makes certs node, certs host and certs user.
@@ -144,7 +145,7 @@ func sign(
 	a *authority.Authority, who identity.Identity, addresses []string, request string, valid time.Duration,
 ) (key, cert []byte, err error) {
 	if request != "" {
-		raw, err := os.ReadFile(request)
+		raw, err := textfile.ReadRaw(request)
 		if err != nil {
 			return nil, nil, fmt.Errorf("read the request: %w", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 func (c *certs) revoke() *cobra.Command {
@@ -58,7 +59,7 @@ stops.`,
 		}
 		path := c.path(fileRevoked)
 		now := time.Now()
-		next, err := os.ReadFile(path)
+		next, err := textfile.ReadAtMost(path, maxRevocationListSize)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("read the list of revoked certificates: %w", err)
 		}
@@ -152,3 +153,6 @@ func ownerOf(cert *x509.Certificate) string {
 
 // serialText is a certificate's serial number as this program prints and names it.
 func serialText(cert *x509.Certificate) string { return fmt.Sprintf("%x", cert.SerialNumber) }
+
+// maxRevocationListSize is the limit in bytes, enough for some hundred thousand certificates.
+const maxRevocationListSize = 16 << 20

@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 func (c *certs) trust() *cobra.Command {
@@ -71,7 +72,7 @@ func (c *certs) changing() string {
 func trusting(a *authority.Authority, files []string) error {
 	var all []*x509.Certificate
 	for _, path := range files {
-		raw, err := os.ReadFile(path)
+		raw, err := textfile.ReadRaw(path)
 		if err != nil {
 			return fmt.Errorf("read the other authority: %w", err)
 		}

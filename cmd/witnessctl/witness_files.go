@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/deploy"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // installation is what a new witness is made of. In its directory lies an authority, as witnessctl certs has it, and
@@ -115,7 +116,7 @@ func (i *installation) party(who identity.Identity, days int, folder string, add
 		}
 	}
 	for _, name := range []string{fileCert, fileKey, fileAuthority} {
-		raw, err := os.ReadFile(filepath.Join(from, name))
+		raw, err := textfile.ReadRaw(filepath.Join(from, name))
 		if err != nil {
 			return fmt.Errorf("read a certificate's files: %w", err)
 		}
@@ -182,8 +183,8 @@ func (i *installation) writeAdmin() error {
 	dir := i.configDir()
 	if dir != "" {
 		_, err := os.Stat(filepath.Join(dir, tlsName, fileCert))
-		own, errOwn := os.ReadFile(filepath.Join(folder, fileCert))
-		there, errThere := os.ReadFile(filepath.Join(dir, tlsName, fileCert))
+		own, errOwn := textfile.ReadRaw(filepath.Join(folder, fileCert))
+		there, errThere := textfile.ReadRaw(filepath.Join(dir, tlsName, fileCert))
 		if errors.Is(err, fs.ErrNotExist) || errOwn == nil && errThere == nil && bytes.Equal(own, there) {
 			folder = filepath.Join(dir, tlsName)
 		} else {
@@ -204,7 +205,7 @@ func (i *installation) writeAdmin() error {
 
 // put writes a file with its folders. One that is there and says something else is replaced only if it is ours.
 func (i *installation) put(f file, ours bool) error {
-	have, err := os.ReadFile(f.path)
+	have, err := textfile.ReadRaw(f.path)
 	result := resultNew
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

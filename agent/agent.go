@@ -76,6 +76,10 @@ type Agent struct {
 	failed     chan error    // background work that the agent is of no use without
 	background sync.WaitGroup
 
+	// Owned by the loop.
+	shutdownBy hold.Instant      // when the host's shutdown is no longer held up; 0: none has begun
+	ordered    map[string]string // by instance: the run for which orderShutdown has acted
+
 	beat    beat // owned by the loop
 	peers   map[string]*peerBeat
 	status  atomic.Pointer[snapshot]
@@ -92,7 +96,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, memory: memory.In(c.StateDir, c.RunDir),
 		start: rand.Text(), place: c.Place.Texts(), events: make(chan event, 1024),
 		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*peerBeat{},
-		reg: prometheus.NewRegistry(),
+		ordered: map[string]string{}, reg: prometheus.NewRegistry(),
 	}
 	if a.clock == nil {
 		a.clock = clock.Boot
@@ -142,7 +146,8 @@ func (a *Agent) alarm() clock.Alarm {
 const atEndVariable = "WITNESS_AGENT_AT_END"
 
 // Run works until ctx ends. Then databases are left as they are, for the next start to take over within the
-// lease; the error is nil. ErrUnsafe means that a promise can no longer be kept and service was ended.
+// lease; the error is nil. It also returns nil after ShutDown. ErrUnsafe means that a promise can no longer be kept and
+// service was ended.
 func (a *Agent) Run(ctx context.Context) error {
 	lock, err := a.memory.Lock()
 	if err != nil {
@@ -252,7 +257,7 @@ func (a *Agent) connect(ctx context.Context, listener net.Listener) {
 	a.witness = link.NewWitness(link.WitnessOptions{
 		Host: a.config.Host, AgentID: a.id, Start: a.start, Version: a.opts.Version,
 		HTTPAddress: a.config.HTTP.Listen, Endpoints: a.config.Witness.Endpoints, Dial: a.opts.Dial,
-		Logger: a.log, Identity: a.own.Identity,
+		Logger: a.log, Identity: a.own.Identity, NodesFile: link.KnownNodesFile(a.config.StateDir),
 		OnAnswer: func(answer link.Answer) { a.post(witnessAnswer{answer}) },
 		OnNudge:  func() { a.post(nudge{}) },
 		OnState:  func(s link.SessionState) { a.post(sessionState{s}) },

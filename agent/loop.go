@@ -127,6 +127,10 @@ func (a *Agent) loop(ctx context.Context) error {
 		a.publish()
 		a.attend(ctx, now)
 		a.sendDue(now)
+		if a.shutdownEnded(ctx, now) {
+			a.watchdog.Stop(ctx)
+			return nil
+		}
 		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.status.Load().line(now) })
 		timer.Reset(a.rest(now))
 	}
@@ -169,6 +173,8 @@ func (a *Agent) handle(ctx context.Context, ev event) error {
 		return a.answered(ctx, e.Answer)
 	case nudge:
 		a.beat.now = true
+	case hostShutdown:
+		return a.beginShutdown(ctx)
 	case sessionState:
 		a.sessionChanged(ctx, e.SessionState)
 	case namesChanged:
@@ -313,6 +319,7 @@ func (a *Agent) attend(ctx context.Context, now hold.Instant) {
 		a.runHooks(i, st)
 		i.reach.setTarget(i.reachTarget(st, now))
 		a.refreshWarnings(ctx, i, now)
+		a.orderShutdown(ctx, i)
 		if takes := i.takesClients(st); takes != i.took {
 			i.took = takes
 			a.beat.partners = true // clients wait at the partner's gate

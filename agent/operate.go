@@ -14,10 +14,11 @@ import (
 
 // operation is one call on the engine, begun by a hold.Do.
 type operation struct {
-	ctx  context.Context
-	id   uint64
-	op   hold.Op
-	peer engine.Peer
+	ctx     context.Context
+	id      uint64
+	op      hold.Op
+	peer    engine.Peer
+	inPlace bool // see hold.Do.InPlace
 	// notice is given before a hand-over, and returns when everybody has taken it.
 	notice func(ctx context.Context)
 }
@@ -115,7 +116,7 @@ func (i *instance) begin(ctx context.Context, do hold.Do, pair string, notice fu
 	if do.Op == hold.OpFollow {
 		mirror = i.state.Self + "=" + i.name
 	}
-	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, notice: notice, peer: engine.Peer{
+	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, inPlace: do.InPlace, notice: notice, peer: engine.Peer{
 		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
 		Alone:    do.Alone,
 		Lease:    max(i.state.File.Longest, i.state.File.Timing.Lease),

@@ -58,6 +58,10 @@ func (a *Agent) beforeRelease(i *instance) func(ctx context.Context) {
 // handOver gives clients notice, and then the database to the partner. Hooks and checkpoints may take longer than the
 // witness waits: if it has given the change up when the database is about to stop, the database serves on.
 func (i *instance) handOver(op operation) (everything bool, err error) {
+	if op.inPlace { // a paused PgBouncer would have no new primary to wait for
+		h, err := i.engine.HandOver(op.ctx, op.peer)
+		return h.MirrorHasEverything, err
+	}
 	i.stage.Store(int32(announced)) // one that was given up may have gone further
 	i.post(i.name, hold.Prepares{ID: op.id})
 	op.notice(op.ctx)

@@ -111,6 +111,9 @@ func (s *State) wish(now Instant) Request {
 			return RequestArm
 		}
 		return RequestNone
+	case s.mirrorLeaves(now) != "" && s.serving(now):
+		s.requestWhy = s.File.Mirror + s.mirrorLeaves(now)
+		return RequestExpose
 	case s.right == RightSole && s.armSent >= s.File.Revision && s.request == RequestArm && !s.mirrorLost():
 		return RequestArm // sent, not answered yet
 	case s.right == RightSole:
@@ -136,7 +139,7 @@ func (s *State) wish(now Instant) Request {
 // live lease, or it would stop itself by asking.
 func (s *State) armable(now Instant) bool {
 	return s.automatic && s.ask == AskNothing && s.hold.synced && !s.mirrorLost() && s.engine.Refused == "" &&
-		s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
+		s.mirrorLeaves(now) == "" && s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
 // wantHeld says whether commits should wait for the mirror.
@@ -145,7 +148,7 @@ func (s *State) wantHeld(now Instant) bool {
 		return true
 	}
 	switch {
-	case s.ask == AskUnmanage:
+	case s.ask == AskUnmanage, s.mirrorLeaves(now) != "":
 		return false
 	case s.engine.Refused != "":
 		return !s.mirrorLost()

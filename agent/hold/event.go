@@ -28,6 +28,8 @@ type WitnessSays struct {
 	Released  Epoch // highest epoch of which the witness heard the release
 	// Restart is the run of this host's database that is to end and begin anew, because the pair is restarted; "": none.
 	Restart string
+	// MirrorDrained asks the primary to release commits and not to arm: the mirror's host may be switched off.
+	MirrorDrained bool
 }
 
 // PartnerAnswered is the partner's answer to a request of this start.
@@ -124,6 +126,8 @@ type Do struct {
 	Peer Peer
 	// Alone: this host has just become primary, and asks to serve alone as soon as its database is up.
 	Alone bool
+	// InPlace: this OpHandOver only stops the database, and no other host takes over. Hooks and poolers are not told.
+	InPlace bool
 }
 
 // SendWitness sends a heartbeat now instead of at the next beat.

@@ -22,6 +22,8 @@ type State struct {
 	ask       Ask
 	askEpoch  Epoch
 	askAt     Instant // when this was last heard to be asked
+	// mirrorDrained is WitnessSays.MirrorDrained of the newest answer.
+	mirrorDrained bool
 	// TermHeard is the term of the answer to the newest request that was answered, sent at termSent. It is not
 	// the highest one: a restored witness counts from lower.
 	TermHeard uint64
@@ -51,6 +53,7 @@ type State struct {
 	peerRole    Role    // of the partner's database, as its agent last said
 	peerFit     bool    // ... and that it can be promoted
 	peerFollows Instant // when it last said that its database takes in changes
+	peerPlans   peerPlans
 
 	engine   Look
 	engineOK bool   // an observation was made in this start
@@ -73,6 +76,7 @@ type State struct {
 	followSeen Instant
 
 	release   release
+	shutdown  shutdown
 	hung      hungState
 	unmanaged bool
 	foreign   bool
@@ -134,6 +138,8 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.fenced(e, now, o)
 	case Forget:
 		s.forget(o)
+	case ShutDown:
+		s.beginShutdown(now)
 	case Tick:
 	default:
 		panic(fmt.Sprintf("hold: unknown event %T", ev))
@@ -150,7 +156,7 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.toldWitness = n
 		o.add(SendWitness{})
 	}
-	if n := s.partnerNews(); n != s.toldPartner {
+	if n := s.partnerNews(now); n != s.toldPartner {
 		s.toldPartner = n
 		o.add(SendPartner{})
 	}
@@ -281,6 +287,8 @@ type urgentNews struct {
 	revision                     Revision
 	promised, serving, unmanaged bool
 	promotable, following        bool
+	shuttingDown, asksSwitchover bool
+	mirrorOptional               bool
 	request                      Request
 	complaint                    string
 	term                         uint64
@@ -292,17 +300,22 @@ func (s *State) urgent(now Instant) urgentNews {
 		promised: now < s.promise, serving: s.serving(now), unmanaged: s.unmanaged,
 		promotable: s.engine.Promotable, following: s.engine.Following,
 		request: s.request, complaint: s.complains(), term: s.TermHeard,
+		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
 	}
 }
 
 // news is what the partner must hear at once.
 type news struct {
-	epoch, released, asked Epoch
-	role                   Role
+	epoch, released, asked       Epoch
+	role                         Role
+	shuttingDown, mirrorOptional bool
 }
 
-func (s *State) partnerNews() news {
-	return news{epoch: s.File.Epoch, released: s.File.Released, asked: s.releaseAsked(), role: s.engine.Role}
+func (s *State) partnerNews(now Instant) news {
+	return news{
+		epoch: s.File.Epoch, released: s.File.Released, asked: s.releaseAsked(), role: s.engine.Role,
+		shuttingDown: s.shutdown.begun, mirrorOptional: s.mirrorOptional(now),
+	}
 }
 
 // releaseAsked is the epoch that an operator wants released, for the partner (rule R14).

@@ -104,7 +104,7 @@ func (s *State) patience() time.Duration {
 // considerRestart ends a sole primary or a mirror that has been silent for too long. What ended is then brought up
 // as always: a primary on the next answer (rule R10), a mirror at once.
 func (s *State) considerRestart(now Instant, o *out) {
-	if s.hung.silence < s.patience() || s.File.Epoch == 0 || s.unmanaged || s.release.begun {
+	if s.hung.silence < s.patience() || s.File.Epoch == 0 || s.unmanaged || s.release.begun || s.shutdown.stopping {
 		return
 	}
 	if !s.restartableMirror(now) && !s.restartable(now) {

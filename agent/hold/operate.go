@@ -18,6 +18,7 @@ const reattachTime = 5 * time.Second
 // operate chooses what the engine should be doing and begins it.
 func (s *State) operate(now Instant, o *out) {
 	s.considerRelease(now, o)
+	s.considerShutdown(now, o)
 	s.considerRestart(now, o)
 	s.enforce(now, o)
 	// R16: what is removed is let go of only when the record says sole, and so nobody else can take over.
@@ -55,7 +56,10 @@ func (s *State) do(op Op, o *out) {
 		// From now on nothing holds for certain: it must be proved anew before the next arm.
 		s.hold = holding{notUntil: s.hold.notUntil}
 	}
-	o.add(Do{Op: op, ID: s.opID, Peer: s.File.Peer, Alone: op == OpPromote && s.exposeNow})
+	o.add(Do{
+		Op: op, ID: s.opID, Peer: s.File.Peer, Alone: op == OpPromote && s.exposeNow,
+		InPlace: op == OpHandOver && !s.release.begun,
+	})
 }
 
 // preempts says whether op may end what is running. Stopping and changing direction may; holding commits
@@ -82,6 +86,10 @@ func (s *State) next(now Instant) Op {
 		return OpNone
 	case s.release.begun && !s.release.stopped:
 		return s.stopping()
+	case s.shutdown.stopping:
+		return s.nextShutdown()
+	case s.shutdown.begun && !s.primary():
+		return OpNone
 	case s.leftAlone() && s.ask == AskUnmanage && s.primary() && s.trustedSole():
 		return OpLetGo // as it lies there: whoever has stopped it starts it as a database of his own
 	case s.leftAlone():
@@ -203,6 +211,7 @@ func (s *State) engineDone(e EngineDone, now Instant, o *out) {
 	if e.Op != s.op || e.ID != s.opID {
 		return // it was ended because another operation was begun
 	}
+	s.shutdownOpDone(e, now)
 	if s.op = OpNone; e.Op == OpPromote {
 		s.hung.heard(0)
 	}

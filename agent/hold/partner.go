@@ -61,6 +61,7 @@ func (s *State) hear(says Says, now Instant, o *out) {
 		s.retryAt = 0 // what a follow has waited for
 	}
 	s.peerRole, s.peerFit = says.Engine.Role, says.Engine.Promotable
+	s.peerPlans = plansOf(says)
 	if says.Engine.Following {
 		s.peerFollows = now
 	}
@@ -101,7 +102,8 @@ func (s *State) says() Says {
 	return Says{
 		Pair: s.File.Pair, Epoch: s.File.Epoch, Primary: s.File.Primary, Revision: s.File.Revision,
 		Longest: s.File.Longest, Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
-		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.engine,
+		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.offered(),
+		ShuttingDown: s.shutdown.begun, MirrorOptional: s.toldPartner.mirrorOptional, // as of the last Step
 	}
 }
 

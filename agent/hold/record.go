@@ -69,6 +69,9 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 	}
 	s.right, s.automatic, s.ask, s.askEpoch, s.askAt = e.Right, e.Automatic, e.Ask, e.AskEpoch, e.Sent
 	s.restart = e.Restart
+	if e.Sent >= s.termSent { // a drain does not change the revision
+		s.mirrorDrained = e.MirrorDrained
+	}
 	s.stopped = s.stopped && !e.Automatic // a person's work is over when the pair is resumed
 	if s.ask != AskUnmanage {
 		s.unmanaged = false
@@ -88,7 +91,7 @@ func (s *State) newEpoch(epoch Epoch, primary, mirror string, now Instant, o *ou
 	s.witnessLease, s.partnerLease = 0, 0
 	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
 	s.request, s.hold, s.mark, s.prepared = RequestNone, holding{}, Mark{}, ""
-	s.hung.crashes = 0
+	s.hung.crashes, s.mirrorDrained = 0, false
 	s.restart = "" // it was asked of a host in its former role
 	// Until the record of this epoch is heard, the more careful of two rights is assumed: leased.
 	s.right, s.ask = RightUnknown, AskNothing

@@ -10,6 +10,7 @@ import (
 type release struct {
 	begun      bool
 	asked      bool   // by an operator, who may withdraw it
+	planned    bool   // for the host's shutdown, without a switchover
 	stopped    bool   // an OpStop or OpHandOver of this release has succeeded
 	everything bool   // ... and the mirror has everything
 	noHandOver bool   // a hand-over failed; stop without
@@ -33,7 +34,9 @@ func (s *State) considerRelease(now Instant, o *out) {
 	case asked && s.ask == AskHandOver && !s.engine.MirrorAttached:
 		// A hand-over without a mirror would only stop the database; the witness aborts it in time.
 	case asked:
-		s.beginRelease(true, "an operator asked", o)
+		s.beginRelease(true, s.askedBecause(), o)
+	case s.shutdown.stopping:
+		// A database that is being stopped does not answer either.
 	case s.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be brought up as primary", o)
 	case s.right != RightSole && (s.hung.crashes >= promoteTries && takes || s.hung.crashes >= lastTries):
@@ -47,6 +50,13 @@ func (s *State) considerRelease(now Instant, o *out) {
 		}
 		s.shut(why, now, o) // and is started again
 	}
+}
+
+func (s *State) askedBecause() string {
+	if s.shutdown.begun {
+		return "the host is shutting down"
+	}
+	return "an operator asked"
 }
 
 // promotionIsHopeless says whether failed promotions should end in a release. A release stops the database, and one
@@ -67,7 +77,7 @@ func (s *State) witnessed(now Instant) bool { return now < s.witnessLease }
 // handingOver says whether the release under way lets clients finish: until the hand-over has ended, the right
 // is needed, and kept, as before.
 func (s *State) handingOver() bool {
-	return s.release.begun && !s.release.stopped && s.stopping() == OpHandOver
+	return s.release.begun && !s.release.stopped && (s.stopping() == OpHandOver || s.stopsForShutdown())
 }
 
 // wantsLease says whether this host asks for leases.
@@ -92,7 +102,7 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 // finishRelease writes and then tells, once the database is stopped. A hand-over that is no longer asked for
 // is withdrawn if it has not come that far: a written release is final.
 func (s *State) finishRelease(now Instant, o *out) {
-	if s.release.asked && s.ask == AskNothing {
+	if s.release.asked && s.ask == AskNothing && !s.shutdown.begun {
 		untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
 		s.release = release{}
 		if untouched {
@@ -127,7 +137,10 @@ func (s *State) prepares(e Prepares) {
 
 // stopping prefers a hand-over, which leaves everything on the mirror, where an operator asked.
 func (s *State) stopping() Op {
-	orderly := (s.ask == AskHandOver || s.ask == AskRelease) && !s.release.noHandOver
+	if s.shutdown.noHandOver {
+		return OpStop
+	}
+	orderly := (s.ask == AskHandOver || s.ask == AskRelease || s.stopsForShutdown()) && !s.release.noHandOver
 	if orderly && s.engine.Running && s.engine.Role == RolePrimary && s.engine.MirrorAttached {
 		return OpHandOver
 	}

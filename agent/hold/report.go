@@ -23,6 +23,9 @@ type Report struct {
 	Serving                   bool
 	ServesFor                 time.Duration // negative: no end
 	Unmanaged                 bool
+	ShuttingDown              bool
+	AskSwitchover             bool
+	MirrorOptional            bool // see Says.MirrorOptional
 	Complaint                 string
 	Engine                    Look
 	// Calm says that no client depends on the witness. It is not told: it says how soon the witness is asked.
@@ -41,7 +44,8 @@ func (s State) Report(now Instant) Report {
 		Request:  s.request, RequestRevision: s.File.Revision, RequestCause: s.requestWhy,
 		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.hearsPartner(now),
 		Serving: s.serving(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
-		Complaint: s.complains(), Engine: s.engine, Calm: s.calm(now),
+		Complaint: s.complains(), Engine: s.offered(), Calm: s.calm(now),
+		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 	}
 	if endless {
 		r.ServesFor = -1

@@ -231,6 +231,8 @@ type Says struct {
 	Lease              time.Duration // response: granted for Epoch
 	Refused            string        // response: why not
 	ReleaseAsked       Epoch         // an operator asks the primary to release this epoch
+	ShuttingDown       bool          // the host is
+	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
 	Engine             Look
 	GateAddress        string   // for the partner's gate; hold decides nothing by it
 	Serving            bool     // for the partner's gate; hold decides nothing by it

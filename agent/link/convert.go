@@ -47,6 +47,10 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		ServesFor:                 duration(p.ServesFor),
 		Unmanaged:                 p.Unmanaged,
 		OtherRight:                p.OtherRight,
+		ShuttingDown:              p.ShuttingDown,
+		AskSwitchover:             p.AskSwitchover,
+		ReadsMirrorDrained:        true,
+		MirrorOptional:            p.MirrorOptional,
 		FenceLevel:                utf(p.FenceLevel),
 		FenceNote:                 text(p.FenceNote),
 		Watchdog:                  p.Watchdog,
@@ -191,7 +195,7 @@ func witnessSays(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
 	says.Timing, says.Longest = timing(m.GetPolicy()), m.GetLongestLease().AsDuration()
 	says.Peer = peer(m.GetPartner())
 	says.Lease, says.Released = m.GetLease().AsDuration(), hold.Epoch(m.GetReleased())
-	says.Restart = m.GetRestart()
+	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	return says, checkWitnessSays(says)
 }
 
@@ -306,6 +310,8 @@ func partnerSays(list []hold.Says) []*witnessv1.PartnerSays {
 			Lease:              duration(s.Lease),
 			Refused:            text(s.Refused),
 			ReleaseAsked:       uint64(s.ReleaseAsked),
+			ShuttingDown:       s.ShuttingDown,
+			MirrorOptional:     s.MirrorOptional,
 			Engine:             engineState(s.Engine),
 			GateAddress:        utf(s.GateAddress),
 			Serving:            s.Serving,
@@ -330,6 +336,8 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 			Lease:              m.GetLease().AsDuration(),
 			Refused:            text(m.GetRefused()),
 			ReleaseAsked:       hold.Epoch(m.GetReleaseAsked()),
+			ShuttingDown:       m.GetShuttingDown(),
+			MirrorOptional:     m.GetMirrorOptional(),
 			Engine:             engineOf(m.GetEngine()),
 			GateAddress:        address(m.GetGateAddress()),
 			Serving:            m.GetServing(),

@@ -191,7 +191,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 			Host: "db2", Instance: "main", LinkAddress: "db2:7412", ServiceAddress: "db2:5432",
 			Engine: "postgres", SystemId: "77",
 		},
-		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run",
+		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run", MirrorDrained: true,
 		Shared: &witnessv1.Shared{Revision: 8, Logins: []string{"host all all all md5"}},
 		Run:    &witnessv1.ProgramOrder{Campaign: "run-1", Program: "upgrade"},
 	}

@@ -173,6 +173,22 @@ func (w *Watchdog) Ready(ctx context.Context) {
 	}
 }
 
+// stopExtension is how far each turn of the loop moves systemd's stop timeout.
+const stopExtension = 2 * time.Second
+
+// ExtendStop keeps systemd from killing an agent that is stopping for as long as its loop turns. systemd's watchdog is
+// off while a unit stops, so the stop timeout takes its place.
+func (w *Watchdog) ExtendStop() {
+	if w.systemd == nil {
+		return
+	}
+	extend := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
+	w.meals = append(w.meals, &meal{
+		name: "systemd's stop timeout", every: stopExtension / feeds, stop: func() error { return nil },
+		feed: func() error { return w.systemd.send(extend) },
+	})
+}
+
 // Stop is for an orderly stop: systemd is told, and the device is disarmed. A process that ends without it leaves
 // the device armed: the host is restarted unless the next start feeds it in time.
 func (w *Watchdog) Stop(ctx context.Context) {

@@ -24,7 +24,10 @@ func runCommand() *cobra.Command {
 		Short: "Run the agent until it is told to stop",
 		Long: `Run the agent until SIGTERM or SIGINT. Databases are then left as they are, for the next start to take
 over: start it again within one lease, or pause the pair before. It goes on when the session ends that has started it
-(SIGHUP): certificates and passwords are read anew by themselves, the configuration at a start.`,
+(SIGHUP): certificates and passwords are read anew by themselves, the configuration at a start.
+
+When the host shuts down, the agent first hands its primaries over and stops its databases, within 90 s. Under systemd
+it detects a shutdown by itself; elsewhere send it SIGUSR1 and wait until it exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			session.Outlive()
@@ -57,7 +60,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	if err != nil {
 		return err
 	}
-	return a.Run(ctx)
+	return runUntilStopped(ctx, a)
 }
 
 // giveGatesRoom lets the scheduler run more than there are processors, unless the administrator has set GOMAXPROCS: a

@@ -28,6 +28,8 @@ func Report(from Sender, r hold.Report) pair.Report {
 		AskLease: r.AskLease, Request: pair.Request(r.Request), RequestRevision: pair.Revision(r.RequestRevision),
 		RequestCause: r.RequestCause, Promise: r.Promise, HearsPartner: r.HearsPartner, Serving: r.Serving,
 		Unmanaged: r.Unmanaged, Complaint: r.Complaint,
+		ShuttingDown: r.ShuttingDown, AskSwitchover: r.AskSwitchover, ReadsMirrorDrained: true,
+		MirrorOptional: r.MirrorOptional,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,

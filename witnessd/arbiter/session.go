@@ -65,6 +65,8 @@ type PairAnswer struct {
 	// Shared is the revision of what is set for both hosts that the host says to have.
 	Shared pair.Revision
 	Run    ProgramOrder // zero: no program is to run on the host
+	// MirrorDrained asks the primary to release commits and not to arm.
+	MirrorDrained bool
 }
 
 // Answer answers one heartbeat.

@@ -92,6 +92,11 @@ type Report struct {
 	Shared       SharedState
 	Drill        Drilled
 
+	ShuttingDown       bool // the host is
+	AskSwitchover      bool // primary: because its host is shutting down
+	ReadsMirrorDrained bool // the agent releases commits for a drained mirror; those of earlier releases do not
+	MirrorOptional     bool // primary: commits are released because the mirror's host is drained or shutting down
+
 	// Shown is all that the host has said of itself, as whoever took the report in shows it to people. Nothing here looks
 	// into it, so what is only shown needs no field above.
 	Shown any

@@ -294,6 +294,9 @@ func decideReady(r Record, w Watch, now Instant) (Watch, []Action) {
 	if why := reinstatement(r, w, now); why != "" {
 		return propose(r, w, Reinstate{Cause: why}, 0, nil)
 	}
+	if p, ok := shutdownSwitchover(r, w, now); ok {
+		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
+	}
 	if p, ok := relief(r, w, now); ok {
 		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
 	}

@@ -143,6 +143,10 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Serving:                   m.GetServing(),
 		Unmanaged:                 m.GetUnmanaged(),
 		OtherRight:                m.GetOtherRight(),
+		ShuttingDown:              m.GetShuttingDown(),
+		AskSwitchover:             m.GetAskSwitchover(),
+		ReadsMirrorDrained:        m.GetReadsMirrorDrained(),
+		MirrorOptional:            m.GetMirrorOptional(),
 		FenceLevel:                m.GetFenceLevel(),
 		Complaint:                 m.GetComplaint(),
 		FenceNote:                 m.GetFenceNote(),
@@ -245,7 +249,7 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	m.Partner = fromMember(partner)
 	m.Lease = durationpb.New(p.Lease)
 	m.Released = uint64(p.Released)
-	m.HooksRecorded = p.HooksRecorded
+	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained
 	if p.Run != (arbiter.ProgramOrder{}) {
 		m.Run = &witnessv1.ProgramOrder{Campaign: p.Run.Campaign, Program: p.Run.Program}
 	}

@@ -752,9 +752,17 @@ type PairReport struct {
 	// The host's part in drills; absent: its agent is older.
 	Drill *DrillState `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
 	// The program that the host ran last for a campaign; absent: none, or the agent is older.
-	Program       *ProgramState `protobuf:"bytes,31,opt,name=program,proto3" json:"program,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Program *ProgramState `protobuf:"bytes,31,opt,name=program,proto3" json:"program,omitempty"`
+	// The host is shutting down.
+	ShuttingDown bool `protobuf:"varint,32,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	// The primary asks for a switchover, because its host is shutting down.
+	AskSwitchover bool `protobuf:"varint,33,opt,name=ask_switchover,json=askSwitchover,proto3" json:"ask_switchover,omitempty"`
+	// The agent acts on PairAnswer.mirror_drained. Agents of earlier releases do not.
+	ReadsMirrorDrained bool `protobuf:"varint,34,opt,name=reads_mirror_drained,json=readsMirrorDrained,proto3" json:"reads_mirror_drained,omitempty"`
+	// The primary has released commits because its mirror's host is drained or shutting down, and keeps them released.
+	MirrorOptional bool `protobuf:"varint,35,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PairReport) Reset() {
@@ -1002,6 +1010,34 @@ func (x *PairReport) GetProgram() *ProgramState {
 		return x.Program
 	}
 	return nil
+}
+
+func (x *PairReport) GetShuttingDown() bool {
+	if x != nil {
+		return x.ShuttingDown
+	}
+	return false
+}
+
+func (x *PairReport) GetAskSwitchover() bool {
+	if x != nil {
+		return x.AskSwitchover
+	}
+	return false
+}
+
+func (x *PairReport) GetReadsMirrorDrained() bool {
+	if x != nil {
+		return x.ReadsMirrorDrained
+	}
+	return false
+}
+
+func (x *PairReport) GetMirrorOptional() bool {
+	if x != nil {
+		return x.MirrorOptional
+	}
+	return false
 }
 
 // ProgramOrder asks a host for a program that its administrator has named in the agent's configuration.
@@ -1447,7 +1483,9 @@ type PairAnswer struct {
 	// What the drill under way wants of the host; absent: nothing.
 	Drill *DrillOrder `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
 	// The program that the host shall run now; absent: none.
-	Run           *ProgramOrder `protobuf:"bytes,31,opt,name=run,proto3" json:"run,omitempty"`
+	Run *ProgramOrder `protobuf:"bytes,31,opt,name=run,proto3" json:"run,omitempty"`
+	// The mirror's host was drained and may be switched off: the primary is to release commits, and not to arm.
+	MirrorDrained bool `protobuf:"varint,32,opt,name=mirror_drained,json=mirrorDrained,proto3" json:"mirror_drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1643,6 +1681,13 @@ func (x *PairAnswer) GetRun() *ProgramOrder {
 	return nil
 }
 
+func (x *PairAnswer) GetMirrorDrained() bool {
+	if x != nil {
+		return x.MirrorDrained
+	}
+	return false
+}
+
 var File_witness_v1_agent_proto protoreflect.FileDescriptor
 
 const file_witness_v1_agent_proto_rawDesc = "" +
@@ -1690,7 +1735,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xe9\t\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x90\v\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -1729,7 +1774,11 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x06shared\x18\x1c \x01(\v2\x17.witness.v1.SharedStateR\x06shared\x128\n" +
 	"\taddresses\x18\x1d \x03(\v2\x1a.witness.v1.VirtualAddressR\taddresses\x12,\n" +
 	"\x05drill\x18\x1e \x01(\v2\x16.witness.v1.DrillStateR\x05drill\x122\n" +
-	"\aprogram\x18\x1f \x01(\v2\x18.witness.v1.ProgramStateR\aprogram\"D\n" +
+	"\aprogram\x18\x1f \x01(\v2\x18.witness.v1.ProgramStateR\aprogram\x12#\n" +
+	"\rshutting_down\x18  \x01(\bR\fshuttingDown\x12%\n" +
+	"\x0eask_switchover\x18! \x01(\bR\raskSwitchover\x120\n" +
+	"\x14reads_mirror_drained\x18\" \x01(\bR\x12readsMirrorDrained\x12'\n" +
+	"\x0fmirror_optional\x18# \x01(\bR\x0emirrorOptional\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -1758,7 +1807,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\aremoved\x18\x04 \x03(\tR\aremoved\x12\x12\n" +
 	"\x04same\x18\x05 \x01(\bR\x04same\x12\x16\n" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
-	"\x04rest\x18\a \x01(\bR\x04rest\"\xbd\x06\n" +
+	"\x04rest\x18\a \x01(\bR\x04rest\"\xe4\x06\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -1784,7 +1833,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x06shared\x18\x14 \x01(\v2\x12.witness.v1.SharedR\x06shared\x12\x18\n" +
 	"\arestart\x18\x15 \x01(\tR\arestart\x12,\n" +
 	"\x05drill\x18\x1e \x01(\v2\x16.witness.v1.DrillOrderR\x05drill\x12*\n" +
-	"\x03run\x18\x1f \x01(\v2\x18.witness.v1.ProgramOrderR\x03run*G\n" +
+	"\x03run\x18\x1f \x01(\v2\x18.witness.v1.ProgramOrderR\x03run\x12%\n" +
+	"\x0emirror_drained\x18  \x01(\bR\rmirrorDrained*G\n" +
 	"\aRequest\x12\x17\n" +
 	"\x13REQUEST_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vREQUEST_ARM\x10\x01\x12\x12\n" +

@@ -552,9 +552,12 @@ type HostDrain struct {
 	// Why.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Since when, by the leader's wall clock.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	// Until when commits do not wait for the mirrors on the host; then their pairs arm again. Absent while the drain is
+	// under way, and if it did not succeed.
+	CommitsReleasedUntil *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=commits_released_until,json=commitsReleasedUntil,proto3" json:"commits_released_until,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *HostDrain) Reset() {
@@ -618,6 +621,13 @@ func (x *HostDrain) GetReason() string {
 func (x *HostDrain) GetSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Since
+	}
+	return nil
+}
+
+func (x *HostDrain) GetCommitsReleasedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CommitsReleasedUntil
 	}
 	return nil
 }
@@ -1164,13 +1174,14 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\x95\x01\n" +
+	"\x05ended\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xe7\x01\n" +
 	"\tHostDrain\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\bcampaign\x18\x02 \x01(\tR\bcampaign\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x120\n" +
-	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"I\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12P\n" +
+	"\x16commits_released_until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x14commitsReleasedUntil\"I\n" +
 	"\x16ExplainCampaignRequest\x12/\n" +
 	"\x05order\x18\x01 \x01(\v2\x19.witness.v1.CampaignOrderR\x05order\"K\n" +
 	"\x17ExplainCampaignResponse\x120\n" +
@@ -1256,19 +1267,20 @@ var file_witness_v1_campaign_proto_depIdxs = []int32{
 	1,  // 5: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
 	17, // 6: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
 	17, // 7: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	2,  // 8: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 9: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	2,  // 10: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 11: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 12: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 13: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
-	6,  // 14: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
-	3,  // 15: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	17, // 8: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
+	2,  // 9: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	3,  // 10: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	2,  // 11: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	3,  // 12: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 13: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 14: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
+	6,  // 15: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
+	3,  // 16: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_campaign_proto_init() }

@@ -200,9 +200,13 @@ type PartnerSays struct {
 	// The speaker lets clients write, as primary of the epoch.
 	Serving bool `protobuf:"varint,14,opt,name=serving,proto3" json:"serving,omitempty"`
 	// The virtual addresses that the speaker's host has.
-	Addresses     []string `protobuf:"bytes,15,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Addresses []string `protobuf:"bytes,15,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The speaker's host is shutting down.
+	ShuttingDown bool `protobuf:"varint,16,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	// The speaker is the primary, and its commits no longer wait for a mirror that is drained or shutting down.
+	MirrorOptional bool `protobuf:"varint,17,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PartnerSays) Reset() {
@@ -338,6 +342,20 @@ func (x *PartnerSays) GetAddresses() []string {
 		return x.Addresses
 	}
 	return nil
+}
+
+func (x *PartnerSays) GetShuttingDown() bool {
+	if x != nil {
+		return x.ShuttingDown
+	}
+	return false
+}
+
+func (x *PartnerSays) GetMirrorOptional() bool {
+	if x != nil {
+		return x.MirrorOptional
+	}
+	return false
 }
 
 // DescribeRequest asks for the description of one pair's instance.
@@ -557,7 +575,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x93\x04\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\xe1\x04\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -574,7 +592,9 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x06engine\x18\f \x01(\v2\x17.witness.v1.EngineStateR\x06engine\x12!\n" +
 	"\fgate_address\x18\r \x01(\tR\vgateAddress\x12\x18\n" +
 	"\aserving\x18\x0e \x01(\bR\aserving\x12\x1c\n" +
-	"\taddresses\x18\x0f \x03(\tR\taddresses\";\n" +
+	"\taddresses\x18\x0f \x03(\tR\taddresses\x12#\n" +
+	"\rshutting_down\x18\x10 \x01(\bR\fshuttingDown\x12'\n" +
+	"\x0fmirror_optional\x18\x11 \x01(\bR\x0emirrorOptional\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +

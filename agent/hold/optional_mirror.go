@@ -1,0 +1,45 @@
+package hold
+
+// A mirror is optional while its host is drained or shutting down. The primary then exposes and releases commits while
+// the mirror still replicates, in the order of rule R8, so that no commit waits when the mirror goes.
+
+// peerPlans is what the partner last reported about planned work.
+type peerPlans struct {
+	shuttingDown   bool
+	mirrorOptional bool // see Says.MirrorOptional
+	alone          bool // its database is a primary that acknowledges commits alone
+}
+
+func plansOf(says Says) peerPlans {
+	return peerPlans{
+		shuttingDown: says.ShuttingDown, mirrorOptional: says.MirrorOptional,
+		alone: says.Engine.Role == RolePrimary && says.Engine.Commits == CommitsAlone,
+	}
+}
+
+// partnerShuttingDown expires with the partner's last message: a host that comes back with its agent's link cut must
+// not leave the pair exposed forever.
+func (s *State) partnerShuttingDown(now Instant) bool {
+	return s.peerPlans.shuttingDown && s.hearsPartner(now)
+}
+
+// mirrorLeaves returns why commits should not wait for the mirror, as the words that follow its host's name, or "" if
+// they should. If both hosts shut down, an armed pair stays armed, so that whichever host comes back can serve.
+func (s *State) mirrorLeaves(now Instant) string {
+	switch {
+	case s.shutdown.begun && !s.trustedSole():
+		return ""
+	case s.partnerShuttingDown(now):
+		return " is shutting down"
+	case s.mirrorDrained:
+		return " is drained"
+	}
+	return ""
+}
+
+// mirrorOptional reports whether commits are released because the mirror leaves, and stay so.
+func (s *State) mirrorOptional(now Instant) bool {
+	e := &s.engine
+	released := e.Commits == CommitsAlone || e.Refused != "" && s.alone == e.Run
+	return s.mirrorLeaves(now) != "" && s.trustedSole() && s.serving(now) && s.op == OpNone && released
+}

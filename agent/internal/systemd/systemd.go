@@ -1,0 +1,116 @@
+// Package systemd tells a shutdown of the host from a restart of the agent, and orders the agent's unit in a shutdown.
+//
+// It runs systemctl and systemd-run instead of using D-Bus: they are wherever systemd is, and as root they work without
+// the bus, which a shutdown may have stopped already.
+package systemd
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Manager is the service manager that has started this process.
+type Manager struct {
+	unit string // of this process
+	run  func(ctx context.Context, program string, args ...string) (string, error)
+}
+
+// Find returns the manager; ok is false unless this process is the main process of a system service.
+func Find() (m Manager, ok bool) {
+	if _, err := os.Stat("/run/systemd/system"); err != nil || os.Getppid() != 1 {
+		return Manager{}, false
+	}
+	unit, err := UnitOf(os.Getpid())
+	return Manager{unit: unit, run: run}, err == nil && strings.HasSuffix(unit, ".service")
+}
+
+// run returns the standard output, also with an error.
+func run(ctx context.Context, program string, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, program, args...).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
+	}
+	if err != nil {
+		err = fmt.Errorf("%s: %w", program, err)
+	}
+	return strings.TrimSpace(string(out)), err
+}
+
+// ShuttingDown reports whether the host is being powered off or rebooted.
+func (m Manager) ShuttingDown(ctx context.Context) (bool, error) {
+	state, err := m.run(ctx, "systemctl", "is-system-running") // its exit status is 1 for every state but "running"
+	if state == "" && err != nil {
+		return false, fmt.Errorf("ask whether the host is shutting down: %w", err)
+	}
+	return state == "stopping", nil
+}
+
+// UnitOf returns the unit that a process runs in.
+func UnitOf(pid int) (string, error) {
+	groups, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
+	if err != nil {
+		return "", fmt.Errorf("find the unit of process %d: %w", pid, err)
+	}
+	if unit := unitIn(string(groups)); unit != "" {
+		return unit, nil
+	}
+	return "", fmt.Errorf("process %d is in no unit of systemd", pid)
+}
+
+// unitIn reads /proc/PID/cgroup. The unit is the first group below the slices; deeper groups are its own.
+func unitIn(groups string) string {
+	for line := range strings.Lines(groups) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(fields) != 3 || fields[1] != "" && fields[1] != "name=systemd" {
+			continue
+		}
+		for name := range strings.SplitSeq(fields[2], "/") {
+			if strings.HasSuffix(name, ".service") || strings.HasSuffix(name, ".scope") {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// StopFirst makes a shutdown stop this process's unit before another unit, and before the file systems of dirs are
+// unmounted. It lasts until the next boot, and repeating it changes nothing.
+//
+// A transient unit between the two does that. After= in the agent's own unit would need every name that a database's unit
+// can have, and it would hold a restart of the agent beyond its lease whenever that unit has a job.
+func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) error {
+	properties := []string{"Type=oneshot", "RemainAfterExit=yes", "Before=" + m.unit}
+	for _, dir := range dirs {
+		properties = append(properties, `RequiresMountsFor="`+strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(dir)+`"`)
+	}
+	if unit != m.unit {
+		before, err := m.run(ctx, "systemctl", "show", "--value", "--property=Before", m.unit)
+		if err != nil {
+			return fmt.Errorf("read the order of %s: %w", m.unit, err)
+		}
+		if slices.Contains(strings.Fields(before), unit) { // systemd would break the cycle by skipping one of the stops
+			return fmt.Errorf("%s is ordered after %s, so a shutdown stops it first; remove that ordering", unit, m.unit)
+		}
+		properties = append(properties, "After="+unit)
+	}
+	sum := sha256.Sum256([]byte(strings.Join(properties, "\n")))
+	name := fmt.Sprintf("%s-order-%x.service", strings.TrimSuffix(strings.ReplaceAll(m.unit, "@", "-"), ".service"), sum[:4])
+	if state, _ := m.run(ctx, "systemctl", "is-active", name); state == "active" {
+		return nil
+	}
+	args := []string{"--quiet", "--collect", "--unit=" + name, "--description=Stop order of " + m.unit + " and its database"}
+	for _, p := range properties {
+		args = append(args, "--property="+p)
+	}
+	if _, err := m.run(ctx, "systemd-run", append(args, "true")...); err != nil {
+		return fmt.Errorf("start %s: %w", name, err)
+	}
+	return nil
+}

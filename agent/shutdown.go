@@ -1,0 +1,106 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/systemd"
+)
+
+// hostShutdown is the loop's event for ShutDown.
+type hostShutdown struct{}
+
+// ShutDown prepares the host's shutdown: primaries hand over, mirrors wait until commits are released, and every paired
+// database is stopped. It does not wait; Run returns when that is done, after [hold.ShutdownTimeout] at the latest.
+func (a *Agent) ShutDown() { a.post(hostShutdown{}) }
+
+// stateQueryTimeout bounds the question whether the host is shutting down. It is less than the unit's TimeoutStopSec.
+const stateQueryTimeout = 1500 * time.Millisecond
+
+// HostIsShuttingDown asks systemd why it stops the agent: a shutdown and a restart of the unit send the same signal.
+// Without an answer it is taken for a restart, which moves nothing.
+func (a *Agent) HostIsShuttingDown(ctx context.Context) bool {
+	manager, ok := systemd.Find()
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, stateQueryTimeout)
+	defer cancel()
+	is, err := manager.ShuttingDown(ctx)
+	if err != nil {
+		a.log.WarnContext(ctx, "assuming a restart of the agent, so nothing is handed over", "error", err)
+	}
+	return is
+}
+
+// beginShutdown is called by the loop. All pairs proceed at the same time.
+func (a *Agent) beginShutdown(ctx context.Context) error {
+	if a.shutdownBy != 0 {
+		return nil
+	}
+	a.shutdownBy = a.clock().Add(hold.ShutdownTimeout)
+	a.watchdog.ExtendStop()
+	a.log.InfoContext(ctx, "host is shutting down; handing over and stopping databases", "limit", hold.ShutdownTimeout)
+	for _, i := range a.instances {
+		if err := a.step(ctx, i, hold.ShutDown{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shutdownEnded reports whether the loop should end because a shutdown is complete or out of time.
+func (a *Agent) shutdownEnded(ctx context.Context, now hold.Instant) bool {
+	if a.shutdownBy == 0 {
+		return false
+	}
+	var pending []string
+	for _, i := range a.instances {
+		if i.managed && !i.state.ShutdownDone(now) {
+			pending = append(pending, i.name)
+		}
+	}
+	switch {
+	case len(pending) == 0:
+		took := hold.ShutdownTimeout - a.shutdownBy.Sub(now)
+		a.log.InfoContext(ctx, "databases are stopped; the host can shut down", "took", took.Round(time.Millisecond))
+	case now >= a.shutdownBy:
+		a.log.ErrorContext(ctx, "databases did not stop in time; the shutdown continues", "instances", pending)
+	default:
+		return false
+	}
+	return true
+}
+
+// orderTimeout bounds the calls to systemd for one run of a database.
+const orderTimeout = 30 * time.Second
+
+// orderShutdown has systemd stop the agent before the unit and the mounts of each database, once for each run. A server
+// that the agent adopted is still in the unit that started it. It is called by the loop, and does not wait.
+func (a *Agent) orderShutdown(ctx context.Context, i *instance) {
+	placer, ok := i.engine.(engine.Placer)
+	seen := &i.lastSeen
+	if !ok || !i.managed || seen.Role == hold.RoleNone || a.ordered[i.name] == seen.Run || a.shutdownBy != 0 {
+		return
+	}
+	a.ordered[i.name] = seen.Run
+	a.background.Go(func() {
+		manager, supervised := systemd.Find()
+		if !supervised {
+			return
+		}
+		p, running := placer.Placement()
+		unit, err := systemd.UnitOf(p.PID)
+		if !running || err != nil {
+			return // it has exited, and its next run is ordered in turn
+		}
+		limited, cancel := context.WithTimeout(ctx, orderTimeout)
+		defer cancel()
+		if err := manager.StopFirst(limited, unit, p.Dirs); err != nil && ctx.Err() == nil {
+			i.log.WarnContext(ctx, "a shutdown may stop the database before it has handed over; drain the host first",
+				"error", err)
+		}
+	})
+}

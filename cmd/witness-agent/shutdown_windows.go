@@ -1,0 +1,6 @@
+package main
+
+import "os"
+
+// notifyShutdown delivers nothing: Windows has no such signal.
+func notifyShutdown(chan os.Signal) (stop func()) { return func() {} }

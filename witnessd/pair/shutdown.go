@@ -1,0 +1,50 @@
+package pair
+
+import "fmt"
+
+// shutdownSwitchover is the switchover that a primary asks for because its host is shutting down.
+//
+// The alternative is not that the primary keeps serving, so the rules are weaker than for an operator. An armed pair
+// would fail over a lease later whatever the warnings say, and a switchover is the cheaper way there. An exposed pair
+// moves only if an operator could move it: the promotion then needs the primary's proof that the mirror has everything
+// (rule R5). A drained host takes over, as in a failover. A paused pair stays where it is.
+func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
+	p := &w.seen(r, r.Primary).Report
+	if !p.AskSwitchover || p.Epoch != r.Epoch || r.Mode != ModeAutomatic || !w.Fresh(r, r.Primary, now) || w.released(r) {
+		return Procedure{}, false
+	}
+	follows := w.seen(r, r.Mirror).Report.Engine.Following
+	if !MaySwitchOver(r, w, now) && !(follows && mayFailOverOnLoss(r, w, now)) {
+		return Procedure{}, false
+	}
+	return Procedure{
+		ID: r.procedureID(), Kind: KindSwitchover, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
+		Timeout: r.Policy.ReleaseTimeout, Reason: fmt.Sprintf("%s is shutting down", r.Primary),
+	}, true
+}
+
+// servingReport returns the primary's report if it is fresh and says that the primary serves the record's epoch.
+func servingReport(r Record, w *Watch, now Instant) (*Report, bool) {
+	p := &w.seen(r, r.Primary).Report
+	return p, w.Fresh(r, r.Primary, now) && p.Serving && p.Epoch == r.Epoch
+}
+
+// MirrorIsOptional reports whether the primary has released commits because its mirror's host is drained or shutting
+// down, so that switching that host off delays no commit.
+func MirrorIsOptional(r Record, w Watch, now Instant) bool {
+	p, serves := servingReport(r, &w, now)
+	return serves && p.MirrorOptional && r.Right == RightSole
+}
+
+// AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent of
+// an earlier release never does, so nothing is awaited from it.
+func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
+	p, serves := servingReport(r, &w, now)
+	return serves && p.ReadsMirrorDrained && !MirrorIsOptional(r, w, now)
+}
+
+// SettledForDrain reports whether a pair whose mirror is on a drained host is as a drain leaves it: the mirror
+// replicates, and commits do not wait for it.
+func SettledForDrain(r Record, w Watch, now Instant) bool {
+	return MirrorIsOptional(r, w, now) && w.Fresh(r, r.Mirror, now) && w.seen(r, r.Mirror).Report.Engine.Following
+}

@@ -33,6 +33,7 @@ type Config struct {
 	TLS       identity.Files  `yaml:"tls"`
 	Authority AuthorityConfig `yaml:"authority"`
 	Fencing   Fencing         `yaml:"fencing"`
+	Backup    BackupConfig    `yaml:"backup"`
 	// Webhooks are the same in each node's file: whichever leads calls them.
 	Webhooks []Webhook `yaml:"webhooks"`
 	Log      Log       `yaml:"log"`
@@ -102,6 +103,7 @@ func DefaultConfig() Config {
 		TLS:       defaultTLS(),
 		Authority: AuthorityConfig{Days: 30},
 		Fencing:   Fencing{Timeout: 30 * time.Second},
+		Backup:    BackupConfig{Interval: time.Hour, Keep: 24},
 		Log:       Log{Level: "info", Format: "text"},
 	}
 }
@@ -229,6 +231,9 @@ func (c Config) Validate() []string {
 	check(c.Fencing.Timeout >= time.Second && c.Fencing.Timeout <= time.Minute,
 		"fencing.timeout (%v) must be between 1s and 1m, the time that a forced failover waits", c.Fencing.Timeout)
 	check(len(c.Fencing.Command) == 0 || c.Fencing.Command[0] != "", "fencing.command must begin with a program")
+	check(c.Backup.Interval == 0 || c.Backup.Interval >= time.Second,
+		"backup.interval (%v) must be 1s or more, or 0 to turn backups off", c.Backup.Interval)
+	check(c.Backup.Interval == 0 || c.Backup.Keep > 0, "backup.keep (%d) must be at least 1", c.Backup.Keep)
 	check(slices.Contains(logLevels(), c.Log.Level),
 		"log.level (%q) must be debug, info, warn or error", c.Log.Level)
 	check(slices.Contains(logFormats(), c.Log.Format), "log.format (%q) must be text or json", c.Log.Format)

@@ -1,10 +1,12 @@
 package witnessd
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
@@ -19,26 +21,51 @@ type Restored struct {
 }
 
 // Restore makes, from a backup and while the node is not running, the first node of a new witness (rule
-// R15). The node's data directory must be empty. The other nodes are then started with empty directories and
-// `join: true`, and added.
+// R15). The node's data directory must be empty but for lost+found, backups and what a recovery has kept. The other
+// nodes are then started with empty directories and `join: true`, and added.
 //
 // Generation 0 stands for the one that the clock gives, which is above all former ones if clocks are right.
 func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (Restored, error) {
-	if there, err := os.ReadDir(c.DataDir); err == nil && len(there) > 0 {
-		return Restored{}, fmt.Errorf("data directory %s is not empty: a restore begins a new witness; "+
-			"make sure that the old one is not running, and move its directory away", c.DataDir)
+	replacement := raftstore.Replacement{Dir: c.DataDir}
+	there, err := replacement.Contents()
+	if err != nil {
+		return Restored{}, err
+	}
+	if len(there) > 0 && !replacement.Interrupted() { // stageRestore reports that
+		if len(there) > namedFiles {
+			there = append(there[:namedFiles], "and more")
+		}
+		return Restored{}, fmt.Errorf("data directory %s is not empty (%s): a restore begins a new witness; "+
+			"make sure that the old one is not running, and move these files away", c.DataDir, strings.Join(there, ", "))
+	}
+	restored, err := stageRestore(c, backup, generation, log)
+	if err != nil {
+		return Restored{}, err
+	}
+	_, err = replacement.Commit(nil)
+	return restored, err
+}
+
+// namedFiles is how many of the files in the way of a restore are named.
+const namedFiles = 10
+
+// stageRestore prepares the new witness in a subdirectory of the data directory, and leaves all other files alone.
+func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (Restored, error) {
+	replacement := raftstore.Replacement{Dir: c.DataDir}
+	if err := replacement.Begin(); err != nil {
+		return Restored{}, err
 	}
 	state := ledger.New()
 	result, err := raftstore.Restore(raftstore.Restoration{
-		Dir: c.DataDir, Self: raftstore.Server{ID: c.Node, Address: c.Raft.Advertise},
+		Dir: replacement.Staging(), Self: raftstore.Server{ID: c.Node, Address: c.Raft.Advertise},
 		Backup: backup, Machine: state, Logger: log, Insecure: c.Insecure,
 		Entry: func() ([]byte, error) { return restoreEntry(state, generation, time.UnixMilli(wallClock())) },
 	})
-	if err != nil {
-		return Restored{}, fmt.Errorf("restore into %s: %w", c.DataDir, err)
-	}
 	if r, ok := result.(ledger.Result); ok && r.Refusal != nil {
-		return Restored{}, fmt.Errorf("restore into %s: %w", c.DataDir, r.Refusal)
+		err = r.Refusal
+	}
+	if err != nil {
+		return Restored{}, errors.Join(fmt.Errorf("restore into %s: %w", c.DataDir, err), os.RemoveAll(replacement.Staging()))
 	}
 	return Restored{Generation: state.Generation(), Pairs: state.Count()}, nil
 }

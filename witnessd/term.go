@@ -111,7 +111,10 @@ func (n *Node) raise(ctx context.Context) {
 
 // withheld is what does not work while the log is at a level.
 func withheld(level uint32) []string {
-	missing := []string{"drains of hosts", "campaigns", "drills"}
+	missing := []string{"figures of outages in the history"}
+	if level < 4 {
+		missing = append(missing, "drains of hosts", "campaigns", "drills")
+	}
 	if level < 3 {
 		missing = append(missing, "settings and login rules for both hosts of a pair", "pair restart", "targets of pairs",
 			"places of hosts")
@@ -136,7 +139,11 @@ func (n *Node) unregistered() []ledger.Node {
 	for _, known := range n.config.known() {
 		sameID := func(other ledger.Node) bool { return other.ID == known.ID }
 		member := slices.ContainsFunc(members, func(s raftstore.Server) bool { return s.ID == known.ID })
-		if member && known.ID != self.ID && !slices.ContainsFunc(there, sameID) {
+		// After witnessd recover the log has the new Raft address, and only the configuration has the new API address.
+		moved := slices.ContainsFunc(members, func(s raftstore.Server) bool {
+			return s.ID == known.ID && s.Address == known.RaftAddress
+		}) && slices.ContainsFunc(there, func(n ledger.Node) bool { return sameID(n) && n.RaftAddress != known.RaftAddress })
+		if known.ID != self.ID && (moved || member && !slices.ContainsFunc(there, sameID)) {
 			wanted = append(wanted, known)
 		}
 	}

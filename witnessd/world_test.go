@@ -42,6 +42,7 @@ type world struct {
 	receivers http.RoundTripper
 	parties   *parties     // nil: nobody proves anything
 	logs      *slog.Logger // of all nodes; nil: testLog
+	onFault   func(error)  // of all nodes; nil: it panics
 }
 
 type running struct {
@@ -135,6 +136,7 @@ func (w *world) open(id string, c witnessd.Config) (*witnessd.Node, error) {
 		Log: cmp.Or(w.logs, testLog(id)), Version: "test", Stream: stream, API: api, DialAPI: host.Dial, HTTP: web, Webhooks: w.receivers,
 		Clock: func() pair.Instant { return pair.Instant(time.Since(w.start)) },
 	}
+	o.OnFault = w.onFault
 	if w.parties != nil {
 		o.Identity = w.parties.keeper(identity.Identity{Kind: identity.Node, Name: id})
 	}

@@ -68,7 +68,7 @@ Exit codes: 0 stopped when told to, 1 failed, 2 wrong usage or configuration,
 		}
 		return &configError{err}
 	})
-	cmd.AddCommand(runCommand(), configCommand(), restoreCommand(), versionCommand())
+	cmd.AddCommand(runCommand(), configCommand(), recoverCommand(), restoreCommand(), versionCommand())
 	return cmd
 }
 

@@ -29,16 +29,16 @@ func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --snapshot FILE [--identity KEYFILE]",
 		Short: "Make the first node of a new witness from a backup",
-		Long: `Make the first node of a new witness from a backup that "witnessctl snapshot" wrote, after most nodes
-of the old witness were lost. First stop and disable those that are left, and move their data directories away: on its
-old directory a node goes on with the old witness, also after a reboot.
+		Long: `Make the first node of a new witness from a periodic backup or one of "witnessctl snapshot". If a node
+still has its data, "witnessd recover" is simpler and loses less. First stop and disable the nodes that are left, and
+move their data directories away: on its old directory a node goes on with the old witness, also after a reboot.
 
 A backup that was encrypted (--encrypt-to) needs the file with the secret key, as age-keygen has made it, mode 0600:
 --identity KEYFILE. The backup is decrypted while it is read and never lies plain on disk. Bring the key for the
 restore only, and take it away again.
 
-The data directory must be empty. Start this node afterwards; it leads alone. Then start the other nodes
-with empty data directories, "join: true" and no "nodes", and add each with "witnessctl node add".
+The data directory must be empty but for lost+found and backups. Start this node afterwards; it leads alone. Then start
+the other nodes with empty data directories, "join: true" and no "nodes", and add each with "witnessctl node add".
 
 Each restore begins a generation, the first part of every revision from then on. It must be above that of every
 former restore, for agents remember revisions, and it comes from the clock: the minutes since 2025 began. If "pair
@@ -60,7 +60,7 @@ lease has passed and both agents have reported what they remember; see "witnessc
 			if err := c.CheckAtRest(); err != nil {
 				return &configError{err}
 			}
-			session.Outlive() // half a data directory would have to be emptied first
+			session.Outlive()
 			file, err := os.Open(snapshot)
 			if err != nil {
 				return fmt.Errorf("open the backup: %w", err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -48,7 +49,7 @@ says how a witness gets from there to TLS.`,
 				return err
 			}
 			c.Insecure = insecure
-			if err := c.CheckAtRest(); err != nil {
+			if err := errors.Join(c.CheckAtRest(), c.CheckRecovery()); err != nil {
 				return &configError{err}
 			}
 			n, err := witnessd.New(c, witnessd.Options{

@@ -9,8 +9,8 @@ node: n1
 # because it has forgotten its votes: remove it with `witnessctl node remove`, and add it under a new name.
 data_dir: /var/lib/witnessd
 
-# The first nodes of the witness: three, or five. The list is the same in each node's file. It matters only until the
-# nodes have started for the first time and told each other their addresses. (site)
+# The first nodes of the witness: three, or five. The list is the same in each node's file. It matters at the first
+# start, and for `witnessd recover` after the addresses have changed. (site)
 nodes:
   - id: n1
     raft: "witness1:7400"
@@ -80,6 +80,16 @@ authority:
 fencing:
   command: []
   timeout: 30s
+
+# Periodic backups for `witnessd restore`: see docs/recovery.md. Every node writes its own, readable by its user only.
+# Copy them to another machine, or they are lost with the node's disk.
+backup:
+  # Empty: backups in data_dir. Another directory needs ReadWritePaths= in the systemd unit.
+  dir: ""
+  # 0 turns them off.
+  interval: 1h
+  # How many are kept.
+  keep: 24
 
 # Web addresses that are told what happens to pairs, in order and at least once, signed as standardwebhooks.com
 # describes. The leader calls them, so write the same list into each node's file and copy the secret to each node. The

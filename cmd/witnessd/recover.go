@@ -1,0 +1,112 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/witnessd"
+)
+
+const recoverHelp = `Make a working witness from the data of this node when no leader can be elected any more. Stop the node
+first, and run this as the user that it runs as. No data is deleted, and the command can be repeated if it is
+interrupted. It does one of three things:
+
+Addresses have changed: write the new ones into "nodes", "listen" and "advertise" of every node's configuration, run
+this on EVERY node, and start them. The witness stays the same and loses nothing. This is done whenever the
+configuration gives a member another Raft address than the log.
+
+A majority of the nodes is lost for good: run this on ONE surviving node and start it. It becomes the only node of a new
+witness; add others with "witnessctl node add". This is done when no address has changed, or with --alone, and is
+refused while another node answers. The node may have missed the latest changes, so as after a restore the witness
+decides nothing for a pair until both agents have reported and one lease has passed.
+
+--backup FILE only writes a backup for "witnessd restore".
+
+See docs/recovery.md.`
+
+func recoverCommand() *cobra.Command {
+	var path string
+	var insecure bool
+	var options witnessd.RecoverOptions
+	cmd := &cobra.Command{
+		Use:   "recover [--alone | --backup FILE]",
+		Short: "Recover from lost nodes or changed addresses, on a stopped node",
+		Long:  recoverHelp,
+		Args:  usage(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
+				return &configError{errors.New("--backup needs a file name, and does not go with --alone")}
+			case options.Generation != 0 && !options.Alone:
+				return &configError{errors.New("--generation needs --alone")}
+			}
+			c, err := load(path)
+			if err != nil {
+				return err
+			}
+			c.Insecure = insecure
+			if err := c.CheckAtRest(); err != nil {
+				return &configError{err}
+			}
+			session.Outlive()
+			options.Log = witnessd.NewLogger(cmd.ErrOrStderr(), c.Log)
+			r, err := witnessd.Recover(cmd.Context(), c, options)
+			if err != nil {
+				return fmt.Errorf("recover: %w", err)
+			}
+			_, err = fmt.Fprint(cmd.OutOrStdout(), describeRecovery(c, options, r))
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
+	cmd.Flags().BoolVar(&options.Alone, "alone", false, "make this node the only one, even if addresses have changed")
+	cmd.Flags().StringVar(&options.Backup, "backup", "", "write a backup to this new file and change nothing")
+	cmd.Flags().Uint64Var(&options.Generation, "generation", 0, "with --alone: as in witnessd restore")
+	cmd.Flags().BoolVar(&insecure, "insecure", false, "for a node that runs with --insecure (for tests only)")
+	return cmd
+}
+
+const afterAddresses = `next:
+  1. Run witnessd recover on every other node, with the same addresses under "nodes".
+  2. Start the nodes; witnessctl status shows their leader.
+  3. Put the new addresses into witness.endpoints of each agent, and restart it.
+If the other nodes are lost for good, run witnessd recover --alone instead.
+`
+
+const afterAlone = `next:
+  1. Do NOT run witnessd recover on another node. On any that comes back: systemctl disable --now witnessd, and move its
+     data directory away.
+  2. Start %s. It leads alone; witnessctl status shows it.
+  3. On each new node: "join: true" and no "nodes" in its configuration, an empty data directory,
+     systemctl enable --now witnessd, then witnessctl node add. Drop lost nodes with witnessctl node remove.
+  4. witnessctl pair list and pair explain show what each pair waits for.
+`
+
+func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.Recovered) string {
+	var b strings.Builder
+	data := fmt.Sprintf("pairs: %d; last log entry: term %d, index %d", r.Pairs, r.Term, r.Index)
+	switch r.Action {
+	case witnessd.RecoveryNotNeeded:
+		return fmt.Sprintf("nothing to do: %s is the only node of its witness already; start it\n", c.Node)
+	case witnessd.RecoveryBackup:
+		return fmt.Sprintf("wrote a backup of %s to %s (%s)\n", c.Node, o.Backup, data)
+	case witnessd.RecoveryAddresses:
+		fmt.Fprintf(&b, "%s now knows the nodes of its witness at these Raft addresses:\n", c.Node)
+		for _, m := range r.Members {
+			fmt.Fprintf(&b, "  %s  %s\n", m.ID, m.Address)
+		}
+		return b.String() + afterAddresses
+	case witnessd.RecoveryAlone:
+		fmt.Fprintf(&b, "%s is now the only node of a new witness, generation %d (%s)\n", c.Node, r.Generation, data)
+	case witnessd.RecoveryResumed:
+		fmt.Fprintf(&b, "finished the interrupted recovery or restore: %s is now the only node of a new witness\n", c.Node)
+	}
+	if r.Kept != "" {
+		fmt.Fprintf(&b, "its former data is kept in %s\n", r.Kept)
+	}
+	return b.String() + fmt.Sprintf(afterAlone, c.Node)
+}

@@ -1,0 +1,161 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A data directory may be a mount point, so its contents are replaced file by file. The new files are complete in a
+// subdirectory before the first old one moves. The format file leaves first and arrives last, and no release starts
+// without it. Which subdirectories exist says how far an interrupted replacement has come.
+const (
+	stagingDir = "recovery.new"
+	leavingDir = "recovery.old"
+
+	// ReplacedPrefix begins the name of the subdirectory that keeps the files from before a recovery.
+	ReplacedPrefix = "before-recovery-"
+	// BackupDir is a subdirectory that this package leaves alone.
+	BackupDir = "backups"
+)
+
+// Replacement replaces the contents of a data directory: Begin, [Restore] into Staging, Commit.
+type Replacement struct {
+	Dir string
+
+	rename func(from, to string) error // nil: os.Rename; tests interrupt here
+}
+
+// Staging is where the new contents are prepared.
+func (r Replacement) Staging() string { return filepath.Join(r.Dir, stagingDir) }
+
+// Contents names what a replacement would move aside. A missing directory has none.
+func (r Replacement) Contents() ([]string, error) {
+	entries, err := os.ReadDir(r.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("look into the data directory: %w", advise(err))
+	}
+	var names []string
+	for _, e := range entries {
+		stays := []string{"lost+found", formatFile + ".tmp", BackupDir, stagingDir, leavingDir}
+		if name := e.Name(); !slices.Contains(stays, name) && !strings.HasPrefix(name, ReplacedPrefix) {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// Interrupted reports whether a Commit is unfinished.
+func (r Replacement) Interrupted() bool {
+	return exists(filepath.Join(r.Staging(), formatFile)) && !exists(filepath.Join(r.Dir, formatFile))
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// Begin removes what an earlier attempt has prepared and not committed.
+func (r Replacement) Begin() error {
+	if r.Interrupted() {
+		return fmt.Errorf("a recovery of %s was interrupted: finish it with witnessd recover", r.Dir)
+	}
+	return os.RemoveAll(r.Staging())
+}
+
+// Commit puts the staged files in place, or finishes an interrupted Commit. old is the open directory, which it closes,
+// or nil. It returns the subdirectory with the former files; empty if this call has moved none.
+func (r Replacement) Commit(old *Offline) (kept string, err error) {
+	leaving := filepath.Join(r.Dir, leavingDir)
+	if old != nil {
+		if err = os.MkdirAll(leaving, 0o700); err == nil {
+			err = r.move(r.Dir, leaving, formatFile)
+		}
+		err = errors.Join(err, old.Close()) // only now can no node start on it any more
+	}
+	if err == nil && exists(leaving) {
+		kept, err = r.moveAside(leaving)
+	}
+	if err == nil {
+		err = r.moveIn()
+	}
+	if err != nil {
+		return "", fmt.Errorf("replace the files in %s: %w; no data is lost, and witnessd recover continues from here",
+			r.Dir, advise(err))
+	}
+	return kept, nil
+}
+
+func (r Replacement) moveAside(leaving string) (string, error) {
+	names, err := r.Contents()
+	if err == nil {
+		err = r.move(r.Dir, leaving, names...)
+	}
+	if err != nil {
+		return "", err
+	}
+	name := ReplacedPrefix + now().UTC().Format("20060102T150405Z")
+	for exists(filepath.Join(r.Dir, name)) {
+		name += "+"
+	}
+	kept := filepath.Join(r.Dir, name)
+	if err := r.renameFile(leaving, kept); err != nil {
+		return "", err
+	}
+	return kept, syncDir(r.Dir)
+}
+
+func (r Replacement) moveIn() error {
+	entries, err := os.ReadDir(r.Staging())
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, e := range entries {
+		if e.Name() != formatFile {
+			names = append(names, e.Name())
+		}
+	}
+	if err := r.move(r.Staging(), r.Dir, append(names, formatFile)...); err != nil {
+		return err
+	}
+	return os.Remove(r.Staging())
+}
+
+// move makes each rename durable before the next, because their order matters after a power failure.
+func (r Replacement) move(from, to string, names ...string) error {
+	for _, name := range names {
+		if err := r.renameFile(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+			return err
+		}
+		if err := errors.Join(syncDir(to), syncDir(from)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r Replacement) renameFile(from, to string) error {
+	if r.rename != nil {
+		return r.rename(from, to)
+	}
+	return os.Rename(from, to)
+}
+
+// WriteFile replaces a private file beside or outside the log: after a crash it is as before, or complete.
+func WriteFile(path string, content []byte) error {
+	temp := path + unfinished
+	err := writeSynced(temp, string(content))
+	if err == nil {
+		err = os.Rename(temp, path)
+	}
+	if err != nil {
+		_ = os.Remove(temp) // it may not exist
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}

@@ -1,0 +1,187 @@
+package witnessd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/raftstore"
+)
+
+// BackupConfig is the periodic backups of a node.
+type BackupConfig struct {
+	Dir      string        `yaml:"dir"`      // empty: backups in the data directory
+	Interval time.Duration `yaml:"interval"` // 0: none are written
+	Keep     int           `yaml:"keep"`
+}
+
+const (
+	// backupStartDelay lets a node that has just started catch up first.
+	backupStartDelay = 10 * time.Second
+	// backupCheckInterval is how often the directory is read, and how soon a failed backup is retried.
+	backupCheckInterval = time.Minute
+	// backupReserve is the free space, in bytes, that backups leave to the Raft log. A node with a full disk stops.
+	backupReserve = 64 << 20
+
+	backupTimeFormat = "20060102T150405Z"
+	backupSuffix     = ".backup"
+)
+
+// backupState is what status and metrics show.
+type backupState struct {
+	last time.Time // of the newest file; zero: there is none
+	err  error     // of the last attempt
+}
+
+// backups writes a node's periodic backups. Every node writes its own, so that any surviving disk has some.
+type backups struct {
+	config  BackupConfig // with Dir set
+	node    string
+	dataDir string
+	log     *slog.Logger
+
+	now       func() time.Time
+	freeBytes func(dir string) uint64
+	hasLeader func() bool
+	pairs     func() int
+	snapshot  func(context.Context, io.Writer) error
+
+	state    atomic.Pointer[backupState]
+	lastSize uint64
+	// lastEmpty says that the last backup has no pairs. The first pair is then not left to wait for a whole interval.
+	lastEmpty bool
+}
+
+func (n *Node) newBackups(o Options) *backups {
+	b := &backups{
+		config: n.config.Backup, node: n.config.Node, dataDir: n.config.DataDir, log: n.log,
+		now: func() time.Time { return time.UnixMilli(o.Wall()) }, freeBytes: diskFree,
+		hasLeader: func() bool { return group{n}.Leader() != "" }, pairs: n.ledger.Count, snapshot: n.store.BackupSnapshot,
+	}
+	b.config.Dir = cmp.Or(b.config.Dir, filepath.Join(b.dataDir, raftstore.BackupDir))
+	if o.Stores != nil { // the node has no data directory
+		b.config.Interval = 0
+	}
+	b.state.Store(&backupState{})
+	return b
+}
+
+func (b *backups) run(ctx context.Context) {
+	if b.config.Interval == 0 {
+		return
+	}
+	times, err := b.list()
+	b.state.Store(&backupState{last: b.newest(times), err: err})
+	for delay := backupStartDelay; ; delay = min(backupCheckInterval, b.config.Interval) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+			b.writeIfDue(ctx)
+		}
+	}
+}
+
+// writeIfDue writes none without a leader: the state may be outdated then, and would push better backups out.
+func (b *backups) writeIfDue(ctx context.Context) {
+	times, err := b.list()
+	now, last := b.now().Truncate(time.Second), b.newest(times)
+	due := now.Sub(last) >= b.config.Interval || b.lastEmpty && b.pairs() > 0
+	if err == nil && due && b.hasLeader() {
+		if err = b.write(ctx, now); err == nil {
+			last, err = now, b.prune(slices.DeleteFunc(times, now.Equal))
+		}
+	}
+	if former := b.state.Swap(&backupState{last, err}); err != nil && former.err == nil && ctx.Err() == nil {
+		b.log.WarnContext(ctx, "backup failed; retrying", "dir", b.config.Dir, "error", err)
+	}
+}
+
+func (b *backups) prefix() string { return "witnessd-" + b.node + "-" }
+
+func (b *backups) path(at time.Time) string {
+	return filepath.Join(b.config.Dir, b.prefix()+at.UTC().Format(backupTimeFormat)+backupSuffix)
+}
+
+// list returns the times of this node's backups, oldest first, and removes those that a crash has left unfinished.
+// Other files in the directory are never touched.
+func (b *backups) list() ([]time.Time, error) {
+	entries, err := os.ReadDir(b.config.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var times []time.Time
+	for _, e := range entries {
+		rest, own := strings.CutPrefix(e.Name(), b.prefix())
+		stamp, ending, found := strings.Cut(rest, backupSuffix)
+		at, bad := time.Parse(backupTimeFormat, stamp)
+		switch {
+		case !own || !found || bad != nil:
+		case ending == "":
+			times = append(times, at)
+		case ending == ".tmp":
+			err = errors.Join(err, os.Remove(filepath.Join(b.config.Dir, e.Name())))
+		}
+	}
+	return times, err
+}
+
+// newest ignores backups from the future: a clock that was wrong once must not suspend backups.
+func (b *backups) newest(times []time.Time) (last time.Time) {
+	for _, at := range times {
+		if !at.After(b.now()) {
+			last = at
+		}
+	}
+	return last
+}
+
+func (b *backups) write(ctx context.Context, at time.Time) error {
+	if err := os.MkdirAll(b.config.Dir, 0o700); err != nil {
+		return err
+	}
+	if err := b.checkSpace(b.dataDir); err != nil { // for the Raft snapshot that the backup is made of
+		return err
+	}
+	empty := b.pairs() == 0
+	var content bytes.Buffer
+	if err := b.snapshot(ctx, &content); err != nil {
+		return err
+	}
+	b.lastSize = uint64(content.Len())
+	if err := b.checkSpace(b.config.Dir); err != nil {
+		return err
+	}
+	if err := raftstore.WriteFile(b.path(at), content.Bytes()); err != nil {
+		return err
+	}
+	b.lastEmpty = empty
+	return nil
+}
+
+// checkSpace asks for room for one backup, Raft's next snapshot and the reserve.
+func (b *backups) checkSpace(dir string) error {
+	if free, needed := b.freeBytes(dir), 2*b.lastSize+backupReserve; free < needed {
+		return fmt.Errorf("%s has %d MiB free, and a backup needs %d MiB: free some space", dir, free>>20, needed>>20)
+	}
+	return nil
+}
+
+// prune removes the oldest of the earlier backups after a new one was written.
+func (b *backups) prune(earlier []time.Time) (err error) {
+	for _, at := range earlier[:max(0, len(earlier)+1-b.config.Keep)] {
+		err = errors.Join(err, os.Remove(b.path(at)))
+	}
+	return err
+}

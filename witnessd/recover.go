@@ -1,0 +1,208 @@
+package witnessd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+)
+
+// RecoverOptions say what [Recover] does. Without Alone and Backup it changes addresses if the configuration has other
+// ones than the log, and otherwise acts as with Alone.
+type RecoverOptions struct {
+	// Alone makes this node the only one of a new witness.
+	Alone bool
+	// Backup is a new file for a backup of the node's data. Nothing else is done.
+	Backup string
+	// Generation is that of [Restore].
+	Generation uint64
+
+	Log     *slog.Logger
+	DialAPI func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
+}
+
+// RecoveryAction is what [Recover] has done.
+type RecoveryAction int
+
+// The actions.
+const (
+	RecoveryNotNeeded RecoveryAction = iota // the node is the only member already
+	RecoveryBackup                          // a backup was written
+	RecoveryAddresses                       // the same witness has new addresses
+	RecoveryAlone                           // a new witness has this node only
+	RecoveryResumed                         // an interrupted RecoveryAlone or restore was finished
+)
+
+// Recovered describes the result of [Recover].
+type Recovered struct {
+	Action      RecoveryAction
+	Pairs       int
+	Index, Term uint64             // of the node's newest log entry, to compare survivors by
+	Members     []raftstore.Server // after RecoveryAddresses
+	Generation  uint64             // after RecoveryAlone
+	Kept        string             // the directory with the former files
+}
+
+// addressesFile holds the node's newest log entry at the time when its addresses were changed. While that is still the
+// newest, no leader has been elected, and a second Recover is a repetition and no request for a new witness.
+const addressesFile = "recovery-addresses"
+
+// recovery is one run of Recover on an open directory.
+type recovery struct {
+	config  Config
+	options RecoverOptions
+	stopped *raftstore.Offline
+	state   *ledger.Ledger
+	backup  bytes.Buffer
+	result  Recovered
+}
+
+// Recover makes a working witness, or a backup, from the data of a stopped node. It deletes none of that data, and can
+// be run again after an interruption.
+func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error) {
+	if replacement := (raftstore.Replacement{Dir: c.DataDir}); replacement.Interrupted() && o.Backup == "" {
+		kept, err := replacement.Commit(nil)
+		return Recovered{Action: RecoveryResumed, Kept: kept}, err
+	}
+	stopped, err := raftstore.OpenOffline(c.DataDir, c.Node, c.Insecure, o.Log)
+	if err != nil {
+		return Recovered{}, err
+	}
+	defer stopped.Close()
+	r := &recovery{config: c, options: o, stopped: stopped, state: ledger.New()}
+	if err := stopped.Backup(&r.backup, r.state, ledger.UnconfirmedEpochChanges); err != nil {
+		return Recovered{}, fmt.Errorf("read %s: %w", c.DataDir, err)
+	}
+	r.result.Pairs = r.state.Count()
+	r.result.Index, r.result.Term = stopped.Last()
+	members, changed := r.configuredMembers()
+	switch {
+	case o.Backup != "":
+		r.result.Action, err = RecoveryBackup, r.writeBackup()
+	case !o.Alone && (changed || r.repeatsAddressChange()):
+		r.result.Action, r.result.Members, err = RecoveryAddresses, members, r.setAddresses(members)
+	case len(members) == 1 && !changed && o.Generation == 0:
+		r.result.Action, err = RecoveryNotNeeded, c.CheckRecovery()
+	default:
+		r.result.Action, err = RecoveryAlone, r.startAlone(ctx)
+	}
+	return r.result, err
+}
+
+func (r *recovery) writeBackup() error {
+	path := r.options.Backup
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s exists, or cannot be looked at: name a new file", path)
+	}
+	if err := raftstore.WriteFile(path, r.backup.Bytes()); err != nil {
+		return fmt.Errorf("write the backup: %w", err)
+	}
+	return nil
+}
+
+// configuredNode is what the configuration says of a node.
+func (c Config) configuredNode(id string) (ledger.Node, bool) {
+	if id == c.Node {
+		return ledger.Node{ID: id, RaftAddress: c.Raft.Advertise, APIAddress: c.API.Advertise}, true
+	}
+	for _, n := range c.known() {
+		if n.ID == id {
+			return n, true
+		}
+	}
+	return ledger.Node{}, false
+}
+
+// configuredMembers returns the members of the log at the addresses of the configuration, and whether any differs.
+func (r *recovery) configuredMembers() (members []raftstore.Server, changed bool) {
+	members = r.stopped.Members()
+	for i, m := range members {
+		if n, ok := r.config.configuredNode(m.ID); ok && n.RaftAddress != m.Address {
+			members[i].Address, changed = n.RaftAddress, true
+		}
+	}
+	return members, changed
+}
+
+func (r *recovery) position() string {
+	return fmt.Sprintf("index %d term %d\n", r.result.Index, r.result.Term)
+}
+
+func (r *recovery) repeatsAddressChange() bool {
+	text, err := os.ReadFile(filepath.Join(r.config.DataDir, addressesFile))
+	return err == nil && string(text) == r.position()
+}
+
+func (r *recovery) setAddresses(members []raftstore.Server) error {
+	addresses, owners := map[string]string{}, map[string]string{}
+	for _, m := range members {
+		if other, taken := owners[m.Address]; taken {
+			return fmt.Errorf("nodes %s and %s would both have the address %s: list every node of the witness under nodes "+
+				"in the configuration, or use --alone if the others are lost", other, m.ID, m.Address)
+		}
+		addresses[m.ID], owners[m.Address] = m.Address, m.ID
+	}
+	if err := raftstore.WriteFile(filepath.Join(r.config.DataDir, addressesFile), []byte(r.position())); err != nil {
+		return fmt.Errorf("write to the data directory: %w", err)
+	}
+	return r.stopped.SetAddresses(addresses)
+}
+
+// startAlone restores the node's own data, so that rule R15 applies: the node may have missed the latest changes.
+func (r *recovery) startAlone(ctx context.Context) error {
+	if err := r.checkOthersAreGone(ctx); err != nil {
+		return err
+	}
+	restored, err := stageRestore(r.config, &r.backup, r.options.Generation, r.options.Log)
+	if err != nil {
+		return err
+	}
+	r.result.Generation = restored.Generation
+	r.result.Kept, err = raftstore.Replacement{Dir: r.config.DataDir}.Commit(r.stopped)
+	return err
+}
+
+// checkOthersAreGone refuses to make a second witness beside nodes that still run.
+func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
+	c := r.config
+	for _, stored := range r.state.Nodes() {
+		if n, ok := c.configuredNode(stored.ID); ok && n.APIAddress != stored.APIAddress && !r.options.Alone {
+			return fmt.Errorf("only API addresses have changed (%s), which needs no recovery: start the nodes, then run "+
+				"witnessctl node add --moved for each. If the other nodes are lost for good, use --alone", n.ID)
+		}
+	}
+	probe := nodeProbe{dial: r.options.DialAPI}
+	if !c.Insecure {
+		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err != nil {
+			return fmt.Errorf("ask the other nodes: %w", err)
+		}
+	}
+	var running []string
+	for _, status := range probe.ask(ctx, c.Node, slices.Concat(r.state.Nodes(), c.known())) {
+		switch {
+		case status.GetLeader() != "":
+			return fmt.Errorf("node %s answers and has a leader, so a witness exists and nothing was changed. Start this "+
+				"node, or if that witness was recovered, join it with an empty data directory (docs/recovery.md)",
+				status.GetNode())
+		case isVoter(status, status.GetNode()):
+			running = append(running, status.GetNode())
+		}
+	}
+	if slices.Sort(running); len(running) > 0 {
+		return fmt.Errorf("other nodes still run (%s), so nothing was changed. If they make a majority with this node, "+
+			"start it. If not, stop and disable them, and recover on one node only",
+			strings.Join(slices.Compact(running), ", "))
+	}
+	return ctx.Err() // an interrupted question proves nothing
+}

@@ -13,10 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	browser "github.com/witnessd/witnessd/proto/console"
 	"github.com/witnessd/witnessd/proto/identity"
 )
+
+// consoleOpenTimeout limits the wait for a node to accept a stream. The console then shows that none responds.
+const consoleOpenTimeout = 3 * time.Second
 
 func (r *run) console() *cobra.Command {
 	var port uint16
@@ -37,7 +40,13 @@ and undrain hosts, and stop campaigns, each after the witness has said what woul
 		if err != nil {
 			return err
 		}
-		conn := endpoints.NewConn(endpoints.Options{Addresses: r.settings.Endpoints, Dial: r.dial, Credentials: who}, reads)
+		conn, err := client.New(client.Config{
+			Endpoints: r.settings.Endpoints, Dial: r.dial, Credentials: who, UserAgent: program,
+			Timeout: consoleOpenTimeout,
+		})
+		if err != nil {
+			return usagef("%v", err)
+		}
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 		if err != nil {
 			return &usageError{text: fmt.Sprintf("listen for a browser: %v", err), do: "choose another --port, or none"}

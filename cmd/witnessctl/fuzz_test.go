@@ -9,8 +9,9 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/proto/view"
 )
 
@@ -45,11 +46,11 @@ func FuzzSettings(f *testing.F) {
 		if s.Timeout <= 0 || !slices.Contains([]string{outputTable, outputJSON, outputYAML}, s.Output) || len(s.Endpoints) == 0 {
 			t.Fatalf("took %+v", s)
 		}
-		set, err := endpoints.New(endpoints.Options{Addresses: s.Endpoints})
+		set, err := client.New(client.Config{Endpoints: s.Endpoints, Credentials: insecure.NewCredentials()})
 		if err != nil {
 			return
 		}
-		for _, address := range set.Addresses() {
+		for _, address := range set.Endpoints() {
 			if address == "" || strings.TrimSpace(address) != address || !slices.Contains(s.Endpoints, address) {
 				t.Fatalf("%q of %q", address, s.Endpoints)
 			}

@@ -60,8 +60,8 @@ func TestNoTermsWithNodes(t *testing.T) {
 			"of another authority on both sides", secure,
 			"--tls " + filepath.Dir(identitytest.New(t, "house").Files(ann, time.Hour).Cert), "your ca.crt does not hold", "ca.crt",
 		},
-		{"with --insecure", secure, "--insecure", "TLS is wanted there", "leave out --insecure"},
-		{"nodes with --insecure", open, "--tls " + filepath.Dir(good.Cert), "no TLS is spoken there", "--insecure"},
+		{"with --insecure", secure, "--insecure", "the node requires TLS", "leave out --insecure"},
+		{"nodes with --insecure", open, "--tls " + filepath.Dir(good.Cert), "does not use TLS", "--insecure"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer

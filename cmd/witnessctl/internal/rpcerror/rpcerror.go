@@ -1,0 +1,65 @@
+// Package rpcerror describes the errors of package client for users of witnessctl.
+package rpcerror
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/client"
+)
+
+// Describe returns the text of an error. It explains a node's internal error, and a method that the node lacks.
+func Describe(err error) string {
+	switch st := nodeFault(err); {
+	case st == nil:
+		return err.Error()
+	case st.Code() == codes.Unimplemented:
+		return "this witness does not know the call: its version is older than that of witnessctl"
+	default:
+		return fmt.Sprintf("%s (%s)", st.Message(), st.Code())
+	}
+}
+
+// Remedy returns what to do about those two errors, and "" for any other.
+func Remedy(err error) string {
+	st := nodeFault(err)
+	switch {
+	case st == nil:
+		return ""
+	case st.Code() == codes.Unimplemented:
+		return "upgrade the nodes; witnessctl status says what they run"
+	}
+	node := ""
+	for _, detail := range st.Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			node = info.GetMetadata()["node"]
+		}
+	}
+	return "see the log of node " + cmp.Or(node, "that answered") + "; with --endpoint another one may do it"
+}
+
+// Last describes the failures behind a client's most recent retry, or returns "" if there was none.
+func Last(c *client.Client) string {
+	if err := c.LastError(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// Retry describes a failed attempt after which another node is tried.
+func Retry(a client.Attempt) string { return a.Endpoint + " " + a.Detail + ": asking another node" }
+
+// nodeFault returns the gRPC status of an error that package client has not classified, or nil.
+func nodeFault(err error) *status.Status {
+	classified := errors.As(err, new(*client.RefusalError)) || errors.As(err, new(*client.UnavailableError)) ||
+		errors.As(err, new(*client.CanceledError))
+	if st, ok := status.FromError(err); ok && !classified {
+		return st
+	}
+	return nil
+}

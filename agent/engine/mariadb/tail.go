@@ -128,7 +128,7 @@ func (f *following) keepTail(ctx context.Context) error {
 func (f *following) summarize(ctx context.Context, dir string) {
 	was := readNoteIn(dir)
 	s := summary{Time: now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Directory: dir,
-		Acknowledged: was.Alone || was.Role != wasMirror}
+		Acknowledged: was.Alone || was.Role != wasMirror && was.Role != wasPrimary}
 	base := was.Binlog
 	if filepath.Dir(base) == f.cfg.DataDir {
 		base = filepath.Join(dir, filepath.Base(base))

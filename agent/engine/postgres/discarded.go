@@ -37,6 +37,8 @@ type lost struct {
 	relation
 	own         lineage
 	segmentSize uint64
+	// waitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
+	waitingLimit int
 }
 
 // stretches are the parts of the own log beyond the point where the logs part.
@@ -72,6 +74,8 @@ type discarded struct {
 	Committed  int    `json:"committed"`
 	Unfinished int    `json:"unfinished"`
 	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
+	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
+	Unacknowledged bool `json:"unacknowledged"`
 }
 
 // summary is what is known of a discarded tail.
@@ -148,6 +152,8 @@ func (f *following) readTail(ctx context.Context, wal string, what lost, s *summ
 		}
 	}
 	dump.fill(s)
+	// More commits than sessions show that some session has switched synchronous_commit off for itself.
+	s.Unacknowledged = what.waitingLimit > 0 && s.Committed <= what.waitingLimit && s.Incomplete == ""
 }
 
 // dumpArgs are pg_waldump's for a stretch of the log in a directory.
@@ -240,6 +246,7 @@ func (f *following) note(ctx context.Context, step string, s summary) {
 		slog.String("from", s.From),
 		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
 		slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),
+		slog.Bool("may_be_acknowledged", !s.Unacknowledged),
 		slog.String("directory", s.Directory), slog.String("incomplete", s.Incomplete))
 	f.tell(engine.Progress{Step: "keep-aside", Detail: s.sentence()})
 	line, err := json.Marshal(s.discarded)

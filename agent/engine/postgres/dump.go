@@ -184,11 +184,27 @@ func (s discarded) sentence() string {
 	if s.Committed == 1 {
 		text = strings.Replace(text, "1 committed transactions", "1 committed transaction", 1)
 	}
+	if s.Unacknowledged {
+		text += ", none of them acknowledged"
+	}
 	if s.Directory != "" {
 		text += ", kept in " + s.Directory
 	}
 	return text
 }
+
+// Whether clients were told of the transactions.
+const (
+	unacknowledgedText = `NOT ACKNOWLEDGED: replication was synchronous, and these commits were still waiting for the mirror.
+No client was told that they had succeeded, unless its session had lowered synchronous_commit or
+cancelled the wait. If your clients do neither, nothing was lost and you can delete this directory.
+
+`
+	possiblyAcknowledgedText = `POSSIBLY ACKNOWLEDGED: these commits are not known to have waited for the mirror, so clients may have
+been told that they had succeeded. Compare them with the clients' own records.
+
+`
+)
 
 // How what was kept is looked at.
 const (
@@ -217,8 +233,11 @@ func (s summary) text(how string) string {
 	if s.Incomplete != "" {
 		fmt.Fprintf(&b, "This is not all: %s.\n\n", s.Incomplete)
 	}
-	b.WriteString("A committed transaction here was acknowledged to its client only if commits went alone then, or the\n" +
-		"session did not wait for the mirror, or the wait was cancelled. The clients' own records tell.\n\n")
+	if s.Unacknowledged {
+		b.WriteString(unacknowledgedText)
+	} else {
+		b.WriteString(possiblyAcknowledgedText)
+	}
 	b.WriteString(how)
 	b.WriteString("\nWhat may be the only copy of a committed transaction stays until a person moves or deletes it.\n\n")
 	for i, t := range s.Transactions {

@@ -255,6 +255,8 @@ func (f *following) rejoin(ctx context.Context, up *upstream) error {
 	f.lost = &lost{own: own, relation: rel, segmentSize: segmentSize}
 	if errors.Is(err, errOtherBytes) {
 		f.lost.fromBegin() // Somewhere before.
+	} else if rel.parted && !rel.sameTimeline {
+		f.lost.waitingLimit = f.waitingCommitLimit(ctx, r, rel.common, own.end())
 	}
 	switch {
 	case errors.Is(err, errOtherBytes), errors.Is(err, errLogGone), errors.Is(err, errShort):

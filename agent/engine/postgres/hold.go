@@ -51,6 +51,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if err := e.hold(ctx, r, receiver); err != nil {
 			return err
 		}
+		e.recordHeld(ctx, r, peer)
 		e.dropFormer(ctx, e.acting.asker(r), receiver)
 		return nil
 	})

@@ -78,12 +78,13 @@ func (e *Engine) prune() error {
 const keptShown = 3
 
 // discardedWarning names the kept directories that a person has to decide about, for as long as they are there.
+// Commits that no client was told of are no loss. They are kept all the same, in case a session did not wait.
 func (e *Engine) discardedWarning(context.Context, *run, asker) ([]engine.Warning, error) {
 	kept, err := e.keptDirs()
 	if err != nil {
 		return nil, err
 	}
-	kept = slices.DeleteFunc(kept, func(k keptDir) bool { return !k.onlyCopy() })
+	kept = slices.DeleteFunc(kept, func(k keptDir) bool { return !k.onlyCopy() || k.Unacknowledged })
 	if len(kept) == 0 {
 		return nil, nil
 	}

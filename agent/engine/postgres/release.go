@@ -51,6 +51,7 @@ func (e *Engine) release(ctx context.Context, a *attempt) error {
 	e.mu.Unlock()
 	a.probe = e.openProbe(ctx, a.run)
 	defer a.probe.close(ctx)
+	e.forgetHeld(ctx)
 	return e.releasePlan.Run(ctx, a)
 }
 

@@ -196,15 +196,16 @@ func compareCollations(serves, follows description) []difference {
 	}
 	var all []difference
 	for _, locale := range slices.Sorted(maps.Keys(locales)) {
-		do := follows.restart() // It knows the locales that there were at its start.
-		if !made[locale] {
-			do = follows.Place.makeLocale(locale) + " && " + do
-		}
-		all = append(all, difference{
-			name: "locale " + locale, code: codeLockedOut, command: do, host: follows.Host,
+		d := difference{
+			name: "locale " + locale, code: codeLockedOut,
+			command: follows.restart(), // The server knows the locales that there were at its start.
 			what: fmt.Sprintf("%s does not have the locale %s, without which nobody can connect to %s", follows.Host, locale,
 				few(locales[locale])),
-		})
+		}
+		if !made[locale] {
+			d.remedy, d.command, d.host = follows.thenRestart(), follows.Place.makeLocale(locale), follows.Host
+		}
+		all = append(all, d)
 	}
 	order := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
 	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
@@ -287,6 +288,10 @@ func (d description) restart() string {
 	}
 	return "restart the server"
 }
+
+// thenRestart is the remedy beside a command for a database host. The restart cannot be part of that command, because
+// witnessctl has no certificate there.
+func (d description) thenRestart() string { return "run this, then " + d.restart() }
 
 // psql is the command for statements, each in a transaction of its own.
 func (p place) psql(statements ...string) string { return p.psqlIn("postgres", statements...) }

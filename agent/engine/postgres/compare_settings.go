@@ -91,7 +91,7 @@ func otherValue(name string, want, have settingValue, known bool, serves, follow
 	d.what = fmt.Sprintf("%s is %s on %s and %s on %s", name, shown(want), serves.Host, shown(have), follows.Host)
 	d.command = place.set(name, have.File, want.Now+want.suffix())
 	if want.Restart || have.Restart {
-		d.command += " && " + follows.restart()
+		d.remedy = follows.thenRestart()
 	} else {
 		d.command += " && " + place.reload()
 	}

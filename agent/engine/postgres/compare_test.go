@@ -137,7 +137,7 @@ func TestCompare(t *testing.T) {
 		}, "db1 sorts text by glibc 2.36 and db2 by 2.41 in app"},
 		{"no locale", func(_, f *description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true}
-		}, "db2 does not have the locale de_DE.utf8, without which nobody can connect to app | echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen && witnessctl pair restart sales"},
+		}, "db2 does not have the locale de_DE.utf8, without which nobody can connect to app | run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
 		{"a locale that the server does not know yet", func(_, f *description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true, Made: true}
 		}, "nobody can connect to app | witnessctl pair restart sales"},

@@ -149,6 +149,12 @@ func differences(own description, partner engine.Partner) []difference {
 		return nil
 	}
 	own.Host, own.Pair = partner.Self, partner.Pair
+	if own.Mirror && other.Mirror {
+		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
+		return slices.DeleteFunc(compare(other, own), func(d difference) bool {
+			return d.code == "setting_differs" || d.code == "restart_pending"
+		})
+	}
 	if own.Mirror {
 		return compare(other, own)
 	}

@@ -95,7 +95,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 
 // take changes what differs. Either all of it is in the server's files afterwards, or what was there before.
 func (s *sharing) take(ctx context.Context, ask asks, want engine.Shared) (refused []string, err error) {
-	if refused, err = refusedSettings(ask, want.Settings); err != nil || len(refused) > 0 {
+	if refused, err = s.refusedSettings(ask, want.Settings); err != nil || len(refused) > 0 {
 		return refused, err
 	}
 	for _, rule := range want.Logins {
@@ -170,7 +170,7 @@ func (s *sharing) takeSettings(ask asks, want []engine.Setting) (
 		return errors.Join(failed, s.remember(mine))
 	}
 	for _, name := range slices.Sorted(maps.Keys(target)) {
-		if value, now := target[name], there[name]; value == now || value != nil && now != nil && *value == *now {
+		if sameValue(name, target[name], there[name]) {
 			continue
 		}
 		if _, err := ask(alterSystem(name, target[name])); err != nil {
@@ -197,20 +197,18 @@ func refusal(err error) string {
 	return strings.Join(texts, "; ")
 }
 
-// alterSystem sets a value for all sessions; nil gives it back to the administrator's files. Of two settings PostgreSQL
-// wants the parts one by one: one text would be one name with commas in it.
+// alterSystem sets a value for all sessions; nil gives it back to the administrator's files. Of a list PostgreSQL
+// wants the elements one by one: one text would be one name with commas in it.
 func alterSystem(name string, value *string) string {
-	if value == nil {
+	// An empty list of libraries would be stored as one library without a name, with which the server does not start.
+	if value == nil || name == preloadSetting && len(listElements(*value)) == 0 {
 		return "alter system reset " + settingName(name)
 	}
 	parts := []string{*value}
-	if (name == "search_path" || name == "temp_tablespaces") && *value != "" {
-		parts = strings.Split(*value, ",")
+	if elements := listElements(*value); listSetting(name) && len(elements) > 0 {
+		parts = elements
 	}
 	for i, part := range parts {
-		if len(parts) > 1 {
-			part = strings.Trim(strings.TrimSpace(part), `"`)
-		}
 		parts[i] = valueLiteral(part)
 	}
 	return "alter system set " + settingName(name) + " to " + strings.Join(parts, ", ")

@@ -183,9 +183,11 @@ func lineOf(text []byte, number string) string {
 }
 
 // shadowedLogins names rules for both hosts that never count, because an earlier one fits whenever they do.
+// An earlier rule that authenticates in the same way has the intended effect, and is not reported.
 func shadowedLogins(ask asks) ([]string, error) {
 	rows, err := ask(`select type, array_to_string(database, ','), array_to_string(user_name, ','), coalesce(address, ''),
-		coalesce(netmask, ''), auth_method, line_number from pg_hba_file_rules where error is null and type <> 'local'`)
+		coalesce(netmask, ''), auth_method, line_number, coalesce(array_to_string(options, ' '), '')
+		from pg_hba_file_rules where error is null and type <> 'local'`)
 	if err != nil {
 		return nil, err
 	}
@@ -199,17 +201,18 @@ func shadowedLogins(ask asks) ([]string, error) {
 	}
 	var list []string
 	var before []hbaRule
-	var lines []string
+	var lines, options []string
 	for _, row := range rows {
 		rule := hbaRule{kind: row.text(0), databases: strings.Split(row.text(1), ","), users: strings.Split(row.text(2), ","),
 			address: row.text(3), mask: row.text(4), method: row.text(5)}
 		if line := lineOf(text, row.text(6)); strings.HasSuffix(line, sharedMark) {
-			if i := slices.IndexFunc(before, func(b hbaRule) bool { return b.includes(rule) }); i >= 0 {
+			i := slices.IndexFunc(before, func(b hbaRule) bool { return b.includes(rule) })
+			if i >= 0 && (before[i].method != rule.method || options[i] != row.text(7)) {
 				list = append(list, fmt.Sprintf("login rule %q: line %s of %s fits before it, with method %s",
 					strings.TrimSpace(strings.TrimSuffix(line, sharedMark)), lines[i], file[0], before[i].method))
 			}
 		}
-		before, lines = append(before, rule), append(lines, row.text(6))
+		before, lines, options = append(before, rule), append(lines, row.text(6)), append(options, row.text(7))
 	}
 	return list, nil
 }

@@ -17,11 +17,10 @@ import (
 // hostSettings are refused by name, with why: from PostgreSQL's documentation of releases 15 to 18.
 func hostSettings() map[string]string {
 	const (
-		program = "it runs programs on the host"
-		code    = "it loads code into the server"
-		file    = "it names files on the host"
-		loss    = "acknowledged commits could be lost with it"
-		agents  = "the agent decides it"
+		code   = "it loads code into the server"
+		file   = "it names files on the host"
+		loss   = "acknowledged commits could be lost with it"
+		agents = "the agent decides it"
 	)
 	list := map[string]string{
 		"jit_provider": code, "dynamic_library_path": code, "extension_control_path": code,
@@ -31,7 +30,7 @@ func hostSettings() map[string]string {
 		"fsync": loss, "full_page_writes": loss, "synchronous_commit": loss, "wal_sync_method": loss, "wal_level": loss,
 		"data_sync_retry": loss, "recovery_init_sync_method": loss,
 		"max_wal_senders": agents, "max_replication_slots": agents, "synchronized_standby_slots": agents,
-		"sync_replication_slots": agents, "archive_mode": program,
+		"sync_replication_slots": agents,
 	}
 	for _, name := range managedSettings() {
 		list[name] = agents
@@ -69,7 +68,7 @@ func knownExtensions() []string {
 }
 
 // refusedSettings says of each setting that is not taken why.
-func refusedSettings(ask asks, want []engine.Setting) (refused []string, err error) {
+func (s *sharing) refusedSettings(ask asks, want []engine.Setting) (refused []string, err error) {
 	if len(want) == 0 {
 		return nil, nil
 	}
@@ -81,9 +80,21 @@ func refusedSettings(ask asks, want []engine.Setting) (refused []string, err err
 	for _, row := range rows {
 		categories[strings.ToLower(row.text(0))] = row.text(1)
 	}
-	for _, s := range want {
-		if why := refusedSetting(strings.ToLower(s.Name), categories); why != "" {
-			refused = append(refused, s.Name+": "+why)
+	for _, one := range want {
+		var why string
+		switch name := strings.ToLower(one.Name); name {
+		case preloadSetting:
+			why, err = s.refusedPreload(ask, one.Value)
+		case archiveSetting:
+			why, err = refusedArchiveMode(ask, one.Value)
+		default:
+			why = refusedSetting(name, categories)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if why != "" {
+			refused = append(refused, one.Name+": "+why)
 		}
 	}
 	return refused, nil

@@ -1,0 +1,73 @@
+//go:build linux
+
+package postgres
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// TestSharedPreloadAndArchive: both settings are accepted exactly when the server would start and archive with them.
+func TestSharedPreloadAndArchive(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.serve(b)
+	s := a.Sharing()
+	defer s.Close()
+	var revision uint64
+	set := func(settings ...engine.Setting) engine.SharedState {
+		revision++
+		return a.take(s, engine.Shared{Revision: revision, Settings: settings})
+	}
+	a.must("alter system set shared_preload_libraries = auto_explain")
+	for _, refused := range []struct{ name, value, why string }{
+		{preloadSetting, "auto_explain,pg_stat_statement", "pg_stat_statement.so is not installed"},
+		{preloadSetting, "auto_explain,../lib/pg_stat_statements", "not the plain name"},
+		{preloadSetting, "auto_explain,", "not the plain name"},
+		{preloadSetting, "pg_stat_statements", "own configuration preloads auto_explain"},
+		{preloadSetting, "", "use --unset"},
+		{archiveSetting, "on", "no archive_command"},
+		{archiveSetting, "always", "only on and off"},
+	} {
+		wantTexts(t, refused.value, set(engine.Setting{Name: refused.name, Value: refused.value}).Refused, refused.why)
+	}
+
+	a.must("alter system set archive_command = 'true'")
+	archive := engine.Setting{Name: archiveSetting, Value: "on"}
+	wantTexts(t, "refuses", set(archive, engine.Setting{Name: preloadSetting, Value: "auto_explain,pg_trgm"}).Refused)
+	state := set(archive, engine.Setting{Name: preloadSetting, Value: "auto_explain,pg_stat_statements"})
+	wantTexts(t, "refuses", state.Refused)
+	wantTexts(t, "waits", state.RestartPending, archiveSetting, preloadSetting)
+	check(t, a.Stop(within(t, ample)))
+	a.serve(b)
+	if got := a.value(preloadSetting) + " " + a.value(archiveSetting); got != "auto_explain, pg_stat_statements on" {
+		t.Errorf("after the restart: %s", got)
+	}
+
+	// A rule that the host has already does what was asked for.
+	rule := "host app app 10.0.0.0/8 scram-sha-256"
+	check(t, appendLine(a.path("pg_hba.conf"), rule))
+	state = a.take(s, engine.Shared{Revision: revision + 1, Logins: []string{rule, "host app app 10.1.0.0/16 md5"}})
+	wantTexts(t, "without effect", state.WithoutEffect, "10.1.0.0/16 md5")
+}
+
+// After "pair restart" the new mirror may still hold a description from before its partner's restart.
+func TestOutdatedPartnerDescription(t *testing.T) {
+	for _, outdated := range []bool{false, true} {
+		text, err := json.Marshal(description{Mirror: outdated, Settings: map[string]settingValue{
+			"shared_buffers": {Now: "1", Next: "2", Pending: true, Restart: true},
+		}})
+		check(t, err)
+		pending := 0
+		for _, d := range differences(description{Mirror: true}, engine.Partner{Pair: "p", Host: "b", Description: text}) {
+			if d.code == "restart_pending" && d.host == "" { // witnessctl has no certificate on a database host.
+				pending++
+			}
+		}
+		if (pending == 0) != outdated {
+			t.Errorf("outdated %v: %d pending restarts", outdated, pending)
+		}
+	}
+}

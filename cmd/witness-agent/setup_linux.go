@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -35,7 +36,7 @@ import (
 type setup struct {
 	path, host, address, dataDir, partner, tokenFile string
 	witness                                          []string
-	mirror, setAside, start                          bool
+	mirror, setAside, start, verbose                 bool
 	wrote                                            bool // the configuration, just now
 
 	find func() ([]config.Instance, error)
@@ -57,8 +58,8 @@ func setupCommands() []*cobra.Command {
   - says what it did, and what is left for you.
 
 With --mirror this host becomes the copy of its partner. A PostgreSQL server that is here already, such as the one that
-Debian's package makes, is stopped and its data directory set aside (DATA_DIR.diverged-TIME), if nobody has ever kept
-anything in it. One with databases, tables or roles of somebody's is refused, unless --set-aside says that it may go
+Debian's package makes, is stopped and its data directory set aside (DATA_DIR.before-setup-TIME), if nobody has ever
+kept anything in it. One with databases, tables or roles of somebody's is refused, unless --set-aside says that it may go
 there too. Any of MariaDB is refused: you are told how to set it aside.
 
 It asks for what it does not know, but only on a terminal. Repeat it as often as you like: a configuration or a
@@ -86,6 +87,7 @@ certificate that is there already stays as it is, and so does the database of a 
 	flags.BoolVar(&s.mirror, "mirror", false, "this host becomes the copy of its partner")
 	flags.BoolVar(&s.setAside, "set-aside", false, "with --mirror: also set aside data that somebody has kept here")
 	flags.BoolVar(&s.start, "start", true, "enable and start the agent when the host is ready")
+	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
 	return []*cobra.Command{cmd}
 }
@@ -104,10 +106,14 @@ func (s *setup) run(ctx context.Context) error {
 	_, port, _ := net.SplitHostPort(c.Instances[0].Listen())
 	partner := withPort(s.partner, port)
 	done, err := s.vacate(ctx, c, partner)
-	if err != nil {
-		return errors.Join(printTable(s.out, done), err)
+	if err == nil {
+		done = append(done, prepare(ctx, c, partner)...)
 	}
-	if err := s.mend(ctx, c, partner, done); err != nil {
+	s.printChanges(done)
+	if err != nil {
+		return err
+	}
+	if err := s.examine(ctx, c, partner); err != nil {
 		return err
 	}
 	return s.begin(ctx)
@@ -337,6 +343,10 @@ func (s *setup) certify(ctx context.Context, c config.Config) error {
 			return err
 		}
 	}
+	if token == "" && !s.asks {
+		return &configError{fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create --host %s\", "+
+			"or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host)}
+	}
 	if err := s.ask("a token, as witnessctl token create --host "+c.Host+" prints it", "standard input or --token-file",
 		&token); err != nil {
 		return err
@@ -367,7 +377,7 @@ func (s *setup) copied(c config.Config) (config.Instance, error) {
 }
 
 // vacate makes room for the copy of the partner, unless the instance is in a pair already.
-func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]doctor.Finding, error) {
+func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]engine.Mended, error) {
 	if !s.mirror {
 		return nil, nil
 	}
@@ -383,8 +393,7 @@ func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]
 	}
 	switch i.Engine {
 	case config.EnginePostgres:
-		done, err := postgres.Vacate(ctx, i.Postgres, partner, s.setAside)
-		return doctor.Mended(i.Name, done, false), err
+		return postgres.Vacate(ctx, i.Postgres, partner, s.setAside)
 	case config.EngineMariaDB:
 		return nil, mariadb.Vacant(i.MariaDB)
 	default:
@@ -393,8 +402,46 @@ func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]
 	}
 }
 
-// mend lets the doctor do what it can, and says what was done and what is left.
-func (s *setup) mend(ctx context.Context, c config.Config, partner string, done []doctor.Finding) error {
+// prepareTimeout bounds the changes to one instance, so that a database which hangs does not hang the command.
+const prepareTimeout = time.Minute
+
+// prepare gives each instance what a pair needs and returns the changes. What fails is left to examine, which tries
+// it again and reports it with a remedy.
+func prepare(ctx context.Context, c config.Config, partner string) (done []engine.Mended) {
+	for _, i := range c.Instances {
+		examiner, err := i.Examiner()
+		if err != nil || examiner == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+		changes := examiner.Mend(ctx, partner, false)
+		cancel()
+		examiner.Close()
+		done = append(done, slices.DeleteFunc(changes, func(m engine.Mended) bool { return m.Err != nil })...)
+	}
+	return done
+}
+
+// printChanges prints one short line for each kind of change.
+func (s *setup) printChanges(done []engine.Mended) {
+	var lines []string
+	for _, m := range done {
+		switch {
+		case m.Err != nil:
+			lines = append(lines, "FAILED: "+m.What+": "+engine.OneLine(m.Err.Error()))
+		case s.verbose:
+			lines = append(lines, m.What+": "+m.How)
+		default:
+			lines = append(lines, m.What)
+		}
+	}
+	if len(lines) > 0 {
+		s.say("database: made these changes:\n  - %s", strings.Join(slices.Compact(lines), "\n  - "))
+	}
+}
+
+// examine runs the doctor, and prints what is left for the administrator.
+func (s *setup) examine(ctx context.Context, c config.Config, partner string) error {
 	var left []doctor.Finding
 	bad, alone := false, false
 	for _, f := range doctor.Examine(ctx, c, doctor.Options{Fix: true, Partners: map[string]string{"": partner}}) {
@@ -405,14 +452,14 @@ func (s *setup) mend(ctx context.Context, c config.Config, partner string, done 
 			left = append(left, f)
 			bad = bad || f.Result == doctor.Bad
 		case strings.HasSuffix(f.Check, ": fixed"):
-			done = append(done, f)
+			left = append(left, f) // It has succeeded at the second attempt.
 		}
 	}
-	if err := printTable(s.out, append(done, left...)); err != nil {
+	if err := printTable(s.out, left); err != nil {
 		return err
 	}
 	if bad {
-		return errors.New("this host is not ready: mend what is marked BAD, then repeat this command")
+		return errors.New("this host is not ready: fix what is marked BAD, then repeat this command")
 	}
 	s.say("this host is ready")
 	if alone {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
 )
@@ -173,5 +174,20 @@ func TestSetupTakesBack(t *testing.T) {
 		if _, err := os.Stat(s.path); before != (err == nil) {
 			t.Errorf("a configuration that was there before: %v; now: %v", before, err)
 		}
+	}
+}
+
+// TestSetupPrintsChanges: one short line for each kind of change, and the statements on request.
+func TestSetupPrintsChanges(t *testing.T) {
+	s, out := newSetup(t, "")
+	done := []engine.Mended{{What: "grant rights", How: "grant a"}, {What: "grant rights", How: "grant b"},
+		{What: "add rules", Err: os.ErrPermission}}
+	s.printChanges(done)
+	if want := "database: made these changes:\n  - grant rights\n  - FAILED: add rules: permission denied\n"; out.String() != want {
+		t.Errorf("printed:\n%s", out)
+	}
+	s.verbose = true
+	if s.printChanges(done); !strings.Contains(out.String(), "grant rights: grant b") {
+		t.Errorf("with --verbose:\n%s", out)
 	}
 }

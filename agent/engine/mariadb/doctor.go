@@ -282,7 +282,7 @@ func (x *examiner) Mend(_ context.Context, _ string, dry bool) []engine.Mended {
 	name, _ := x.condition().File()
 	m := engine.Mended{
 		What: "let only the agent start the server while it is a pair's",
-		How:  "a condition for mariadb.service in " + name + "; run systemctl daemon-reload",
+		How:  "a condition for mariadb.service in " + name,
 	}
 	if !dry {
 		m.Err = x.condition().Add()

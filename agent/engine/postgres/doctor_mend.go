@@ -77,8 +77,8 @@ func (m *mending) mendDirectories() {
 func (m *mending) mendStarters() {
 	if unit := redHatUnit(m.cfg.DataDir); unit != "" && redHatCondition(m.cfg.DataDir).Lacking() {
 		name, _ := redHatCondition(m.cfg.DataDir).File()
-		m.do("let only the agent start the server at boot", "a condition for "+unit+" in "+name+
-			"; run systemctl daemon-reload", redHatCondition(m.cfg.DataDir).Add)
+		m.do("let only the agent start the server at boot", "a condition for "+unit+" in "+name,
+			redHatCondition(m.cfg.DataDir).Add)
 	}
 	if _, _, ok := m.debianCluster(); !ok {
 		return
@@ -94,8 +94,7 @@ func (m *mending) mendStarters() {
 		}
 		changed.WriteString(line)
 	}
-	m.do("let only the agent start the server at boot", "auto becomes manual in "+m.startConf()+
-		"; run systemctl daemon-reload",
+	m.do("let only the agent start the server at boot", "auto becomes manual in "+m.startConf(),
 		func() error { return owner.Rewrite(m.startConf(), []byte(changed.String()), m.user) })
 }
 
@@ -129,6 +128,8 @@ func (m *mending) reload(ctx context.Context) error {
 	}
 }
 
+const rewindGrant = "grant the replication role what pg_rewind needs"
+
 // mendRole makes the replication role, or gives it what it lacks.
 func (m *mending) mendRole(ctx context.Context) {
 	role := quoteName(m.cfg.ReplicationUser)
@@ -144,16 +145,15 @@ func (m *mending) mendRole(ctx context.Context) {
 		m.sql(ctx, "let the replication role replicate", "alter role "+role+" login replication")
 	}
 	if row == nil || !row.true(2) {
-		m.sql(ctx, "let it checkpoint, for a rewind", "grant pg_checkpoint to "+role)
+		m.sql(ctx, rewindGrant, "grant pg_checkpoint to "+role)
 	}
 	if row == nil || row.text(3) != "0" {
 		for _, f := range rewindRights() {
-			m.sql(ctx, "let it read files, for a rewind", "grant execute on function pg_catalog."+f+" to "+role)
+			m.sql(ctx, rewindGrant, "grant execute on function pg_catalog."+f+" to "+role)
 		}
 	}
 	if row != nil && !row.true(4) {
-		m.sql(ctx, "let it connect, for a rewind",
-			"grant connect on database "+quoteName(m.cfg.Database)+" to "+role)
+		m.sql(ctx, rewindGrant, "grant connect on database "+quoteName(m.cfg.Database)+" to "+role)
 	}
 }
 
@@ -167,13 +167,13 @@ func (m *mending) makeRole(ctx context.Context, role string) {
 	password := m.anyPassword()
 	if password == "" {
 		password = rand.Text()
-		m.do("write a new password", m.cfg.ReplicationPassfile+", from where the mirror's agent gets it",
+		m.do("write a replication password to "+m.cfg.ReplicationPassfile, "the mirror's agent gets it from there",
 			func() error { return m.keepPassword("", password) })
 		if n := len(m.done); m.done[n-1].Err != nil {
 			return // A role whose password nobody knows is of no use.
 		}
 	}
-	m.do("make the replication role, with the password of "+m.cfg.ReplicationPassfile, create+" password '...'",
+	m.do("create the replication role "+m.cfg.ReplicationUser, create+" password '...', from "+m.cfg.ReplicationPassfile,
 		func() error {
 			secret, err := scramSecret(password)
 			if err == nil {

@@ -41,19 +41,24 @@ func (m *mending) mendNeeds(ctx context.Context) {
 		}
 		set = append(set, setting{n.name, n.want})
 	}
-	const what = "set what a pair needs; all but max_slot_wal_keep_size takes effect at the server's next restart"
+	const what = "set what a pair needs"
 	if len(set) == 0 {
 		if err := files.outdone(written, m.needsFile()); err != nil {
 			m.done = append(m.done, engine.Mended{What: what, How: "nothing: it is in " + m.needsFile(), Err: err})
 		}
 		return
 	}
-	var said []string
+	var said, names []string
 	for _, s := range set {
 		said = append(said, s.name+" = "+quote(s.value))
-		written = append(written, s.name)
+		names = append(names, s.name)
 	}
-	m.do(what, strings.Join(said, ", ")+" in "+m.needsFile(), func() error {
+	written = append(written, names...)
+	when := ", from the next restart on"
+	if slices.Equal(names, []string{"max_slot_wal_keep_size"}) {
+		when = "" // A reload is enough.
+	}
+	m.do("set "+strings.Join(names, ", ")+when, strings.Join(said, ", ")+" in "+m.needsFile(), func() error {
 		if err := m.writeNeeds(ctx, set); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -92,9 +93,14 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 	case x.untold(err, data):
 		x.Good(name, "%s lets this host in, once its agent has told the password", partner)
 		return
-	case hasCode(err, codeNoPassword), hasCode(err, codeNoLogin):
-		x.Bad(name, "give both hosts the same password file, and both servers hba lines for each other (--fix there)",
-			"%s", firstLine(err))
+	case hasCode(err, codeNoLogin):
+		host, _, _ := net.SplitHostPort(partner)
+		x.Bad(name, "on "+host+", run: witness-agent doctor --fix --partner "+x.Address(),
+			"%s does not let this host replicate: %s", partner, serverMessage(err))
+		return
+	case hasCode(err, codeNoPassword):
+		x.Bad(name, "copy the password from the partner's replication_passfile into this host's",
+			"%s rejects the replication password: %s", partner, serverMessage(err))
 		return
 	case err != nil:
 		x.Bad(name, "look at the network, and at the partner's log", "%s", strings.Join(strings.Fields(err.Error()), " "))
@@ -110,6 +116,14 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 	x.checkSystem(ctx, id, data)
 	x.checkVersions(ctx, conn.ParameterStatus("server_version"))
 	x.checkPartnerDatabase(ctx, partner)
+}
+
+// serverMessage is what PostgreSQL has said, without the driver's account of each attempt.
+func serverMessage(err error) string {
+	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return said.Message
+	}
+	return firstLine(err)
 }
 
 func (x *examiner) checkSystem(ctx context.Context, id identity, data engine.Data) {

@@ -260,9 +260,9 @@ func (f *following) asideTablespaces(ctx context.Context, aside string) {
 		f.log.WarnContext(ctx, "tablespaces of the replaced directory not set aside", slog.Any("error", err))
 		return
 	}
-	_, when, _ := strings.Cut(filepath.Base(aside), divergedInfix)
+	suffix := strings.TrimPrefix(aside, f.cfg.DataDir)
 	for oid, target := range links {
-		to := target + divergedInfix + when
+		to := target + suffix
 		err := f.relink(aside, oid, to)
 		if err == nil {
 			if err = copies.Rename(target, to); err != nil {

@@ -4,7 +4,6 @@ package postgres
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/copies"
-	"github.com/witnessd/witnessd/agent/engine/owner"
 )
 
 // Vacate makes room for a clone on the host that is to be a mirror: it sets aside the cluster that Debian's package, or
@@ -191,10 +189,13 @@ func (v *vacating) contentOf(ctx context.Context, database string) ([]string, er
 	return found, nil
 }
 
-// setAside moves the stopped cluster to a name beside its own. One that is proved to be empty may go when the next is
-// kept.
+// setAsideInfix names a cluster that setup has moved. It differs from divergedInfix, which means lost transactions.
+const setAsideInfix = ".before-setup-"
+
+// setAside moves the stopped cluster to a name beside its own, where it stays until a person deletes it.
 func (v *vacating) setAside(ctx context.Context, proved bool) error {
-	aside, dir := v.beside().AsideName(), v.cfg.DataDir
+	dir := v.cfg.DataDir
+	aside := dir + setAsideInfix + copies.Stamp()
 	err := copies.Rename(dir, aside)
 	if proved && errors.Is(err, unix.EXDEV) {
 		return v.empty(dir) // A container's file system moves no directory of its image.
@@ -204,28 +205,14 @@ func (v *vacating) setAside(ctx context.Context, proved bool) error {
 	}
 	f := following{Engine: v.Engine}
 	f.asideTablespaces(ctx, aside)
-	files, err := owner.Open(aside, v.user)
-	if err != nil {
-		return err
-	}
-	defer files.Close()
-	if proved {
-		text, err := json.Marshal(summary{discarded: discarded{Time: now().UTC().Format(time.RFC3339), Directory: aside}})
-		if err != nil {
-			return err
-		}
-		if err := files.Write(summaryFile, append(text, '\n'), 0o600, true); err != nil {
-			return err
-		}
-	}
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, v.user.UID, v.user.GID)); err != nil {
 		return fmt.Errorf("make an empty data directory: %w", err)
 	}
-	what := "set aside a cluster in which nobody has kept anything"
+	what := "move the empty cluster to " + aside
 	if !proved {
-		what = "set aside the cluster"
+		what = "move the cluster to " + aside
 	}
-	v.done = append(v.done, engine.Mended{What: what, How: "its server is stopped, and " + dir + " is " + aside + " now"})
+	v.done = append(v.done, engine.Mended{What: what, How: "its server is stopped"})
 	return nil
 }
 
@@ -238,7 +225,7 @@ func (v *vacating) empty(dir string) error {
 	if err != nil {
 		return fmt.Errorf("empty the data directory: %w", err)
 	}
-	v.done = append(v.done, engine.Mended{What: "deleted a cluster in which nobody has kept anything",
-		How: "its server is stopped, and " + dir + " is empty"})
+	v.done = append(v.done, engine.Mended{What: "delete the empty cluster in " + dir,
+		How: "its server is stopped"})
 	return nil
 }

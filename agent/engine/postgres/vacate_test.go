@@ -72,18 +72,22 @@ func TestVacate(t *testing.T) {
 	if !strings.Contains(string(hba), hbaMark) || err != nil || !strings.Contains(string(needs), "wal_log_hints") {
 		t.Errorf("pg_hba.conf:\n%s\nsettings (%v):\n%s", hba, err, needs)
 	}
-	kept, err := d.keptDirs()
-	if err != nil || len(kept) != 1 || kept[0].onlyCopy() {
-		t.Fatalf("kept is %+v, %v", kept, err)
+	movedCluster := func() string {
+		t.Helper()
+		moved, err := filepath.Glob(cfg.DataDir + setAsideInfix + "*")
+		if err != nil || len(moved) != 1 || len(d.kept()) > 0 {
+			t.Fatalf("moved to %v, diverged %v: %v", moved, d.kept(), err)
+		}
+		return moved[0]
 	}
+	moved := movedCluster()
 	if done, err := vacate(false); err != nil || len(done) > 0 {
 		t.Errorf("once more: %+v, %v", done, err)
 	}
 
 	// With what somebody wants to keep.
 	check(t, os.Remove(cfg.DataDir))
-	check(t, os.Rename(kept[0].path, cfg.DataDir))
-	check(t, os.Remove(d.path(summaryFile)))
+	check(t, os.Rename(moved, cfg.DataDir))
 	if _, err := vacate(false); err == nil || !strings.Contains(err.Error(), "start it") {
 		t.Errorf("a stopped one: %v", err)
 	}
@@ -97,7 +101,5 @@ func TestVacate(t *testing.T) {
 	if _, err := vacate(true); err != nil {
 		t.Error(err)
 	}
-	if kept, err = d.keptDirs(); err != nil || len(kept) != 1 || !kept[0].onlyCopy() {
-		t.Errorf("kept is %+v, %v", kept, err)
-	}
+	movedCluster()
 }

@@ -102,9 +102,11 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 	if i == nil {
 		return nil
 	}
+	left := i.state.File
 	if err := a.step(ctx, i, hold.Forget{}); err != nil {
 		return err
 	}
+	i.former.leave(ctx, a.config.Host, i.name, left, a.clock())
 	// First, because without its file the next start would know of no instance to let go of.
 	i.letGoKernel(ctx)
 	i.vip.LetGo()

@@ -42,6 +42,8 @@ type instance struct {
 	own    *certificate.Own // of the host
 	shared *sharing         // safe for all
 	drill  *drill.Part      // safe for all
+	former *formerMirror    // safe for all
+	units  *packageUnits    // safe for all
 	file   memory.EpochFile
 	mark   memory.MarkFile
 	log    *slog.Logger
@@ -105,6 +107,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		},
 	}
 	i.drill = drill.NewPart(eng, i.log, func() { a.post(nudge{}) })
+	i.former, i.units = newFormerMirror(eng, a.memory.Retired(name), i.log), newPackageUnits(eng, i.log)
 	i.silenceFile = a.memory.Silence(name)
 	i.silence = i.silenceFile.Load()
 	i.kernel.fence = a.kernel
@@ -143,6 +146,8 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	i.ended.Go(func() { i.reach.run(ctx) })
 	i.ended.Go(func() { i.shared.run(ctx) })
 	i.ended.Go(func() { i.drill.Run(ctx) })
+	i.ended.Go(func() { i.former.run(ctx) })
+	i.ended.Go(func() { i.units.run(ctx) })
 	if care, ok := eng.(engine.Caretaker); ok {
 		i.ended.Go(func() { care.Care(ctx, func(act engine.Act) { a.post(acted{name: name, act: act}) }) })
 	}
@@ -173,6 +178,8 @@ func (i *instance) adopt(host, pair, name string, now hold.Instant) {
 // setManaged notes whether the instance is in a pair, and tells an engine that must know.
 func (i *instance) setManaged(managed bool) {
 	i.managed = managed
+	i.former.setPaired(managed)
+	i.units.setPaired(managed)
 	aware, ok := i.engine.(engine.PairAware)
 	if !ok {
 		return
@@ -210,6 +217,8 @@ func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 // observed keeps what is shown and announced also while no pair is known.
 func (i *instance) observed(e hold.Look) {
 	i.lastSeen, i.warnings.healthError = e, ""
+	i.former.observe(e)
+	i.shared.observe(e)
 	if e.SystemID != "" {
 		i.systemID = e.SystemID
 	}

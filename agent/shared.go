@@ -32,6 +32,7 @@ type sharing struct {
 	pair  string
 	want  *engine.Shared
 	state engine.SharedState
+	runID string // of the database process that was seen last
 }
 
 func newSharing(eng engine.Engine, log *slog.Logger, told func()) *sharing {
@@ -59,6 +60,21 @@ func (s *sharing) take(pair string, want *engine.Shared) {
 		}
 		return
 	}
+	s.applySoon()
+}
+
+// observe drops the pending restarts of a process that has ended, so that none is reported after "pair restart".
+func (s *sharing) observe(e hold.Look) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e.Role == hold.RoleNone || e.Run == s.runID {
+		return
+	}
+	s.runID, s.state.RestartPending = e.Run, nil
+	s.applySoon()
+}
+
+func (s *sharing) applySoon() {
 	select {
 	case s.wake <- struct{}{}:
 	default:

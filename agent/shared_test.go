@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -128,6 +129,29 @@ func TestSharingDisconnectsWithoutPair(t *testing.T) {
 			if open := db.open.Load(); (open == 1) != (pair != "") {
 				t.Errorf("in pair %q, %d sessions are open", pair, open)
 			}
+		}
+	})
+}
+
+// A restart must not be reported as pending once the database has restarted.
+func TestRestartPendingEndsWithTheProcess(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		db := &sharingDB{fakeDB: newDB(), says: engine.SharedState{RestartPending: []string{"max_connections"}}}
+		s := newSharing(db, slog.New(slog.DiscardHandler), func() {})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go s.run(ctx)
+		s.take("p", &engine.Shared{Revision: 1})
+		for _, step := range []struct {
+			run     string
+			pending int
+		}{{"first", 1}, {"second", 0}} {
+			s.observe(hold.Look{Role: hold.RoleMirror, Run: step.run})
+			synctest.Wait()
+			if got := s.say().RestartPending; len(got) != step.pending {
+				t.Errorf("%s run: pending %v", step.run, got)
+			}
+			db.set(engine.SharedState{}, nil)
 		}
 	})
 }

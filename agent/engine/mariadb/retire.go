@@ -1,0 +1,47 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/unit"
+)
+
+var (
+	_ engine.Retirer       = (*Engine)(nil)
+	_ engine.UnitOverrider = (*Engine)(nil)
+)
+
+// Retire stops a former mirror. The restart gate stays, so its next start is a copy again. The former primary keeps
+// nothing for it.
+func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err error) {
+	err = e.turn.Call(ctx, "stop the former mirror", func(ctx context.Context) error {
+		r, err := e.server()
+		role := e.readNote().Role
+		if err != nil || r == nil || role == "" {
+			return err
+		}
+		// A server that was a mirror until now is stopped even if it refuses the login.
+		found, err := e.acting.one(ctx, "select "+closedColumn)
+		if err == nil && found["closed"] == "0" || err != nil && role != wasMirror {
+			return err
+		}
+		e.stopDeferred(ctx)
+		stopped = true
+		return e.shutDown(ctx, r)
+	})
+	return stopped && err == nil, err
+}
+
+// OverrideUnits adapts the packages' unit, whose condition would skip the start in "systemctl restart mariadb".
+func (e *Engine) OverrideUnits(ctx context.Context, paired bool) error {
+	if e.cfg.DataDir != packagedDataDir {
+		return nil
+	}
+	return unit.SetOverrides(ctx, []unit.Override{unit.RefuseStart("mariadb.service", "MariaDB")}, paired)
+}
+
+// packagedDataDir is the data directory of the server that mariadb.service starts.
+const packagedDataDir = "/var/lib/mysql"

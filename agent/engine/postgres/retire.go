@@ -1,0 +1,94 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+var _ engine.Retirer = (*Engine)(nil)
+
+// Retire stops a former mirror. The restart gate stays, so its next start is a copy again.
+func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, err error) {
+	err = e.call(ctx, "stop the former mirror", func(ctx context.Context) error {
+		r, err := e.server()
+		if err != nil {
+			return err
+		}
+		// The files decide, because a copy may refuse the login. A promotion removes standby.signal.
+		if r != nil && exists(e.path(restFile)) && exists(e.path(standbySignal)) {
+			if c, err := e.readControl(ctx, e.cfg.DataDir); err != nil || c.state == "in production" {
+				return err
+			}
+			if err := e.stopServer(ctx, r); err != nil {
+				return err
+			}
+			stopped = true
+		}
+		if peer.Address == "" {
+			return nil
+		}
+		if err := e.dropSlotAt(ctx, peer); err != nil {
+			e.log.InfoContext(ctx, "could not check the former primary for this mirror's slot", slog.Any("error", err))
+		}
+		return nil
+	})
+	return stopped, err
+}
+
+// dropSlotTimeout bounds the visit to a former primary, which may be off.
+const dropSlotTimeout = 5 * time.Second
+
+// dropSlotAt drops this mirror's slot at its former primary. A mirror that was off during the change may have created
+// it again before the witness answered, and an unused slot keeps WAL until the disk is full.
+func (e *Engine) dropSlotAt(ctx context.Context, peer engine.Peer) error {
+	ctx, cancel := context.WithTimeout(ctx, dropSlotTimeout)
+	defer cancel()
+	conn, err := e.dialPartner(ctx, peer.Address, e.cfg.Database, true)
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+	slot := receiverName(peer.Pair, peer.Mirror)
+	// The query comes first so that the primary logs no error in the usual case.
+	if row, err := command(ctx, conn, "READ_REPLICATION_SLOT "+slot, 2); err != nil || row[0] == nil {
+		return err
+	}
+	if _, err := command(ctx, conn, "DROP_REPLICATION_SLOT "+slot+" WAIT", 0); !hasCode(err, codeUndefined) {
+		return err
+	}
+	return nil
+}
+
+// FreeFormerMirror turns a stopped instance that has left its pair into an ordinary database. The caller has checked
+// that it belongs to no pair.
+func FreeFormerMirror(ctx context.Context, cfg Config, say func(string)) error {
+	e, err := New(cfg, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	if err != nil {
+		return err
+	}
+	defer e.Close()
+	if r, err := e.server(); err != nil {
+		return err
+	} else if r != nil {
+		return fmt.Errorf("the server of %s is running; stop it and repeat this command", e.cfg.DataDir)
+	}
+	if data, why := e.data(); data != engine.DataPresent {
+		return fmt.Errorf("%s holds no complete database: %s", e.cfg.DataDir, why)
+	}
+	if err := disk.Remove(e.path(agentDir + "/" + copyNotice)); err != nil {
+		return err
+	}
+	if err := FreeCopy(e.cfg.DataDir, e.cfg.ConfigFile, say); err != nil {
+		return err
+	}
+	e.startAtBoot(ctx)
+	return nil
+}

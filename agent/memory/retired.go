@@ -1,0 +1,36 @@
+package memory
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/agent/disk"
+)
+
+// RetiredFile records, across reboots, that an instance has left a pair and must not run as a copy.
+type RetiredFile struct{ Path string }
+
+// Retired returns an instance's file.
+func (m Memory) Retired(instance string) RetiredFile {
+	return RetiredFile{Path: filepath.Join(m.stateDir, instance+".retired")}
+}
+
+// Write creates the file. Its text is for whoever finds it.
+func (f RetiredFile) Write(pair string) error {
+	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no pair,\n" +
+		"witness-agent stops it whenever it runs as a copy, because clients would read old rows.\n"
+	if err := disk.Replace(f.Path, []byte(text), true); err != nil {
+		return fmt.Errorf("record that the instance has left its pair: %w", err)
+	}
+	return nil
+}
+
+// Exists reports whether the file is there. An administrator may delete it at any time.
+func (f RetiredFile) Exists() bool {
+	_, err := os.Stat(f.Path)
+	return err == nil
+}
+
+// Remove deletes the file, if there is one.
+func (f RetiredFile) Remove() error { return disk.Remove(f.Path) }

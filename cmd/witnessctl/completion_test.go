@@ -29,7 +29,7 @@ func TestCompletion(t *testing.T) {
 			"patient\tlease 12 s, for slow hosts"},
 		{"pair list ''", ""},
 		{"pair re", "reload\tmake the databases on both hosts reload their configuration|" +
-			"remove\tremove a pair; its databases are left as they are|" +
+			"remove\tremove a pair; its primary keeps running|" +
 			"replace-mirror\treplace the mirror with another host|restart\trestart both databases, one after the other|" +
 			"resume\tlet the witness decide again"},
 	}

@@ -26,7 +26,8 @@ host refuses a part, neither gets any of it. A host that is away catches up when
 PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores what was there before.
 A login rule is added at the end of pg_hba.conf on both hosts, after each host's own rules. You are told if
 something has no effect because of another setting or rule. Settings that run programs, load code, name files
-or belong to the agent are refused: set them on each host.`,
+or belong to the agent are refused: set them on each host. There are two exceptions: shared_preload_libraries,
+if every library is installed on both hosts, and archive_mode, if both have an archive_command.`,
 		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
   witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
   witnessctl pair configure sales --unset work_mem`,
@@ -99,13 +100,17 @@ func (r *run) configure(
 		p = now.GetPair()
 	}
 	stop()
-	if err := r.show(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string { return v.Shared(p) }); err != nil {
-		return err
-	}
-	if p.GetShared().GetRevision() != asked {
+	refused := p.GetShared().GetRevision() != asked
+	err = r.show(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
+		if refused {
+			return "" // The earlier settings, which both hosts have, would read like a success.
+		}
+		return v.Shared(p)
+	})
+	if err == nil && refused {
 		return &takenBack{r.whyTakenBack(ctx, p)}
 	}
-	return nil
+	return err
 }
 
 // takenBack means that a host refused what was set for both, and that neither has it.

@@ -59,6 +59,9 @@ func TestConfigureRefused(t *testing.T) {
 			{Kind: "CHANGE"},
 		}})
 		c.expect("pair configure sales --set work_mem=1PB", exitRefused, "db2 refuses work_mem: too much")
+		if c.out.String() != "" {
+			t.Errorf("a refusal prints the earlier settings:\n%s", c.out)
+		}
 	})
 }
 

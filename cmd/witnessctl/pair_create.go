@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,8 @@ data, and the other becomes its copy. INSTANCE is the name in the configuration 
 it, it is "main", or the only one there that has no pair.
 
 You may name a host before its agent is installed. The answer says what the witness knows about each host and
-what is missing, so that you notice a misspelt name.
+what is missing, so that you notice a misspelt name. With --wait, a host that is still unknown after 15 s ends
+the command with exit code 3; the pair stays.
 
 Repeating the command with the same hosts is not an error.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 --profile patient
@@ -96,25 +98,68 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 	if err := r.tell("%s", text(r.view())); err != nil {
 		return err
 	}
+	began := time.Now()
+	if wait > unknownHostTimeout {
+		if err := r.awaitKnownHosts(ctx, a.GetPair()); err != nil {
+			return err
+		}
+		wait = max(wait-time.Since(began).Truncate(time.Second), time.Second)
+	}
 	return (&awaiting{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)
 }
 
-// arrived gives agents that are there a moment to hear of the pair: then they say whether they have the instance.
-func (r *run) arrived(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
-	const moment, look = 2 * time.Second, 200 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, moment)
-	defer cancel()
-	for view.Arriving(p) {
-		select {
-		case <-ctx.Done():
-			return p
-		case <-time.After(look):
+// unknownHostTimeout is how long --wait allows for an agent that is just starting with a certificate made offline. The
+// witness cannot tell it from a misspelt name.
+const unknownHostTimeout = 15 * time.Second
+
+// awaitKnownHosts fails if the witness still knows nothing of a host after unknownHostTimeout.
+func (r *run) awaitKnownHosts(ctx context.Context, p *witnessv1.Pair) error {
+	p, timedOut := r.pollPair(ctx, p, unknownHostTimeout, func(p *witnessv1.Pair) bool { return len(unknownHosts(p)) > 0 })
+	if !timedOut {
+		return nil
+	}
+	return &notYet{what: "created, but not armed", why: fmt.Sprintf("the witness knows nothing of %s; if the name is "+
+		"right, set up its agent and run witnessctl pair wait %s --armed", strings.Join(unknownHosts(p), " and "),
+		p.GetName())}
+}
+
+func unknownHosts(p *witnessv1.Pair) (names []string) {
+	for _, h := range p.GetHosts() {
+		if !h.GetHeard() && h.GetArrival().GetReason() == "HOST_UNKNOWN" {
+			names = append(names, h.GetHost())
 		}
-		now, err := r.getPair(ctx, p.GetId(), false)
+	}
+	return names
+}
+
+// arrivalTimeout is how long connected agents get to hear of a change and report on it.
+const arrivalTimeout = 2 * time.Second
+
+// arrived waits for the agents that are connected to report whether they have the instance.
+func (r *run) arrived(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
+	p, _ = r.pollPair(ctx, p, arrivalTimeout, view.Arriving)
+	return p
+}
+
+// pollPair reads a pair while pending is true of it, and returns its last known state. A failed read ends the polling
+// without an error, because the change itself has been accepted.
+func (r *run) pollPair(
+	ctx context.Context, p *witnessv1.Pair, timeout time.Duration, pending func(*witnessv1.Pair) bool,
+) (last *witnessv1.Pair, timedOut bool) {
+	const interval = 200 * time.Millisecond
+	bounded, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for pending(p) {
+		select {
+		case <-bounded.Done():
+			return p, ctx.Err() == nil
+		case <-time.After(interval):
+		}
+		now, err := r.getPair(bounded, p.GetId(), false)
 		if err != nil {
-			return p // it is created, and that is what was asked for
+			return p, ctx.Err() == nil && bounded.Err() != nil
 		}
 		p = now.GetPair()
 	}
-	return p
+	return p, false
 }

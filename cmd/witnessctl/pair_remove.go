@@ -3,8 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -18,8 +16,10 @@ func (r *run) pairRemove() *cobra.Command {
 	var e expected
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "remove a pair; its databases are left as they are",
-		Long: `Remove a pair. Its databases are left as they are, and its id is never used again.
+		Use: "remove NAME", Short: "remove a pair; its primary keeps running",
+		Long: `Remove a pair. Its primary keeps running as an ordinary database. The mirror's agent stops its PostgreSQL or
+MariaDB server, now or when its host is back, so that no client reads old rows. No data are deleted. The pair's id
+is never used again.
 
 The command ends when the primary's agent has released its instance. If that agent does not answer, you must
 confirm that its host is off, by typing its name or with --host-off.`,
@@ -37,13 +37,14 @@ confirm that its host is off, by typing its name or with --host-off.`,
 		if err := r.carry(ctx, b, noWait); err != nil || noWait {
 			return err
 		}
-		if slices.ContainsFunc(b.pair.GetMembers(), func(m *witnessv1.Member) bool {
-			return strings.HasPrefix(m.GetEngine(), "sqlserver") || m.GetEngine() == ""
-		}) {
-			return nil // SQL Server goes on mirroring.
+		note := formerMirrorNote(b.pair)
+		if note == "" {
+			return nil
 		}
-		return r.tell("the database of %s goes on as an ordinary one; that of %s is a copy which gets no changes any more: "+
-			"stop it, or make a new pair of both\n", b.pair.GetPrimary(), b.pair.GetMirror())
+		if q.GetHostOff() != "" {
+			return r.tell("%sto use it as an ordinary database, see witness-agent free --help there\n", note)
+		}
+		return r.tell("the database of %s goes on as an ordinary one\n%s", b.pair.GetPrimary(), note)
 	})
 	cmd.Flags().StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is off")
 	reasonFlag(cmd.Flags(), &q.Reason)

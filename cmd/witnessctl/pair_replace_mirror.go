@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view"
 )
 
 func (r *run) pairReplaceMirror() *cobra.Command {
@@ -18,7 +21,13 @@ func (r *run) pairReplaceMirror() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "replace-mirror NAME --host HOST[=INSTANCE]", Short: "replace the mirror with another host",
 		Long: `Replace the mirror with another host. The pair must be paused or exposed. The new mirror becomes a copy of the
-primary; the old one is no longer part of the pair.`,
+primary; the old one is no longer part of the pair. Its agent stops its PostgreSQL or MariaDB server, now or when
+its host is back, so that no client reads old rows. Its data are kept, and it can join a pair again.
+
+Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY".`,
+		Example: `  witnessctl pair pause sales --reason "new mirror"
+  witnessctl pair replace-mirror sales --host db3
+  witnessctl pair resume sales && witnessctl pair wait sales --armed`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -46,11 +55,36 @@ primary; the old one is no longer part of the pair.`,
 		if err != nil {
 			return err
 		}
-		b.Pair = r.arrived(ctx, b.GetPair())
-		return r.changed(b)
+		// Until the primary has reported in the new epoch, the witness would say that it does not serve.
+		b.Pair, _ = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
+			return view.Arriving(now) || view.Serves(p) && !view.Serves(now)
+		})
+		if err := r.changed(b); err != nil || sameMember(p, q.GetMember()) {
+			return err
+		}
+		return r.tell("%s", formerMirrorNote(p))
 	})
 	cmd.Flags().StringVar(&host, "host", "", "`HOST[=INSTANCE]` of the new mirror")
 	e.define(cmd.Flags())
 	complete(cmd, "host", cobra.NoFileCompletions)
 	return cmd
+}
+
+// sameMember reports whether m names the pair's present mirror.
+func sameMember(p *witnessv1.Pair, m *witnessv1.Member) bool {
+	return slices.ContainsFunc(p.GetMembers(), func(have *witnessv1.Member) bool {
+		return have.GetHost() == m.GetHost() && (m.GetInstance() == "" || have.GetInstance() == m.GetInstance())
+	})
+}
+
+// formerMirrorNote says what becomes of the mirror of p, which has just left the pair. It is empty for SQL Server,
+// which goes on mirroring, and for a mirror that never reported.
+func formerMirrorNote(p *witnessv1.Pair) string {
+	if slices.ContainsFunc(p.GetMembers(), func(m *witnessv1.Member) bool {
+		return strings.HasPrefix(m.GetEngine(), "sqlserver") || m.GetEngine() == ""
+	}) {
+		return ""
+	}
+	return "the agent of " + p.GetMirror() + " stops the former mirror when it hears of this; its data are kept, " +
+		"and it can join a pair again\n"
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/view/table"
@@ -32,8 +34,8 @@ func (r *run) tokenCreate() *cobra.Command {
 	var valid time.Duration
 	cmd := &cobra.Command{
 		Use: "create --host HOST", Short: "make a token for a host",
-		Long: `Make a token for a host. It is printed once and works once: on that host, pass it to "witness-agent enroll" on
-standard input.`,
+		Long: `Make a token for a host. It is printed once and works once: on that host, pass it on standard input to
+"witness-agent setup", or to "witness-agent enroll" if the host is configured already.`,
 		Example: `  witnessctl token create --host db1 | ssh db1 witness-agent enroll`,
 		Args:    names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -42,7 +44,7 @@ standard input.`,
 			return usagef("name the host with --host HOST")
 		}
 		q.Valid, q.By = durationpb.New(valid), r.globals.by
-		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
+		a, err := r.createToken(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -54,6 +56,25 @@ standard input.`,
 	cmd.Flags().DurationVar(&valid, "valid", time.Hour, "how `long` it works, a day at most")
 	complete(cmd, "host", cobra.NoFileCompletions)
 	return cmd
+}
+
+// createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until its
+// leader has heard from every node, and scripts create tokens right after "witness init".
+func (r *run) createToken(ctx context.Context, q *witnessv1.CreateTokenRequest) (*witnessv1.CreateTokenResponse, error) {
+	const timeout, interval = 10 * time.Second, 250 * time.Millisecond
+	defer r.progress.during(func() string { return "waiting until all nodes are up" })()
+	for deadline := time.Now().Add(timeout); ; {
+		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
+		refusal, refused := errors.AsType[*endpoints.Refusal](err)
+		if !refused || refusal.Reason != "NODE_BEHIND" || time.Now().After(deadline) {
+			return a, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, &endpoints.Interrupted{}
+		case <-time.After(interval):
+		}
+	}
 }
 
 func (r *run) tokenList() *cobra.Command {

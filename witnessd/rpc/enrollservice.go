@@ -53,8 +53,8 @@ func (e enrollService) mine() (Authority, error) {
 			Detail: "node " + e.node + ", which leads, holds no authority's key",
 			Do:     "set authority in the configuration of every node, or make certificates with witnessctl certs host"}, "")
 	case !e.ledger.Audits():
-		return nil, e.refused(NodeBehind("not every node is of a release that knows tokens",
-			"upgrade all nodes; see witnessctl status"), "")
+		return nil, e.refused(NodeBehind("not every node is up and of a release that knows tokens",
+			"start or upgrade all nodes; see witnessctl status"), "")
 	}
 	return e.authority, nil
 }

@@ -66,7 +66,9 @@ func New(t testing.TB, addresses ...string) *Witness {
 // Start starts a node.
 func (w *Witness) Start(address string) {
 	n := &node{listener: bufconn.Listen(1 << 20), server: grpc.NewServer()}
-	for _, d := range []grpc.ServiceDesc{witnessv1.AdminService_ServiceDesc, witnessv1.WitnessService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{
+		witnessv1.AdminService_ServiceDesc, witnessv1.WitnessService_ServiceDesc, witnessv1.EnrollService_ServiceDesc,
+	} {
 		w.register(n.server, address, d.ServiceName)
 	}
 	n.serving.Go(func() {

@@ -16,9 +16,12 @@ const (
 	maxPunctuation = 100_000
 	maxValues      = 20_000 // keys, values and list items, with aliases expanded
 	maxMappingKeys = 1_000
+	maxListItems   = 5_000
 	maxKeyLength   = 128
 	maxDepth       = 16
 	maxAliases     = 1_000 // anchors, aliases and tags
+	// maxRescanned is in bytes. The lexer reads the rest of the file again at each <<, and the rest of the line at each tab.
+	maxRescanned = 32 << 20
 )
 
 func limitError(at *token.Token, limit int, unit string) error {
@@ -30,7 +33,7 @@ func checkText(text string) error {
 	if len(text) > MaxSize {
 		return fmt.Errorf("larger than the limit of %d MiB: check that it is the right file", MaxSize>>20)
 	}
-	lines, punctuation := 0, 0
+	lines, punctuation, rescanned := 0, 0, int64(0)
 	for line := range strings.Lines(text) {
 		lines++
 		if strings.HasPrefix(strings.TrimLeft(line, " "), "#") {
@@ -38,16 +41,19 @@ func checkText(text string) error {
 			line = strings.TrimLeftFunc(line, func(r rune) bool { return r != '"' && r != '\'' })
 		}
 		for _, c := range []byte(line) {
-			if strings.IndexByte(`[]{},:-?&*!|>"'`, c) >= 0 {
+			if strings.IndexByte("[]{},:-?&*!|>\"'%@`", c) >= 0 {
 				punctuation++
 			}
 		}
+		rescanned += int64(strings.Count(line, "<<"))*int64(len(text)) + int64(strings.Count(line, "\t"))*int64(len(line))
 		at := &token.Token{Position: &token.Position{Line: lines, Column: 1}}
 		switch {
 		case lines > maxLines:
 			return limitError(at, maxLines, "lines")
 		case punctuation > maxPunctuation:
 			return limitError(at, maxPunctuation, "brackets, quotes and other YAML punctuation")
+		case rescanned > maxRescanned:
+			return errorAt(at, "more << or tabs than the limit for a file of this size: check that it is the right file")
 		}
 	}
 	return nil
@@ -199,6 +205,9 @@ func (r *aliasResolver) measure(node ast.Node) error {
 			}
 		}
 	case *ast.SequenceNode:
+		if len(n.Values) > maxListItems {
+			return limitError(n.GetToken(), maxListItems, "items in one list")
+		}
 		r.total.values++
 		return r.walk(n.Values...)
 	default:

@@ -71,6 +71,7 @@ func TestMistyped(t *testing.T) {
 		"tab":                      {"host: a\nlog:\n\tlevel: info\n", "[3:1] a tab in the indentation: type spaces instead"},
 		"tab behind spaces":        {"host: a\nnodes:\n  - a\n \t - b\n", "[4:2] a tab in the indentation"},
 		"blank behind a colon":     {"host:\u00a0a\nnodes: []\n", "[1:6] a non-breaking space (U+00A0): type a plain space"},
+		"blank above a comment":    {"host:\u00a0a\n\n# x\nnodes: []\n", "[1:6] a non-breaking space"},
 		"blank, last line":         {"nodes: []\nhost:\u00a0a\n", "[2:6] a non-breaking space"},
 		"blank in the indentation": {"log:\n\u00a0\u00a0level: info\n", "[2:1] a non-breaking space"},
 		"blank at the end":         {"host: db1\u00a0\n", "[1:10] a non-breaking space"},

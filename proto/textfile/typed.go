@@ -68,9 +68,15 @@ func (t typed) mistyped(line int, syntax bool) error {
 			return bad
 		}
 	}
+	// YAML may notice only on the next line, after any comments, that a key is none.
+	previous := 0
 	for _, one := range t.tokens {
-		// YAML may notice only on the next line that a key is none.
-		near := one.Position.Line == line || syntax && one.Position.Line == line-1
+		if syntax && one.Type != token.CommentType && one.Position.Line < line {
+			previous = one.Position.Line
+		}
+	}
+	for _, one := range t.tokens {
+		near := one.Position.Line == line || one.Position.Line == previous
 		if !near || !isPlain(one) {
 			continue
 		}

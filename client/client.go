@@ -144,8 +144,7 @@ func (c *Client) isClosed() bool {
 
 // setLastError stores a copy, because the call goes on changing the original.
 func (c *Client) setLastError(u *UnavailableError) {
-	snapshot := *u
-	snapshot.Attempts = slices.Clone(u.Attempts)
+	snapshot := UnavailableError{Attempts: slices.Clone(u.Attempts), NoLeader: u.NoLeader}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastErr = &snapshot

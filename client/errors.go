@@ -45,15 +45,20 @@ func (e *RefusalError) Error() string {
 	if e.Remedy != "" {
 		text += "; " + e.Remedy
 	}
+	if e.OutcomeUnknown {
+		text += "; an earlier attempt got no response and may have been accepted"
+	}
 	return text
 }
 
-// GRPCStatus returns the status that the node sent, for [status.Code] and [status.FromError].
+// GRPCStatus returns the code and details that the node sent, with the text of Error. [status.Code] uses it.
 func (e *RefusalError) GRPCStatus() *status.Status {
 	if e.status == nil {
 		return status.New(codes.FailedPrecondition, e.Error())
 	}
-	return e.status
+	st := e.status.Proto()
+	st.Message = e.Error()
+	return status.FromProto(st)
 }
 
 // ReasonOf returns the reason code of a [*RefusalError], or of a gRPC status error from a stream. It returns
@@ -118,6 +123,9 @@ func (e *UnavailableError) Error() string {
 			b.WriteString(": " + a.Detail)
 			separator = "; "
 		}
+	}
+	if e.OutcomeUnknown {
+		b.WriteString("; the request was sent, and it is not known whether it was accepted")
 	}
 	return b.String()
 }

@@ -91,9 +91,9 @@ release: ## what people install, into bin/release/: packages, archives, SBOMs, c
 	go build -C deploy/tools/release -o '$(CURDIR)/bin/make-release' .
 	bin/make-release -only '$(ONLY)' -key '$(KEY)'
 
-systemd: ## the packages on five machines with Debian's systemd: quick start, upgrade, reboots, removal (root; about 10 min)
+systemd: ## the packages on five machines with Debian's systemd: quick start, upgrade, reboots, removal (root; about 10 min; MACHINE="-rows shutdown" for reboots only)
 	$(MAKE) --no-print-directory release ONLY=linux/amd64
-	go run ./test/machine -slack $(SLACK)
+	go run ./test/machine -slack $(SLACK) $(MACHINE)
 
 faults: ENGINE = postgres
 faults: ## the faults that matter most (ROWS=crash,host,...), once, hosts as network namespaces (root; ENGINE=postgres|mariadb; about 2 min)

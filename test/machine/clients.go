@@ -9,14 +9,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/witnessd/witnessd/agent/clock"
 )
 
 // clients commit one row after the other, each over a session that it keeps for as long as it can.
 type clients struct {
-	row atomic.Int64
+	connect func(context.Context) (session, error)
+	row     atomic.Int64
 
 	mu   sync.Mutex
 	at   []time.Time // when a commit was acknowledged
@@ -38,12 +37,8 @@ const (
 	patience = 5 * time.Second      // before a client gives a session up: commits may wait for a lost mirror
 )
 
-// The application's database, as clients of a pair name it.
-const application = "postgresql://app:app@db1,db2/app?target_session_attrs=read-write&connect_timeout=2" +
-	"&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1&keepalives_count=3"
-
-func startClients(ctx context.Context) *clients {
-	c := &clients{}
+func startClients(ctx context.Context, e engine) *clients {
+	c := &clients{connect: e.connect}
 	for range sessions {
 		go func() {
 			for ctx.Err() == nil {
@@ -57,15 +52,15 @@ func startClients(ctx context.Context) *clients {
 
 // serve is one session.
 func (c *clients) serve(ctx context.Context) {
-	conn, err := pgconn.Connect(ctx, application)
+	conn, err := c.connect(ctx)
 	if err != nil {
 		return // the gap shows it
 	}
-	defer func() { _ = conn.Close(ctx) }()
+	defer conn.close(ctx)
 	for ctx.Err() == nil {
 		row := c.row.Add(1)
 		within, cancel := context.WithTimeout(ctx, patience)
-		_, err := conn.Exec(within, fmt.Sprintf("insert into acknowledged values (%d)", row)).ReadAll()
+		_, err := conn.query(within, fmt.Sprintf("insert into acknowledged values (%d)", row))
 		cancel()
 		now := time.Now()
 		c.mu.Lock()
@@ -106,18 +101,18 @@ func (c *clients) lost(ctx context.Context) error {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	conn, err := pgconn.Connect(ctx, application)
+	conn, err := c.connect(ctx)
 	if err != nil {
 		return fmt.Errorf("look the rows up: %w", err)
 	}
-	defer func() { _ = conn.Close(ctx) }()
-	results, err := conn.Exec(ctx, "select id from acknowledged").ReadAll()
+	defer conn.close(ctx)
+	ids, err := conn.query(ctx, "select id from acknowledged")
 	if err != nil {
 		return fmt.Errorf("look the rows up: %w", err)
 	}
 	found := make(map[string]bool, len(rows))
-	for _, row := range results[0].Rows {
-		found[string(row[0])] = true
+	for _, id := range ids {
+		found[id] = true
 	}
 	missing := 0
 	for _, row := range rows {

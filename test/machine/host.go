@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -90,6 +91,35 @@ func (h *host) start() error {
 		}
 	})
 	return nil
+}
+
+// switchOff pulls the plug: the machine is cut from the network first, so that nobody is told, and then all its
+// processes are killed.
+func (h *host) switchOff(ctx context.Context) error {
+	first, err := h.firstProcess()
+	if err != nil {
+		return err
+	}
+	unplug := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(first), "ip", "link", "del", "host0")
+	if _, err := said(unplug); err != nil {
+		return err
+	}
+	if err := unix.Kill(first, unix.SIGKILL); err != nil {
+		return fmt.Errorf("switch %s off: %w", h.name, err)
+	}
+	h.power.Wait()
+	return nil
+}
+
+// firstProcess returns the id of the machine's systemd, whose end is that of all its processes.
+func (h *host) firstProcess() (int, error) {
+	for _, hierarchy := range hierarchies {
+		text, _ := os.ReadFile(filepath.Join(hierarchy, h.group, "payload/init.scope/cgroup.procs"))
+		if ids := strings.Fields(string(text)); len(ids) > 0 {
+			return strconv.Atoi(ids[0])
+		}
+	}
+	return 0, fmt.Errorf("%s: its systemd is not found in the control group %s", h.name, h.group)
 }
 
 // up waits until one can log in.

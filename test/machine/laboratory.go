@@ -21,6 +21,7 @@ import (
 type laboratory struct {
 	dir      string
 	packages string // the release that is installed
+	engine   engine
 	hosts    map[string]*host
 	clients  *clients
 	ordinary *host // whose database is in no pair any more
@@ -38,12 +39,12 @@ const (
 	pair    = "payroll"
 )
 
-func newLaboratory(ctx context.Context, dir, packages string) (*laboratory, error) {
+func newLaboratory(ctx context.Context, dir, packages string, e engine) (*laboratory, error) {
 	packages, err := filepath.Abs(packages)
 	if err != nil {
 		return nil, err
 	}
-	l := &laboratory{dir: dir, packages: packages, hosts: map[string]*host{}}
+	l := &laboratory{dir: dir, packages: packages, engine: e, hosts: map[string]*host{}}
 	all := slices.Concat(nodes, databases)
 	var names strings.Builder
 	for n, name := range all {
@@ -73,14 +74,16 @@ func newLaboratory(ctx context.Context, dir, packages string) (*laboratory, erro
 		}
 	}
 	for _, name := range databases {
-		if _, err := l.hosts[name].run(ctx, newCluster+"\n"+site); err != nil {
+		if _, err := l.hosts[name].run(ctx, e.site); err != nil {
 			return nil, err
 		}
 	}
-	if _, err := l.hosts[databases[0]].run(ctx, existing); err != nil {
-		return nil, err
+	for n, script := range []string{e.primary, e.mirror} {
+		if _, err := l.hosts[databases[n]].run(ctx, "set -e\n"+script); err != nil {
+			return nil, err
+		}
 	}
-	l.clients = startClients(ctx)
+	l.clients = startClients(ctx, e)
 	return l, nil
 }
 
@@ -204,6 +207,9 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 // settled is when a row has caused what it may: a right that nobody renews lasts for a lease.
 const settled = 4 * time.Second
 
+// pause waits until what has just happened has had its effects.
+func (l *laboratory) pause(ctx context.Context) error { return clock.Pause(ctx, settled) }
+
 // journals is where what the machines have said is kept.
 const journals = "bin/machine"
 
@@ -232,7 +238,7 @@ func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, err
 	from := time.Now()
 	err := r.do(ctx, l)
 	if err == nil {
-		err = clock.Pause(ctx, settled)
+		err = l.pause(ctx)
 	}
 	if err == nil && !r.last {
 		err = l.armed(ctx)

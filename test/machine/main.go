@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -27,18 +28,27 @@ const insideOf = "WITNESSD_MACHINES"
 func main() {
 	suite := flag.String("suite", "bookworm", "Debian's `release` on the machines")
 	packages := flag.String("packages", "bin/release", "`directory` with the packages")
-	only := flag.String("rows", "", "do only `these`, as in upgrade,mirror; none: only start the machines")
+	only := flag.String("rows", "", "do only `these`, as in upgrade,mirror; shutdown: the reboots and the drain; "+
+		"none: only start the machines")
+	database := flag.String("engine", "postgres", "the `database`: postgres, or mariadb with -rows shutdown")
 	shell := flag.Bool("shell", false, "then open a shell from which ssh leads to the machines")
 	runs := flag.Int("runs", 1, "do each row so `often`, if it leaves a pair behind")
 	slack := flag.Float64("slack", 1, "how many `times` longer than promised writes may stop, on a busy machine")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	var err error
-	if dir := os.Getenv(insideOf); dir != "" {
-		err = work(ctx, dir, *packages, *only, *runs, *slack, *shell)
-	} else {
-		err = apart(ctx, *suite)
+	e, known := engines[*database]
+	chosen, err := choose(*only)
+	switch dir := os.Getenv(insideOf); {
+	case err != nil:
+	case !known:
+		err = fmt.Errorf("there is no engine %q, but postgres and mariadb", *database)
+	case e.onlyGroup && slices.ContainsFunc(chosen, isOtherRow):
+		err = fmt.Errorf("engine %s has only the rows of -rows %s", *database, shutdownGroup)
+	case dir != "":
+		err = work(ctx, dir, *packages, e, repeat(chosen, *runs), *slack, *shell)
+	default:
+		err = apart(ctx, *suite+e.image)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "machine:", err)
@@ -86,16 +96,12 @@ func apart(ctx context.Context, suite string) error {
 }
 
 // work is done inside.
-func work(ctx context.Context, dir, packages, only string, runs int, slack float64, shell bool) error {
-	chosen, err := choose(only)
+func work(ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool) error {
+	l, err := newLaboratory(ctx, dir, packages, e)
 	if err != nil {
 		return err
 	}
-	l, err := newLaboratory(ctx, dir, packages)
-	if err != nil {
-		return err
-	}
-	failed := l.run(ctx, repeat(chosen, runs), slack)
+	failed := l.run(ctx, chosen, slack)
 	if shell {
 		if err := l.open(ctx); err != nil {
 			return err

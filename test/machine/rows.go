@@ -14,6 +14,7 @@ type row struct {
 	gap   time.Duration // the longest time that nobody can write
 	quiet bool          // no session is cut, and the right stays where it is
 	first bool          // there is no pair before it
+	once  bool          // it cannot be repeated
 	last  bool          // nor after it
 	do    func(context.Context, *laboratory) error
 }
@@ -23,11 +24,12 @@ const (
 	crash      = 1200 * time.Millisecond // the mirror takes over at once
 	hostLost   = 4 * time.Second         // the mirror takes over after a lease
 	startAgain = 6 * time.Second         // the same host serves again when its server has started
-	mirrorLost = 2500 * time.Millisecond // commits wait for it, then the primary serves alone
 )
 
-var rows = []row{
-	{name: "setup", gap: time.Second, quiet: true, first: true, do: setUp},
+var rows = slices.Concat(
+	[]row{{name: "setup", gap: time.Second, quiet: true, first: true, do: setUp}}, shutdownRows, otherRows)
+
+var otherRows = []row{
 	{name: "units", gap: unnoticed, quiet: true, do: units},
 	{name: "restart", gap: unnoticed, quiet: true, do: restart},
 	{name: "watchdog", gap: startAgain, do: hang},
@@ -35,14 +37,16 @@ var rows = []row{
 	{name: "upgrade", gap: unnoticed, quiet: true, do: upgrade},
 	{name: "nodes", gap: unnoticed, quiet: true, do: rebootNodes},
 	{name: "by-hand", gap: hostLost, do: startByHand},
-	{name: "mirror", gap: mirrorLost, do: rebootMirror},
-	{name: "primary", gap: hostLost, do: rebootPrimary},
 	{name: "switchover", gap: crash, do: switchOver},
 	// After a switchover no server is in Debian's own unit any more.
 	{name: "server", gap: unnoticed, quiet: true, do: upgradeServer},
 	{name: "remove", gap: unnoticed, quiet: true, last: true, do: remove},
 	{name: "ordinary", gap: time.Minute, last: true, do: rebootOrdinary},
 	{name: "rpm", gap: unnoticed, quiet: true, last: true, do: rpm},
+}
+
+func isOtherRow(r row) bool {
+	return slices.ContainsFunc(otherRows, func(other row) bool { return other.name == r.name })
 }
 
 // choose returns the rows that are named, and those without which there is nothing to do.
@@ -52,6 +56,8 @@ func choose(only string) ([]row, error) {
 		return rows, nil
 	case "none":
 		return nil, nil
+	case shutdownGroup:
+		return rows[:1+len(shutdownRows)], nil
 	}
 	names := strings.Split(only, ",")
 	var chosen []row
@@ -78,7 +84,7 @@ func choose(only string) ([]row, error) {
 func repeat(rows []row, times int) []row {
 	var all []row
 	for _, r := range rows {
-		if r.first || r.last {
+		if r.first || r.last || r.once {
 			all = append(all, r)
 			continue
 		}
@@ -244,22 +250,6 @@ func startByHand(ctx context.Context, l *laboratory) error {
 	}
 	_, err = primary.run(ctx, "systemctl start witness-agent")
 	return err
-}
-
-func rebootMirror(ctx context.Context, l *laboratory) error {
-	_, mirror, err := l.both(ctx)
-	if err != nil {
-		return err
-	}
-	return mirror.reboot(ctx)
-}
-
-func rebootPrimary(ctx context.Context, l *laboratory) error {
-	primary, _, err := l.both(ctx)
-	if err != nil {
-		return err
-	}
-	return primary.reboot(ctx)
 }
 
 func switchOver(ctx context.Context, l *laboratory) error {

@@ -2,24 +2,6 @@ package main
 
 import "context"
 
-// newCluster is what Debian's package makes when it is installed.
-const newCluster = `pg_createcluster "$(ls /usr/lib/postgresql)" main && systemctl start postgresql`
-
-// site is what somebody has set on both database hosts before he hears of us.
-const site = `cd /etc/postgresql/*/main
-echo "listen_addresses = '*'" >conf.d/site.conf
-echo "host app app samenet scram-sha-256" >>pg_hba.conf
-systemctl restart postgresql`
-
-// existing is what he has on db1.
-const existing = `runuser -u postgres -- psql -q <<end
-create role app login password 'app';
-create database app owner app;
-\c app
-set role app;
-create table acknowledged (id bigint primary key)
-end`
-
 // setUp goes the way of docs/quick-start.md, with clients at work from before its first command on.
 func setUp(ctx context.Context, l *laboratory) error {
 	if _, err := l.desk(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The promises of docs/maintenance.md.
+const (
+	handedOver = 500 * time.Millisecond
+	released   = 200 * time.Millisecond
+)
+
+// shutdownGroup names shutdownRows on the command line.
+const shutdownGroup = "shutdown"
+
+// shutdownRows come before any row that restarts a server: "adopted" needs the one that Debian's unit has started.
+var shutdownRows = []row{
+	{name: "adopted", gap: handedOver, once: true, do: rebootAdopted},
+	{name: "primary", gap: handedOver, do: rebootPrimary},
+	{name: "mirror", gap: released, quiet: true, do: rebootMirror},
+	{name: "drained", gap: released, quiet: true, do: switchOffDrained},
+	{name: "no-witness", gap: time.Minute, do: rebootWithoutWitness},
+	{name: "both", gap: time.Minute, do: rebootBoth},
+}
+
+// rebootAdopted reboots a primary whose server is in Debian's own unit, which the shutdown must stop after the agent.
+func rebootAdopted(ctx context.Context, l *laboratory) error {
+	primary, _, err := l.both(ctx)
+	if err != nil {
+		return err
+	}
+	groups, err := primary.run(ctx, "cat /proc/$(pgrep -ox 'postgres|mariadbd')/cgroup")
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(groups, l.engine.unit) {
+		return fmt.Errorf("the server of %s is not in %s, but in %s", primary.name, l.engine.unit, groups)
+	}
+	return rebootPrimary(ctx, l)
+}
+
+func rebootPrimary(ctx context.Context, l *laboratory) error {
+	primary, mirror, err := l.both(ctx)
+	if err != nil {
+		return err
+	}
+	if err := l.rebootCleanly(ctx, primary); err != nil {
+		return err
+	}
+	out, err := l.desk(ctx, "witnessctl pair list -o json")
+	if err != nil {
+		return err
+	}
+	var list struct {
+		Pairs []struct{ Cost struct{ Kind, To string } }
+	}
+	if err := json.Unmarshal([]byte(out), &list); err != nil {
+		return fmt.Errorf("read %s: %w", out, err)
+	}
+	if cost := list.Pairs[0].Cost; cost.Kind != "PROCEDURE_KIND_SWITCHOVER" || cost.To != mirror.name {
+		return fmt.Errorf("the last change of primary is %+v, want a switchover to %s", cost, mirror.name)
+	}
+	return nil
+}
+
+func rebootMirror(ctx context.Context, l *laboratory) error {
+	_, mirror, err := l.both(ctx)
+	if err != nil {
+		return err
+	}
+	return l.rebootCleanly(ctx, mirror)
+}
+
+// rebootBoth reboots both hosts at once.
+func rebootBoth(ctx context.Context, l *laboratory) error {
+	failures := make([]error, len(databases))
+	var all sync.WaitGroup
+	for n, name := range databases {
+		all.Go(func() { failures[n] = l.rebootCleanly(ctx, l.hosts[name]) })
+	}
+	all.Wait()
+	return errors.Join(failures...)
+}
+
+// rebootWithoutWitness has the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on its
+// mirror's lease.
+func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
+	primary, _, err := l.both(ctx)
+	if err != nil {
+		return err
+	}
+	onNodes := func(verb string) error {
+		_, err := l.desk(ctx, "for w in "+strings.Join(nodes, " ")+"; do ssh root@$w systemctl "+verb+" witnessd; done")
+		return err
+	}
+	if err := onNodes("stop"); err != nil {
+		return err
+	}
+	err = errors.Join(primary.reboot(ctx), primary.until(ctx, "systemctl status witness-agent | grep -q 'primary, serves'"))
+	return errors.Join(err, onNodes("start"), l.caughtUp(ctx), l.checkReboot(ctx, primary))
+}
+
+// switchOffDrained pulls the plug of a mirror's host as soon as its drain says that this is safe.
+func switchOffDrained(ctx context.Context, l *laboratory) error {
+	_, mirror, err := l.both(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := l.desk(ctx, "witnessctl host drain "+mirror.name); err != nil {
+		return err
+	}
+	if err := mirror.switchOff(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(l.pause(ctx), mirror.start(), mirror.up(ctx)); err != nil {
+		return err
+	}
+	_, err = l.desk(ctx, "witnessctl host undrain "+mirror.name)
+	return err
+}
+
+func (l *laboratory) rebootCleanly(ctx context.Context, h *host) error {
+	if err := h.reboot(ctx); err != nil {
+		return err
+	}
+	return l.checkReboot(ctx, h)
+}
+
+// What a host's journal must not say before and after an orderly reboot.
+var (
+	uncleanStop = regexp.MustCompile(`.*(is killed|did not stop in time|\((postgres|mariadbd)\) remains running|` +
+		`stop-sigterm.* timed out|[Oo]rdering cycle).*`)
+	rewound = regexp.MustCompile(`.*(to_discard=[1-9]|clone begins|are discarded|unfinished_commits_cut=true).*`)
+)
+
+// checkReboot checks that the agent has stopped the database cleanly, and that it has rejoined without a rewind or clone.
+func (l *laboratory) checkReboot(ctx context.Context, h *host) error {
+	if err := l.armed(ctx); err != nil {
+		return err
+	}
+	before, err := h.run(ctx, "journalctl --boot=-1 --output=cat | sed -n '/host is shutting down; handing over/,$p'")
+	if err != nil {
+		return err
+	}
+	after, err := h.run(ctx, "journalctl --boot --output=cat --unit=witness-agent")
+	switch {
+	case err != nil:
+		return err
+	case !strings.Contains(before, "databases are stopped"):
+		return fmt.Errorf("the agent of %s has not finished its shutdown:\n%s", h.name, before)
+	case uncleanStop.MatchString(before):
+		return fmt.Errorf("%s has not stopped cleanly: %s", h.name, uncleanStop.FindString(before))
+	case !strings.Contains(after, "database operation done"):
+		return fmt.Errorf("the journal of %s does not show how its database came back:\n%s", h.name, after)
+	case rewound.MatchString(after):
+		return fmt.Errorf("%s was rewound or cloned: %s", h.name, rewound.FindString(after))
+	}
+	return nil
+}

@@ -36,7 +36,8 @@ func TestHostDrain(t *testing.T) {
 		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drainOf(waiting, waiting)})
 		c.Say("WatchCampaign", &witnessv1.WatchCampaignResponse{Campaign: drainOf(done, begun)},
 			&witnessv1.WatchCampaignResponse{Campaign: end})
-		moved := &witnessv1.Pair{Name: "paira", Primary: "db8", Mirror: "db7"}
+		moved := &witnessv1.Pair{Name: "paira", Primary: "db8", Mirror: "db7",
+			Hosts: []*witnessv1.HostState{{Host: "db8", Report: &witnessv1.PairReport{MirrorOptional: true}}}}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
 		lost := &witnessv1.ListPredictionsResponse{VotersLeft: 3, VotersNeeded: 2,
 			Pairs: []*witnessv1.Prediction{{Pair: "paira", Fate: witnessv1.Fate_FATE_SERVES}}}

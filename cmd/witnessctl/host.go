@@ -50,7 +50,9 @@ The exit code is 0 only if a reboot is safe: no primary is left, "what-if" says 
 serving without them, and the witness would keep its quorum. Otherwise, also if that is not known, it is 5.
 
 The host stays drained until "host undrain": no switchover and no restart of a pair brings a primary back to it.
-A failover does, if the partner dies: a database on a drained host is better than none.
+
+Commits stop waiting for the mirrors on the host, so that even switching it off delays no client. Those pairs cannot fail
+over until "host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
 
 The drain does not depend on this command: it goes on if you interrupt it, and when the leader fails. To stop it,
 use "fleet stop".`,

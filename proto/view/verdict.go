@@ -66,16 +66,11 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 	if len(risks) > 0 {
 		return v.paragraph("do NOT reboot "+where+": "+few(risks, manyAlike), "", table.Bad)
 	}
-	mirrors := 0
-	for _, p := range pairs {
-		if slices.Contains(hosts, p.GetMirror()) {
-			mirrors++
-		}
-	}
-	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving"
-	if mirrors > 0 {
-		text += fmt.Sprintf("; meanwhile %s cannot fail over", counted(mirrors))
-	}
+	mirrored := slices.DeleteFunc(slices.Clone(pairs), func(p *witnessv1.Pair) bool {
+		return !slices.Contains(hosts, p.GetMirror())
+	})
+	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving" +
+		drainCost(mirrored)
 	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
 	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain)
 }

@@ -66,6 +66,7 @@ func (f *fleet) act(r *leadership, id string, a campaign.Action) {
 	case campaign.Finish:
 		f.propose(r, id, func(c campaign.Campaign) campaign.Campaign {
 			f.s.logf("%s ends: %+v", c.ID, a.Outcome)
+			a.Outcome.Ended = (f.s.now + releaseTimeout - campaign.CommitReleaseTimeout).Milliseconds()
 			return c.End(a.Outcome, a.Left)
 		})
 	}

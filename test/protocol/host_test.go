@@ -39,6 +39,10 @@ type host struct {
 	slow     float64          // how many times longer than usual operations take
 	// late says whether an operation that was ended, or that failed, has its effect nonetheless; nil: never.
 	late func() bool
+	// editReport changes what the witness hears of this host; nil: nothing.
+	editReport func(*pair.Report)
+	// killedByShutdown says that the database was running when the host's last orderly shutdown ended.
+	killedByShutdown bool
 }
 
 func newHost(w *world, name string) *host {
@@ -270,7 +274,9 @@ func (h *host) ended() {
 }
 
 func (h *host) says(r *pair.Record, l *leader, a pair.Answer) hold.WitnessSays {
-	return wire.Answer(h.name, *r, l.term, a, l.watch.Released)
+	says := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
+	says.MirrorDrained = h.w.mirrorDrained(r)
+	return says
 }
 
 // convert is a report as the leader hears it.
@@ -285,6 +291,9 @@ func (h *host) convert(r hold.Report) pair.Report {
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.said, pair.Place("site="+h.name)
 		report.Drill.Knows = true
+	}
+	if h.editReport != nil {
+		h.editReport(&report)
 	}
 	return report
 }

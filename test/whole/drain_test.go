@@ -32,11 +32,10 @@ func TestDrain(t *testing.T) {
 		w.until("new leader", time.Second, func() bool { return w.leading() != nil })
 		w.untilEnded(id)
 		leader.start()
-		w.untilAllArmed()
 		var gaps []time.Duration
 		for name, p := range w.all() {
-			if p.GetPrimary() == "full" || p.GetEpoch() != 2 {
-				t.Errorf("%s: primary %s, epoch %d", name, p.GetPrimary(), p.GetEpoch())
+			if p.GetPrimary() == "full" || p.GetEpoch() != 2 || p.GetRight() != witnessv1.Right_RIGHT_SOLE {
+				t.Errorf("%s: primary %s, epoch %d, %v", name, p.GetPrimary(), p.GetEpoch(), p.GetRight())
 			}
 		}
 		for _, b := range w.pairs {

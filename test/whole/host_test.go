@@ -26,6 +26,7 @@ type host struct {
 	dbs        map[string]*database
 	tap        *tap // of the present start of the agent; nil: nobody listens
 
+	agent *agent.Agent
 	stop  context.CancelFunc
 	ended chan error
 	err   error // with which the agent ended
@@ -100,7 +101,7 @@ func (h *host) startAgent() {
 		w.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	h.stop, h.ended = stop, make(chan error, 1)
+	h.agent, h.stop, h.ended = a, stop, make(chan error, 1)
 	go func(ended chan<- error) { ended <- a.Run(ctx) }(h.ended)
 	w.logf("agent of %s runs", h.name)
 }

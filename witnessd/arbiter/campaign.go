@@ -105,6 +105,12 @@ func (t *Term) campaignPair(ps *pairState) campaign.Pair {
 	return campaign.Pair{Record: *ps.record, Watch: ps.watch, Drained: drained}
 }
 
+// mirrorDrained reports whether the pair's primary should release commits because its mirror's host is drained.
+func (t *Term) mirrorDrained(ps *pairState) bool {
+	c, drained := t.Ledger.Drain(ps.record.Mirror)
+	return drained && c.ReleasesCommits(t.Wall())
+}
+
 // Drained refuses what would bring a primary to one of these hosts while it is drained. A failover goes there all the
 // same.
 func Drained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {

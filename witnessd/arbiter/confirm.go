@@ -141,7 +141,7 @@ func (t *Term) answer(q *request) {
 		a.Pairs = append(a.Pairs, PairAnswer{
 			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
-			Shared:        report.Shared.Revision, Run: run,
+			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 		})
 	}
 	for _, id := range q.strays {

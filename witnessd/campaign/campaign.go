@@ -60,7 +60,7 @@ type Outcome struct {
 	Done   bool // false: stopped, or something failed or was left
 	Reason pair.Reason
 	Detail string
-	Ended  int64 // wall-clock milliseconds, for people only
+	Ended  int64 // wall-clock milliseconds, for people and for CommitsReleasedUntil
 }
 
 // The reasons of campaigns, beside those of package pair.

@@ -136,7 +136,9 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 	}
 	switch {
 	case c.Kind == Drain:
-		risks = Risks(c.Hosts, s, w.checkingSince)
+		if risks = Risks(c.Hosts, s, w.checkingSince); len(risks) == 0 {
+			risks = c.waitingCommits(s)
+		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
 		risks, timeout = Risks([]pair.HostID{host}, s, w.checkingSince), max(timeout, readyTime)
@@ -225,7 +227,7 @@ func settled(r pair.Record) bool { return r.Armed() || r.Mode != pair.ModeAutoma
 func (c Campaign) recovered(p Pair, now pair.Instant) bool {
 	switch {
 	case c.Kind == Drain:
-		return settled(p.Record)
+		return settled(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now) // only an older agent arms now
 	case p.Record.Mode != pair.ModeAutomatic:
 		return pair.PredictUninterrupted(p.Record, p.Watch, now, pair.Lost{}).Fate == pair.FateServes
 	}

@@ -297,6 +297,7 @@ func (s *Server) drains(r pair.Record) (drained []*witnessv1.HostDrain) {
 func fromDrain(host pair.HostID, c campaign.Campaign) *witnessv1.HostDrain {
 	return &witnessv1.HostDrain{
 		Host: string(host), Campaign: c.ID, By: c.By, Reason: c.Reason, Since: timestamp(c.Started),
+		CommitsReleasedUntil: timestamp(c.CommitsReleasedUntil()),
 	}
 }
 

@@ -1,0 +1,52 @@
+package view
+
+import (
+	"fmt"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// plannedExposure explains a pair that is exposed on purpose, with what that costs and how it ends; empty: it is not.
+func plannedExposure(p *witnessv1.Pair) string {
+	primary := host(p, p.GetPrimary())
+	if p.GetAsOf().GetStale() || !primary.GetFresh() || !primary.GetReport().GetMirrorOptional() {
+		return ""
+	}
+	for _, d := range p.GetDrained() {
+		if d.GetHost() != p.GetMirror() {
+			continue
+		}
+		text := d.GetHost() + " is drained" + drainedBy(d) + ": commits do not wait for it; no failover until host undrain"
+		if until := d.GetCommitsReleasedUntil(); until != nil {
+			left := until.AsTime().Sub(p.GetAsOf().GetAt().AsTime())
+			text += fmt.Sprintf(", or for another %d min", max(1, left.Round(time.Minute)/time.Minute))
+		}
+		if m := host(p, p.GetMirror()); !m.GetFresh() || !m.GetReport().GetEngine().GetFollowing() {
+			text += "; " + mirrorTrouble(p)
+		}
+		return text
+	}
+	return p.GetMirror() + " is shutting down: commits do not wait for it; no failover until it is back"
+}
+
+// drainCost says what a successful drain of hosts means for the commits of the pairs whose mirrors are there.
+func drainCost(pairs []*witnessv1.Pair) (text string) {
+	var released, waiting []string
+	for _, p := range pairs {
+		if host(p, p.GetPrimary()).GetReport().GetMirrorOptional() {
+			released = append(released, p.GetName())
+		} else {
+			waiting = append(waiting, p.GetName())
+		}
+	}
+	if len(released) > 0 {
+		text = fmt.Sprintf("; commits of %s no longer wait for it: no failover until you undrain it, or for one hour",
+			counted(len(released)))
+	}
+	if len(waiting) > 0 {
+		text += fmt.Sprintf("; while it is down, %s cannot fail over, and commits may wait for the mirror timeout",
+			few(waiting, manyAlike))
+	}
+	return text
+}

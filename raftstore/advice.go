@@ -7,15 +7,15 @@ import (
 	"syscall"
 )
 
-// replace ends every sentence about files that a node cannot go on with. To mend them by hand, or to start on
-// empty ones under the same name, would let the node vote as if it had never voted.
+// replace ends every error about files that a node cannot go on with. Files that were repaired by hand could lack a
+// vote or an entry that the node has promised.
 const replace = "this node must not start on it. If a quorum of the other nodes runs, replace this one: " +
-	"move its data directory away, remove it from the group, and add it under a new name; " +
-	"if not, restore from a backup. See docs/operations.md"
+	"move its data directory away and start it again, and it rejoins without a vote until it has caught up; " +
+	"if not, recover from another node or restore from a backup. See docs/nodes.md"
 
 // leaveInsecure is the way to TLS for a node that was started without.
-const leaveInsecure = "this node must not start on it with TLS. If the other nodes have always had TLS, replace " +
-	"this one: move its data directory away, remove it from the group, and add it under a new name; " +
+const leaveInsecure = "this node must not start on it with TLS. If the other nodes have always had TLS, " +
+	"move its data directory away and start it again; " +
 	"if the whole group was without, take a backup of it and restore that. See docs/operations.md, From --insecure to TLS"
 
 func damagedFile(path string, err error) error {

@@ -118,9 +118,8 @@ type Restoration struct {
 // Restore makes the directory of a new group of one node that starts with the state in a backup. It is run
 // while the node is not. The other nodes are then started with empty directories, and added with AddServer.
 //
-// No node of the old group may run any more at an address that the new group uses. As long as it
-// has one voter, that one takes nothing from others; two and more have no way to tell two groups apart, and would take
-// the messages of one for those of the other.
+// The new group has a new identity, so it and the nodes of the old group refuse each other. Those must be stopped
+// all the same: a majority of them would go on deciding.
 //
 // The result of applying the Entry is returned.
 func Restore(r Restoration) (result any, err error) {
@@ -180,7 +179,7 @@ func (r Restoration) writeGroup(meta backupMeta, state snapshot) error {
 	if err := state.Persist(sink); err != nil {
 		return errors.Join(err, sink.Cancel(), stores.Close())
 	}
-	err = stores.Stable.SetUint64([]byte(keyTerm), meta.Term)
+	err = errors.Join(stores.Stable.SetUint64([]byte(keyTerm), meta.Term), writeNewIdentity(r.Dir, r.Self.ID))
 	if err = errors.Join(err, stores.Close()); err != nil {
 		return err
 	}

@@ -62,8 +62,8 @@ func TestRestore(t *testing.T) {
 	})
 }
 
-// A node that was restored is a member of the old group by that one's log, and of a new one if its peers were started on
-// emptied directories with the old list. Neither takes it in.
+// A node that was restored is a member of the old group by that one's log, and is on the list of peers that were started
+// on emptied directories. Neither takes it in.
 func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 	for name, emptied := range map[string]bool{"as they were": false, "on emptied directories": true} {
 		t.Run(name, func(t *testing.T) {
@@ -92,7 +92,9 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 						g.start(id)
 					}
 				}
-				g.propose(g.leader(), "by the others")
+				if !emptied { // emptied nodes found no group
+					g.propose(g.leader(), "by the others")
+				}
 				a := g.add("a", func(o *raftstore.Options) { o.Dir = dir })
 				time.Sleep(10 * time.Second)
 				g.propose(a, "more")
@@ -101,7 +103,11 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 					t.Errorf("members %v", members)
 				}
 				last := a.Status().Last
-				wantError(t, a.AddServer(t.Context(), server("b")), raftstore.ErrOtherLog)
+				if emptied {
+					g.wantNoLeader("a")
+				} else {
+					wantError(t, a.AddServer(t.Context(), server("b")), raftstore.ErrOtherLog)
+				}
 				if got := a.Status().Last; got != last {
 					t.Errorf("the log grew from %d to %d", last, got)
 				}

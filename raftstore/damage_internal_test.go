@@ -134,7 +134,7 @@ func copied(t *testing.T, from string) string {
 
 // sentence says what an error lacks that must name the file and say what to do.
 func sentence(err error, file string) string {
-	for _, want := range []string{file, "is damaged", "replace this one", "docs/operations.md"} {
+	for _, want := range []string{file, "is damaged", "replace this one", "docs/nodes.md"} {
 		if !strings.Contains(err.Error(), want) {
 			return fmt.Sprintf("error %q lacks %q", err, want)
 		}

@@ -79,7 +79,7 @@ func TestKeysOfRaft(t *testing.T) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, key := range r.writes {
-			if !slices.Contains([]string{keyTerm, keyVoteCandidate, keyVoteTerm, "log"}, key) {
+			if !slices.Contains([]string{keyTerm, keyVoteCandidate, keyVoteTerm, keyIdentity, "log"}, key) {
 				t.Errorf("raft writes %q", key)
 			}
 		}

@@ -15,16 +15,20 @@
 //   - A node whose files are not what it wrote does not start ([ErrDamaged]): cut short, a bit lost, a page of
 //     something else, gone. Only a whole file, or a last write, that the disk has replaced by an older one
 //     looks like what it was.
+//   - A directory belongs to one node and one group. It is not opened under another name ([ErrOtherNode]), and nodes
+//     of different groups refuse each other.
+//   - A node with an empty directory neither votes nor counts toward a quorum until it has caught up, and founds a
+//     group only together with all first members ([Options.Bootstrap]).
+//   - No change of the members is made after which the voters that answer would be no majority ([ErrNoQuorum]).
+//   - A leader that the others cannot reach hands over to a node that they can ([Store.Supervise]).
 //
 // # What it does not promise
 //
 //   - That only one node believes to lead: an old leader may believe it for a moment. That is what
 //     Confirmed is for.
 //   - That a proposal that fails had no effect: see [ErrOutcomeUnknown].
-//   - That a node whose directory was emptied is the node it was. Such a node has forgotten its votes; it
-//     must be removed and added again (see [Options.Bootstrap]).
-//   - That two groups are kept apart, except that a group of one voter takes nothing from others. A restored
-//     group ([Restore]) must not share addresses with running nodes of the group it was taken from.
+//   - That an older copy of a node's own directory is noticed. It has the right identity, and has forgotten votes.
+//   - That identities protect a node of an older release, or a group that still has one: see label.go.
 //
 // # Time
 //

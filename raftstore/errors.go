@@ -24,6 +24,9 @@ var (
 	// ErrDamaged means that a file does not hold what was written to it. This node must not go on with it.
 	ErrDamaged = errors.New("damaged")
 
+	// ErrOtherNode means that the directory was written by a node of another name, whose votes it holds.
+	ErrOtherNode = errors.New("this is another node's data directory")
+
 	// ErrUnknownServer means that the group has no such member.
 	ErrUnknownServer = errors.New("no such server in the group")
 )

@@ -68,6 +68,8 @@ type group struct {
 	t       *testing.T
 	network *raftstoretest.Network
 	nodes   map[string]*node
+
+	supervised bool // nodes run Supervise
 }
 
 // newGroup starts a group of the named nodes, a voter each.
@@ -125,6 +127,9 @@ func (g *group) start(id string) *node {
 	}
 	if n.Store, err = raftstore.Open(o); err != nil {
 		g.t.Fatalf("open %s: %v", id, err)
+	}
+	if g.supervised {
+		go n.Supervise(g.t.Context())
 	}
 	return n
 }

@@ -61,7 +61,7 @@ var (
 	// ErrBehind means that a node lacks entries, or that nobody knows whether it does. It ends the sentence.
 	ErrBehind = errors.New("behind")
 
-	// ErrUnreachable means that a node that was to be added does not answer; nothing was changed.
+	// ErrUnreachable means that a node that was to be added, or to lead, does not answer; nothing was changed.
 	ErrUnreachable = errors.New("does not answer")
 
 	// ErrOtherLog means that a node that was to be added has the log of another group; nothing was changed.
@@ -74,84 +74,128 @@ var (
 	ErrRemoved = errors.New("it was removed while it was being added")
 )
 
-// keptConnections is MaxPool of the transport.
-const keptConnections = 4
-
-// Reach asks a node that is to be added whether it is there, and is that node. A voter is not asked: where a
-// member has moved to may be told before it runs there. Nothing is changed.
+// Reach checks, without changing anything, whether AddServer may be called: a new node must answer, and belong to no
+// other group. A voter need not answer, because its new address may be announced before it runs there; the other
+// voters must then be a majority (ErrNoQuorum).
 func (s *Store) Reach(ctx context.Context, add Server) error {
-	if known, err := s.server(add.ID); err == nil && !known.Nonvoter {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*s.timing.RPC) // one to connect, one for the answer
-	defer cancel()
-	term, err := s.ask(ctx.Done(), func() (any, error) {
-		var term uint64
-		var err error
-		// A connection that was kept may be to a process that has ended: each failure uses up one of them.
-		for range keptConnections + 1 {
-			if term, err = s.greet(add); err == nil || ctx.Err() != nil {
-				break
-			}
+	_, err := s.checkAddition(ctx, add)
+	return err
+}
+
+// checkAddition is Reach. The report is zero for a voter that does not answer.
+func (s *Store) checkAddition(ctx context.Context, add Server) (report, error) {
+	members := s.Servers()
+	for _, m := range members {
+		if m.Address == add.Address && m.ID != add.ID {
+			return report{}, fmt.Errorf("%s is the address of node %s: correct the address, or remove that node first",
+				add.Address, m.ID)
 		}
-		return term, err
-	})
-	if err != nil {
-		if ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		return fmt.Errorf("node %s %w at %s: %w", add.ID, ErrUnreachable, add.Address, err)
 	}
-	if t, _ := term.(uint64); t > 0 && t+manyTerms < s.raft.CurrentTerm() {
-		return fmt.Errorf("node %s %w", add.ID, ErrOtherLog)
+	known, unknown := s.server(add.ID)
+	voter := unknown == nil && !known.Nonvoter
+	r, err := s.network.probe(ctx, add)
+	switch {
+	case err != nil && (!voter || errors.Is(err, errWrongNode)):
+		return r, fmt.Errorf("node %s %w at %s: %w", add.ID, ErrUnreachable, add.Address, err)
+	case err == nil && s.otherGroup(r, unknown == nil):
+		return r, fmt.Errorf("node %s %w", add.ID, ErrOtherLog)
+	case !voter || known.Address == add.Address:
+		return r, nil
+	case err == nil && r.mayVote():
+		return r, s.checkQuorum(ctx, voterIDs(members), add.ID, "")
+	default:
+		return r, s.checkQuorum(ctx, voterIDs(members), "", add.ID)
 	}
-	return nil
 }
 
 // manyTerms: a node that has been in a group, and lacks more elections than this, was in the one that was there
 // before a restore. See newGroupTerm.
 const manyTerms = 1000
 
-// greet asks for a pre-vote in a term that is long over. In raft v1.8.0 that changes nothing on any node, and
-// unlike a connection alone its answer says who is there. It returns the node's term: 0 if it was never in a group.
-func (s *Store) greet(to Server) (uint64, error) {
-	id, address := raft.ServerID(to.ID), raft.ServerAddress(to.Address)
-	request := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax,
-		ID:              []byte(s.id),
-		Addr:            s.network.EncodePeer(s.id, s.network.LocalAddr()),
-	}}
-	var response raft.RequestPreVoteResponse
-	err := s.network.RequestPreVote(id, address, request, &response)
-	return response.Term, err
+// otherGroup reports whether a node holds the log of another group. Where an identity is missing, terms are compared.
+func (s *Store) otherGroup(r report, member bool) bool {
+	ours, theirs, term := s.identity.get().Group, r.Group, s.raft.CurrentTerm()
+	switch {
+	case ours != "" && theirs != "":
+		return ours != theirs
+	case r.term > 0 && r.term+manyTerms < term:
+		return true
+	case member, r.Empty, r.blank(), r.catchingUp() && theirs == "":
+		return false
+	default:
+		return r.term > term || !r.oldRelease() && ours != theirs
+	}
 }
 
-// AddServer adds a node that was started with an empty directory and without Bootstrap, or gives a member
-// another address. The node first receives all entries without having a vote: as a voter that knows nothing
-// it would count toward the quorum and could not fill it. If it does not catch up some time before ctx ends,
-// it is taken out again: a nonvoter left behind would be tried for ever by the leader and noticed by nobody.
+// AddServer adds a node that was started with an empty directory, or gives a member another address. A new node
+// first receives all entries without having a vote: as a voter that knows nothing it would count toward the quorum
+// and could not fill it. If it does not catch up some time before ctx ends, it is taken out again.
 // Only the leader can do it. ErrNotLeader means that nothing was changed, also when the leader is lost
 // meanwhile: whoever repeats the call on it must not bring back what somebody has removed since.
 func (s *Store) AddServer(ctx context.Context, add Server) error {
-	known, err := s.server(add.ID)
-	if err != nil || known.Nonvoter {
-		if s.raft.State() != raft.Leader {
-			return ErrNotLeader
-		}
-		if err := s.Reach(ctx, add); err != nil {
-			return err
-		}
-		working, cancel := s.withRoom(ctx)
-		defer cancel()
-		if err := s.takeIn(working, add); err != nil {
-			return s.takeOut(ctx, add.ID, err)
-		}
+	if s.raft.State() != raft.Leader {
+		return ErrNotLeader
+	}
+	defer s.beginAdding(raft.ServerID(add.ID))()
+	r, member, index, err := s.setMember(ctx, add)
+	if err != nil {
+		return s.takeOut(ctx, add.ID, member, err)
+	}
+	if known, err := s.server(add.ID); err == nil && !known.Nonvoter && !r.Empty {
+		s.tellAll(ctx, index)
 		return nil
 	}
-	if add.Nonvoter {
-		return nil
+	working, cancel := s.withRoom(ctx)
+	defer cancel()
+	if err := s.takeIn(working, add, r, index); err != nil {
+		return s.takeOut(ctx, add.ID, member, heard(err))
 	}
-	return s.enfranchise(ctx, add, 0)
+	return nil
+}
+
+// setMember adds a node as a nonvoter, or changes a member's address and leaves its vote. It returns the node's report,
+// whether it was a member before, and the index of the change.
+func (s *Store) setMember(ctx context.Context, add Server) (r report, member bool, index uint64, err error) {
+	unlock, err := s.lockMembers(ctx)
+	if err != nil {
+		return r, true, 0, err
+	}
+	defer unlock()
+	_, unknown := s.server(add.ID)
+	member = unknown == nil
+	if r, err = s.checkAddition(ctx, add); err != nil {
+		return r, member, 0, err
+	}
+	id := raft.ServerID(add.ID)
+	if r.Empty && !member {
+		s.network.admitted.add(id, r.Directory, s.raft.CurrentTerm())
+	}
+	index, err = s.change(ctx, func() raft.IndexFuture {
+		return s.raft.AddNonvoter(id, raft.ServerAddress(add.Address), 0, s.timing.RPC)
+	})
+	if err != nil {
+		err = fmt.Errorf("add node %s: %w", add.ID, err)
+	}
+	return r, member, index, err
+}
+
+// beginAdding keeps Supervise away from a node until the returned function is called.
+func (s *Store) beginAdding(id raft.ServerID) (end func()) {
+	count := func(n int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.adding[id] += n; s.adding[id] == 0 {
+			delete(s.adding, id)
+		}
+	}
+	count(1)
+	return func() { count(-1) }
+}
+
+func (s *Store) isBeingAdded(id raft.ServerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.adding[id] > 0
 }
 
 // withRoom ends a while before ctx does, for there must be time left to undo what came to nothing and to say so.
@@ -164,47 +208,55 @@ func (s *Store) withRoom(ctx context.Context) (context.Context, context.CancelFu
 	return context.WithDeadline(ctx, deadline.Add(-room))
 }
 
-// takeIn makes a node a member, waits until it has caught up, and gives it a vote if it is to have one.
-func (s *Store) takeIn(ctx context.Context, add Server) error {
-	id, address := raft.ServerID(add.ID), raft.ServerAddress(add.Address)
-	added, err := s.change(ctx, func() raft.IndexFuture {
-		return s.raft.AddNonvoter(id, address, 0, s.timing.RPC)
-	})
-	if err != nil {
-		return fmt.Errorf("add node %s: %w", add.ID, err)
-	}
-	term := s.raft.CurrentTerm()
-	if err := s.caughtUp(ctx, id, added); err != nil {
-		if ctx.Err() != nil {
-			err = fmt.Errorf("%w: %w", s.lag(id, term, added), err)
+// takeIn waits until a member has the entry at index, and gives it a vote if it is to have one.
+func (s *Store) takeIn(ctx context.Context, add Server, r report, index uint64) error {
+	id, term := raft.ServerID(add.ID), s.raft.CurrentTerm()
+	if r.Empty {
+		if err := s.readmit(ctx, id, r.Directory); err != nil {
+			return fmt.Errorf("admit node %s: %w", add.ID, err)
 		}
-		return heard(fmt.Errorf("node %s has not caught up: %w", add.ID, err))
+	}
+	if err := s.caughtUp(ctx, id, index); err != nil {
+		if ctx.Err() != nil {
+			err = fmt.Errorf("%w: %w", s.lag(id, term, index), err)
+		}
+		return fmt.Errorf("node %s has not caught up: %w", add.ID, err)
 	}
 	if add.Nonvoter {
 		return nil
 	}
-	// The vote is for the member that caught up: with the index of the configuration that names it, raft
-	// refuses if somebody removes it in between.
-	future := s.raft.GetConfiguration() // resolved when it is returned
-	if err := future.Error(); err != nil {
-		return heard(fmt.Errorf("give node %s a vote: %w", add.ID, err))
-	}
-	if !slices.ContainsFunc(future.Configuration().Servers, func(m raft.Server) bool { return m.ID == id }) {
-		return fmt.Errorf("give node %s a vote: %w", add.ID, ErrRemoved)
-	}
-	return heard(s.enfranchise(ctx, add, future.Index()))
+	return s.promote(ctx, add)
 }
 
-// enfranchise gives a node a vote. Unless previous is zero, the configuration at that index must be the newest.
-func (s *Store) enfranchise(ctx context.Context, add Server, previous uint64) error {
-	index, err := s.change(ctx, func() raft.IndexFuture {
-		return s.raft.AddVoter(raft.ServerID(add.ID), raft.ServerAddress(add.Address), previous, s.timing.RPC)
-	})
+// promote gives a vote to a nonvoter that has caught up.
+func (s *Store) promote(ctx context.Context, node Server) error {
+	index, err := s.addVoter(ctx, node.ID)
 	if err != nil {
-		return fmt.Errorf("give node %s a vote: %w", add.ID, err)
+		return fmt.Errorf("give node %s a vote: %w", node.ID, err)
 	}
+	s.peers.log.InfoContext(ctx, "node has caught up and has a vote", "node", node.ID)
 	s.tellAll(ctx, index)
 	return nil
+}
+
+func (s *Store) addVoter(ctx context.Context, id string) (index uint64, err error) {
+	unlock, err := s.lockMembers(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer unlock()
+	known, err := s.server(id)
+	if err != nil {
+		return 0, ErrRemoved
+	}
+	if known.Nonvoter {
+		if err := s.checkQuorum(ctx, append(voterIDs(s.Servers()), id), "", ""); err != nil {
+			return 0, err
+		}
+	}
+	return s.change(ctx, func() raft.IndexFuture {
+		return s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(known.Address), 0, s.timing.RPC)
+	})
 }
 
 // heard is an error after something was changed: it must not read as if nothing was.
@@ -215,11 +267,11 @@ func heard(err error) error {
 	return err
 }
 
-// takeOut removes a node that could not be added, and returns why it could not. It uses what is left of ctx's
-// time, and some when the caller has gone away: only now does anybody know that this has to be done.
-func (s *Store) takeOut(ctx context.Context, id string, why error) error {
+// takeOut removes a node that could not be added, unless it was a member before, and returns why it could not. It also
+// runs when the caller has gone away: only now does anybody know that this has to be done.
+func (s *Store) takeOut(ctx context.Context, id string, wasMember bool, why error) error {
 	known, err := s.server(id)
-	if err != nil || !known.Nonvoter || s.raft.State() != raft.Leader {
+	if wasMember || err != nil || !known.Nonvoter || s.raft.State() != raft.Leader {
 		return why
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*s.timing.RPC)
@@ -271,12 +323,20 @@ func (s *Store) caughtUp(ctx context.Context, id raft.ServerID, index uint64) er
 }
 
 // RemoveServer takes a node out of the group, also one that is not there any more. A leader that removes
-// itself steps down. Only the leader can do it.
+// itself steps down. Only the leader can do it, and only if a quorum remains (ErrNoQuorum).
 func (s *Store) RemoveServer(ctx context.Context, id string) error {
+	unlock, err := s.lockMembers(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	if _, err := s.server(id); err != nil {
 		return err
 	}
-	_, err := s.change(ctx, func() raft.IndexFuture {
+	if err := s.CheckRemoval(ctx, id); err != nil {
+		return err
+	}
+	_, err = s.change(ctx, func() raft.IndexFuture {
 		return s.raft.RemoveServer(raft.ServerID(id), 0, s.timing.RPC)
 	})
 	if err != nil {
@@ -320,7 +380,7 @@ const fewEntries = 64
 
 // TransferLeadership has another node elected: the one named, or if to is empty the one that is furthest. It
 // returns when this node has stepped down, or with an error when it still leads: ErrBehind, within an election
-// time-out, if the other lacks entries or does not answer.
+// time-out, if the other lacks entries or does not answer; ErrUnreachable if only its API does not.
 func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	if s.raft.State() != raft.Leader {
 		return ErrNotLeader
@@ -329,7 +389,7 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	target, err := s.furthest(ctx, candidates)
+	target, err := s.chooseSuccessor(ctx, candidates)
 	if err != nil {
 		return err
 	}
@@ -344,6 +404,24 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 		return fmt.Errorf("hand over the leadership: %w", err)
 	}
 	return nil
+}
+
+// chooseSuccessor returns the furthest candidate whose API answers: agents could not reach any other leader.
+func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
+	for {
+		target, err := s.furthest(ctx, candidates)
+		if err != nil {
+			return target, err
+		}
+		if err = s.reachAPI(ctx, string(target.ID)); err == nil {
+			return target, nil
+		}
+		candidates = slices.DeleteFunc(candidates, func(c raft.Server) bool { return c.ID == target.ID })
+		if len(candidates) == 0 {
+			// The check's own deadline is not passed on: it would read as the caller's.
+			return target, fmt.Errorf("the API of node %s %w: %s", target.ID, ErrUnreachable, err.Error())
+		}
+	}
 }
 
 // candidates are the nodes that the leadership may go to.

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,11 +14,8 @@ var errStarting = errors.New("this node is being started")
 // without it, so whoever asks for its vote, or has entries for it, is of another group that was given this node's
 // address. That is so after a restore, if the old nodes are started once more, on their old directories or on emptied
 // ones: by their log this node is a member, and they would put theirs in the place of what was restored.
-func (t *transport) stranger(rpc raft.RPC) error {
-	r := t.raft.Load()
-	if r == nil {
-		return errStarting
-	}
+// Identities keep such nodes apart too, but nodes of older releases have none.
+func (t *transport) stranger(r *raft.Raft, rpc raft.RPC) error {
 	future := r.GetConfiguration() // resolved when it is returned
 	if err := future.Error(); err != nil {
 		return err
@@ -37,18 +33,6 @@ func (t *transport) stranger(rpc raft.RPC) error {
 	if with, ok := rpc.Command.(raft.WithRPCHeader); ok {
 		from = "node " + string(with.GetRPCHeader().ID)
 	}
-	return fmt.Errorf("node %s is a group of its own and takes nothing from %s, which must be started with an empty "+
-		"directory and then be added", t.id, from)
-}
-
-// refuse answers a request with an error. What follows the request on its connection must be read before the next one.
-func (t *transport) refuse(rpc raft.RPC, why error) {
-	if rpc.Reader == nil {
-		rpc.Respond(nil, why)
-		return
-	}
-	go func() {
-		_, err := io.Copy(io.Discard, rpc.Reader)
-		rpc.Respond(nil, errors.Join(why, err))
-	}()
+	return fmt.Errorf("it is a group of its own and takes nothing from %s, which must be started with an empty "+
+		"directory and then be added", from)
 }

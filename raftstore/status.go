@@ -32,6 +32,11 @@ type Status struct {
 	LastContact time.Time
 
 	Peers []Peer
+
+	// Group is the identity of the group that the directory belongs to; empty: it has none yet.
+	Group string
+	// Empty and CatchingUp are the two steps before a node that started without state may vote.
+	Empty, CatchingUp bool
 }
 
 // Peer is what a node knows of another. Only a leader hears of the others.
@@ -68,6 +73,10 @@ func (s *Store) Leader() (Server, bool) {
 // LeaderChanged returns a channel that is closed when the result of Leader has changed. Take it before calling that.
 func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.rung() }
 
+// LastCommitted returns the index of the machine's last committed entry, which Status.Applied reaches when the node has
+// caught up. Status.Committed also counts raft's own entries, which are never applied.
+func (s *Store) LastCommitted() (uint64, error) { return s.lastOfMachine(s.raft.CommitIndex()) }
+
 // Status returns what this node knows of the group.
 func (s *Store) Status() Status {
 	leader, _ := s.Leader()
@@ -80,6 +89,8 @@ func (s *Store) Status() Status {
 		Applied:   s.fsm.applied.Load(),
 		Last:      s.raft.LastIndex(),
 	}
+	id := s.identity.get()
+	st.Group, st.Empty, st.CatchingUp = id.Group, id.Empty, id.catchingUp()
 	if st.Role != Leader {
 		st.LastContact = s.raft.LastContact()
 	}

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,7 +16,7 @@ import (
 
 // Options say what Open opens.
 type Options struct {
-	ID      string      // names this node in the group; a node that lost its directory takes a new one
+	ID      string      // names this node in the group; a directory is refused under any other name
 	Dir     string      // is this node's alone; made if it is missing
 	Stream  StreamLayer // belongs to the store from here on: closed with it, and when Open fails
 	Machine Machine     // is empty; Open brings it to the newest snapshot
@@ -26,12 +27,13 @@ type Options struct {
 	Logger *slog.Logger
 
 	// Bootstrap lists the first members of a new group, this node among them. Each of them may be started
-	// with the same list, any number of times: it counts only where there is no state yet. Without a list,
-	// a node without state waits to be added.
-	//
-	// A member whose directory was emptied must not be started with a list again: it would vote as if it had
-	// never voted, and a quorum with it could lack entries that were accepted.
+	// with the same list, any number of times: the group is founded when all of them run and are empty. Any other
+	// node without state waits, without a vote, until a leader admits it: see AddServer and Supervise.
 	Bootstrap []Server
+
+	// CheckAPI returns nil if this node reaches the service that the named node offers to clients. A node whose
+	// service cannot be reached is not handed the leadership, and does not keep it. Nil: there is no such service.
+	CheckAPI func(ctx context.Context, node string) error
 
 	Timing       Timing // zero: DefaultTiming
 	TrailingLogs uint64 // entries kept behind a snapshot, for nodes that were away; zero: 10240
@@ -80,6 +82,11 @@ func (o *Options) complete() error {
 		return fmt.Errorf("node %q advertises %s, and is %s among the first members of the group",
 			o.ID, address, o.Bootstrap[self].Address)
 	}
+	for i, a := range o.Bootstrap {
+		if slices.ContainsFunc(o.Bootstrap[:i], func(b Server) bool { return a.ID == b.ID || a.Address == b.Address }) {
+			return fmt.Errorf("duplicate name or address among the first members of the group: %s at %s", a.ID, a.Address)
+		}
+	}
 	return nil
 }
 
@@ -97,10 +104,15 @@ type Store struct {
 	confirm *confirmations
 	stall   time.Duration
 
+	identity *identityStore
+	checkAPI func(ctx context.Context, node string) error
+	changing chan struct{} // see lockMembers
+
 	mu         sync.Mutex
 	leadership *leadership    // nil while this node does not lead
 	requests   sync.WaitGroup // goroutines that wait for raft; none is added once closed is set
 	closed     bool
+	adding     map[raft.ServerID]int // calls of AddServer in progress, by node
 
 	leaderships bell          // rings when leadership or its term has changed
 	leaders     bell          // rings when this node takes another one for the leader, or none
@@ -138,6 +150,14 @@ func open(o Options, layer *streams) (*Store, error) {
 			return nil, err
 		}
 	}
+	var storage identityStorage = identityFile{o.Dir}
+	if o.Stores != nil {
+		storage = identityKey{stores.Stable}
+	}
+	identity, err := openIdentity(storage, stores, o.ID)
+	if err != nil {
+		return nil, errors.Join(err, stores.Close())
+	}
 	s := &Store{
 		id:      raft.ServerID(o.ID),
 		timing:  o.Timing,
@@ -146,11 +166,16 @@ func open(o Options, layer *streams) (*Store, error) {
 		confirm: &confirmations{},
 		stall:   o.StallLimit,
 		closing: make(chan struct{}),
+
+		identity: identity,
+		checkAPI: o.CheckAPI,
+		changing: make(chan struct{}, 1),
+		adding:   make(map[raft.ServerID]int),
 	}
 	s.fsm = &fsm{machine: o.Machine, members: &s.confirm.changed}
 	var once sync.Once
 	s.disk = newDisk(o.StallLimit, func(err error) { once.Do(func() { o.OnFault(err) }) })
-	s.network = newTransport(s.id, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	s.network = newTransport(identity, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          layer,
 		Logger:          logger,
 		MaxPool:         mostConns,
@@ -182,10 +207,8 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 		return err
 	}
 	s.log = cache
-	stable := newWatchedStable(s.stores.Stable, s.disk)
-	if err := s.bootstrap(config, stable, o.Bootstrap); err != nil {
-		return err
-	}
+	s.identity.storage = watchedIdentity{s.identity.storage, s.disk}
+	stable := voteGuard{newWatchedStable(s.stores.Stable, s.disk), s.identity}
 	// Raft panics over entries that it misses, as when it has to go back to an older snapshot because the machine
 	// refuses the newest.
 	err = protect(func() (err error) {
@@ -206,29 +229,20 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 		return false
 	}))
 	s.watcher.Go(func() { s.watchLeadership(s.raft.LeaderCh()) })
+	if len(o.Bootstrap) > 0 && s.identity.get().Empty {
+		s.startFounding(o.Bootstrap)
+	}
 	return nil
 }
 
-// bootstrap writes the first entry of a new group: its members. Every node writes the same one.
-func (s *Store) bootstrap(config *raft.Config, stable raft.StableStore, first []Server) error {
-	exists, err := raft.HasExistingState(s.log, stable, s.stores.Snapshots)
-	if err != nil {
-		return fmt.Errorf("look for an earlier state: %w", err)
-	}
-	if exists || len(first) == 0 {
-		return nil
-	}
-	servers := make([]raft.Server, 0, len(first))
-	for _, m := range first {
-		servers = append(servers, m.raft())
-	}
-	slices.SortFunc(servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
-	err = raft.BootstrapCluster(config, s.log, stable, s.stores.Snapshots, s.network,
-		raft.Configuration{Servers: servers})
-	if err != nil {
-		return fmt.Errorf("begin a new group: %w", err)
-	}
-	return nil
+// startFounding runs found until the store is closed.
+func (s *Store) startFounding(first []Server) {
+	ctx, cancel := context.WithCancel(context.Background()) //nolint:forbidigo // it lives as long as the store
+	s.watcher.Go(func() {
+		<-s.closing
+		cancel()
+	})
+	s.requests.Go(func() { s.found(ctx, first) })
 }
 
 // Close stops this node and waits until everything of it has ended. A leader that wants to leave without a

@@ -92,10 +92,15 @@ func (s *streams) Accept() (net.Conn, error) {
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	c, err := s.StreamLayer.Dial(string(address), timeout)
 	if err != nil {
-		return nil, err
+		return nil, dialError{err}
 	}
 	return s.keep(c)
 }
+
+// dialError is a failure to open a connection, as opposed to the failure of a pooled one.
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
 
 func (s *streams) keep(c net.Conn) (net.Conn, error) {
 	s.mu.Lock()
@@ -124,7 +129,38 @@ func (s *streams) Close() error {
 
 type stream struct {
 	net.Conn
-	of *streams
+	of       *streams
+	deadline time.Time // of the request in progress; zero on an accepted connection
+}
+
+const (
+	// slowestLink is the throughput, in bytes per second, at which a node still catches up.
+	slowestLink = 8 << 10
+	// maxUnsent is how many written bytes kernels may hold for one connection. It bounds the wait for a dead node.
+	maxUnsent = 8 << 20
+)
+
+// transferTime is how long the slowest link takes for so many bytes; zero for heartbeats and other small messages.
+func transferTime(bytes int) time.Duration {
+	return time.Duration(bytes>>10) * time.Second / (slowestLink >> 10)
+}
+
+// SetDeadline is called by raft once for each request that it sends, on the goroutine that then writes it.
+func (c *stream) SetDeadline(deadline time.Time) error {
+	c.deadline = deadline
+	return c.Conn.SetDeadline(deadline)
+}
+
+// Write extends the request's deadline by the time that the bytes may take. Raft allows any batch of entries one RPC
+// timeout and sends the same batch again after it, so a node on a slow link would never catch up.
+func (c *stream) Write(p []byte) (int, error) {
+	if extra := transferTime(len(p)); extra > 0 && !c.deadline.IsZero() {
+		room := now().Add(transferTime(maxUnsent)).Sub(c.deadline)
+		if err := c.SetDeadline(c.deadline.Add(max(0, min(extra, room)))); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(p)
 }
 
 func (c *stream) Close() error {

@@ -1,7 +1,9 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,8 +13,8 @@ import (
 
 // transport is raft's own network transport, with some things added: sends are numbered, for confirmations; an answer
 // counts only if it comes from the node that was asked; heartbeats do not meet an election that is under way, and are
-// fewer while nobody waits for one; requests of another group are refused; nodes may be far apart (far.go), and busy
-// (busy.go).
+// fewer while nobody waits for one; requests say which group they are from (label.go); nodes may be far
+// apart (far.go), and busy (busy.go).
 type transport struct {
 	*raft.NetworkTransport
 	id      raft.ServerID
@@ -20,6 +22,11 @@ type transport struct {
 	peers   *contacts
 	timing  Timing
 	rhythm  rhythm
+
+	identity *identityStore
+	admitted admissions
+	claimed  atomic.Pointer[time.Time]       // when an existing group last called this node while it was empty
+	links    atomic.Pointer[map[string]link] // see checkLinks
 
 	// raft takes its requests from here: those of the network, and the heartbeats that heartbeat sends on.
 	requests chan raft.RPC
@@ -29,7 +36,7 @@ type transport struct {
 	closeOnce sync.Once
 	forwarder sync.WaitGroup
 
-	// handling counts the heartbeats that are being handled or repeated. Close waits for them, so that no goroutine
+	// handling counts probes, and heartbeats being handled or repeated. Close waits for them, so that no goroutine
 	// that raft does not wait for writes to a store that is closed.
 	mu       sync.Mutex
 	handling sync.WaitGroup // none is added once closed is set
@@ -38,11 +45,12 @@ type transport struct {
 }
 
 func newTransport(
-	id raft.ServerID, inner *raft.NetworkTransport, confirm *confirmations, peers *contacts, timing Timing,
+	identity *identityStore, inner *raft.NetworkTransport, confirm *confirmations, peers *contacts, timing Timing,
 ) *transport {
 	t := &transport{
 		NetworkTransport: inner,
-		id:               id,
+		id:               raft.ServerID(identity.get().Node),
+		identity:         identity,
 		confirm:          confirm,
 		peers:            peers,
 		timing:           timing,
@@ -78,6 +86,8 @@ func (t *transport) exchange(
 ) error {
 	// Raft uses a response again and again; what an earlier call left in it must not pass for an answer.
 	*response = raft.AppendEntriesResponse{}
+	request = new(*request) // raft sends the same heartbeat again, also concurrently
+	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader)
 	began := now()
 	number := t.confirm.number()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
@@ -130,6 +140,11 @@ func (t *transport) RequestVote(
 	id raft.ServerID, address raft.ServerAddress,
 	request *raft.RequestVoteRequest, response *raft.RequestVoteResponse,
 ) error {
+	if !t.identity.get().mayVote() {
+		return errNoVote
+	}
+	request = new(*request)
+	request.Candidate = t.labelFor(id, request.Term).appendTo(request.Candidate)
 	if err := t.NetworkTransport.RequestVote(id, address, request, response); err != nil {
 		return err
 	}
@@ -140,6 +155,11 @@ func (t *transport) RequestPreVote(
 	id raft.ServerID, address raft.ServerAddress,
 	request *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse,
 ) error {
+	if !t.identity.get().mayVote() {
+		return errNoVote
+	}
+	request = new(*request)
+	request.Addr = t.labelFor(id, request.Term).appendTo(request.Addr)
 	defer t.ask(id)()
 	if err := t.NetworkTransport.RequestPreVote(id, address, request, response); err != nil {
 		return err
@@ -147,11 +167,30 @@ func (t *transport) RequestPreVote(
 	return answeredBy(id, address, response.RPCHeader)
 }
 
+func (t *transport) InstallSnapshot(
+	id raft.ServerID, address raft.ServerAddress,
+	request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	request = new(*request)
+	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader)
+	return t.NetworkTransport.InstallSnapshot(id, address, request, response, data)
+}
+
+func (t *transport) TimeoutNow(
+	id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, response *raft.TimeoutNowResponse,
+) error {
+	request = new(*request)
+	request.Addr = t.labelFor(id, 0).appendTo(request.Addr)
+	return t.NetworkTransport.TimeoutNow(id, address, request, response)
+}
+
+var errWrongNode = errors.New("another node has that address")
+
 // answeredBy refuses the answer of another node than the one that was asked. Raft counts by the name in its
 // configuration, so with a wrong entry in the DNS one node would be counted twice and be a quorum of two.
 func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHeader) error {
 	if got := raft.ServerID(header.ID); got != id {
-		return fmt.Errorf("%s should be node %q and says it is node %q", address, id, got)
+		return fmt.Errorf("%s should be node %q and says it is node %q: %w", address, id, got, errWrongNode)
 	}
 	return nil
 }
@@ -163,13 +202,14 @@ func (t *transport) forward() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
-			if why := t.stranger(rpc); why != nil {
-				t.refuse(rpc, why)
-				continue
-			}
-			if !t.goesFirst(rpc) {
-				t.hand(rpc)
-			}
+			// A request that waits for raft or for the disk must not hold up a probe on another connection.
+			t.forwarder.Go(func() {
+				t.receive(rpc, func(rpc raft.RPC) {
+					if !t.goesFirst(rpc) {
+						t.hand(rpc)
+					}
+				})
+			})
 		case <-t.closing:
 			return
 		}
@@ -194,15 +234,17 @@ func (t *transport) hand(rpc raft.RPC) {
 // that begins between the look here and the look there, is what disk.raise is for.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if why := t.stranger(rpc); why != nil {
-			t.refuse(rpc, why)
+		if !t.begin() {
 			return
 		}
-		if !t.changesNothing(rpc) {
-			t.hand(rpc)
-			return
-		}
-		t.heartbeat(rpc, handle)
+		defer t.handling.Done()
+		t.receive(rpc, func(rpc raft.RPC) {
+			if t.changesNothing(rpc) {
+				t.heartbeat(rpc, handle)
+			} else {
+				t.hand(rpc)
+			}
+		})
 	})
 }
 
@@ -213,10 +255,6 @@ func (t *transport) changesNothing(heartbeat raft.RPC) bool {
 }
 
 func (t *transport) heartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	if !t.begin() {
-		return
-	}
-	defer t.handling.Done()
 	handle(rpc)
 	t.bePatient(t.rhythm.heard(now(), rpc.Command.(*raft.AppendEntriesRequest).Term, t.timing))
 }

@@ -34,6 +34,8 @@ func (g group) Status() rpc.Status {
 		Term: st.Term, Committed: st.Committed, Applied: st.Applied,
 		DiskFree:   func() uint64 { return diskFree(g.config.DataDir) },
 		CommitTime: time.Duration(g.committed.Load()),
+		WitnessID:  st.Group, Empty: st.Empty, CatchingUp: st.CatchingUp,
+		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,
 	}
 	if st.Role != raftstore.Leader {
 		s.LeaderHeard = age(st.LastContact)
@@ -118,6 +120,9 @@ func (g group) RemoveNode(ctx context.Context, id string) error {
 		return arbiter.ErrNotLeading
 	}
 	if id == g.config.Node {
+		if err := g.store.CheckRemoval(ctx, id); err != nil {
+			return groupError(err)
+		}
 		if err := g.Transfer(ctx, ""); err != nil {
 			return err
 		}
@@ -171,6 +176,10 @@ func groupError(err error) error {
 		return fmt.Errorf("%w: %w", arbiter.ErrNotLeading, err)
 	case errors.Is(err, raftstore.ErrBehind):
 		return rpc.NodeBehind(err.Error(), "wait until witnessctl status shows it caught up")
+	case errors.Is(err, raftstore.ErrNoQuorum):
+		return rpc.QuorumAtRisk(err.Error())
+	case errors.Is(err, raftstore.ErrUnreachable):
+		return rpc.SuccessorUnreachable(err.Error())
 	case errors.Is(err, raftstore.ErrTooBusy):
 		return fmt.Errorf("%w: %w", arbiter.ErrBusy, err)
 	default:

@@ -165,6 +165,7 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 		ID: n.config.Node, Dir: n.config.DataDir, Stream: o.Stream, Machine: n.ledger, Logger: n.log,
 		Bootstrap: first, Timing: timings()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
 		Insecure: n.config.Insecure,
+		CheckAPI: func(ctx context.Context, node string) error { return n.rpc.CheckAPI(ctx, node) },
 	})
 	if err != nil {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
@@ -263,6 +264,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		})
 	}
+	parts.Go(func() { n.store.Supervise(work) })
 	parts.Go(func() { n.respite.keep(work, n.store.LeaderChanged, n.rpc.Crowded) })
 	if n.screen != nil {
 		parts.Go(func() { n.screen.Run(work) })

@@ -20,6 +20,7 @@ type conn struct {
 type half struct {
 	network *Network
 	link    link
+	server  string     // the address that was dialed, in the half that leads there
 	moved   *sync.Cond // data, deadlines, cuts and ends: everybody looks again
 
 	queue []segment
@@ -57,7 +58,7 @@ func (h *half) read(p []byte) (int, error) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	for {
-		cut := h.network.isCut(h.link)
+		cut := h.network.isCut(h.link) || h.network.blocked[h.server]
 		switch {
 		case h.gone:
 			return 0, net.ErrClosed

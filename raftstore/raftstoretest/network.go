@@ -25,6 +25,7 @@ type Network struct {
 	latency   time.Duration
 	cut       map[link]bool
 	isolated  map[string]bool
+	blocked   map[string]bool      // by address
 	listeners map[string]*listener // by address
 	conns     map[*conn]struct{}   // both ends of each connection
 	changed   chan struct{}        // closed when a cut or a listener changes
@@ -38,6 +39,7 @@ func NewNetwork() *Network {
 	return &Network{
 		cut:       make(map[link]bool),
 		isolated:  make(map[string]bool),
+		blocked:   make(map[string]bool),
 		listeners: make(map[string]*listener),
 		conns:     make(map[*conn]struct{}),
 		changed:   make(chan struct{}),
@@ -69,8 +71,12 @@ func (n *Network) Isolate(host string) { n.set(func() { n.isolated[host] = true 
 // Rejoin ends Isolate. Single cuts stay.
 func (n *Network) Rejoin(host string) { n.set(func() { delete(n.isolated, host) }) }
 
+// BlockPort drops what comes in to an address, as a firewall does, until HealAll. Connections that the host opens
+// itself go on working.
+func (n *Network) BlockPort(address string) { n.set(func() { n.blocked[address] = true }) }
+
 // HealAll ends every cut.
-func (n *Network) HealAll() { n.set(func() { clear(n.cut); clear(n.isolated) }) }
+func (n *Network) HealAll() { n.set(func() { clear(n.cut); clear(n.isolated); clear(n.blocked) }) }
 
 // Reset breaks every connection of the host, as its restart would: whoever reads or writes sees an error,
 // and what was on the way is lost.
@@ -160,7 +166,7 @@ func (h *Host) dial(ctx context.Context, to string) (net.Conn, error) {
 	for {
 		n.mu.Lock()
 		changed, roundTrip := n.changed, 2*n.latency
-		blocked := n.isCut(there) || n.isCut(back)
+		blocked := n.isCut(there) || n.isCut(back) || n.blocked[to]
 		if !blocked && roundTrip == 0 {
 			defer n.mu.Unlock()
 			return n.connect(there, to)
@@ -201,6 +207,7 @@ func (n *Network) connect(there link, to string) (net.Conn, error) {
 	}
 	from := address(there.from + ":0")
 	out, back := newHalf(n, there), newHalf(n, link{there.to, there.from})
+	out.server = to
 	dialled := &conn{local: from, remote: l.address, in: back, out: out}
 	accepted := &conn{local: l.address, remote: from, in: out, out: back}
 	select {

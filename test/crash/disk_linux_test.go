@@ -172,7 +172,7 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 			overwrite(log, change)
 			before := contents(t, data)
 			ended := <-w.run(ctx, victim.node)
-			ended.want(t, []int{1}, log, "is damaged", "replace this one", "docs/operations.md")
+			ended.want(t, []int{1}, log, "is damaged", "replace this one", "docs/nodes.md")
 			if !maps.Equal(before, contents(t, data)) {
 				t.Error("the node has changed its files")
 			}
@@ -183,7 +183,7 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 		if err := os.Rename(log, log+".away"); err != nil {
 			t.Fatal(err)
 		}
-		(<-w.run(ctx, victim.node)).want(t, []int{1}, log, "is missing", "docs/operations.md")
+		(<-w.run(ctx, victim.node)).want(t, []int{1}, log, "is missing", "docs/nodes.md")
 		if err := os.Rename(log+".away", log); err != nil {
 			t.Fatal(err)
 		}

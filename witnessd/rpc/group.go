@@ -41,6 +41,14 @@ type Status struct {
 	// took; zero: it has made none.
 	DiskFree   func() uint64
 	CommitTime time.Duration
+	// WitnessID is the identity of the witness that this node's data belongs to; empty: it has none yet.
+	WitnessID string
+	// Empty and CatchingUp are the two steps before a node that started without data may vote.
+	Empty, CatchingUp bool
+	// LastCommitted returns the index of the ledger's last committed entry. It may read from disk.
+	LastCommitted func() (uint64, error)
+	// Answering returns the nodes that answer this node in Raft now, and this node; nil if it does not lead.
+	Answering func(context.Context) []string
 	// Describe adds what other parts of this node report to its status; nil: nothing.
 	Describe func(*witnessv1.NodeStatus)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"sync"
 	"time"
 
@@ -99,7 +100,7 @@ func (p *peers) conn(address string) (*peerConn, error) {
 		return conn, nil
 	}
 	obstacle := &identity.Obstacle{}
-	conn, err := grpc.NewClient("passthrough:///"+address,
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), // gRPC parses a URL, and an IPv6 zone has a %
 		grpc.WithTransportCredentials(obstacle.Noting(p.credentials, judge)),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)

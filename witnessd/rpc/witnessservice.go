@@ -40,14 +40,19 @@ func (w witnessService) GetStatus(
 		Pairs: w.countPairs(ctx), At: timestamp(w.wall()),
 		Ready: term != nil || leader != "" && leader != w.node,
 	}
+	if st.LastCommitted != nil {
+		if index, err := st.LastCommitted(); err == nil { // a log that cannot be read ends the node
+			m.CommitIndex = index
+		}
+	}
 	if req.GetLocal() {
 		m.Nodes = w.members(st)
 		return m, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, reach)
+	short, cancel := context.WithTimeout(ctx, reach)
 	defer cancel()
 	var asked sync.WaitGroup
-	asked.Go(func() { m.CertWarnings = w.certWarnings(ctx) })
+	asked.Go(func() { m.CertWarnings = w.certWarnings(short) })
 	m.Nodes = w.askNodes(ctx)
 	m.SharedPlaces = sharedPlaces(m.GetNodes())
 	asked.Wait()
@@ -98,6 +103,7 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	}
 	self.Insecure = w.identity == nil
 	self.Place = w.place
+	self.WitnessId, self.Participation = st.WitnessID, ownParticipation(st)
 	if st.DiskFree != nil {
 		self.DiskFree = st.DiskFree()
 	}
@@ -117,41 +123,53 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	return all
 }
 
-// askNodes are the members with what only they themselves know. A node that does not answer soon is unreachable.
+// askNodes are the members with what only they themselves know and, on the leader, whether they take part in Raft now.
+// A node whose API does not answer soon is unreachable.
 func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, reach)
-	defer cancel()
-	all := w.members(w.group.Status())
+	st := w.group.Status()
+	all := w.members(st)
 	var asked sync.WaitGroup
 	for _, n := range all {
-		if n.GetId() == w.node || n.GetApiAddress() == "" {
-			continue
+		if n.GetId() != w.node && n.GetApiAddress() != "" {
+			asked.Go(func() { w.askNode(ctx, n) })
 		}
-		asked.Go(func() {
-			conn, err := w.peers.ready(ctx, n.GetId())
-			if err != nil {
-				n.Insecure = errors.Is(err, errNoTLS)
-				return
-			}
-			said, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
-			if err != nil {
-				return
-			}
-			for _, own := range said.GetNodes() {
-				if own.GetId() == n.GetId() {
-					n.Reachable, n.Version, n.Uptime = true, own.GetVersion(), own.GetUptime()
-					n.Sessions, n.AppliedIndex = own.GetSessions(), own.GetAppliedIndex()
-					n.CertificateExpires, n.CertificateTrouble = own.GetCertificateExpires(), own.GetCertificateTrouble()
-					n.Insecure, n.CertificateSuperseded = own.GetInsecure(), own.GetCertificateSuperseded()
-					n.CertificateRenewBy, n.Place = own.GetCertificateRenewBy(), own.GetPlace()
-					n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
-					n.CaExpiry, n.Backup = own.GetCaExpiry(), own.GetBackup()
-				}
-			}
-		})
+	}
+	var answering []string
+	if st.Answering != nil {
+		answering = st.Answering(ctx)
 	}
 	asked.Wait()
+	for _, n := range all {
+		n.Participation = participation(n, st.WitnessID, answering)
+	}
 	return all
+}
+
+// askNode adds to n what that node reports about itself.
+func (w witnessService) askNode(ctx context.Context, n *witnessv1.NodeStatus) {
+	ctx, cancel := context.WithTimeout(ctx, reach)
+	defer cancel()
+	conn, err := w.peers.ready(ctx, n.GetId())
+	if err != nil {
+		n.Insecure = errors.Is(err, errNoTLS)
+		return
+	}
+	said, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
+	if err != nil || said.GetNode() != n.GetId() {
+		return
+	}
+	for _, own := range said.GetNodes() {
+		if own.GetId() == n.GetId() {
+			n.Reachable, n.Version, n.Uptime = true, own.GetVersion(), own.GetUptime()
+			n.Sessions, n.AppliedIndex = own.GetSessions(), own.GetAppliedIndex()
+			n.CertificateExpires, n.CertificateTrouble = own.GetCertificateExpires(), own.GetCertificateTrouble()
+			n.Insecure, n.CertificateSuperseded = own.GetInsecure(), own.GetCertificateSuperseded()
+			n.CertificateRenewBy, n.Place = own.GetCertificateRenewBy(), own.GetPlace()
+			n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
+			n.CaExpiry, n.Backup = own.GetCaExpiry(), own.GetBackup()
+			n.WitnessId, n.Participation = own.GetWitnessId(), own.GetParticipation()
+		}
+	}
 }
 
 // certWarnings are the hosts whose certificates want a person, of the pairs that the caller may see. The last word of a

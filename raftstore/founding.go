@@ -1,0 +1,165 @@
+package raftstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// An empty node cannot tell a first start from the loss of its disk, and neither can a majority of empty nodes: the
+// member that is missing may hold all the data. So a group is founded only when every first member has answered that it
+// is empty.
+
+// chooseFounders returns the directories that found a new group, by node, or what this node is waiting for.
+func chooseFounders(self identity, others []Server, reports map[string]report) (_ map[string]string, waiting string) {
+	founders := map[string]string{self.Node: self.Directory}
+	var silent, used []string
+	for _, node := range others {
+		r, answered := reports[node.ID]
+		switch theirs := r.Founders; {
+		case !answered:
+			silent = append(silent, node.ID)
+		case theirs[self.Node] == self.Directory && listsAll(theirs, others):
+			return theirs, "" // that node saw all directories empty, this one among them
+		case !r.blank():
+			used = append(used, node.ID)
+		}
+		founders[node.ID] = r.Directory
+	}
+	switch {
+	case len(used) > 0:
+		return nil, "a leader to admit this node, because a witness already exists on " + strings.Join(used, ", ") +
+			"; if it has lost its quorum for good, run witnessd recover on a node that has data"
+	case len(silent) > 0:
+		return nil, strings.Join(silent, ", ") + " to answer: a new witness starts only when all listed nodes run"
+	}
+	return founders, ""
+}
+
+func listsAll(founders map[string]string, others []Server) bool {
+	return len(founders) == len(others)+1 && !slices.ContainsFunc(others, func(node Server) bool {
+		_, listed := founders[node.ID]
+		return !listed
+	})
+}
+
+// found runs on an empty node that has a list of first members, until it has founded a group or a leader admits it.
+func (s *Store) found(ctx context.Context, first []Server) {
+	// Members that were added later are not on the list. If they exist, they call this node within this delay.
+	delay := 2 * s.timing.Election
+	began, logged := now(), ""
+	for ; s.identity.get().Empty; delay = s.timing.Commit {
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+		founders, waiting := s.findFounders(ctx, first)
+		if founders != nil {
+			if err := s.bootstrap(founders, first); err != nil && ctx.Err() == nil {
+				s.disk.report(err)
+			}
+			return
+		}
+		if waiting != logged && now().Sub(began) > 2*s.timing.RPC && s.identity.get().Empty && ctx.Err() == nil {
+			logged = waiting
+			s.peers.log.WarnContext(ctx, "the data directory is empty, so this node has no vote", "waiting_for", waiting)
+		}
+	}
+}
+
+func (s *Store) findFounders(ctx context.Context, first []Server) (_ map[string]string, waiting string) {
+	others := s.without(first)
+	reports := s.network.probeAll(ctx, others)
+	founders, waiting := chooseFounders(s.identity.get(), others, reports)
+	claimed := s.network.claimed.Load()
+	if founders == nil || claimed == nil || now().Sub(*claimed) > 2*(s.timing.RPC+s.timing.Election) {
+		return founders, waiting
+	}
+	for _, r := range reports {
+		if maps.Equal(r.Founders, founders) {
+			return founders, "" // the caller was a node that has founded this same group
+		}
+	}
+	return nil, "a leader to admit this node, because an existing witness counts it as a member"
+}
+
+// without returns the nodes other than this one.
+func (s *Store) without(nodes []Server) []Server {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node Server) bool { return node.ID == string(s.id) })
+}
+
+// bootstrap writes the identity of a new group, and then its first entry, which is the same on every node.
+func (s *Store) bootstrap(founders map[string]string, first []Server) error {
+	defer s.identity.lock()()
+	id := s.identity.get()
+	if !id.Empty {
+		return nil // a leader has admitted this node meanwhile
+	}
+	id.Group, id.Founders, id.Empty = groupID(founders), founders, false
+	// The node goes on refusing requests until raft has the entry: raft founds no group once it has accepted one.
+	if err := writeIdentity(s.identity.storage, id); err != nil {
+		return err
+	}
+	var servers []raft.Server
+	for _, node := range first {
+		servers = append(servers, node.raft())
+	}
+	slices.SortFunc(servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
+	if err := s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
+		return fmt.Errorf("found a new group: %w", err)
+	}
+	s.identity.current.Store(&id)
+	s.peers.log.Info("new witness founded", "witness", id.Group)
+	return nil
+}
+
+// migratedFounders returns the directories that give a group of an older release its identity; nil: not yet. It takes
+// every member, so that successive leaders compute the same identity without an entry that older releases cannot read.
+func migratedFounders(self identity, others []Server, reports map[string]report) map[string]string {
+	founders := map[string]string{self.Node: self.Directory}
+	complete := true
+	for _, node := range others {
+		r, answered := reports[node.ID]
+		if r.Founders[self.Node] == self.Directory {
+			return r.Founders // an earlier leader has chosen them
+		}
+		complete = complete && answered && !r.oldRelease() && !r.Empty && r.Group == ""
+		founders[node.ID] = r.Directory
+	}
+	if !complete {
+		return nil
+	}
+	return founders
+}
+
+// migrate gives an identity to a group that has none. Followers take it from the leader's next entries.
+func (s *Store) migrate(ctx context.Context, reports map[string]report) error {
+	if s.identity.get().Group != "" {
+		return nil
+	}
+	founders := migratedFounders(s.identity.get(), s.without(s.Servers()), reports)
+	if founders == nil {
+		return nil
+	}
+	if _, err := s.ReadIndex(ctx); err != nil { // a deposed leader may have an outdated list of members
+		return err
+	}
+	changed, err := s.identity.update(func(id *identity) bool {
+		if id.Group != "" {
+			return false
+		}
+		id.Group, id.Founders = groupID(founders), founders
+		return true
+	})
+	if changed && err == nil {
+		s.peers.log.InfoContext(ctx, "the witness now has an identity", "witness", groupID(founders))
+	}
+	return err
+}

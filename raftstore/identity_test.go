@@ -1,0 +1,353 @@
+package raftstore_test
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// newSupervisedGroup starts a group whose nodes run Supervise, as those of a witness do.
+func newSupervisedGroup(t *testing.T, change func(*raftstore.Options), ids ...string) *group {
+	t.Helper()
+	g := newGroup(t)
+	g.supervised = true
+	for _, id := range ids {
+		g.add(id, func(o *raftstore.Options) {
+			o.Bootstrap = servers(ids...)
+			if change != nil {
+				change(o)
+			}
+		})
+	}
+	return g
+}
+
+func servers(ids ...string) (all []raftstore.Server) {
+	for _, id := range ids {
+		all = append(all, server(id))
+	}
+	return all
+}
+
+// wipe stops nodes and replaces their disks.
+func (g *group) wipe(ids ...string) {
+	for _, id := range ids {
+		g.stop(id)
+		g.nodes[id].disk = raftstoretest.NewDisk()
+	}
+}
+
+// wantNoLeader fails if a node other than the ones named leads at any time in the next ten seconds.
+func (g *group) wantNoLeader(except ...string) {
+	g.t.Helper()
+	for range 200 {
+		for _, n := range g.nodes {
+			if n.State() == raftstore.Leader && !slices.Contains(except, n.id) {
+				g.t.Fatalf("%s leads, with the entries %v", n.id, n.machine.read())
+			}
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// waitUntilWhole waits until all nodes are voters of one group that has an identity, and returns that.
+func (g *group) waitUntilWhole() string {
+	g.t.Helper()
+	var last raftstore.Status
+	g.wait(func() bool {
+		groups := make(map[string]bool)
+		for _, n := range g.nodes {
+			last = n.Status()
+			groups[last.Group] = true
+			if last.Empty || last.CatchingUp || last.Leader == "" || len(n.Servers()) != len(g.nodes) ||
+				slices.ContainsFunc(n.Servers(), func(s raftstore.Server) bool { return s.Nonvoter }) {
+				return false
+			}
+		}
+		return len(groups) == 1 && last.Group != ""
+	}, func() string { return "the group is not whole, see node " + last.ID })
+	return last.Group
+}
+
+// An emptied node must not elect a node that lacks what the two others had accepted.
+func TestEmptiedNodeDoesNotVote(t *testing.T) {
+	for name, listed := range map[string]bool{"with the list of first members": true, "without": false} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				g := newSupervisedGroup(t, nil, "a", "b", "c")
+				id := g.waitUntilWhole()
+				g.stop("c")
+				g.propose(g.leader(), "accepted")
+				g.stop("a")
+				g.wipe("b")
+				if !listed {
+					g.nodes["b"].options.Bootstrap = nil
+				}
+				g.start("b")
+				g.start("c")
+				g.wantNoLeader()
+				g.start("a")
+				if got := g.waitUntilWhole(); got != id {
+					t.Errorf("the identity changed from %s to %s", id, got)
+				}
+				g.stop("a") // b has its vote again
+				g.propose(g.leader(), "later")
+				g.settled([]string{"accepted", "later"}, g.nodes["b"], g.nodes["c"])
+				g.noFaults()
+			})
+		})
+	}
+}
+
+// An emptied node receives nothing while it is a voter, and is one again only when it has everything.
+func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
+		g.network.SetLatency(10 * time.Millisecond)
+		l := g.leader()
+		f, entries := g.followers(l)[0], numbered(10)
+		g.propose(l, entries...)
+		if err := l.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // the second directory needs an admission of its own
+			g.wipe(f.id)
+			g.start(f.id)
+			g.wait(func() bool { return !f.Status().Empty }, func() string { return "it was not admitted" })
+			if slices.Contains(l.Servers(), server(f.id)) {
+				t.Fatal("it was admitted as a voter")
+			}
+			g.wait(func() bool { return slices.Contains(l.Servers(), server(f.id)) }, func() string { return "no vote" })
+			if got := f.machine.read(); !slices.Equal(got, entries) {
+				t.Fatalf("it has a vote, and the entries %v", got)
+			}
+			g.waitUntilWhole()
+		}
+	})
+}
+
+// A leader whose only answer comes from an emptied node may have been deposed with that node's lost vote.
+func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		l := g.leader()
+		f := g.followers(l)
+		g.stop(f[0].id)
+		g.wipe(f[1].id)
+		g.start(f[1].id)
+		_, err := l.Propose(t.Context(), []byte("x"))
+		wantError(t, err, raftstore.ErrOutcomeUnknown)
+		g.wantNoLeader()
+	})
+}
+
+func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		g.propose(g.leader(), "kept")
+		g.settled([]string{"kept"}, g.nodes["a"])
+		was := g.nodes["a"].Status()
+		g.stop("a")
+		g.wipe("b", "c")
+		g.start("b")
+		g.start("c")
+		g.wantNoLeader()
+		g.start("a")
+		g.wantNoLeader()
+		if is := g.nodes["a"].Status(); is.Last != was.Last || is.Group != was.Group || !g.nodes["b"].Status().Empty {
+			t.Errorf("a was %+v, and is %+v", was, is)
+		}
+	})
+}
+
+// With all disks empty there is nothing to lose. The first start waits for a node that is late, and for restarts.
+func TestFoundingWaitsForAllNodes(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		former := g.waitUntilWhole()
+		g.wipe("a", "b", "c")
+		g.start("a")
+		g.start("b")
+		g.wantNoLeader()
+		g.stop("b")
+		g.start("b")
+		g.start("c")
+		began := time.Now()
+		if id := g.waitUntilWhole(); id == former || time.Since(began) > 2*time.Second {
+			t.Errorf("identity %s after %v; the former group had %s", id, time.Since(began), former)
+		}
+	})
+}
+
+// A group that began with one node has grown, and that node still has only itself on its list.
+func TestEmptiedSoleFounderRejoins(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a")
+		entries := numbered(600) // its first batch ends while it is the only member
+		g.propose(g.leader(), entries...)
+		for _, id := range []string{"b", "c"} {
+			g.add(id, nil)
+			if err := g.nodes["a"].AddServer(t.Context(), server(id)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.wipe("a")
+		g.leader()
+		g.network.SetLatency(10 * time.Millisecond)
+		a := g.start("a")
+		g.wait(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
+		g.network.Isolate("a")
+		g.wantNoLeader("b", "c")
+		g.network.HealAll()
+		g.waitUntilWhole()
+		g.settled(entries, a)
+	})
+}
+
+// A node of another group runs under a member's name and address, with a higher term and a longer log.
+func TestNodeOfAnotherGroup(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		other := newSupervisedGroup(t, nil, "a", "b", "c")
+		for range 3 {
+			if err := other.leader().TransferLeadership(t.Context(), ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		other.end()
+		other.stop("c")
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		g.waitUntilWhole()
+		g.stop("c")
+		g.propose(g.leader(), "ours")
+		g.nodes["c"].disk = other.nodes["c"].disk
+		was, l := g.start("c").Status(), g.leader()
+		term := l.CurrentTerm()
+		time.Sleep(10 * time.Second)
+		if is := g.nodes["c"].Status(); is.Last != was.Last || is.Leader != "" || l.CurrentTerm() != term {
+			t.Errorf("c was %+v, and is %+v; the leader's term went from %d to %d", was, is, term, l.CurrentTerm())
+		}
+		if got := l.Answering(t.Context()); len(got) != 2 {
+			t.Errorf("answering: %v", got)
+		}
+		wantError(t, l.AddServer(t.Context(), server("c")), raftstore.ErrOtherLog)
+		g.stop(l.id)
+		g.wantNoLeader()
+	})
+}
+
+// Two nodes that were not restored come back when the restored group has grown, and can no longer refuse everybody.
+func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		former := g.waitUntilWhole()
+		g.end()
+		var text bytes.Buffer
+		if err := g.nodes["a"].BackupSnapshot(t.Context(), &text); err != nil {
+			t.Fatal(err)
+		}
+		for id := range g.nodes {
+			g.stop(id)
+		}
+		dir := t.TempDir()
+		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: server("a"), Backup: &text, Machine: &notes{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := g.add("a", func(o *raftstore.Options) { o.Dir = dir })
+		g.add("d", nil)
+		if err := g.leader().AddServer(t.Context(), server("d")); err != nil {
+			t.Fatal(err)
+		}
+		g.start("b")
+		g.start("c")
+		g.propose(g.leader("a", "d"), "unrestored")
+		time.Sleep(10 * time.Second)
+		g.propose(a, "restored")
+		g.settled([]string{"last", "restored"}, a, g.nodes["d"])
+		if id := a.Status().Group; id == former || id == "" || g.nodes["b"].CurrentTerm() > 100 {
+			t.Errorf("identity %q, formerly %s; b is in term %d", id, former, g.nodes["b"].CurrentTerm())
+		}
+	})
+}
+
+func onDirectories(t *testing.T) func(*raftstore.Options) {
+	return func(o *raftstore.Options) { o.Dir = t.TempDir() }
+}
+
+func TestDirectoryIdentity(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
+		g.waitUntilWhole()
+		for id := range g.nodes {
+			g.stop(id)
+		}
+		dir := g.nodes["a"].options.Dir
+		_, err := tryOpen(t, g, raftstore.Options{ID: "b", Dir: dir})
+		wantError(t, err, raftstore.ErrOtherNode)
+		if !strings.Contains(err.Error(), "belongs to node a, and this is node b") {
+			t.Errorf("error: %v", err)
+		}
+
+		path := filepath.Join(dir, "identity")
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, bytes.Replace(text, []byte(`"a"`), []byte(`"b"`), 1), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err = tryOpen(t, g, raftstore.Options{ID: "b", Dir: dir})
+		wantError(t, err, raftstore.ErrDamaged)
+
+		// Only the log is deleted. The identity that is left must not pass for that of a founder.
+		for _, name := range []string{"raft.db", "snapshots"} {
+			if err := os.RemoveAll(filepath.Join(g.nodes["b"].options.Dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.start("b")
+		g.start("c")
+		g.wantNoLeader()
+	})
+}
+
+// Directories of older releases have no identity file. The group gets an identity once every member has answered.
+func TestMigration(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
+		g.end()
+		for id := range g.nodes {
+			g.stop(id)
+		}
+		for _, n := range g.nodes {
+			if err := os.Remove(filepath.Join(n.options.Dir, "identity")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.start("a")
+		g.start("b")
+		g.propose(g.leader(), "migrating")
+		time.Sleep(5 * time.Second)
+		if id := g.leader().Status().Group; id != "" {
+			t.Fatalf("identity %s without c", id)
+		}
+		g.start("c")
+		id := g.waitUntilWhole()
+		for name := range g.nodes {
+			g.stop(name)
+			if got := g.start(name).Status().Group; got != id {
+				t.Errorf("%s has the identity %q after a restart, want %s", name, got, id)
+			}
+		}
+		g.settled([]string{"last", "migrating"}, slices.Collect(maps.Values(g.nodes))...)
+	})
+}

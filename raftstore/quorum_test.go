@@ -1,0 +1,97 @@
+package raftstore_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
+	for name, lose := range map[string]func(g *group, id string){
+		"stopped": (*group).stop,
+		"cut off": func(g *group, id string) { g.network.Isolate(id) },
+		"emptied": func(g *group, id string) { g.wipe(id); g.start(id) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				g := newGroup(t, "a", "b", "c")
+				l := g.leader()
+				healthy, lost := g.followers(l)[0], g.followers(l)[1]
+				lose(g, lost.id) // a moment ago: its last answer is recent
+				last := l.Status().Last
+				for _, id := range []string{healthy.id, l.id} {
+					err := l.RemoveServer(t.Context(), id)
+					wantError(t, err, raftstore.ErrNoQuorum)
+					if !strings.Contains(err.Error(), "no answer from "+lost.id) {
+						t.Errorf("error: %v", err)
+					}
+					wantError(t, l.AddServer(t.Context(), raftstore.Server{ID: id, Address: "typo:1"}), raftstore.ErrNoQuorum)
+				}
+				g.add("d", nil)
+				wantError(t, l.AddServer(t.Context(), raftstore.Server{ID: lost.id, Address: "d:1"}), raftstore.ErrUnreachable)
+				if got := l.Status().Last; got != last {
+					t.Fatalf("the log grew from %d to %d", last, got)
+				}
+
+				// Either order of replacing the lost node keeps the quorum.
+				if err := l.AddServer(t.Context(), server("d")); err != nil {
+					t.Fatal(err)
+				}
+				if err := l.RemoveServer(t.Context(), lost.id); err != nil {
+					t.Fatal(err)
+				}
+				g.propose(l, "x")
+			})
+		})
+	}
+}
+
+// A node that already runs at its new address counts, although the leader has not heard it there.
+func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t, "a", "b", "c")
+		l := g.leader()
+		f := g.followers(l)[0]
+		g.stop(g.followers(l)[1].id)
+		g.stop(f.id)
+		stream, err := g.network.Host("elsewhere").Stream(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := f.options
+		o.Bootstrap, o.Machine, o.Stream, o.Stores = nil, &notes{}, stream, f.disk.Stores()
+		if f.Store, err = raftstore.Open(o); err != nil {
+			t.Fatal(err)
+		}
+		// Only the moved node reaches the other, so it becomes the leader and moves itself.
+		if err := g.leader(l.id).AddServer(t.Context(), raftstore.Server{ID: f.id, Address: "elsewhere:1"}); err != nil {
+			t.Fatal(err)
+		}
+		g.propose(f, "x")
+	})
+}
+
+// Of five nodes with one down, two may be removed one after the other, but not three at once.
+func TestConcurrentRemovals(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t, "a", "b", "c", "d", "e")
+		g.network.SetLatency(time.Millisecond)
+		l := g.leader()
+		followers := g.followers(l)
+		g.stop(followers[0].id)
+		results := make(chan error)
+		for _, f := range followers[1:] {
+			go func() { results <- l.RemoveServer(t.Context(), f.id) }()
+		}
+		refused := slices.DeleteFunc([]error{<-results, <-results, <-results}, func(err error) bool { return err == nil })
+		if len(refused) != 1 {
+			t.Fatalf("refused: %v", refused)
+		}
+		wantError(t, refused[0], raftstore.ErrNoQuorum)
+		g.propose(l, "x")
+	})
+}

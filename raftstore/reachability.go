@@ -1,0 +1,139 @@
+package raftstore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A leader opens Raft's connections itself, so it keeps its quorum behind a firewall that lets nothing in. Followers
+// therefore check both of its ports, and the leader collects the results over its own connections.
+
+// link says which ports of another node answered.
+type link struct {
+	Raft bool `json:"raft"`
+	API  bool `json:"api"`
+}
+
+func (l link) works() bool { return l.Raft && l.API }
+
+// stepDownRounds is for how many RPC timeouts a leader must be unreachable before it hands over. It outlasts a report
+// that was made before the leader started, and a moment of overload.
+const stepDownRounds = 3
+
+// checkLinks checks other nodes, keeps the results for probes, and returns the reports of the nodes that answered.
+func (s *Store) checkLinks(ctx context.Context) map[string]report {
+	nodes := s.nodesToCheck()
+	api := make([]bool, len(nodes))
+	var checks sync.WaitGroup
+	for i, node := range nodes {
+		checks.Go(func() { api[i] = s.reachAPI(ctx, node.ID) == nil })
+	}
+	reports := s.network.probeAll(ctx, nodes)
+	checks.Wait()
+	links := make(map[string]link)
+	for i, node := range nodes {
+		r, answered := reports[node.ID]
+		links[node.ID] = link{Raft: answered && !s.otherGroup(r, true), API: api[i]}
+	}
+	s.network.links.Store(&links)
+	return reports
+}
+
+// nodesToCheck are all others for the leader. A follower checks the leader, and its possible successors only when the
+// leader has failed a check.
+func (s *Store) nodesToCheck() []Server {
+	leader, known := s.Leader()
+	if !known {
+		return nil
+	}
+	others := s.without(s.Servers())
+	if leader.ID == string(s.id) {
+		return others
+	}
+	if links := s.network.links.Load(); links != nil {
+		if l, checked := (*links)[leader.ID]; checked && !l.works() {
+			return others
+		}
+	}
+	return slices.DeleteFunc(others, func(node Server) bool { return node.ID != leader.ID })
+}
+
+func (s *Store) reachAPI(ctx context.Context, node string) error {
+	if s.checkAPI == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timing.RPC)
+	defer cancel()
+	return s.checkAPI(ctx, node)
+}
+
+// linkTable holds, for the leader and each node that answered it, that node's links.
+type linkTable map[string]map[string]link
+
+// leaderUnreachable reports whether a voter has failed to reach the leader, and those that have not are no majority.
+// A voter that has not checked, like one of an older release, counts for the leader.
+func (t linkTable) leaderUnreachable(leader string, voters []string) bool {
+	reaching, failing := 0, 0
+	for _, voter := range voters {
+		links, answered := t[voter]
+		if l, checked := links[leader]; checked && !l.works() {
+			failing++
+		} else if answered {
+			reaching++
+		}
+	}
+	return failing > 0 && reaching < majority(len(voters))
+}
+
+// successors are the voters that a majority reaches, and that reach a majority for their election. Handing over to any
+// other node would only move the problem, or bring the leadership back.
+func (t linkTable) successors(leader string, voters []string) []string {
+	var all []string
+	for _, candidate := range voters {
+		reachedBy, reaches := 1, 1 // itself
+		for _, voter := range voters {
+			if t[voter][candidate].works() {
+				reachedBy++
+			}
+			if t[candidate][voter].Raft {
+				reaches++
+			}
+		}
+		if candidate != leader && min(reachedBy, reaches) >= majority(len(voters)) {
+			all = append(all, candidate)
+		}
+	}
+	return all
+}
+
+// stepDownIfUnreachable returns since when this leader has been unreachable; zero if it is not.
+func (s *Store) stepDownIfUnreachable(ctx context.Context, this supervision) time.Time {
+	self, voters := string(s.id), voterIDs(s.Servers())
+	table := linkTable{self: *s.network.links.Load()}
+	for node, r := range this.reports {
+		if r.mayVote() && !s.otherGroup(r, true) {
+			table[node] = r.Links
+		}
+	}
+	switch {
+	case !table.leaderUnreachable(self, voters):
+		return time.Time{}
+	case this.unreachableSince.IsZero():
+		s.peers.log.WarnContext(ctx, "other nodes cannot reach this leader's Raft or API port: check its firewall and "+
+			"its advertised addresses")
+		return now()
+	case now().Sub(this.unreachableSince) < stepDownRounds*s.timing.RPC:
+		return this.unreachableSince
+	}
+	for _, successor := range table.successors(self, voters) {
+		err := s.TransferLeadership(ctx, successor)
+		if err == nil {
+			s.peers.log.WarnContext(ctx, "leadership handed over, because this node cannot be reached", "to", successor)
+			return time.Time{}
+		}
+		s.peers.log.WarnContext(ctx, "leadership not handed over", "to", successor, "error", err)
+	}
+	return this.unreachableSince
+}

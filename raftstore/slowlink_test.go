@@ -1,0 +1,68 @@
+package raftstore_test
+
+import (
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// slowLayer receives 16 KiB a second on each connection.
+type slowLayer struct{ raftstore.StreamLayer }
+
+func (l slowLayer) Accept() (net.Conn, error) {
+	c, err := l.StreamLayer.Accept()
+	return slowConn{c}, err
+}
+
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p[:min(len(p), 4<<10)])
+	time.Sleep(time.Duration(n) * time.Second / (16 << 10))
+	return n, err
+}
+
+func TestCatchUpOnSlowLink(t *testing.T) {
+	for name, snapshot := range map[string]bool{"entries": false, "snapshot": true} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
+				g.waitUntilWhole()
+				l := g.leader()
+				f := g.followers(l)[0]
+				g.stop(f.id)
+				entries := slices.Repeat([]string{strings.Repeat("x", 64<<10)}, 24) // more than the network buffers
+				g.propose(l, entries...)
+				if snapshot {
+					if err := l.Snapshot(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				stream, err := g.network.Host(f.id).Stream(1)
+				if err != nil {
+					t.Fatal(err)
+				}
+				o := f.options
+				f.machine = &notes{}
+				o.Machine, o.Stream, o.Stores = f.machine, slowLayer{stream}, f.disk.Stores()
+				if f.Store, err = raftstore.Open(o); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(90 * time.Second) // the transfer takes 96
+				g.settled(entries, f)
+				if s := l.Status(); !slices.ContainsFunc(s.Peers, func(p raftstore.Peer) bool {
+					return p.ID == f.id && p.Match == s.Last
+				}) {
+					t.Errorf("the leader has not seen it catch up: %+v", s)
+				}
+				g.stop(f.id)
+				time.Sleep(time.Second) // a read that sleeps
+			})
+		})
+	}
+}

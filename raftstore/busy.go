@@ -96,11 +96,20 @@ func (r *rhythm) heard(at time.Time, term uint64, timing Timing) time.Duration {
 	return max(timing.Heartbeat, min(timing.Heartbeat+3*late.Round(timing.Heartbeat/10), mostPatience))
 }
 
+// noElectionTimeout keeps a node that is catching up from standing for election. Refusing its requests for votes is not
+// enough: while it replays the log of a group that it once founded alone, it would elect itself without a message.
+const noElectionTimeout = 10 * 365 * 24 * time.Hour
+
 // bePatient has raft wait so long for a leader, and in elections.
 func (t *transport) bePatient(silence time.Duration) {
 	r := t.raft.Load()
 	if r == nil {
 		return
+	}
+	t.mu.Lock() // a caller that saw an older identity must not be the last to set the timeouts
+	defer t.mu.Unlock()
+	if t.identity.get().catchingUp() {
+		silence = noElectionTimeout
 	}
 	c := r.ReloadableConfig()
 	if c.HeartbeatTimeout == silence {

@@ -150,17 +150,3 @@ func (s *identityStore) update(change func(*identity) bool) (changed bool, err e
 	s.current.Store(&id)
 	return true, nil
 }
-
-// voteGuard fails every vote of a node that may not vote. The transport already keeps such a node out of elections, but
-// a node that replays the log of a group that it once founded alone would elect itself without sending a message.
-type voteGuard struct {
-	raft.StableStore
-	identity *identityStore
-}
-
-func (g voteGuard) Set(key, value []byte) error {
-	if string(key) == keyVoteCandidate && !g.identity.get().mayVote() {
-		return errNoVote
-	}
-	return g.StableStore.Set(key, value)
-}

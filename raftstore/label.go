@@ -176,7 +176,8 @@ func (t *transport) accept(rpc raft.RPC, r incoming) error {
 		id.Group, id.AdmittedTerm, id.Empty = r.group, r.term, false
 		return true
 	})
-	if joined && err == nil {
+	t.bePatient(t.timing.Heartbeat)
+	if joined {
 		t.peers.log.Info("joining without a vote until this node has caught up", "witness", r.group)
 	}
 	return errors.Join(err, checkRequest(t.identity.get(), node.CurrentTerm(), r)) // another request may have been first
@@ -204,6 +205,7 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 			}
 			return adopt || done
 		})
+		t.bePatient(t.timing.Heartbeat)
 	}
 	rpc.RespChan <- answer
 }

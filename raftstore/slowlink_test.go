@@ -55,11 +55,10 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 				}
 				time.Sleep(90 * time.Second) // the transfer takes 96
 				g.settled(entries, f)
-				if s := l.Status(); !slices.ContainsFunc(s.Peers, func(p raftstore.Peer) bool {
-					return p.ID == f.id && p.Match == s.Last
-				}) {
-					t.Errorf("the leader has not seen it catch up: %+v", s)
-				}
+				g.wait(func() bool {
+					s := l.Status()
+					return !slices.ContainsFunc(s.Peers, func(p raftstore.Peer) bool { return p.Match != s.Last })
+				}, func() string { return "the leader has not seen it catch up" })
 				g.stop(f.id)
 				time.Sleep(time.Second) // a read that sleeps
 			})

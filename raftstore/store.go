@@ -194,6 +194,9 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	config.Logger = logger
 	config.HeartbeatTimeout = o.Timing.Heartbeat
 	config.ElectionTimeout = o.Timing.Election
+	if s.identity.get().catchingUp() {
+		config.HeartbeatTimeout, config.ElectionTimeout = noElectionTimeout, noElectionTimeout
+	}
 	config.LeaderLeaseTimeout = o.Timing.LeaderLease
 	config.CommitTimeout = o.Timing.Commit
 	config.MaxAppendEntries = 512
@@ -208,7 +211,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	}
 	s.log = cache
 	s.identity.storage = watchedIdentity{s.identity.storage, s.disk}
-	stable := voteGuard{newWatchedStable(s.stores.Stable, s.disk), s.identity}
+	stable := newWatchedStable(s.stores.Stable, s.disk)
 	// Raft panics over entries that it misses, as when it has to go back to an older snapshot because the machine
 	// refuses the newest.
 	err = protect(func() (err error) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -36,6 +37,7 @@ func (g group) Status() rpc.Status {
 		CommitTime: time.Duration(g.committed.Load()),
 		WitnessID:  st.Group, Empty: st.Empty, CatchingUp: st.CatchingUp,
 		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,
+		Describe: func(self *witnessv1.NodeStatus) { describeNode(self, g.backups, g.identity) },
 	}
 	if st.Role != raftstore.Leader {
 		s.LeaderHeard = age(st.LastContact)

@@ -90,6 +90,8 @@ type Node struct {
 	webhooks *webhook.Sender
 	rpc      *rpc.Server
 	registry *prometheus.Registry
+	backups  *backups
+	probe    nodeProbe
 
 	api  net.Listener
 	http net.Listener // nil: not served
@@ -171,6 +173,7 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
 	}
 	n.opened.Store(n.store)
+	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
 	n.respite = newRespite()
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
@@ -178,7 +181,7 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
 		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: observer{metrics, n.respite}, Logger: n.log,
-		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile),
+		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())
@@ -266,6 +269,8 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	parts.Go(func() { n.store.Supervise(work) })
 	parts.Go(func() { n.respite.keep(work, n.store.LeaderChanged, n.rpc.Crowded) })
+	parts.Go(func() { n.backups.run(work) })
+	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })
 	if n.screen != nil {
 		parts.Go(func() { n.screen.Run(work) })
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
+	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -33,7 +33,7 @@ func (w *world) fullStatus(by string) *witnessv1.GetStatusResponse {
 func (w *world) wantParticipation(by, node string, want witnessv1.Participation, active int) {
 	w.t.Helper()
 	s := w.fullStatus(by)
-	if got := s.GetNodes()[slices.Index(w.ids, node)].GetParticipation(); got != want || view.Voters(s).Active != active {
+	if got := s.GetNodes()[slices.Index(w.ids, node)].GetParticipation(); got != want || statusview.Voters(s).Active != active {
 		w.t.Errorf("%s is %v, want %v with %d active voters:\n%v", node, got, want, active, s)
 	}
 }
@@ -73,7 +73,7 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				s := w.fullStatus(followers[0])
-				if (s.GetLeader() != leader) != test.leaves || !view.Voters(s).HasQuorum() {
+				if (s.GetLeader() != leader) != test.leaves || !statusview.Voters(s).HasQuorum() {
 					t.Fatalf("%s led, and now: %v", leader, s)
 				}
 				w.createPair(followers[0], "crm", "c", "d")
@@ -158,7 +158,7 @@ func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s := w.fullStatus(w.leader())
 		for _, n := range s.GetNodes() {
-			if n.GetAppliedIndex() != s.GetCommitIndex() || view.Voters(s).MayFail() != 1 {
+			if n.GetAppliedIndex() != s.GetCommitIndex() || statusview.Voters(s).MayFail() != 1 {
 				t.Errorf("%s is behind: %v", n.GetId(), s)
 			}
 		}
@@ -178,11 +178,11 @@ func TestEmptyDisk(t *testing.T) {
 		w.run(stale, w.config(stale))
 		time.Sleep(10 * time.Second)
 		w.wantParticipation(stale, emptied, witnessv1.Participation_PARTICIPATION_EMPTY, 0)
-		if s := w.fullStatus(emptied); view.Outside(s) || s.GetLeader() != "" {
+		if s := w.fullStatus(emptied); statusview.Outside(s) || s.GetLeader() != "" {
 			t.Errorf("status of the emptied node: %v", s)
 		}
 		w.run(leader, w.config(leader))
-		w.until("all nodes vote", 20*time.Second, func() bool { return view.Voters(w.fullStatus(stale)).MayFail() == 1 })
+		w.until("all nodes vote", 20*time.Second, func() bool { return statusview.Voters(w.fullStatus(stale)).MayFail() == 1 })
 		if pairs := w.list(emptied); len(pairs) != 2 {
 			t.Errorf("pairs: %v", pairs)
 		}
@@ -200,4 +200,14 @@ func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		w.wantParticipation(leader, followers[0], witnessv1.Participation_PARTICIPATION_OTHER_WITNESS, 2)
 	})
+}
+
+// blockAPIFromStart makes a node of a new world one that the first leader cannot ask, and that is not elected itself.
+// It cannot be cut off altogether, because a witness is founded only when all of its nodes answer.
+func (w *world) blockAPIFromStart(id string) {
+	w.stop(id)
+	w.net.BlockPort(id + ":7401")
+	c := w.config(id)
+	c.Join = true
+	w.run(id, c)
 }

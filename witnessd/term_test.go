@@ -45,14 +45,14 @@ func TestMissingNodeIsNamed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
 		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(said, nil))}).begin("n1", "n2", "n3")
-		w.net.Isolate("n3")
+		w.blockAPIFromStart("n3")
 		w.leader()
 		time.Sleep(time.Minute)
 		warned := said.with("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
 		if len(warned) != 1 {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}
-		w.net.Rejoin("n3")
+		w.net.HealAll()
 		w.until("every node reads the log", 10*time.Second, func() bool {
 			return len(said.with("every node reads the log's new entries")) == 1
 		})

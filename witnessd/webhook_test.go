@@ -153,7 +153,7 @@ func TestWebhooksWaitForEveryNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}
 		w := newWorldWith(t, pager(t), r, "n1", "n2", "n3")
-		w.net.Isolate("n3")
+		w.blockAPIFromStart("n3")
 		leader := w.leader()
 		time.Sleep(30 * time.Second)
 		w.createSales(leader)
@@ -161,7 +161,7 @@ func TestWebhooksWaitForEveryNode(t *testing.T) {
 		if got := r.once(); len(got) > 0 {
 			t.Fatalf("delivered %v while a node could not be asked", got)
 		}
-		w.net.Rejoin("n3")
+		w.net.HealAll()
 		time.Sleep(5 * time.Second)
 		w.createPair(w.leader(), "stock", "c", "d")
 		w.until("what happens from then on is delivered", time.Second, func() bool {

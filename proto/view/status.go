@@ -38,7 +38,7 @@ func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 	if s.GetLeader() != "" && !s.GetReady() {
 		b.WriteString(v.Screen.Paint("not ready: the leader has not answered agents in its term yet", table.Warn) + "\n")
 	}
-	b.WriteString(v.versions(s) + v.sentences(ToMend(s)) + Log(s) + "\n")
+	b.WriteString(v.versions(s) + v.sentences(ToMend(s)) + v.backupLine(s) + Log(s) + "\n")
 	return b.String()
 }
 
@@ -116,7 +116,7 @@ func (v View) sentences(list []table.Cell) string {
 
 // ToMend says what about the nodes wants a person, a sentence each.
 func ToMend(s *witnessv1.GetStatusResponse) []table.Cell {
-	return slices.Concat(participationWarnings(s), certificates(s), sharedPlaces(s))
+	return slices.Concat(participationWarnings(s), caWarnings(s), certificates(s), backupFailures(s), sharedPlaces(s))
 }
 
 // certificates says what somebody must do about the certificates of nodes and hosts, a sentence each.
@@ -142,7 +142,7 @@ func certificates(s *witnessv1.GetStatusResponse) []table.Cell {
 			say(table.Warn, "a change of authority is under way, and "+n.GetId()+" still has a certificate of the old one")
 		}
 		switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
-		case n.GetCertificateExpires() == nil:
+		case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
 		case left <= 0:
 			say(table.Bad, "the certificate of "+n.GetId()+" has expired: it can make no new connection")
 		case s.GetAt().AsTime().After(renewBy(n)):

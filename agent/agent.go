@@ -44,18 +44,21 @@ type Options struct {
 	// StartGuard starts a process that runs [deadman.Guard] with the same configuration, where a host has nothing better
 	// (Windows); nil: none.
 	StartGuard func() error
+	// Control makes the agent listen for [BreakGlass].
+	Control bool
 }
 
 // Agent is one host's agent. It is made by New and used once, by Run.
 type Agent struct {
-	config config.Config
-	opts   Options
-	clock  func() hold.Instant
-	log    *slog.Logger
-	memory memory.Memory
-	id     string   // of the memory, for ever
-	start  string   // of this start
-	place  []string // where the host stands
+	config      config.Config
+	opts        Options
+	clock       func() hold.Instant
+	log         *slog.Logger
+	memory      memory.Memory
+	id          string   // of the memory, for ever
+	start       string   // of this start
+	incarnation string   // of this boot of this machine
+	place       []string // where the host stands
 
 	kernel    kernelFence // nil: there is none,
 	kernelBad error       // and this is why
@@ -126,6 +129,9 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	if a.id, err = a.memory.AgentID(); err != nil {
 		return nil, err
 	}
+	if a.incarnation, err = a.memory.Incarnation(); err != nil {
+		return nil, err
+	}
 	a.names = newNames(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
 	if opts.Lookup != nil {
 		a.names.lookup = opts.Lookup
@@ -188,6 +194,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.background.Go(func() { a.report(ctx, "name lookups", a.names.run(ctx)) })
 	if start := a.opts.StartGuard; start != nil {
 		a.background.Go(func() { deadman.KeepGuard(ctx, a.config, start, &a.guarded, a.log) })
+	}
+	if a.opts.Control {
+		a.background.Go(func() { a.serveControl(ctx) })
 	}
 	a.warnOfOthers(ctx)
 	a.background.Go(func() { a.own.Keep(ctx) })
@@ -255,7 +264,7 @@ func (a *Agent) closeInstances() {
 // connect starts the sessions. Their callbacks run on gRPC's goroutines and only post events.
 func (a *Agent) connect(ctx context.Context, listener net.Listener) {
 	a.witness = link.NewWitness(link.WitnessOptions{
-		Host: a.config.Host, AgentID: a.id, Start: a.start, Version: a.opts.Version,
+		Host: a.config.Host, AgentID: a.id, Start: a.start, Incarnation: a.incarnation, Version: a.opts.Version,
 		HTTPAddress: a.config.HTTP.Listen, Endpoints: a.config.Witness.Endpoints, Dial: a.opts.Dial,
 		Logger: a.log, Identity: a.own.Identity, NodesFile: link.KnownNodesFile(a.config.StateDir),
 		OnAnswer: func(answer link.Answer) { a.post(witnessAnswer{answer}) },

@@ -78,14 +78,17 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 		case p.Mute:
 			return nil
 		}
-		i.adopt(a.config.Host, p.Pair, p.Name, a.clock())
+		i.adopt(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
 		i.log.InfoContext(ctx, "instance belongs to pair", "pair", p.Name, "id", p.Pair)
 	}
 	if i.silent(a.clock()) {
 		return nil // a lost host hears nothing either
 	}
+	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
+		return a.step(ctx, i, hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
+	}
 	a.hooks.Confirm(i.name, p.HooksRecorded)
-	if p.Mute {
+	if p.Mute || i.state.File.Duplicate {
 		return nil // R11: nothing was said
 	}
 	i.shared.take(p.Pair, p.Shared)

@@ -21,7 +21,7 @@ type peerWord struct {
 
 // heardPartner keeps the partner's word for gates and endpoints; no right rests on it.
 func (i *instance) heardPartner(from string, says hold.Says, now hold.Instant) {
-	if from == i.state.File.Peer.Host {
+	if from == i.state.File.Peer.Host && i.state.FromPartner(says, now) {
 		i.peer = peerWord{
 			engine: says.Engine, at: now, epoch: says.Epoch, gate: says.GateAddress, serving: says.Serving,
 		}

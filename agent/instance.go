@@ -123,6 +123,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	if known {
 		mark := i.mark.Load()
 		i.state, i.managed = hold.New(a.config.Host, file, true, mark, now), true
+		i.state.Incarnation = a.incarnation
 		if i.mark.WasStopped() {
 			i.state = i.state.Stopped()
 		}
@@ -170,8 +171,9 @@ func (i *instance) close() {
 }
 
 // adopt begins the management for a pair that the witness told of.
-func (i *instance) adopt(host, pair, name string, now hold.Instant) {
+func (i *instance) adopt(host, incarnation, pair, name string, now hold.Instant) {
 	i.state = hold.New(host, hold.File{Pair: pair, Name: name}, false, hold.Mark{}, now)
+	i.state.Incarnation = incarnation
 	i.setManaged(true)
 }
 

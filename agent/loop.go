@@ -181,6 +181,8 @@ func (a *Agent) handle(ctx context.Context, ev event) error {
 		for _, i := range a.instances {
 			a.guardKernel(ctx, i)
 		}
+	case breakGlassAsked:
+		return a.breakGlass(ctx, e)
 	case acted:
 		a.acted(ctx, e)
 	case partnerAnswer:

@@ -33,6 +33,7 @@ type pairMetrics struct {
 	shared, nodesShared                     *family // what both hosts, and what nodes, may be lost with
 	primary, heard, serving, fence, restart *family // of each of its hosts
 	warning                                 *family // of each of their warnings
+	duplicate                               *family // of a host that has a copy
 }
 
 // family is the series of one gauge.
@@ -96,7 +97,8 @@ func newPairMetrics() *pairMetrics {
 		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
 		restart: desc("host_restart_pending_settings",
 			"Settings that wait for a restart of the host's database, by its last word."),
-		warning: desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
+		warning:   desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
+		duplicate: desc("host_duplicate_info", "1 while a second machine runs under the host's name, with both addresses."),
 	}
 	m.all = all
 	return m
@@ -186,6 +188,11 @@ func (m *pairMetrics) host(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.
 	if h.GetFresh() {
 		m.serving.add(flag(h.GetReport().GetServing()), labels)
 		m.warnings(name, host, h.GetReport().GetEngine().GetWarnings())
+	}
+	if d := h.GetDuplicate(); d != nil {
+		m.duplicate.add(1, []*dto.LabelPair{
+			label("address", d.GetIncumbentAddress()), label("copy_address", d.GetAddress()), host, name,
+		})
 	}
 	if h.GetHeard() {
 		m.fence.add(1, []*dto.LabelPair{host, label("level", fenceLevel(h.GetReport().GetFenceLevel())), name})

@@ -111,7 +111,7 @@ func (n *Node) raise(ctx context.Context) {
 
 // withheld is what does not work while the log is at a level.
 func withheld(level uint32) []string {
-	missing := []string{"figures of outages in the history"}
+	missing := []string{"figures of outages in the history", "recording a break glass"}
 	if level < 4 {
 		missing = append(missing, "drains of hosts", "campaigns", "drills")
 	}

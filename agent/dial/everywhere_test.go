@@ -33,6 +33,7 @@ var calls = map[string][]string{
 // passing are the functions below agent/ and cmd/witness-agent that open connections without this package, and why the
 // fence of their own host is not in their way, or must be.
 var passing = map[string]string{
+	"agent.BreakGlass":                             "a Unix socket",
 	"agent/engine/demo/kv":                         "is the database, and its clients",
 	"agent/engine/demo.listener":                   "a Unix socket",
 	"agent/engine/sqlserver/sqlservertest":         "is for tests",

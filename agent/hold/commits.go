@@ -139,7 +139,7 @@ func (s *State) wish(now Instant) Request {
 // live lease, or it would stop itself by asking.
 func (s *State) armable(now Instant) bool {
 	return s.automatic && s.ask == AskNothing && s.hold.synced && !s.mirrorLost() && s.engine.Refused == "" &&
-		s.mirrorLeaves(now) == "" && s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
+		s.mirrorLeaves(now) == "" && !s.overridden() && s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
 // wantHeld says whether commits should wait for the mirror.

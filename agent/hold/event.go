@@ -30,7 +30,21 @@ type WitnessSays struct {
 	Restart string
 	// MirrorDrained asks the primary to release commits and not to arm: the mirror's host may be switched off.
 	MirrorDrained bool
+	// PartnerIncarnation is the one for which the witness reserves the partner's name; empty: none (rule R17).
+	PartnerIncarnation string
+	// Challenge is to be repeated in reports, as proof that this incarnation still runs; 0: none is needed.
+	Challenge uint64
 }
+
+// Contested is the witness's refusal to listen to this incarnation, because it has heard another one of the host.
+type Contested struct {
+	Sent         Instant       // when the request left
+	IncumbentAge time.Duration // how long ago the other one is proven to have run; 0: there is no proof
+}
+
+// Override is an operator's word that the partner is off, and that this host shall serve alone (rule R18). It is
+// ignored if [State.OverrideRefusal] has a reason.
+type Override struct{}
 
 // PartnerAnswered is the partner's answer to a request of this start.
 type PartnerAnswered struct {
@@ -100,6 +114,8 @@ func (EngineDone) event()      {}
 func (Prepares) event()        {}
 func (Fenced) event()          {}
 func (Forget) event()          {}
+func (Contested) event()       {}
+func (Override) event()        {}
 func (Tick) event()            {}
 
 // Action is what the agent must do, in order.

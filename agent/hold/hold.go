@@ -14,6 +14,9 @@ type State struct {
 	Started Instant
 	File    File
 	Known   bool // the epoch file exists
+	// Incarnation identifies this boot of this machine (rule R17); the caller sets it after New.
+	Incarnation string
+	claim       claim
 
 	// What this start has heard from the witness. Before that, the right is unknown and treated as leased.
 	heard     bool
@@ -104,6 +107,10 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 		// proves that this host served it, and so had waited for its promise already.
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
+	s.claim.established = mark.Epoch > 0
+	if s.overridden() {
+		s.right = RightSole
+	}
 	return s
 }
 
@@ -140,6 +147,10 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.forget(o)
 	case ShutDown:
 		s.beginShutdown(now)
+	case Contested:
+		s.contested(e, now, o)
+	case Override:
+		s.override(now, o)
 	case Tick:
 	default:
 		panic(fmt.Sprintf("hold: unknown event %T", ev))
@@ -174,7 +185,8 @@ func (o *out) note(warn bool, format string, args ...any) {
 
 // primary says whether the file names this host primary and it has not given that epoch back.
 func (s *State) primary() bool {
-	return s.Known && s.File.Epoch > 0 && s.File.Primary == s.Self && s.File.Released < s.File.Epoch
+	return s.Known && s.File.Epoch > 0 && s.File.Primary == s.Self && s.File.Released < s.File.Epoch &&
+		!s.File.Duplicate
 }
 
 // save puts the file on disk before anything after it happens (rule R7).
@@ -185,7 +197,7 @@ func (s *State) save(o *out) {
 
 // trustedSole is the second half of rule R8: "sole" is acted on only above the revision of every arm sent.
 func (s *State) trustedSole() bool {
-	return s.heard && s.right == RightSole && s.File.Revision > s.armSent
+	return s.heard && s.right == RightSole && s.File.Revision > s.armSent || s.overridden()
 }
 
 // ServeUntil says whether this host may let clients in at now, and until when. It is the one place that
@@ -201,7 +213,7 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 		until, endless, ok = m.Until, m.Endless, true
 	}
 	// R7: a mirror that was told to promote waits until its own promise has run out.
-	if now < s.promise || !s.open {
+	if now < s.promise || !s.gateOpen(now) {
 		return until, endless, ok
 	}
 	if s.trustedSole() {
@@ -212,6 +224,10 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 	}
 	return until, endless, ok
 }
+
+// gateOpen reports whether this start may act on a right: it has had an answer (rule R10) and the witness does not take
+// it for a copy (rule R17), or an operator has spoken for both (rule R18).
+func (s *State) gateOpen(now Instant) bool { return s.open && now >= s.claim.blocked || s.overridden() }
 
 // leaseEnd is when this host must have stopped serving on its leases.
 func (s *State) leaseEnd() Instant { return max(s.witnessLease, s.partnerLease) }
@@ -225,7 +241,8 @@ func (s *State) guarded(sent Instant, lease time.Duration) Instant {
 
 // enforce tells the fence what it must know, before anything that depends on it is done.
 func (s *State) enforce(now Instant, o *out) {
-	if own := s.open && now >= s.promise && (s.trustedSole() || now < s.leaseEnd()); own && (s.heard || !s.mark.Endless) {
+	own := s.gateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
+	if own && (s.heard || !s.mark.Endless || s.overridden()) {
 		// This start has a right of its own; what the former start left behind has served its purpose. A sole
 		// right is not exchanged for a partner's lease: only the witness can say that it is over.
 		s.mark = Mark{}
@@ -243,6 +260,7 @@ func (s *State) enforce(now Instant, o *out) {
 		s.shut("no right to serve epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
 	s.allowed = ok
+	s.claim.established = s.claim.established || ok
 }
 
 // shut ends service at once. Whatever opens again needs an answer to a request sent after this (rule R10).
@@ -289,6 +307,7 @@ type urgentNews struct {
 	promotable, following        bool
 	shuttingDown, asksSwitchover bool
 	mirrorOptional               bool
+	duplicate                    bool
 	request                      Request
 	complaint                    string
 	term                         uint64
@@ -299,8 +318,8 @@ func (s *State) urgent(now Instant) urgentNews {
 		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerOver, revision: s.File.Revision,
 		promised: now < s.promise, serving: s.serving(now), unmanaged: s.unmanaged,
 		promotable: s.engine.Promotable, following: s.engine.Following,
-		request: s.request, complaint: s.complains(), term: s.TermHeard,
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
+		request: s.request, complaint: s.complains(), term: s.TermHeard, duplicate: s.File.Duplicate,
 	}
 }
 
@@ -338,10 +357,13 @@ func (s *State) forget(o *out) {
 	if s.op != OpNone {
 		o.add(Do{Op: OpNone})
 	}
-	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying && !s.allowed {
+	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
+		(!s.allowed || s.overridden()) {
 		// What may run as a primary and has no right to be open is not opened by this agent's going. A pair that never
 		// began has taken nothing from whoever served before.
 		o.add(Fence{Why: "the pair was removed, and this host had no right to serve it"})
 	}
-	*s = State{Self: s.Self, Started: s.Started, TermHeard: s.TermHeard, engine: s.engine, engineOK: s.engineOK}
+	*s = State{
+		Self: s.Self, Incarnation: s.Incarnation, Started: s.Started, TermHeard: s.TermHeard, engine: s.engine, engineOK: s.engineOK,
+	}
 }

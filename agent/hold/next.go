@@ -14,8 +14,8 @@ func (s *State) Next(now Instant) Instant {
 	lease, next := s.File.Timing.Lease, Never
 	for _, at := range [...]Instant{
 		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
-		s.hold.notUntil, s.retryAt, s.followSeen.Add(reattachTime),
 		s.nextShutdownDeadline(now),
+		s.hold.notUntil, s.claim.blocked, s.retryAt, s.followSeen.Add(reattachTime),
 		// These last until they are older than a lease.
 		s.askAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {

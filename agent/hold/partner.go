@@ -5,8 +5,18 @@ func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		return
 	}
-	s.hear(e.Says, now, o)
 	says := e.Says
+	if says.Refused == RefusedDuplicate {
+		s.refusedByPartner(e, now, o)
+	}
+	if s.File.Duplicate || !s.FromPartner(says, now) {
+		return
+	}
+	s.hear(says, now, o)
+	s.claim.partnerAlive = max(s.claim.partnerAlive, e.Sent)
+	if says.Epoch > 0 {
+		s.acceptedByPartner(now)
+	}
 	// The holder counts only leases granted by the mirror that the record names, for its own epoch (R7).
 	if says.Lease <= 0 || !s.primary() || says.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
 		return
@@ -19,6 +29,13 @@ func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		o.add(ReplyPartner{Says: Says{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
+		return
+	}
+	switch {
+	case s.File.Duplicate || s.partnerUnproven(e.Says, now):
+		return
+	case !s.FromPartner(e.Says, now):
+		o.add(ReplyPartner{Says: s.refuseDuplicate(now)})
 		return
 	}
 	s.hear(e.Says, now, o)
@@ -57,6 +74,9 @@ func (s *State) refusal(e PartnerAsked) string {
 // hear takes in what holds for requests and answers alike.
 func (s *State) hear(says Says, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
+	if says.Incarnation != s.claim.partner {
+		s.claim.partner, s.claim.partnerAlive = says.Incarnation, 0
+	}
 	if says.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
 		s.retryAt = 0 // what a follow has waited for
 	}
@@ -70,7 +90,7 @@ func (s *State) hear(says Says, now Instant, o *out) {
 		if says.Primary == s.Self {
 			mirror = s.File.Peer.Host
 		}
-		s.newEpoch(says.Epoch, says.Primary, mirror, now, o)
+		s.newEpoch(says.Epoch, says.Primary, mirror, says.Override, now, o)
 		// The revision stays that of the record which this host has: the policy in force comes with it, and the
 		// witness believes that who has the revision has the policy (R12).
 		if says.Longest > s.File.Longest {
@@ -99,11 +119,15 @@ func (s *State) formingHere(says Says) bool {
 
 // says is what this host tells its partner.
 func (s *State) says() Says {
+	if s.File.Duplicate {
+		return Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
+	}
 	return Says{
 		Pair: s.File.Pair, Epoch: s.File.Epoch, Primary: s.File.Primary, Revision: s.File.Revision,
 		Longest: s.File.Longest, Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.offered(),
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.toldPartner.mirrorOptional, // as of the last Step
+		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
 	}
 }
 

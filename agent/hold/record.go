@@ -2,7 +2,11 @@ package hold
 
 // witnessSays takes an answer of the witness in.
 func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
+	if s.File.Duplicate {
+		return
+	}
 	if e.Sent >= s.termSent {
+		s.acceptedByWitness(e)
 		s.TermHeard, s.termSent = e.Term, e.Sent
 	}
 	if s.Known && e.Epoch < s.File.Epoch {
@@ -13,7 +17,7 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 		s.firstWord(e)
 	}
 	if e.Epoch > s.File.Epoch || !s.Known {
-		s.newEpoch(e.Epoch, e.Primary, e.Mirror, now, o)
+		s.newEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
 	}
 	// R8: lower revisions are ignored; they were answered before what we already know.
 	if e.Revision >= s.File.Revision {
@@ -58,6 +62,9 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
 	if e.Peer.Host != "" {
+		if e.Peer.Host != f.Peer.Host {
+			s.claim.partner = "" // it was the former mirror's
+		}
 		f.Peer = e.Peer
 	}
 	if f.Epoch == e.Epoch {
@@ -79,14 +86,15 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 }
 
 // newEpoch is the only thing that takes a right away (rule R11), and the only thing that gives one. Epochs
-// come from answers of the witness or from the partner's file, and so were applied before (rule R7).
-func (s *State) newEpoch(epoch Epoch, primary, mirror string, now Instant, o *out) {
+// come from answers of the witness or from the partner's file, and so were applied before (rule R7), or from an
+// override (rule R18).
+func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now Instant, o *out) {
 	lost := s.allowed && primary != s.Self
 	if lost {
 		s.shut("a later epoch names another primary", now, o)
 	}
 	s.stopped = s.stopped && (primary != s.Self || s.File.Primary == s.Self) // a new primary is needed at once
-	s.File.Epoch, s.File.Primary, s.File.Mirror = epoch, primary, mirror
+	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
 	s.save(o)
 	s.witnessLease, s.partnerLease = 0, 0
 	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
@@ -95,6 +103,9 @@ func (s *State) newEpoch(epoch Epoch, primary, mirror string, now Instant, o *ou
 	s.restart = "" // it was asked of a host in its former role
 	// Until the record of this epoch is heard, the more careful of two rights is assumed: leased.
 	s.right, s.ask = RightUnknown, AskNothing
+	if s.overridden() {
+		s.right = RightSole
+	}
 	if s.op != OpNone && s.op != OpFollow {
 		// It was begun for another epoch, perhaps with another mirror. A clone may go on.
 		s.do(OpNone, o)

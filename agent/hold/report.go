@@ -28,6 +28,12 @@ type Report struct {
 	MirrorOptional            bool // see Says.MirrorOptional
 	Complaint                 string
 	Engine                    Look
+	Override                  bool   // as in File
+	Duplicate                 bool   // as in File
+	Established               bool   // this incarnation was accepted before
+	PartnerIncarnation        string // the one that this host has heard within a lease; empty: none
+	PartnerUnknown            bool   // this agent has just started, and has not heard the partner yet
+	Challenge                 uint64 // as in WitnessSays
 	// Calm says that no client depends on the witness. It is not told: it says how soon the witness is asked.
 	Calm bool
 }
@@ -46,6 +52,8 @@ func (s State) Report(now Instant) Report {
 		Serving: s.serving(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
 		Complaint: s.complains(), Engine: s.offered(), Calm: s.calm(now),
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
+		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
+		PartnerIncarnation: s.heardPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
 	}
 	if endless {
 		r.ServesFor = -1
@@ -91,6 +99,9 @@ func (s State) Status(now Instant) Status {
 
 // complains is what an operator should know of what this agent does, or cannot do.
 func (s *State) complains() string {
+	if s.File.Duplicate {
+		return DuplicateComplaint
+	}
 	if s.leftAlone() {
 		return "somebody has stopped the database while the pair is paused; it is started again when the pair is " +
 			"resumed, or by whoever stopped it"

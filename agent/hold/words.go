@@ -156,6 +156,10 @@ type File struct {
 	// away. They carry no right.
 	Timing Timing
 	Peer   Peer
+	// Override is set if Epoch was begun by an operator on its primary's host, not by the witness (rule R18).
+	Override bool
+	// Duplicate is set if this machine was found to be a copy of the host (rule R17).
+	Duplicate bool
 }
 
 // Look is one look at the database instance: what this host, its partner and the witness decide by.
@@ -237,4 +241,9 @@ type Says struct {
 	GateAddress        string   // for the partner's gate; hold decides nothing by it
 	Serving            bool     // for the partner's gate; hold decides nothing by it
 	Addresses          []string // virtual ones that the host has; hold decides nothing by it
+
+	Override     bool          // of Epoch, as in File
+	Incarnation  string        // the speaker's; empty: its agent is of an earlier release
+	Established  bool          // that incarnation was accepted before
+	IncumbentAge time.Duration // response with RefusedDuplicate: as in Contested
 }

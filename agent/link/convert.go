@@ -61,6 +61,12 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Addresses:                 virtualAddresses(p.Addresses),
 		Drill:                     drillState(p.Drill),
 		Program:                   programState(p.Program),
+		Established:               p.Established,
+		Duplicate:                 p.Duplicate,
+		PartnerIncarnation:        text(p.PartnerIncarnation),
+		PartnerUnknown:            p.PartnerUnknown,
+		Challenge:                 p.Challenge,
+		Override:                  p.Override,
 	}
 }
 
@@ -149,6 +155,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
 	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: text(m.GetRefused())}
+	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
 	}
@@ -196,6 +203,7 @@ func witnessSays(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
 	says.Peer = peer(m.GetPartner())
 	says.Lease, says.Released = m.GetLease().AsDuration(), hold.Epoch(m.GetReleased())
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
+	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
 	return says, checkWitnessSays(says)
 }
 
@@ -316,6 +324,10 @@ func partnerSays(list []hold.Says) []*witnessv1.PartnerSays {
 			GateAddress:        utf(s.GateAddress),
 			Serving:            s.Serving,
 			Addresses:          s.Addresses,
+			Incarnation:        utf(s.Incarnation),
+			Established:        s.Established,
+			IncumbentAge:       duration(s.IncumbentAge),
+			Override:           s.Override,
 		}
 	}
 	return out
@@ -342,6 +354,10 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 			GateAddress:        address(m.GetGateAddress()),
 			Serving:            m.GetServing(),
 			Addresses:          m.GetAddresses(),
+			Incarnation:        address(m.GetIncarnation()),
+			Established:        m.GetEstablished(),
+			IncumbentAge:       m.GetIncumbentAge().AsDuration(),
+			Override:           m.GetOverride(),
 		}
 	}
 	return out

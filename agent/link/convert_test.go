@@ -192,6 +192,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 			Engine: "postgres", SystemId: "77",
 		},
 		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run", MirrorDrained: true,
+		PartnerIncarnation: "boot", Challenge: 5,
 		Shared: &witnessv1.Shared{Revision: 8, Logins: []string{"host all all all md5"}},
 		Run:    &witnessv1.ProgramOrder{Campaign: "run-1", Program: "upgrade"},
 	}

@@ -25,6 +25,7 @@ type WitnessOptions struct {
 	Host        string // as pairs name it
 	AgentID     string // of the agent's state directory, for ever
 	Start       string // of this start of the agent
+	Incarnation string // of this boot of this machine
 	Version     string
 	HTTPAddress string // of the agent's own HTTP endpoints; may be empty
 
@@ -115,6 +116,8 @@ type PairAnswer struct {
 	// HooksRecorded: hooks of this start of the agent up to this sequence need not be reported again. It holds for
 	// a mute answer too.
 	HooksRecorded uint64
+	// IncumbentAge is that of [hold.Contested], in a mute answer that is refused with [hold.RefusedDuplicate].
+	IncumbentAge time.Duration
 	// Shared is what an operator set for both hosts; nil: nothing that this one did not say to have.
 	Shared *engine.Shared
 	Drill  drill.Order // its part in the drill under way
@@ -185,7 +188,7 @@ func NewWitness(o WitnessOptions) *Witness {
 		options: o, lot: rand.Float64(),
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
 			Host: utf(o.Host), AgentId: utf(o.AgentID), Start: utf(o.Start), Version: utf(o.Version),
-			HttpAddress: utf(o.HTTPAddress), ReadsSame: true,
+			HttpAddress: utf(o.HTTPAddress), ReadsSame: true, Incarnation: utf(o.Incarnation),
 		}}},
 		oddly:    oddities{log: o.Logger},
 		welcomes: newOutbox[struct{}](),

@@ -41,6 +41,8 @@ type epochContent struct {
 	ReleasedEverything bool          `json:"released_everything"`
 	Timing             hold.Timing   `json:"timing"`
 	Peer               hold.Peer     `json:"peer"`
+	Override           bool          `json:"override,omitempty"`
+	Duplicate          bool          `json:"duplicate,omitempty"`
 }
 
 const epochFormat = 1

@@ -62,7 +62,7 @@ Exit codes: 0 done, 1 failed, 2 wrong usage or configuration,
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.AddCommand(runCommand(), enrollCommand(), doctorCommand(), fenceCommand(), freeCommand(), configCommand(),
-		versionCommand())
+		breakGlassCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
 	cmd.AddCommand(setupCommands()...)
 	return cmd

@@ -56,7 +56,9 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 		return &configError{err}
 	}
 	giveGatesRoom(c)
-	a, err := agent.New(c, agent.Options{Logger: log, Version: build.This().String(), StartGuard: guardian(path)})
+	a, err := agent.New(c, agent.Options{
+		Logger: log, Version: build.This().String(), StartGuard: guardian(path), Control: true,
+	})
 	if err != nil {
 		return err
 	}

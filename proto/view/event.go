@@ -76,7 +76,8 @@ func EventStyle(kind string) table.Style {
 		return table.Strong
 	case "EXPOSED", "WOULD_FAIL_OVER", "TARGET_AT_RISK", "MODE_CHANGED", "CHANGE_REFUSED":
 		return table.Warn
-	case "PROCEDURE_FAILED", drillFailed, "DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",
+	case "PROCEDURE_FAILED", drillFailed, "DUPLICATE_HOST", "BREAK_GLASS",
+		"DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",
 		"CAMPAIGN_FAILED":
 		return table.Bad
 	default:

@@ -242,7 +242,10 @@ func (q *search) deadEnd(s *state, e *encoder) string {
 // mend ends all faults. Messages that were held up are lost; what a database or the log was asked to do comes to its
 // end.
 func (s *state) mend() {
-	s.faults, s.cuts, s.stall, s.off, s.moves = 0, 0, false, -1, 0
+	s.faults, s.cuts, s.stall, s.clone, s.moves = 0, 0, false, nil, 0
+	if !s.keptOffForOverride() {
+		s.off = -1
+	}
 	for _, i := range s.late {
 		if i.kind == commit || i.kind == done {
 			s.queue = append(s.queue, i)
@@ -253,7 +256,7 @@ func (s *state) mend() {
 		switch h := s.hosts[x]; {
 		case h.frozen:
 			s.wake(x)
-		case !h.alive:
+		case !h.alive && s.off != int8(x):
 			s.boot(x)
 		}
 	}
@@ -277,6 +280,11 @@ func (s *state) rest() {
 
 // help is what an operator does for a pair that waits for one: resume it, and speak for an epoch file that is gone.
 func (s *state) help() {
+	for x := range side(both) {
+		if !s.hosts[x].alive && s.off != int8(x) {
+			s.boot(x) // it was kept off until the witness had been told
+		}
+	}
 	switch {
 	case s.record.Stage == pair.StageRestored:
 		for x := range side(both) {

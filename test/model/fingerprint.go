@@ -32,13 +32,14 @@ const (
 	gone                    // not at all: it is only asked whether it has passed
 	oneLease                // one longest lease
 	message                 // as long as a message may be under way
-	never                   // not at all once the pair has begun
+	twoLeases
 )
 
 // horizons are by type and field; a field that is not named here counts for as long as any.
 var horizons = map[string]horizon{
-	"Watch.LeaseUntil": gone, "Watch.Since": never, "Watch.ReleasedAt": oneLease, "Watch.agreedSince": oneLease,
-	"Seen.At":            oneLease,
+	"Watch.LeaseUntil": gone, "Watch.Since": oneLease, "Watch.ReleasedAt": oneLease, "Watch.agreedSince": oneLease,
+	"Seen.At": twoLeases, "claim.namedAt": oneLease, "claim.blocked": gone,
+	"claim.partnerAlive": oneLease,
 	"State.witnessLease": gone, "State.partnerLease": gone, "State.promise": gone, "State.retryAt": gone,
 	"holding.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
 	"State.partnerSeen": oneLease, "State.askAt": oneLease, "State.mirrorOK": oneLease, "State.Started": oneLease,
@@ -81,6 +82,7 @@ var forPeople = map[string]bool{
 	"State.requestWhy": true, "State.opID": true, "File.Name": true, "WitnessSays.Name": true,
 	"Look.Shown": true, "Report.Shown": true, "Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // what it costs
+	"Report.Address": true, "Watch.duplicates": true,
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,
@@ -149,6 +151,8 @@ func measureOf(t reflect.Type, name string) measure {
 	switch name {
 	case "TermHeard", "Term", "term":
 		return term
+	case "Challenge", "challenge":
+		return instant
 	case "Position", "MirrorFlushed", "baseline":
 		return position
 	case "keepsUp", "failures":
@@ -190,6 +194,10 @@ func (e *encoder) fingerprint(s *state) uint64 {
 	e.int(int64(s.faults))
 	e.int(int64(s.off))
 	e.bool(s.stall)
+	e.bool(s.overridden != 0)
+	if e.bool(s.clone != nil); s.clone != nil {
+		e.put(&s.clone.state)
+	}
 	e.leading(s.leader)
 	e.leading(s.stale)
 	ids := e.ids()
@@ -239,6 +247,7 @@ func (e *encoder) host(h *host, ids *numbering) {
 		e.bool(v)
 	}
 	e.instant(uint64(h.fence), oneLease)
+	e.int(int64(h.boots))
 	e.int(int64(d.settled))
 	e.int(int64(len(d.log)))
 	for _, id := range d.log {
@@ -310,7 +319,13 @@ func (e *encoder) item(i *item) {
 		e.put(i.report)
 		e.rank(i)
 	case confirm:
+		e.buf = append(e.buf, i.report.Incarnation...)
 	case answer:
+		if e.bool(i.refusal != nil); i.refusal != nil {
+			e.bool(i.refusal.IncumbentAge > 0)
+			e.instant(uint64(i.refusal.Sent.Add(-i.refusal.IncumbentAge)), far)
+			return
+		}
 		e.put(i.answer)
 	case reply:
 		e.run = e.s.hosts[i.host.other()].db.run
@@ -451,9 +466,8 @@ func (e *encoder) instant(v uint64, h horizon) {
 		back = max(e.s.record.LongestLease, e.s.hosts[a].file.Longest, e.s.hosts[b].file.Longest) + step
 	case h == message:
 		back = oldest + step
-	case h == never && e.s.record.Stage == pair.StageReady:
-		back = 0
-		v = min(v, uint64(e.s.now))
+	case h == twoLeases:
+		back = 2*e.s.record.LongestLease + step
 	}
 	if v == 0 {
 		e.int(0)

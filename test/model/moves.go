@@ -28,23 +28,25 @@ const (
 	keepUp              // the mirror's copy takes changes in again
 
 	// Faults, and what an operator does. Each costs one of the budget.
-	delay    // the next item is held up: it comes later, or never
-	double   // the next item happens, and its copy will come too
-	dieFirst // its agent dies just before it writes its epoch file
-	dieThen  // ... just after
-	failOp   // the operation of the database fails
-	election // another leader; what the former one proposed is lost
-	outlived // another leader; what the former one proposed is in the log
-	noQuorum // no leader
-	cut      // arg: bits of the links
-	stop     // an agent dies (arg: host)
-	restart  // an agent starts anew
-	forgets  // an agent starts anew, without its epoch file
-	crash    // a database dies
-	reboot   // a host dies
-	freeze   // an agent stands still
-	lag      // the mirror's copy takes nothing in
-	osStart  // the operating system starts a dead database
+	delay      // the next item is held up: it comes later, or never
+	double     // the next item happens, and its copy will come too
+	dieFirst   // its agent dies just before it writes its epoch file
+	dieThen    // ... just after
+	failOp     // the operation of the database fails
+	election   // another leader; what the former one proposed is lost
+	outlived   // another leader; what the former one proposed is in the log
+	noQuorum   // no leader
+	cut        // arg: bits of the links
+	stop       // an agent dies (arg: host)
+	restart    // an agent starts anew
+	forgets    // an agent starts anew, without its epoch file
+	crash      // a database dies
+	reboot     // a host dies
+	freeze     // an agent stands still
+	lag        // the mirror's copy takes nothing in
+	osStart    // the operating system starts a dead database
+	cloned     // a copy of a host boots beside it
+	breakGlass // an operator makes a host serve alone
 	switchover
 	force
 	forceLoss
@@ -81,6 +83,7 @@ var hostWords = map[verb]string{
 	bootUp: "agent of %v starts", stop: "AGENT OF %v DIES", restart: "AGENT OF %v STARTS ANEW",
 	forgets: "AGENT OF %v STARTS ANEW WITHOUT ITS EPOCH FILE", crash: "DATABASE OF %v DIES", reboot: "HOST %v DIES",
 	freeze: "AGENT OF %v STANDS STILL", osStart: "THE OPERATING SYSTEM STARTS THE DATABASE OF %v",
+	cloned: "A COPY OF HOST %v BOOTS", breakGlass: "OPERATOR: BREAK GLASS ON %v, THE PARTNER IS OFF AND STAYS OFF",
 }
 
 // describe says what a move does to a state, for people.
@@ -148,7 +151,7 @@ func (f *family) moves(s *state, out []move) []move {
 					out = append(out, move{cut, bits})
 				}
 			}
-		case stop, restart, forgets, crash, reboot, freeze, osStart:
+		case stop, restart, forgets, crash, reboot, freeze, osStart, cloned, breakGlass:
 			for x := range side(both) {
 				if s.can(v, x) {
 					out = append(out, move{v, uint8(x)})
@@ -245,6 +248,10 @@ func (s *state) can(v verb, x side) bool {
 		return h.alive || h.db.running
 	case osStart:
 		return !h.db.running && h.db.data
+	case cloned:
+		return s.clone == nil && h.known && h.file.Epoch > 0 && s.recognizable(x)
+	case breakGlass:
+		return s.mayBreakGlass(x)
 	case noQuorum, election:
 		return s.leader != nil
 	case outlived:
@@ -285,9 +292,10 @@ func (f *family) after(s *state, m move) *state {
 // settle is what happens without being asked for, after every move.
 func (s *state) settle() {
 	s.clients()
-	if s.off >= 0 && s.record.Procedure == nil {
-		s.off = -1
+	if s.off >= 0 && s.record.Procedure == nil && !s.keptOffForOverride() {
+		s.off, s.overridden = -1, 0
 	}
+	s.dropClone()
 	ofStale := func(i *item) bool { return i.term == s.stale.term && i.kind == confirm }
 	if s.stale != nil && !slices.ContainsFunc(s.late, ofStale) && !slices.ContainsFunc(s.queue, ofStale) {
 		s.stale = nil
@@ -379,6 +387,14 @@ func (s *state) do(m move) bool {
 		// R10: what starts by itself comes up unable to serve.
 		d := &s.host(x).db
 		d.running, d.primary, d.following, d.run = true, false, false, d.run+1
+	case cloned:
+		s.live(1) // what makes the original recognizable may have come back only now
+		if !s.hosts[x].state.Report(s.hostNow()).Established {
+			return false // the original has just booted itself, so neither is the incumbent
+		}
+		s.bootClone(x)
+	case breakGlass:
+		s.breakGlass(x)
 	case vote, election:
 		s.elect(false)
 	case outlived:

@@ -77,7 +77,8 @@ func (s *state) confirmed(i *item) {
 	next := *l
 	var acts []pair.Action
 	next.watch, acts = pair.Step(*record, l.watch,
-		pair.Confirmed{Host: name(i.host), Receipt: i.receipt, AskLease: i.asks}, s.witnessNow())
+		pair.Confirmed{Host: name(i.host), Incarnation: i.report.Incarnation, Receipt: i.receipt, AskLease: i.asks},
+		s.witnessNow())
 	if l == s.leader {
 		s.leader = &next
 	} else {
@@ -85,6 +86,9 @@ func (s *state) confirmed(i *item) {
 	}
 	for _, act := range acts {
 		said, ok := act.(pair.Answer)
+		if refusal, is := wire.Contested(said, i.sent); is && h.start == i.start {
+			s.say(&item{kind: answer, host: i.host, start: i.start, refusal: &refusal})
+		}
 		if !ok || said.Mute || h.start != i.start {
 			continue
 		}
@@ -208,10 +212,13 @@ func (s *state) hear(i *item, d death) bool {
 		s.waits(i.host, i)
 		return d == survives
 	}
+	if i.refusal != nil {
+		return s.step(i.host, *i.refusal, d)
+	}
 	if !h.managed {
 		h = s.host(i.host)
 		h.state = hold.New(h.side.String(), hold.File{Pair: "p1"}, false, hold.Mark{}, s.hostNow())
-		h.managed = true
+		h.state.Incarnation, h.managed = h.incarnation(), true
 	}
 	return s.step(i.host, *i.answer, d)
 }
@@ -334,6 +341,7 @@ func (s *state) pass() {
 		}
 	}
 	s.decide(pair.Tick{})
+	s.cloneSpeaks()
 	for x := range side(both) {
 		s.step(x, hold.EngineSeen{Engine: s.look(x)}, survives)
 		s.step(x, hold.Tick{}, survives)

@@ -24,6 +24,14 @@ func startState(name string) *state {
 		s.cuts = aToB | bToA
 	case "witness-lost":
 		s.leader, s.stale = nil, nil
+	case "cloned-primary":
+		s.bootClone(a)
+	case "cloned-mirror":
+		s.bootClone(b)
+	case "primary-overridden":
+		s.survive(a)
+	case "mirror-overridden":
+		s.survive(b)
 	case "exposed":
 		s.lose(b)
 		s.live(4)

@@ -82,6 +82,9 @@ type state struct {
 	stall  bool // the mirror's copy takes nothing in
 	off    int8 // the host that an operator keeps off, -1: none
 	backup *pair.Record
+	clone  *clone // nil: none runs
+	// overridden is the epoch of a break glass that the witness has not recorded yet; 0: none.
+	overridden hold.Epoch
 
 	acked    uint32 // writes that clients were told are safe, and that not both copies have
 	forgiven uint32 // writes lost with an operator's word
@@ -105,6 +108,7 @@ type host struct {
 	frozen  bool
 	managed bool
 	start   int
+	boots   int // how often the machine was lost: each boot is another incarnation
 	said    uint64
 	state   hold.State
 	file    hold.File // on disk
@@ -144,6 +148,7 @@ type item struct {
 	asks    bool // for a lease
 	report  *pair.Report
 	answer  *hold.WitnessSays
+	refusal *hold.Contested // instead of answer
 	says    *hold.Says
 	propose *pair.Propose
 	do      hold.Do
@@ -158,6 +163,9 @@ func (i *item) String() string {
 	case confirm:
 		return fmt.Sprintf("confirmation for %v", i.host)
 	case answer:
+		if i.refusal != nil {
+			return fmt.Sprintf("refusal of the incarnation of %v", i.host)
+		}
 		return fmt.Sprintf("answer to %v (revision %d, epoch %d, lease %v)", i.host, i.answer.Revision, i.answer.Epoch,
 			i.answer.Lease)
 	case asking:
@@ -282,7 +290,10 @@ func (s *state) boot(x side) {
 	if h.known {
 		h.state = hold.New(x.String(), h.file, true, h.mark, s.hostNow())
 	}
+	h.state.Incarnation = h.incarnation()
 }
+
+func (h *host) incarnation() string { return h.side.String() + strconv.Itoa(h.boots) }
 
 // kill ends the agent of a host and leaves its database, and the fence of the kernel, alone.
 func (s *state) kill(x side) {
@@ -298,6 +309,7 @@ func (s *state) lose(x side) {
 	h := s.host(x)
 	h.db.kill()
 	h.mark, h.fence, h.endless = hold.Mark{}, 0, false
+	h.boots++
 }
 
 // wake lets the agent of a host go on.
@@ -333,7 +345,7 @@ func (s *state) beat(x side) {
 		said = h.state.Report(s.hostNow())
 	}
 	r := wire.Report(wire.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.said,
-		TermHeard: h.state.TermHeard, Member: member(x)}, said)
+		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: member(x)}, said)
 	r.Member.SystemID = said.Engine.SystemID
 	s.say(&item{kind: report, host: x, start: h.start, sent: s.hostNow(), asks: r.AskLease, report: &r})
 }

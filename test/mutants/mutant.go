@@ -23,7 +23,7 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 // lastRule is the number of the last rule of the protocol.
-const lastRule = 16
+const lastRule = 18
 
 // check fails if the table does not fit the code any more, or leaves a rule out.
 func check(all []mutant) error {

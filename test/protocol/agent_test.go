@@ -11,14 +11,17 @@ import (
 // agent is the process on a host, for all pairs there. Its clock is the world's with an offset and a rate of its
 // own.
 type agent struct {
-	e      *env
-	name   string
-	alive  bool
-	frozen bool
-	queued []func() // what arrived while it was frozen
-	start  int
-	offset hold.Instant
-	rate   float64
+	e       *env
+	name    string
+	address string // on the network; a copy of the host has another one
+	boots   int    // how often the machine was lost: each boot is another incarnation
+	clones  int    // how many copies were made of it
+	alive   bool
+	frozen  bool
+	queued  []func() // what arrived while it was frozen
+	start   int
+	offset  hold.Instant
+	rate    float64
 	// kernel says that the fence is independent of the agent (docs/fencing.md, level kernel): it keeps the port of a
 	// database that may well run behind it. Without it, the agent kills the database.
 	kernel bool
@@ -39,13 +42,15 @@ type agent struct {
 }
 
 func newAgent(e *env, name string) *agent {
-	return &agent{e: e, name: name, rate: 1, offset: hold.Instant(name[0]-'a'+1) * 1e11}
+	return &agent{e: e, name: name, address: name, rate: 1, offset: hold.Instant(name[0]-'a'+1) * 1e11}
 }
 
 func (a *agent) instant(t time.Duration) hold.Instant {
 	return a.offset + hold.Instant(float64(t)*a.rate)
 }
 func (a *agent) now() hold.Instant { return a.instant(a.e.now) }
+
+func (a *agent) incarnation() string { return fmt.Sprint(a.name, a.boots) }
 
 // lasts is how long a time on its clock is on the world's.
 func (a *agent) lasts(d time.Duration) time.Duration { return time.Duration(float64(d) / a.rate) }
@@ -80,7 +85,8 @@ func (a *agent) lose() {
 		h.mark = hold.Mark{}
 		h.fenceAt, h.endless = 0, false
 	}
-	a.e.logf("host %s lost", a.name)
+	a.boots++
+	a.e.logf("host %s lost", a.address)
 }
 
 func (a *agent) freeze() { a.frozen = true; a.e.logf("agent of %s frozen", a.name) }
@@ -192,7 +198,7 @@ func (a *agent) soonPartners() {
 
 // word is what an agent says to its partner's agent of one pair.
 type word struct {
-	w    *world
+	h    *host // of the agent that asks
 	says hold.Says
 }
 
@@ -206,7 +212,7 @@ func (a *agent) beatPartners() {
 		var words []word
 		for _, h := range a.parts {
 			if p != a && h.managed && !h.mute() && h.state.File.Peer.Host == p.name {
-				words = append(words, word{h.w, h.state.Says()})
+				words = append(words, word{h, h.state.Says()})
 			}
 		}
 		if len(words) > 0 {
@@ -217,34 +223,37 @@ func (a *agent) beatPartners() {
 
 func (a *agent) askPartner(p *agent, words []word) {
 	sent, start := a.now(), a.start
-	a.e.send(a.name, p.name, func() {
+	a.e.send(a.address, p.name, func() {
 		if !p.alive {
 			return
 		}
 		p.receive(func() {
 			replies := make([]word, 0, len(words))
 			for i := range words {
-				if h := words[i].w.hosts[p.name]; h != nil && h.managed && !h.mute() {
+				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.mute() {
 					h.replies = nil
 					h.step(hold.PartnerAsked{Host: a.name, Says: words[i].says})
 					if h.replies != nil {
-						replies = append(replies, word{words[i].w, *h.replies})
+						replies = append(replies, word{words[i].h, *h.replies})
 						h.vow.add(pair.Epoch(h.replies.Epoch), a.e.now+h.lasts(h.replies.Lease))
 					}
 				}
 			}
-			a.e.send(p.name, a.name, func() {
+			a.e.send(p.name, a.address, func() {
 				if a.start == start {
-					a.receive(func() { a.partnerAnswered(p.name, replies, sent) })
+					a.receive(func() { a.hearPartner(p.name, replies, sent) })
 				}
 			})
 		})
 	})
 }
 
-func (a *agent) partnerAnswered(partner string, replies []word, sent hold.Instant) {
+func (a *agent) hearPartner(partner string, replies []word, sent hold.Instant) {
 	for i := range replies {
-		if h := replies[i].w.hosts[a.name]; !h.mute() {
+		if h := replies[i].h; !h.mute() {
+			if replies[i].says.Epoch > 0 {
+				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.lasts(a.now().Sub(sent)))
+			}
 			h.step(hold.PartnerAnswered{Sent: sent, Host: partner, Says: replies[i].says})
 		}
 	}

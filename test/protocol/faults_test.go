@@ -74,6 +74,7 @@ func ofAll() []kind {
 		{8, cutLink}, {9, healLink}, {4, burstOnLink}, {2, isolate}, {5, isolatePrimary},
 		{3, loseHost}, {9, revive}, {3, killAgent}, {4, freezeAgent}, {7, restartAgent}, {2, standStill}, {2, restartHost},
 		{3, rebootHost}, {3, crashDatabase}, {2, restartDatabase},
+		{4, cloneHost},
 		{2, loseWitness}, {6, electAnother}, {5, pauseLeader},
 		{3, askSwitchover}, {4, askMode}, {3, askForced},
 	}

@@ -31,6 +31,8 @@ type host struct {
 	replies *hold.Says
 	vow     grant // the longest lease that it has granted as a mirror
 	part    part
+	// When the last request was sent that the witness, and the partner, have answered in this start.
+	witnessAnswered, partnerAnswered time.Duration
 
 	op       hold.Do
 	opNumber int
@@ -65,12 +67,16 @@ func (h *host) begun() {
 	if h.known {
 		h.state = hold.New(h.name, h.file, true, h.mark, h.now())
 	}
+	h.state.Incarnation = h.incarnation()
+	h.witnessAnswered, h.partnerAnswered = -time.Hour, -time.Hour
 }
+
+func (h *host) id() pair.HostID { return pair.HostID(h.name) }
 
 // adopt begins the management of a pair that the agent has no epoch file of.
 func (h *host) adopt() {
 	h.state = hold.New(h.name, hold.File{Pair: string(h.w.record.ID)}, false, hold.Mark{}, h.now())
-	h.managed, h.letGo = true, false
+	h.state.Incarnation, h.managed, h.letGo = h.incarnation(), true, false
 }
 
 // loseFile loses the epoch file; the agent notices at its next start.
@@ -87,9 +93,13 @@ func (h *host) hear(a answer) {
 	case a.forget:
 		h.forget()
 		return
+	case a.refusal != nil:
+		h.step(*a.refusal)
+		return
 	case !h.managed:
 		h.adopt()
 	}
+	h.witnessAnswered = max(h.witnessAnswered, h.w.now-h.lasts(h.now().Sub(a.says.Sent)))
 	h.step(a.says)
 	if a.drilled != nil {
 		h.rehearse(*a.drilled)
@@ -281,13 +291,14 @@ func (h *host) says(r *pair.Record, l *leader, a pair.Answer) hold.WitnessSays {
 
 // convert is a report as the leader hears it.
 func (h *host) convert(r hold.Report) pair.Report {
-	from := wire.Sender{Host: h.name, Start: h.startName, Sequence: h.sequence,
+	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
 			LinkAddress: h.linkAddress, ServiceAddress: "db"}}
 	if h.managed {
 		from.TermHeard = h.state.TermHeard
 	}
 	report := wire.Report(from, r)
+	report.Address = h.address
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.said, pair.Place("site="+h.name)
 		report.Drill.Knows = true

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/test/wire"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -298,9 +299,10 @@ type said struct {
 
 // answer is what the witness says to that.
 type answer struct {
-	h      *host
-	says   hold.WitnessSays
-	forget bool
+	h       *host
+	says    hold.WitnessSays
+	forget  bool
+	refusal *hold.Contested // instead of says
 	// drilled is the pair while it is being drilled.
 	drilled *pair.Record
 }
@@ -308,7 +310,7 @@ type answer struct {
 // heartbeat is the reports of a host on their way to the leader and the answer on the way back.
 func (e *env) heartbeat(a *agent, reports []said) {
 	sent, start, group := a.now(), a.start, e.group
-	e.send(a.name, "w", func() {
+	e.send(a.address, "w", func() {
 		if e.group != group {
 			return // the session was with nodes that are gone
 		}
@@ -352,13 +354,12 @@ func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent
 	for i := range reports {
 		s := &reports[i]
 		w := s.h.w
-		if t, ok := w.answer(r.leaders[w.place], s, receipt); ok {
-			t.says.Sent = sent
+		if t, ok := w.answer(r.leaders[w.place], s, receipt, sent); ok {
 			answers = append(answers, t)
 		}
 	}
 	group := r.e.group
-	r.e.send("w", a.name, func() {
+	r.e.send("w", a.address, func() {
 		if a.start == start && a.alive && r.e.group == group {
 			a.receive(func() {
 				for i := range answers {
@@ -369,7 +370,7 @@ func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent
 	})
 }
 
-func (w *world) answer(l *leader, s *said, receipt pair.Instant) (answer, bool) {
+func (w *world) answer(l *leader, s *said, receipt pair.Instant, sent hold.Instant) (answer, bool) {
 	t := answer{h: s.h}
 	record := w.recordOf(l)
 	_, member := record.Member(pair.HostID(s.h.name))
@@ -379,10 +380,16 @@ func (w *world) answer(l *leader, s *said, receipt pair.Instant) (answer, bool) 
 	}
 	var acts []pair.Action
 	l.watch, acts = pair.Step(record, l.watch,
-		pair.Confirmed{Host: pair.HostID(s.h.name), Receipt: receipt, AskLease: s.r.AskLease}, l.instant())
+		pair.Confirmed{Host: s.h.id(), Incarnation: s.r.Incarnation, Receipt: receipt, AskLease: s.r.AskLease}, l.instant())
 	for _, act := range acts {
-		if a, ok := act.(pair.Answer); ok && !a.Mute {
+		a, ok := act.(pair.Answer)
+		if refusal, is := wire.Contested(a, sent); is {
+			t.refusal = &refusal
+			return t, true
+		}
+		if ok && !a.Mute {
 			t.says = s.h.says(&record, l, a)
+			t.says.Sent = sent
 			if record.Drill != nil {
 				t.drilled = &record
 			}

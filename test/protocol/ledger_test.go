@@ -195,6 +195,7 @@ func (w *world) check() {
 		w.violate("G1: two hosts run as primary")
 		w.queue = nil
 	}
+	w.checkCopies(open)
 }
 
 // firstAck is when the host acknowledged its first write at or after from.

@@ -14,6 +14,7 @@ type world struct {
 	place  int // in env.pairs
 	hosts  map[string]*host
 	parts  []*host // the same, by name
+	copies []*host // of hosts, on other machines
 	record pair.Record
 	leader *leader // nil: no quorum
 	tokens map[uint64]func(*pair.Refusal)

@@ -10,11 +10,12 @@ import (
 
 // Sender is what an agent adds to a report: which start of it speaks, and how much it has said.
 type Sender struct {
-	Host      string
-	Start     string
-	Sequence  uint64
-	TermHeard uint64
-	Member    pair.Member
+	Host        string
+	Start       string
+	Incarnation string
+	Sequence    uint64
+	TermHeard   uint64
+	Member      pair.Member
 }
 
 // Report is a host's report as the leader hears it.
@@ -30,6 +31,9 @@ func Report(from Sender, r hold.Report) pair.Report {
 		Unmanaged: r.Unmanaged, Complaint: r.Complaint,
 		ShuttingDown: r.ShuttingDown, AskSwitchover: r.AskSwitchover, ReadsMirrorDrained: true,
 		MirrorOptional: r.MirrorOptional,
+		Incarnation:    from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
+		PartnerIncarnation: r.PartnerIncarnation, Override: r.Override,
+		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge),
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,
@@ -52,6 +56,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		Peer: hold.Peer{Host: string(peer.Host), Instance: peer.Instance, LinkAddress: peer.LinkAddress,
 			ServiceAddress: peer.ServiceAddress, SystemID: peer.SystemID},
 		Lease: a.Lease, Refused: string(a.Refused), Released: hold.Epoch(released),
+		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
 	}
 	if r.Right == pair.RightLeased {
 		says.Right = hold.RightLeased
@@ -60,6 +65,11 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		says.Ask, says.AskEpoch = asked(*p), hold.Epoch(p.Epoch)
 	}
 	return says
+}
+
+// Contested is the witness's refusal of an incarnation as the agent takes it in; false: the answer is none.
+func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
+	return hold.Contested{Sent: sent, IncumbentAge: a.IncumbentAge}, a.Refused == pair.ReasonDuplicateHost
 }
 
 // asked is what a procedure asks of the primary.

@@ -120,7 +120,9 @@ func (t *Term) confirm() bool {
 // of its pair before its turn.
 func (t *Term) answer(q *request) {
 	h, host := q.session.host, q.session.agent.Host
-	if h.agent.ID != q.session.agent.ID || h.agent.Start != q.session.agent.Start {
+	incarnation := q.session.agent.Incarnation
+	speaks := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
+	if !speaks && (incarnation == "" || incarnation == h.agent.Incarnation) {
 		return // a newer start speaks for the host
 	}
 	a := Answer{
@@ -134,7 +136,9 @@ func (t *Term) answer(q *request) {
 	for _, ps := range h.pairs {
 		said := pair.Answer{Mute: true}
 		if !ps.keptFrom(host) {
-			said = t.step(ps, pair.Confirmed{Host: host, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID)})
+			said = t.step(ps, pair.Confirmed{
+				Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID),
+			})
 		}
 		report := &ps.watch.Seen[ps.member(host)].Report
 		a.Rest = a.Rest && ps.watch.MayRest(*ps.record, host, t.now)
@@ -142,6 +146,7 @@ func (t *Term) answer(q *request) {
 			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
+			IncumbentAge: said.IncumbentAge, PartnerIncarnation: said.PartnerIncarnation, Challenge: said.Challenge,
 		})
 	}
 	for _, id := range q.strays {
@@ -149,7 +154,9 @@ func (t *Term) answer(q *request) {
 			a.Removed = append(a.Removed, id)
 		}
 	}
-	h.answered = q.sequence
+	if speaks {
+		h.answered = q.sequence
+	}
 	q.session.out.Answer(a)
 	t.Observer.Answered(time.Duration(t.now - q.receipt))
 }

@@ -108,11 +108,13 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	if !t.Ledger.Shares() {
 		report.Member.Place = known.Place // a node of an older release could not read it in the log
 	}
+	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead of the record, and serves on
 	before := ps.proposal
 	t.said = pair.Heard{Report: report, Receipt: receipt, Slower: t.slower()}
 	t.step(ps, &t.said)
 	changes := report.Request == pair.RequestArm || report.Member != known
-	if may && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
+	admitted := ps.watch.Seen[ps.member(report.Host)].Report.Start == report.Start
+	if may && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
 		t.step(ps, pair.Hooked{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
 		changes = true
 	}
@@ -159,7 +161,14 @@ func (t *Term) take(s *session) {
 	}
 	b := s.hear()
 	t.Observer.HeartbeatTaken()
-	if t.speaks(h, b) {
+	switch {
+	case t.isRival(h, &b):
+		t.heard(h, b)
+	case t.speaks(h, b):
+		h.heard, h.by, h.said = b.receipt, s.order, b.Reports
+		if len(b.Reports) > 0 {
+			h.program = b.Reports[0].Program
+		}
 		t.heard(h, b)
 	}
 }
@@ -175,10 +184,6 @@ func (t *Term) takeLate() {
 
 // heard tells the pairs what a heartbeat says of them, and queues it for its answer.
 func (t *Term) heard(h *host, b beat) {
-	h.heard, h.by, h.said = b.receipt, b.session.order, b.Reports
-	if len(b.Reports) > 0 {
-		h.program = b.Reports[0].Program
-	}
 	q := question{mark: b.mark, request: request{session: b.session, sequence: b.Sequence, receipt: b.receipt}}
 	var moving *pairState // to this host, as is being decided
 	for i := range b.Reports {
@@ -242,6 +247,7 @@ func heardAs(b *beat, i int, id pair.ID) pair.Report {
 			Shown: report.Shown}
 	}
 	report.Host, report.Start = b.session.agent.Host, b.session.agent.Start
+	report.Incarnation, report.Address = b.session.agent.Incarnation, b.session.agent.Address
 	report.Member.Host = b.session.agent.Host
 	report.Sequence, report.TermHeard = b.Sequence, b.TermHeard
 	return report

@@ -17,6 +17,8 @@ type Agent struct {
 	Start       string // of this start
 	Version     string
 	HTTPAddress string
+	Incarnation string // of this boot of its machine; empty: the agent is of an earlier release
+	Address     string // where it connects from, as its node saw it
 }
 
 // Report is what an agent says of one instance and, if it knows of one, its pair. Host, Start, Sequence and
@@ -67,6 +69,10 @@ type PairAnswer struct {
 	Run    ProgramOrder // zero: no program is to run on the host
 	// MirrorDrained asks the primary to release commits and not to arm.
 	MirrorDrained bool
+	// IncumbentAge, PartnerIncarnation and Challenge are those of [pair.Answer].
+	IncumbentAge       time.Duration
+	PartnerIncarnation string
+	Challenge          pair.Instant
 }
 
 // Answer answers one heartbeat.
@@ -249,6 +255,25 @@ func (t *Term) speaks(h *host, b beat) bool {
 		return other.order < s.order && (other.agent.ID != s.agent.ID || other.agent.Start != s.agent.Start)
 	})
 	return true
+}
+
+// isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs listens to (rule
+// R17). The pairs refuse it; it does not speak for the host, and ends none of the incumbent's sessions.
+func (t *Term) isRival(h *host, b *beat) bool {
+	agent := b.session.agent
+	if agent.Incarnation == "" || agent.Incarnation == h.agent.Incarnation {
+		return false
+	}
+	rival := false
+	for i := range b.Reports {
+		if ps := h.find(agent.Host, &b.Reports[i]); ps != nil {
+			if report := heardAs(b, i, ps.record.ID); pair.Admits(*ps.record, &ps.watch, &report, b.receipt) {
+				return false
+			}
+			rival = true
+		}
+	}
+	return rival
 }
 
 func replaced(host pair.HostID) *pair.Refusal {

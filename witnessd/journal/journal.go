@@ -96,6 +96,8 @@ func levels() map[pair.FactKind]slog.Level {
 		pair.FactAdopted:            slog.LevelWarn,
 		pair.FactWouldFailOver:      slog.LevelWarn,
 		pair.FactDecisionsSuspended: slog.LevelWarn,
+		pair.FactDuplicateHost:      slog.LevelWarn,
+		pair.FactBreakGlass:         slog.LevelWarn,
 		pair.FactHookDone:           slog.LevelInfo,
 		pair.FactHookFailed:         slog.LevelError,
 		pair.FactRescued:            slog.LevelWarn,

@@ -186,7 +186,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 		m.Body = &logv1.PairCommand_Remove{Remove: &logv1.Remove{Cause: b.Cause}}
 	case pair.Adopt:
 		m.Body = &logv1.PairCommand_Adopt{Adopt: &logv1.Adopt{
-			Epoch: uint64(b.Epoch), Primary: string(b.Primary), Cause: b.Cause,
+			Epoch: uint64(b.Epoch), Primary: string(b.Primary), Cause: b.Cause, Override: b.Override,
 		}}
 	case pair.Note:
 		m.Body = &logv1.PairCommand_Note{Note: &logv1.Note{
@@ -282,7 +282,7 @@ func (d *decoder) body(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_Adopt:
 		return pair.Adopt{
 			Epoch: pair.Epoch(b.Adopt.GetEpoch()), Primary: pair.HostID(b.Adopt.GetPrimary()),
-			Cause: b.Adopt.GetCause(),
+			Cause: b.Adopt.GetCause(), Override: b.Adopt.GetOverride(),
 		}
 	case *logv1.PairCommand_Note:
 		return pair.Note{

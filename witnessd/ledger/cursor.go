@@ -9,7 +9,13 @@ import (
 )
 
 // Level is what this release reads of what was added to the log's format since the first one.
-const Level = 4
+const Level = 5
+
+// levelOverrides is the level from which on an epoch that a host has begun on an operator's word is adopted.
+const levelOverrides = 5
+
+// Overrides reports whether every node reads such an adoption.
+func (l *Ledger) Overrides() bool { return l.Level() >= levelOverrides }
 
 // Cursor is how far a webhook has come in the history.
 type Cursor struct {

@@ -91,6 +91,9 @@ func (r *Record) change(c Command) (Fact, *Refusal) {
 	case Restore:
 		return r.restore(b)
 	case Adopt:
+		if b.Override {
+			return r.adoptOverride(b, c.At)
+		}
 		return r.adopt(b)
 	case Share:
 		return r.share(b)

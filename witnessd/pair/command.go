@@ -107,6 +107,8 @@ type Adopt struct {
 	Epoch   Epoch
 	Primary HostID
 	Cause   string
+	// Override adopts an epoch that a host has begun on an operator's word, in any stage (rule R18).
+	Override bool
 }
 
 // Note changes nothing and writes a fact into the history (observe mode, suspended decisions, hooks).

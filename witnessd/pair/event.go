@@ -23,9 +23,10 @@ type Hooked struct {
 // Confirmed says that an exchange with a quorum begun after Receipt has succeeded in this term, so that the
 // request may be answered (rule R2).
 type Confirmed struct {
-	Host     HostID
-	Receipt  Instant
-	AskLease bool
+	Host        HostID
+	Receipt     Instant
+	AskLease    bool
+	Incarnation string // of the host, as in its Report
 }
 
 // Applied says that a command was applied; the record given to Step is the one after it.
@@ -145,6 +146,12 @@ type Answer struct {
 	Refused Reason
 	// Mute means that not even the record may be told (rule R15), or not yet.
 	Mute bool
+	// IncumbentAge is, with ReasonDuplicateHost, how long ago the incumbent is proven to have run; 0: no proof.
+	IncumbentAge time.Duration
+	// PartnerIncarnation is the one for which the partner's name is reserved; empty: none (rule R17).
+	PartnerIncarnation string
+	// Challenge is for the host to repeat, as proof that it still runs; 0: none is needed.
+	Challenge Instant
 }
 
 // Propose puts a command into the log. Token is not zero if an operator waits for the outcome.

@@ -40,6 +40,10 @@ const (
 	FactDrillStepped       FactKind = "DRILL_STEPPED"
 	FactDrillDone          FactKind = "DRILL_DONE"
 	FactDrillFailed        FactKind = "DRILL_FAILED"
+	// FactDuplicateHost reports that a second machine runs under a host's name, and is fenced.
+	FactDuplicateHost FactKind = "DUPLICATE_HOST"
+	// FactBreakGlass reports that an operator made a host serve alone while the witness was unreachable.
+	FactBreakGlass FactKind = "BREAK_GLASS"
 	// Of a campaign, which is of no pair.
 	FactCampaignStarted FactKind = "CAMPAIGN_STARTED"
 	FactCampaignDone    FactKind = "CAMPAIGN_DONE"
@@ -58,6 +62,7 @@ func FactKinds() []FactKind {
 		FactDecisionsSuspended, FactHookDone, FactHookFailed, FactRescued, FactRescueFailed, FactShared, FactSharedKept,
 		FactSharedTakenBack, FactTargetAtRisk, FactTargetMissed, FactDrillStarted, FactDrillStepped, FactDrillDone,
 		FactDrillFailed, FactCampaignStarted, FactCampaignDone, FactCampaignFailed, FactChange, FactChangeRefused,
+		FactDuplicateHost, FactBreakGlass,
 	}
 }
 

@@ -60,6 +60,15 @@ type Report struct {
 	// leader that the agent has not heard could have been overtaken (rule R5).
 	TermHeard Term
 
+	// Who speaks (rule R17). Incarnation is empty for an agent of an earlier release.
+	Incarnation        string  // identifies this boot of this machine
+	Address            string  // where it connects from, for people
+	Established        bool    // it was accepted before, by a leader or by its partner
+	Duplicate          bool    // it has found that it is a copy of the host
+	PartnerIncarnation string  // the one that it has heard of its partner within a lease; empty: none
+	PartnerUnknown     bool    // its agent has just started, and has not heard the partner yet
+	Challenge          Instant // repeated from the latest Answer
+
 	// The epoch file (rule R7).
 	FileKnown          bool
 	Epoch              Epoch
@@ -68,6 +77,7 @@ type Report struct {
 	LongestLease       time.Duration
 	Released           Epoch // highest epoch that this host released
 	ReleasedEverything bool  // the release said that the mirror has everything
+	Override           bool  // Epoch was begun by an operator on EpochPrimary, not by the witness (rule R18)
 
 	// PartnerReleased is the highest epoch that the partner told this host it had released.
 	PartnerReleased           Epoch

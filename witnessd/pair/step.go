@@ -46,10 +46,14 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	if i < 0 || r.Stage == StageRemoved {
 		return w, nil
 	}
+	if !Admits(r, &w, &e.Report, e.Receipt) {
+		return hearDuplicate(r, w, e)
+	}
 	// A report that was overtaken on the way must not hide a newer one.
 	if last := w.Seen[i].Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
 		return w, nil
 	}
+	hearChallenge(r, &w, &e.Report)
 	w.served = later(w.served, servedBefore(r, w.Seen[i], e))
 	w.Seen[i] = Seen{Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower}
 	w = hearIdle(r, w, e)
@@ -162,7 +166,11 @@ func firstLease(whole, left time.Duration) time.Duration {
 // confirm answers a request whose confirmation has arrived. The conditions are looked at again here and not
 // when the request came, because a change may have been decided since (rule R3).
 func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
+	if a, refused := refuseIncarnation(r, &w, e); refused {
+		return w, []Action{a}
+	}
 	a := Answer{Host: e.Host}
+	a.PartnerIncarnation, a.Challenge = incumbent(r, &w, r.Partner(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
 	switch {
 	case adopting(r, w):
 		a.Mute, a.Refused = true, ReasonRestored
@@ -215,7 +223,7 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	}
 	for i := range r.Members {
 		if r.Members[i].Host != e.Before.Members[i].Host {
-			w.Seen[i] = Seen{}
+			w.Seen[i], w.duplicates[i] = Seen{}, Duplicate{}
 			w = hooksForgotten(w, i)
 		}
 	}
@@ -241,6 +249,9 @@ func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 	w = followTrial(r, w, now)
 	if w.Pending.Active {
 		return w, nil
+	}
+	if a, ok := override(r, &w); ok && r.Stage != StageRemoved {
+		return propose(r, w, a, 0, nil)
 	}
 	if why := ahead(r, w); why != "" {
 		return suspend(r, w, why)

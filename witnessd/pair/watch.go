@@ -33,7 +33,9 @@ type Watch struct {
 	// hold, a predecessor's grants included.
 	LeaseUntil Instant
 	Pending    Pending
-	Seen       [2]Seen // by the place of the host in Record.Members
+	Seen       [2]Seen      // by the place of the host in Record.Members
+	duplicates [2]Duplicate // likewise
+	challenges [2]challenge
 
 	// Released is the highest epoch of which this leader has heard the release, from whomever.
 	Released           Epoch

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"time"
 
 	"google.golang.org/grpc"
@@ -42,6 +43,7 @@ func (a agentService) Session(stream agentStream) error {
 		return a.refused(a.denied(stream.Context(), c, witnessv1.AgentService_Session_FullMethodName,
 			c.who.String()+" speaks for host "+string(agent.Host)), "")
 	}
+	agent.Address, _, _ = net.SplitHostPort(callerOf(stream.Context()).from) // empty if it is not known
 	s, bad := a.sessions.admit(agent)
 	if bad != nil {
 		return a.refuse(stream.Context(), bad)

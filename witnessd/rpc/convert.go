@@ -211,6 +211,9 @@ func fromSeen(l arbiter.Live, host pair.HostID, agent arbiter.Agent) *witnessv1.
 	if agent != (arbiter.Agent{}) {
 		m.Agent = fromAgent(agent)
 	}
+	if d, ok := l.Watch.DuplicateOf(l.Record, host, l.Now); ok {
+		showDuplicate(m, d)
+	}
 	return m
 }
 

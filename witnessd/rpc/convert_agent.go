@@ -19,6 +19,7 @@ import (
 func fromAgent(a arbiter.Agent) *witnessv1.Hello {
 	return &witnessv1.Hello{
 		Host: string(a.Host), AgentId: a.ID, Start: a.Start, Version: a.Version, HttpAddress: a.HTTPAddress,
+		Incarnation: a.Incarnation, Address: a.Address,
 	}
 }
 
@@ -27,6 +28,7 @@ func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 	a := arbiter.Agent{
 		Host: pair.HostID(m.GetHost()), ID: m.GetAgentId(), Start: m.GetStart(),
 		Version: m.GetVersion(), HTTPAddress: m.GetHttpAddress(),
+		Incarnation: m.GetIncarnation(), Address: m.GetAddress(),
 	}
 	if bad := checkName("host name", m.GetHost()); bad != nil {
 		return a, bad
@@ -36,6 +38,7 @@ func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 	}
 	for what, s := range map[string]string{
 		"agent id": a.ID, "start": a.Start, "version": a.Version, "http address": a.HTTPAddress,
+		"incarnation": a.Incarnation, "address": a.Address,
 	} {
 		if bad := checkLength(what, s, maxWord); bad != nil {
 			return a, bad
@@ -111,6 +114,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		"instance": m.GetMember().GetInstance(), "link address": m.GetMember().GetLinkAddress(),
 		"service address": m.GetMember().GetServiceAddress(), "engine": m.GetMember().GetEngine(),
 		"system id": m.GetMember().GetSystemId(), "fence level": m.GetFenceLevel(),
+		"partner's incarnation": m.GetPartnerIncarnation(),
 	} {
 		if bad := checkLength(what, s, maxWord); bad != nil {
 			return arbiter.Report{}, bad
@@ -154,6 +158,12 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Engine:                    toEngine(m.GetEngine()),
 		Shared:                    toSharedState(m.GetShared()),
 		Drill:                     toDrilled(m.GetDrill()),
+		Established:               m.GetEstablished(),
+		Duplicate:                 m.GetDuplicate(),
+		PartnerIncarnation:        m.GetPartnerIncarnation(),
+		Override:                  m.GetOverride(),
+		PartnerUnknown:            m.GetPartnerUnknown(),
+		Challenge:                 pair.Instant(m.GetChallenge()),
 		Shown:                     m,
 	}}, nil
 }
@@ -230,6 +240,9 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	m := &witnessv1.PairAnswer{
 		Pair: string(r.ID), Name: r.Name, Instance: own.Instance, Mute: p.Mute, Refused: string(p.Refused),
 	}
+	if p.IncumbentAge > 0 {
+		m.IncumbentAge = durationpb.New(p.IncumbentAge)
+	}
 	if p.Mute {
 		return m // nothing else may be believed, so nothing else is said (rule R15)
 	}
@@ -246,7 +259,7 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	if r.Shared != nil && r.Shared.Revision != p.Shared {
 		m.Shared = fromShared(r)
 	}
-	m.Partner = fromMember(partner)
+	m.Partner, m.PartnerIncarnation, m.Challenge = fromMember(partner), p.PartnerIncarnation, uint64(p.Challenge)
 	m.Lease = durationpb.New(p.Lease)
 	m.Released = uint64(p.Released)
 	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained

@@ -129,7 +129,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		// that their host state says. Arrivals are those of hosts that were never heard. Who reads short messages is the
 		// session's matter, see same.go.
 		"pair": {fromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
-			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same"}},
+			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
+			"HostState.duplicate"}},
 		"answer": {fromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence"}},
 		"verdict": {fromVerdict(verdict), nil},
@@ -155,6 +156,7 @@ func TestReports(t *testing.T) {
 	}
 	// These are the session's and the heartbeat's.
 	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
+	got.Said.Incarnation, got.Said.Address = "i", "192.0.2.1"
 	if names := zero(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}
@@ -271,6 +273,7 @@ func TestMuteAnswersSayNothing(t *testing.T) {
 	m := fromPairAnswer("here", p)
 	want := &witnessv1.PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, Refused: string(p.Refused),
+		IncumbentAge: durationpb.New(p.IncumbentAge),
 	}
 	if !proto.Equal(m, want) {
 		t.Errorf("got %v, want %v", m, want)

@@ -3,8 +3,12 @@ package rpc
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // normalizeWarnings makes a host's warnings what the API promises, whatever the release of its agent: each has a code,
@@ -56,4 +60,22 @@ func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) boo
 
 func isCritical(w *witnessv1.Warning) bool {
 	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
+}
+
+// showDuplicate adds a copy of the host to its state, also as a warning, which is what screens show.
+func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
+	m.Duplicate = &witnessv1.DuplicateHost{Address: d.Address, IncumbentAddress: d.Incumbent}
+	if m.GetReport().GetEngine() == nil {
+		return
+	}
+	m.Report = proto.CloneOf(m.GetReport()) // the original is shared with the leader's watch
+	e := m.GetReport().GetEngine()
+	w := &witnessv1.Warning{
+		Code: "duplicate_host", Severity: witnessv1.Severity_SEVERITY_WARNING, Host: m.GetHost(),
+		Text:   d.Describe(pair.HostID(m.GetHost())),
+		Remedy: "switch the copy off, or disable its agent",
+	}
+	e.Warnings = slices.Insert(e.Warnings, 0, w)
+	e.Warning, e.OnlyKept = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; "), false
+	normalizeWarnings(e, m.GetHost())
 }

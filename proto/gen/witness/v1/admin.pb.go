@@ -894,7 +894,9 @@ type HostState struct {
 	Agent *Hello `protobuf:"bytes,6,opt,name=agent,proto3" json:"agent,omitempty"`
 	// How far the host has come on its way into the pair. Absent once its agent has announced itself for it, in answers with
 	// several pairs, and in a stale one.
-	Arrival       *Arrival `protobuf:"bytes,7,opt,name=arrival,proto3" json:"arrival,omitempty"`
+	Arrival *Arrival `protobuf:"bytes,7,opt,name=arrival,proto3" json:"arrival,omitempty"`
+	// A second machine that runs under the host's name; absent: none.
+	Duplicate     *DuplicateHost `protobuf:"bytes,40,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +980,68 @@ func (x *HostState) GetArrival() *Arrival {
 	return nil
 }
 
+func (x *HostState) GetDuplicate() *DuplicateHost {
+	if x != nil {
+		return x.Duplicate
+	}
+	return nil
+}
+
+// DuplicateHost is a copy of a host that runs beside it, such as a cloned virtual machine. It is fenced.
+type DuplicateHost struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where the copy connects from.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// Where the host itself connects from; empty: this leader has not heard it.
+	IncumbentAddress string `protobuf:"bytes,2,opt,name=incumbent_address,json=incumbentAddress,proto3" json:"incumbent_address,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *DuplicateHost) Reset() {
+	*x = DuplicateHost{}
+	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DuplicateHost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DuplicateHost) ProtoMessage() {}
+
+func (x *DuplicateHost) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DuplicateHost.ProtoReflect.Descriptor instead.
+func (*DuplicateHost) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *DuplicateHost) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *DuplicateHost) GetIncumbentAddress() string {
+	if x != nil {
+		return x.IncumbentAddress
+	}
+	return ""
+}
+
 // Arrival is what the witness knows of a host that is new to a pair. A host may be named before it is installed, so a name that
 // is misspelt is no error: it is a host that never comes.
 type Arrival struct {
@@ -1001,7 +1065,7 @@ type Arrival struct {
 
 func (x *Arrival) Reset() {
 	*x = Arrival{}
-	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	mi := &file_witness_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1077,7 @@ func (x *Arrival) String() string {
 func (*Arrival) ProtoMessage() {}
 
 func (x *Arrival) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	mi := &file_witness_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1090,7 @@ func (x *Arrival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
 func (*Arrival) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Arrival) GetReason() string {
@@ -1094,7 +1158,7 @@ type CreatePairRequest struct {
 
 func (x *CreatePairRequest) Reset() {
 	*x = CreatePairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[9]
+	mi := &file_witness_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1170,7 @@ func (x *CreatePairRequest) String() string {
 func (*CreatePairRequest) ProtoMessage() {}
 
 func (x *CreatePairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[9]
+	mi := &file_witness_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1183,7 @@ func (x *CreatePairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePairRequest.ProtoReflect.Descriptor instead.
 func (*CreatePairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreatePairRequest) GetName() string {
@@ -1177,7 +1241,7 @@ type CreatePairResponse struct {
 
 func (x *CreatePairResponse) Reset() {
 	*x = CreatePairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[10]
+	mi := &file_witness_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1253,7 @@ func (x *CreatePairResponse) String() string {
 func (*CreatePairResponse) ProtoMessage() {}
 
 func (x *CreatePairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[10]
+	mi := &file_witness_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1266,7 @@ func (x *CreatePairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePairResponse.ProtoReflect.Descriptor instead.
 func (*CreatePairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreatePairResponse) GetPair() *Pair {
@@ -1234,7 +1298,7 @@ type GetPairRequest struct {
 
 func (x *GetPairRequest) Reset() {
 	*x = GetPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[11]
+	mi := &file_witness_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1310,7 @@ func (x *GetPairRequest) String() string {
 func (*GetPairRequest) ProtoMessage() {}
 
 func (x *GetPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[11]
+	mi := &file_witness_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1323,7 @@ func (x *GetPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPairRequest.ProtoReflect.Descriptor instead.
 func (*GetPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetPairRequest) GetPair() string {
@@ -1296,7 +1360,7 @@ type GetPairResponse struct {
 
 func (x *GetPairResponse) Reset() {
 	*x = GetPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[12]
+	mi := &file_witness_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1372,7 @@ func (x *GetPairResponse) String() string {
 func (*GetPairResponse) ProtoMessage() {}
 
 func (x *GetPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[12]
+	mi := &file_witness_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1385,7 @@ func (x *GetPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPairResponse.ProtoReflect.Descriptor instead.
 func (*GetPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetPairResponse) GetPair() *Pair {
@@ -1349,7 +1413,7 @@ type ListPairsRequest struct {
 
 func (x *ListPairsRequest) Reset() {
 	*x = ListPairsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[13]
+	mi := &file_witness_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1425,7 @@ func (x *ListPairsRequest) String() string {
 func (*ListPairsRequest) ProtoMessage() {}
 
 func (x *ListPairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[13]
+	mi := &file_witness_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1438,7 @@ func (x *ListPairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPairsRequest.ProtoReflect.Descriptor instead.
 func (*ListPairsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListPairsRequest) GetStale() bool {
@@ -1397,7 +1461,7 @@ type ListPairsResponse struct {
 
 func (x *ListPairsResponse) Reset() {
 	*x = ListPairsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[14]
+	mi := &file_witness_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1473,7 @@ func (x *ListPairsResponse) String() string {
 func (*ListPairsResponse) ProtoMessage() {}
 
 func (x *ListPairsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[14]
+	mi := &file_witness_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1486,7 @@ func (x *ListPairsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPairsResponse.ProtoReflect.Descriptor instead.
 func (*ListPairsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListPairsResponse) GetPairs() []*Pair {
@@ -1450,7 +1514,7 @@ type WatchPairsRequest struct {
 
 func (x *WatchPairsRequest) Reset() {
 	*x = WatchPairsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[15]
+	mi := &file_witness_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1526,7 @@ func (x *WatchPairsRequest) String() string {
 func (*WatchPairsRequest) ProtoMessage() {}
 
 func (x *WatchPairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[15]
+	mi := &file_witness_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1539,7 @@ func (x *WatchPairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPairsRequest.ProtoReflect.Descriptor instead.
 func (*WatchPairsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchPairsRequest) GetPair() string {
@@ -1505,7 +1569,7 @@ type WatchPairsResponse struct {
 
 func (x *WatchPairsResponse) Reset() {
 	*x = WatchPairsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[16]
+	mi := &file_witness_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1581,7 @@ func (x *WatchPairsResponse) String() string {
 func (*WatchPairsResponse) ProtoMessage() {}
 
 func (x *WatchPairsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[16]
+	mi := &file_witness_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1594,7 @@ func (x *WatchPairsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPairsResponse.ProtoReflect.Descriptor instead.
 func (*WatchPairsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchPairsResponse) GetReset_() bool {
@@ -1579,7 +1643,7 @@ type ExplainPairRequest struct {
 
 func (x *ExplainPairRequest) Reset() {
 	*x = ExplainPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[17]
+	mi := &file_witness_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1655,7 @@ func (x *ExplainPairRequest) String() string {
 func (*ExplainPairRequest) ProtoMessage() {}
 
 func (x *ExplainPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[17]
+	mi := &file_witness_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1668,7 @@ func (x *ExplainPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPairRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExplainPairRequest) GetPair() string {
@@ -1627,7 +1691,7 @@ type ExplainPairResponse struct {
 
 func (x *ExplainPairResponse) Reset() {
 	*x = ExplainPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[18]
+	mi := &file_witness_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1703,7 @@ func (x *ExplainPairResponse) String() string {
 func (*ExplainPairResponse) ProtoMessage() {}
 
 func (x *ExplainPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[18]
+	mi := &file_witness_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1716,7 @@ func (x *ExplainPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPairResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainPairResponse) GetPair() *Pair {
@@ -1688,7 +1752,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_witness_v1_admin_proto_msgTypes[19]
+	mi := &file_witness_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1764,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[19]
+	mi := &file_witness_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1777,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Verdict) GetQuestion() string {
@@ -1770,7 +1834,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_witness_v1_admin_proto_msgTypes[20]
+	mi := &file_witness_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1846,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[20]
+	mi := &file_witness_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1859,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Precondition) GetName() string {
@@ -1845,7 +1909,7 @@ type ListPredictionsRequest struct {
 
 func (x *ListPredictionsRequest) Reset() {
 	*x = ListPredictionsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[21]
+	mi := &file_witness_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1921,7 @@ func (x *ListPredictionsRequest) String() string {
 func (*ListPredictionsRequest) ProtoMessage() {}
 
 func (x *ListPredictionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[21]
+	mi := &file_witness_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1934,7 @@ func (x *ListPredictionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPredictionsRequest.ProtoReflect.Descriptor instead.
 func (*ListPredictionsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListPredictionsRequest) GetLost() []string {
@@ -1901,7 +1965,7 @@ type ListPredictionsResponse struct {
 
 func (x *ListPredictionsResponse) Reset() {
 	*x = ListPredictionsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[22]
+	mi := &file_witness_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +1977,7 @@ func (x *ListPredictionsResponse) String() string {
 func (*ListPredictionsResponse) ProtoMessage() {}
 
 func (x *ListPredictionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[22]
+	mi := &file_witness_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +1990,7 @@ func (x *ListPredictionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPredictionsResponse.ProtoReflect.Descriptor instead.
 func (*ListPredictionsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListPredictionsResponse) GetHosts() []string {
@@ -1992,7 +2056,7 @@ type Prediction struct {
 
 func (x *Prediction) Reset() {
 	*x = Prediction{}
-	mi := &file_witness_v1_admin_proto_msgTypes[23]
+	mi := &file_witness_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2068,7 @@ func (x *Prediction) String() string {
 func (*Prediction) ProtoMessage() {}
 
 func (x *Prediction) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[23]
+	mi := &file_witness_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2081,7 @@ func (x *Prediction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prediction.ProtoReflect.Descriptor instead.
 func (*Prediction) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Prediction) GetPair() string {
@@ -2085,7 +2149,7 @@ type SwitchoverRequest struct {
 
 func (x *SwitchoverRequest) Reset() {
 	*x = SwitchoverRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[24]
+	mi := &file_witness_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2161,7 @@ func (x *SwitchoverRequest) String() string {
 func (*SwitchoverRequest) ProtoMessage() {}
 
 func (x *SwitchoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[24]
+	mi := &file_witness_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2174,7 @@ func (x *SwitchoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchoverRequest.ProtoReflect.Descriptor instead.
 func (*SwitchoverRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SwitchoverRequest) GetPair() string {
@@ -2175,7 +2239,7 @@ type SwitchoverResponse struct {
 
 func (x *SwitchoverResponse) Reset() {
 	*x = SwitchoverResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[25]
+	mi := &file_witness_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2251,7 @@ func (x *SwitchoverResponse) String() string {
 func (*SwitchoverResponse) ProtoMessage() {}
 
 func (x *SwitchoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[25]
+	mi := &file_witness_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2264,7 @@ func (x *SwitchoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchoverResponse.ProtoReflect.Descriptor instead.
 func (*SwitchoverResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SwitchoverResponse) GetProcedure() string {
@@ -2240,7 +2304,7 @@ type ForceFailoverRequest struct {
 
 func (x *ForceFailoverRequest) Reset() {
 	*x = ForceFailoverRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[26]
+	mi := &file_witness_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2316,7 @@ func (x *ForceFailoverRequest) String() string {
 func (*ForceFailoverRequest) ProtoMessage() {}
 
 func (x *ForceFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[26]
+	mi := &file_witness_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2329,7 @@ func (x *ForceFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceFailoverRequest.ProtoReflect.Descriptor instead.
 func (*ForceFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForceFailoverRequest) GetPair() string {
@@ -2330,7 +2394,7 @@ type ForceFailoverResponse struct {
 
 func (x *ForceFailoverResponse) Reset() {
 	*x = ForceFailoverResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[27]
+	mi := &file_witness_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2406,7 @@ func (x *ForceFailoverResponse) String() string {
 func (*ForceFailoverResponse) ProtoMessage() {}
 
 func (x *ForceFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[27]
+	mi := &file_witness_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2419,7 @@ func (x *ForceFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceFailoverResponse.ProtoReflect.Descriptor instead.
 func (*ForceFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForceFailoverResponse) GetProcedure() string {
@@ -2393,7 +2457,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[28]
+	mi := &file_witness_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2469,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[28]
+	mi := &file_witness_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2482,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PauseRequest) GetPair() string {
@@ -2474,7 +2538,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[29]
+	mi := &file_witness_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2550,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[29]
+	mi := &file_witness_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2563,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PauseResponse) GetPair() *Pair {
@@ -2528,7 +2592,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[30]
+	mi := &file_witness_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2540,7 +2604,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[30]
+	mi := &file_witness_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2553,7 +2617,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResumeRequest) GetPair() string {
@@ -2602,7 +2666,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[31]
+	mi := &file_witness_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2678,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[31]
+	mi := &file_witness_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2691,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ResumeResponse) GetPair() *Pair {
@@ -2656,7 +2720,7 @@ type SetPolicyRequest struct {
 
 func (x *SetPolicyRequest) Reset() {
 	*x = SetPolicyRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[32]
+	mi := &file_witness_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2668,7 +2732,7 @@ func (x *SetPolicyRequest) String() string {
 func (*SetPolicyRequest) ProtoMessage() {}
 
 func (x *SetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[32]
+	mi := &file_witness_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2681,7 +2745,7 @@ func (x *SetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*SetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetPolicyRequest) GetPair() string {
@@ -2730,7 +2794,7 @@ type SetPolicyResponse struct {
 
 func (x *SetPolicyResponse) Reset() {
 	*x = SetPolicyResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[33]
+	mi := &file_witness_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +2806,7 @@ func (x *SetPolicyResponse) String() string {
 func (*SetPolicyResponse) ProtoMessage() {}
 
 func (x *SetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[33]
+	mi := &file_witness_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +2819,7 @@ func (x *SetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetPolicyResponse) GetPair() *Pair {
@@ -2788,7 +2852,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[34]
+	mi := &file_witness_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +2864,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[34]
+	mi := &file_witness_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +2877,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ConfigureRequest) GetPair() string {
@@ -2876,7 +2940,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[35]
+	mi := &file_witness_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2888,7 +2952,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[35]
+	mi := &file_witness_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2901,7 +2965,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ConfigureResponse) GetPair() *Pair {
@@ -2935,7 +2999,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[36]
+	mi := &file_witness_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3011,7 @@ func (x *RestartRequest) String() string {
 func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[36]
+	mi := &file_witness_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3024,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RestartRequest) GetPair() string {
@@ -3025,7 +3089,7 @@ type RestartResponse struct {
 
 func (x *RestartResponse) Reset() {
 	*x = RestartResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[37]
+	mi := &file_witness_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3101,7 @@ func (x *RestartResponse) String() string {
 func (*RestartResponse) ProtoMessage() {}
 
 func (x *RestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[37]
+	mi := &file_witness_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3114,7 @@ func (x *RestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
 func (*RestartResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RestartResponse) GetPair() *Pair {
@@ -3086,7 +3150,7 @@ type ReplaceMirrorRequest struct {
 
 func (x *ReplaceMirrorRequest) Reset() {
 	*x = ReplaceMirrorRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[38]
+	mi := &file_witness_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3162,7 @@ func (x *ReplaceMirrorRequest) String() string {
 func (*ReplaceMirrorRequest) ProtoMessage() {}
 
 func (x *ReplaceMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[38]
+	mi := &file_witness_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3175,7 @@ func (x *ReplaceMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMirrorRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplaceMirrorRequest) GetPair() string {
@@ -3160,7 +3224,7 @@ type ReplaceMirrorResponse struct {
 
 func (x *ReplaceMirrorResponse) Reset() {
 	*x = ReplaceMirrorResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[39]
+	mi := &file_witness_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3236,7 @@ func (x *ReplaceMirrorResponse) String() string {
 func (*ReplaceMirrorResponse) ProtoMessage() {}
 
 func (x *ReplaceMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[39]
+	mi := &file_witness_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3249,7 @@ func (x *ReplaceMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMirrorResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplaceMirrorResponse) GetPair() *Pair {
@@ -3216,7 +3280,7 @@ type RemovePairRequest struct {
 
 func (x *RemovePairRequest) Reset() {
 	*x = RemovePairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[40]
+	mi := &file_witness_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3292,7 @@ func (x *RemovePairRequest) String() string {
 func (*RemovePairRequest) ProtoMessage() {}
 
 func (x *RemovePairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[40]
+	mi := &file_witness_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3305,7 @@ func (x *RemovePairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePairRequest.ProtoReflect.Descriptor instead.
 func (*RemovePairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RemovePairRequest) GetPair() string {
@@ -3299,7 +3363,7 @@ type RemovePairResponse struct {
 
 func (x *RemovePairResponse) Reset() {
 	*x = RemovePairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[41]
+	mi := &file_witness_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3375,7 @@ func (x *RemovePairResponse) String() string {
 func (*RemovePairResponse) ProtoMessage() {}
 
 func (x *RemovePairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[41]
+	mi := &file_witness_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3388,7 @@ func (x *RemovePairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePairResponse.ProtoReflect.Descriptor instead.
 func (*RemovePairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RemovePairResponse) GetProcedure() string {
@@ -3358,7 +3422,7 @@ type AdoptPairRequest struct {
 
 func (x *AdoptPairRequest) Reset() {
 	*x = AdoptPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[42]
+	mi := &file_witness_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3434,7 @@ func (x *AdoptPairRequest) String() string {
 func (*AdoptPairRequest) ProtoMessage() {}
 
 func (x *AdoptPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[42]
+	mi := &file_witness_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3447,7 @@ func (x *AdoptPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptPairRequest.ProtoReflect.Descriptor instead.
 func (*AdoptPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AdoptPairRequest) GetPair() string {
@@ -3425,7 +3489,7 @@ type AdoptPairResponse struct {
 
 func (x *AdoptPairResponse) Reset() {
 	*x = AdoptPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[43]
+	mi := &file_witness_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3501,7 @@ func (x *AdoptPairResponse) String() string {
 func (*AdoptPairResponse) ProtoMessage() {}
 
 func (x *AdoptPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[43]
+	mi := &file_witness_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3514,7 @@ func (x *AdoptPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptPairResponse.ProtoReflect.Descriptor instead.
 func (*AdoptPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AdoptPairResponse) GetPair() *Pair {
@@ -3473,7 +3537,7 @@ type ExplainDrillRequest struct {
 
 func (x *ExplainDrillRequest) Reset() {
 	*x = ExplainDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[44]
+	mi := &file_witness_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3549,7 @@ func (x *ExplainDrillRequest) String() string {
 func (*ExplainDrillRequest) ProtoMessage() {}
 
 func (x *ExplainDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[44]
+	mi := &file_witness_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3562,7 @@ func (x *ExplainDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainDrillRequest.ProtoReflect.Descriptor instead.
 func (*ExplainDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExplainDrillRequest) GetPair() string {
@@ -3534,7 +3598,7 @@ type ExplainDrillResponse struct {
 
 func (x *ExplainDrillResponse) Reset() {
 	*x = ExplainDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[45]
+	mi := &file_witness_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3546,7 +3610,7 @@ func (x *ExplainDrillResponse) String() string {
 func (*ExplainDrillResponse) ProtoMessage() {}
 
 func (x *ExplainDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[45]
+	mi := &file_witness_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +3623,7 @@ func (x *ExplainDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainDrillResponse.ProtoReflect.Descriptor instead.
 func (*ExplainDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ExplainDrillResponse) GetPair() *Pair {
@@ -3618,7 +3682,7 @@ type StartDrillRequest struct {
 
 func (x *StartDrillRequest) Reset() {
 	*x = StartDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[46]
+	mi := &file_witness_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3694,7 @@ func (x *StartDrillRequest) String() string {
 func (*StartDrillRequest) ProtoMessage() {}
 
 func (x *StartDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[46]
+	mi := &file_witness_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3707,7 @@ func (x *StartDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDrillRequest.ProtoReflect.Descriptor instead.
 func (*StartDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StartDrillRequest) GetPair() string {
@@ -3701,7 +3765,7 @@ type StartDrillResponse struct {
 
 func (x *StartDrillResponse) Reset() {
 	*x = StartDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[47]
+	mi := &file_witness_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3777,7 @@ func (x *StartDrillResponse) String() string {
 func (*StartDrillResponse) ProtoMessage() {}
 
 func (x *StartDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[47]
+	mi := &file_witness_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3790,7 @@ func (x *StartDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDrillResponse.ProtoReflect.Descriptor instead.
 func (*StartDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StartDrillResponse) GetDrill() string {
@@ -3758,7 +3822,7 @@ type StopDrillRequest struct {
 
 func (x *StopDrillRequest) Reset() {
 	*x = StopDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[48]
+	mi := &file_witness_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3834,7 @@ func (x *StopDrillRequest) String() string {
 func (*StopDrillRequest) ProtoMessage() {}
 
 func (x *StopDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[48]
+	mi := &file_witness_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +3847,7 @@ func (x *StopDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopDrillRequest.ProtoReflect.Descriptor instead.
 func (*StopDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StopDrillRequest) GetPair() string {
@@ -3818,7 +3882,7 @@ type StopDrillResponse struct {
 
 func (x *StopDrillResponse) Reset() {
 	*x = StopDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[49]
+	mi := &file_witness_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3894,7 @@ func (x *StopDrillResponse) String() string {
 func (*StopDrillResponse) ProtoMessage() {}
 
 func (x *StopDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[49]
+	mi := &file_witness_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3907,7 @@ func (x *StopDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopDrillResponse.ProtoReflect.Descriptor instead.
 func (*StopDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StopDrillResponse) GetPair() *Pair {
@@ -3864,7 +3928,7 @@ type GetProcedureRequest struct {
 
 func (x *GetProcedureRequest) Reset() {
 	*x = GetProcedureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[50]
+	mi := &file_witness_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +3940,7 @@ func (x *GetProcedureRequest) String() string {
 func (*GetProcedureRequest) ProtoMessage() {}
 
 func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[50]
+	mi := &file_witness_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +3953,7 @@ func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureRequest.ProtoReflect.Descriptor instead.
 func (*GetProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetProcedureRequest) GetProcedure() string {
@@ -3910,7 +3974,7 @@ type GetProcedureResponse struct {
 
 func (x *GetProcedureResponse) Reset() {
 	*x = GetProcedureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[51]
+	mi := &file_witness_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +3986,7 @@ func (x *GetProcedureResponse) String() string {
 func (*GetProcedureResponse) ProtoMessage() {}
 
 func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[51]
+	mi := &file_witness_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +3999,7 @@ func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureResponse.ProtoReflect.Descriptor instead.
 func (*GetProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetProcedureResponse) GetState() *ProcedureState {
@@ -3956,7 +4020,7 @@ type WatchProcedureRequest struct {
 
 func (x *WatchProcedureRequest) Reset() {
 	*x = WatchProcedureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[52]
+	mi := &file_witness_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3968,7 +4032,7 @@ func (x *WatchProcedureRequest) String() string {
 func (*WatchProcedureRequest) ProtoMessage() {}
 
 func (x *WatchProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[52]
+	mi := &file_witness_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3981,7 +4045,7 @@ func (x *WatchProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProcedureRequest.ProtoReflect.Descriptor instead.
 func (*WatchProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WatchProcedureRequest) GetProcedure() string {
@@ -4002,7 +4066,7 @@ type WatchProcedureResponse struct {
 
 func (x *WatchProcedureResponse) Reset() {
 	*x = WatchProcedureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[53]
+	mi := &file_witness_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4014,7 +4078,7 @@ func (x *WatchProcedureResponse) String() string {
 func (*WatchProcedureResponse) ProtoMessage() {}
 
 func (x *WatchProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[53]
+	mi := &file_witness_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4027,7 +4091,7 @@ func (x *WatchProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProcedureResponse.ProtoReflect.Descriptor instead.
 func (*WatchProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WatchProcedureResponse) GetState() *ProcedureState {
@@ -4058,7 +4122,7 @@ type ProcedureState struct {
 
 func (x *ProcedureState) Reset() {
 	*x = ProcedureState{}
-	mi := &file_witness_v1_admin_proto_msgTypes[54]
+	mi := &file_witness_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4134,7 @@ func (x *ProcedureState) String() string {
 func (*ProcedureState) ProtoMessage() {}
 
 func (x *ProcedureState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[54]
+	mi := &file_witness_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4147,7 @@ func (x *ProcedureState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcedureState.ProtoReflect.Descriptor instead.
 func (*ProcedureState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ProcedureState) GetPair() string {
@@ -4172,7 +4236,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_witness_v1_admin_proto_msgTypes[55]
+	mi := &file_witness_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4248,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[55]
+	mi := &file_witness_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4261,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Event) GetSequence() uint64 {
@@ -4341,7 +4405,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[56]
+	mi := &file_witness_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4353,7 +4417,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[56]
+	mi := &file_witness_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4366,7 +4430,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListEventsRequest) GetPair() string {
@@ -4428,7 +4492,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[57]
+	mi := &file_witness_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4504,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[57]
+	mi := &file_witness_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4517,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -4497,7 +4561,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[58]
+	mi := &file_witness_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4509,7 +4573,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[58]
+	mi := &file_witness_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4522,7 +4586,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WatchEventsRequest) GetPair() string {
@@ -4554,7 +4618,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[59]
+	mi := &file_witness_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4566,7 +4630,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[59]
+	mi := &file_witness_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4579,7 +4643,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*Event {
@@ -4682,7 +4746,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"3\n" +
 	"\tPauseNote\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x80\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb9\x02\n" +
 	"\tHostState\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05heard\x18\x02 \x01(\bR\x05heard\x12\x14\n" +
@@ -4690,7 +4754,11 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12.\n" +
 	"\x06report\x18\x05 \x01(\v2\x16.witness.v1.PairReportR\x06report\x12'\n" +
 	"\x05agent\x18\x06 \x01(\v2\x11.witness.v1.HelloR\x05agent\x12-\n" +
-	"\aarrival\x18\a \x01(\v2\x13.witness.v1.ArrivalR\aarrival\"\xde\x01\n" +
+	"\aarrival\x18\a \x01(\v2\x13.witness.v1.ArrivalR\aarrival\x127\n" +
+	"\tduplicate\x18( \x01(\v2\x19.witness.v1.DuplicateHostR\tduplicate\"V\n" +
+	"\rDuplicateHost\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
+	"\x11incumbent_address\x18\x02 \x01(\tR\x10incumbentAddress\"\xde\x01\n" +
 	"\aArrival\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x0e\n" +
@@ -4998,7 +5066,7 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                       // 0: witness.v1.Fate
 	(*AsOf)(nil),                    // 1: witness.v1.AsOf
@@ -5009,237 +5077,239 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*SetLabelsResponse)(nil),       // 6: witness.v1.SetLabelsResponse
 	(*PauseNote)(nil),               // 7: witness.v1.PauseNote
 	(*HostState)(nil),               // 8: witness.v1.HostState
-	(*Arrival)(nil),                 // 9: witness.v1.Arrival
-	(*CreatePairRequest)(nil),       // 10: witness.v1.CreatePairRequest
-	(*CreatePairResponse)(nil),      // 11: witness.v1.CreatePairResponse
-	(*GetPairRequest)(nil),          // 12: witness.v1.GetPairRequest
-	(*GetPairResponse)(nil),         // 13: witness.v1.GetPairResponse
-	(*ListPairsRequest)(nil),        // 14: witness.v1.ListPairsRequest
-	(*ListPairsResponse)(nil),       // 15: witness.v1.ListPairsResponse
-	(*WatchPairsRequest)(nil),       // 16: witness.v1.WatchPairsRequest
-	(*WatchPairsResponse)(nil),      // 17: witness.v1.WatchPairsResponse
-	(*ExplainPairRequest)(nil),      // 18: witness.v1.ExplainPairRequest
-	(*ExplainPairResponse)(nil),     // 19: witness.v1.ExplainPairResponse
-	(*Verdict)(nil),                 // 20: witness.v1.Verdict
-	(*Precondition)(nil),            // 21: witness.v1.Precondition
-	(*ListPredictionsRequest)(nil),  // 22: witness.v1.ListPredictionsRequest
-	(*ListPredictionsResponse)(nil), // 23: witness.v1.ListPredictionsResponse
-	(*Prediction)(nil),              // 24: witness.v1.Prediction
-	(*SwitchoverRequest)(nil),       // 25: witness.v1.SwitchoverRequest
-	(*SwitchoverResponse)(nil),      // 26: witness.v1.SwitchoverResponse
-	(*ForceFailoverRequest)(nil),    // 27: witness.v1.ForceFailoverRequest
-	(*ForceFailoverResponse)(nil),   // 28: witness.v1.ForceFailoverResponse
-	(*PauseRequest)(nil),            // 29: witness.v1.PauseRequest
-	(*PauseResponse)(nil),           // 30: witness.v1.PauseResponse
-	(*ResumeRequest)(nil),           // 31: witness.v1.ResumeRequest
-	(*ResumeResponse)(nil),          // 32: witness.v1.ResumeResponse
-	(*SetPolicyRequest)(nil),        // 33: witness.v1.SetPolicyRequest
-	(*SetPolicyResponse)(nil),       // 34: witness.v1.SetPolicyResponse
-	(*ConfigureRequest)(nil),        // 35: witness.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 36: witness.v1.ConfigureResponse
-	(*RestartRequest)(nil),          // 37: witness.v1.RestartRequest
-	(*RestartResponse)(nil),         // 38: witness.v1.RestartResponse
-	(*ReplaceMirrorRequest)(nil),    // 39: witness.v1.ReplaceMirrorRequest
-	(*ReplaceMirrorResponse)(nil),   // 40: witness.v1.ReplaceMirrorResponse
-	(*RemovePairRequest)(nil),       // 41: witness.v1.RemovePairRequest
-	(*RemovePairResponse)(nil),      // 42: witness.v1.RemovePairResponse
-	(*AdoptPairRequest)(nil),        // 43: witness.v1.AdoptPairRequest
-	(*AdoptPairResponse)(nil),       // 44: witness.v1.AdoptPairResponse
-	(*ExplainDrillRequest)(nil),     // 45: witness.v1.ExplainDrillRequest
-	(*ExplainDrillResponse)(nil),    // 46: witness.v1.ExplainDrillResponse
-	(*StartDrillRequest)(nil),       // 47: witness.v1.StartDrillRequest
-	(*StartDrillResponse)(nil),      // 48: witness.v1.StartDrillResponse
-	(*StopDrillRequest)(nil),        // 49: witness.v1.StopDrillRequest
-	(*StopDrillResponse)(nil),       // 50: witness.v1.StopDrillResponse
-	(*GetProcedureRequest)(nil),     // 51: witness.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),    // 52: witness.v1.GetProcedureResponse
-	(*WatchProcedureRequest)(nil),   // 53: witness.v1.WatchProcedureRequest
-	(*WatchProcedureResponse)(nil),  // 54: witness.v1.WatchProcedureResponse
-	(*ProcedureState)(nil),          // 55: witness.v1.ProcedureState
-	(*Event)(nil),                   // 56: witness.v1.Event
-	(*ListEventsRequest)(nil),       // 57: witness.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),      // 58: witness.v1.ListEventsResponse
-	(*WatchEventsRequest)(nil),      // 59: witness.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),     // 60: witness.v1.WatchEventsResponse
-	(*durationpb.Duration)(nil),     // 61: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 62: google.protobuf.Timestamp
-	(Stage)(0),                      // 63: witness.v1.Stage
-	(*Member)(nil),                  // 64: witness.v1.Member
-	(Right)(0),                      // 65: witness.v1.Right
-	(Mode)(0),                       // 66: witness.v1.Mode
-	(*Policy)(nil),                  // 67: witness.v1.Policy
-	(*Procedure)(nil),               // 68: witness.v1.Procedure
-	(*Outcome)(nil),                 // 69: witness.v1.Outcome
-	(*Shared)(nil),                  // 70: witness.v1.Shared
-	(*HostDrain)(nil),               // 71: witness.v1.HostDrain
-	(*Drill)(nil),                   // 72: witness.v1.Drill
-	(ProcedureKind)(0),              // 73: witness.v1.ProcedureKind
-	(*PairReport)(nil),              // 74: witness.v1.PairReport
-	(*Hello)(nil),                   // 75: witness.v1.Hello
-	(*GetStatusResponse)(nil),       // 76: witness.v1.GetStatusResponse
-	(*Setting)(nil),                 // 77: witness.v1.Setting
-	(DrillDegree)(0),                // 78: witness.v1.DrillDegree
-	(*ExplainCampaignRequest)(nil),  // 79: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),    // 80: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),     // 81: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),    // 82: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),    // 83: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil), // 84: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),   // 85: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),    // 86: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),   // 87: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),   // 88: witness.v1.WatchCampaignResponse
+	(*DuplicateHost)(nil),           // 9: witness.v1.DuplicateHost
+	(*Arrival)(nil),                 // 10: witness.v1.Arrival
+	(*CreatePairRequest)(nil),       // 11: witness.v1.CreatePairRequest
+	(*CreatePairResponse)(nil),      // 12: witness.v1.CreatePairResponse
+	(*GetPairRequest)(nil),          // 13: witness.v1.GetPairRequest
+	(*GetPairResponse)(nil),         // 14: witness.v1.GetPairResponse
+	(*ListPairsRequest)(nil),        // 15: witness.v1.ListPairsRequest
+	(*ListPairsResponse)(nil),       // 16: witness.v1.ListPairsResponse
+	(*WatchPairsRequest)(nil),       // 17: witness.v1.WatchPairsRequest
+	(*WatchPairsResponse)(nil),      // 18: witness.v1.WatchPairsResponse
+	(*ExplainPairRequest)(nil),      // 19: witness.v1.ExplainPairRequest
+	(*ExplainPairResponse)(nil),     // 20: witness.v1.ExplainPairResponse
+	(*Verdict)(nil),                 // 21: witness.v1.Verdict
+	(*Precondition)(nil),            // 22: witness.v1.Precondition
+	(*ListPredictionsRequest)(nil),  // 23: witness.v1.ListPredictionsRequest
+	(*ListPredictionsResponse)(nil), // 24: witness.v1.ListPredictionsResponse
+	(*Prediction)(nil),              // 25: witness.v1.Prediction
+	(*SwitchoverRequest)(nil),       // 26: witness.v1.SwitchoverRequest
+	(*SwitchoverResponse)(nil),      // 27: witness.v1.SwitchoverResponse
+	(*ForceFailoverRequest)(nil),    // 28: witness.v1.ForceFailoverRequest
+	(*ForceFailoverResponse)(nil),   // 29: witness.v1.ForceFailoverResponse
+	(*PauseRequest)(nil),            // 30: witness.v1.PauseRequest
+	(*PauseResponse)(nil),           // 31: witness.v1.PauseResponse
+	(*ResumeRequest)(nil),           // 32: witness.v1.ResumeRequest
+	(*ResumeResponse)(nil),          // 33: witness.v1.ResumeResponse
+	(*SetPolicyRequest)(nil),        // 34: witness.v1.SetPolicyRequest
+	(*SetPolicyResponse)(nil),       // 35: witness.v1.SetPolicyResponse
+	(*ConfigureRequest)(nil),        // 36: witness.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 37: witness.v1.ConfigureResponse
+	(*RestartRequest)(nil),          // 38: witness.v1.RestartRequest
+	(*RestartResponse)(nil),         // 39: witness.v1.RestartResponse
+	(*ReplaceMirrorRequest)(nil),    // 40: witness.v1.ReplaceMirrorRequest
+	(*ReplaceMirrorResponse)(nil),   // 41: witness.v1.ReplaceMirrorResponse
+	(*RemovePairRequest)(nil),       // 42: witness.v1.RemovePairRequest
+	(*RemovePairResponse)(nil),      // 43: witness.v1.RemovePairResponse
+	(*AdoptPairRequest)(nil),        // 44: witness.v1.AdoptPairRequest
+	(*AdoptPairResponse)(nil),       // 45: witness.v1.AdoptPairResponse
+	(*ExplainDrillRequest)(nil),     // 46: witness.v1.ExplainDrillRequest
+	(*ExplainDrillResponse)(nil),    // 47: witness.v1.ExplainDrillResponse
+	(*StartDrillRequest)(nil),       // 48: witness.v1.StartDrillRequest
+	(*StartDrillResponse)(nil),      // 49: witness.v1.StartDrillResponse
+	(*StopDrillRequest)(nil),        // 50: witness.v1.StopDrillRequest
+	(*StopDrillResponse)(nil),       // 51: witness.v1.StopDrillResponse
+	(*GetProcedureRequest)(nil),     // 52: witness.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),    // 53: witness.v1.GetProcedureResponse
+	(*WatchProcedureRequest)(nil),   // 54: witness.v1.WatchProcedureRequest
+	(*WatchProcedureResponse)(nil),  // 55: witness.v1.WatchProcedureResponse
+	(*ProcedureState)(nil),          // 56: witness.v1.ProcedureState
+	(*Event)(nil),                   // 57: witness.v1.Event
+	(*ListEventsRequest)(nil),       // 58: witness.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),      // 59: witness.v1.ListEventsResponse
+	(*WatchEventsRequest)(nil),      // 60: witness.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),     // 61: witness.v1.WatchEventsResponse
+	(*durationpb.Duration)(nil),     // 62: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 63: google.protobuf.Timestamp
+	(Stage)(0),                      // 64: witness.v1.Stage
+	(*Member)(nil),                  // 65: witness.v1.Member
+	(Right)(0),                      // 66: witness.v1.Right
+	(Mode)(0),                       // 67: witness.v1.Mode
+	(*Policy)(nil),                  // 68: witness.v1.Policy
+	(*Procedure)(nil),               // 69: witness.v1.Procedure
+	(*Outcome)(nil),                 // 70: witness.v1.Outcome
+	(*Shared)(nil),                  // 71: witness.v1.Shared
+	(*HostDrain)(nil),               // 72: witness.v1.HostDrain
+	(*Drill)(nil),                   // 73: witness.v1.Drill
+	(ProcedureKind)(0),              // 74: witness.v1.ProcedureKind
+	(*PairReport)(nil),              // 75: witness.v1.PairReport
+	(*Hello)(nil),                   // 76: witness.v1.Hello
+	(*GetStatusResponse)(nil),       // 77: witness.v1.GetStatusResponse
+	(*Setting)(nil),                 // 78: witness.v1.Setting
+	(DrillDegree)(0),                // 79: witness.v1.DrillDegree
+	(*ExplainCampaignRequest)(nil),  // 80: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),    // 81: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),     // 82: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),    // 83: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),    // 84: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil), // 85: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),   // 86: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),    // 87: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),   // 88: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),   // 89: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	61,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	62,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	63,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	64,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	65,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	66,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	62,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	63,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	64,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	65,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	66,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	67,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	7,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	67,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	61,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	68,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	69,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	62,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	62,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	68,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	62,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	69,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	70,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	63,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	63,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	8,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
-	21,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	61,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	22,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
+	62,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	70,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	71,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	3,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	4,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	71,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	72,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	62,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
-	24,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
-	61,  // 24: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	61,  // 25: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	73,  // 26: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	62,  // 27: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	61,  // 28: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	61,  // 29: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	72,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	73,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	63,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	25,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
+	62,  // 24: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	62,  // 25: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	74,  // 26: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	63,  // 27: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	62,  // 28: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	62,  // 29: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
 	2,   // 30: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	61,  // 31: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	74,  // 32: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	75,  // 33: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	9,   // 34: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	62,  // 35: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	62,  // 36: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	64,  // 37: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	66,  // 38: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	67,  // 39: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 40: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 41: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	76,  // 42: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 43: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 44: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 45: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 46: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 47: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	20,  // 48: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	21,  // 49: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	24,  // 50: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 51: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	0,   // 52: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	61,  // 53: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 54: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 55: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	66,  // 56: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 57: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 58: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	67,  // 59: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 60: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	77,  // 61: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 62: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 63: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	64,  // 64: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 65: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 66: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 67: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	78,  // 68: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 69: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	20,  // 70: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	61,  // 71: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	61,  // 72: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	61,  // 73: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	78,  // 74: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 75: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 76: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	55,  // 77: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	55,  // 78: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	68,  // 79: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	69,  // 80: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 81: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	62,  // 82: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	56,  // 83: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 84: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	56,  // 85: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	10,  // 86: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	12,  // 87: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	14,  // 88: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	16,  // 89: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	18,  // 90: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	22,  // 91: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	25,  // 92: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	27,  // 93: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	29,  // 94: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	31,  // 95: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	33,  // 96: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	35,  // 97: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	37,  // 98: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	39,  // 99: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	41,  // 100: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 101: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	43,  // 102: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	51,  // 103: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	53,  // 104: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	79,  // 105: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	80,  // 106: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	81,  // 107: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	82,  // 108: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	83,  // 109: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	45,  // 110: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	47,  // 111: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	49,  // 112: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	57,  // 113: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	59,  // 114: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	11,  // 115: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	13,  // 116: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	15,  // 117: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	17,  // 118: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	19,  // 119: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	23,  // 120: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	26,  // 121: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	28,  // 122: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	30,  // 123: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	32,  // 124: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	34,  // 125: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	36,  // 126: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	38,  // 127: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	40,  // 128: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	42,  // 129: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 130: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	44,  // 131: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	52,  // 132: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	54,  // 133: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	84,  // 134: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	85,  // 135: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	86,  // 136: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	87,  // 137: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	88,  // 138: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	46,  // 139: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	48,  // 140: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	50,  // 141: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	58,  // 142: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	60,  // 143: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	115, // [115:144] is the sub-list for method output_type
-	86,  // [86:115] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	62,  // 31: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	75,  // 32: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	76,  // 33: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	10,  // 34: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	9,   // 35: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	63,  // 36: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	63,  // 37: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	65,  // 38: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	67,  // 39: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	68,  // 40: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 41: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 42: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	77,  // 43: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 44: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 45: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 46: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 47: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 48: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	21,  // 49: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	22,  // 50: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	25,  // 51: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 52: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	0,   // 53: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	62,  // 54: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 55: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 56: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	67,  // 57: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 58: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 59: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	68,  // 60: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 61: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	78,  // 62: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 63: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 64: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	65,  // 65: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 66: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 67: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 68: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	79,  // 69: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 70: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	21,  // 71: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	62,  // 72: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	62,  // 73: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	62,  // 74: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	79,  // 75: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 76: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 77: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	56,  // 78: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	56,  // 79: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	69,  // 80: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	70,  // 81: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 82: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	63,  // 83: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	57,  // 84: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 85: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	57,  // 86: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	11,  // 87: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	13,  // 88: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	15,  // 89: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	17,  // 90: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	19,  // 91: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	23,  // 92: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	26,  // 93: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	28,  // 94: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	30,  // 95: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	32,  // 96: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	34,  // 97: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	36,  // 98: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	38,  // 99: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	40,  // 100: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	42,  // 101: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 102: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	44,  // 103: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	52,  // 104: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	54,  // 105: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	80,  // 106: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	81,  // 107: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	82,  // 108: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	83,  // 109: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	84,  // 110: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	46,  // 111: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	48,  // 112: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	50,  // 113: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	58,  // 114: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	60,  // 115: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	12,  // 116: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	14,  // 117: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	16,  // 118: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	18,  // 119: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	20,  // 120: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	24,  // 121: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	27,  // 122: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	29,  // 123: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	31,  // 124: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	33,  // 125: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	35,  // 126: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	37,  // 127: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	39,  // 128: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	41,  // 129: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	43,  // 130: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 131: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	45,  // 132: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	53,  // 133: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	55,  // 134: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	85,  // 135: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	86,  // 136: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	87,  // 137: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	88,  // 138: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	89,  // 139: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	47,  // 140: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	49,  // 141: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	51,  // 142: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	59,  // 143: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	61,  // 144: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	116, // [116:145] is the sub-list for method output_type
+	87,  // [87:116] is the sub-list for method input_type
+	87,  // [87:87] is the sub-list for extension type_name
+	87,  // [87:87] is the sub-list for extension extendee
+	0,   // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -5252,15 +5322,15 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
-	file_witness_v1_admin_proto_msgTypes[56].OneofWrappers = []any{}
-	file_witness_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   60,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

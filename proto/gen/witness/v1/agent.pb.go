@@ -280,7 +280,12 @@ type Hello struct {
 	// Where the agent's own HTTP endpoints are, for screens; may be empty.
 	HttpAddress string `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// The agent reads answers that say only that nothing is new.
-	ReadsSame     bool `protobuf:"varint,6,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
+	ReadsSame bool `protobuf:"varint,6,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
+	// Identifies this boot of this machine: a copy of the host's disk has the same agent_id, and differs in this. Empty: the
+	// agent is of an earlier release.
+	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The IP address that the agent connects from. The node fills it in.
+	Address       string `protobuf:"bytes,41,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +360,20 @@ func (x *Hello) GetReadsSame() bool {
 		return x.ReadsSame
 	}
 	return false
+}
+
+func (x *Hello) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *Hello) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
 }
 
 // Welcome says who answers.
@@ -761,8 +780,20 @@ type PairReport struct {
 	ReadsMirrorDrained bool `protobuf:"varint,34,opt,name=reads_mirror_drained,json=readsMirrorDrained,proto3" json:"reads_mirror_drained,omitempty"`
 	// The primary has released commits because its mirror's host is drained or shutting down, and keeps them released.
 	MirrorOptional bool `protobuf:"varint,35,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// This incarnation of the host was accepted before, by a leader or by its partner.
+	Established bool `protobuf:"varint,40,opt,name=established,proto3" json:"established,omitempty"`
+	// This machine has found that it is a copy of the host, and stays fenced.
+	Duplicate bool `protobuf:"varint,41,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// The partner's incarnation that this host has heard within a lease; empty: none.
+	PartnerIncarnation string `protobuf:"bytes,42,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
+	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
+	Override bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
+	// The agent has just started and has not heard the partner yet, so an empty partner_incarnation means nothing.
+	PartnerUnknown bool `protobuf:"varint,44,opt,name=partner_unknown,json=partnerUnknown,proto3" json:"partner_unknown,omitempty"`
+	// Repeated from the latest answer.
+	Challenge     uint64 `protobuf:"varint,45,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairReport) Reset() {
@@ -1038,6 +1069,48 @@ func (x *PairReport) GetMirrorOptional() bool {
 		return x.MirrorOptional
 	}
 	return false
+}
+
+func (x *PairReport) GetEstablished() bool {
+	if x != nil {
+		return x.Established
+	}
+	return false
+}
+
+func (x *PairReport) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
+func (x *PairReport) GetPartnerIncarnation() string {
+	if x != nil {
+		return x.PartnerIncarnation
+	}
+	return ""
+}
+
+func (x *PairReport) GetOverride() bool {
+	if x != nil {
+		return x.Override
+	}
+	return false
+}
+
+func (x *PairReport) GetPartnerUnknown() bool {
+	if x != nil {
+		return x.PartnerUnknown
+	}
+	return false
+}
+
+func (x *PairReport) GetChallenge() uint64 {
+	if x != nil {
+		return x.Challenge
+	}
+	return 0
 }
 
 // ProgramOrder asks a host for a program that its administrator has named in the agent's configuration.
@@ -1486,6 +1559,12 @@ type PairAnswer struct {
 	Run *ProgramOrder `protobuf:"bytes,31,opt,name=run,proto3" json:"run,omitempty"`
 	// The mirror's host was drained and may be switched off: the primary is to release commits, and not to arm.
 	MirrorDrained bool `protobuf:"varint,32,opt,name=mirror_drained,json=mirrorDrained,proto3" json:"mirror_drained,omitempty"`
+	// If refused is DUPLICATE_HOST: how long ago the host's other incarnation is proven to have run; absent: no proof.
+	IncumbentAge *durationpb.Duration `protobuf:"bytes,40,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
+	// The incarnation for which the witness reserves the partner's name; empty: none.
+	PartnerIncarnation string `protobuf:"bytes,41,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
+	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name; zero: none.
+	Challenge     uint64 `protobuf:"varint,42,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1688,6 +1767,27 @@ func (x *PairAnswer) GetMirrorDrained() bool {
 	return false
 }
 
+func (x *PairAnswer) GetIncumbentAge() *durationpb.Duration {
+	if x != nil {
+		return x.IncumbentAge
+	}
+	return nil
+}
+
+func (x *PairAnswer) GetPartnerIncarnation() string {
+	if x != nil {
+		return x.PartnerIncarnation
+	}
+	return ""
+}
+
+func (x *PairAnswer) GetChallenge() uint64 {
+	if x != nil {
+		return x.Challenge
+	}
+	return 0
+}
+
 var File_witness_v1_agent_proto protoreflect.FileDescriptor
 
 const file_witness_v1_agent_proto_rawDesc = "" +
@@ -1702,7 +1802,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\awelcome\x18\x01 \x01(\v2\x13.witness.v1.WelcomeH\x00R\awelcome\x12,\n" +
 	"\x06answer\x18\x02 \x01(\v2\x12.witness.v1.AnswerH\x00R\x06answer\x12)\n" +
 	"\x05nudge\x18\x03 \x01(\v2\x11.witness.v1.NudgeH\x00R\x05nudgeB\t\n" +
-	"\amessage\"\xa8\x01\n" +
+	"\amessage\"\xe4\x01\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x19\n" +
 	"\bagent_id\x18\x02 \x01(\tR\aagentId\x12\x14\n" +
@@ -1710,7 +1810,9 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12!\n" +
 	"\fhttp_address\x18\x05 \x01(\tR\vhttpAddress\x12\x1d\n" +
 	"\n" +
-	"reads_same\x18\x06 \x01(\bR\treadsSame\"\x9b\x01\n" +
+	"reads_same\x18\x06 \x01(\bR\treadsSame\x12 \n" +
+	"\vincarnation\x18( \x01(\tR\vincarnation\x12\x18\n" +
+	"\aaddress\x18) \x01(\tR\aaddress\"\x9b\x01\n" +
 	"\aWelcome\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12-\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x17.witness.v1.WitnessNodeR\x05nodes\x12\x16\n" +
@@ -1735,7 +1837,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x90\v\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xe4\f\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -1778,7 +1880,13 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\rshutting_down\x18  \x01(\bR\fshuttingDown\x12%\n" +
 	"\x0eask_switchover\x18! \x01(\bR\raskSwitchover\x120\n" +
 	"\x14reads_mirror_drained\x18\" \x01(\bR\x12readsMirrorDrained\x12'\n" +
-	"\x0fmirror_optional\x18# \x01(\bR\x0emirrorOptional\"D\n" +
+	"\x0fmirror_optional\x18# \x01(\bR\x0emirrorOptional\x12 \n" +
+	"\vestablished\x18( \x01(\bR\vestablished\x12\x1c\n" +
+	"\tduplicate\x18) \x01(\bR\tduplicate\x12/\n" +
+	"\x13partner_incarnation\x18* \x01(\tR\x12partnerIncarnation\x12\x1a\n" +
+	"\boverride\x18+ \x01(\bR\boverride\x12'\n" +
+	"\x0fpartner_unknown\x18, \x01(\bR\x0epartnerUnknown\x12\x1c\n" +
+	"\tchallenge\x18- \x01(\x04R\tchallenge\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -1807,7 +1915,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\aremoved\x18\x04 \x03(\tR\aremoved\x12\x12\n" +
 	"\x04same\x18\x05 \x01(\bR\x04same\x12\x16\n" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
-	"\x04rest\x18\a \x01(\bR\x04rest\"\xe4\x06\n" +
+	"\x04rest\x18\a \x01(\bR\x04rest\"\xf3\a\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -1834,7 +1942,10 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\arestart\x18\x15 \x01(\tR\arestart\x12,\n" +
 	"\x05drill\x18\x1e \x01(\v2\x16.witness.v1.DrillOrderR\x05drill\x12*\n" +
 	"\x03run\x18\x1f \x01(\v2\x18.witness.v1.ProgramOrderR\x03run\x12%\n" +
-	"\x0emirror_drained\x18  \x01(\bR\rmirrorDrained*G\n" +
+	"\x0emirror_drained\x18  \x01(\bR\rmirrorDrained\x12>\n" +
+	"\rincumbent_age\x18( \x01(\v2\x19.google.protobuf.DurationR\fincumbentAge\x12/\n" +
+	"\x13partner_incarnation\x18) \x01(\tR\x12partnerIncarnation\x12\x1c\n" +
+	"\tchallenge\x18* \x01(\x04R\tchallenge*G\n" +
 	"\aRequest\x12\x17\n" +
 	"\x13REQUEST_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vREQUEST_ARM\x10\x01\x12\x12\n" +
@@ -1924,13 +2035,14 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	26, // 30: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
 	27, // 31: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
 	10, // 32: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	1,  // 33: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	2,  // 34: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	34, // [34:35] is the sub-list for method output_type
-	33, // [33:34] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	17, // 33: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	1,  // 34: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	2,  // 35: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	35, // [35:36] is the sub-list for method output_type
+	34, // [34:35] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }

@@ -205,8 +205,16 @@ type PartnerSays struct {
 	ShuttingDown bool `protobuf:"varint,16,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
 	// The speaker is the primary, and its commits no longer wait for a mirror that is drained or shutting down.
 	MirrorOptional bool `protobuf:"varint,17,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Identifies this boot of the speaker's machine; empty: its agent is of an earlier release.
+	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// That incarnation was accepted before, by the witness or by its partner.
+	Established bool `protobuf:"varint,41,opt,name=established,proto3" json:"established,omitempty"`
+	// Response, if refused is DUPLICATE_HOST: as in PairAnswer.
+	IncumbentAge *durationpb.Duration `protobuf:"bytes,42,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
+	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
+	Override      bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartnerSays) Reset() {
@@ -354,6 +362,34 @@ func (x *PartnerSays) GetShuttingDown() bool {
 func (x *PartnerSays) GetMirrorOptional() bool {
 	if x != nil {
 		return x.MirrorOptional
+	}
+	return false
+}
+
+func (x *PartnerSays) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *PartnerSays) GetEstablished() bool {
+	if x != nil {
+		return x.Established
+	}
+	return false
+}
+
+func (x *PartnerSays) GetIncumbentAge() *durationpb.Duration {
+	if x != nil {
+		return x.IncumbentAge
+	}
+	return nil
+}
+
+func (x *PartnerSays) GetOverride() bool {
+	if x != nil {
+		return x.Override
 	}
 	return false
 }
@@ -575,7 +611,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\xe1\x04\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x81\x06\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -594,7 +630,11 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\aserving\x18\x0e \x01(\bR\aserving\x12\x1c\n" +
 	"\taddresses\x18\x0f \x03(\tR\taddresses\x12#\n" +
 	"\rshutting_down\x18\x10 \x01(\bR\fshuttingDown\x12'\n" +
-	"\x0fmirror_optional\x18\x11 \x01(\bR\x0emirrorOptional\";\n" +
+	"\x0fmirror_optional\x18\x11 \x01(\bR\x0emirrorOptional\x12 \n" +
+	"\vincarnation\x18( \x01(\tR\vincarnation\x12 \n" +
+	"\vestablished\x18) \x01(\bR\vestablished\x12>\n" +
+	"\rincumbent_age\x18* \x01(\v2\x19.google.protobuf.DurationR\fincumbentAge\x12\x1a\n" +
+	"\boverride\x18+ \x01(\bR\boverride\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +
@@ -643,17 +683,18 @@ var file_witness_v1_partner_proto_depIdxs = []int32{
 	7, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
 	7, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
 	8, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
-	0, // 5: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
-	3, // 6: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
-	5, // 7: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	1, // 8: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4, // 9: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6, // 10: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
+	0, // 6: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
+	3, // 7: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
+	5, // 8: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
+	1, // 9: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4, // 10: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6, // 11: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	9, // [9:12] is the sub-list for method output_type
+	6, // [6:9] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_partner_proto_init() }

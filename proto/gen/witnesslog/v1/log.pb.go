@@ -2376,7 +2376,9 @@ type Adopt struct {
 	// The primary of the highest epoch reported.
 	Primary string `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`
 	// On whose word, for the history.
-	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The epoch was begun by a host, on an operator's word (rule R18). Of level 5.
+	Override      bool `protobuf:"varint,40,opt,name=override,proto3" json:"override,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2430,6 +2432,13 @@ func (x *Adopt) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *Adopt) GetOverride() bool {
+	if x != nil {
+		return x.Override
+	}
+	return false
 }
 
 // Note writes a line into the history, and changes nothing that a decision rests on.
@@ -5958,11 +5967,12 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06member\x18\x01 \x01(\v2\x15.witnesslog.v1.MemberR\x06member\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\"\x1e\n" +
 	"\x06Remove\x12\x14\n" +
-	"\x05cause\x18\x01 \x01(\tR\x05cause\"M\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\"i\n" +
 	"\x05Adopt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x14\n" +
-	"\x05cause\x18\x03 \x01(\tR\x05cause\"m\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
+	"\boverride\x18( \x01(\bR\boverride\"m\n" +
 	"\x04Note\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x12\n" +

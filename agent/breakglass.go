@@ -1,0 +1,143 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// Break glass (rule R18) reaches the running agent through a socket in run_dir. Only the agent's user and root can open
+// it, and it is not on the network: no certificate is enough to make a host serve alone.
+
+// BreakGlassRequest asks about an instance, or makes it serve alone.
+type BreakGlassRequest struct {
+	Instance string // may be empty if the host has only one
+	// PartnerOff is the name of the partner, typed by an operator who states that it is off. Empty: only ask.
+	PartnerOff string
+}
+
+// BreakGlassStatus is the agent's answer.
+type BreakGlassStatus struct {
+	Instance, Pair, Partner string
+	Primary                 bool   // the host is the primary, as far as it knows
+	Refusal                 string // why it may not be made to serve alone; empty: it may
+	Broken                  bool   // it was made to serve alone, and the witness has not recorded that yet
+	Writable                bool   // clients can commit
+	Problem                 string // what keeps the database from serving
+}
+
+const (
+	controlTimeout    = 10 * time.Second
+	maxControlRequest = 4 << 10
+)
+
+func controlSocket(runDir string) string { return filepath.Join(runDir, "control") }
+
+// BreakGlass sends a request to the agent that runs with runDir.
+func BreakGlass(ctx context.Context, runDir string, req BreakGlassRequest) (BreakGlassStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	var status BreakGlassStatus
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", controlSocket(runDir))
+	if err != nil {
+		return status, fmt.Errorf("reach this host's agent: %w; start the agent, and run this command as root", err)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if err = json.NewEncoder(conn).Encode(req); err == nil {
+		err = json.NewDecoder(conn).Decode(&status)
+	}
+	if err != nil {
+		return status, fmt.Errorf("ask this host's agent: %w; see its log, then run this command again", err)
+	}
+	return status, nil
+}
+
+// serveControl listens on the socket. The agent's other work does not depend on it, so a failure is only logged.
+func (a *Agent) serveControl(ctx context.Context) {
+	path := controlSocket(a.config.RunDir)
+	_ = os.Remove(path) // left by an agent that was killed; the lock on the state directory rules out a live one
+	listener, err := new(net.ListenConfig).Listen(ctx, "unix", path)
+	if err == nil {
+		defer listener.Close()
+		defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
+		err = os.Chmod(path, 0o600)
+	}
+	for err == nil {
+		var conn net.Conn
+		if conn, err = listener.Accept(); err == nil {
+			a.background.Go(func() { a.answerControl(ctx, conn) })
+		}
+	}
+	if !errors.Is(err, net.ErrClosed) {
+		a.log.WarnContext(ctx, "witness-agent break-glass will not work until run_dir is fixed and the agent restarted",
+			"error", err)
+	}
+}
+
+// breakGlassAsked is a request on its way into the loop.
+type breakGlassAsked struct {
+	BreakGlassRequest
+	reply chan<- BreakGlassStatus
+}
+
+func (a *Agent) answerControl(ctx context.Context, conn net.Conn) {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	var req BreakGlassRequest
+	if json.NewDecoder(io.LimitReader(conn, maxControlRequest)).Decode(&req) != nil {
+		return
+	}
+	reply := make(chan BreakGlassStatus, 1)
+	a.post(breakGlassAsked{req, reply})
+	select {
+	case status := <-reply:
+		_ = json.NewEncoder(conn).Encode(status) // the caller reports a missing answer
+	case <-ctx.Done():
+	}
+}
+
+// breakGlass answers a request in the loop.
+func (a *Agent) breakGlass(ctx context.Context, e breakGlassAsked) error {
+	i := a.instance(e.Instance)
+	if e.Instance == "" && len(a.instances) == 1 {
+		i = a.instances[0]
+	}
+	if i == nil {
+		var names []string
+		for _, i := range a.instances {
+			names = append(names, i.name)
+		}
+		e.reply <- BreakGlassStatus{Refusal: "name one of this host's instances: " + strings.Join(names, ", ")}
+		return nil
+	}
+	partner, refusal := i.state.File.Peer.Host, i.state.OverrideRefusal(a.clock())
+	switch {
+	case refusal != "" || e.PartnerOff == "":
+	case e.PartnerOff != partner:
+		refusal = fmt.Sprintf("the partner is %s, not %q", partner, e.PartnerOff)
+	default:
+		if err := a.step(ctx, i, hold.Override{}); err != nil {
+			return err
+		}
+	}
+	st := i.state.Status(a.clock())
+	e.reply <- BreakGlassStatus{
+		Instance: i.name, Pair: st.Name, Partner: partner, Primary: st.Primary, Refusal: refusal,
+		Broken:   st.Primary && i.state.File.Override,
+		Writable: st.Serving && st.Op == hold.OpNone && (st.Engine.Commits != hold.CommitsHeld || st.Engine.MirrorAttached),
+		Problem:  st.Complaint,
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// clone is a copy of a host's disk that has booted beside it (rule R17). Only its agent is modeled: it must never get
+// a right, nor be accepted by the witness. It reaches everybody, and in each step of time it speaks before the
+// original, which is the worst case. A clone that a state shares is never changed.
+type clone struct {
+	of    side
+	said  uint64
+	state hold.State
+}
+
+const cloneIncarnation = "clone"
+
+func (s *state) bootClone(x side) {
+	c := &clone{of: x, state: hold.New(x.String(), s.hosts[x].file, true, hold.Mark{}, s.hostNow())}
+	c.state.Incarnation = cloneIncarnation
+	s.clone = c
+}
+
+// recognizable reports whether the witness and the partner can both know that the original runs. If they cannot, a
+// clone is the same to them as a reboot, and docs/guarantees.md promises nothing.
+func (s *state) recognizable(x side) bool {
+	runs := func(x side) bool { return s.hosts[x].alive && !s.hosts[x].frozen && s.hosts[x].managed }
+	witnessed := func(x side) bool { return runs(x) && s.cuts&(toWitness(x)|fromWitness(x)) == 0 }
+	linked := runs(x) && runs(x.other()) && s.cuts&(aToB|bToA) == 0
+	if s.leader == nil {
+		return linked || !runs(x.other())
+	}
+	// A partner that has just rebooted is a newcomer itself, whom the witness does not listen to yet.
+	partner := s.partner(x)
+	accepted := partner.boots == 0 || partner.state.Report(s.hostNow()).Established
+	return witnessed(x) || linked && witnessed(x.other()) && accepted
+}
+
+// dropClone switches a clone off that cannot be recognized and has not been found out yet.
+func (s *state) dropClone() {
+	if c := s.clone; c != nil && !c.state.File.Duplicate && !s.recognizable(c.of) {
+		s.clone = nil
+	}
+}
+
+// cloneSpeaks is the clone's heartbeat to the witness and to the partner, and their answers.
+func (s *state) cloneSpeaks() {
+	if s.clone == nil {
+		return
+	}
+	c := *s.clone
+	s.clone = &c
+	s.cloneStep(hold.Tick{})
+	if s.leader != nil {
+		s.cloneReports()
+	}
+	says, partner := c.state.Says(), c.of.other()
+	s.stepAnd(partner, hold.PartnerAsked{Host: c.of.String(), Says: says}, survives, func(reply hold.Says) {
+		s.cloneStep(hold.PartnerAnswered{Sent: s.hostNow(), Host: partner.String(), Says: reply})
+	})
+}
+
+func (s *state) cloneReports() {
+	c := s.clone
+	c.said++
+	report := wire.Report(wire.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.said,
+		Member: member(c.of)}, c.state.Report(s.hostNow()))
+	s.decide(&pair.Heard{Report: report, Receipt: s.witnessNow()})
+	asked := pair.Confirmed{Host: name(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
+	_, acts := pair.Step(*s.record, s.leader.watch, asked, s.witnessNow())
+	answer, _ := acts[0].(pair.Answer)
+	if refusal, ok := wire.Contested(answer, s.hostNow()); ok {
+		s.cloneStep(refusal)
+	}
+	if !answer.Mute {
+		s.violate("G1: the witness takes the clone of %v for the host", c.of)
+	}
+}
+
+func (s *state) cloneStep(ev hold.Event) {
+	var acts []hold.Action
+	s.clone.state, acts = hold.Step(s.clone.state, ev, s.hostNow())
+	for _, act := range acts {
+		switch act := act.(type) {
+		case hold.Renew:
+			s.violate("G1: the clone of %v has a right to serve", s.clone.of)
+		case hold.Note:
+			s.logf("clone of %v: %s", s.clone.of, act.Text)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package protocol
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestClone is about rule R17: the incumbent keeps a host's name, and a copy stays fenced.
+func TestClone(t *testing.T) {
+	paused := func(t *testing.T, w *world) { w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) }
+	nothing := func(*testing.T, *world) {}
+	beside := func(host string, before, meanwhile func(*testing.T, *world)) func(*testing.T, *world) {
+		return func(t *testing.T, w *world) {
+			before(t, w)
+			w.run(5 * time.Second)
+			from, epoch := w.now, w.record.Epoch
+			c := w.hosts[host].clone()
+			w.run(200 * time.Millisecond)
+			meanwhile(t, w)
+			w.run(15 * time.Second)
+			w.steady(t, from, epoch)
+			if !c.parts[0].fenced() {
+				t.Error("the copy has not found out what it is")
+			}
+		}
+	}
+	elect := func(_ *testing.T, w *world) {
+		// The copy is the first to reach the new leader.
+		w.oneWay("a", "w")
+		w.elect(0)
+		w.run(time.Second)
+		w.heal("a", "w")
+	}
+	play(t, []scenario{
+		{"of the primary", beside("a", nothing, nothing)},
+		{"of the mirror", beside("b", nothing, nothing)},
+		{"of a paused primary", beside("a", paused, nothing)},
+		{"of an exposed primary, with a new leader", beside("a", func(_ *testing.T, w *world) { w.hosts["b"].lose() }, elect)},
+		{"without a witness", beside("a", func(_ *testing.T, w *world) { w.loseWitness() }, nothing)},
+		{"of a primary that lives on its partner's lease", beside("a", func(_ *testing.T, w *world) { w.cut("a", "w") }, nothing)},
+		{"that reaches only a mirror which the primary does not", func(t *testing.T, w *world) {
+			w.cut("a", "b")
+			w.cut("a'", "w")
+			w.run(5 * time.Second)
+			from := w.now
+			w.hosts["a"].clone()
+			w.run(15 * time.Second)
+			w.steady(t, from, 1)
+		}},
+		{"is named once in the history", func(t *testing.T, w *world) {
+			beside("a", nothing, nothing)(t, w)
+			if n := strings.Count(w.String(), "the one at a was first; the copy at a' is fenced"); n != 1 {
+				t.Errorf("%d events name both addresses, want 1", n)
+			}
+		}},
+		{"stays fenced when the original is lost", func(t *testing.T, w *world) {
+			beside("a", paused, nothing)(t, w)
+			c := w.copies[0]
+			w.hosts["a"].lose()
+			c.lose()
+			c.boot()
+			w.run(20 * time.Second)
+			if !c.fenced() {
+				t.Error("the copy has taken over with its old data")
+			}
+			from := w.now
+			w.hosts["a"].boot()
+			w.run(5 * time.Second)
+			w.servedBy(t, "a", from, 3500*time.Millisecond)
+		}},
+		{"does not get in before a failover", func(t *testing.T, w *world) {
+			c := w.hosts["a"].clone()
+			w.run(time.Second)
+			w.cut("b", "w")
+			w.hosts["a"].lose()
+			w.run(200 * time.Millisecond)
+			w.heal("b", "w")
+			from := w.now
+			w.run(10 * time.Second)
+			w.servedBy(t, "b", from, 4*time.Second)
+			c.lose()
+		}},
+	})
+}
+
+// TestReboot: telling incarnations apart costs a reboot nothing, for a host waits one lease after its start anyway.
+func TestReboot(t *testing.T) {
+	reboot := func(before func(*testing.T, *world)) func(*testing.T, *world) {
+		return func(t *testing.T, w *world) {
+			before(t, w)
+			w.run(5 * time.Second)
+			w.hosts["a"].lose()
+			w.run(700 * time.Millisecond)
+			from := w.now
+			w.hosts["a"].boot()
+			w.run(10 * time.Second)
+			w.servedBy(t, "a", from, 3500*time.Millisecond)
+		}
+	}
+	play(t, []scenario{
+		{"of an exposed primary", reboot(func(_ *testing.T, w *world) { w.hosts["b"].lose() })},
+		{"without a witness", reboot(func(_ *testing.T, w *world) { w.loseWitness() })},
+		{"of a paused primary", reboot(func(t *testing.T, w *world) {
+			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+		})},
+	})
+}
+
+// TestBreakGlass is about rule R18.
+func TestBreakGlass(t *testing.T) {
+	survivor := func(name, lost string) func(*testing.T, *world) {
+		return func(t *testing.T, w *world) {
+			h := w.hosts[name]
+			w.loseWitness()
+			w.run(time.Second)
+			w.hosts[lost].lose()
+			w.run(5 * time.Second)
+			from := w.now
+			h.step(hold.Override{})
+			w.run(5 * time.Second)
+			w.servedBy(t, name, from, time.Second)
+
+			h.lose()
+			from = w.now
+			h.boot()
+			w.run(5 * time.Second)
+			w.servedBy(t, name, from, 4*time.Second)
+
+			from = w.now
+			w.elect(0)
+			w.run(10 * time.Second)
+			if gap := w.longestGap(from); gap > 300*time.Millisecond || w.record.Primary != h.id() || h.file.Override {
+				t.Errorf("after the witness's return: %s, longest time without a write %v", w.summary(), gap)
+			}
+			w.hosts[lost].boot()
+			w.armedAgain(t)
+		}
+	}
+	refused := func(why string, fault func(*world)) func(*testing.T, *world) {
+		return func(t *testing.T, w *world) {
+			fault(w)
+			w.run(5 * time.Second)
+			h := w.hosts["b"]
+			h.step(hold.Override{})
+			if got := h.state.OverrideRefusal(h.now()); h.file.Override || !strings.Contains(got, why) {
+				t.Errorf("override %t, refusal %q; want one with %q", h.file.Override, got, why)
+			}
+		}
+	}
+	play(t, []scenario{
+		{"on the primary", survivor("a", "b")},
+		{"on the mirror", survivor("b", "a")},
+		{"on a primary that has not heard of a promotion", func(t *testing.T, w *world) {
+			w.cut("a", "w")
+			w.cut("a", "b")
+			w.until(10*time.Second, func() bool { return w.record.Primary == "b" })
+			w.hosts["b"].lose()
+			w.run(5 * time.Second)
+			w.hosts["a"].step(hold.Override{})
+			w.run(2 * time.Second)
+			w.heal("a", "w")
+			w.heal("a", "b")
+			w.run(2 * time.Second)
+			w.hosts["b"].boot()
+			w.armedAgain(t)
+		}},
+		{"refused while the witness answers", refused("witness answers", func(w *world) { w.cut("a", "b") })},
+		{"refused while the partner answers", refused("not off", func(w *world) { w.loseWitness() })},
+		{"refused without data", refused("cannot be promoted", func(w *world) {
+			w.loseWitness()
+			w.hosts["a"].lose()
+			w.hosts["b"].db.wipe()
+		})},
+		{"a partner that returns before the witness follows", func(t *testing.T, w *world) {
+			w.loseWitness()
+			w.hosts["a"].lose()
+			w.run(5 * time.Second)
+			w.hosts["b"].step(hold.Override{})
+			w.run(2 * time.Second)
+			w.hosts["a"].boot()
+			w.run(5 * time.Second)
+			if !w.hosts["a"].db.following {
+				t.Error("the former primary does not follow")
+			}
+			w.cut("b", "w") // the partner brings the news
+			w.elect(0)
+			w.run(5 * time.Second)
+			if w.record.Primary != "b" {
+				t.Errorf("the witness was not told: %s", w.summary())
+			}
+			w.heal("b", "w")
+			w.armedAgain(t)
+		}},
+	})
+}

@@ -1,0 +1,155 @@
+package pair
+
+import (
+	"fmt"
+	"time"
+)
+
+// Rule R17: a right belongs to one incarnation of a host, which is one boot of one machine. The leader listens only to
+// the incumbent, so that a copy of a host gets no lease, no record and no say.
+
+// Duplicate is a second machine that runs under a host's name.
+type Duplicate struct {
+	Address   string // where it connects from
+	Incumbent string // where the host itself connects from; empty: this leader has not heard it
+
+	incarnation string
+	heardAt     Instant
+	noted       bool // the event is in the history
+}
+
+// challenge gets proof that an incumbent still runs, which a report alone is not: it may have been on its way for long.
+// The leader sends the instant at which it refused another incarnation, and the incumbent repeats it.
+type challenge struct{ sent, answered Instant }
+
+// hearChallenge takes in the answer of an incarnation that is listened to. It runs before its report is stored.
+func hearChallenge(r Record, w *Watch, rep *Report) {
+	i := r.index(rep.Host)
+	switch c := &w.challenges[i]; {
+	case rep.Incarnation != w.Seen[i].Report.Incarnation:
+		*c = challenge{}
+	case rep.Challenge == c.sent:
+		c.answered = c.sent
+	}
+}
+
+// duplicateLeases is for how many leases a duplicate that has fallen silent is still shown.
+const duplicateLeases = 3
+
+// sameIncarnation is also true for an agent of an earlier release, which reports none.
+func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
+
+// incumbent returns the incarnation for which a host's name is reserved; empty: any may take the name.
+func incumbent(r Record, w *Watch, h HostID, now Instant) string {
+	own := w.seen(r, h)
+	silence := now.Sub(own.At)
+	if own.Heard && (silence <= r.LongestLease || w.Fresh(r, h, now)) {
+		return own.Report.Incarnation
+	}
+	// A host that is cut from the witness lives on its partner's lease.
+	if other := r.Partner(h); w.Fresh(r, other, now) {
+		if p := w.seen(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
+			return p.Report.PartnerIncarnation
+		}
+	}
+	// The mirror has every acknowledged commit, and a newcomer may be an older image of the primary: the failover goes
+	// first. The wait is bounded, because a mirror of an earlier release would vouch for the newcomer forever.
+	if own.Heard && h == r.Primary && silence <= 2*r.LongestLease && mayFailOverOnLoss(r, *w, now) {
+		return own.Report.Incarnation
+	}
+	return ""
+}
+
+// Admits reports whether the leader listens to the incarnation that sent a report.
+func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
+	own := w.seen(r, rep.Host)
+	switch {
+	case rep.Duplicate:
+		return false
+	case rep.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, rep.Incarnation):
+		return true
+	}
+	if holder := incumbent(r, w, rep.Host, now); holder != "" {
+		return holder == rep.Incarnation
+	}
+	if rep.Established || r.Stage == StageForming {
+		return true
+	}
+	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets one
+	// lease to report. This costs a rebooted host little: it waits one lease after its start anyway (rule R7).
+	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.seen(r, other).Report.PartnerUnknown {
+		return false
+	}
+	return own.Heard || now >= w.Since.Add(r.LongestLease)
+}
+
+// refuseIncarnation answers an incarnation whose reports are not listened to; false: they are.
+func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
+	own := w.seen(r, e.Host)
+	if e.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, e.Incarnation) {
+		return Answer{}, false
+	}
+	a := Answer{Host: e.Host, Mute: true, Refused: ReasonGrace}
+	holder := incumbent(r, w, e.Host, e.Receipt)
+	if sameIncarnation(holder, e.Incarnation) {
+		return a, true
+	}
+	a.Refused = ReasonDuplicateHost
+	if c := w.challengeOf(r, e.Host); c.answered != 0 && holder == own.Report.Incarnation {
+		a.IncumbentAge = max(1, e.Receipt.Sub(c.answered))
+	}
+	return a, true
+}
+
+func (w *Watch) challengeOf(r Record, h HostID) challenge {
+	if i := r.index(h); i >= 0 {
+		return w.challenges[i]
+	}
+	return challenge{}
+}
+
+// hearDuplicate challenges the incumbent on behalf of a refused machine, and records that machine once it is known to be
+// no quick reboot: it has found that out itself, or it has no epoch file in which to note it.
+func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
+	rep := &e.Report
+	own, d := w.seen(r, rep.Host), &w.duplicates[r.index(rep.Host)]
+	c := &w.challenges[r.index(rep.Host)]
+	answered := c.answered != 0 && e.Receipt.Sub(c.answered) <= r.LongestLease
+	if !rep.Duplicate && c.sent == c.answered {
+		c.sent = e.Receipt
+	}
+	if !rep.Duplicate && (rep.FileKnown || !answered) {
+		return w, nil
+	}
+	if _, shown := w.DuplicateOf(r, rep.Host, e.Receipt); !shown {
+		*d = Duplicate{incarnation: rep.Incarnation}
+	}
+	if d.incarnation != rep.Incarnation {
+		return w, nil // one at a time, or two copies would fill the history
+	}
+	d.Address, d.heardAt = rep.Address, e.Receipt
+	if own.Report.Incarnation != rep.Incarnation {
+		d.Incumbent = own.Report.Address
+	}
+	if d.noted || w.Pending.Active || !own.Heard && e.Receipt < w.Since.Add(r.LongestLease) {
+		return w, nil
+	}
+	d.noted = true
+	return propose(r, w, Note{Kind: FactDuplicateHost, Host: rep.Host, Cause: d.Describe(rep.Host)}, 0, nil)
+}
+
+// DuplicateOf returns the second machine that runs under a host's name, if there is one.
+func (w *Watch) DuplicateOf(r Record, h HostID, now Instant) (Duplicate, bool) {
+	i := r.index(h)
+	if i < 0 {
+		return Duplicate{}, false
+	}
+	d := w.duplicates[i]
+	return d, d.incarnation != "" && now.Sub(d.heardAt) <= time.Duration(duplicateLeases)*r.LongestLease
+}
+
+// Describe names both machines.
+func (d Duplicate) Describe(h HostID) string {
+	return fmt.Sprintf("two machines run as %s: the one at %s was first; the copy at %s is fenced", h,
+		orElse(d.Incumbent, "an address that this leader has not heard from"), orElse(d.Address, "an unknown address"))
+}

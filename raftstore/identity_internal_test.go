@@ -2,8 +2,27 @@ package raftstore
 
 import (
 	"maps"
+	"path/filepath"
+	"reflect"
 	"testing"
 )
+
+// The file is on the disks of those who upgrade, and the label comes from nodes that are not upgraded yet. The file has
+// every field set, which no node does at once.
+func TestGoldenIdentity(t *testing.T) {
+	const directory = "NBSWY3DPEB3W64TMMQQGC3TEEB"
+	want := identity{
+		Node: "w1", Directory: directory, Group: "5f1c0a7e93d2b468", Founders: map[string]string{"w1": directory},
+		AdmittedTerm: 7, Empty: true,
+	}
+	if got, err := readIdentity(identityFile{filepath.Join("testdata", "v1")}); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("read %+v, %v", got, err)
+	}
+	address := []byte("w2:7400|label1|g|d|w1")
+	if got := cutLabel(&address); got != (label{group: "g", admit: "d", to: "w1"}) || string(address) != "w2:7400" {
+		t.Errorf("label %+v, address %s", got, address)
+	}
+}
 
 func TestCheckRequest(t *testing.T) {
 	member := identity{Node: "a", Directory: "d", Group: "g"}

@@ -9,9 +9,13 @@ import (
 // membershipTimeout is how long a change of the nodes may take: a new one has to get the whole state.
 const membershipTimeout = time.Minute
 
+// replaceNodeHelp is the order that docs/nodes.md gives.
+const replaceNodeHelp = `To replace a node, dead or alive: 1. node remove OLD, and stop it. 2. Revoke its certificate. 3. Start the new node
+with an empty data directory and join: true. 4. node add NEW. See docs/nodes.md.`
+
 func (r *run) node() *cobra.Command {
 	return group("node", "change the nodes of the witness",
-		"A node is one of the processes that together are the witness.",
+		"A node is one of the processes that together are the witness.\n\n"+replaceNodeHelp,
 		r.nodeAdd(), r.nodeRemove(), r.nodeTransfer())
 }
 

@@ -15,11 +15,14 @@ func (r *run) nodeAdd() *cobra.Command {
 	var moved bool
 	cmd := &cobra.Command{
 		Use: "add ID --raft HOST:PORT --api HOST:PORT", Short: "add a running, empty node to the witness",
-		Long: `Add a node to the witness. It must be running with an empty data directory. Agents and witnessctl learn about
-it by themselves; add its endpoint to their configurations for their next start.
+		Long: `Add a node to the witness. It must be running with an empty data directory, and gets its vote when it has caught
+up. Agents learn about it by themselves; add its endpoint to witnessctl's configuration and to that of new hosts.
 
 With --moved, change the addresses of a node that is already part of the witness. Without it such a name is
-refused, because the other nodes would lose that node.`,
+refused, because the other nodes would lose that node. The change is refused if the voting nodes that answer would
+be no majority afterwards.
+
+` + replaceNodeHelp,
 		Args: names("ID"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -37,7 +40,12 @@ refused, because the other nodes would lose that node.`,
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(view.View) string { return fmt.Sprintf("%s has a vote\n", q.GetId()) })
+		return r.show(a, func(view.View) string {
+			if moved {
+				return fmt.Sprintf("%s has its new addresses; check with witnessctl status that it answers there\n", q.GetId())
+			}
+			return fmt.Sprintf("%s has a vote\n", q.GetId())
+		})
 	})
 	cmd.Flags().StringVar(&q.RaftAddress, "raft", "", "`host:port` at which the other nodes reach it")
 	cmd.Flags().StringVar(&q.ApiAddress, "api", "", "`host:port` of its API")

@@ -13,11 +13,13 @@ import (
 func (r *run) nodeRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove ID", Short: "remove a node from the witness, for good",
-		Long: `Remove a node from the witness, for good: its data directory must be emptied before it can come back. To
-replace a dead node, add its successor first.
+		Long: `Remove a node from the witness, for good: its data directory must be emptied before it can come back. The removal
+is refused if the voting nodes that answer would be no majority afterwards.
 
 Revoke its certificate afterwards: the port between nodes accepts every valid certificate of a node of this
-witness.`,
+witness.
+
+` + replaceNodeHelp,
 		Args: names("ID"), ValidArgsFunction: r.completeNode,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {

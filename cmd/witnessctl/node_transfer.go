@@ -14,7 +14,8 @@ func (r *run) nodeTransfer() *cobra.Command {
 	q := &witnessv1.TransferLeadershipRequest{}
 	cmd := &cobra.Command{
 		Use: "transfer", Short: "make another node the leader",
-		Long: `Make another node the leader, for instance before you upgrade the present one. No pair is affected.`,
+		Long: `Make another node the leader, for instance before you upgrade the present one. No pair is affected. A node that
+is behind, or whose API the leader cannot reach, is refused.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {

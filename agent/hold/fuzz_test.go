@@ -81,7 +81,9 @@ func (h *fuzzHost) play(s *source) {
 	sent := h.now.Add(-choose(s, 0, time.Millisecond, time.Second, time.Hour, -time.Second))
 	switch byte(s.pick(int(restarts) + 1)) {
 	case witness:
-		h.step(h.record(s, sent))
+		record := h.record(s, sent)
+		record.MirrorDrained = choose(s, false, false, true)
+		h.step(record)
 	case look:
 		h.step(hold.EngineSeen{Engine: h.engine(s)})
 	case done:
@@ -102,7 +104,7 @@ func (h *fuzzHost) play(s *source) {
 		h.fence = hold.Renew{}
 		h.step(hold.Fenced{Why: "fuzz"})
 	case forgets:
-		h.step(hold.Forget{})
+		h.step(choose[hold.Event](s, hold.Forget{}, hold.ShutDown{}))
 	default:
 		mark := choose(s, hold.Mark{}, hold.Mark(h.fence), hold.Mark{Epoch: h.disk.Epoch, Until: h.now.Add(time.Second)})
 		known := h.disk != hold.File{}

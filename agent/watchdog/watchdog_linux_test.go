@@ -303,3 +303,19 @@ func TestNoDevice(t *testing.T) {
 		t.Errorf("without the device systemd hears %q, limit %v", got, w.Limit())
 	}
 }
+
+// TestExtendStop: only a turn of the loop extends the stop timeout, so an agent that hangs in a shutdown is killed.
+func TestExtendStop(t *testing.T) {
+	s := supervise(t, socketOf(t), 0)
+	w := open(t, Options{})
+	w.ExtendStop()
+	if got := s.heard(); len(got) > 0 {
+		t.Errorf("sent without a turn: %q", got)
+	}
+	for _, now := range []time.Duration{time.Hour, time.Hour + stopExtension/feeds} {
+		w.Turn(t.Context(), now, func() string { return "" })
+		if got := strings.Join(s.heard(), " "); !strings.Contains(got, "EXTEND_TIMEOUT_USEC=2000000") {
+			t.Errorf("at %v: %q", now, got)
+		}
+	}
+}

@@ -58,8 +58,7 @@ install -d -m 700 -o mysql -g mysql /var/lib/mysql`,
 }
 
 // The application's database, as clients of a pair name it.
-const application = "postgresql://app:app@db1,db2/app?target_session_attrs=read-write&connect_timeout=2" +
-	"&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1&keepalives_count=3"
+const application = "postgresql://app:app@db1,db2/app?target_session_attrs=read-write&connect_timeout=2"
 
 type postgresSession struct{ conn *pgconn.PgConn }
 

@@ -34,7 +34,8 @@ var plainClusterName = regexp.MustCompile(`^[-.\w]+$`)
 // refused; Debian's package scripts tolerate that, and a shutdown of the host is not affected.
 //
 // The cluster's own unit stays active for an adopted server. When the agent stops that server, systemd runs ExecStop,
-// which would fail, or stop the server that the agent has started since. MAINPID is unset by then.
+// which would fail, or stop the server that the agent has started since. MAINPID is unset by then. It would
+// also delete the PID file of the agent's server, without which pg_lsclusters reports the cluster as down.
 func debianOverrides(cluster string) []unit.Override {
 	const ctl = "/usr/bin/pg_ctlcluster --skip-systemctl-redirect "
 	return []unit.Override{{
@@ -43,8 +44,8 @@ func debianOverrides(cluster string) []unit.Override {
 			"[Service]\nExecReload=" + ctl + cluster + " reload\n",
 	}, {
 		Unit: "postgresql@" + cluster + ".service",
-		Text: "[Unit]\n" + unit.Description("PostgreSQL cluster %i") + "CollectMode=inactive-or-failed\n" +
-			"[Service]\n" +
+		Text: "[Unit]\n" + unit.Description("PostgreSQL cluster %i") +
+			"[Service]\nPIDFile=\n" +
 			"ExecStartPre=/bin/sh -c '! " + ctl + "%i status >/dev/null || " +
 			"{ echo witness-agent runs this cluster. To restart it, use: witnessctl pair restart PAIR; exit 1; }'\n" +
 			"ExecStop=\n" +

@@ -46,6 +46,10 @@ func SetOverrides(ctx context.Context, overrides []Override, install bool) error
 	if out, failed := exec.CommandContext(ctx, "systemctl", "daemon-reload").CombinedOutput(); failed != nil {
 		err = errors.Join(err, fmt.Errorf("systemctl daemon-reload: %w: %s", failed, engine.OneLine(string(out))))
 	}
+	for _, o := range overrides {
+		// A unit has failed if setup or an earlier release has stopped its server. One that is not loaded is an error here.
+		_ = exec.CommandContext(ctx, "systemctl", "reset-failed", o.Unit).Run()
+	}
 	return err
 }
 

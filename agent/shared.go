@@ -67,11 +67,14 @@ func (s *sharing) take(pair string, want *engine.Shared) {
 func (s *sharing) observe(e hold.Look) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e.Role == hold.RoleNone || e.Run == s.runID {
+	if e.Run == s.runID {
 		return
 	}
-	s.runID, s.state.RestartPending = e.Run, nil
-	s.applySoon()
+	s.state.RestartPending = nil
+	if e.Role != hold.RoleNone { // The new process accepts connections.
+		s.runID = e.Run
+		s.applySoon()
+	}
 }
 
 func (s *sharing) applySoon() {

@@ -151,15 +151,16 @@ func differences(own description, partner engine.Partner) []difference {
 	own.Host, own.Pair = partner.Self, partner.Pair
 	if own.Mirror && other.Mirror {
 		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
-		return slices.DeleteFunc(compare(other, own), func(d difference) bool {
-			return d.code == "setting_differs" || d.code == "restart_pending"
-		})
+		return slices.DeleteFunc(compare(other, own), func(d difference) bool { return endsWithRestart(d.code) })
 	}
 	if own.Mirror {
 		return compare(other, own)
 	}
 	return compare(own, other)
 }
+
+// endsWithRestart reports whether "pair restart" may have removed a difference with this code.
+func endsWithRestart(code string) bool { return code == "setting_differs" || code == "restart_pending" }
 
 const (
 	// maxDifferences limits the warnings about differences that lock nobody out.

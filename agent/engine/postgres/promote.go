@@ -56,6 +56,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		}
 		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasCopy),
 			slog.Duration("took", since(began)))
+		e.warned.promoted()
 		e.startDeferred(ctx, e.promotePlan, a)
 		return nil
 	})

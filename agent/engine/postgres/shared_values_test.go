@@ -71,3 +71,11 @@ func TestOutdatedPartnerDescription(t *testing.T) {
 		}
 	}
 }
+
+// The mirror that "pair restart" promotes had reported that its primary waits for a restart.
+func TestPromotionDropsRestartWarning(t *testing.T) {
+	k := kept{list: []engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}}}
+	if k.promoted(); len(k.list) != 1 || k.list[0].Code != "saved_data" || !k.expired {
+		t.Errorf("left %+v, next round due: %v", k.list, k.expired)
+	}
+}

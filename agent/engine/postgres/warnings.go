@@ -67,6 +67,14 @@ func (k *kept) expire() {
 	k.expired = true
 }
 
+// promoted drops at once what the mirror had found about its partner's settings, and makes the next round due.
+func (k *kept) promoted() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.expired = true
+	k.list = slices.DeleteFunc(k.list, func(w engine.Warning) bool { return endsWithRestart(w.Code) })
+}
+
 // warnings returns the warnings of run r. It never waits: it returns what
 // the last round of questions found, and begins another one in the background when that is old.
 func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {

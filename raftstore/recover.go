@@ -27,7 +27,7 @@ func OpenOffline(dir, id string, insecure bool, logger *slog.Logger) (*Offline, 
 	if _, err := os.Stat(filepath.Join(dir, logFile)); err != nil {
 		return nil, fmt.Errorf("%s holds no Raft log (%w): use a node that has its data, or restore a backup", dir, err)
 	}
-	if err := checkFormat(dir, insecure); err != nil {
+	if err := cmp.Or(checkFormat(dir, insecure), checkRecoverable(dir, id)); err != nil {
 		return nil, err
 	}
 	stores, err := openStores(dir, newRaftLog(cmp.Or(logger, slog.New(slog.DiscardHandler))))

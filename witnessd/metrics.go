@@ -100,6 +100,14 @@ func (m *metrics) register(n *Node) error {
 			return float64(n.ledger.AppliedIndex())
 		}),
 		gauge("witnessd_sessions", "Agents' sessions on this node.", func() float64 { return float64(n.rpc.Sessions()) }),
+		gauge("witnessd_disk_free_bytes", "Free space where the data directory is.", func() float64 {
+			return float64(diskFree(n.config.DataDir))
+		}),
+		gauge("witnessd_backup_last_seconds",
+			"When this node wrote its newest backup, in seconds since 1970; 0: it has none.",
+			func() float64 { return float64(max(0, n.backups.state.Load().last.Unix())) }),
+		gauge("witnessd_backup_interval_seconds", "Time between this node's backups; 0: they are turned off.",
+			func() float64 { return n.backups.config.Interval.Seconds() }),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	) {

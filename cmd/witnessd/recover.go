@@ -11,9 +11,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-const recoverHelp = `Make a working witness from the data of this node when no leader can be elected any more. Stop the node
-first, and run this as the user that it runs as. No data is deleted, and the command can be repeated if it is
-interrupted. It does one of three things:
+const recoverHelp = `Make a working witness from the data of this node when no leader can be elected any more.
+Stop the node first, and run this as the user that it runs as. No data is deleted, and the command can be repeated if
+it is interrupted. It does one of three things:
 
 Addresses have changed: write the new ones into "nodes", "listen" and "advertise" of every node's configuration, run
 this on EVERY node, and start them. The witness stays the same and loses nothing. This is done whenever the

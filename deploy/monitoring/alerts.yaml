@@ -1,5 +1,5 @@
-# Alert rules for Prometheus about certificates and about those who are turned away. The other rules of a house, a
-# node that is down, a pair that is exposed, build on witnessd_leader, witnessd_pairs and the events.
+# Alert rules for Prometheus about certificates, refused callers, and the nodes' backups and disks. Those about pairs are
+# in pairs.yaml.
 groups:
   - name: witness-security
     rules:
@@ -66,3 +66,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns callers away ({{ $labels.reason }})"
           do: "The log names most of them. reason handshake: an expired or revoked certificate, or a scanner; stranger: a host that shares no pair with an agent asks it for a lease."
+  - name: witness-nodes
+    rules:
+      - alert: WitnessNodeBackupOverdue
+        # A node that has no backup at all reports 0.
+        expr: >-
+          time() - witnessd_backup_last_seconds > 2 * witnessd_backup_interval_seconds + 120
+          and witnessd_backup_interval_seconds > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no recent backup"
+          do: "witnessctl status says why: a full disk, a directory that cannot be written, or no leader. See docs/recovery.md."
+      - alert: WitnessNodeDiskLow
+        expr: witnessd_disk_free_bytes < 256 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free for its data directory"
+          do: "Free some space, or lower backup.keep. Backups stop at 64 MiB, and the node stops when the disk is full."

@@ -1,5 +1,5 @@
 # promtool test rules pairs_test.yaml
-rule_files: [pairs.yaml]
+rule_files: [pairs.yaml, alerts.yaml]
 evaluation_interval: 15s
 tests:
   - name: a healthy pair wakes nobody, also when another node takes the lead
@@ -196,3 +196,37 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="WitnessPairAtRisk", pair="locked", code="clients_locked_out"}', value: 1}
+
+  - name: a CA certificate is warned of from its date on, and an unknown one never
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_leader{instance="n1"}', values: "1x30"}
+      - {series: 'witnessd_ca_expires_seconds{instance="n1"}', values: "1200x30"}
+      - {series: 'witnessd_ca_renew_by_seconds{instance="n1"}', values: "600x30"}
+      - {series: 'witness_agent_ca_expires_seconds{instance="a"}', values: "1200x30"}
+      - {series: 'witness_agent_ca_renew_by_seconds{instance="a"}', values: "600x30"}
+      - {series: 'witness_agent_ca_expires_seconds{instance="unknown"}', values: "0x30"}
+      - {series: 'witness_agent_ca_renew_by_seconds{instance="unknown"}', values: "0x30"}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 15m, exp_samples: [{labels: '{alertname="WitnessCAExpires"}', value: 2}]}
+      - {expr: 'count(ALERTS{alertname="WitnessCAExpired"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 2}]}
+
+  - name: backups stop on a node whose disk is nearly full
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_leader{instance="n1"}', values: "1x30"}
+      - {series: 'witnessd_backup_last_seconds{instance="n1"}', values: "60x30"}
+      - {series: 'witnessd_backup_interval_seconds{instance="n1"}', values: "60x30"}
+      - {series: 'witnessd_disk_free_bytes{instance="n1"}', values: "50000000x30"}
+      - {series: 'witnessd_backup_last_seconds{instance="healthy"}', values: "0+60x30"}
+      - {series: 'witnessd_backup_interval_seconds{instance="healthy"}', values: "60x30"}
+      - {series: 'witnessd_disk_free_bytes{instance="healthy"}', values: "5000000000x30"}
+      - {series: 'witnessd_backup_last_seconds{instance="off"}', values: "0x30"}
+      - {series: 'witnessd_backup_interval_seconds{instance="off"}', values: "0x30"}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="WitnessNodeBackupOverdue", instance="n1"}', value: 1}
+          - {labels: '{alertname="WitnessNodeDiskLow", instance="n1"}', value: 1}

@@ -49,7 +49,7 @@ func (c CAExpiry) Remedy() string {
 }
 
 // CAExpiry returns the CA certificate that expires first among those that new connections depend on: the chain of this
-// party's own certificate, and the trusted certificates that its peers' chains end in. It returns false if none is known.
+// party's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
 func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.first() }
 
 // CAWarning returns what to tell about [Keeper.CAExpiry] now, with its remedy; empty if nothing.

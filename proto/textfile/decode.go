@@ -24,7 +24,7 @@ func (d decoder) decode(node ast.Node, into reflect.Value, path string) error {
 	if node = d.resolve(node); node == nil {
 		return nil
 	}
-	if custom, ok := into.Addr().Interface().(yaml.InterfaceUnmarshaler); ok {
+	if custom, ok := reflect.TypeAssert[yaml.InterfaceUnmarshaler](into.Addr()); ok {
 		return custom.UnmarshalYAML(func(v any) error { return d.decode(node, reflect.ValueOf(v).Elem(), path) })
 	}
 	switch into.Kind() {

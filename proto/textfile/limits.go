@@ -20,7 +20,7 @@ const (
 	maxKeyLength   = 128
 	maxDepth       = 16
 	maxAliases     = 1_000 // anchors, aliases and tags
-	// maxRescanned is in bytes. The lexer reads the rest of the file again at each <<, and the rest of the line at each tab.
+	// maxRescanned is in bytes. The lexer rereads the rest of the file at each <<, and of the line at each tab.
 	maxRescanned = 32 << 20
 )
 

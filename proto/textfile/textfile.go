@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 )
 
-// MaxSize is the size limit of a file, in bytes. It keeps a log or a disk image that was named by mistake out of memory.
+// MaxSize is the size limit of a file, in bytes. It keeps a log or disk image named by mistake out of memory.
 const MaxSize = 1 << 20
 
 // Read returns the text of a file of up to [MaxSize] bytes in UTF-8, see [Decode].

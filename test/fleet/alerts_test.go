@@ -51,7 +51,7 @@ func alerts(ctx context.Context, t *testing.T, addresses ...string) {
 				t.Errorf("alert %s names no metric of ours: %s", r.Alert, r.Expr)
 			}
 			both := strings.Contains(r.Expr, "witnessd_") && strings.Contains(r.Expr, "witness_agent_")
-			if !both && !strings.HasPrefix(r.Alert, "WitnessHost") {
+			if !both && !strings.HasPrefix(r.Alert, "WitnessHost") && !strings.HasPrefix(r.Alert, "WitnessNode") {
 				t.Errorf("alert %s looks at nodes or at agents only: %s", r.Alert, r.Expr)
 			}
 			for _, name := range names {

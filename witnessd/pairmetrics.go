@@ -77,10 +77,10 @@ func newPairMetrics() *pairMetrics {
 			"serves, counted from when that began. Absent if there would be no failover."),
 		loss: desc("loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
 			"primary's host; absent if that is not known."),
-		since: desc("promotion_timestamp_seconds", "When the last failover or switchover was decided; absent "+
-			"before the first."),
-		lasted: desc("promotion_outage_seconds", "How long no host served around the last failover or switchover, to within "+
-			"a heartbeat; absent until the new primary serves."),
+		since: desc("promotion_timestamp_seconds", "When the last failover or switchover was decided, or a later outage "+
+			"without one began; absent before the first."),
+		lasted: desc("promotion_outage_seconds", "How long no host served in the last failover, switchover or outage, to "+
+			"within a heartbeat; absent until the new primary serves."),
 		lost: desc("promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
 			"has lost at most; absent if that is not known."),
 		drilled: desc("drill_timestamp_seconds", "When the last drill began; absent before the first."),

@@ -54,6 +54,7 @@ type measured struct {
 	Primary string `json:"primary"`
 	Mirror  string `json:"mirror"`
 	AwayMs  int64  `json:"outage_ms"`
+	GapMs   int64  `json:"writer_gap_ms"` // of AwayMs, the part in which the drilled host served no more
 	HomeMs  int64  `json:"home_outage_ms"`
 	Rows    int    `json:"rows"`
 	Lost    int    `json:"lost"`
@@ -166,7 +167,7 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 	if err != nil {
 		return m, 0, err
 	}
-	off = max((seen[0] - time.Duration(m.AwayMs)*time.Millisecond).Abs(),
+	off = max((seen[0] - time.Duration(m.GapMs)*time.Millisecond).Abs(),
 		(seen[1] - time.Duration(m.HomeMs)*time.Millisecond).Abs())
 	return m, off, nil
 }

@@ -100,7 +100,7 @@ func TestForcedFailover(t *testing.T) {
 			w.alone(t)
 			w.hosts["a"].freeze()
 			w.hosts["b"].boot()
-			w.run(10 * time.Second)
+			w.run(12 * time.Second) // PRIMARY_DOWN is recorded by then, so no change is pending
 			w.mustNot(t, pair.WishForce{AcceptLoss: true, By: "op"}, pair.ReasonHostOffUnconfirmed)
 			w.mustNot(t, pair.WishForce{By: "op"}, pair.ReasonLossNotAccepted)
 			w.mustNot(t, pair.WishForce{AcceptLoss: true, HostOff: "b", By: "op"}, pair.ReasonBadSpec)

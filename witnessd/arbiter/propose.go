@@ -35,13 +35,17 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 	case pair.Note:
 		if t.Ledger.Level() < 1 { // a node that does not read the field would stop; the host is in the sentence too
 			b.Host = ""
-			c.Body = b
 		}
+		if !t.Ledger.Outages() { // likewise
+			b.Toll = nil
+		}
+		c.Body = b
 	case pair.Promote:
 		if t.slower() == 0 { // see hurry
 			t.nudge(b.To) // its next heartbeat comes while this is recorded
 		}
-		if !t.Ledger.Shares() {
+		// An older node would forget the last cost at a drill's promotion without a toll.
+		if !t.Ledger.Shares() || t.Ledger.Outages() && ps.record.MeasuredByDrill() {
 			b.Toll = nil
 			c.Body = b
 		}

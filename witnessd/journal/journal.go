@@ -104,6 +104,8 @@ func levels() map[pair.FactKind]slog.Level {
 		pair.FactSharedTakenBack:    slog.LevelWarn,
 		pair.FactShared:             slog.LevelInfo, pair.FactSharedKept: slog.LevelInfo,
 		pair.FactTargetAtRisk:    slog.LevelWarn,
+		pair.FactOutage:          slog.LevelWarn,
+		pair.FactPrimaryDown:     slog.LevelError,
 		pair.FactTargetMissed:    slog.LevelWarn,
 		pair.FactRescueFailed:    slog.LevelError,
 		pair.FactCampaignStarted: slog.LevelInfo, pair.FactCampaignDone: slog.LevelInfo,

@@ -190,7 +190,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 		}}
 	case pair.Note:
 		m.Body = &logv1.PairCommand_Note{Note: &logv1.Note{
-			Kind: string(b.Kind), Cause: b.Cause, Host: string(b.Host),
+			Kind: string(b.Kind), Cause: b.Cause, Host: string(b.Host), Toll: fromToll(b.Toll),
 		}}
 	default:
 		fromSettings(m, c.Body)
@@ -287,6 +287,7 @@ func (d *decoder) body(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_Note:
 		return pair.Note{
 			Kind: pair.FactKind(b.Note.GetKind()), Cause: b.Note.GetCause(), Host: pair.HostID(b.Note.GetHost()),
+			Toll: toToll(b.Note.GetToll()),
 		}
 	default:
 		return d.settings(m)

@@ -35,7 +35,7 @@ func lasts(f pair.Fact) bool {
 	case pair.FactCreated, pair.FactPromoted, pair.FactReinstated, pair.FactModeChanged, pair.FactPolicyChanged,
 		pair.FactProcedureDone, pair.FactProcedureFailed, pair.FactMirrorReplaced, pair.FactRemoved, pair.FactRestored,
 		pair.FactAdopted, pair.FactRescued, pair.FactRescueFailed, pair.FactShared, pair.FactTargetMissed, pair.FactChange,
-		pair.FactCampaignDone, pair.FactCampaignFailed:
+		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage:
 		return !pair.OfDrill(f.Procedure)
 	default:
 		return false
@@ -47,7 +47,7 @@ type Event struct {
 	Sequence uint64 // counts the events of all pairs, from 1 and without gaps
 	At       int64  // the leader's wall clock in milliseconds; never goes backwards
 	Fact     pair.Fact
-	Asked    Asked      // of kinds CHANGE and CHANGE_REFUSED; of a drill's end, in Request, what it has measured
+	Asked    Asked      // of kinds CHANGE and CHANGE_REFUSED; of a drill's or outage's end, in Request, its figures
 	Hash     chain.Hash // zero before level 2
 }
 

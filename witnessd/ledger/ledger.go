@@ -117,6 +117,8 @@ type EventFilter struct {
 	Pair pair.ID
 	// Lasting chooses only events of the kinds that last, of all pairs also those from before the last 10,000.
 	Lasting bool
+	// Incidents chooses, of the lasting events, only those that end a failover, an outage or a drill.
+	Incidents bool
 	// After chooses events with higher sequences. An asker for all pairs who goes on where it stopped has
 	// missed events if the first sequence it gets is not After+1.
 	After uint64
@@ -130,6 +132,7 @@ type EventFilter struct {
 
 // Events returns the history, the oldest event first.
 func (l *Ledger) Events(f EventFilter) []Event {
+	f.Lasting = f.Lasting || f.Incidents
 	h, e := l.historyOf(f.Pair)
 	var chosen []*Event
 	switch {
@@ -143,7 +146,8 @@ func (l *Ledger) Events(f EventFilter) []Event {
 	chosen = chosen[sort.Search(len(chosen), func(i int) bool { return chosen[i].Sequence > f.After }):]
 	if f.Among != nil || f.Lasting {
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(e *Event) bool {
-			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !lasts(e.Fact)
+			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !lasts(e.Fact) ||
+				f.Incidents && !endsIncident(e.Fact)
 		})
 	}
 	if f.Limit > 0 && len(chosen) > f.Limit {

@@ -158,7 +158,7 @@ func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
 		change.Before = pair.Record{}
 	}
 	next := &entry{record: after, kept: before.kept}
-	asked := Asked{}
+	asked := Asked{Request: s.measuredCost(before.record, after)}
 	if end, ok := c.Body.(pair.EndDrill); ok {
 		asked.Request = end.Measured // where the chain has it, and programs look for what is theirs
 	}

@@ -110,6 +110,9 @@ func (r *Record) change(c Command) (Fact, *Refusal) {
 		if host == "" {
 			host = r.Primary
 		}
+		if b.Toll != nil && (r.Cost == nil || r.Cost.Served) {
+			r.Cost = &Cost{To: host, At: c.At - b.Toll.Outage.Milliseconds(), Served: true, Toll: *b.Toll}
+		}
 		return r.fact(b.Kind, host, "%s", b.Cause), nil
 	default:
 		panic(fmt.Sprintf("pair: command %T is not known to this version: upgrade this node", c.Body))
@@ -201,7 +204,9 @@ func (r *Record) promote(b Promote, at int64) (Fact, *Refusal) {
 	r.Procedure = &p
 	r.Primary, r.Mirror = r.Mirror, r.Primary
 	r.Epoch++
-	r.Cost = b.Toll.begin(p, at)
+	if b.Toll != nil || !OfDrill(p.ID) { // see MeasuredByDrill
+		r.Cost = b.Toll.begin(p, at)
+	}
 	return r.fact(FactPromoted, b.To, "%s promoted: %s", b.To, b.Cause), nil
 }
 

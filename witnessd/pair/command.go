@@ -111,11 +111,13 @@ type Adopt struct {
 	Override bool
 }
 
-// Note changes nothing and writes a fact into the history (observe mode, suspended decisions, hooks).
+// Note writes a fact into the history (observe mode, suspended decisions, hooks, outages). It changes nothing that a
+// decision rests on, so the revision stays.
 type Note struct {
 	Kind  FactKind
 	Cause string
 	Host  HostID // whom it is about; empty: the primary
+	Toll  *Toll  // of an outage; it becomes the pair's last cost
 }
 
 // Share gives both hosts other settings and login rules. They are on trial until SettleShared.

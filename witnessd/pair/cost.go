@@ -19,12 +19,12 @@ type Toll struct {
 	Log      uint64
 }
 
-// Cost is what the last change of primary cost, from its decision on.
+// Cost is what the last change of primary cost, from its decision on, or the last outage without one.
 type Cost struct {
-	Procedure string
+	Procedure string // empty, like Kind: the primary stayed the same
 	Kind      ProcedureKind
 	To        HostID
-	At        int64 // wall-clock milliseconds of the decision, for people only
+	At        int64 // wall-clock milliseconds of the decision, or else of the outage's start; for people only
 	Served    bool  // the new primary did; before that the outage counts up to the decision
 	Toll
 }
@@ -83,13 +83,15 @@ func (r *Record) serveLate(b EndProcedure, at int64) Fact {
 
 // costText is what the last change of primary cost, as a sentence.
 func (r *Record) costText() string {
-	c := r.Cost
+	return r.Cost.outageText() + " and lost " + r.lossText()
+}
+
+func (t *Toll) outageText() string {
 	least := ""
-	if c.OutageMore {
+	if t.OutageMore {
 		least = "at least "
 	}
-	return fmt.Sprintf("clients were without a primary for %s%v and lost %s", least, c.Outage.Round(10*time.Millisecond),
-		r.lossText())
+	return fmt.Sprintf("clients were without a primary for %s%v", least, round(t.Outage))
 }
 
 func (r *Record) lossText() string {
@@ -115,10 +117,10 @@ func (r *Record) lossText() string {
 	return text
 }
 
-// missed says which targets the last change of primary has missed, when its cost has become known.
+// missed says which targets the last change of primary or outage has missed, when its cost has become known.
 func (r *Record) missed(before *Cost) []Fact {
 	c := r.Cost
-	if c == nil || !c.Served || before == nil || before.Served {
+	if c == nil || c == before || !c.Served || c.Procedure != "" && (before == nil || before.Served) {
 		return nil
 	}
 	var missed []string

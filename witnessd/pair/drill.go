@@ -362,10 +362,14 @@ func countDue(r Record, w Watch, late bool) Body {
 	case d.Trouble == nil && (said.Away == 0 || said.Home == 0):
 		wrong = append(wrong, "the writer has not seen both changes of primary")
 	}
-	e := EndDrill{ID: d.ID, Done: len(wrong) == 0, Measured: measured(r, said)}
+	away := d.awayOutage(r, said)
+	e := EndDrill{ID: d.ID, Done: len(wrong) == 0, Measured: measured(r, said, away)}
 	if e.Done {
 		e.Detail = fmt.Sprintf("clients could not write for %v, and for %v on the way home; of %d acknowledged rows all are "+
-			"there, once", round(said.Away), round(said.Home), said.Rows)
+			"there, once", round(away), round(said.Home), said.Rows)
+		if d.Degree == DegreePlug {
+			e.Detail += "; the first figure counts from the moment at which the plug was pulled"
+		}
 		return e
 	}
 	e.Detail = strings.Join(wrong, "; ")
@@ -376,14 +380,34 @@ func countDue(r Record, w Watch, late bool) Body {
 	return e
 }
 
+// MeasuredByDrill reports whether the procedure under way is a drill's switchover. Its promotion needs no [Toll]: the
+// drill's writer measures it as a client, and one outage should not have two figures.
+func (r Record) MeasuredByDrill() bool {
+	return r.Procedure != nil && r.Procedure.Kind == KindSwitchover && OfDrill(r.Procedure.ID)
+}
+
+// awayOutage is how long a client could not have written when the mirror took over. A host whose plug is pulled for a
+// drill keeps serving the writer until its lease ends, which a lost host would not. So the failover's cost counts, which
+// begins with the host's silence; if that is not known, the rest of a whole lease is added to the writer's gap.
+func (d *Drill) awayOutage(r Record, said Drilled) time.Duration {
+	switch c := r.Cost; {
+	case d.Degree != DegreePlug || said.Away == 0:
+		return said.Away
+	case c != nil && c.Served && !c.OutageMore && c.Kind == KindFailover && strings.HasPrefix(c.Procedure, d.ID+"-"):
+		return max(c.Outage, said.Away)
+	}
+	return said.Away + r.Policy.Lease - r.Policy.Guard
+}
+
 // measured is a drill's result as one object of JSON. Names of hosts need no quoting.
-func measured(r Record, said Drilled) string {
+func measured(r Record, said Drilled, away time.Duration) string {
 	d, why := r.Drill, ReasonNone
 	if d.Trouble != nil {
 		why = d.Trouble.Reason
 	}
 	return fmt.Sprintf(`{"degree":"%v","reason":"%s","primary":"%s","mirror":"%s","outage_ms":%d,"home_outage_ms":%d,`+
-		`"rows":%d,"lost":%d,"twice":%d,"loss_ms":%d,"rto_ms":%d,"rpo_ms":%d,"started_ms":%d}`, d.Degree, why, d.Home,
-		d.Writer, said.Away.Milliseconds(), said.Home.Milliseconds(), said.Rows, said.Lost, said.Twice,
-		said.Loss.Milliseconds(), r.Policy.RTO.Milliseconds(), r.Policy.RPO.Milliseconds(), d.Started)
+		`"rows":%d,"lost":%d,"twice":%d,"loss_ms":%d,"rto_ms":%d,"rpo_ms":%d,"started_ms":%d,"writer_gap_ms":%d}`,
+		d.Degree, why, d.Home, d.Writer, away.Milliseconds(), said.Home.Milliseconds(), said.Rows, said.Lost, said.Twice,
+		said.Loss.Milliseconds(), r.Policy.RTO.Milliseconds(), r.Policy.RPO.Milliseconds(), d.Started,
+		said.Away.Milliseconds())
 }

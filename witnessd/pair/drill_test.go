@@ -88,6 +88,21 @@ func TestDrillThereAndBack(t *testing.T) {
 	l.wantDrilled(pair.FactDrillDone, "3s, and for 300ms")
 }
 
+// TestPlugCountsFromTheSilence: the writer's gap begins only when the lease ends, so the drill reports the failover's cost.
+func TestPlugCountsFromTheSilence(t *testing.T) {
+	l := drilling(t, pair.DegreePlug)
+	l.after(3400 * ms)
+	l.left("b")
+	l.hear("b")
+	l.must(pair.WishStopDrill{})
+	l.says("b", counted(l, 0), func(r *pair.Report) { r.Drill.Away = 800 * ms })
+	measured := l.proposed[len(l.proposed)-1].(pair.EndDrill).Measured
+	if history := l.factsOf(pair.FactProcedureDone); !strings.Contains(history[0], "for 3.4s") ||
+		!strings.Contains(measured, `"outage_ms":3400,`) || !strings.Contains(measured, `"writer_gap_ms":800`) {
+		t.Errorf("the history has %q, and the report gets %s", history, measured)
+	}
+}
+
 func TestDrillPullsThePlug(t *testing.T) {
 	l := drilling(t, pair.DegreePlug)
 	l.wantDrill(pair.DrillAway)

@@ -18,7 +18,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.agreedSince.Add(r.LongestLease),
 		w.trialSince.Add(trialTime),
 		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepEnds(r), w.drillEnds(r), w.drillRests(r),
-		adoptionDue(r, w),
+		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.outageLong(r), w.risks[0].due(), w.risks[1].due(),
 	} {
 		switch { // some waits include their last instant, some do not

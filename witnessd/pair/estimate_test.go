@@ -52,7 +52,7 @@ func TestEstimate(t *testing.T) {
 		{"paused, with a mirror that has everything", func(l *leader) {
 			l.apply(pair.SetMode{Mode: pair.ModeManual})
 			l.says("a", func(r *pair.Report) { r.Engine.Commits = "held" })
-		}, 0, 0, [2]string{"mode is manual", ""}},
+		}, 0, 0, [2]string{"the pair is paused", ""}},
 		{"a new leader, and the primary is silent", func(l *leader) {
 			l.apply(pair.Expose{Host: "a"})
 			l.elect()

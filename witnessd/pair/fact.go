@@ -44,6 +44,10 @@ const (
 	FactDuplicateHost FactKind = "DUPLICATE_HOST"
 	// FactBreakGlass reports that an operator made a host serve alone while the witness was unreachable.
 	FactBreakGlass FactKind = "BREAK_GLASS"
+	// FactOutage reports that the primary serves again after an outage without a failover.
+	FactOutage FactKind = "OUTAGE"
+	// FactPrimaryDown reports that the primary has been down for 10 s or two leases, without a failover.
+	FactPrimaryDown FactKind = "PRIMARY_DOWN"
 	// Of a campaign, which is of no pair.
 	FactCampaignStarted FactKind = "CAMPAIGN_STARTED"
 	FactCampaignDone    FactKind = "CAMPAIGN_DONE"
@@ -63,6 +67,7 @@ func FactKinds() []FactKind {
 		FactSharedTakenBack, FactTargetAtRisk, FactTargetMissed, FactDrillStarted, FactDrillStepped, FactDrillDone,
 		FactDrillFailed, FactCampaignStarted, FactCampaignDone, FactCampaignFailed, FactChange, FactChangeRefused,
 		FactDuplicateHost, FactBreakGlass,
+		FactOutage, FactPrimaryDown,
 	}
 }
 

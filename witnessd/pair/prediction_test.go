@@ -49,7 +49,7 @@ func TestPredict(t *testing.T) {
 		{"the witness and the mirror of an exposed primary", sole, mirrorWitness, pair.FateServes, "", "alone", 0},
 		{"an exposed primary", sole, lost("a"), pair.FateDown, pair.ReasonExposed, "may lack", 0},
 		{"the witness and an exposed primary", sole, primaryWitness, pair.FateDown, pair.ReasonExposed, "may lack", 0},
-		{"a paused primary", paused, lost("a"), pair.FateDown, pair.ReasonNotAutomatic, "manual", 0},
+		{"a paused primary", paused, lost("a"), pair.FateDown, pair.ReasonNotAutomatic, "paused", 0},
 		{"the mirror of a paused primary", paused, lost("b"), pair.FateServes, "", "alone", 0},
 		{"the primary of a mirror that cannot be promoted", func(l *leader) {
 			l.says("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })

@@ -55,6 +55,7 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	}
 	hearChallenge(r, &w, &e.Report)
 	w.served = later(w.served, servedBefore(r, w.Seen[i], e))
+	w = hearOutage(r, w, e)
 	w.Seen[i] = Seen{Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower}
 	w = hearIdle(r, w, e)
 	w, acts := hearReleases(r, w, e)
@@ -227,8 +228,10 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 			w = hooksForgotten(w, i)
 		}
 	}
+	w, nudges := outageApplied(r, w, e.Body)
 	if note, ok := e.Body.(Note); ok {
-		return hookApplied(r, w, note)
+		w, more := hookApplied(r, w, note)
+		return w, append(nudges, more...)
 	}
 	w = hookDropped(w)
 	return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
@@ -317,7 +320,10 @@ func decideReady(r Record, w Watch, now Instant) (Watch, []Action) {
 	if lowerDue(r, w, now) {
 		return propose(r, w, LowerLongest{To: r.Policy.Lease}, 0, nil)
 	}
-	w, note := warn(r, w, now)
+	w, note := outageDue(r, w, now)
+	if note.Kind == "" {
+		w, note = warn(r, w, now)
+	}
 	if note.Kind != "" {
 		return propose(r, w, note, 0, nil)
 	}

@@ -40,6 +40,9 @@ func (q *inquiry) failover(r Record, w Watch, now Instant) {
 		return underWay(r, w)
 	})
 	q.require(r.Mode == ModeAutomatic || operator, "mode is automatic", ReasonNotAutomatic, func() string {
+		if r.Mode == ModeManual {
+			return "the pair is paused"
+		}
 		return fmt.Sprintf("mode is %v", r.Mode)
 	})
 	q.right(r, w)

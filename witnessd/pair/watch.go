@@ -46,6 +46,7 @@ type Watch struct {
 	idle      bool
 	idleSince Instant
 	served    Instant // when a former primary, or the present one before it went idle, could last serve; 0: not known
+	outage    outageWatch
 	risks     [2]risk // of missing RTO and RPO
 
 	step  stepClock

@@ -408,6 +408,7 @@ func (a adminService) ListEvents(
 		filter.Limit = 100
 	}
 	filter.After, filter.Newest, filter.Lasting = req.GetAfter(), req.After == nil, req.GetLasting()
+	filter.Incidents = req.GetIncidents()
 	m := &witnessv1.ListEventsResponse{AsOf: a.asOf(req.GetStale())}
 	for _, e := range a.ledger.Events(filter) {
 		m.Events = append(m.Events, fromEvent(e))

@@ -73,6 +73,9 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 		return
 	}
 	outcome := outcomeOf(err)
+	if m, ok := answer.(*witnessv1.ConfigureResponse); ok && m.GetPair().GetShared().GetTrial() {
+		outcome = ledger.OutcomeStarted // the hosts may still refuse it; CONFIGURATION_KEPT or _TAKEN_BACK follows
+	}
 	refused := err != nil && outcome != ledger.OutcomeUnknown
 	if refused && !a.recorded && !s.keepsRefusal(ctx, r, err) {
 		if reasonOf(err) != reasonNoAuthority { // every host asks once a day whether somebody signs here
@@ -81,7 +84,7 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 		return
 	}
 	record := s.toAudit(ctx, a, answer, outcome)
-	if outcome != ledger.OutcomeOK { // it may be of any length
+	if err != nil { // it may be of any length
 		record.Asked.Request = cut(record.Asked.Request)
 	}
 	s.log.InfoContext(ctx, "change asked for", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,

@@ -130,7 +130,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		// session's matter, see same.go.
 		"pair": {fromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
-			"HostState.duplicate"}},
+			"HostState.duplicate",
+			"Prediction.host", "Prediction.outage"}},
 		"answer": {fromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence"}},
 		"verdict": {fromVerdict(verdict), nil},

@@ -4221,12 +4221,13 @@ type Event struct {
 	Call string `protobuf:"bytes,12,opt,name=call,proto3" json:"call,omitempty"`
 	// The network address that it came from.
 	From string `protobuf:"bytes,13,opt,name=from,proto3" json:"from,omitempty"`
-	// The request as JSON, its texts cut where they are long.
+	// The request as JSON, its texts cut where they are long. At the end of a drill, a change of primary or an outage: the
+	// measured figures, as JSON.
 	Request string `protobuf:"bytes,14,opt,name=request,proto3" json:"request,omitempty"`
 	// The pair's revision that the change was decided on; zero: no pair that was there is concerned.
 	BasedOn uint64 `protobuf:"varint,15,opt,name=based_on,json=basedOn,proto3" json:"based_on,omitempty"`
-	// OK, a refusal's reason, STARTED (a change to the nodes, before it is made) or OUTCOME_UNKNOWN (the asker gave up, or the
-	// leader was lost, while it was under way).
+	// OK, a refusal's reason, STARTED (a change to the nodes, before it is made; settings that the hosts have yet to accept)
+	// or OUTCOME_UNKNOWN (the asker gave up, or the leader was lost, while it was under way).
 	Outcome string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The chain over all events up to this one: docs/security.md says how it is made. Empty: recorded by an older release.
 	Hash          []byte `protobuf:"bytes,17,opt,name=hash,proto3" json:"hash,omitempty"`

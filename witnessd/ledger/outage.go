@@ -1,0 +1,43 @@
+package ledger
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// levelOutages is the level from which on an outage without a failover has a cost, and events carry costs as JSON.
+const levelOutages = 5
+
+// Outages reports whether every node reads the costs of outages.
+func (l *Ledger) Outages() bool { return l.Level() >= levelOutages }
+
+// measuredCost returns, as JSON, the cost that a command has completed; empty: it has completed none. Below
+// levelOutages it is always empty, because the chain covers it and every node must compute the same chain.
+func (s *state) measuredCost(before, after pair.Record) string {
+	c := after.Cost
+	if s.level < levelOutages || c == nil || c == before.Cost || !c.Served {
+		return ""
+	}
+	kind := "outage"
+	if c.Procedure != "" {
+		kind = c.Kind.String()
+	}
+	return fmt.Sprintf(`{"kind":%q,"outage_ms":%d,"outage_more":%t,"loss_ms":%d,"loss_more":%t,"rto_ms":%d,"rpo_ms":%d}`,
+		kind, c.Outage.Milliseconds(), c.OutageMore, c.Loss.Milliseconds(), c.LossMore, after.Policy.RTO.Milliseconds(),
+		after.Policy.RPO.Milliseconds())
+}
+
+// endsIncident reports whether a fact ends a failover, an outage or a drill. Stored events name the kind of their
+// procedure only at the start of their text.
+func endsIncident(f pair.Fact) bool {
+	switch f.Kind {
+	case pair.FactOutage, pair.FactDrillDone, pair.FactDrillFailed:
+		return true
+	case pair.FactProcedureDone, pair.FactProcedureFailed:
+		return strings.HasPrefix(f.Cause, pair.KindFailover.String()) || strings.HasPrefix(f.Cause, pair.KindForced.String())
+	default:
+		return false
+	}
+}

@@ -1,0 +1,39 @@
+package ledger
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestIncidents: failovers and outages are kept with their figures, and switchovers are not among them. While a node
+// is of an older release the figures stay out of the chain, which that node must compute alike.
+func TestIncidents(t *testing.T) {
+	n := newNode(t)
+	n.put(EncodeRaise(levelDrills))
+	n.ready("id", "books")
+	moves := func(procedure string, to pair.HostID) {
+		n.must("id", pair.Promote{To: to, Procedure: procedure, Toll: &pair.Toll{Outage: 3 * time.Second}})
+		n.must("id", pair.EndProcedure{ID: procedure, Done: true})
+	}
+	moves("old", "beta")
+	n.put(EncodeRaise(levelOutages))
+	moves("new", "alpha")
+	n.must("id", pair.StartProcedure{Procedure: pair.Procedure{
+		ID: "planned", Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 3, Target: "beta"}})
+	moves("planned", "beta")
+	n.must("id", pair.Note{Kind: pair.FactOutage, Toll: &pair.Toll{Outage: 5500 * time.Millisecond}})
+
+	l := restored(t, n.image())
+	events := l.Events(EventFilter{Incidents: true})
+	if len(events) != 3 || events[0].Asked.Request != "" ||
+		!strings.HasPrefix(events[1].Asked.Request, `{"kind":"failover","outage_ms":3`) ||
+		!strings.HasPrefix(events[2].Asked.Request, `{"kind":"outage","outage_ms":5500,`) {
+		t.Errorf("incidents: %+v", events)
+	}
+	if r, _ := l.Pair("id"); r.Cost.Outage != 5500*time.Millisecond || r.Cost.To != "beta" {
+		t.Errorf("last cost: %+v", r.Cost)
+	}
+}

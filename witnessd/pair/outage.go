@@ -1,0 +1,141 @@
+package pair
+
+import (
+	"fmt"
+	"time"
+)
+
+// An outage that ends with a change of primary is recorded as that change's [Cost]. This file records all others: the
+// primary stopped serving, and the same host serves again. Nothing is decided by it.
+
+// outageWatch is what the leader knows of a gap in the primary's service.
+type outageWatch struct {
+	run string // of the primary's database, as last reported while it served
+	// alive is up to when the mirror's reports show that an unreachable primary was running; partnerLost says that the
+	// mirror has lost it since.
+	alive       Instant
+	partnerLost bool
+
+	open  bool
+	since Instant
+	more  bool // it began before this leader heard the primary
+	// cause is why clients are known to have been refused; empty: they may have noticed nothing, because a restarted
+	// agent does not report service until it has checked a database that kept running.
+	cause string
+	// expected says that the gap precedes the first service of a new primary, and is no outage of its own.
+	expected bool
+	reported bool // FactPrimaryDown was proposed
+	ended    Note // to be recorded; zero: nothing is
+}
+
+// hearOutage follows the primary's service. It must see the watch before the report replaces the host's last one.
+func hearOutage(r Record, w Watch, e *Heard) Watch {
+	o, report := &w.outage, &e.Report
+	switch {
+	case r.Stage != StageReady:
+		return w
+	case report.Host != r.Primary:
+		if !w.Fresh(r, r.Primary, e.Receipt) {
+			o.partnerLost = o.partnerLost || !report.HearsPartner
+			if !o.partnerLost && report.Engine.Following {
+				o.alive = e.Receipt.Add(-r.Policy.Lease) // HearsPartner lasts for one lease
+			}
+		}
+		return w
+	}
+	o.partnerLost = false
+	restarted := o.run != "" && report.Engine.Run != "" && report.Engine.Run != o.run
+	if !o.open && (!report.Serving || restarted) {
+		o.open, o.since, o.more = true, later(w.unservedSince(r), o.alive), w.lastServed(r) == 0
+		// A pair that has never armed may still be on its way to its first service.
+		o.expected = o.expected || o.more && r.Epoch == 1 && r.Right == RightSole
+	}
+	if o.open && (o.cause == "" || o.cause == causeUnexplained) {
+		o.cause = orElse(outageCause(r, w, e, restarted), o.cause)
+	}
+	if report.Serving && (!o.open || o.ended.Kind == "") {
+		*o = outageWatch{run: report.Engine.Run, ended: o.end(r, e.Receipt)}
+	}
+	return w
+}
+
+// causeUnexplained stands until a later report shows a better cause.
+const causeUnexplained = "it did not accept writes"
+
+// outageCause returns what proves that clients were refused during an open gap; empty: nothing does yet.
+func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
+	stopped := !e.Report.Serving
+	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.seen(r, r.Mirror).Report.Promise > 0
+	switch {
+	case stopped && r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised:
+		return "its lease ran out, and it was fenced"
+	case e.Report.Released == r.Epoch:
+		return "its database stopped, and it stepped down"
+	case restarted:
+		return "its database was restarted"
+	case w.outage.more:
+		return "it had stopped before this leader heard it"
+	case w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Lease:
+		return causeUnexplained
+	}
+	return ""
+}
+
+// end returns the note that is to be recorded once the primary serves again; zero: none is.
+func (o *outageWatch) end(r Record, now Instant) Note {
+	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote || r.Cost != nil && !r.Cost.Served
+	if o.cause == "" || o.expected || promoting {
+		return o.ended
+	}
+	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more}
+	return Note{Kind: FactOutage, Host: r.Primary, Toll: t,
+		Cause: fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)}
+}
+
+// outageApplied follows a command that was applied. A primary whose request met the pending note is asked for it again.
+func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
+	switch b := body.(type) {
+	case Begin, Adopt, Promote:
+		w.outage = outageWatch{expected: true, ended: w.outage.ended}
+	case Note:
+		if b.Kind != FactOutage {
+			break
+		}
+		w.outage.ended = Note{}
+		if w.seen(r, r.Primary).Report.Request != RequestNone {
+			return w, []Action{Nudge{Host: r.Primary}}
+		}
+	}
+	return w, nil
+}
+
+// minDownDelay is how long a primary must be down before that is an event of its own. Shorter outages are recorded only
+// when they end.
+const minDownDelay = 10 * time.Second
+
+// downDue is when a primary that does not serve becomes worth FactPrimaryDown.
+func (w *Watch) downDue(r Record) Instant {
+	return later(w.unservedSince(r), w.outage.alive).Add(max(minDownDelay, 2*r.Policy.Lease))
+}
+
+// outageDue returns the note of an outage that has ended, or of one that lasts; zero: there is nothing to record.
+func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
+	if w.outage.ended.Kind != "" || w.outage.reported || now < w.downDue(r) {
+		return w, w.outage.ended
+	}
+	p, m := &w.seen(r, r.Primary).Report, &w.seen(r, r.Mirror).Report
+	var why string
+	switch heard := w.Fresh(r, r.Primary, now); {
+	case heard && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
+		why = "does not accept writes: " + orElse(p.Complaint, "its agent gives no reason")
+	case !heard && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
+		why = fmt.Sprintf("is unreachable for the witness and for %s", r.Mirror)
+	default:
+		return w, Note{}
+	}
+	if blocked := Obstacle(r, w, now); blocked != nil {
+		why += "; no failover: " + blocked.Detail
+	}
+	w.outage.reported = true
+	return w, Note{Kind: FactPrimaryDown, Cause: fmt.Sprintf("%s %s", r.Primary, why)}
+}

@@ -1,0 +1,113 @@
+package pair_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// primary lets host a report a run of its database.
+func (l *leader) primary(run string, serving bool) {
+	l.says("a", func(r *pair.Report) { r.Engine.Run, r.Serving = run, serving })
+	l.lease("a")
+}
+
+// pass lets time pass while only the mirror reports.
+func (l *leader) pass(d time.Duration, mirror func(pair.HostID)) {
+	for end := l.now.Add(d); l.now < end; mirror("b") {
+		l.after(500 * ms)
+	}
+}
+
+func (l *leader) factsOf(kind pair.FactKind) (causes []string) {
+	for _, f := range l.facts {
+		if f.Kind == kind {
+			causes = append(causes, f.Cause)
+		}
+	}
+	return causes
+}
+
+// TestOutages: every gap that clients notice is one event and the last cost, and no other gap is.
+func TestOutages(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		start  func(*testing.T) *leader
+		story  func(l *leader, hears func(pair.HostID))
+		outage time.Duration // 0: none
+		cause  string
+	}{
+		{"agent restart that clients do not notice", armed, func(l *leader, hears func(pair.HostID)) {
+			l.pass(time.Second, hears)
+			l.primary("", false)
+			l.primary("1", true)
+		}, 0, ""},
+		{"reboot within the lease", armed, func(l *leader, hears func(pair.HostID)) {
+			l.pass(2*time.Second, hears)
+			l.primary("", false)
+			l.pass(2*time.Second, hears)
+			l.primary("2", true)
+		}, 3500 * ms, "restarted"},
+		{"fenced while the mirror is lost too", armed, func(l *leader, _ func(pair.HostID)) {
+			l.after(8 * time.Second)
+			l.primary("1", false)
+			l.primary("1", true)
+		}, 7500 * ms, "fenced"},
+		{"crash of a sole primary", formed, func(l *leader, hears func(pair.HostID)) {
+			l.says("a", func(r *pair.Report) { r.Serving, r.Released = false, l.r.Epoch })
+			l.pass(time.Second, hears)
+			l.primary("2", true)
+		}, time.Second, "stepped down"},
+		{"cut off from the witness only", armed, func(l *leader, hears func(pair.HostID)) {
+			l.pass(time.Minute, hears)
+			l.primary("1", true)
+		}, 0, ""},
+		{"restart after a long time without the witness", formed, func(l *leader, hears func(pair.HostID)) {
+			l.pass(time.Minute, hears)
+			l.primary("2", true)
+		}, 3 * time.Second, "restarted"},
+		{"a failover has its own cost", armed, func(l *leader, _ func(pair.HostID)) {
+			l.pass(3500*ms, l.left)
+			l.says("b", func(r *pair.Report) { r.Serving = false })
+			l.says("b", func(r *pair.Report) { r.Engine.Run = "7" })
+		}, 0, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := test.start(t)
+			l.primary("1", true)
+			test.story(l, func(h pair.HostID) { l.hear(h) })
+			l.tick()
+			got := l.factsOf(pair.FactOutage)
+			if test.outage == 0 {
+				if len(got) > 0 {
+					t.Fatalf("events: %q", got)
+				}
+				return
+			}
+			if len(got) != 1 || !strings.Contains(got[0], test.cause) || !strings.Contains(got[0], test.outage.String()) {
+				t.Fatalf("events: %q, want one of %v with %q", got, test.outage, test.cause)
+			}
+			if c := l.r.Cost; c == nil || c.Outage != test.outage || c.To != "a" || !c.Served {
+				t.Errorf("last cost: %+v", c)
+			}
+		})
+	}
+}
+
+// TestLongOutage: an outage that nothing ends is an event while it lasts, once, and misses its target in the end.
+func TestLongOutage(t *testing.T) {
+	l := formed(t)
+	l.primary("1", true)
+	l.pass(6*time.Minute, func(h pair.HostID) {
+		l.says(h, func(r *pair.Report) { r.Promise, r.HearsPartner, r.Engine.Following = 0, false, false })
+	})
+	if got := l.factsOf(pair.FactPrimaryDown); len(got) != 1 || !strings.Contains(got[0], "no failover") {
+		t.Errorf("events: %q", got)
+	}
+	l.primary("2", true)
+	if len(l.factsOf(pair.FactOutage)) != 1 || len(l.factsOf(pair.FactTargetMissed)) != 1 {
+		t.Errorf("events: %v", l.facts)
+	}
+}

@@ -27,7 +27,7 @@ interrupted; no event is shown twice or left out when another node must be asked
 The witness keeps the last 10,000 events. Failovers, drills, their cost and what people changed are kept for years:
 the last 100 of each pair, and the last 5,000 changes to the witness itself. --lasting shows these.
 
-With -o json each event is a line of its own.`,
+A change is one line. With -o json each event is a line of its own, and a change also has its audit record (CHANGE).`,
 		Example: `  witnessctl events --pair sales --follow
   witnessctl events --lasting --limit 1000 -o json`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
@@ -57,9 +57,9 @@ With -o json each event is a line of its own.`,
 			if q.After != nil {
 				last = e.GetSequence()
 			}
-			if err := r.event(e); err != nil {
-				return err
-			}
+		}
+		if err := r.printEvents(a.GetEvents()...); err != nil {
+			return err
 		}
 		if !follow {
 			return nil
@@ -79,8 +79,17 @@ With -o json each event is a line of its own.`,
 	return cmd
 }
 
-func (r *run) event(e *witnessv1.Event) error {
-	return r.line(e, func(v view.View) string { return v.Event(e) + "\n" })
+// printEvents prints the next events of a history: all of them for programs, each change once for people.
+func (r *run) printEvents(events ...*witnessv1.Event) error {
+	if r.settings.Output == outputTable {
+		events = r.changes.Merge(events...)
+	}
+	for _, e := range events {
+		if err := r.line(e, func(v view.View) string { return v.Event(e) + "\n" }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // follow prints events as they happen, each once, up to the one that ends it.
@@ -103,7 +112,7 @@ func (r *run) follow(
 						continue
 					}
 					q.After = new(e.GetSequence())
-					if err := r.event(e); err != nil {
+					if err := r.printEvents(e); err != nil {
 						return false, err
 					}
 					if ends(e) {

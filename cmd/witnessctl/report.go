@@ -19,9 +19,10 @@ func (r *run) report() *cobra.Command {
 	var quarter string
 	var asCSV bool
 	cmd := &cobra.Command{
-		Use: "report", Short: "list the drills of a quarter against their targets",
+		Use: "report", Short: "list the drills and outages of a quarter against their targets",
 		Long: `List the drills of a quarter: for how long clients could not write, what was lost, and whether that met the
-pair's targets (RTO and RPO) at that time. Below are the pairs that were not drilled to the end in that quarter.
+pair's targets (RTO and RPO) at that time. Below are the pairs that were not drilled to the end in that quarter, and
+the real failovers and outages. The outage of a drill with a pulled plug counts from the moment of the pull.
 
 Each drill names its event. With -o json the event's hash is there too: "witnessctl events verify" proves that an export
 of the history, and so the report, was not changed.`,
@@ -78,7 +79,7 @@ func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
 	}
 }
 
-// reportCSV has one row for each drill, and one for each pair without.
+// reportCSV has one row for each drill, one for each pair without, and one for each outage, with its kind as the degree.
 func (r *run) reportCSV(report view.DrillReport) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
@@ -96,6 +97,15 @@ func (r *run) reportCSV(report view.DrillReport) error {
 	}
 	for _, name := range report.NotDrilled {
 		rows = append(rows, append([]string{name, "", "", "not drilled"}, make([]string, len(rows[0])-4)...))
+	}
+	for _, o := range report.Outages {
+		row := []string{o.Pair, o.Ended.Format(time.RFC3339), o.Kind, o.Result(), "", "", "", "", "", "", "", "", "", "",
+			strconv.FormatUint(o.Event, 10), o.Detail}
+		if o.Measured {
+			copy(row[4:], []string{number(o.OutageMs), number(o.RTOMs), strconv.FormatBool(!o.OutageMore && o.OutageMs <= o.RTOMs),
+				"", "", "", number(o.LossMs), number(o.RPOMs), strconv.FormatBool(!o.LossMore && o.LossMs <= o.RPOMs)})
+		}
+		rows = append(rows, row)
 	}
 	for _, row := range rows {
 		for i := range row {

@@ -27,7 +27,8 @@ type run struct {
 	nodes    *endpoints.Set    // nil until the witness is needed
 	who      identity.Identity // by the certificate; nobody where that is not known
 	progress *progress
-	lines    int // printed since warnInsecure was, see remind
+	lines    int          // printed since warnInsecure was, see remind
+	changes  view.Changes // of the events that were printed
 }
 
 // execute carries out one command line and returns the exit code.
@@ -68,6 +69,9 @@ func (a *attempt) Unwrap() error { return a.err }
 func (r *run) does(do work) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		_, err := r.load()
+		if err == nil {
+			err = checkText(cmd, args)
+		}
 		if err == nil {
 			err = do(cmd.Context(), args)
 		}

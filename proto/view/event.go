@@ -26,8 +26,11 @@ const causeRoom = 60
 // Event tells one line of the history. The columns do not depend on other events, so that a history that
 // goes on keeps its shape; on a narrow screen the cause is below them.
 func (v View) Event(e *witnessv1.Event) string {
-	cause := e.GetCause() + about(e.GetRequest())
-	if e.GetBy() != "" {
+	cause := Cause(e) + about(e.GetRequest())
+	switch {
+	case e.GetBy() != "" && e.GetFrom() != "" && e.GetCall() == "": // see Changes
+		cause += " (asked by " + e.GetBy() + " from " + e.GetFrom() + ")"
+	case e.GetBy() != "":
 		cause += " (asked by " + e.GetBy() + ")"
 	}
 	name, epoch := "(the witness)", "" // what is of no pair
@@ -43,6 +46,14 @@ func (v View) Event(e *witnessv1.Event) string {
 	}
 	text := facts + table.Wrap(cause, v.Screen.Width, strings.Repeat(" ", indent))
 	return v.Screen.Paint(text, EventStyle(e.GetKind()))
+}
+
+// Cause is the text of an event. A call of Configure only proposes settings, which earlier releases recorded as OK.
+func Cause(e *witnessv1.Event) string {
+	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
+		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"
+	}
+	return e.GetCause()
 }
 
 // about says whom a change concerns that is of no pair: a host or a node, and the certificate that came of it. The
@@ -78,7 +89,7 @@ func EventStyle(kind string) table.Style {
 		return table.Warn
 	case "PROCEDURE_FAILED", drillFailed, "DUPLICATE_HOST", "BREAK_GLASS",
 		"DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",
-		"CAMPAIGN_FAILED":
+		"CAMPAIGN_FAILED", "OUTAGE", "PRIMARY_DOWN":
 		return table.Bad
 	default:
 		return table.Plain

@@ -18,13 +18,12 @@ func Mend(p *witnessv1.Pair) string {
 		return "" // the witness's leader has just changed
 	case p.GetProcedure() != nil:
 		return "wait for its end: witnessctl pair watch " + name
+	case sole && !host(p, p.GetPrimary()).GetFresh():
+		return lostPrimaryRemedy(p)
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return "witnessctl pair resume " + name
 	case checkFailed(p):
 		return checkRemedy(p)
-	case sole && !host(p, p.GetPrimary()).GetFresh():
-		return fmt.Sprintf("bring %s back; or, if the commits that %s lacks may be lost: witnessctl pair failover %s "+
-			"--force --epoch %d --accept-loss", p.GetPrimary(), mirror, name, p.GetEpoch())
 	case !m.GetFresh():
 		return "start " + mirror + " and its agent; on that host witness-agent doctor says what keeps it from the witness"
 	case sole && (e.GetStep() != "" || e.GetFollowing()):
@@ -40,6 +39,21 @@ func Mend(p *witnessv1.Pair) string {
 	default:
 		return ""
 	}
+}
+
+// lostPrimaryRemedy is for an unreachable primary whose right is sole. No mode lets such a pair fail over by itself, so
+// resuming a paused one would not help.
+func lostPrimaryRemedy(p *witnessv1.Pair) string {
+	primary, m := p.GetPrimary(), host(p, p.GetMirror())
+	switch {
+	case !m.GetFresh():
+		return fmt.Sprintf("start %s and its agent; %s is unreachable too", primary, p.GetMirror())
+	case m.GetReport().GetHearsPartner():
+		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary, p.GetMirror())
+	}
+	return fmt.Sprintf("bring %s back; or, if it is off and the commits that %s lacks may be lost: witnessctl pair "+
+		"failover %s --force --epoch %d --accept-loss --host-off %s", primary, p.GetMirror(), p.GetName(), p.GetEpoch(),
+		primary)
 }
 
 // checkRemedy is the remedy of the failed readiness check that the witness names: the mirror's first.

@@ -12,12 +12,14 @@ import (
 	"github.com/witnessd/witnessd/proto/view/table"
 )
 
-// DrillReport is what an auditor asks for: what was drilled in a time, and what was not.
+// DrillReport is what an auditor asks for: what was drilled in a time, what was not, and what really failed.
 type DrillReport struct {
 	From       time.Time `json:"from"`
 	Until      time.Time `json:"until"`
 	Drills     []Drilled `json:"drills"`
 	NotDrilled []string  `json:"not_drilled"` // pairs without a drill that came to its end
+	// Outages are the failovers and other outages that nobody had planned.
+	Outages []Incident `json:"outages"`
 }
 
 // Drilled is one drill and what it has measured.
@@ -78,6 +80,9 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 		}
 	}
 	slices.Sort(r.NotDrilled)
+	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i Incident) bool {
+		return i.Kind == IncidentDrill || i.Ended.Before(from) || !i.Ended.Before(until)
+	})
 	return r
 }
 
@@ -113,7 +118,7 @@ func (v View) DrillReport(r DrillReport) string {
 	ms := func(n int64) table.Cell { return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)} }
 	for _, d := range r.Drills {
 		result := table.Cell{Text: d.Result, Style: table.Good}
-		outage, lost := ms(d.OutageMs), ms(d.LossMs)
+		outage, lost := table.Cell{Text: exactDuration(d.OutageMs)}, ms(d.LossMs)
 		if d.Result != "met" {
 			result.Style = table.Bad
 		}
@@ -135,5 +140,38 @@ func (v View) DrillReport(r DrillReport) string {
 	case len(r.NotDrilled) > 0:
 		rest = fmt.Sprintf("without a finished drill (%d): %s", len(r.NotDrilled), strings.Join(r.NotDrilled, ", "))
 	}
-	return b.String() + "\n" + v.paragraph(rest, "  ", table.Plain)
+	return b.String() + "\n" + v.paragraph(rest, "  ", table.Plain) + "\n" + v.outages(r.Outages)
+}
+
+// outages is the part of the report that lists what was no drill.
+func (v View) outages(list []Incident) string {
+	if len(list) == 0 {
+		return "no failover or outage was recorded\n"
+	}
+	t := table.Table{Columns: []table.Column{
+		{Title: "PAIR", Min: 12}, {Title: "ENDED"}, {Title: "KIND"}, {Title: "RESULT"}, {Title: "OUTAGE", Right: true},
+		{Title: "RTO", Right: true}, {Title: "LOST", Right: true}, {Title: "RPO", Right: true}, {Title: "EVENT", Right: true},
+	}}
+	var total int64
+	least := ""
+	for _, i := range list {
+		ms := func(n int64, more bool) table.Cell {
+			if !i.Measured || more && n == 0 {
+				return table.Cell{Text: "-"}
+			}
+			return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)}
+		}
+		result := table.Cell{Text: i.Result(), Style: table.Good}
+		if result.Text != "met" {
+			result.Style = table.Bad
+		}
+		if total += i.OutageMs; !i.Measured || i.OutageMore {
+			least = "at least "
+		}
+		t.Rows = append(t.Rows, []table.Cell{{Text: i.Pair}, {Text: i.Ended.In(v.Zone).Format("2006-01-02 15:04")},
+			{Text: i.Kind}, result, {Text: i.Outage()}, ms(i.RTOMs, false), ms(i.LossMs, i.LossMore), ms(i.RPOMs, false),
+			{Text: fmt.Sprint("#", i.Event)}})
+	}
+	return fmt.Sprintf("failovers and outages: %d, with %s%s without a primary in all\n\n", len(list), least,
+		exactDuration(total)) + t.Render(v.Screen)
 }

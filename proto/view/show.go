@@ -89,6 +89,9 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		mode += ": " + pausedBy(p)
 	}
 	row("mode", mode)
+	if p.GetStage() == witnessv1.Stage_STAGE_READY && !now.GetStale() {
+		row("lag", lagText(p))
+	}
 	row("policy", policy(p))
 	if p.GetPolicy().GetRto() != nil { // an older node knows none
 		row("RTO", rto(p))
@@ -113,6 +116,26 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	row("last", v.outcome(p.GetLast(), now))
 	row("changed", v.since(p.GetChanged(), now))
 	return lines
+}
+
+// lagText says how much of the primary's log the mirror has yet to store, and how much of its own it has yet to apply.
+func lagText(p *witnessv1.Pair) string {
+	primary, mirror := host(p, p.GetPrimary()), host(p, p.GetMirror())
+	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
+	distance := func(from, to uint64) string { return size(max(from, to)-from, member(p, p.GetPrimary()).GetEngine()) }
+	switch {
+	case !primary.GetFresh():
+		return "not known: " + silence(primary, p.GetPrimary())
+	case !e.GetMirrorAttached():
+		return "not known: " + p.GetMirror() + " does not replicate"
+	case e.GetMirrorFlushed() == 0: // the engine has no positions
+		return Lag(p)
+	}
+	text := distance(e.GetMirrorFlushed(), e.GetPosition()) + " not yet on the disk of " + p.GetMirror()
+	if mirror.GetFresh() && m.GetReplayed() > 0 {
+		text += ", " + distance(m.GetReplayed(), m.GetPosition()) + " not yet replayed there"
+	}
+	return text
 }
 
 // half names a host and its instance.
@@ -194,7 +217,7 @@ func (v View) verdict(p *witnessv1.Pair) string {
 			table.Behind(len(question+"yes"), table.Clean(", but "+Unprotected(p)), v.Screen.Width)
 	default:
 		why := ", because " + Blocked(p)
-		if reason := p.GetFailoverBlocked().GetReason(); reason != "" {
+		if reason := p.GetFailoverBlocked().GetReason(); reason != "" && reason != reasonNotAutomatic {
 			why += " (" + reason + ")"
 		}
 		answer := "no"

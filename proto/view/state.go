@@ -118,7 +118,7 @@ func recorded(p *witnessv1.Pair) State {
 	case p.GetMode() == witnessv1.Mode_MODE_MANUAL:
 		return State{"paused", Attention, pausedBy(p)}
 	case p.GetRight() != witnessv1.Right_RIGHT_LEASED:
-		return State{"exposed", Problem, mirrorTrouble(p)}
+		return State{"exposed", Problem, cmp.Or(plannedExposure(p), mirrorTrouble(p))}
 	case !stale && !p.GetFailoverReady():
 		return State{"not ready", Problem, Blocked(p)}
 	case !stale && Critical(p) != "":
@@ -211,9 +211,14 @@ func because(p *witnessv1.Pair) string {
 	return "; no failover: " + Blocked(p)
 }
 
+const reasonNotAutomatic = "MODE_NOT_AUTOMATIC"
+
 // Blocked says what keeps a pair from failing over.
 func Blocked(p *witnessv1.Pair) string {
 	b := p.GetFailoverBlocked()
+	if b.GetReason() == reasonNotAutomatic && p.GetMode() == witnessv1.Mode_MODE_MANUAL {
+		return "the pair is paused" // a node of an earlier release has other words
+	}
 	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
 }
 

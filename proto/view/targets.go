@@ -10,7 +10,7 @@ import (
 // rto is how long clients may be without a primary, and would be if it were lost now.
 func rto(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRto()
-	return target.AsDuration().String() + estimated(target, e.GetOutage(), e.GetOutageOpen(),
+	return "target " + target.AsDuration().String() + estimated(target, e.GetOutage(), e.GetOutageOpen(),
 		e != nil, "a failover now would take about ")
 }
 
@@ -18,9 +18,9 @@ func rto(p *witnessv1.Pair) string {
 func rpo(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRpo()
 	if e != nil && e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" {
-		return target.AsDuration().String() + "; the mirror has every acknowledged commit"
+		return "target " + target.AsDuration().String() + "; the mirror has every acknowledged commit"
 	}
-	return target.AsDuration().String() + estimated(target, e.GetLoss(), e.GetLossOpen(),
+	return "target " + target.AsDuration().String() + estimated(target, e.GetLoss(), e.GetLossOpen(),
 		e != nil, "a failover now would lose the commits of about ")
 }
 
@@ -50,10 +50,14 @@ func (v View) targets(p *witnessv1.Pair) string {
 	return v.paragraph("RTO "+rto(p), "", table.Plain) + v.paragraph("RPO "+rpo(p), "", table.Plain)
 }
 
-// cost is what the last change of primary has cost.
+// cost is what the last change of primary or outage has cost.
 func (v View) cost(p *witnessv1.Pair) string {
 	c := p.GetCost()
-	return Kind(c.GetKind()) + " to " + c.GetTo() + " " + v.since(c.GetAt(), p.GetAsOf()) + ": " + Toll(p)
+	what := Kind(c.GetKind()) + " to " + c.GetTo()
+	if c.GetProcedure() == "" {
+		what = "outage of " + c.GetTo() + " without a failover"
+	}
+	return what + " " + v.since(c.GetAt(), p.GetAsOf()) + ": " + Toll(p)
 }
 
 func lost(c *witnessv1.Cost, engine string) string {
@@ -72,7 +76,7 @@ func lost(c *witnessv1.Cost, engine string) string {
 	return text
 }
 
-// Toll is what the last change of primary has cost clients.
+// Toll is what the last change of primary or outage has cost clients.
 func Toll(p *witnessv1.Pair) string {
 	c, text := p.GetCost(), ""
 	if c.GetOutageMore() {

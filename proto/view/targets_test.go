@@ -18,16 +18,16 @@ func TestTargets(t *testing.T) {
 		estimate *witnessv1.Estimate
 		rto, rpo string
 	}{
-		{nil, "5m0s", "5m0s"},
-		{&witnessv1.Estimate{Outage: short}, "5m0s; a failover now would take about 4.0s",
-			"5m0s; the mirror has every acknowledged commit"},
+		{nil, "target 5m0s", "target 5m0s"},
+		{&witnessv1.Estimate{Outage: short}, "target 5m0s; a failover now would take about 4.0s",
+			"target 5m0s; the mirror has every acknowledged commit"},
 		{&witnessv1.Estimate{Outage: long, Loss: long},
-			"5m0s; a failover now would take about 7m00s; BEYOND THE TARGET",
-			"5m0s; a failover now would lose the commits of about 7m00s; BEYOND THE TARGET"},
-		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "5m0s; cannot be estimated: why",
-			"5m0s; cannot be estimated: why"},
-		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "5m0s; at least 4.0s now: why",
-			"5m0s; at least 7m00s now: why; BEYOND THE TARGET"},
+			"target 5m0s; a failover now would take about 7m00s; BEYOND THE TARGET",
+			"target 5m0s; a failover now would lose the commits of about 7m00s; BEYOND THE TARGET"},
+		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "target 5m0s; cannot be estimated: why",
+			"target 5m0s; cannot be estimated: why"},
+		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "target 5m0s; at least 4.0s now: why",
+			"target 5m0s; at least 7m00s now: why; BEYOND THE TARGET"},
 	} {
 		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
 		if rto(p) != test.rto || rpo(p) != test.rpo {

@@ -28,8 +28,13 @@ type View struct {
 // Right names a right.
 func Right(r witnessv1.Right) string { return word(r.String(), "RIGHT_") }
 
-// Mode names a mode.
-func Mode(m witnessv1.Mode) string { return word(m.String(), "MODE_") }
+// Mode names a mode. Manual is what "pair pause" sets, and has the name of that state.
+func Mode(m witnessv1.Mode) string {
+	if m == witnessv1.Mode_MODE_MANUAL {
+		return "paused"
+	}
+	return word(m.String(), "MODE_")
+}
 
 // Step names a step of a procedure.
 func Step(s witnessv1.ProcedureStep) string { return word(s.String(), "PROCEDURE_STEP_") }
@@ -175,9 +180,9 @@ func position(e *witnessv1.EngineState, engine string) string {
 	case e.GetTimeline() == 0:
 		return "-"
 	case engine == enginePostgres:
-		return fmt.Sprintf("%d: %X/%X", e.GetTimeline(), e.GetPosition()>>32, uint32(e.GetPosition()))
+		return fmt.Sprintf("timeline %d, LSN %X/%X", e.GetTimeline(), e.GetPosition()>>32, uint32(e.GetPosition()))
 	default:
-		return fmt.Sprintf("%d: %d", e.GetTimeline(), e.GetPosition())
+		return fmt.Sprintf("timeline %d, position %d", e.GetTimeline(), e.GetPosition())
 	}
 }
 
@@ -211,6 +216,9 @@ func (v View) header(a *witnessv1.AsOf) string {
 
 // ParseMode reads a mode's name.
 func ParseMode(text string) (witnessv1.Mode, bool) {
+	if strings.EqualFold(text, Mode(witnessv1.Mode_MODE_MANUAL)) {
+		return witnessv1.Mode_MODE_MANUAL, true
+	}
 	m, ok := witnessv1.Mode_value["MODE_"+strings.ToUpper(text)]
 	return witnessv1.Mode(m), ok && m != 0
 }

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+)
+
+// checkText refuses what would go to the witness and is not UTF-8, which gRPC reports only as an internal error. File
+// names stay on this machine, and may be any bytes.
+func checkText(cmd *cobra.Command, args []string) error {
+	const advice = "is not valid UTF-8; set the terminal or the script to UTF-8, or use ASCII only"
+	for _, name := range []string{"reason", "by"} {
+		if f := cmd.Flags().Lookup(name); f != nil && !utf8.ValidString(f.Value.String()) {
+			return usagef("--%s %q %s", name, f.Value.String(), advice)
+		}
+	}
+	if cmd.Parent() == nil {
+		return nil
+	}
+	switch cmd.Parent().Name() {
+	case "pair", "host", "fleet", "node", "procedure":
+		for _, arg := range args {
+			if !utf8.ValidString(arg) {
+				return usagef("%q %s", arg, advice)
+			}
+		}
+	}
+	return nil
+}

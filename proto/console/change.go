@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
@@ -120,6 +121,8 @@ func (c *Console) change(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	next, wrong := "", ""
 	switch {
+	case !utf8.ValidString(q.reason):
+		wrong, q.reason = "The reason is not valid UTF-8: type it again.", ""
 	case d.Reason && q.reason == "":
 		wrong = "Say why: whoever is on call next will ask."
 	case d.Typed && q.typed != q.target:

@@ -12,7 +12,8 @@ func ofHosts() []deed {
 	return []deed{
 		campaign("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
 			"Its primaries move to their mirrors, a few at a time and without loss; clients of each lose their connections "+
-				"once. Until it is undrained no planned change brings a primary here. A failover does, if the partner dies."),
+				"once. Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
+				"or for one hour. The drain is done only if every pair would keep serving without this host."),
 		campaign("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
 			"Primaries may come back here, and those that were moved away do, a few at a time and without loss."),
 	}

@@ -47,10 +47,12 @@ type Console struct {
 
 // New makes a console. It knows nothing before Run.
 func New(o Options) *Console {
-	return &Console{
-		options: o, view: view.View{Zone: o.Zone}, pages: parsePages(), guard: newGuard(o),
+	c := &Console{
+		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
 		picture: &picture{}, changed: make(chan struct{}), woken: make(chan struct{}, 1),
 	}
+	c.pages = parsePages(c.class)
+	return c
 }
 
 // ServeHTTP answers browsers.
@@ -109,7 +111,7 @@ func (c *Console) look(ctx context.Context) *picture {
 	defer cancel()
 	for {
 		p, changed := c.latest()
-		if p.asOf != nil && p.asked && !(again && p.old()) || p.trying != "" {
+		if p.asOf != nil && p.asked && !(again && (p.old() || now().Sub(p.statusCame) > statusTimeout)) || p.trying != "" {
 			return p
 		}
 		select {

@@ -29,6 +29,8 @@ const (
 	ask = 2 * time.Second
 	// answer is how long a page waits for an answer.
 	answer = 2 * time.Second
+	// leaderlessTimeout is how long a node without a leader may take for the status.
+	leaderlessTimeout = 10 * time.Second
 )
 
 // Run follows the witness while somebody looks, until ctx ends.
@@ -60,6 +62,13 @@ func (c *Console) whileLookedAt(ctx context.Context) {
 	parts.Go(func() { repeat(ctx, pause, c.followPairs) })
 	parts.Go(func() { repeat(ctx, ask, c.askStatus) })
 	parts.Go(func() { repeat(ctx, time.Minute, c.askBackup) })
+	parts.Go(func() {
+		repeat(ctx, pause, func(ctx context.Context) {
+			if p := c.recent(); p.asOf != nil {
+				c.readIncidents(ctx, p)
+			}
+		})
+	})
 	for sleep(ctx, time.Second) {
 		if c.left() {
 			cancel()
@@ -136,14 +145,40 @@ func (c *Console) recent() *picture {
 	return c.picture
 }
 
+// askStatus asks how the witness is. Without a leader a node first waits for an election, and then for the nodes that
+// are down; meanwhile its own view replaces the last status, which says nothing of the present.
 func (c *Console) askStatus(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, answer)
-	defer cancel()
-	s, err := witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{})
-	if err != nil {
-		s = nil // what it was says nothing of what it is
+	set := func(s *witnessv1.GetStatusResponse, alone bool) {
+		c.publish(func(p *picture) { p.status, p.alone, p.statusCame, p.asked = s, alone, now(), true })
 	}
-	c.publish(func(p *picture) { p.status, p.asked = s, true })
+	answered := make(chan *witnessv1.GetStatusResponse)
+	go func() {
+		s, _ := c.status(ctx, false, leaderlessTimeout)
+		answered <- s
+	}()
+	var s *witnessv1.GetStatusResponse
+	select {
+	case s = <-answered:
+	case <-time.After(answer / 2):
+		if own, _ := c.status(ctx, true, answer); own.GetLeader() == "" && c.needsOwnView() {
+			set(own, true)
+		}
+		s = <-answered
+	}
+	set(s, false)
+}
+
+// needsOwnView reports whether the last status says less of a witness without a leader than one node's own view does.
+func (c *Console) needsOwnView() bool {
+	s := c.recent().status
+	return s == nil || s.GetLeader() != ""
+}
+
+// status returns the status of the witness, or with local the view of the node that answers.
+func (c *Console) status(ctx context.Context, local bool, timeout time.Duration) (*witnessv1.GetStatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: local})
 }
 
 // askBackup looks for the last backup in the history: taking one is recorded as a change is.

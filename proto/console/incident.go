@@ -16,47 +16,9 @@ import (
 	"github.com/witnessd/witnessd/proto/view/table"
 )
 
-// incidentRow is a change of primary that nobody had planned.
-type incidentRow struct {
-	Pair, Path, What, At, Cost string
-	Missed                     bool // a target
-}
-
 // incidentPath names the pair too: the witness finds the events of a pair at once.
 func incidentPath(procedure, pair string) string {
 	return "/incidents/" + url.PathEscape(procedure) + "?" + url.Values{"pair": {pair}}.Encode()
-}
-
-// newest are the last failover of each pair, if it was after a moment, the newest first.
-func (c *Console) newest(p *picture, after time.Time, many int) []incidentRow {
-	list := p.which(func(e *entry) bool {
-		k := e.GetCost().GetKind()
-		return (k == witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER || k == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED) &&
-			e.GetCost().GetAt().AsTime().After(after)
-	})
-	slices.SortStableFunc(list, func(a, b *entry) int {
-		return b.GetCost().GetAt().AsTime().Compare(a.GetCost().GetAt().AsTime())
-	})
-	var rows []incidentRow
-	for _, e := range list[:min(len(list), many)] {
-		k, q := e.GetCost(), e.GetPolicy()
-		rows = append(rows, incidentRow{
-			Pair: e.GetName(), Path: incidentPath(k.GetProcedure(), e.GetName()),
-			What: view.Kind(k.GetKind()) + " to " + k.GetTo(), At: c.moment(k.GetAt().AsTime()), Cost: view.Toll(e.Pair),
-			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
-		})
-	}
-	return rows
-}
-
-type incidentsData struct {
-	Rows []incidentRow
-}
-
-func (c *Console) incidents(r *http.Request) (page, error) {
-	return page{Template: "incidents", Title: "Incidents", Data: incidentsData{
-		c.newest(c.look(r.Context()), time.Time{}, 10*atOnce),
-	}}, nil
 }
 
 // account is what is known of one failover.

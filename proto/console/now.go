@@ -30,7 +30,7 @@ func (c *Console) rows(list []*entry) []row {
 	var rows []row
 	for _, e := range list {
 		rows = append(rows, row{
-			Name: e.GetName(), Word: e.State.Word, Look: look(e.State.Style()),
+			Name: e.GetName(), Word: e.State.Word, Look: c.class(e.State.Style()),
 			Note: table.Clean(e.State.Note), Since: since(e),
 			Primary: named(e, e.GetPrimary()), Mirror: named(e, e.GetMirror()),
 		})
@@ -77,6 +77,7 @@ func (c *Console) few(list []*entry, more string) few {
 
 type nowData struct {
 	Known                     bool
+	Headline, Survives        table.Cell
 	All                       int
 	Down, Unprotected, Warned few
 	Witness                   table.Cell
@@ -89,27 +90,85 @@ type nowData struct {
 func (c *Console) now(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	d := nowData{
-		Known: p.asOf != nil, All: len(p.pairs), Witness: witnessNow(p.status),
+		Known: p.asOf != nil, All: len(p.pairs), Witness: witnessNow(p.status, p.alone),
 		Down:        c.few(p.which((*entry).Down), "/pairs?q=is%3Ddown"),
 		Unprotected: c.few(p.which((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
 		Warned:      c.few(p.which((*entry).Warned), "/pairs?q=is%3Dwarned"),
-		Incidents:   c.newest(p, p.asOf.GetAt().AsTime().Add(-24*time.Hour), shownNow),
 	}
+	h := p.history
+	if p.current() && now().Sub(h.read) > 2*incidentsInterval { // nobody has looked for long
+		h = c.readIncidents(r.Context(), p)
+	}
+	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
+	d.Incidents = d.Incidents[:min(len(d.Incidents), shownNow)]
 	silent := slices.DeleteFunc(machines(p.pairs), func(m *machine) bool { return !m.Silent })
 	hosts := make([]*view.Host, len(silent))
 	for i, m := range silent {
 		hosts[i] = &m.Host
 	}
 	d.Silent, d.SilentHosts = view.Silent(hosts), plural(len(hosts), "host is silent", "hosts are silent")
+	d.Headline, d.Survives = headline(p, d), survives(p, d)
 	return page{Template: "now", Title: "Now", Data: d}, nil
 }
 
-func witnessNow(s *witnessv1.GetStatusResponse) table.Cell {
+// headline is green only if every pair is known to serve and to be protected, and every node takes part.
+func headline(p *picture, d nowData) table.Cell {
+	c := table.Cell{Text: "Nothing is down", Style: table.Good}
+	voters := view.Voters(p.status)
+	switch {
+	case !p.current() && p.status != nil && p.status.GetLeader() == "":
+		return table.Cell{Text: "The witness has no leader: the state of the pairs is not known", Style: table.Bad}
+	case !p.current():
+		return table.Cell{Text: "The state of the pairs is not known", Style: table.Bad}
+	case d.Down.All > 0:
+		c = table.Cell{Text: plural(d.Down.All, "pair", "pairs") + " of " + count(d.All) + " down", Style: table.Bad}
+	case !p.quorum():
+		c = table.Cell{Text: "The witness is not known to have a quorum", Style: table.Bad}
+	case voters.Active < voters.Total:
+		c = table.Cell{Text: "No pair is down, but a node of the witness is", Style: table.Warn}
+	case d.All == 0:
+		c.Text = "There are no pairs"
+	case d.Unprotected.All > 0 || d.Silent != "":
+		c.Style = table.Warn
+	}
+	if d.Silent != "" {
+		c.Text += ", " + d.SilentHosts
+	}
+	return c
+}
+
+// survives answers whether every pair would survive the next fault. What is not known is never yes.
+func survives(p *picture, d nowData) table.Cell {
+	switch watched := len(p.which((*entry).Watched)); {
+	case p.status != nil && p.status.GetLeader() == "":
+		return table.Cell{Text: "no, nothing can fail over while the witness has no leader", Style: table.Bad}
+	case !p.current():
+		return table.Cell{Text: "not known: what is shown is old", Style: table.Bad}
+	case d.Down.All > 0 && d.Unprotected.All == 0:
+		return table.Cell{Text: "no, " + plural(d.Down.All, "pair is", "pairs are") + " down already", Style: table.Bad}
+	case d.Unprotected.All > 0:
+		c := table.Cell{Text: "no, " + plural(d.Unprotected.All, "pair", "pairs") + " would not", Style: table.Warn}
+		if d.Down.All > 0 {
+			c.Text, c.Style = c.Text+", and "+plural(d.Down.All, "is", "are")+" down already", table.Bad
+		}
+		return c
+	case !p.quorum():
+		return table.Cell{Text: "not known: nothing can fail over without a quorum", Style: table.Bad}
+	case watched > 0:
+		return table.Cell{Text: "not known for " + plural(watched, "pair", "pairs") + " that the witness only watches"}
+	}
+	return table.Cell{Text: "yes", Style: table.Good}
+}
+
+// witnessNow says whether the witness may lose a node; alone is as in [view.View.Status].
+func witnessNow(s *witnessv1.GetStatusResponse, alone bool) table.Cell {
 	switch {
 	case s == nil:
-		return table.Cell{Text: "how the witness itself is, is not known yet", Style: table.Warn}
+		return table.Cell{Text: "not known: no node has reported the status of the witness", Style: table.Bad}
 	case s.GetLeader() == "":
 		return table.Cell{Text: "no leader is known: nothing can be decided", Style: table.Bad}
+	case alone:
+		return table.Cell{Text: "not known: the leader has not reported the status of the witness", Style: table.Warn}
 	default:
 		return view.Quorum(s)
 	}

@@ -28,6 +28,7 @@ type page struct {
 	// Filled in by serves.
 	Screens []screen
 	Down    int
+	Well    bool   // nothing is down, and that is known
 	Old     string // why what is shown may not be the present; empty: it is
 	Warning string
 	At      string
@@ -49,7 +50,7 @@ func (m *missing) Error() string { return m.text }
 type pages map[string]*template.Template
 
 // parsePages makes a template for each screen. They are a part of the program: one that does not parse is its fault.
-func parsePages() pages {
+func parsePages(class func(table.Style) string) pages {
 	names, err := files.ReadDir("templates")
 	if err != nil {
 		panic(err)
@@ -60,20 +61,28 @@ func parsePages() pages {
 		if name == "layout" {
 			continue
 		}
-		all[name] = template.Must(template.New("layout.html").Funcs(functions()).
+		all[name] = template.Must(template.New("layout.html").Funcs(functions(class)).
 			ParseFS(files, "templates/layout.html", "templates/"+f.Name()))
 	}
 	return all
 }
 
-func functions() template.FuncMap {
+func functions(class func(table.Style) string) template.FuncMap {
 	return template.FuncMap{
-		"look":      look,
+		"look":      class,
 		"count":     count,
 		"pairs":     func(n int) string { return plural(n, "pair", "pairs") },
 		"campaigns": func(n int) string { return plural(n, "campaign", "campaigns") },
 		"clean":     table.Clean,
 	}
+}
+
+// class is look, but nothing is green while the picture is old or the witness has no quorum.
+func (c *Console) class(s table.Style) string {
+	if s == table.Good && !c.recent().trusted() {
+		return look(table.Faint)
+	}
+	return look(s)
 }
 
 // look is the class of a style, see static/console.css.
@@ -135,6 +144,7 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 		p.Screens = append(p.Screens, s)
 	}
 	p.Down = len(now.which((*entry).Down))
+	p.Well = p.Down == 0 && now.trusted()
 	p.Old, p.At = c.doubt(now), c.moment(now.asOf.GetAt().AsTime())
 	if now.asOf == nil {
 		p.At = ""
@@ -166,6 +176,8 @@ func (c *Console) doubt(p *picture) string {
 			text += " " + p.trying
 		}
 		return text
+	case p.asOf.GetStale():
+		return "The witness has no leader: what is shown is the record of one node, without reports of hosts."
 	default:
 		return ""
 	}

@@ -16,9 +16,9 @@ type pairData struct {
 	Writer    table.Cell
 	Failover  table.Cell
 	Why       string
-	Do        string         // what lets it fail over again
-	Drill     string         // the one that is under way
-	Mend      [][]table.Cell // preconditions of a failover that do not hold
+	Do        string   // what lets it fail over again
+	Drill     string   // the one that is under way
+	Mend      []string // why preconditions of a failover do not hold
 	Remarks   []view.Remark
 	Fences    []string
 	Titles    []table.Cell
@@ -87,14 +87,12 @@ func (c *Console) pair(r *http.Request) (page, error) {
 		one := questionOf(q)
 		d.Questions = append(d.Questions, one)
 		if q.GetAsked() == "FAILOVER" || q.GetAsked() == "FORM" || q.GetAsked() == "ADOPT" {
-			d.Mend = append(d.Mend, failing(one)...)
+			d.Mend = append(d.Mend, failing(q)...)
 		}
 	}
 	d.Writer = view.Writer(p)
-	d.Failover = table.Cell{Text: "yes", Style: table.Good}
-	if !p.GetFailoverReady() {
-		d.Failover, d.Why, d.Do = table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p), view.Mend(p)
-	}
+	d.Failover, d.Why = failoverAnswer(p, c.recent())
+	d.Do = view.Mend(p)
 	d.Remarks, d.Fences, d.Record = view.Remarks(p), view.FenceWarnings(p), c.view.Record(p)
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], unsaid)
@@ -120,10 +118,31 @@ func unsaid(f view.Fact) bool {
 	return !slices.ContainsFunc(f.Cells, func(c table.Cell) bool { return c.Text != "-" })
 }
 
-func failing(q question) [][]table.Cell {
-	return slices.DeleteFunc(slices.Clone(q.Preconditions), func(row []table.Cell) bool {
-		return row[0].Style != table.Bad
-	})
+// failing returns only the details: a precondition's name states what should be so, and would read as a fact.
+func failing(q *witnessv1.Verdict) (details []string) {
+	for _, c := range q.GetPreconditions() {
+		if !c.GetOk() && !c.GetPrimaryLoss() {
+			details = append(details, table.Clean(c.GetDetail()))
+		}
+	}
+	return details
+}
+
+// failoverAnswer says whether a pair would fail over now, and why that is not a plain yes.
+func failoverAnswer(p *witnessv1.Pair, seen *picture) (answer table.Cell, why string) {
+	switch {
+	case !seen.current():
+		return table.Cell{Text: "not known", Style: table.Bad}, "what is shown is old"
+	case !p.GetFailoverReady():
+		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
+	case !seen.quorum():
+		return table.Cell{Text: "not known", Style: table.Bad}, "the witness is not known to have a quorum"
+	case !view.Protected(p):
+		return table.Cell{Text: "yes, but", Style: table.Warn}, view.Unprotected(p)
+	case view.Critical(p) != "":
+		return table.Cell{Text: "yes, but", Style: table.Bad}, view.Critical(p)
+	}
+	return table.Cell{Text: "yes", Style: table.Good}, ""
 }
 
 // events are all that the witness still has of a pair, oldest first. The node at hand has them too, so that nobody
@@ -170,10 +189,10 @@ type event struct {
 // told is a history for people, the newest first.
 func (c *Console) told(events []*witnessv1.Event) []event {
 	var list []event
-	for _, e := range events {
+	for _, e := range new(view.Changes).Merge(events...) {
 		list = append(list, event{
 			At: c.moment(e.GetAt().AsTime()) + e.GetAt().AsTime().Format(".000"), Kind: e.GetKind(),
-			Cause: table.Clean(e.GetCause()), By: table.Clean(e.GetBy()),
+			Cause: table.Clean(view.Cause(e)), By: table.Clean(e.GetBy()),
 			Host: e.GetHost(), Look: look(view.EventStyle(e.GetKind())),
 		})
 	}

@@ -20,6 +20,10 @@ type picture struct {
 	asked  bool                         // for the status, and there was an answer or none
 	backup *witnessv1.Event             // that tells of the last one; nil: none is known
 	trying string                       // why nothing comes; empty: it does
+
+	alone      bool      // the status is the view of a node that has not asked the others
+	statusCame time.Time // by the clock of this machine
+	history    history
 }
 
 // quiet is how long the witness may say nothing: it sends what is new every second.
@@ -27,6 +31,20 @@ const quiet = 3 * time.Second
 
 // old says whether what is shown may not be the present.
 func (p *picture) old() bool { return now().Sub(p.came) > quiet }
+
+// statusTimeout is for how long a status counts as the present: it is asked for more often.
+const statusTimeout = ask + answer + time.Second
+
+// current reports whether the pairs are the present, as a leader has them.
+func (p *picture) current() bool { return p.asOf != nil && !p.asOf.GetStale() && !p.old() }
+
+// quorum reports whether the witness has just been seen with a quorum.
+func (p *picture) quorum() bool {
+	return now().Sub(p.statusCame) <= statusTimeout && view.Voters(p.status).HasQuorum()
+}
+
+// trusted reports whether anything may be shown in green: the picture is the present, and failovers can be decided.
+func (p *picture) trusted() bool { return p.current() && p.quorum() }
 
 // entry is a pair with all that lists go by.
 type entry struct {
@@ -72,13 +90,18 @@ func (e *entry) sameWords(next *entry) bool {
 		slices.Equal(e.GetLabels(), next.GetLabels())
 }
 
-// Down says whether nobody is known to serve as it should be.
-func (e *entry) Down() bool { return e.State.Level <= view.Outage }
-
-// Unprotected says whether the loss of the primary would be an outage that a person has to end, or lose rows.
-func (e *entry) Unprotected() bool {
-	return !e.Down() && (e.State.Level == view.Problem || !e.GetFailoverReady() && e.State.Level != view.Fine)
+// Down says whether nobody is known to serve as it should be, also while a change of primary is under way.
+func (e *entry) Down() bool {
+	return e.State.Level <= view.Outage || e.GetProcedure() != nil && len(e.GetHosts()) > 0 && !view.Serves(e.Pair)
 }
+
+// Unprotected says whether the loss of a host may be an outage that a person has to end, or lose rows.
+func (e *entry) Unprotected() bool {
+	return !e.Down() && (e.State.Level == view.Problem || !view.Protected(e.Pair) && e.State.Level != view.Fine)
+}
+
+// Watched says whether the pair is in order as far as the witness sees, which does not decide about it.
+func (e *entry) Watched() bool { return e.State.Level == view.Fine && !view.Protected(e.Pair) }
 
 // Warned says whether something wants mending although the mirror would take over.
 func (e *entry) Warned() bool {

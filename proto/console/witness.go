@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -11,31 +10,31 @@ import (
 )
 
 type witnessData struct {
-	Quorum  table.Cell
-	Version table.Cell
-	Nodes   table.Table
-	Says    []table.Cell // what must be mended
-	Backup  table.Cell
-	Disks   []table.Cell
-	Log     string
+	Quorum   table.Cell
+	Version  table.Cell
+	Nodes    table.Table
+	Says     []table.Cell // what must be mended
+	Backup   table.Cell   // by witnessctl snapshot
+	Periodic table.Cell   // the backups that nodes write
+	Disks    []table.Cell
+	Log      string
 }
 
 // witness answers: how are the nodes, and what must be mended there?
 func (c *Console) witness(r *http.Request) (page, error) {
 	p := c.look(r.Context())
-	s := p.status
+	s, alone := p.status, p.alone
 	if s == nil {
-		ctx, cancel := context.WithTimeout(r.Context(), answer)
-		defer cancel()
 		var err error
-		s, err = witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{})
-		if err != nil {
+		if s, err = c.status(r.Context(), true, answer); err != nil {
 			return page{}, err
 		}
+		alone = true // a node answers that at once, also without a leader
 	}
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
-		Quorum: witnessNow(s), Version: view.Versions(s), Nodes: view.Nodes(s, false).Clean(), Says: view.ToMend(s),
-		Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
+		Quorum: witnessNow(s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
+		Says: view.ToMend(s), Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
+		Periodic: view.Backup(s),
 	}}, nil
 }
 

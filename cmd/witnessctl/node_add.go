@@ -15,8 +15,9 @@ func (r *run) nodeAdd() *cobra.Command {
 	var moved bool
 	cmd := &cobra.Command{
 		Use: "add ID --raft HOST:PORT --api HOST:PORT", Short: "add a running, empty node to the witness",
-		Long: `Add a node to the witness. It must be running with an empty data directory, and gets its vote when it has caught
-up. Agents learn about it by themselves; add its endpoint to witnessctl's configuration and to that of new hosts.
+		Long: `Add a node to the witness. It must be running with an empty data directory, and gets its vote when it
+has caught up. Agents learn about it by themselves; add its endpoint to the configurations of witnessctl and of
+new hosts.
 
 With --moved, change the addresses of a node that is already part of the witness. Without it such a name is
 refused, because the other nodes would lose that node. The change is refused if the voting nodes that answer would

@@ -13,8 +13,8 @@ import (
 func (r *run) nodeRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove ID", Short: "remove a node from the witness, for good",
-		Long: `Remove a node from the witness, for good: its data directory must be emptied before it can come back. The removal
-is refused if the voting nodes that answer would be no majority afterwards.
+		Long: `Remove a node from the witness, for good: its data directory must be emptied before it can come back.
+The removal is refused if the voting nodes that answer would be no majority afterwards.
 
 Revoke its certificate afterwards: the port between nodes accepts every valid certificate of a node of this
 witness.

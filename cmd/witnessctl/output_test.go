@@ -139,7 +139,7 @@ func TestChanges(t *testing.T) {
 			at(t, func(c *console) {
 				c.pair(p)
 				c.Say(tt.method, tt.answer)
-				c.expect(tt.line, exitDone, "sales: paused, primary db1, mirror db2, epoch 7, right sole, mode manual")
+				c.expect(tt.line, exitDone, "sales: paused, primary db1, mirror db2, epoch 7, right sole, mode paused")
 				if policy := "policy  default: heartbeat 500ms, "; strings.Contains(c.out.String(), policy) !=
 					(tt.method == "SetPolicy") {
 					t.Errorf("the timing belongs to pair set:\n%s", c.out)

@@ -27,7 +27,7 @@ func SuccessorUnreachable(detail string) *pair.Refusal {
 		Do: "check that node's firewall and its API address in witnessctl status, or choose another node"}
 }
 
-// ownParticipation is what a node knows of its part in Raft without asking. Only a leader can say that a node is active.
+// ownParticipation is what a node knows of its part in Raft without asking. Only a leader can call it active.
 func ownParticipation(st Status) witnessv1.Participation {
 	switch {
 	case st.Empty:

@@ -75,23 +75,26 @@ func (c *clients) serve(ctx context.Context) {
 	}
 }
 
-// since is the longest time without an acknowledged commit, and the sessions that were cut.
-func (c *clients) since(from time.Time) (time.Duration, []cut) {
+// since is the longest time without an acknowledged commit, when it began, and the sessions that were cut.
+func (c *clients) since(from time.Time) (longest time.Duration, began time.Time, cuts []cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last, longest := from, time.Duration(0)
+	last := from
 	for _, at := range append(slices.Clip(c.at), time.Now()) {
-		if at.After(from) {
-			longest, last = max(longest, at.Sub(last)), at
+		if !at.After(last) {
+			continue
 		}
+		if at.Sub(last) > longest {
+			longest, began = at.Sub(last), last
+		}
+		last = at
 	}
-	var cuts []cut
 	for _, one := range c.cuts {
 		if one.at.After(from) {
 			cuts = append(cuts, one)
 		}
 	}
-	return longest, cuts
+	return longest, began, cuts
 }
 
 // lost looks every acknowledged row up.

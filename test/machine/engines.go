@@ -49,7 +49,7 @@ end`,
 		image: "-mariadb", unit: "mariadb.service", connect: connectMariaDB, onlyGroup: true,
 		site: `printf '[mariadbd]\nbind-address = 0.0.0.0\nlog_bin\nlog_slave_updates\nbinlog_format = ROW\n' \
 	>/etc/mysql/mariadb.conf.d/90-site.cnf
-systemctl restart mariadb`,
+systemctl disable --now mariadb.socket && systemctl restart mariadb`,
 		primary: `mariadb -e "create database app; create table app.acknowledged (id bigint primary key);
 	create user app identified by 'app'; grant select, insert on app.* to app"`,
 		mirror: `systemctl stop mariadb && mv /var/lib/mysql /var/lib/mysql.aside &&

@@ -243,13 +243,13 @@ func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, err
 	if err == nil && !r.last {
 		err = l.armed(ctx)
 	}
-	gap, cut := l.clients.since(from)
+	gap, began, cut := l.clients.since(from)
 	saw := fmt.Sprintf("longest gap %4d ms, sessions cut: %d", gap.Milliseconds(), len(cut))
 	if err != nil {
 		return saw, err
 	}
 	if gap > time.Duration(float64(r.gap)*slack) {
-		err = fmt.Errorf("nobody could write for %v, promised are %v", gap, r.gap)
+		err = fmt.Errorf("nobody could write for %v from %s, promised are %v", gap, began.Format("15:04:05.000"), r.gap)
 	}
 	if r.quiet {
 		if len(cut) > 0 {

@@ -38,6 +38,7 @@ var otherRows = []row{
 	{name: "nodes", gap: unnoticed, quiet: true, do: rebootNodes},
 	{name: "by-hand", gap: hostLost, do: startByHand},
 	{name: "switchover", gap: crash, do: switchOver},
+	{name: "habits", gap: unnoticed, quiet: true, do: debianHabits},
 	// After a switchover no server is in Debian's own unit any more.
 	{name: "server", gap: unnoticed, quiet: true, do: upgradeServer},
 	{name: "remove", gap: unnoticed, quiet: true, last: true, do: remove},

@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// debianHabits checks that systemctl does what it reports on a pair's hosts: a reload takes effect, and a restart is
+// refused with a remedy. It follows a switchover, which has ended the server in Debian's own unit.
+func debianHabits(ctx context.Context, l *laboratory) error {
+	const (
+		reload = `want=$((1000 + RANDOM))
+			echo "temp_buffers = $want" >/etc/postgresql/$(ls /usr/lib/postgresql)/main/conf.d/habit.conf
+			systemctl reload postgresql`
+		reloaded = `[ "$(runuser -u postgres -- psql -XAtc "select setting from pg_settings where name = 'temp_buffers'" ` +
+			`2>/dev/null)" = "$(cut -d' ' -f3 /etc/postgresql/*/main/conf.d/habit.conf)" ]`
+	)
+	if err := units(ctx, l); err != nil {
+		return err
+	}
+	for _, name := range databases {
+		h := l.hosts[name]
+		if _, err := h.run(ctx, reload); err != nil {
+			return err
+		}
+		if err := h.until(ctx, reloaded); err != nil {
+			return err
+		}
+		if _, err := h.run(ctx, "rm /etc/postgresql/*/main/conf.d/habit.conf && systemctl reload postgresql"); err != nil {
+			return err
+		}
+		for _, unit := range []string{"postgresql", "postgresql@$(ls /usr/lib/postgresql)-main"} {
+			said, err := h.run(ctx, "! systemctl restart "+unit+" && { systemctl status "+unit+"; true; }")
+			if err != nil || !strings.Contains(said, "witnessctl pair restart") {
+				return fmt.Errorf("%s: a restart of %s was not refused with a remedy: %w\n%s", name, unit, err, said)
+			}
+		}
+		if _, err := h.run(ctx, "systemctl reset-failed && pg_lsclusters | grep online"); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -124,6 +124,7 @@ func (s State) LeftStopped() bool { return s.stopped }
 // Step takes one event and says what to do. Actions are to be carried out in order.
 func Step(s State, ev Event, now Instant) (State, []Action) {
 	o := &out{}
+	s.expireRefusal(now)
 	switch e := ev.(type) {
 	case WitnessSays:
 		s.witnessSays(e, now, o)

@@ -15,7 +15,7 @@ type claim struct {
 	// established is set once the witness has accepted this incarnation, or it has had a right to serve.
 	established bool
 	refusedAt   Instant // when it was first refused since it was last accepted; 0: it was not
-	blocked     Instant // until when the witness's refusal outweighs a partner's lease
+	blocked     Instant // until when the witness's refusal outweighs a partner's lease; 0: it does not
 
 	challenge uint64 // the witness's latest, which the next report repeats
 
@@ -71,9 +71,16 @@ func (s *State) refused(e Contested, now Instant, o *out) {
 	o.note(true, "%s", DuplicateComplaint)
 }
 
-// acceptedByPartner ends a refusal, unless the witness upholds it.
-func (s *State) acceptedByPartner(now Instant) {
+// expireRefusal lets a refusal of the witness lapse that it has not repeated.
+func (s *State) expireRefusal(now Instant) {
 	if now >= s.claim.blocked {
+		s.claim.blocked = 0
+	}
+}
+
+// acceptedByPartner ends a refusal, unless the witness upholds it.
+func (s *State) acceptedByPartner() {
+	if s.claim.blocked == 0 {
 		s.claim.refusedAt = 0
 	}
 }
@@ -100,7 +107,10 @@ func (s *State) partnerIncumbent(now Instant) string {
 
 // FromPartner reports whether a message comes from the partner's incumbent, and not from a copy of that host.
 func (s *State) FromPartner(says Says, now Instant) bool {
-	return says.Refused != RefusedDuplicate && sameIncarnation(s.partnerIncumbent(now), says.Incarnation)
+	if says.Refused == RefusedDuplicate || says.Contested && says.Incarnation != s.claim.partner {
+		return false
+	}
+	return sameIncarnation(s.partnerIncumbent(now), says.Incarnation)
 }
 
 // partnerUnproven reports whether a caller must wait because this agent has just started and cannot know the incumbent
@@ -124,4 +134,4 @@ func (s *State) partnerUnknown(now Instant) bool {
 }
 
 // suspect reports whether this machine is a copy of the host, or may be one.
-func (s *State) suspect(now Instant) bool { return s.File.Duplicate || now < s.claim.blocked }
+func (s *State) suspect() bool { return s.File.Duplicate || s.claim.blocked != 0 }

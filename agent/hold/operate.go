@@ -84,9 +84,9 @@ func (s *State) next(now Instant) Op {
 	switch {
 	case s.File.Epoch == 0 || s.unmanaged:
 		return OpNone
-	case s.suspect(now) && (s.engine.Running || s.op != OpNone):
+	case s.suspect() && (s.engine.Running || s.op != OpNone):
 		return OpStop // as a mirror it would acknowledge commits in the original's place
-	case s.suspect(now):
+	case s.suspect():
 		return OpNone
 	case s.release.begun && !s.release.stopped:
 		return s.stopping()

@@ -15,7 +15,7 @@ func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 	s.hear(says, now, o)
 	s.claim.partnerAlive = max(s.claim.partnerAlive, e.Sent)
 	if says.Epoch > 0 {
-		s.acceptedByPartner(now)
+		s.acceptedByPartner()
 	}
 	// The holder counts only leases granted by the mirror that the record names, for its own epoch (R7).
 	if says.Lease <= 0 || !s.primary() || says.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
@@ -128,6 +128,7 @@ func (s *State) says() Says {
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.offered(),
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.toldPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
+		Contested: s.suspect(),
 	}
 }
 

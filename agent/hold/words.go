@@ -245,5 +245,6 @@ type Says struct {
 	Override     bool          // of Epoch, as in File
 	Incarnation  string        // the speaker's; empty: its agent is of an earlier release
 	Established  bool          // that incarnation was accepted before
+	Contested    bool          // the witness refuses that incarnation
 	IncumbentAge time.Duration // response with RefusedDuplicate: as in Contested
 }

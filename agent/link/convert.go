@@ -326,6 +326,7 @@ func partnerSays(list []hold.Says) []*witnessv1.PartnerSays {
 			Addresses:          s.Addresses,
 			Incarnation:        utf(s.Incarnation),
 			Established:        s.Established,
+			Contested:          s.Contested,
 			IncumbentAge:       duration(s.IncumbentAge),
 			Override:           s.Override,
 		}
@@ -356,6 +357,7 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 			Addresses:          m.GetAddresses(),
 			Incarnation:        address(m.GetIncarnation()),
 			Established:        m.GetEstablished(),
+			Contested:          m.GetContested(),
 			IncumbentAge:       m.GetIncumbentAge().AsDuration(),
 			Override:           m.GetOverride(),
 		}

@@ -212,7 +212,9 @@ type PartnerSays struct {
 	// Response, if refused is DUPLICATE_HOST: as in PairAnswer.
 	IncumbentAge *durationpb.Duration `protobuf:"bytes,42,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
 	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
-	Override      bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
+	Override bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
+	// The witness refuses the speaker's incarnation.
+	Contested     bool `protobuf:"varint,44,opt,name=contested,proto3" json:"contested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +392,13 @@ func (x *PartnerSays) GetIncumbentAge() *durationpb.Duration {
 func (x *PartnerSays) GetOverride() bool {
 	if x != nil {
 		return x.Override
+	}
+	return false
+}
+
+func (x *PartnerSays) GetContested() bool {
+	if x != nil {
+		return x.Contested
 	}
 	return false
 }
@@ -611,7 +620,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x81\x06\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x9f\x06\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -634,7 +643,8 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\vincarnation\x18( \x01(\tR\vincarnation\x12 \n" +
 	"\vestablished\x18) \x01(\bR\vestablished\x12>\n" +
 	"\rincumbent_age\x18* \x01(\v2\x19.google.protobuf.DurationR\fincumbentAge\x12\x1a\n" +
-	"\boverride\x18+ \x01(\bR\boverride\";\n" +
+	"\boverride\x18+ \x01(\bR\boverride\x12\x1c\n" +
+	"\tcontested\x18, \x01(\bR\tcontested\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +

@@ -1,0 +1,124 @@
+package fleet
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestCopyAndBreakGlass runs real programs through what the protocol cannot tell from messages alone: a copy of a host,
+// and the loss of the witness together with a host.
+func TestCopyAndBreakGlass(t *testing.T) {
+	t.Setenv("COLUMNS", "0") // sentences are looked for, which witnessctl would break into lines
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"p"}, Programs: programs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WaitArmed(ctx, time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	primary, mirror, err := f.Pairs[0].Primary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Run("copy of the primary", func(t *testing.T) { copyStaysFenced(ctx, t, f, primary) })
+	t.Run("break glass on the mirror", func(t *testing.T) { mirrorServesAlone(ctx, t, f, primary, mirror) })
+}
+
+func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host) {
+	t.Helper()
+	c, err := f.NewHost("copy")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Kill()
+	for _, err := range []error{
+		c.Configure(original.Name), c.Initialize(ctx), os.MkdirAll(filepath.Join(c.dir, "state"), 0o700),
+		copyState(original, c, "agent-id"), copyState(original, c, "db.epoch"), c.Start(),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const sentence = "the one at 127.0.0.1 was first; the copy at 127.0.0.1 is fenced"
+	for _, command := range [][]string{{"events"}, {"pair", "show", "p"}} {
+		var out string
+		if !eventually(func() bool {
+			if c.Says("/primary") {
+				t.Fatal("the copy serves")
+			}
+			out, _ = ctl(ctx, f, command...)
+			return strings.Contains(out, sentence)
+		}) {
+			t.Errorf("%v does not name both addresses:\n%s", command, out)
+		}
+	}
+	if !strings.Contains(c.Logs(100), "this one is a copy") {
+		t.Errorf("the copy does not say why it is fenced:\n%s", c.Logs(100))
+	}
+	if p, err := f.Get(ctx, "p"); err != nil || p.GetEpoch() != 1 || !original.Says("/primary") {
+		t.Errorf("the original was disturbed: %v, %v", p, err)
+	}
+}
+
+func copyState(from, to *Host, name string) error {
+	content, err := os.ReadFile(filepath.Join(from.dir, "state", name))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(to.dir, "state", name), content, 0o600)
+}
+
+func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, survivor *Host) {
+	t.Helper()
+	breakGlass := func(typed string) (string, bool) {
+		cmd := exec.CommandContext(ctx, filepath.Join(f.bin, "witness-agent"), "break-glass", "--config", survivor.config)
+		cmd.Stdin = strings.NewReader(typed + "\n")
+		out, err := cmd.CombinedOutput()
+		return string(out), err == nil
+	}
+	if out, ok := breakGlass(lost.Name); ok || !strings.Contains(out, "the witness answers") {
+		t.Fatalf("not refused while the witness runs: %s", out)
+	}
+	for _, n := range f.Nodes {
+		n.Kill()
+	}
+	lost.Kill()
+	var out string
+	if !eventually(func() bool { out, _ = breakGlass("yes"); return strings.Contains(out, "the partner is "+lost.Name) }) {
+		t.Fatalf("a wrong name is not refused as such: %s", out)
+	}
+	for range 2 { // it may be repeated
+		if out, ok := breakGlass(lost.Name); !ok || !survivor.Says("/primary") {
+			t.Fatalf("the survivor does not serve: %s", out)
+		}
+	}
+	survivor.Kill()
+	if err := survivor.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if !eventually(func() bool { return survivor.Says("/primary") }) {
+		t.Fatalf("the survivor does not serve after a restart:\n%s", survivor.Logs(30))
+	}
+	for _, n := range f.Nodes {
+		if err := n.Start(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !eventually(func() bool { out, _ = ctl(ctx, f, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
+		t.Fatalf("the witness was not told:\n%s", out)
+	}
+	if err := lost.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.WaitArmed(ctx, time.Minute); err != nil || !survivor.Says("/primary") {
+		t.Errorf("the pair is not armed with the survivor as primary: %v", err)
+	}
+}

@@ -33,6 +33,12 @@ groups:
             {{- with query (printf "witnessd_pair_failover_blocked_info{job=%q, pair=%q}" $labels.job $labels.pair) -}}
             : {{ . | first | label "reason" }}{{ end }}
           do: "witnessctl pair explain {{ $labels.pair }} names the reason. Most often the mirror is down or is being copied anew: pair show says how far it is."
+      - alert: WitnessHostDuplicate
+        expr: max by (job, pair, host, address, copy_address) (witnessd_pair_host_duplicate_info)
+        labels: {severity: warning}
+        annotations:
+          summary: "Two machines run as host {{ $labels.host }} of pair {{ $labels.pair }}: the original at {{ $labels.address }}, and a copy at {{ $labels.copy_address }}"
+          do: "The copy is fenced. Switch it off, or disable its agent: docs/fencing.md, copies of a host."
       - alert: WitnessPairAtRisk
         # A pair that is not ready has its own alert.
         expr: >-

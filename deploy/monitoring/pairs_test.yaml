@@ -230,3 +230,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="WitnessNodeBackupOverdue", instance="n1"}', value: 1}
           - {labels: '{alertname="WitnessNodeDiskLow", instance="n1"}', value: 1}
+
+  - name: a copy of a host runs beside it
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_pair_host_duplicate_info{job="w", instance="n1", pair="sales", host="db1", address="192.0.2.1", copy_address="192.0.2.9"}', values: "1x5"}
+    alert_rule_test:
+      - alertname: WitnessHostDuplicate
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: w, pair: sales, host: db1, address: 192.0.2.1, copy_address: 192.0.2.9}
+            exp_annotations:
+              summary: "Two machines run as host db1 of pair sales: the original at 192.0.2.1, and a copy at 192.0.2.9"
+              do: "The copy is fenced. Switch it off, or disable its agent: docs/fencing.md, copies of a host."

@@ -104,6 +104,14 @@ const (
 	EventKind_EVENT_KIND_CHANGE EventKind = 37
 	// Audit record of a request for a change that was refused.
 	EventKind_EVENT_KIND_CHANGE_REFUSED EventKind = 38
+	// A second machine runs under a host's name, and is fenced.
+	EventKind_EVENT_KIND_DUPLICATE_HOST EventKind = 39
+	// An operator made a host accept writes alone while the witness was unreachable.
+	EventKind_EVENT_KIND_BREAK_GLASS EventKind = 40
+	// The primary accepts writes again after an outage without a failover; `request` holds the figures as JSON.
+	EventKind_EVENT_KIND_OUTAGE EventKind = 41
+	// The primary has been down for 10 s or two leases, and the mirror has not taken over.
+	EventKind_EVENT_KIND_PRIMARY_DOWN EventKind = 42
 )
 
 // Enum value maps for EventKind.
@@ -148,6 +156,10 @@ var (
 		36: "EVENT_KIND_CAMPAIGN_FAILED",
 		37: "EVENT_KIND_CHANGE",
 		38: "EVENT_KIND_CHANGE_REFUSED",
+		39: "EVENT_KIND_DUPLICATE_HOST",
+		40: "EVENT_KIND_BREAK_GLASS",
+		41: "EVENT_KIND_OUTAGE",
+		42: "EVENT_KIND_PRIMARY_DOWN",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":              0,
@@ -189,6 +201,10 @@ var (
 		"EVENT_KIND_CAMPAIGN_FAILED":          36,
 		"EVENT_KIND_CHANGE":                   37,
 		"EVENT_KIND_CHANGE_REFUSED":           38,
+		"EVENT_KIND_DUPLICATE_HOST":           39,
+		"EVENT_KIND_BREAK_GLASS":              40,
+		"EVENT_KIND_OUTAGE":                   41,
+		"EVENT_KIND_PRIMARY_DOWN":             42,
 	}
 )
 
@@ -410,6 +426,12 @@ const (
 	Reason_REASON_NODE_BEHIND Reason = 91
 	// A node does not respond. Nothing was changed.
 	Reason_REASON_NODE_UNREACHABLE Reason = 92
+	// Another machine runs under the same host name.
+	Reason_REASON_DUPLICATE_HOST Reason = 93
+	// Without the host a pair may stop accepting writes, or the witness would lose its quorum.
+	Reason_REASON_NOT_SAFE Reason = 94
+	// After this change of nodes, the voters that respond would not be a majority. Nothing was changed.
+	Reason_REASON_QUORUM_AT_RISK Reason = 95
 )
 
 // Enum value maps for Reason.
@@ -508,6 +530,9 @@ var (
 		90: "REASON_UNKNOWN_NODE",
 		91: "REASON_NODE_BEHIND",
 		92: "REASON_NODE_UNREACHABLE",
+		93: "REASON_DUPLICATE_HOST",
+		94: "REASON_NOT_SAFE",
+		95: "REASON_QUORUM_AT_RISK",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":                  0,
@@ -603,6 +628,9 @@ var (
 		"REASON_UNKNOWN_NODE":                 90,
 		"REASON_NODE_BEHIND":                  91,
 		"REASON_NODE_UNREACHABLE":             92,
+		"REASON_DUPLICATE_HOST":               93,
+		"REASON_NOT_SAFE":                     94,
+		"REASON_QUORUM_AT_RISK":               95,
 	}
 )
 
@@ -638,7 +666,7 @@ var File_witness_v1_codes_proto protoreflect.FileDescriptor
 const file_witness_v1_codes_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/codes.proto\x12\n" +
-	"witness.v1*\x88\t\n" +
+	"witness.v1*\xf7\t\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12EVENT_KIND_CREATED\x10\x01\x12\x18\n" +
@@ -679,7 +707,11 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x18EVENT_KIND_CAMPAIGN_DONE\x10#\x12\x1e\n" +
 	"\x1aEVENT_KIND_CAMPAIGN_FAILED\x10$\x12\x15\n" +
 	"\x11EVENT_KIND_CHANGE\x10%\x12\x1d\n" +
-	"\x19EVENT_KIND_CHANGE_REFUSED\x10&*\xe6\x13\n" +
+	"\x19EVENT_KIND_CHANGE_REFUSED\x10&\x12\x1d\n" +
+	"\x19EVENT_KIND_DUPLICATE_HOST\x10'\x12\x1a\n" +
+	"\x16EVENT_KIND_BREAK_GLASS\x10(\x12\x15\n" +
+	"\x11EVENT_KIND_OUTAGE\x10)\x12\x1b\n" +
+	"\x17EVENT_KIND_PRIMARY_DOWN\x10**\xb1\x14\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -774,7 +806,10 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x13REASON_GROUP_CHANGE\x10Y\x12\x17\n" +
 	"\x13REASON_UNKNOWN_NODE\x10Z\x12\x16\n" +
 	"\x12REASON_NODE_BEHIND\x10[\x12\x1b\n" +
-	"\x17REASON_NODE_UNREACHABLE\x10\\B\xa2\x01\n" +
+	"\x17REASON_NODE_UNREACHABLE\x10\\\x12\x19\n" +
+	"\x15REASON_DUPLICATE_HOST\x10]\x12\x13\n" +
+	"\x0fREASON_NOT_SAFE\x10^\x12\x19\n" +
+	"\x15REASON_QUORUM_AT_RISK\x10_B\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
 	"CodesProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +

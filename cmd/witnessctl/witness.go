@@ -215,7 +215,8 @@ func (i *installation) text(copied bool) string {
 		b.WriteString("The nodes have their files and are started: witnessctl status\n\n")
 	} else {
 		b.WriteString("Next, where the package witnessd is installed on the nodes (--copy does it):\n\n" +
-			strings.Join(i.wrote().Next, "\n") + "\nwitnessctl status\n\n")
+			strings.Join(i.wrote().Next, "\n") + "\nwitnessctl status\n\n" +
+			"The witness starts to work when all of its nodes have been started.\n")
 	}
 	b.WriteString("Then the database hosts: ")
 	if i.tokens {

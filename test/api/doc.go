@@ -1,0 +1,3 @@
+// Package api tests docs/api.md: it runs the page's examples against a real witness, and generates the page's tables
+// from the schema.
+package api

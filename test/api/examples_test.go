@@ -1,0 +1,158 @@
+package api
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/ports"
+)
+
+// workspace is a user's directory with a CA, the programs and a running node.
+type workspace struct {
+	dir, bin, api string
+	page          manual.Page
+}
+
+// TestFirstCall runs the page's examples, changing only the node's address, against a node whose certificate witnessctl
+// has issued. The standard clients must also reject an address that is not in the certificate: that proves that they
+// verify it.
+func TestFirstCall(t *testing.T) {
+	w := newWorkspace(t)
+	module, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	setup := w.block(t, "A first call", "sh")
+	user := w.mustRun(t, "{\n"+setup+"\n} >/dev/null; echo \"$WITNESS_TLS\"")
+	t.Setenv("WITNESS_TLS", strings.TrimSpace(user))
+	w.mustRun(t, "cp -r '"+module+"/proto' .\n"+w.block(t, "Python", "sh"))
+
+	_, port, _ := strings.Cut(w.api, ":")
+	byName, byIP := "localhost:"+port, w.api
+	at := func(example, address string) string {
+		return strings.NewReplacer("witness1:7401", address, "witness2:7401", address, "witness3:7401", address).Replace(example)
+	}
+	clients := map[string]func(address string) (string, error){
+		"grpcurl": func(address string) (string, error) { return w.run(t, at(w.block(t, "grpcurl", "sh"), address)) },
+		"Python": func(address string) (string, error) {
+			w.write(t, "first.py", at(w.block(t, "Python", "python"), address))
+			return w.run(t, "/usr/bin/python3 first.py")
+		},
+	}
+	expect := func(address string, accepted bool) {
+		t.Helper()
+		for name, call := range clients {
+			out, err := call(address)
+			rejected := strings.Contains(out, "x509: certificate is") || strings.Contains(out, "is not in peer certificate")
+			if accepted && (err != nil || !strings.Contains(out, "sales")) || !accepted && (err == nil || !rejected) {
+				t.Errorf("%s at %s: got %v, want accepted = %v\n%s", name, address, err, accepted, out)
+			}
+		}
+	}
+
+	stop := w.startNode(t, "witnessctl certs node n1 --address 127.0.0.1")
+	w.mustRun(t, "witnessctl --tls witness-ca/users/admin --timeout 1m -e "+w.api+" pair create sales --host db1=main --host db2=main")
+	expect(byIP, true)
+	expect(byName, false)
+
+	// Package client goes by the node's identity, so it also works at an address that the certificate lacks.
+	w.write(t, "first.go", at(w.block(t, "Go", "go"), byName))
+	if out := w.mustRun(t, "go run -C '"+module+"' \"$PWD/first.go\""); !strings.HasPrefix(out, "sales ") {
+		t.Errorf("Go printed %q, want the pair sales", out)
+	}
+
+	stop()
+	renew := strings.NewReplacer("witness1.example.org", "localhost").Replace(w.block(t, "Node certificates", "sh"))
+	w.startNode(t, renew)
+	expect(byName, true)
+	expect(byIP, false)
+}
+
+func newWorkspace(t *testing.T) *workspace {
+	page, err := manual.Read(pagePath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &workspace{dir: t.TempDir(), bin: t.TempDir(), page: page}
+	if err := fleet.Build(t.Context(), w.bin, "./cmd/witnessd", "./cmd/witnessctl"); err != nil {
+		t.Fatal(err)
+	}
+	install := exec.CommandContext(t.Context(), root+"/deploy/ci/install-grpcurl")
+	install.Stderr = t.Output()
+	grpcurl, err := install.Output()
+	if err == nil {
+		err = os.Symlink(strings.TrimSpace(string(grpcurl)), filepath.Join(w.bin, "grpcurl"))
+	}
+	if err != nil {
+		t.Fatalf("install grpcurl: %v", err)
+	}
+	free, err := ports.Several(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.api = free[0]
+	w.write(t, "witnessd.yaml", fmt.Sprintf(`node: n1
+data_dir: %[1]s/data
+tls: {cert: %[1]s/witness-ca/nodes/n1/tls.crt, key: %[1]s/witness-ca/nodes/n1/tls.key, ca: %[1]s/witness-ca/ca.crt}
+api: {listen: %[2]q}
+raft: {listen: %[3]q}
+http: {listen: %[4]q}
+nodes: [{id: n1, api: %[2]q, raft: %[3]q}]
+`, w.dir, free[0], free[1], free[2]))
+	w.mustRun(t, "witnessctl certs init --witness house; witnessctl certs user admin --role admin")
+	return w
+}
+
+// startNode issues the node's certificate with a command, starts the node, and waits until it serves.
+func (w *workspace) startNode(t *testing.T, issue string) (stop func()) {
+	w.mustRun(t, issue)
+	node := exec.Command(filepath.Join(w.bin, "witnessd"), "run", "--config", filepath.Join(w.dir, "witnessd.yaml"))
+	node.Stderr = t.Output()
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop = func() { _, _ = node.Process.Kill(), node.Wait() }
+	t.Cleanup(stop)
+	w.mustRun(t, "witnessctl --tls witness-ca/users/admin --timeout 1m -e "+w.api+" pair list")
+	return stop
+}
+
+func (w *workspace) block(t *testing.T, heading, language string) string {
+	t.Helper()
+	block, err := w.page.Block(heading, language)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return block
+}
+
+func (w *workspace) write(t *testing.T, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(w.dir, name), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (w *workspace) run(t *testing.T, script string) (string, error) {
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	cmd.Dir = w.dir
+	// gRPC clients would send calls for the node to a proxy that the environment names.
+	cmd.Env = append(cmd.Environ(), "PATH="+w.bin+":"+os.Getenv("PATH"), "no_grpc_proxy=localhost,127.0.0.1")
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (w *workspace) mustRun(t *testing.T, script string) string {
+	t.Helper()
+	out, err := w.run(t, script)
+	if err != nil {
+		t.Fatalf("%s\n%v (deploy/ci/install-tools installs what the examples need)\n%s", script, err, out)
+	}
+	return out
+}

@@ -13,6 +13,8 @@ RUNS     ?= 5
 ROWS     ?= short
 # The schemas of the last release, as `buf build --exclude-source-info -o` writes them: a clone need not have its commit.
 AGAINST  ?= proto/released.binpb.gz
+# The commits of the releases that the working tree must be able to replace.
+RELEASES ?= a9c8f81 99bc989
 SEEDS    ?= 20000
 RESULTS  ?= bin/failure-matrix.json
 SEED     ?=
@@ -26,7 +28,7 @@ FUZZTIME ?= 3s
 
 .DEFAULT_GOAL := help
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
-	sites model sim mutants fuzz browser nightly check windows wine tools bench-scale
+	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -126,6 +128,14 @@ demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|p
 sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: answers, and what is lost costs (root; 40 min)
 	go run ./test/sites
 
+drivers: ## the connection strings of docs/clients.md, with the real drivers and a pulled cable (root; about 2 min)
+	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers
+	go run ./test/drivers -engine postgres -slack $(SLACK)
+	go run ./test/drivers -engine mariadb -slack $(SLACK)
+
+compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
+	go run ./test/compat $(RELEASES)
+
 model: ## search every way in which a few faults can befall a pair (about 6 min on two cores)
 	go run ./test/model
 
@@ -146,6 +156,7 @@ nightly: ## the long forms of all that make test and CI do a share of (hours)
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills)$$' -timeout 5h -seeds 200000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
 	$(MAKE) --no-print-directory browser
+	$(MAKE) --no-print-directory drivers compat SLACK=2
 	go run ./test/mutants -all
 	go run ./test/fuzz -each 2m
 	go test ./test/whole -hours 6 -pairs 1000 -timeout 1h

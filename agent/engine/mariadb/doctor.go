@@ -169,10 +169,15 @@ func (x *examiner) condition() unit.Condition {
 }
 
 // packaged says whether the unit of the packages starts this very instance.
-func (x *examiner) packaged() bool { return x.cfg.DataDir == "/var/lib/mysql" }
+func (x *examiner) packaged() bool { return x.cfg.DataDir == packagedDataDir }
 
 func (x *examiner) checkStarters() {
 	const name = "other starters"
+	if x.packaged() && unit.Enabled(unit.Dir, "mariadb.socket") {
+		x.Bad(name, "systemctl disable --now mariadb.socket && systemctl restart mariadb",
+			"systemd holds the server's port and socket (mariadb.socket), so the agent can neither identify nor start it")
+		return
+	}
 	if x.packaged() && x.condition().Lacking() {
 		x.Weak(name, "--fix adds a condition to the unit, or: systemctl disable mariadb.service",
 			"systemd starts mariadb.service at boot, as a copy, and again after the agent has killed it")

@@ -30,10 +30,15 @@ func (c Condition) File() (name, text string) {
 
 // Lacking says whether the unit is started at boot without the condition.
 func (c Condition) Lacking() bool {
-	wanted, _ := filepath.Glob(filepath.Join(c.Dir, "*.wants", c.Unit))
 	name, _ := c.File()
 	_, err := os.Lstat(name)
-	return len(wanted) > 0 && err != nil
+	return Enabled(c.Dir, c.Unit) && err != nil
+}
+
+// Enabled reports whether a target in dir wants the unit, so that systemd starts it at boot.
+func Enabled(dir, name string) bool {
+	wanted, _ := filepath.Glob(filepath.Join(dir, "*.wants", name))
+	return len(wanted) > 0
 }
 
 // Add adds the condition. systemd takes it with its next daemon-reload.

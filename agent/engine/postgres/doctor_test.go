@@ -366,6 +366,15 @@ func TestDoctorPartner(t *testing.T) {
 			return nil
 		})
 	}
+	// A primary that has no rule for a new mirror yet.
+	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"), 0o600))
+	a.must("select pg_reload_conf()")
+	eventually(t, "the command for the partner", func() error {
+		if got := b.examine(a.cfg.Listen)["partner"]; !strings.HasSuffix(got.Do, "doctor --fix --partner "+b.cfg.Listen) {
+			return fmt.Errorf("%+v", got)
+		}
+		return nil
+	})
 	wantGrade(t, b.examine(ports.For(t)), "partner", engine.Weak)
 	wantGrade(t, a.examine("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
 }

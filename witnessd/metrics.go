@@ -2,6 +2,7 @@ package witnessd
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,6 +95,13 @@ func (m *metrics) register(n *Node) error {
 		pairStates{m.pairs, n}, newCampaignMetrics(n),
 		gauge("witnessd_leader", "1 while this node leads, else 0.", func() float64 {
 			return flag(n.store.State() == raftstore.Leader)
+		}),
+		gauge("witnessd_voting", "1 while this node has a vote and knows a leader, else 0.", func() float64 {
+			st := n.store.Status()
+			voter := slices.ContainsFunc(n.store.Servers(), func(s raftstore.Server) bool {
+				return s.ID == n.config.Node && !s.Nonvoter
+			})
+			return flag(voter && st.Leader != "" && !st.Empty && !st.CatchingUp)
 		}),
 		gauge("witnessd_term", "Term that this node is in.", func() float64 { return float64(n.store.CurrentTerm()) }),
 		gauge("witnessd_applied_index", "Last log entry in this node's ledger.", func() float64 {

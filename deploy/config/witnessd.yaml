@@ -5,12 +5,12 @@
 # The name of this node, one of those in `nodes`. (site)
 node: n1
 
-# The replicated log and its snapshots. If this directory is lost, do not start the node again under its old name,
-# because it has forgotten its votes: remove it with `witnessctl node remove`, and add it under a new name.
+# The replicated log and its snapshots. If this directory is lost, the node has no vote until it has caught up with the
+# others: see docs/nodes.md.
 data_dir: /var/lib/witnessd
 
 # The first nodes of the witness: three, or five. The list is the same in each node's file. It matters at the first
-# start, and for `witnessd recover` after the addresses have changed. (site)
+# start, and for `witnessd recover` after the addresses have changed. A new witness starts when all of them run. (site)
 nodes:
   - id: n1
     raft: "witness1:7400"

@@ -85,3 +85,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free for its data directory"
           do: "Free some space, or lower backup.keep. Backups stop at 64 MiB, and the node stops when the disk is full."
+      - alert: WitnessNodeNotVoting
+        expr: witnessd_voting == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs but does not count towards the quorum"
+          do: "It may be empty, belong to another witness, or be cut off from the others: see witnessctl status and docs/nodes.md."

@@ -27,6 +27,9 @@ func plannedExposure(p *witnessv1.Pair) string {
 		}
 		return text
 	}
+	if !host(p, p.GetMirror()).GetReport().GetShuttingDown() {
+		return "" // it has just been undrained, and the primary has not reported since
+	}
 	return p.GetMirror() + " is shutting down: commits do not wait for it; no failover until it is back"
 }
 

@@ -154,19 +154,15 @@ func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string
 	if killed != nil {
 		err = killed.Start()
 	}
-	if err == nil {
-		err = l.untilArmed(ctx)
-	}
 	if err != nil {
 		return nil, err
 	}
-	if order[0] != "host" {
-		return gaps, nil
+	if order[0] == "host" { // the pairs of a drained host arm only after this
+		if out, err := l.Ctl(ctx, "host", "undrain", full); err != nil {
+			return nil, fmt.Errorf("undrain: %w\n%s", err, out)
+		}
 	}
-	if out, err := l.Ctl(ctx, "host", "undrain", full); err != nil {
-		return nil, fmt.Errorf("undrain: %w\n%s", err, out)
-	}
-	return gaps, nil
+	return gaps, l.untilArmed(ctx)
 }
 
 func summary(gaps []time.Duration) string {

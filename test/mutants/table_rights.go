@@ -87,5 +87,9 @@ func rights() []mutant {
 	}
 `),
 			[]try{sim()}},
+		{"release-for-leaving-mirror", "R8", "A mirror that announces its shutdown need not be waited for.",
+			one(commitsFile, "	if !s.trustedSole() {\n		return true", `	if !s.trustedSole() && s.mirrorLeaves(now) == "" {
+		return true`),
+			[]try{scenario("TestShutdownOfMirror")}},
 	}
 }

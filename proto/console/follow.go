@@ -101,8 +101,10 @@ func (c *Console) followPairs(ctx context.Context) {
 	silence := time.AfterFunc(dead, func() { cancel(errQuiet) })
 	defer silence.Stop()
 	known := map[string]*entry{}
-	for _, e := range c.recent().pairs {
-		known[e.GetId()] = e
+	if last := c.recent(); now().Sub(last.came) <= patience { // after a longer gap a state may have ended and come again
+		for _, e := range last.pairs {
+			known[e.GetId()] = e
+		}
 	}
 	there := map[string]*entry{}
 	for err == nil {
@@ -160,10 +162,15 @@ func (c *Console) askStatus(ctx context.Context) {
 	select {
 	case s = <-answered:
 	case <-time.After(answer / 2):
-		if own, _ := c.status(ctx, true, answer); own.GetLeader() == "" && c.needsOwnView() {
+		own, _ := c.status(ctx, true, answer)
+		if own.GetLeader() == "" && c.needsOwnView() {
 			set(own, true)
 		}
-		s = <-answered
+		if s = <-answered; s == nil {
+			own, _ = c.status(ctx, true, answer)
+			set(own, true)
+			return
+		}
 	}
 	set(s, false)
 }

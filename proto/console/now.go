@@ -90,13 +90,13 @@ type nowData struct {
 func (c *Console) now(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	d := nowData{
-		Known: p.asOf != nil, All: len(p.pairs), Witness: witnessNow(p.status, p.alone),
+		Known: p.asOf != nil, All: len(p.pairs), Witness: witnessNow(p, p.status, p.alone),
 		Down:        c.few(p.which((*entry).Down), "/pairs?q=is%3Ddown"),
 		Unprotected: c.few(p.which((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
 		Warned:      c.few(p.which((*entry).Warned), "/pairs?q=is%3Dwarned"),
 	}
 	h := p.history
-	if p.current() && now().Sub(h.read) > 2*incidentsInterval { // nobody has looked for long
+	if p.current() && now().Sub(h.read) > patience { // the console may have been idle since
 		h = c.readIncidents(r.Context(), p)
 	}
 	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
@@ -161,14 +161,14 @@ func survives(p *picture, d nowData) table.Cell {
 }
 
 // witnessNow says whether the witness may lose a node; alone is as in [view.View.Status].
-func witnessNow(s *witnessv1.GetStatusResponse, alone bool) table.Cell {
+func witnessNow(p *picture, s *witnessv1.GetStatusResponse, alone bool) table.Cell {
 	switch {
 	case s == nil:
 		return table.Cell{Text: "not known: no node has reported the status of the witness", Style: table.Bad}
 	case s.GetLeader() == "":
 		return table.Cell{Text: "no leader is known: nothing can be decided", Style: table.Bad}
-	case alone:
-		return table.Cell{Text: "not known: the leader has not reported the status of the witness", Style: table.Warn}
+	case alone, !p.current(), now().Sub(p.statusCame) > statusTimeout:
+		return table.Cell{Text: "not known: there is no news from the leader", Style: table.Bad}
 	default:
 		return view.Quorum(s)
 	}

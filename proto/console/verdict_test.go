@@ -72,7 +72,8 @@ func TestNotGreenWhenOld(t *testing.T) {
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(4 * time.Second)
-		b.seesNoGreen("/", "The state of the pairs is not known", "not known: what is shown is old")
+		b.seesNoGreen("/", "The state of the pairs is not known", "not known: what is shown is old",
+			"not known: there is no news from the leader")
 		b.seesNoGreen("/pairs")
 	})
 }

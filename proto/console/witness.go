@@ -32,7 +32,7 @@ func (c *Console) witness(r *http.Request) (page, error) {
 		alone = true // a node answers that at once, also without a leader
 	}
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
-		Quorum: witnessNow(s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
+		Quorum: witnessNow(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
 		Says: view.ToMend(s), Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
 		Periodic: view.Backup(s),
 	}}, nil

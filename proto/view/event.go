@@ -48,10 +48,14 @@ func (v View) Event(e *witnessv1.Event) string {
 	return v.Screen.Paint(text, EventStyle(e.GetKind()))
 }
 
-// Cause is the text of an event. A call of Configure only proposes settings, which earlier releases recorded as OK.
+// Cause is the text of an event for people. Stored texts cannot change, so two are corrected here: a call of Configure
+// only proposes settings, and mode manual is called paused.
 func Cause(e *witnessv1.Event) string {
 	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
 		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"
+	}
+	if reason, paused := strings.CutPrefix(e.GetCause(), "mode is now manual"); paused && e.GetKind() == "MODE_CHANGED" {
+		return "mode is now " + Mode(witnessv1.Mode_MODE_MANUAL) + reason
 	}
 	return e.GetCause()
 }

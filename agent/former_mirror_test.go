@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,7 +20,12 @@ func (d *fakeDB) Retire(context.Context, engine.Peer) (bool, error) {
 func (d *fakeDB) OverrideUnits(_ context.Context, paired bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.calls = append(d.calls, map[bool]string{true: "override units", false: "restore units"}[paired])
+	switch {
+	case paired:
+		d.calls = append(d.calls, "override units")
+	case slices.Contains(d.calls, "override units"): // Otherwise there is nothing to restore.
+		d.calls = append(d.calls, "restore units")
+	}
 	return nil
 }
 
@@ -42,7 +48,6 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 				expect("a standby that was never in a pair", engine.RoleMirror)
 				w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
 				expect("in a pair", engine.RoleMirror)
-				restored := h.db.called("restore units")
 
 				if off {
 					h.stop()
@@ -52,7 +57,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 					h.start()
 				}
 				expect("after the removal", engine.RoleNone)
-				if h.db.called("override units") == 0 || h.db.called("restore units") != restored+1 {
+				if h.db.called("restore units") != 1 {
 					t.Error("the packages' units did not follow the pair")
 				}
 

@@ -59,8 +59,8 @@ func setupCommands() []*cobra.Command {
 
 With --mirror this host becomes the copy of its partner. A PostgreSQL server that is here already, such as the one that
 Debian's package makes, is stopped and its data directory set aside (DATA_DIR.before-setup-TIME), if nobody has ever
-kept anything in it. One with databases, tables or roles of somebody's is refused, unless --set-aside says that it may go
-there too. Any of MariaDB is refused: you are told how to set it aside.
+kept anything in it. One with databases, tables or roles of somebody's is refused, unless --set-aside says that it
+may go there too. Any of MariaDB is refused: you are told how to set it aside.
 
 It asks for what it does not know, but only on a terminal. Repeat it as often as you like: a configuration or a
 certificate that is there already stays as it is, and so does the database of a pair.`,
@@ -344,8 +344,8 @@ func (s *setup) certify(ctx context.Context, c config.Config) error {
 		}
 	}
 	if token == "" && !s.asks {
-		return &configError{fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create --host %s\", "+
-			"or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host)}
+		return &configError{fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
+			"--host %s\", or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host)}
 	}
 	if err := s.ask("a token, as witnessctl token create --host "+c.Host+" prints it", "standard input or --token-file",
 		&token); err != nil {

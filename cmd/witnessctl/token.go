@@ -60,7 +60,9 @@ func (r *run) tokenCreate() *cobra.Command {
 
 // createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until its
 // leader has heard from every node, and scripts create tokens right after "witness init".
-func (r *run) createToken(ctx context.Context, q *witnessv1.CreateTokenRequest) (*witnessv1.CreateTokenResponse, error) {
+func (r *run) createToken(
+	ctx context.Context, q *witnessv1.CreateTokenRequest,
+) (*witnessv1.CreateTokenResponse, error) {
 	const timeout, interval = 10 * time.Second, 250 * time.Millisecond
 	defer r.progress.during(func() string { return "waiting until all nodes are up" })()
 	for deadline := time.Now().Add(timeout); ; {

@@ -195,13 +195,15 @@ func (s discarded) sentence() string {
 
 // Whether clients were told of the transactions.
 const (
-	unacknowledgedText = `NOT ACKNOWLEDGED: replication was synchronous, and these commits were still waiting for the mirror.
-No client was told that they had succeeded, unless its session had lowered synchronous_commit or
-cancelled the wait. If your clients do neither, nothing was lost and you can delete this directory.
+	unacknowledgedText = `NOT ACKNOWLEDGED: replication was synchronous, and these commits were still
+waiting for the mirror. No client was told that they had succeeded, unless its session had
+lowered synchronous_commit or cancelled the wait. If your clients do neither, nothing was
+lost and you can delete this directory.
 
 `
-	possiblyAcknowledgedText = `POSSIBLY ACKNOWLEDGED: these commits are not known to have waited for the mirror, so clients may have
-been told that they had succeeded. Compare them with the clients' own records.
+	possiblyAcknowledgedText = `POSSIBLY ACKNOWLEDGED: these commits are not known to have waited for
+the mirror, so clients may have been told that they had succeeded. Compare them with the
+clients' own records.
 
 `
 )

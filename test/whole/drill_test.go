@@ -126,17 +126,27 @@ func TestDrills(t *testing.T) {
 		}
 		p.epoch(2)
 		var measured struct {
-			Away int64 `json:"outage_ms"`
-			Home int64 `json:"home_outage_ms"`
-			Rows int   `json:"rows"`
+			Degree string `json:"degree"`
+			Away   int64  `json:"outage_ms"`
+			Gap    int64  `json:"writer_gap_ms"`
+			Home   int64  `json:"home_outage_ms"`
+			Rows   int    `json:"rows"`
 		}
 		if err := json.Unmarshal([]byte(e.GetRequest()), &measured); err != nil || measured.Rows < 100 {
 			p.t.Errorf("measured %s, %v", e.GetRequest(), err)
 		}
 		// Other clients have noticed the same.
-		said, was := time.Duration(max(measured.Away, measured.Home))*time.Millisecond, p.sales.gap(p.from, p.now())
+		said, was := time.Duration(max(measured.Gap, measured.Home))*time.Millisecond, p.sales.gap(p.from, p.now())
 		if off := (said - was).Abs(); off > 2*pace+agentTick {
 			p.t.Errorf("the drill has measured %v, clients %v", said, was)
+		}
+		// A host that is really lost does not serve for the rest of its lease, as the drilled one does.
+		want := time.Duration(measured.Gap) * time.Millisecond
+		if measured.Degree == "plug" {
+			want += lease - guard
+		}
+		if away := time.Duration(measured.Away) * time.Millisecond; (away - want).Abs() > guard {
+			p.t.Errorf("the drill reports an outage of %v, want %v", away, want)
 		}
 	}
 	runScenarios(t, []scenario{

@@ -12,8 +12,9 @@ import (
 	"github.com/witnessd/witnessd/proto/textfile"
 )
 
-const nodeCertHelp = `Issue the certificate of a node. It is valid for the node's NAME and for each --address, so that any
-gRPC client can verify the node (docs/api.md). Nodes, agents and witnessctl do not check these addresses.
+const nodeCertHelp = `Issue the certificate of a node. It is valid for the node's NAME and for each --address,
+so that any gRPC client can verify the node (docs/api.md). Nodes, agents and witnessctl do not check these
+addresses.
 
 Without --address, the certificate keeps the addresses of the one that it replaces, and gets those in the
 configuration that witnessctl witness init wrote for the node. With --address, it has only those that you name.`

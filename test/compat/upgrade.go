@@ -49,7 +49,8 @@ func (u *upgrade) steps() []step {
 		}}
 	}
 	lead := func(i int) step {
-		return step{"make " + u.Nodes[i].ID + " the leader", func(ctx context.Context) error { return u.lead(ctx, u.Nodes[i]) }}
+		n := u.Nodes[i]
+		return step{"make " + n.ID + " the leader", func(ctx context.Context) error { return u.lead(ctx, n) }}
 	}
 	ctl := func(r release, args ...string) step {
 		return step{fmt.Sprintf("witnessctl of %s: %s", r.name, args), func(ctx context.Context) error {

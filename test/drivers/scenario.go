@@ -103,7 +103,7 @@ func (s *scenario) checkLongStatement(ctx context.Context, d driver) error {
 	_, err = p.query(ctx, long)
 	if d.readTimeout {
 		if !isStatementError(err) {
-			return fmt.Errorf("%s: the page says that a long statement fails, but the result is: %v", d.name, err) //nolint:errorlint // may be nil
+			return errors.Join(fmt.Errorf("%s: a long statement did not time out, as the page says it does", d.name), err)
 		}
 		if !d.canRaise {
 			return nil

@@ -53,7 +53,7 @@ type backups struct {
 
 	now       func() time.Time
 	freeBytes func(dir string) uint64
-	hasLeader func() bool
+	current   func() bool // the node has a leader, and is not catching up
 	pairs     func() int
 	snapshot  func(context.Context, io.Writer) error
 
@@ -67,7 +67,11 @@ func (n *Node) newBackups(o Options) *backups {
 	b := &backups{
 		config: n.config.Backup, node: n.config.Node, dataDir: n.config.DataDir, log: n.log,
 		now: func() time.Time { return time.UnixMilli(o.Wall()) }, freeBytes: diskFree,
-		hasLeader: func() bool { return group{n}.Leader() != "" }, pairs: n.ledger.Count, snapshot: n.store.BackupSnapshot,
+		pairs: n.ledger.Count, snapshot: n.store.Backup,
+		current: func() bool {
+			st := n.store.Status()
+			return st.Leader != "" && !st.Empty && !st.CatchingUp
+		},
 	}
 	b.config.Dir = cmp.Or(b.config.Dir, filepath.Join(b.dataDir, raftstore.BackupDir))
 	if o.Stores != nil { // the node has no data directory
@@ -93,12 +97,12 @@ func (b *backups) run(ctx context.Context) {
 	}
 }
 
-// writeIfDue writes none without a leader: the state may be outdated then, and would push better backups out.
+// writeIfDue writes none of a state that may be outdated or partial, which would push better backups out.
 func (b *backups) writeIfDue(ctx context.Context) {
 	times, err := b.list()
 	now, last := b.now().Truncate(time.Second), b.newest(times)
 	due := now.Sub(last) >= b.config.Interval || b.lastEmpty && b.pairs() > 0
-	if err == nil && due && b.hasLeader() {
+	if err == nil && due && b.current() {
 		if err = b.write(ctx, now); err == nil {
 			last, err = now, b.prune(slices.DeleteFunc(times, now.Equal))
 		}

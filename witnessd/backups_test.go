@@ -18,7 +18,7 @@ func TestBackupSchedule(t *testing.T) {
 	b := &backups{
 		config: BackupConfig{Dir: dir, Interval: time.Hour, Keep: 2}, node: "n1", dataDir: dir,
 		log: slog.New(slog.DiscardHandler), now: func() time.Time { return now },
-		freeBytes: func(string) uint64 { return free }, hasLeader: func() bool { return leader },
+		freeBytes: func(string) uint64 { return free }, current: func() bool { return leader },
 		pairs: func() int { return pairs },
 		snapshot: func(_ context.Context, w io.Writer) error {
 			_, err := io.WriteString(w, "state")

@@ -13,13 +13,14 @@ import (
 	"slices"
 	"strings"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
 // RecoverOptions say what [Recover] does. Without Alone and Backup it changes addresses if the configuration has other
-// ones than the log, and otherwise acts as with Alone.
+// ones than the log or if it has done so before, and otherwise acts as with Alone.
 type RecoverOptions struct {
 	// Alone makes this node the only one of a new witness.
 	Alone bool
@@ -54,8 +55,8 @@ type Recovered struct {
 	Kept        string             // the directory with the former files
 }
 
-// addressesFile holds the node's newest log entry at the time when its addresses were changed. While that is still the
-// newest, no leader has been elected, and a second Recover is a repetition and no request for a new witness.
+// addressesFile marks a directory whose addresses Recover has changed. That procedure is run on every node and may be
+// repeated, so from then on only Alone makes a new witness.
 const addressesFile = "recovery-addresses"
 
 // recovery is one run of Recover on an open directory.
@@ -90,7 +91,7 @@ func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error)
 	switch {
 	case o.Backup != "":
 		r.result.Action, err = RecoveryBackup, r.writeBackup()
-	case !o.Alone && (changed || r.repeatsAddressChange()):
+	case !o.Alone && (changed || r.hasChangedAddressesBefore()):
 		r.result.Action, r.result.Members, err = RecoveryAddresses, members, r.setAddresses(members)
 	case len(members) == 1 && !changed && o.Generation == 0:
 		r.result.Action, err = RecoveryNotNeeded, c.CheckRecovery()
@@ -135,13 +136,9 @@ func (r *recovery) configuredMembers() (members []raftstore.Server, changed bool
 	return members, changed
 }
 
-func (r *recovery) position() string {
-	return fmt.Sprintf("index %d term %d\n", r.result.Index, r.result.Term)
-}
-
-func (r *recovery) repeatsAddressChange() bool {
-	text, err := os.ReadFile(filepath.Join(r.config.DataDir, addressesFile))
-	return err == nil && string(text) == r.position()
+func (r *recovery) hasChangedAddressesBefore() bool {
+	_, err := os.Stat(filepath.Join(r.config.DataDir, addressesFile))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 func (r *recovery) setAddresses(members []raftstore.Server) error {
@@ -153,7 +150,7 @@ func (r *recovery) setAddresses(members []raftstore.Server) error {
 		}
 		addresses[m.ID], owners[m.Address] = m.Address, m.ID
 	}
-	if err := raftstore.WriteFile(filepath.Join(r.config.DataDir, addressesFile), []byte(r.position())); err != nil {
+	if err := raftstore.WriteFile(filepath.Join(r.config.DataDir, addressesFile), nil); err != nil {
 		return fmt.Errorf("write to the data directory: %w", err)
 	}
 	return r.stopped.SetAddresses(addresses)
@@ -182,21 +179,42 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 				"witnessctl node add --moved for each. If the other nodes are lost for good, use --alone", n.ID)
 		}
 	}
-	probe := nodeProbe{dial: r.options.DialAPI}
+	defaults := Options{DialAPI: r.options.DialAPI}
+	defaults.complete()
+	probe := nodeProbe{dial: defaults.DialAPI}
 	if !c.Insecure {
-		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err != nil {
-			return fmt.Errorf("ask the other nodes: %w", err)
+		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err == nil {
+			err = probe.identity.OutOfDate()
+		}
+		if err != nil {
+			return fmt.Errorf("cannot ask the other nodes, so nothing was changed: %w", err)
 		}
 	}
+	answers, unclear := probe.ask(ctx, c.Node, slices.Concat(r.state.Nodes(), c.known()))
+	if err := r.checkAnswers(answers); err != nil {
+		return err
+	}
+	if unclear != nil && !r.options.Alone {
+		return fmt.Errorf("other nodes may still run, so nothing was changed: their ports accept connections, but calls "+
+			"fail. Check the certificates; if these are no nodes of this witness, use --alone\n%w", unclear)
+	}
+	return ctx.Err() // an interrupted question proves nothing
+}
+
+func (r *recovery) checkAnswers(answers []*witnessv1.GetStatusResponse) error {
 	var running []string
-	for _, status := range probe.ask(ctx, c.Node, slices.Concat(r.state.Nodes(), c.known())) {
+	for _, answer := range answers {
 		switch {
-		case status.GetLeader() != "":
+		case isJoining(answer):
+		case answer.GetLeader() != "" && answer.GetPairs() == 0 && r.result.Pairs > 0:
+			return fmt.Errorf("node %s belongs to a witness without pairs, so nothing was changed. Keep this node's data: "+
+				"stop the other nodes, move THEIR data directories away, and repeat", answer.GetNode())
+		case answer.GetLeader() != "":
 			return fmt.Errorf("node %s answers and has a leader, so a witness exists and nothing was changed. Start this "+
 				"node, or if that witness was recovered, join it with an empty data directory (docs/recovery.md)",
-				status.GetNode())
-		case isVoter(status, status.GetNode()):
-			running = append(running, status.GetNode())
+				answer.GetNode())
+		case isVoter(answer, answer.GetNode()):
+			running = append(running, answer.GetNode())
 		}
 	}
 	if slices.Sort(running); len(running) > 0 {
@@ -204,5 +222,5 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 			"start it. If not, stop and disable them, and recover on one node only",
 			strings.Join(slices.Compact(running), ", "))
 	}
-	return ctx.Err() // an interrupted question proves nothing
+	return nil
 }

@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -33,12 +35,14 @@ const (
 
 // nodeProbe asks other nodes for their own view, without a running node's connections.
 type nodeProbe struct {
-	identity *identity.Keeper                                            // nil: --insecure
-	dial     func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
+	identity *identity.Keeper // nil: --insecure
+	dial     func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// ask returns the answers of those nodes other than self that answer.
-func (p nodeProbe) ask(ctx context.Context, self string, nodes []ledger.Node) (answers []*witnessv1.GetStatusResponse) {
+// ask returns the answers of the nodes other than self. unclear describes those that accept a connection and give none.
+func (p nodeProbe) ask(
+	ctx context.Context, self string, nodes []ledger.Node,
+) (answers []*witnessv1.GetStatusResponse, unclear error) {
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	asked := map[string]bool{}
@@ -48,27 +52,36 @@ func (p nodeProbe) ask(ctx context.Context, self string, nodes []ledger.Node) (a
 		}
 		asked[n.APIAddress] = true
 		asking.Go(func() {
-			if status, err := p.status(ctx, n.APIAddress); err == nil && status.GetNode() != self {
-				mu.Lock()
-				defer mu.Unlock()
-				answers = append(answers, status)
+			var connected atomic.Bool
+			answer, err := p.status(ctx, n.APIAddress, &connected)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil && answer.GetNode() != self:
+				answers = append(answers, answer)
+			case err != nil && connected.Load():
+				unclear = errors.Join(unclear, fmt.Errorf("%s at %s: %s", n.ID, n.APIAddress, status.Convert(err).Message()))
 			}
 		})
 	}
 	asking.Wait()
-	return answers
+	return answers, unclear
 }
 
-func (p nodeProbe) status(ctx context.Context, address string) (*witnessv1.GetStatusResponse, error) {
+func (p nodeProbe) status(
+	ctx context.Context, address string, connected *atomic.Bool,
+) (*witnessv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(p.identity.Dialer(identity.Only(identity.Node))), grpc.WithNoProxy(),
-	}
-	if p.dial != nil {
-		options = append(options, grpc.WithContextDialer(p.dial))
-	}
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), options...)
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address),
+		grpc.WithTransportCredentials(p.identity.Dialer(identity.Only(identity.Node))),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			c, err := p.dial(ctx, address)
+			if err == nil {
+				connected.Store(true)
+			}
+			return c, err
+		}))
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +89,17 @@ func (p nodeProbe) status(ctx context.Context, address string) (*witnessv1.GetSt
 	return witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
 }
 
-func isVoter(status *witnessv1.GetStatusResponse, id string) bool {
-	return slices.ContainsFunc(status.GetNodes(), func(n *witnessv1.NodeStatus) bool {
+// isJoining reports whether the node that has answered is empty or catching up. Its view proves nothing.
+func isJoining(answer *witnessv1.GetStatusResponse) bool {
+	return slices.ContainsFunc(answer.GetNodes(), func(n *witnessv1.NodeStatus) bool {
+		p := n.GetParticipation()
+		return n.GetId() == answer.GetNode() &&
+			(p == witnessv1.Participation_PARTICIPATION_EMPTY || p == witnessv1.Participation_PARTICIPATION_CATCHING_UP)
+	})
+}
+
+func isVoter(answer *witnessv1.GetStatusResponse, id string) bool {
+	return slices.ContainsFunc(answer.GetNodes(), func(n *witnessv1.NodeStatus) bool {
 		return n.GetId() == id && n.GetVoter()
 	})
 }
@@ -104,8 +126,13 @@ func givesWay(self string, uptime time.Duration, other *witnessv1.GetStatusRespo
 // its own. The first question is asked at the start, while rule R15 still keeps this node from deciding.
 func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 	uptime := stopwatch()
-	for n.ledger.Generation() > 0 && len(n.store.Servers()) == 1 && len(n.ledger.Nodes()) > 1 {
-		for _, other := range probe.ask(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.known())) {
+	alone := func() bool {
+		members := n.store.Servers()
+		return len(members) == 1 && members[0].ID == n.config.Node
+	}
+	for n.ledger.Generation() > 0 && alone() && len(n.ledger.Nodes()) > 1 {
+		answers, _ := probe.ask(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.known())) // it asks again
+		for _, other := range answers {
 			if !givesWay(n.config.Node, uptime(), other) {
 				continue
 			}

@@ -78,6 +78,12 @@ func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		d.mustRefuse("n1", "other nodes still run (n3)")
 		d.stop("n3")
+		mute, err := d.net.Host("n3").Listen(7401)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.mustRefuse("n1", "calls fail")
+		_ = mute.Close()
 		d.a.leave()
 		d.b.leave()
 
@@ -147,6 +153,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 				d.a.leave()
 				d.b.leave()
 				d.stopAll()
+				var configs []witnessd.Config
 				for _, id := range d.ids {
 					c := d.configOf(id)
 					c.Raft.Advertise, c.API.Advertise = "new-"+c.Raft.Advertise, "new-"+c.API.Advertise
@@ -156,6 +163,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 					d.mustRecover(c, witnessd.RecoveryAddresses)
 					d.mustRecover(c, witnessd.RecoveryAddresses) // a repetition makes no new witness
 					d.run("new-"+id, c)
+					configs = append(configs, c)
 				}
 				d.until("all nodes answer a leader", 10*time.Second, func() bool {
 					s, _ := d.witness("new-n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
@@ -168,6 +176,10 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 				if p := d.pair("new-n2"); p.GetEpoch() != before.GetEpoch() || p.GetRevision()>>40 != 0 ||
 					p.GetStage() != witnessv1.Stage_STAGE_READY {
 					t.Errorf("got %v, was %v", p, before)
+				}
+				d.stopAll()
+				for _, c := range configs { // nor does one after the nodes have run
+					d.mustRecover(c, witnessd.RecoveryAddresses)
 				}
 			})
 		})
@@ -223,5 +235,24 @@ func TestNodesWriteBackups(t *testing.T) {
 				t.Errorf("others can read it: %v", err)
 			}
 		}
+	})
+}
+
+// Raft takes no snapshot on a node that has applied nothing since it started.
+func TestBackupAfterRestartOfAQuietNode(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		d := newOnDisk(t)
+		time.Sleep(15 * time.Second)
+		id := d.follower()
+		d.stop(id)
+		c := d.configOf(id)
+		c.Backup.Dir = filepath.Join(d.root, "elsewhere")
+		d.run(id, c)
+		time.Sleep(15 * time.Second)
+		files, _ := filepath.Glob(filepath.Join(c.Backup.Dir, "*"))
+		if len(files) != 1 {
+			t.Fatalf("backups: %v", files)
+		}
+		wantRestorable(t, files[0])
 	})
 }

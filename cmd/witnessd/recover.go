@@ -17,10 +17,10 @@ it is interrupted. It does one of three things:
 
 Addresses have changed: write the new ones into "nodes", "listen" and "advertise" of every node's configuration, run
 this on EVERY node, and start them. The witness stays the same and loses nothing. This is done whenever the
-configuration gives a member another Raft address than the log.
+configuration gives a member another Raft address than the log, and on every later run without --alone.
 
 A majority of the nodes is lost for good: run this on ONE surviving node and start it. It becomes the only node of a new
-witness; add others with "witnessctl node add". This is done when no address has changed, or with --alone, and is
+witness; add others with "witnessctl node add". This is done if no address was ever changed, or with --alone, and is
 refused while another node answers. The node may have missed the latest changes, so as after a restore the witness
 decides nothing for a pair until both agents have reported and one lease has passed.
 

@@ -79,7 +79,7 @@ func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
 	}
 }
 
-// reportCSV has one row for each drill, one for each pair without, and one for each outage, with its kind as the degree.
+// reportCSV has a row for each drill, each pair without one, and each outage, whose kind is its degree.
 func (r *run) reportCSV(report view.DrillReport) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
@@ -102,8 +102,9 @@ func (r *run) reportCSV(report view.DrillReport) error {
 		row := []string{o.Pair, o.Ended.Format(time.RFC3339), o.Kind, o.Result(), "", "", "", "", "", "", "", "", "", "",
 			strconv.FormatUint(o.Event, 10), o.Detail}
 		if o.Measured {
-			copy(row[4:], []string{number(o.OutageMs), number(o.RTOMs), strconv.FormatBool(!o.OutageMore && o.OutageMs <= o.RTOMs),
-				"", "", "", number(o.LossMs), number(o.RPOMs), strconv.FormatBool(!o.LossMore && o.LossMs <= o.RPOMs)})
+			copy(row[4:], []string{number(o.OutageMs), number(o.RTOMs),
+				strconv.FormatBool(!o.OutageMore && o.OutageMs <= o.RTOMs), "", "", "",
+				number(o.LossMs), number(o.RPOMs), strconv.FormatBool(!o.LossMore && o.LossMs <= o.RPOMs)})
 		}
 		rows = append(rows, row)
 	}

@@ -387,8 +387,8 @@ func (r Record) MeasuredByDrill() bool {
 }
 
 // awayOutage is how long a client could not have written when the mirror took over. A host whose plug is pulled for a
-// drill keeps serving the writer until its lease ends, which a lost host would not. So the failover's cost counts, which
-// begins with the host's silence; if that is not known, the rest of a whole lease is added to the writer's gap.
+// drill keeps serving the writer until its lease ends, which a lost host would not. So the failover's cost counts,
+// which begins with the host's silence; if that is not known, a whole lease is added to the writer's gap.
 func (d *Drill) awayOutage(r Record, said Drilled) time.Duration {
 	switch c := r.Cost; {
 	case d.Degree != DegreePlug || said.Away == 0:

@@ -73,12 +73,21 @@ func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 		return "its database stopped, and it stepped down"
 	case restarted:
 		return "its database was restarted"
-	case w.outage.more:
+	case stopped && w.outage.more && !agentMayBeStarting(r, w, e):
 		return "it had stopped before this leader heard it"
 	case w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Lease:
 		return causeUnexplained
 	}
 	return ""
+}
+
+// agentMayBeStarting reports whether a primary that this leader has never seen serving may only have a new agent, which
+// has not checked its running database yet. An agent that has heard an earlier leader is not new.
+func agentMayBeStarting(r Record, w Watch, e *Heard) bool {
+	heardEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
+	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
+		w.Fresh(r, r.Mirror, e.Receipt) && !w.seen(r, r.Mirror).Report.Engine.Following)
+	return !heardEarlierLeader && !noDatabase
 }
 
 // end returns the note that is to be recorded once the primary serves again; zero: none is.

@@ -68,6 +68,19 @@ func TestOutages(t *testing.T) {
 			l.pass(time.Minute, hears)
 			l.primary("2", true)
 		}, 3 * time.Second, "restarted"},
+		{"agent and leader restart together", armed, func(l *leader, hears func(pair.HostID)) {
+			l.elect()
+			hears("b")
+			l.says("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, 0 })
+			l.primary("1", false)
+			l.primary("1", true)
+		}, 0, ""},
+		{"fenced under an earlier leader", armed, func(l *leader, hears func(pair.HostID)) {
+			l.elect()
+			l.says("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, l.term-1 })
+			l.pass(time.Second, hears)
+			l.primary("2", true)
+		}, time.Second, "at least"},
 		{"a failover has its own cost", armed, func(l *leader, _ func(pair.HostID)) {
 			l.pass(3500*ms, l.left)
 			l.says("b", func(r *pair.Report) { r.Serving = false })

@@ -194,7 +194,7 @@ func upgrade(ctx context.Context, l *laboratory) error {
 		if name == mirror.name || name == primary.name {
 			program = "witness-agent"
 		}
-		_, err := l.desk(ctx, fmt.Sprintf(`ssh root@%[1]s rm /tmp/*.deb
+		_, err := l.desk(ctx, fmt.Sprintf(`ssh root@%[1]s "rm -f /tmp/*.deb"
 			scp -q later/witnessctl_*.deb later/%[2]s_*.deb root@%[1]s:/tmp/
 			ssh root@%[1]s 'apt-get -qq install /tmp/*.deb' >/dev/null
 			version=$(dpkg-deb -f later/%[2]s_*.deb Version)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,9 +16,10 @@ import (
 // is empty.
 
 // chooseFounders returns the directories that found a new group, by node, or what this node is waiting for.
-func chooseFounders(self identity, others []Server, reports map[string]report) (_ map[string]string, waiting string) {
+func chooseFounders(self report, others []Server, reports map[string]report) (_ map[string]string, waiting string) {
 	founders := map[string]string{self.Node: self.Directory}
-	var silent, used []string
+	var silent []string
+	exists := self.Claimed
 	for _, node := range others {
 		r, answered := reports[node.ID]
 		switch theirs := r.Founders; {
@@ -28,14 +28,14 @@ func chooseFounders(self identity, others []Server, reports map[string]report) (
 		case theirs[self.Node] == self.Directory && listsAll(theirs, others):
 			return theirs, "" // that node saw all directories empty, this one among them
 		case !r.blank():
-			used = append(used, node.ID)
+			exists = true
 		}
 		founders[node.ID] = r.Directory
 	}
 	switch {
-	case len(used) > 0:
-		return nil, "a leader to admit this node, because a witness already exists on " + strings.Join(used, ", ") +
-			"; if it has lost its quorum for good, run witnessd recover on a node that has data"
+	case exists:
+		return nil, "a leader to admit this node, because a witness already exists; if it has lost its quorum for good, " +
+			"run witnessd recover on a node that has data; to found a new one, stop all nodes before starting any"
 	case len(silent) > 0:
 		return nil, strings.Join(silent, ", ") + " to answer: a new witness starts only when all listed nodes run"
 	}
@@ -77,17 +77,7 @@ func (s *Store) found(ctx context.Context, first []Server) {
 func (s *Store) findFounders(ctx context.Context, first []Server) (_ map[string]string, waiting string) {
 	others := s.without(first)
 	reports := s.network.probeAll(ctx, others)
-	founders, waiting := chooseFounders(s.identity.get(), others, reports)
-	claimed := s.network.claimed.Load()
-	if founders == nil || claimed == nil || now().Sub(*claimed) > 2*(s.timing.RPC+s.timing.Election) {
-		return founders, waiting
-	}
-	for _, r := range reports {
-		if maps.Equal(r.Founders, founders) {
-			return founders, "" // the caller was a node that has founded this same group
-		}
-	}
-	return nil, "a leader to admit this node, because an existing witness counts it as a member"
+	return chooseFounders(report{identity: s.identity.get(), Claimed: s.network.claimed.Load()}, others, reports)
 }
 
 // without returns the nodes other than this one.

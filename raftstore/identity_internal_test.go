@@ -64,7 +64,7 @@ func TestFoundersAmongOldReleases(t *testing.T) {
 	self, others := identity{Node: "a", Directory: "da"}, []Server{{ID: "b"}, {ID: "c"}}
 	b := report{identity: identity{Node: "b", Directory: "db", Empty: true}}
 	for term, founds := range map[uint64]bool{0: false, 1: true, 2: false} {
-		got, waiting := chooseFounders(self, others, map[string]report{"b": b, "c": {term: term}})
+		got, waiting := chooseFounders(report{identity: self}, others, map[string]report{"b": b, "c": {term: term}})
 		if (got != nil) != founds || (waiting == "") != founds {
 			t.Errorf("old node in term %d: founders %v, waiting for %q", term, got, waiting)
 		}

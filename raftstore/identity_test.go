@@ -207,9 +207,33 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 		g.wait(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
 		g.network.Isolate("a")
 		g.wantNoLeader("b", "c")
+		if leader, known := a.Leader(); known {
+			t.Errorf("it still takes %s for the leader", leader.ID)
+		}
 		g.network.HealAll()
 		g.waitUntilWhole()
 		g.settled(entries, a)
+	})
+}
+
+// The first members are emptied. The nodes that hold the data were added later, and are then stopped for a recovery.
+func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newSupervisedGroup(t, nil, "a", "b", "c")
+		for _, id := range []string{"d", "e"} {
+			g.add(id, nil)
+			if err := g.leader().AddServer(t.Context(), server(id)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.wipe("a", "b", "c")
+		g.start("a")
+		g.wantNoLeader()
+		g.stop("d")
+		g.stop("e")
+		g.start("b") // these two are never called
+		g.start("c")
+		g.wantNoLeader()
 	})
 }
 

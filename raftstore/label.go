@@ -79,6 +79,12 @@ type incoming struct {
 	election bool // it asks for a vote, or tells the recipient to ask for votes
 }
 
+// fromWorkingGroup reports whether the sender has an identity or has seen an election. A node that an older release has
+// just started for the first time asks for votes in term 2.
+func (r incoming) fromWorkingGroup() bool {
+	return !r.probe && (r.group != "" || !r.election || r.term > 2)
+}
+
 // parseRequest removes the label from a request.
 func parseRequest(command any) incoming {
 	switch r := command.(type) {
@@ -157,8 +163,8 @@ func (t *transport) accept(rpc raft.RPC, r incoming) error {
 		return errStarting
 	}
 	id := t.identity.get()
-	if id.Empty && r.group != "" && r.to == id.Node {
-		t.claimed.Store(new(now()))
+	if id.Empty && r.fromWorkingGroup() && (r.to == "" || r.to == id.Node) {
+		t.claimed.Store(true)
 	}
 	if err := checkRequest(id, node.CurrentTerm(), r); err != nil {
 		return err

@@ -17,6 +17,8 @@ import (
 // report is a node's answer to a probe.
 type report struct {
 	identity
+	// Claimed is true if an existing group has called the node since it started with an empty directory.
+	Claimed bool `json:"claimed,omitempty"`
 	// Links are the results of the node's last checks of other nodes, by name.
 	Links map[string]link `json:"links,omitempty"`
 
@@ -31,7 +33,7 @@ func (r report) oldRelease() bool { return r.Directory == "" }
 // blank reports whether the node has never been part of a working group. Older releases write term 1 at their first
 // start, and the first election is in term 2; their term 0 may also stand for a refused pre-vote (see goesFirst).
 func (r report) blank() bool {
-	return r.Group == "" && !r.catchingUp() && (r.Empty || r.term == 1)
+	return r.Group == "" && !r.catchingUp() && !r.Claimed && (r.Empty || r.term == 1)
 }
 
 func (t *transport) answerProbe(rpc raft.RPC) {
@@ -42,7 +44,7 @@ func (t *transport) answerProbe(rpc raft.RPC) {
 	}
 	term := node.CurrentTerm() // before the identity, which is written first when the node joins a group
 	id := t.identity.get()
-	own := report{identity: id}
+	own := report{identity: id, Claimed: t.claimed.Load()}
 	if links := t.links.Load(); links != nil {
 		own.Links = *links
 	}

@@ -67,12 +67,15 @@ func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string
 	}
 }
 
-// checkQuorum returns ErrNoQuorum unless a majority of voters answers now. The node named absent does not count, for
-// it is known not to answer at the address that it is about to get; the node named present does, for it has.
+// checkQuorum returns ErrNoQuorum unless a majority of voters answers now and keeps up: one that is far behind would
+// hold up every commit. The node named absent does not count, for it does not answer at the address that it is about
+// to get; the node named present does, for it has answered there.
 func (s *Store) checkQuorum(ctx context.Context, voters []string, present, absent string) error {
+	term, committed := s.raft.CurrentTerm(), s.raft.CommitIndex()
 	silent := func(answering []string) []string {
 		return slices.DeleteFunc(slices.Clone(voters), func(id string) bool {
-			return id == present || id != absent && slices.Contains(answering, id)
+			current := id == string(s.id) || s.keepsUp(raft.ServerID(id), term, committed)
+			return id == present || id != absent && current && slices.Contains(answering, id)
 		})
 	}
 	needed := majority(len(voters))
@@ -82,7 +85,7 @@ func (s *Store) checkQuorum(ctx context.Context, voters []string, present, absen
 		return err
 	}
 	missing := silent(answering)
-	return fmt.Errorf("%w: %d of %d voting nodes would answer, and %d are needed; no answer from %s",
+	return fmt.Errorf("%w: %d of %d voting nodes would answer, and %d are needed; not answering or far behind: %s",
 		ErrNoQuorum, len(voters)-len(missing), len(voters), needed, strings.Join(missing, ", "))
 }
 

@@ -14,6 +14,12 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 	for name, lose := range map[string]func(g *group, id string){
 		"stopped": (*group).stop,
 		"cut off": func(g *group, id string) { g.network.Isolate(id) },
+		"far behind": func(g *group, id string) { // it answers heartbeats
+			g.stop(id)
+			g.propose(g.leader(), numbered(100)...)
+			g.nodes[id].options.StallLimit = time.Hour
+			g.start(id).disk.Hang()
+		},
 		"emptied": func(g *group, id string) { g.wipe(id); g.start(id) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -26,7 +32,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 				for _, id := range []string{healthy.id, l.id} {
 					err := l.RemoveServer(t.Context(), id)
 					wantError(t, err, raftstore.ErrNoQuorum)
-					if !strings.Contains(err.Error(), "no answer from "+lost.id) {
+					if !strings.Contains(err.Error(), "far behind: "+lost.id) {
 						t.Errorf("error: %v", err)
 					}
 					wantError(t, l.AddServer(t.Context(), raftstore.Server{ID: id, Address: "typo:1"}), raftstore.ErrNoQuorum)

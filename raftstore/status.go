@@ -66,6 +66,9 @@ func (s *Store) CurrentTerm() uint64 { return s.raft.CurrentTerm() }
 // Leader returns the node that this one takes for the leader; a follower that was cut off, for a while
 // after the group has another.
 func (s *Store) Leader() (Server, bool) {
+	if s.identity.get().catchingUp() && now().Sub(s.raft.LastContact()) > mostPatience {
+		return Server{}, false // raft forgets a leader at its election timeout, and this node has none
+	}
 	address, id := s.raft.LeaderWithID()
 	return Server{ID: string(id), Address: string(address)}, id != ""
 }

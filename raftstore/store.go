@@ -105,14 +105,12 @@ type Store struct {
 	stall   time.Duration
 
 	identity *identityStore
-	checkAPI func(ctx context.Context, node string) error
-	changing chan struct{} // see lockMembers
+	*membership
 
 	mu         sync.Mutex
 	leadership *leadership    // nil while this node does not lead
 	requests   sync.WaitGroup // goroutines that wait for raft; none is added once closed is set
 	closed     bool
-	adding     map[raft.ServerID]int // calls of AddServer in progress, by node
 
 	leaderships bell          // rings when leadership or its term has changed
 	leaders     bell          // rings when this node takes another one for the leader, or none
@@ -120,6 +118,13 @@ type Store struct {
 	watcher     sync.WaitGroup
 	closeOnce   sync.Once
 	closeErr    error
+}
+
+// membership is what changes of the members and of the leader need.
+type membership struct {
+	checkAPI func(ctx context.Context, node string) error
+	changing chan struct{}         // see lockMembers
+	adding   map[raft.ServerID]int // calls of AddServer in progress, by node. Guarded by Store.mu
 }
 
 // Open starts this node. It returns before there is a leader.
@@ -167,10 +172,8 @@ func open(o Options, layer *streams) (*Store, error) {
 		stall:   o.StallLimit,
 		closing: make(chan struct{}),
 
-		identity: identity,
-		checkAPI: o.CheckAPI,
-		changing: make(chan struct{}, 1),
-		adding:   make(map[raft.ServerID]int),
+		identity:   identity,
+		membership: &membership{checkAPI: o.CheckAPI, changing: make(chan struct{}, 1), adding: map[raft.ServerID]int{}},
 	}
 	s.fsm = &fsm{machine: o.Machine, members: &s.confirm.changed}
 	var once sync.Once

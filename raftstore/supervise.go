@@ -55,7 +55,7 @@ func (s *Store) superviseMembers(ctx context.Context, this, last supervision) {
 			if last.reports[member.ID].Directory == r.Directory {
 				err = errors.Join(err, s.readmit(bounded, id, r.Directory))
 			}
-		case member.Nonvoter && r.mayVote() && s.keepsUp(id, this.term):
+		case member.Nonvoter && r.mayVote() && s.keepsUp(id, this.term, s.raft.CommitIndex()):
 			err = errors.Join(err, s.promote(bounded, member))
 		}
 	}
@@ -64,9 +64,10 @@ func (s *Store) superviseMembers(ctx context.Context, this, last supervision) {
 	}
 }
 
-func (s *Store) keepsUp(id raft.ServerID, term uint64) bool {
+// keepsUp reports whether a member has all but a few of the entries up to an index.
+func (s *Store) keepsUp(id raft.ServerID, term, index uint64) bool {
 	match := s.confirm.of(id, term).match
-	return match > 0 && match+fewEntries >= s.raft.CommitIndex()
+	return match > 0 && match+fewEntries >= index
 }
 
 // readmit takes the vote from a member whose directory is empty, and only then lets it receive entries. The other

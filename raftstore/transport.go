@@ -25,7 +25,7 @@ type transport struct {
 
 	identity *identityStore
 	admitted admissions
-	claimed  atomic.Pointer[time.Time]       // when an existing group last called this node while it was empty
+	claimed  atomic.Bool                     // an existing group has called this node while it was empty
 	links    atomic.Pointer[map[string]link] // see checkLinks
 
 	// raft takes its requests from here: those of the network, and the heartbeats that heartbeat sends on.

@@ -151,7 +151,7 @@ func (g group) Transfer(ctx context.Context, to string) error {
 	return groupError(g.store.TransferLeadership(ctx, to))
 }
 
-func (g group) Backup(ctx context.Context, w io.Writer) error { return g.store.BackupSnapshot(ctx, w) }
+func (g group) Backup(ctx context.Context, w io.Writer) error { return g.store.Backup(ctx, w) }
 
 // Record puts an entry of the ledger's into the log.
 func (g group) Record(ctx context.Context, entry []byte) error { return g.propose(ctx, entry) }

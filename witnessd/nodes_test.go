@@ -165,6 +165,19 @@ func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 	})
 }
 
+// The leader's last contacts are recent, and it steps down while it waits for new ones.
+func TestStatusOfLeaderThatJustLostItsQuorum(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w, leader, followers := threeNodes(t)
+		for _, id := range followers {
+			w.net.BlockPort(id + ":7400")
+		}
+		if s := w.fullStatus(leader); statusview.Voters(s).HasQuorum() {
+			t.Errorf("status: %v", s)
+		}
+	})
+}
+
 func TestEmptyDisk(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)

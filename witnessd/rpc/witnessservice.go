@@ -126,6 +126,7 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 // askNodes are the members with what only they themselves know and, on the leader, whether they take part in Raft now.
 // A node whose API does not answer soon is unreachable.
 func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
+	led := w.group.Leader() == w.node
 	st := w.group.Status()
 	all := w.members(st)
 	var asked sync.WaitGroup
@@ -136,7 +137,9 @@ func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	}
 	var answering []string
 	if st.Answering != nil {
-		answering = st.Answering(ctx)
+		if answering = st.Answering(ctx); answering == nil && led {
+			answering = []string{} // this node has just lost the leadership, and its last contacts prove nothing
+		}
 	}
 	asked.Wait()
 	for _, n := range all {

@@ -55,9 +55,11 @@ type Agent struct {
 	clock       func() hold.Instant
 	log         *slog.Logger
 	memory      memory.Memory
-	id          string   // of the memory, for ever
-	start       string   // of this start
-	incarnation string   // of this boot of this machine
+	id          string // of the memory, for ever
+	start       string // of this start
+	incarnation string // of this boot of this machine
+	started     hold.Instant
+	isCopy      bool     // see markCopy; owned by the loop
 	place       []string // where the host stands
 
 	kernel    kernelFence // nil: there is none,
@@ -132,6 +134,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	if a.incarnation, err = a.memory.Incarnation(); err != nil {
 		return nil, err
 	}
+	a.started, a.isCopy = a.clock(), a.memory.IsCopyOf(c.Host)
 	a.names = newNames(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
 	if opts.Lookup != nil {
 		a.names.lookup = opts.Lookup

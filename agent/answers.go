@@ -75,7 +75,10 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 			// R16: an agent keeps at most one pair id per instance.
 			i.others = append(i.others, p.Pair)
 			return nil
-		case p.Mute:
+		case p.Mute || a.isCopy:
+			if (hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge}).ProvesCopy(a.started) {
+				a.markCopy(ctx)
+			}
 			return nil
 		}
 		i.adopt(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())

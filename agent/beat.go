@@ -166,7 +166,7 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 				r.Request = hold.RequestNone // with the next beat
 			}
 		} else {
-			r.Engine = i.lastSeen
+			r.Engine, r.Duplicate = i.lastSeen, a.isCopy
 		}
 		r.Engine = i.withWarnings(r.Engine)
 		if step := i.step.get(); step != "" {

@@ -272,6 +272,9 @@ func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error 
 		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
+		if act.File.Duplicate {
+			a.markCopy(ctx)
+		}
 		a.guardKernel(ctx, i)
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
 			i.dropAddresses(ctx) // they may be here from before the pair began

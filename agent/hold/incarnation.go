@@ -61,8 +61,7 @@ func (s *State) refused(e Contested, now Instant, o *out) {
 		s.claim.refusedAt = now
 		o.note(true, "another boot of this host was heard a moment ago; waiting to see whether it still runs")
 	}
-	alive := e.Sent.Add(-e.IncumbentAge - e.IncumbentAge/50) // at the earliest: clock rates differ by 1 % each way
-	if s.File.Duplicate || e.IncumbentAge <= 0 || alive <= s.claim.refusedAt {
+	if s.File.Duplicate || !e.ProvesCopy(s.claim.refusedAt) {
 		return
 	}
 	s.File.Duplicate = true
@@ -70,6 +69,15 @@ func (s *State) refused(e Contested, now Instant, o *out) {
 	s.save(o)
 	o.note(true, "%s", DuplicateComplaint)
 }
+
+// ProvesCopy reports whether the incumbent has run after an instant at which this machine was running too.
+func (e Contested) ProvesCopy(since Instant) bool {
+	alive := e.Sent.Add(-e.IncumbentAge - e.IncumbentAge/50) // at the earliest: clock rates differ by 1 % each way
+	return e.IncumbentAge > 0 && alive > since
+}
+
+// accepted reports whether the witness or the partner has taken this incarnation for the host.
+func (s *State) accepted() bool { return s.Incarnation == "" || s.claim.established || s.partnerMet }
 
 // expireRefusal lets a refusal of the witness lapse that it has not repeated.
 func (s *State) expireRefusal(now Instant) {

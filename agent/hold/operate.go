@@ -162,6 +162,8 @@ func (s *State) nextMirror(now Instant) Op {
 	switch {
 	case s.foreign || !s.engineOK || s.File.Peer.ServiceAddress == "":
 		return OpNone
+	case !s.accepted():
+		return OpNone // a copy of the mirror would acknowledge commits that the mirror lacks
 	case s.op == OpFollow:
 		return OpFollow
 	case running && e.Refused != "":

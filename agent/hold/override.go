@@ -46,6 +46,14 @@ func (s *State) override(now Instant, o *out) {
 	}
 	s.newEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
 	s.stopped = false
+	// A witness that has only just lost the partner may overrule this. Nothing is acknowledged until it no longer would.
+	s.promise = max(s.promise, now.Add(s.File.Longest))
 	o.note(true, "break glass: serving alone on an operator's word that %s is off; keep it off until the witness "+
 		"has recorded this", s.File.Peer.Host)
+}
+
+// outlivesOverride reports whether this host leaves the partner's override to the witness. It is serving with the
+// witness's consent, so the operator's word was wrong, or is weeks old, and stepping down would lose the newer data.
+func (s *State) outlivesOverride(says Says, now Instant) bool {
+	return says.Override && s.allowed && !s.overridden() && s.hearsWitness(now)
 }

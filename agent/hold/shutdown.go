@@ -48,6 +48,8 @@ func (s *State) ShutdownDone(now Instant) bool {
 	switch {
 	case !d.begun || !s.Known || s.File.Epoch == 0 || s.unmanaged || s.foreign:
 		return true // the database is not the agent's to stop
+	case s.suspect():
+		return s.engineOK && !s.engine.Running && s.op == OpNone
 	case !d.stopped || s.release.begun:
 		return false
 	}

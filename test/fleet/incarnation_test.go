@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/memory"
 )
 
 // TestCopyAndBreakGlass runs real programs through what the protocol cannot tell from messages alone: a copy of a host,
@@ -28,26 +30,27 @@ func TestCopyAndBreakGlass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Run("copy of the primary", func(t *testing.T) { copyStaysFenced(ctx, t, f, primary) })
+	t.Run("copy of the primary", func(t *testing.T) { copyStaysFenced(ctx, t, f, primary, "agent-id", "db.epoch") })
+	t.Run("copy from before the pair", func(t *testing.T) { copyStaysFenced(ctx, t, f, mirror, "agent-id") })
 	t.Run("break glass on the mirror", func(t *testing.T) { mirrorServesAlone(ctx, t, f, primary, mirror) })
 }
 
-func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host) {
+func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host, files ...string) {
 	t.Helper()
-	c, err := f.NewHost("copy")
+	c, err := f.NewHost("copy-of-" + original.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Kill()
 	for _, err := range []error{
 		c.Configure(original.Name), c.Initialize(ctx), os.MkdirAll(filepath.Join(c.dir, "state"), 0o700),
-		copyState(original, c, "agent-id"), copyState(original, c, "db.epoch"), c.Start(),
+		copyState(original, c, files), c.Start(),
 	} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	const sentence = "the one at 127.0.0.1 was first; the copy at 127.0.0.1 is fenced"
+	sentence := original.Name + ": the one at 127.0.0.1 was first; the copy at 127.0.0.1 is fenced"
 	for _, command := range [][]string{{"events"}, {"pair", "show", "p"}} {
 		var out string
 		if !eventually(func() bool {
@@ -63,17 +66,25 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 	if !strings.Contains(c.Logs(100), "this one is a copy") {
 		t.Errorf("the copy does not say why it is fenced:\n%s", c.Logs(100))
 	}
-	if p, err := f.Get(ctx, "p"); err != nil || p.GetEpoch() != 1 || !original.Says("/primary") {
+	if !memory.In(filepath.Join(c.dir, "state"), "").IsCopyOf(original.Name) {
+		t.Error("the copy would forget what it is")
+	}
+	if p, err := f.Get(ctx, "p"); err != nil || p.GetEpoch() != 1 || !p.GetFailoverReady() {
 		t.Errorf("the original was disturbed: %v, %v", p, err)
 	}
 }
 
-func copyState(from, to *Host, name string) error {
-	content, err := os.ReadFile(filepath.Join(from.dir, "state", name))
-	if err != nil {
-		return err
+func copyState(from, to *Host, files []string) error {
+	for _, name := range files {
+		content, err := os.ReadFile(filepath.Join(from.dir, "state", name))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(to.dir, "state", name), content, 0o600)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return os.WriteFile(filepath.Join(to.dir, "state", name), content, 0o600)
+	return nil
 }
 
 func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, survivor *Host) {

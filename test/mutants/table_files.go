@@ -4,7 +4,7 @@ package main
 func files() []mutant {
 	return []mutant{
 		{"promise-not-kept", "R7", "The witness has waited for the promise before it promoted.",
-			one(holdFile, "if now < s.promise || !s.open {", "if !s.open {"),
+			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if !s.gateOpen(now) {"),
 			[]try{sim()}},
 		{"promise-forgotten-at-a-start", "R7", "A new start has promised nothing.",
 			one(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),

@@ -40,8 +40,8 @@ func members() []mutant {
 			[]try{scenario("TestHostsOfAPairChange")}},
 		{"forgotten-and-open", "R16", "What is not managed any more is left as it is.",
 			one(holdFile,
-				"copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying && !s.allowed {",
-				"copying := true; s.File.Epoch > 0 && !copying && !s.allowed {"),
+				"copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0",
+				"copying := true; s.File.Epoch > 0"),
 			[]try{scenario("TestMutantsOfForgetting")}},
 	}
 }

@@ -4,7 +4,7 @@ package main
 func starts() []mutant {
 	return []mutant{
 		{"restart-gate-off", "R10", "The lease lasts, so the database may be opened again at once.",
-			one(holdFile, "if now < s.promise || !s.open {", "if now < s.promise {"),
+			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if now < s.promise {"),
 			[]try{whole("TestRestartGate")}},
 		{"gate-opened-by-a-late-answer", "R10", "Any answer shows that the witness still agrees.",
 			one(recordFile, `	if sent >= s.gate {

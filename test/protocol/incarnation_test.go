@@ -51,6 +51,23 @@ func TestClone(t *testing.T) {
 			w.run(15 * time.Second)
 			w.steady(t, from, 1)
 		}},
+		{"of the mirror that reaches nobody does not replicate", func(t *testing.T, w *world) {
+			w.cut("b'", "w")
+			w.cut("b'", "a")
+			c := w.hosts["b"].clone()
+			w.run(10 * time.Second)
+			if c.parts[0].db.running {
+				t.Error("the copy follows the primary")
+			}
+		}},
+		{"shuts down at once", func(t *testing.T, w *world) {
+			beside("a", nothing, nothing)(t, w)
+			c := w.copies[0]
+			c.step(hold.ShutDown{})
+			if !c.state.ShutdownDone(c.now()) {
+				t.Error("the copy holds up its shutdown")
+			}
+		}},
 		{"is named once in the history", func(t *testing.T, w *world) {
 			beside("a", nothing, nothing)(t, w)
 			if n := strings.Count(w.String(), "the one at a was first; the copy at a' is fenced"); n != 1 {
@@ -122,7 +139,7 @@ func TestBreakGlass(t *testing.T) {
 			from := w.now
 			h.step(hold.Override{})
 			w.run(5 * time.Second)
-			w.servedBy(t, name, from, time.Second)
+			w.servedBy(t, name, from, 3500*time.Millisecond)
 
 			h.lose()
 			from = w.now
@@ -161,11 +178,29 @@ func TestBreakGlass(t *testing.T) {
 			w.hosts["b"].lose()
 			w.run(5 * time.Second)
 			w.hosts["a"].step(hold.Override{})
-			w.run(2 * time.Second)
+			w.run(5 * time.Second)
 			w.heal("a", "w")
 			w.heal("a", "b")
 			w.run(2 * time.Second)
 			w.hosts["b"].boot()
+			w.armedAgain(t)
+		}},
+		{"a host that returns from repair does not displace the serving partner", func(t *testing.T, w *world) {
+			a, b := w.hosts["a"], w.hosts["b"]
+			w.loseWitness()
+			a.lose()
+			w.run(5 * time.Second)
+			b.step(hold.Override{})
+			b.lose()
+			w.elect(0)
+			a.boot()
+			w.run(20 * time.Second)
+			from := w.now
+			b.boot()
+			w.run(10 * time.Second)
+			if gap := w.longestGap(from); w.record.Primary != "a" || gap > 300*time.Millisecond {
+				t.Errorf("%s, longest time without a write %v", w.summary(), gap)
+			}
 			w.armedAgain(t)
 		}},
 		{"refused while the witness answers", refused("witness answers", func(w *world) { w.cut("a", "b") })},
@@ -180,7 +215,7 @@ func TestBreakGlass(t *testing.T) {
 			w.hosts["a"].lose()
 			w.run(5 * time.Second)
 			w.hosts["b"].step(hold.Override{})
-			w.run(2 * time.Second)
+			w.run(5 * time.Second)
 			w.hosts["a"].boot()
 			w.run(5 * time.Second)
 			if !w.hosts["a"].db.following {

@@ -76,7 +76,8 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 		return true
 	}
 	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets one
-	// lease to report. This costs a rebooted host little: it waits one lease after its start anyway (rule R7).
+	// lease to report. A rebooted host waits as long after its start anyway (rule R7), so this delays it only
+	// if the leader or the partner came up after it.
 	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.seen(r, other).Report.PartnerUnknown {
 		return false
 	}
@@ -108,17 +109,16 @@ func (w *Watch) challengeOf(r Record, h HostID) challenge {
 	return challenge{}
 }
 
-// hearDuplicate challenges the incumbent on behalf of a refused machine, and records that machine once it is known to be
-// no quick reboot: it has found that out itself, or it has no epoch file in which to note it.
+// hearDuplicate challenges the incumbent on behalf of a refused machine, and records that machine once it has found out
+// that it is a copy.
 func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	rep := &e.Report
 	own, d := w.seen(r, rep.Host), &w.duplicates[r.index(rep.Host)]
 	c := &w.challenges[r.index(rep.Host)]
-	answered := c.answered != 0 && e.Receipt.Sub(c.answered) <= r.LongestLease
-	if !rep.Duplicate && c.sent == c.answered {
-		c.sent = e.Receipt
-	}
-	if !rep.Duplicate && (rep.FileKnown || !answered) {
+	if !rep.Duplicate {
+		if c.sent == c.answered {
+			c.sent = e.Receipt
+		}
 		return w, nil
 	}
 	if _, shown := w.DuplicateOf(r, rep.Host, e.Receipt); !shown {
@@ -136,6 +136,12 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	}
 	d.noted = true
 	return propose(r, w, Note{Kind: FactDuplicateHost, Host: rep.Host, Cause: d.Describe(rep.Host)}, 0, nil)
+}
+
+// duplicateDropped has a note proposed again that may have been the dropped command. Twice is better than never.
+func duplicateDropped(w Watch) Watch {
+	w.duplicates[0].noted, w.duplicates[1].noted = false, false
+	return w
 }
 
 // DuplicateOf returns the second machine that runs under a host's name, if there is one.

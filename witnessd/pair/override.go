@@ -2,10 +2,9 @@ package pair
 
 import "fmt"
 
-// override is rule R18: a host has begun an epoch of its own, on an operator's word that its partner is off. The host
-// accepts writes already, so there is no lease to wait for; the record follows at once, which also stops a partner that
-// was running after all. Either host may bring the news.
-func override(r Record, w *Watch) (Adopt, bool) {
+// overrideOf returns the report of the latest epoch that a host has begun on an operator's word that its partner is off
+// (rule R18); nil: there is none that the record lacks. Either host may bring the news.
+func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
 	for i := range w.Seen {
 		rep := &w.Seen[i].Report
@@ -13,11 +12,26 @@ func override(r Record, w *Watch) (Adopt, bool) {
 			best = rep
 		}
 	}
-	if best == nil {
-		return Adopt{}, false
+	return best
+}
+
+// decideOverride makes the record follow. The host accepts writes already, so there is no lease to wait for. But if the
+// partner is serving as the recorded primary, the word was wrong or is out of date, and the partner stays primary: the
+// overridden host may come back from repair weeks later.
+func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
+	host, partner := rep.EpochPrimary, r.Partner(rep.EpochPrimary)
+	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
+		"%s is primary: it served alone on an operator's word that %s was off", host, partner)}
+	if r.Stage == StageReady && r.Primary == partner {
+		switch seen := w.seen(r, partner); {
+		case !seen.Heard && now < w.Since.Add(r.LongestLease):
+			return w, nil // a new leader gives it one lease to report
+		case w.Fresh(r, partner, now) && seen.Report.Serving && seen.Report.Epoch == r.Epoch:
+			a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
+				"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
+		}
 	}
-	cause := fmt.Sprintf("an operator on %s stated that %s was off", best.EpochPrimary, r.Partner(best.EpochPrimary))
-	return Adopt{Epoch: best.Epoch + 1, Primary: best.EpochPrimary, Cause: cause, Override: true}, true
+	return propose(r, w, a, 0, nil)
 }
 
 // adoptOverride records it. A procedure that was under way has failed.
@@ -33,6 +47,5 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	}
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
-	return r.fact(FactBreakGlass, b.Primary, "break glass: %s served alone while the witness was unreachable, and is "+
-		"primary; %s", b.Primary, b.Cause), nil
+	return r.fact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil
 }

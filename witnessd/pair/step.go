@@ -25,7 +25,7 @@ func Step(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 		w, acts = applied(r, w, e, now)
 	case Dropped:
 		w.Pending = Pending{}
-		w = hookDropped(w)
+		w = duplicateDropped(hookDropped(w))
 	case Tick:
 	case Ask:
 		return ask(r, w, e, now)
@@ -253,8 +253,8 @@ func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 	if w.Pending.Active {
 		return w, nil
 	}
-	if a, ok := override(r, &w); ok && r.Stage != StageRemoved {
-		return propose(r, w, a, 0, nil)
+	if rep := overrideOf(r, &w); rep != nil && r.Stage != StageRemoved {
+		return decideOverride(r, w, *rep, now)
 	}
 	if why := ahead(r, w); why != "" {
 		return suspend(r, w, why)

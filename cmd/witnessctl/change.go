@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -44,8 +44,8 @@ func (r *run) begin(
 		b.id, b.answer = id, answer
 		return b, nil
 	}
-	refusal, ok := errors.AsType[*endpoints.Refusal](err)
-	if !ok || !refusal.Doubt {
+	refusal, ok := errors.AsType[*client.RefusalError](err)
+	if !ok || !refusal.OutcomeUnknown {
 		return b, err
 	}
 	// Refused perhaps because the earlier try was accepted.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/proto/view/table"
 )
 
@@ -23,7 +23,7 @@ const reasonHostOff = "HOST_OFF_NOT_CONFIRMED"
 // to, he types its name, for "yes" is typed too easily at night, and the witness is asked again.
 func (r *run) statingOff(ctx context.Context, host string, stated *string, ask func() (begun, error)) (begun, error) {
 	b, err := ask()
-	refusal, ok := errors.AsType[*endpoints.Refusal](err)
+	refusal, ok := errors.AsType[*client.RefusalError](err)
 	if !ok || refusal.Reason != reasonHostOff || *stated != "" || !r.canAsk() {
 		return b, err
 	}
@@ -84,7 +84,7 @@ func (r *run) acceptingWarnings(
 	ctx context.Context, mirror string, accept *bool, ask func() (begun, error),
 ) (begun, error) {
 	b, err := ask()
-	refusal, ok := errors.AsType[*endpoints.Refusal](err)
+	refusal, ok := errors.AsType[*client.RefusalError](err)
 	if !ok || refusal.Reason != reasonCriticalWarning || !r.canAsk() {
 		return b, err
 	}

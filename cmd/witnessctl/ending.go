@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/view/table"
@@ -150,10 +151,10 @@ const meanwhile = "until then pairs go on as they are, without failover; " +
 
 // endingOf says what an error means for the one who asked. It looks at types and reasons, never at text.
 func endingOf(cmd *cobra.Command, err error) ending {
-	e := ending{Code: exitFailed, What: cmd.CommandPath(), Why: endpoints.Failure(err)}
+	e := ending{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
 	about := subject{}
 	if a, ok := errors.AsType[*attempt](err); ok {
-		e.What, e.Why, e.Do, about = a.what, endpoints.Failure(a.err), endpoints.Remedy(a.err), a.about
+		e.What, e.Why, e.Do, about = a.what, rpcerror.Describe(a.err), rpcerror.Remedy(a.err), a.about
 	} else {
 		err = usagef("%v", err)
 	}
@@ -174,24 +175,23 @@ func endingOf(cmd *cobra.Command, err error) ending {
 	if late, ok := errors.AsType[*notYet](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.whereToLook()
 	}
-	if r, ok := errors.AsType[*endpoints.Refusal](err); ok {
+	if r, ok := errors.AsType[*client.RefusalError](err); ok {
 		e.Code, e.Why, e.Reason, e.Metadata = exitRefused, r.Detail, r.Reason, r.Metadata
 		about.pair = cmp.Or(about.pair, r.Metadata["pair"])
-		e.Do = cmp.Or(about.meant(), r.Do, about.advice(r.Reason, cmd))
-		if r.Doubt {
+		e.Do = cmp.Or(about.meant(), r.Remedy, about.advice(r.Reason, cmd))
+		if r.OutcomeUnknown {
 			e.Why += "; an earlier try of the same request was not answered and may have been accepted"
 		}
 	}
-	if u, ok := errors.AsType[*endpoints.Unanswered](err); ok {
+	if u, ok := errors.AsType[*client.UnavailableError](err); ok {
 		e.Code, e.Why = exitUnreached, u.Error()
-		e.Do = cmp.Or(u.Do(),
+		e.Do = cmp.Or(u.Remedy(),
 			"check --endpoint, "+envEndpoints+" or ~/.config/"+configName+", and whether the nodes run")
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
-			e.Do = cmp.Or(u.Do(), "bring back nodes until a majority is up, witnessctl status names them; "+meanwhile)
+			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up, witnessctl status names them; "+meanwhile)
 		}
-		if u.Doubt {
-			e.Why += "; the request was sent, and it is not known whether it was accepted"
+		if u.OutcomeUnknown {
 			e.Do = "look before you ask again: " + about.look() + "; " + e.Do
 		}
 	}
@@ -200,9 +200,9 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		e.Do = "name a node of the witness with --endpoint, and have it take this one in, " +
 			"started with an empty data directory: witnessctl node add " + o.node
 	}
-	if i, ok := errors.AsType[*endpoints.Interrupted](err); ok || errors.Is(err, context.Canceled) {
+	if i, ok := errors.AsType[*client.CanceledError](err); ok || errors.Is(err, context.Canceled) {
 		e.Code, e.Why = exitInterrupted, ""
-		if ok && i.Doubt {
+		if ok && i.OutcomeUnknown {
 			e.Why = "the request was sent, and it is not known whether it was accepted"
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -100,10 +100,10 @@ func (r *run) follow(
 	if err != nil {
 		return err
 	}
-	return endpoints.Follow(ctx, nodes, endpoints.Patience{Quiet: eventsQuiet},
-		endpoints.Stream[witnessv1.WatchEventsResponse]{
+	return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: eventsQuiet},
+		client.Stream[witnessv1.WatchEventsResponse]{
 			Open: adminStream(witnessv1.AdminServiceClient.WatchEvents, q),
-			Each: func(m *witnessv1.WatchEventsResponse) (bool, error) {
+			Handle: func(m *witnessv1.WatchEventsResponse) (bool, error) {
 				if m.GetMissed() {
 					r.progress.say("events are missing here: the history no longer holds them")
 				}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -67,14 +67,15 @@ func (r *run) followCampaign(ctx context.Context, id string, begun bool) (*witne
 	text := "waiting for the witness"
 	f.now.Store(&text)
 	stop := r.progress.during(func() string { return *f.now.Load() })
-	err = endpoints.Follow(ctx, nodes, endpoints.Patience{Quiet: procedureQuiet, Lost: procedureLost},
-		endpoints.Stream[witnessv1.WatchCampaignResponse]{
-			Open: adminStream(witnessv1.AdminServiceClient.WatchCampaign, &witnessv1.WatchCampaignRequest{Campaign: id}),
-			Each: f.each,
+	err = client.Watch(ctx, nodes,
+		client.WatchOptions{IdleTimeout: procedureQuiet, UnavailableTimeout: procedureLost},
+		client.Stream[witnessv1.WatchCampaignResponse]{
+			Open:   adminStream(witnessv1.AdminServiceClient.WatchCampaign, &witnessv1.WatchCampaignRequest{Campaign: id}),
+			Handle: f.each,
 		})
 	stop()
 	if err != nil {
-		if refusal, ok := errors.AsType[*endpoints.Refusal](err); ok && !begun && f.last == nil {
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !begun && f.last == nil {
 			return nil, refusal // there is no such campaign
 		}
 		return nil, &unseen{what: "campaign " + id, again: "witnessctl fleet wait " + id, err: err}

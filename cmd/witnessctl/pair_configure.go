@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -89,7 +89,7 @@ func (r *run) configure(
 		select {
 		case <-ctx.Done():
 			stop()
-			return &endpoints.Interrupted{}
+			return &client.CanceledError{}
 		case <-time.After(trialPoll):
 		}
 		now, err := r.getPair(ctx, p.GetId(), false)

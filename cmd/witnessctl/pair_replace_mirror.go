@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -45,7 +45,7 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		b, err := admin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.again()...)
-		if refusal, ok := errors.AsType[*endpoints.Refusal](err); ok && refusal.Doubt {
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.OutcomeUnknown {
 			// Refused perhaps because the earlier try was accepted: then the record says so.
 			now, readErr := r.getPair(ctx, p.GetId(), false)
 			if readErr == nil && now.GetPair().GetMirror() == q.GetMember().GetHost() {

@@ -9,7 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -68,10 +69,10 @@ func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) e
 	}
 	until, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = endpoints.Follow(until, nodes, endpoints.Patience{Quiet: watchQuiet},
-		endpoints.Stream[witnessv1.WatchPairsResponse]{
-			Open: adminStream(witnessv1.AdminServiceClient.WatchPairs, &witnessv1.WatchPairsRequest{Pair: name}),
-			Each: func(m *witnessv1.WatchPairsResponse) (bool, error) { return w.each(until, m) },
+	err = client.Watch(until, nodes, client.WatchOptions{IdleTimeout: watchQuiet},
+		client.Stream[witnessv1.WatchPairsResponse]{
+			Open:   adminStream(witnessv1.AdminServiceClient.WatchPairs, &witnessv1.WatchPairsRequest{Pair: name}),
+			Handle: func(m *witnessv1.WatchPairsResponse) (bool, error) { return w.each(until, m) },
 		})
 	switch {
 	case err == nil:
@@ -80,8 +81,8 @@ func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) e
 	case ctx.Err() != nil || !errors.Is(until.Err(), context.DeadlineExceeded):
 		return err
 	case w.last == nil || time.Since(w.heard) > watchQuiet:
-		why := "was silent at the end of the wait; " + nodes.Trying()
-		return &endpoints.Unanswered{Tries: []endpoints.Try{{Endpoint: "the witness", Why: why}}}
+		why := "was silent at the end of the wait; " + rpcerror.Last(nodes)
+		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
 		return &notYet{what: fmt.Sprintf("not %s within %s", w.state(), view.Duration(limit)), why: view.Line(w.last)}
 	}

@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/view/table"
@@ -38,10 +39,10 @@ pair is a line. With -o json each message of the API is a line of its own.`,
 		w := &watching{run: r, one: q.GetPair() != "", pairs: map[string]*witnessv1.Pair{},
 			lines: map[string]string{}, news: time.Now()}
 		defer w.mind(ctx)()
-		return endpoints.Follow(ctx, nodes, endpoints.Patience{Quiet: watchQuiet},
-			endpoints.Stream[witnessv1.WatchPairsResponse]{
-				Open: adminStream(witnessv1.AdminServiceClient.WatchPairs, q),
-				Each: w.each,
+		return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: watchQuiet},
+			client.Stream[witnessv1.WatchPairsResponse]{
+				Open:   adminStream(witnessv1.AdminServiceClient.WatchPairs, q),
+				Handle: w.each,
 			})
 	})
 	return cmd
@@ -91,10 +92,10 @@ func (w *watching) noNews() {
 	switch {
 	case w.run.outTerminal && w.run.settings.Output == outputTable && w.asOf != nil:
 		// An error of writing to the terminal is seen by the next who writes.
-		_ = w.paint("NO NEWS for " + view.Duration(silent) + ": what is below is old. " + w.run.nodes.Trying())
+		_ = w.paint("NO NEWS for " + view.Duration(silent) + ": what is below is old. " + rpcerror.Last(w.run.nodes))
 	case !w.told:
 		text := "no news from the witness for " + view.Duration(silent) + "; still trying"
-		if tried := w.run.nodes.Trying(); tried != "" {
+		if tried := rpcerror.Last(w.run.nodes); tried != "" {
 			text += ": " + tried
 		}
 		w.run.progress.say(text)

@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/view"
@@ -24,7 +23,7 @@ type run struct {
 	surroundings
 	globals  globals
 	settings *settings         // nil until they are needed
-	nodes    *endpoints.Set    // nil until the witness is needed
+	nodes    *client.Client    // nil until the witness is needed
 	who      identity.Identity // by the certificate; nobody where that is not known
 	progress *progress
 	lines    int          // printed since warnInsecure was, see remind
@@ -86,7 +85,7 @@ func (r *run) does(do work) func(*cobra.Command, []string) error {
 		case noun != nil && noun.Name() == "node":
 			a.about.nodes = true
 		}
-		if no, ok := errors.AsType[*endpoints.Refusal](err); ok && no.Reason == reasonUnknownPair {
+		if no, ok := errors.AsType[*client.RefusalError](err); ok && no.Reason == reasonUnknownPair {
 			a.about.near = r.near(cmd, cmp.Or(no.Metadata["pair"], a.about.pair))
 		}
 		return a
@@ -94,7 +93,7 @@ func (r *run) does(do work) func(*cobra.Command, []string) error {
 }
 
 // witness returns the nodes to call.
-func (r *run) witness() (*endpoints.Set, error) {
+func (r *run) witness() (*client.Client, error) {
 	if r.nodes != nil {
 		return r.nodes, nil
 	}
@@ -106,9 +105,9 @@ func (r *run) witness() (*endpoints.Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := endpoints.New(endpoints.Options{
-		Addresses: s.Endpoints, Dial: r.dial, Credentials: who,
-		Report: func(text string) { r.progress.say(text) },
+	nodes, err := client.New(client.Config{
+		Endpoints: s.Endpoints, Dial: r.dial, Credentials: who, UserAgent: program,
+		OnRetry: func(a client.Attempt) { r.progress.say(rpcerror.Retry(a)) },
 	})
 	if err != nil {
 		return nil, usagef("%v", err)
@@ -119,7 +118,7 @@ func (r *run) witness() (*endpoints.Set, error) {
 
 // ask makes one call, with whichever node answers first.
 func ask[C, Q, A any](
-	ctx context.Context, r *run, client func(grpc.ClientConnInterface) C,
+	ctx context.Context, r *run, service func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q, again ...string,
 ) (*A, error) {
 	nodes, err := r.witness()
@@ -129,31 +128,13 @@ func ask[C, Q, A any](
 	ctx, cancel := context.WithTimeout(ctx, r.settings.Timeout)
 	defer cancel()
 	defer r.progress.during(func() string {
-		if tried := nodes.Trying(); tried != "" {
+		if tried := rpcerror.Last(nodes); tried != "" {
 			return "no answer from the witness yet: " + tried
 		}
 		return "no answer from the witness yet"
 	})()
-	var answer *A
-	err = nodes.Call(ctx, endpoints.Call{Reads: reads(request), Again: again,
-		Do: func(ctx context.Context, conn grpc.ClientConnInterface) error {
-			var err error
-			answer, err = method(client(conn), ctx, request)
-			return err
-		}})
-	return answer, err
-}
-
-// reads says whether a request changes nothing, by the name that such requests have in the schema.
-func reads(request any) bool {
-	m, ok := request.(proto.Message)
-	if !ok {
-		return false
-	}
-	name := string(m.ProtoReflect().Descriptor().Name())
-	return slices.ContainsFunc([]string{"Get", "List", "Explain"}, func(verb string) bool {
-		return strings.HasPrefix(name, verb)
-	})
+	// Every request that witnessctl sends is safe to repeat; see begin.
+	return method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(again...))
 }
 
 // admin calls the service for pairs.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -100,11 +100,12 @@ func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size
 }
 
 // receive takes the stream, from its beginning again if another node must be asked.
-func (r *run) receive(ctx context.Context, nodes *endpoints.Set, draft *backupDraft) (int64, error) {
+func (r *run) receive(ctx context.Context, nodes *client.Client, draft *backupDraft) (int64, error) {
 	var size atomic.Int64
 	defer r.progress.during(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
-	err := endpoints.Follow(ctx, nodes, endpoints.Patience{Quiet: r.settings.Timeout, Lost: r.settings.Timeout},
-		endpoints.Stream[witnessv1.SnapshotResponse]{
+	err := client.Watch(ctx, nodes,
+		client.WatchOptions{IdleTimeout: r.settings.Timeout, UnavailableTimeout: r.settings.Timeout},
+		client.Stream[witnessv1.SnapshotResponse]{
 			Open: func(ctx context.Context, conn grpc.ClientConnInterface) (
 				grpc.ServerStreamingClient[witnessv1.SnapshotResponse], error,
 			) {
@@ -114,12 +115,12 @@ func (r *run) receive(ctx context.Context, nodes *endpoints.Set, draft *backupDr
 				}
 				return witnessv1.NewWitnessServiceClient(conn).Snapshot(ctx, &witnessv1.SnapshotRequest{})
 			},
-			Each: func(m *witnessv1.SnapshotResponse) (bool, error) {
+			Handle: func(m *witnessv1.SnapshotResponse) (bool, error) {
 				n, err := draft.Write(m.GetChunk())
 				size.Add(int64(n))
 				return false, err
 			},
-			Whole: true,
+			Finite: true,
 		})
 	return size.Load(), err
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -44,21 +44,21 @@ what the first node knows is shown all the same. With --stale it is 4 only if th
 
 // statusError is nil only if the status shows a witness that can decide, or with stale, a node that knows its leader.
 func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
-	try := endpoints.Try{Endpoint: a.GetNode()}
+	try := client.Attempt{Endpoint: a.GetNode()}
 	switch {
 	case view.Outside(a):
 		return &outside{a.GetNode()}
 	case a.GetLeader() == "":
-		try.Why, try.Do = "knows of no leader", noLeaderAdvice(a)
+		try.Detail, try.Remedy = "knows of no leader", noLeaderAdvice(a)
 	case stale, view.Voters(a).HasQuorum():
 		return nil
 	case a.GetLeader() != a.GetNode():
-		try.Why = "cannot reach the API of the leader " + a.GetLeader()
-		try.Do = "try again in a few seconds; if it lasts, check the firewall of " + a.GetLeader()
+		try.Detail = "cannot reach the API of the leader " + a.GetLeader()
+		try.Remedy = "try again in a few seconds; if it lasts, check the firewall of " + a.GetLeader()
 	default:
-		try.Why, try.Do = "leads, but no majority of the nodes has confirmed that", "try again in a few seconds"
+		try.Detail, try.Remedy = "leads, but no majority of the nodes has confirmed that", "try again in a few seconds"
 	}
-	return &endpoints.Unanswered{NoLeader: true, Tries: []endpoints.Try{try}}
+	return &client.UnavailableError{NoLeader: true, Attempts: []client.Attempt{try}}
 }
 
 // noLeaderAdvice says what to do about a witness without a leader.
@@ -80,10 +80,10 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 // anotherView asks the other nodes, of which one may know of a leader that this one is cut off from. Alone is
 // the view of a node that has not asked the others.
 func (r *run) anotherView(
-	ctx context.Context, nodes *endpoints.Set, mine *witnessv1.GetStatusResponse,
+	ctx context.Context, nodes *client.Client, mine *witnessv1.GetStatusResponse,
 ) (_ *witnessv1.GetStatusResponse, alone bool) {
-	for range len(nodes.Addresses()) - 1 {
-		nodes.Next()
+	for range len(nodes.Endpoints()) - 1 {
+		nodes.Rotate()
 		a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
 		if err == nil && a.GetLeader() != "" {
 			if full, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus,

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/view/table"
@@ -67,13 +67,13 @@ func (r *run) createToken(
 	defer r.progress.during(func() string { return "waiting until all nodes are up" })()
 	for deadline := time.Now().Add(timeout); ; {
 		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
-		refusal, refused := errors.AsType[*endpoints.Refusal](err)
+		refusal, refused := errors.AsType[*client.RefusalError](err)
 		if !refused || refusal.Reason != "NODE_BEHIND" || time.Now().After(deadline) {
 			return a, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, &endpoints.Interrupted{}
+			return nil, &client.CanceledError{}
 		case <-time.After(interval):
 		}
 	}

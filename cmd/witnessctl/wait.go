@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view"
 )
@@ -41,15 +41,16 @@ func (r *run) wait(ctx context.Context, id, what string, begun bool) error {
 	text := "waiting for the witness"
 	w.now.Store(&text)
 	stop := r.progress.during(func() string { return *w.now.Load() })
-	err = endpoints.Follow(ctx, nodes, endpoints.Patience{Quiet: procedureQuiet, Lost: procedureLost},
-		endpoints.Stream[witnessv1.WatchProcedureResponse]{
-			Open: adminStream(witnessv1.AdminServiceClient.WatchProcedure, &witnessv1.WatchProcedureRequest{Procedure: id}),
-			Each: w.each,
+	err = client.Watch(ctx, nodes,
+		client.WatchOptions{IdleTimeout: procedureQuiet, UnavailableTimeout: procedureLost},
+		client.Stream[witnessv1.WatchProcedureResponse]{
+			Open:   adminStream(witnessv1.AdminServiceClient.WatchProcedure, &witnessv1.WatchProcedureRequest{Procedure: id}),
+			Handle: w.each,
 		})
 	stop()
 	switch {
 	case err != nil:
-		if refusal, ok := errors.AsType[*endpoints.Refusal](err); ok && !begun && !w.shown {
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !begun && !w.shown {
 			return refusal // nothing is known of such a procedure
 		}
 		return &unseen{what: what, again: "witnessctl procedure wait " + id, err: err}

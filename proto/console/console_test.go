@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/proto/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -36,12 +36,13 @@ func open(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *br
 	virtualtime.Test(t, func(t *testing.T) {
 		b := &browser{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
 		b.Fleet = b.Keeps(pairs...)
-		conn := endpoints.NewConn(endpoints.Options{
-			Addresses: []string{"w1:7401", "w2:7401"}, Dial: b.Dial, Credentials: insecure.NewCredentials(),
-		}, func(request any) bool {
-			_, changes := request.(*witnessv1.SwitchoverRequest)
-			return !changes
+		conn, err := client.New(client.Config{
+			Endpoints: []string{"w1:7401", "w2:7401"}, Dial: b.Dial, Credentials: insecure.NewCredentials(),
+			Timeout: 3 * time.Second,
 		})
+		if err != nil {
+			t.Fatal(err)
+		}
 		o.Witness, o.Zone = conn, time.UTC
 		b.console = console.New(o)
 		ctx, cancel := context.WithCancel(t.Context())

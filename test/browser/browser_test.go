@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/endpoints"
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/proto/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -51,9 +51,13 @@ func open(t *testing.T) *scene {
 	}
 	s := &scene{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
 	s.Fleet = s.Keeps(nodetest.Many(many)...)
-	conn := endpoints.NewConn(endpoints.Options{
-		Addresses: []string{"w1:7401", "w2:7401"}, Dial: s.Dial, Credentials: insecure.NewCredentials(),
-	}, func(any) bool { return true })
+	conn, err := client.New(client.Config{
+		Endpoints: []string{"w1:7401", "w2:7401"}, Dial: s.Dial, Credentials: insecure.NewCredentials(),
+		Timeout: 3 * time.Second,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	c := console.New(console.Options{Witness: conn, Zone: time.UTC, By: "ann", Key: "secret"})
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

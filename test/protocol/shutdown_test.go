@@ -234,9 +234,9 @@ func TestShutdownOfBothHosts(t *testing.T) {
 				if !w.until(afterWait, func() bool { return !first.alive }) || first.killedByShutdown {
 					t.Fatalf("%s has not stopped its database", first.name)
 				}
-				w.run(5 * time.Second) // no machine reboots faster
 				w.hosts["a"].boot()
 				w.hosts["b"].boot()
+				w.run(10 * time.Second) // until a host serves again, the record may still say armed
 				w.armedAgain(t)
 			})
 		}

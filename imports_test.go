@@ -190,7 +190,7 @@ var table = []row{
 	},
 	{
 		packages: "agent/engine/...",
-		ours: []string{
+		ours: []string{typedFiles,
 			"agent/engine", "agent/engine/owner", "agent/engine/process", "agent/engine/copies", "agent/engine/turn", "agent/engine/unit",
 			"agent/dial", "agent/clock", "agent/disk", "agent/internal/emergency",
 		},
@@ -228,6 +228,7 @@ var table = []row{
 		packages: "agent/internal/emergency", ours: []string{"agent/engine", "agent/clock"},
 		why: "it ties each step of an emergency path to its check; it knows no database",
 	},
+	{packages: "agent/internal/systemd", why: "it talks to the service manager; it knows no database and decides nothing"},
 	{
 		packages: "agent/engine/process", ours: []string{"agent/engine"}, libs: []string{goTeam},
 		why: "a process ends as the kernel tells, whatever it was",
@@ -278,7 +279,7 @@ var table = []row{
 	{
 		packages: "agent/link", ours: []string{
 			"agent/hold", "agent/hook", "agent/vip", "agent/dial", "agent/clock", "agent/engine", "agent/drill", publicAPI,
-			pulses, whoSpeaks, whoComesIn,
+			"agent/disk", typedFiles, pulses, whoSpeaks, whoComesIn,
 		},
 		libs: []string{grpc, protobuf, rpcErrors, goTeam},
 		why:  "it turns messages into values and back; what they mean is decided in hold",
@@ -342,6 +343,11 @@ var table = []row{
 		why: "it lays out text; what the text says it does not know",
 	},
 
+	{
+		packages: "client", ours: []string{publicAPI, whoSpeaks}, libs: []string{grpc, protobuf, rpcErrors},
+		why: "other people's programs import it: it brings the API and certificates, and nothing of the witness",
+	},
+
 	// The programs.
 	{
 		packages: "cmd/session",
@@ -366,7 +372,7 @@ var table = []row{
 		packages: "cmd/witnessctl/...",
 		ours: []string{
 			"cmd/witnessctl/...", "cmd/session", "proto/console", words, publicAPI, "proto/chain", "proto/identity/...", typedFiles, "deploy",
-			builtFrom,
+			"client", builtFrom,
 		},
 		libs: []string{cobra, grpc, protobuf, rpcErrors, yaml, age, goTeam},
 		why:  "whatever it can do, anyone's program can do over the same API",
@@ -390,6 +396,7 @@ var bans = []ban{
 	{"agent/fence/...", grpc, "a fence that needs the network does not close without it"},
 	{"cmd/witnessctl/...", "witnessd/...", "it must run on a laptop and talk to witnesses of another release"},
 	{"cmd/witnessctl/...", "agent/...", "it must run on a laptop and talk to agents of another release"},
+	{"cmd/witnessctl", "cmd/witnessctl/endpoints", "that package only keeps old programs compiling; use client"},
 	{"cmd/witness-agent/...", "witnessd/...", "a database host carries no witness"},
 	{"cmd/witnessd/...", "agent/...", "a witness carries no database driver"},
 }

@@ -190,9 +190,9 @@ var table = []row{
 	},
 	{
 		packages: "agent/engine/...",
-		ours: []string{typedFiles,
+		ours: []string{
 			"agent/engine", "agent/engine/owner", "agent/engine/process", "agent/engine/copies", "agent/engine/turn", "agent/engine/unit",
-			"agent/dial", "agent/clock", "agent/disk", "agent/internal/emergency",
+			"agent/dial", "agent/clock", "agent/disk", "agent/internal/emergency", typedFiles,
 		},
 		libs: []string{anyLib},
 		why:  "an engine brings the library of its database; it obeys, and knows no other engine",

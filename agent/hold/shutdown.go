@@ -107,7 +107,8 @@ func (s *State) considerShutdown(now Instant, o *out) {
 func (s *State) waitsBeforeStop(now Instant) bool {
 	switch {
 	case !s.primary():
-		return s.op == OpFollow || s.File.Primary != s.Self && s.primaryNeedsMirror(now) // an interrupted rewind costs a clone
+		// An interrupted rewind would cost a clone.
+		return s.op == OpFollow || s.File.Primary != s.Self && s.primaryNeedsMirror(now)
 	case !s.heard || !s.engineOK || s.op == OpPromote:
 		return true
 	case !s.serving(now) || s.partnerShuttingDown(now):

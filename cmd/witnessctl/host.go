@@ -51,8 +51,8 @@ serving without them, and the witness would keep its quorum. Otherwise, also if 
 
 The host stays drained until "host undrain": no switchover and no restart of a pair brings a primary back to it.
 
-Commits stop waiting for the mirrors on the host, so that even switching it off delays no client. Those pairs cannot fail
-over until "host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
+Commits stop waiting for the mirrors on the host, so that even switching it off delays no client. Those pairs cannot
+fail over until "host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
 
 The drain does not depend on this command: it goes on if you interrupt it, and when the leader fails. To stop it,
 use "fleet stop".`,

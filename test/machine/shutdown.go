@@ -89,8 +89,8 @@ func rebootBoth(ctx context.Context, l *laboratory) error {
 	return errors.Join(failures...)
 }
 
-// rebootWithoutWitness has the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on its
-// mirror's lease.
+// rebootWithoutWitness has the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on
+// its mirror's lease.
 func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
 	primary, _, err := l.both(ctx)
 	if err != nil {
@@ -103,7 +103,8 @@ func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
 	if err := onNodes("stop"); err != nil {
 		return err
 	}
-	err = errors.Join(primary.reboot(ctx), primary.until(ctx, "systemctl status witness-agent | grep -q 'primary, serves'"))
+	const serves = "systemctl status witness-agent | grep -q 'primary, serves'"
+	err = errors.Join(primary.reboot(ctx), primary.until(ctx, serves))
 	return errors.Join(err, onNodes("start"), l.caughtUp(ctx), l.checkReboot(ctx, primary))
 }
 
@@ -140,7 +141,7 @@ var (
 	rewound = regexp.MustCompile(`.*(to_discard=[1-9]|clone begins|are discarded|unfinished_commits_cut=true).*`)
 )
 
-// checkReboot checks that the agent has stopped the database cleanly, and that it has rejoined without a rewind or clone.
+// checkReboot checks that the agent has stopped the database cleanly, and that it rejoined without a rewind or clone.
 func (l *laboratory) checkReboot(ctx context.Context, h *host) error {
 	if err := l.armed(ctx); err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 // a host that is switched off hard stalls commits for the mirror timeout; an orderly shutdown still does not.
 const CommitReleaseTimeout = time.Hour
 
-// CommitsReleasedUntil returns when pairs arm again after a successful drain, in wall-clock milliseconds; 0 for any other
-// campaign. No guarantee rests on that clock: the primary exposes and arms by rule R8 as always.
+// CommitsReleasedUntil returns when pairs arm again after a successful drain, in wall-clock milliseconds; 0 for any
+// other campaign. No guarantee rests on that clock: the primary exposes and arms by rule R8 as always.
 func (c Campaign) CommitsReleasedUntil() int64 {
 	if c.Kind != Drain || c.UnderWay() || !c.Outcome.Done {
 		return 0
@@ -22,8 +22,8 @@ func (c Campaign) CommitsReleasedUntil() int64 {
 	return c.Outcome.Ended + CommitReleaseTimeout.Milliseconds()
 }
 
-// ReleasesCommits reports whether commits should not wait for the mirrors on the campaign's hosts at a wall-clock time. A
-// drain that has failed did not allow anybody to switch a host off, so it costs no protection.
+// ReleasesCommits reports whether commits should not wait for the mirrors on the campaign's hosts at a wall-clock time.
+// A drain that has failed did not allow anybody to switch a host off, so it costs no protection.
 func (c Campaign) ReleasesCommits(wall int64) bool {
 	return c.Kind == Drain && c.UnderWay() || wall < c.CommitsReleasedUntil()
 }

@@ -36,8 +36,8 @@ func MirrorIsOptional(r Record, w Watch, now Instant) bool {
 	return serves && p.MirrorOptional && r.Right == RightSole
 }
 
-// AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent of
-// an earlier release never does, so nothing is awaited from it.
+// AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent
+// of an earlier release never does, so nothing is awaited from it.
 func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
 	p, serves := servingReport(r, &w, now)
 	return serves && p.ReadsMirrorDrained && !MirrorIsOptional(r, w, now)

@@ -83,8 +83,8 @@ func unitIn(groups string) string {
 // StopFirst makes a shutdown stop this process's unit before another unit, and before the file systems of dirs are
 // unmounted. It lasts until the next boot, and repeating it changes nothing.
 //
-// A transient unit between the two does that. After= in the agent's own unit would need every name that a database's unit
-// can have, and it would hold a restart of the agent beyond its lease whenever that unit has a job.
+// A transient unit between the two does that. After= in the agent's own unit would need every name that a database's
+// unit can have, and would hold a restart of the agent beyond its lease whenever that unit has a job.
 func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) error {
 	properties := []string{"Type=oneshot", "RemainAfterExit=yes", "Before=" + m.unit}
 	for _, dir := range dirs {
@@ -101,11 +101,12 @@ func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) erro
 		properties = append(properties, "After="+unit)
 	}
 	sum := sha256.Sum256([]byte(strings.Join(properties, "\n")))
-	name := fmt.Sprintf("%s-order-%x.service", strings.TrimSuffix(strings.ReplaceAll(m.unit, "@", "-"), ".service"), sum[:4])
+	prefix := strings.TrimSuffix(strings.ReplaceAll(m.unit, "@", "-"), ".service")
+	name := fmt.Sprintf("%s-order-%x.service", prefix, sum[:4])
 	if state, _ := m.run(ctx, "systemctl", "is-active", name); state == "active" {
 		return nil
 	}
-	args := []string{"--quiet", "--collect", "--unit=" + name, "--description=Stop order of " + m.unit + " and its database"}
+	args := []string{"--quiet", "--collect", "--unit=" + name, "--description=Stop order of " + m.unit}
 	for _, p := range properties {
 		args = append(args, "--property="+p)
 	}

@@ -82,14 +82,7 @@ func writeFormat(dir string, insecure bool) error {
 	if insecure {
 		text += " " + formatInsecure
 	}
-	err := writeSynced(path+".tmp", text+"\n")
-	if err == nil {
-		err = os.Rename(path+".tmp", path)
-	}
-	if err == nil {
-		err = syncDir(dir)
-	}
-	if err != nil {
+	if err := WriteFile(path, []byte(text+"\n")); err != nil {
 		return fmt.Errorf("write the format of the data directory: %w", advise(err))
 	}
 	return nil

@@ -46,13 +46,7 @@ func (f identityFile) load() ([]byte, error) {
 
 // save leaves either the old file or the new one, whenever the machine stops.
 func (f identityFile) save(text []byte) error {
-	if err := writeSynced(f.path()+".tmp", withChecksum(text)); err != nil {
-		return err
-	}
-	if err := os.Rename(f.path()+".tmp", f.path()); err != nil {
-		return err
-	}
-	return syncDir(f.dir)
+	return WriteFile(f.path(), []byte(withChecksum(text)))
 }
 
 // identityKey keeps the identity of a node that has Options.Stores instead of a directory.

@@ -89,11 +89,11 @@ func (r incoming) fromWorkingGroup() bool {
 func parseRequest(command any) incoming {
 	switch r := command.(type) {
 	case *raft.AppendEntriesRequest:
-		return incoming{label: cutLabel(&r.Leader), term: r.Term}
+		return incoming{label: cutLabel(&r.Leader), term: r.Term} //nolint:staticcheck // unused by raft, see label
 	case *raft.InstallSnapshotRequest:
 		return incoming{label: cutLabel(&r.Leader), term: r.Term}
 	case *raft.RequestVoteRequest:
-		return incoming{label: cutLabel(&r.Candidate), term: r.Term, election: true}
+		return incoming{label: cutLabel(&r.Candidate), term: r.Term, election: true} //nolint:staticcheck // see label
 	case *raft.RequestPreVoteRequest:
 		return incoming{label: cutLabel(&r.Addr), term: r.Term, probe: r.Term == 0, election: true}
 	case *raft.TimeoutNowRequest:

@@ -86,8 +86,8 @@ func (t *transport) exchange(
 ) error {
 	// Raft uses a response again and again; what an earlier call left in it must not pass for an answer.
 	*response = raft.AppendEntriesResponse{}
-	request = new(*request) // raft sends the same heartbeat again, also concurrently
-	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader)
+	request = new(*request)                                                // raft sends the same heartbeat again, also concurrently
+	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader) //nolint:staticcheck // see label
 	began := now()
 	number := t.confirm.number()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
@@ -144,7 +144,7 @@ func (t *transport) RequestVote(
 		return errNoVote
 	}
 	request = new(*request)
-	request.Candidate = t.labelFor(id, request.Term).appendTo(request.Candidate)
+	request.Candidate = t.labelFor(id, request.Term).appendTo(request.Candidate) //nolint:staticcheck // see label
 	if err := t.NetworkTransport.RequestVote(id, address, request, response); err != nil {
 		return err
 	}

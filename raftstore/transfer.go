@@ -1,0 +1,150 @@
+package raftstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// A transfer that raft is asked for stops every proposal until it ends. In raft v1.8.0, one to a node that
+// lacks entries and is in replication's back-off of up to ten seconds times out, and the next attempt then
+// holds the leader in it for as long as the back-off lasts. So raft is asked only for what will succeed, and
+// until then proposals go on.
+
+// fewEntries may be on their way to a node that keeps up. One that lacks more is refused without a wait.
+const fewEntries = 64
+
+// TransferLeadership has another node elected: the one named, or if to is empty the one that is furthest. It
+// returns when this node has stepped down, or with an error when it still leads: ErrBehind, within an election
+// timeout, if the other lacks entries or does not answer; ErrUnreachable if only its API does not.
+func (s *Store) TransferLeadership(ctx context.Context, to string) error {
+	if s.raft.State() != raft.Leader {
+		return ErrNotLeader
+	}
+	candidates, err := s.candidates(to)
+	if err != nil {
+		return err
+	}
+	target, err := s.chooseSuccessor(ctx, candidates)
+	if err != nil {
+		return err
+	}
+	err = s.do(ctx, func() error { return s.raft.LeadershipTransferToServer(target.ID, target.Address).Error() })
+	switch {
+	case errors.Is(err, raft.ErrNotLeader):
+		return ErrNotLeader
+	case errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
+		// Raft's main goroutine lets one in at a time; the place before it is taken by another.
+		return ErrTransferring
+	case err != nil:
+		return fmt.Errorf("hand over the leadership: %w", err)
+	}
+	return nil
+}
+
+// chooseSuccessor returns the furthest candidate whose API answers: agents could not reach any other leader.
+func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
+	for {
+		target, err := s.furthest(ctx, candidates)
+		if err != nil {
+			return target, err
+		}
+		if err = s.reachAPI(ctx, string(target.ID)); err == nil {
+			return target, nil
+		}
+		candidates = slices.DeleteFunc(candidates, func(c raft.Server) bool { return c.ID == target.ID })
+		if len(candidates) == 0 {
+			// The check's own deadline is not passed on: it would read as the caller's.
+			return target, fmt.Errorf("the API of node %s %w: %s", target.ID, ErrUnreachable, err.Error())
+		}
+	}
+}
+
+// candidates are the nodes that the leadership may go to.
+func (s *Store) candidates(to string) ([]raft.Server, error) {
+	if to == "" {
+		all := slices.DeleteFunc(slices.Clone(s.configuration().Servers), func(m raft.Server) bool {
+			return m.ID == s.id || m.Suffrage != raft.Voter
+		})
+		if len(all) == 0 {
+			return nil, errors.New("there is no other node that has a vote")
+		}
+		return all, nil
+	}
+	target, err := s.server(to)
+	switch {
+	case err != nil:
+		return nil, err
+	case target.Nonvoter:
+		return nil, fmt.Errorf("node %s has no vote and cannot lead", to)
+	case to == string(s.id):
+		return nil, fmt.Errorf("node %s leads already", to)
+	}
+	return []raft.Server{target.raft()}, nil
+}
+
+// furthest returns the candidate that has most, among those that have all that this node has now and answer
+// a message that is begun after this call. That takes a moment at most while replication works; after an
+// election timeout, or at once if all lack too much, it says how far they are behind.
+func (s *Store) furthest(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
+	term, last, mark := s.raft.CurrentTerm(), s.raft.LastIndex(), s.Mark()
+	patience, cancel := context.WithTimeout(ctx, s.timing.Election)
+	defer cancel()
+	for {
+		changed := s.confirm.changed.rung()
+		var best raft.Server
+		most, hopeless := uint64(0), true
+		for _, c := range candidates {
+			a := s.confirm.of(c.ID, term)
+			if a.send > mark && a.match >= last && a.match > most {
+				best, most = c, a.match
+			}
+			// What a node has is not known before it has accepted an entry of this term.
+			hopeless = hopeless && a.match > 0 && a.match+fewEntries < last
+		}
+		switch {
+		case s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term:
+			return best, ErrNotLeader
+		case most > 0:
+			return best, nil
+		case hopeless:
+			return best, s.allBehind(candidates, term, last)
+		}
+		select {
+		case <-changed:
+		case <-patience.Done():
+			if ctx.Err() != nil {
+				return best, context.Cause(ctx)
+			}
+			return best, s.allBehind(candidates, term, last)
+		case <-s.closing:
+			return best, ErrClosed
+		}
+	}
+}
+
+func (s *Store) allBehind(candidates []raft.Server, term, last uint64) error {
+	err := s.lag(candidates[0].ID, term, last)
+	for _, c := range candidates[1:] {
+		err = fmt.Errorf("%w, %w", err, s.lag(c.ID, term, last))
+	}
+	return err
+}
+
+// lag says how far a node is behind the entry at last.
+func (s *Store) lag(id raft.ServerID, term, last uint64) error {
+	match := s.confirm.of(id, term).match
+	switch {
+	case match == 0:
+		return fmt.Errorf("%s has taken nothing from this leader yet and may be far %w", id, ErrBehind)
+	case match >= last:
+		return fmt.Errorf("%s does not answer and may be %w", id, ErrBehind)
+	case last-match == 1:
+		return fmt.Errorf("%s is 1 entry %w", id, ErrBehind)
+	default:
+		return fmt.Errorf("%s is %d entries %w", id, last-match, ErrBehind)
+	}
+}

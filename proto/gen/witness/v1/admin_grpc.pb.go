@@ -95,7 +95,8 @@ type AdminServiceClient interface {
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
 	// ReplaceMirror puts another host in the mirror's place.
 	ReplaceMirror(ctx context.Context, in *ReplaceMirrorRequest, opts ...grpc.CallOption) (*ReplaceMirrorResponse, error)
-	// RemovePair takes the pair out of the witness's care; its databases are left as they are.
+	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
+	// its data.
 	RemovePair(ctx context.Context, in *RemovePairRequest, opts ...grpc.CallOption) (*RemovePairResponse, error)
 	// SetLabels replaces the labels of a pair, which limit who may touch it.
 	SetLabels(ctx context.Context, in *SetLabelsRequest, opts ...grpc.CallOption) (*SetLabelsResponse, error)
@@ -507,7 +508,8 @@ type AdminServiceServer interface {
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
 	// ReplaceMirror puts another host in the mirror's place.
 	ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error)
-	// RemovePair takes the pair out of the witness's care; its databases are left as they are.
+	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
+	// its data.
 	RemovePair(context.Context, *RemovePairRequest) (*RemovePairResponse, error)
 	// SetLabels replaces the labels of a pair, which limit who may touch it.
 	SetLabels(context.Context, *SetLabelsRequest) (*SetLabelsResponse, error)

@@ -104,7 +104,7 @@ func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error)
 func (r *recovery) writeBackup() error {
 	path := r.options.Backup
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s exists, or cannot be looked at: name a new file", path)
+		return fmt.Errorf("%s exists, or cannot be accessed: name a new file", path)
 	}
 	if err := raftstore.WriteFile(path, r.backup.Bytes()); err != nil {
 		return fmt.Errorf("write the backup: %w", err)

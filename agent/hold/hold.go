@@ -365,6 +365,7 @@ func (s *State) forget(o *out) {
 		o.add(Fence{Why: "the pair was removed, and this host had no right to serve it"})
 	}
 	*s = State{
-		Self: s.Self, Incarnation: s.Incarnation, Started: s.Started, TermHeard: s.TermHeard, engine: s.engine, engineOK: s.engineOK,
+		Self: s.Self, Incarnation: s.Incarnation, Started: s.Started, TermHeard: s.TermHeard,
+		engine: s.engine, engineOK: s.engineOK,
 	}
 }

@@ -6,8 +6,8 @@ package hold
 // RefusedDuplicate is the answer of the witness, or of the partner, to an incarnation that is not the incumbent.
 const RefusedDuplicate = "DUPLICATE_HOST"
 
-// DuplicateComplaint explains why a duplicate does nothing.
-const DuplicateComplaint = "another machine was running as this host first, so this one is a copy: its database " +
+// DuplicateMessage explains why a duplicate does nothing.
+const DuplicateMessage = "another machine was running as this host first, so this one is a copy: its database " +
 	"stays stopped. Switch this machine off, or see \"Copies of a host\" in docs/fencing.md to let it replace the other"
 
 // claim is what this host knows of its own incarnation's standing, and of its partner's.
@@ -67,7 +67,7 @@ func (s *State) refused(e Contested, now Instant, o *out) {
 	s.File.Duplicate = true
 	s.release, s.request = release{}, RequestNone
 	s.save(o)
-	o.note(true, "%s", DuplicateComplaint)
+	o.note(true, "%s", DuplicateMessage)
 }
 
 // ProvesCopy reports whether the incumbent has run after an instant at which this machine was running too.

@@ -22,7 +22,7 @@ func (s *State) OverrideRefusal(now Instant) string {
 	case s.overridden():
 		return ""
 	case s.File.Duplicate:
-		return DuplicateComplaint
+		return DuplicateMessage
 	case s.hearsWitness(now) || now < s.claim.blocked:
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
 	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:

@@ -100,7 +100,7 @@ func (s State) Status(now Instant) Status {
 // complains is what an operator should know of what this agent does, or cannot do.
 func (s *State) complains() string {
 	if s.File.Duplicate {
-		return DuplicateComplaint
+		return DuplicateMessage
 	}
 	if s.leftAlone() {
 		return "somebody has stopped the database while the pair is paused; it is started again when the pair is " +

@@ -90,8 +90,8 @@ func (s *State) considerShutdown(now Instant, o *out) {
 	d.stopping = true
 	switch {
 	case s.primary() && s.right == RightLeased && s.witnessed(now) && s.partnerMet && s.partnerTakes(now):
-		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts on
-		// a release at once.
+		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts
+		// on a release at once.
 		s.beginRelease(false, "the host is shutting down, and no switchover has begun", o)
 		s.release.planned = true
 	case s.primary():

@@ -34,7 +34,7 @@ the witness has recorded this (a BREAK_GLASS event). If that is not true, both h
 partner's are discarded from the database when the two meet.
 
 The host keeps serving across restarts and reboots, and tells the witness and the partner at first contact.
-The command ends with 0 when clients can commit. You may repeat it.`,
+The command exits with 0 when clients can commit. You may repeat it.`,
 		Example: `  witness-agent break-glass
   witness-agent break-glass main --partner-is-off db2`,
 		Args: cobra.MaximumNArgs(1),
@@ -84,8 +84,8 @@ func breakGlass(cmd *cobra.Command, runDir string, req agent.BreakGlassRequest) 
 }
 
 func breakGlassRisks(st agent.BreakGlassStatus) string {
-	loss := fmt.Sprintf("This host is the mirror of %[1]s. If %[2]s was running without a synchronous standby, the commits "+
-		"that it acknowledged alone are lost.", st.Pair, st.Partner)
+	loss := fmt.Sprintf("This host is the mirror of %[1]s. If %[2]s was running without a synchronous standby, the "+
+		"commits that it acknowledged alone are lost.", st.Pair, st.Partner)
 	if st.Primary {
 		loss = fmt.Sprintf("This host is the last primary of %[1]s that it knows of. If %[2]s has taken over since, the "+
 			"commits that it acknowledged are lost.", st.Pair, st.Partner)

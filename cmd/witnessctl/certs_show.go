@@ -190,13 +190,14 @@ func certTable(v view.View, all []shown, now time.Time) string {
 		t.Rows = append(t.Rows, []table.Cell{{Text: s.File}, who, left, {Text: end},
 			{Text: s.Authority[:min(keyDigits, len(s.Authority))]}, {Text: s.Serial}})
 	}
-	text := t.Render(v.Screen)
+	var text strings.Builder
+	text.WriteString(t.Render(v.Screen))
 	for _, s := range all {
 		if len(s.Addresses) > 0 {
-			text += table.Clean(s.File+" is valid for "+strings.Join(s.Addresses, ", ")) + "\n"
+			text.WriteString(table.Clean(s.File+" is valid for "+strings.Join(s.Addresses, ", ")) + "\n")
 		}
 	}
-	return text
+	return text.String()
 }
 
 // leftOf is for how long a certificate is good.

@@ -15,9 +15,9 @@ func (r *run) status() *cobra.Command {
 	q := &witnessv1.GetStatusRequest{}
 	cmd := &cobra.Command{
 		Use: "status", Short: "show the nodes of the witness, and how many may fail",
-		Long: `Show the nodes of the witness, which one leads, and how many more may fail before nothing can be decided. A node
-counts only if it has just answered the leader in Raft. The exit code is 4 unless the leader itself reports a quorum;
-what the first node knows is shown all the same. With --stale it is 4 only if that node knows of no leader.`,
+		Long: `Show the nodes of the witness, which one leads, and how many more may fail before nothing can be decided.
+A node counts only if it has just answered the leader in Raft. The exit code is 4 unless the leader itself reports a
+quorum; what the first node knows is shown all the same. With --stale it is 4 only if that node knows of no leader.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {

@@ -17,7 +17,7 @@ type VoterCount struct {
 	ready bool // the leader has begun to decide
 }
 
-// Voters counts the voting nodes in a status. It is the one source of every statement about the quorum.
+// Voters counts the voting nodes in a status. It is the one source of every screen's statement about the quorum.
 func Voters(s *witnessv1.GetStatusResponse) VoterCount {
 	c := VoterCount{ready: s.GetReady()}
 	for _, n := range s.GetNodes() {

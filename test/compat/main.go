@@ -37,7 +37,7 @@ func run(ctx context.Context, commits []string, to string) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL's user runs the agent's helper commands
 		return err
 	}

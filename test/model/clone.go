@@ -23,6 +23,13 @@ func (s *state) bootClone(x side) {
 	s.clone = c
 }
 
+// cloneIncumbent boots a clone; false: the original has just booted itself, so neither would be the incumbent.
+func (s *state) cloneIncumbent(x side) bool {
+	s.live(1) // what makes the original recognizable may have come back only now
+	s.bootClone(x)
+	return s.hosts[x].state.Report(s.hostNow()).Established
+}
+
 // recognizable reports whether the witness and the partner can both know that the original runs. If they cannot, a
 // clone is the same to them as a reboot, and docs/guarantees.md promises nothing.
 func (s *state) recognizable(x side) bool {

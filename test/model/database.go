@@ -28,6 +28,11 @@ func (d *database) kill() {
 	d.run++
 }
 
+// startByItself is a start by the operating system: the database comes up unable to serve (R10).
+func (d *database) startByItself() {
+	d.running, d.primary, d.following, d.run = true, false, false, d.run+1
+}
+
 // cutOff ends the connections of all clients: who waits for a commit hears no more of it.
 func (d *database) cutOff() { d.settled, d.opened = len(d.log), false }
 

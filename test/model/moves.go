@@ -374,9 +374,7 @@ func (s *state) do(m move) bool {
 		s.kill(x)
 		s.boot(x)
 	case forgets:
-		s.kill(x)
-		s.host(x).known = false
-		s.boot(x)
+		s.forget(x)
 	case crash:
 		s.crash(x)
 	case reboot:
@@ -384,15 +382,9 @@ func (s *state) do(m move) bool {
 	case freeze:
 		s.host(x).frozen = true
 	case osStart:
-		// R10: what starts by itself comes up unable to serve.
-		d := &s.host(x).db
-		d.running, d.primary, d.following, d.run = true, false, false, d.run+1
+		s.host(x).db.startByItself()
 	case cloned:
-		s.live(1) // what makes the original recognizable may have come back only now
-		if !s.hosts[x].state.Report(s.hostNow()).Established {
-			return false // the original has just booted itself, so neither is the incumbent
-		}
-		s.bootClone(x)
+		return s.cloneIncumbent(x)
 	case breakGlass:
 		s.breakGlass(x)
 	case vote, election:

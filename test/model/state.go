@@ -303,6 +303,13 @@ func (s *state) kill(x side) {
 	h.state, h.op = hold.State{}, hold.Do{}
 }
 
+// forget starts the agent of a host anew, without its epoch file.
+func (s *state) forget(x side) {
+	s.kill(x)
+	s.host(x).known = false
+	s.boot(x)
+}
+
 // lose ends everything on a host.
 func (s *state) lose(x side) {
 	s.kill(x)

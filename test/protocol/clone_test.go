@@ -89,5 +89,5 @@ func (w *world) checkCopies(open int) {
 
 // fenced reports whether a copy has found out what it is, says so, and has no database running.
 func (h *host) fenced() bool {
-	return h.file.Duplicate && !h.db.running && h.report().Complaint == hold.DuplicateComplaint
+	return h.file.Duplicate && !h.db.running && h.report().Complaint == hold.DuplicateMessage
 }

@@ -75,9 +75,9 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	if rep.Established || r.Stage == StageForming {
 		return true
 	}
-	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets one
-	// lease to report. A rebooted host waits as long after its start anyway (rule R7), so this delays it only
-	// if the leader or the partner came up after it.
+	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets
+	// one lease to report. A rebooted host waits as long after its start anyway (rule R7), so this delays it only if
+	// the leader or the partner came up after it.
 	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.seen(r, other).Report.PartnerUnknown {
 		return false
 	}

@@ -73,7 +73,7 @@ func current(r Record, w Watch, e Ask) *Refusal {
 		return refuse(ReasonRemoved, "", "pair %s was removed", r.Name)
 	case why != "":
 		// Every order would raise the revision, and a record that has lost history would seem to be the newer one.
-		return refuse(ReasonAhead, "see docs/operations.md, restore", "%s", why)
+		return refuse(ReasonAhead, "see docs/recovery.md", "%s", why)
 	case e.Revision != 0 && e.Revision != r.Revision:
 		return StaleRevision(r, e.Revision)
 	case e.Epoch != 0 && e.Epoch != r.Epoch:

@@ -336,7 +336,7 @@ func suspend(r Record, w Watch, why string) (Watch, []Action) {
 	}
 	w.noted = r.Epoch + 1
 	cause := "decisions suspended: " + why +
-		"; this witness was restored or has lost data: see docs/operations.md, restore"
+		"; this witness was restored or has lost data: see docs/recovery.md"
 	return propose(r, w, Note{Kind: FactDecisionsSuspended, Cause: cause}, 0, nil)
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// RuntimeDir holds units and drop-ins until the next boot. It exists only where systemd runs.
-const RuntimeDir = "/run/systemd/system"
+// runtimeDir holds units and drop-ins until the next boot. It exists only where systemd runs.
+const runtimeDir = "/run/systemd/system"
 
 // Override is a drop-in that a package's unit gets while its database belongs to a pair.
 type Override struct {
@@ -36,10 +36,10 @@ func Description(product string) string {
 // SetOverrides installs or removes overrides, and reloads systemd if that changed a file. Without systemd it does
 // nothing. The files are volatile, so none outlives an uninstalled agent for long.
 func SetOverrides(ctx context.Context, overrides []Override, install bool) error {
-	if _, err := os.Stat(RuntimeDir); err != nil {
+	if _, err := os.Stat(runtimeDir); err != nil {
 		return nil //nolint:nilerr // There is no systemd.
 	}
-	changed, err := writeOverrides(RuntimeDir, overrides, install)
+	changed, err := writeOverrides(runtimeDir, overrides, install)
 	if !changed {
 		return err
 	}

@@ -94,10 +94,25 @@ func (t *Term) sight(c campaign.Campaign) campaign.Sight {
 			of(host)
 		}
 		if t.Nodes != nil {
-			s.Nodes = t.Nodes()
+			s.Nodes, s.Drained = t.Nodes(), t.drainedHosts()
 		}
 	}
 	return s
+}
+
+// drainedHosts returns the hosts that are drained, with their addresses if they are in a pair.
+func (t *Term) drainedHosts() (members []pair.Member) {
+	for id, c := range campaign.Drained(t.Ledger.Campaigns()) {
+		if c.Kind != campaign.Drain {
+			continue
+		}
+		m := pair.Member{Host: id}
+		if h := t.hosts[id]; h != nil && len(h.pairs) > 0 {
+			m, _ = h.pairs[0].record.Member(id)
+		}
+		members = append(members, m)
+	}
+	return members
 }
 
 func (t *Term) campaignPair(ps *pairState) campaign.Pair {

@@ -41,7 +41,9 @@ type Sight struct {
 	Pairs    []Pair                  // all that have a host, or a step, of the campaign
 	Programs map[pair.HostID]Program // of hosts whose agents are heard
 	Nodes    []pair.Node             // of the witness; only a drain needs them
-	Now      pair.Instant
+	// Drained are the hosts that drains have emptied. They may be switched off at any time, and their nodes with them.
+	Drained []pair.Member
+	Now     pair.Instant
 }
 
 // Watch is what one leader remembers of a campaign.

@@ -22,7 +22,7 @@ func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 	for _, host := range hosts {
 		lost.Hosts[host] = true
 	}
-	var members []pair.Member
+	members := slices.Clone(s.Drained)
 	for _, p := range s.Pairs {
 		members = append(members, lost.Members(p.Record)...)
 	}
@@ -63,7 +63,7 @@ func (c Campaign) RisksAfter(s Sight) []Step {
 func quorumText(l pair.NodeLoss) string {
 	text := fmt.Sprintf("the witness would lose its quorum (%d voting nodes left, %d needed)", l.Left, l.Needed)
 	if len(l.Nodes) > 0 {
-		text += ", because it would lose " + strings.Join(l.Nodes, ", ") + " too"
+		text += ", because it would lose " + strings.Join(l.Nodes, ", ") + " with the drained hosts"
 	}
 	return text
 }

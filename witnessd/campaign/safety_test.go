@@ -31,7 +31,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 		"primary not serving":        {func(p *campaign.Pair) { p.Watch.Seen[0].Report.Serving = false }, nil, "p0 may not"},
 		"drill":                      {func(p *campaign.Pair) { p.Record.Drill = &pair.Drill{Home: "a"} }, nil, "p0 may not"},
 		"one node on the host":       {healthy, nodes("10.0.0.2:7400", "w2:7400", "w3:7400"), ""},
-		"and another one down":       {healthy, nodes("10.0.0.2:7400", "w2:7400", ""), "would lose x too"},
+		"and another one down":       {healthy, nodes("10.0.0.2:7400", "w2:7400", ""), "would lose x with"},
 		"two nodes on the host":      {healthy, nodes("10.0.0.2:7400", "B:7400", "w3:7400"), "1 voting nodes left"},
 		"loopback proves no machine": {healthy, nodes("127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"), ""},
 	} {
@@ -65,5 +65,21 @@ func TestProgramWaitsForASafeHost(t *testing.T) {
 	}
 	if f.next(); f.c.Steps[0] != (campaign.Step{Host: "b", State: campaign.Begun}) {
 		t.Errorf("after the primary has reported: %+v", f.c.Steps)
+	}
+}
+
+// TestTwoDrainsKeepTheQuorum: a host that is drained already may be rebooted at the same time.
+func TestTwoDrainsKeepTheQuorum(t *testing.T) {
+	f := newFleet(t, 1, campaign.Drain)
+	s := campaign.Sight{Pairs: f.pairs, Now: f.now}
+	for _, id := range []string{"b", "c", "w3"} {
+		s.Nodes = append(s.Nodes, pair.Node{ID: id, Voter: true, Up: true})
+	}
+	if risks := campaign.Risks([]pair.HostID{"b"}, s, 0); len(risks) > 0 {
+		t.Errorf("alone: %+v", risks)
+	}
+	s.Drained = []pair.Member{{Host: "c"}}
+	if risks := campaign.Risks([]pair.HostID{"b"}, s, 0); len(risks) == 0 || risks[0].Reason != pair.ReasonWitnessLost {
+		t.Errorf("beside another drain: %+v", risks)
 	}
 }

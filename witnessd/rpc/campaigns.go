@@ -36,6 +36,11 @@ func (a adminService) ExplainCampaign(
 		sight := campaign.Sight{Nodes: a.Nodes()}
 		for _, l := range all {
 			sight.Pairs, sight.Now = append(sight.Pairs, campaign.Pair{Record: l.Record, Watch: l.Watch}), l.Now
+			for _, member := range l.Record.Members {
+				if other, drained := a.ledger.Drain(member.Host); drained && other.Kind == campaign.Drain {
+					sight.Drained = append(sight.Drained, member)
+				}
+			}
 		}
 		c.Steps = append(slices.Clip(planned), c.RisksAfter(sight)...)
 	}

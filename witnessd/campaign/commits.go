@@ -13,6 +13,10 @@ import (
 // a host that is switched off hard stalls commits for the mirror timeout; an orderly shutdown still does not.
 const CommitReleaseTimeout = time.Hour
 
+// maxClockSkew is how far a leader's wall clock may be behind the end of a drain. One that is further behind, for
+// instance because it was set back, would keep the pairs exposed for that much longer, so they arm again.
+const maxClockSkew = 5 * time.Minute
+
 // CommitsReleasedUntil returns when pairs arm again after a successful drain, in wall-clock milliseconds; 0 for any
 // other campaign. No guarantee rests on that clock: the primary exposes and arms by rule R8 as always.
 func (c Campaign) CommitsReleasedUntil() int64 {
@@ -25,7 +29,11 @@ func (c Campaign) CommitsReleasedUntil() int64 {
 // ReleasesCommits reports whether commits should not wait for the mirrors on the campaign's hosts at a wall-clock time.
 // A drain that has failed did not allow anybody to switch a host off, so it costs no protection.
 func (c Campaign) ReleasesCommits(wall int64) bool {
-	return c.Kind == Drain && c.UnderWay() || wall < c.CommitsReleasedUntil()
+	if c.Kind == Drain && c.UnderWay() {
+		return true
+	}
+	until := c.CommitsReleasedUntil()
+	return wall < until && until-wall <= (CommitReleaseTimeout+maxClockSkew).Milliseconds()
 }
 
 // waitingCommits returns a risk for each pair whose commits still wait for a mirror on a host of the drain.

@@ -86,7 +86,8 @@ func (t *transport) exchange(
 ) error {
 	// Raft uses a response again and again; what an earlier call left in it must not pass for an answer.
 	*response = raft.AppendEntriesResponse{}
-	request = new(*request)                                                // raft sends the same heartbeat again, also concurrently
+	// Copied, because raft sends the same heartbeat again, also concurrently.
+	request = new(*request)
 	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader) //nolint:staticcheck // see label
 	began := now()
 	number := t.confirm.number()

@@ -9,6 +9,15 @@ import (
 	"github.com/witnessd/witnessd/proto/textfile"
 )
 
+func TestListIsNoPlace(t *testing.T) {
+	var c struct {
+		Place place.Place `yaml:"place"`
+	}
+	if err := textfile.YAML([]byte("place: {site: [a, b]}\n"), &c); err == nil || !strings.Contains(err.Error(), "place.site") {
+		t.Errorf("got %v, want an error that names place.site", err)
+	}
+}
+
 func TestPlace(t *testing.T) {
 	for _, test := range []struct{ typed, texts, bad string }{
 		{"{site: a, rack: 4}", "rack=4 site=a", ""},
@@ -16,9 +25,8 @@ func TestPlace(t *testing.T) {
 		{"\n  site: 'north' # the old one\n  hypervisor: \"esx-3\"\n", "hypervisor=esx-3 site=north", ""},
 		{"{}", "", ""},
 		{"", "", ""},
-		{"{site: }", "site=", `place.site ("") must be up to 63 letters`},
+		{"{site: }", "site=", `place.site ("") must be up to 63 ASCII letters`},
 		{"{site: the cellar}", "site=the cellar", `place.site ("the cellar") must be`},
-		{"{site: [a, b]}", "site=[a, b]", "place.site"},
 		{"{\"a=b\": c}", "a=b=c", `place.a ("b=c") must be`},
 		{"{host: db1}", "host=db1", "place.host: choose another key"},
 		{"{a: 1, b: 1, c: 1, d: 1, e: 1, f: 1, g: 1, h: 1, i: 1}", "a=1 b=1 c=1 d=1 e=1 f=1 g=1 h=1 i=1",

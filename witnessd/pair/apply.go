@@ -400,7 +400,8 @@ func CheckSpec(b Create) *Refusal {
 	a, z := b.Members[0], b.Members[1]
 	switch {
 	case !validName(b.Name):
-		return refuse(ReasonBadSpec, "use up to 63 letters, digits, '-', '_' and '.'", "pair name %q is not valid", b.Name)
+		return refuse(ReasonBadSpec, "use up to 63 ASCII letters, digits, '-', '_' and '.'",
+			"pair name %q is not valid", b.Name)
 	case !validName(string(a.Host)) || !validName(string(z.Host)):
 		return refuse(ReasonBadSpec, "name two hosts, by the `host` of their agents' configurations",
 			"host names %q and %q are not both valid", a.Host, z.Host)

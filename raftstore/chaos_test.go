@@ -156,6 +156,7 @@ func TestChaosOfDisks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		ids := []string{"a", "b", "c"}
+		g.leader() // founding needs all three nodes at once
 		var accepted []string
 		for i := range 150 {
 			n := g.nodes[ids[rand.IntN(3)]]

@@ -61,7 +61,8 @@ func (d *node) start() {
 		keepalive.EnforcementPolicy{MinTime: link.KeepaliveMinTime, PermitWithoutStream: true}))
 	witnessv1.RegisterAgentServiceServer(d.server, d)
 	listener := d.net.listen(d.address)
-	go func() { _ = d.server.Serve(listener) }()
+	server := d.server // a restart replaces the field
+	go func() { _ = server.Serve(listener) }()
 }
 
 func (d *node) stop() {

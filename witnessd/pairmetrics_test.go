@@ -61,6 +61,34 @@ func expectSeries(t *testing.T, metrics string, want map[string]float64) {
 	}
 }
 
+// copyReports sends one heartbeat of a machine that has found that it is a copy of a host, and waits for the answer.
+func (w *world) copyReports(t *testing.T, host, node string) {
+	t.Helper()
+	conn := w.dial(node, "copy")
+	defer conn.Close()
+	stream, err := witnessv1.NewAgentServiceClient(conn).Session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	hello := &witnessv1.Hello{Host: host, AgentId: "agent-" + host, Start: "copy", Incarnation: "copy"}
+	report := &witnessv1.PairReport{Member: &witnessv1.Member{Host: host, Instance: "db"}, Duplicate: true}
+	for _, m := range []*witnessv1.SessionRequest{
+		{Message: &witnessv1.SessionRequest_Hello{Hello: hello}},
+		{Message: &witnessv1.SessionRequest_Heartbeat{Heartbeat: &witnessv1.Heartbeat{
+			Sequence: 1, Pairs: []*witnessv1.PairReport{report},
+		}}},
+	} {
+		if err := stream.Send(m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for answer := new(witnessv1.SessionResponse); answer.GetAnswer() == nil; {
+		if answer, err = stream.Recv(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestPairMetrics reads all nodes before and after a failover: one of them shows the pairs, and what it shows is so.
 func TestPairMetrics(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -75,6 +103,7 @@ func TestPairMetrics(t *testing.T) {
 		time.Sleep(time.Second)
 		leader := w.leader()
 		w.drillGivenUp(a, b)
+		w.copyReports(t, "a", leader)
 		for _, id := range w.ids {
 			if shows := strings.Contains(w.scrape(t, id), "\nwitnessd_pair_armed{"); shows != (id == leader) {
 				t.Errorf("%s shows pairs: %v, and the leader is %s", id, shows, leader)
@@ -104,6 +133,9 @@ func TestPairMetrics(t *testing.T) {
 			`witnessd_pair_host_fence_info{host="b",level="unknown",pair="sales"}`: 1,
 			`witnessd_pair_host_restart_pending_settings{host="a",pair="sales"}`:   0,
 		})
+		if !regexp.MustCompile(`\nwitnessd_pair_host_duplicate_info\{address="\S+",copy_address="\S+",host="a"`).MatchString(before) {
+			t.Error("no series names a and its copy")
+		}
 		for _, absent := range []string{"witnessd_pair_promotion_", "witnessd_pair_failover_blocked_info{"} {
 			if strings.Contains(before, "\n"+absent) {
 				t.Errorf("%s is there before any failover", absent)

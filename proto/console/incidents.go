@@ -39,6 +39,7 @@ type history struct {
 func (p *picture) incidentVersion() (sum int64) {
 	for _, e := range p.pairs {
 		sum += e.GetCost().GetAt().AsTime().UnixMilli() + e.GetLast().GetEnded().AsTime().UnixMilli()
+		sum += e.GetEpochChanged().AsTime().UnixMilli() // a break glass has neither a cost nor a procedure
 		if e.GetCost().GetServed() != (e.GetDrill() != nil) {
 			sum++
 		}
@@ -106,6 +107,9 @@ func recordedIncident(i view.Incident) incidentRow {
 	case view.IncidentOutage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
 		return r // the event says why
+	case view.IncidentBreakGlass:
+		r.What, r.Path = i.Kind, ""
+		r.Cost = "outage and loss not known; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
 	case view.IncidentDrill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	}

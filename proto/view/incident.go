@@ -14,6 +14,8 @@ const (
 	IncidentForced   = "forced failover"
 	IncidentOutage   = "outage" // the same host serves again
 	IncidentDrill    = "drill"  // a failover that a drill has caused
+	// IncidentBreakGlass has no figures: it happened while the witness was unreachable.
+	IncidentBreakGlass = "break glass"
 )
 
 // Incident is a failover, or an outage without one, as the event at its end records it.
@@ -22,7 +24,7 @@ type Incident struct {
 	Ended     time.Time `json:"ended"`
 	Kind      string    `json:"kind"`
 	Host      string    `json:"host"`      // the primary afterwards
-	Procedure string    `json:"procedure"` // empty: an outage
+	Procedure string    `json:"procedure"` // empty: an outage or a break glass
 	Detail    string    `json:"detail"`
 	Event     uint64    `json:"event"`
 
@@ -88,6 +90,8 @@ func incidentKind(e *witnessv1.Event) string {
 	switch e.GetKind() {
 	case "OUTAGE":
 		return IncidentOutage
+	case "BREAK_GLASS":
+		return IncidentBreakGlass
 	case drillDone, drillFailed:
 		if d := drilled(e); d.Degree == "plug" && d.OutageMs > 0 {
 			return IncidentDrill
@@ -113,6 +117,8 @@ func exactDuration(ms int64) string {
 // Outage is how long clients were without a primary.
 func (i Incident) Outage() string {
 	switch {
+	case i.Kind == IncidentBreakGlass:
+		return "not known"
 	case !i.Measured:
 		return "-"
 	case i.OutageMore:

@@ -165,13 +165,21 @@ func (v View) outages(list []Incident) string {
 		if result.Text != "met" {
 			result.Style = table.Bad
 		}
+		lost := ms(i.LossMs, i.LossMore)
+		if i.Kind == IncidentBreakGlass {
+			lost.Text = "not known"
+		}
 		if total += i.OutageMs; !i.Measured || i.OutageMore {
 			least = "at least "
 		}
 		t.Rows = append(t.Rows, []table.Cell{{Text: i.Pair}, {Text: i.Ended.In(v.Zone).Format("2006-01-02 15:04")},
-			{Text: i.Kind}, result, {Text: i.Outage()}, ms(i.RTOMs, false), ms(i.LossMs, i.LossMore), ms(i.RPOMs, false),
+			{Text: i.Kind}, result, {Text: i.Outage()}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
 			{Text: fmt.Sprint("#", i.Event)}})
 	}
-	return fmt.Sprintf("failovers and outages: %d, with %s%s without a primary in all\n\n", len(list), least,
-		exactDuration(total)) + t.Render(v.Screen)
+	sum := least + exactDuration(total)
+	if total == 0 {
+		sum = "an unknown time"
+	}
+	return fmt.Sprintf("failovers and outages: %d, with %s without a primary in all\n\n", len(list), sum) +
+		t.Render(v.Screen)
 }

@@ -35,7 +35,7 @@ func lasts(f pair.Fact) bool {
 	case pair.FactCreated, pair.FactPromoted, pair.FactReinstated, pair.FactModeChanged, pair.FactPolicyChanged,
 		pair.FactProcedureDone, pair.FactProcedureFailed, pair.FactMirrorReplaced, pair.FactRemoved, pair.FactRestored,
 		pair.FactAdopted, pair.FactRescued, pair.FactRescueFailed, pair.FactShared, pair.FactTargetMissed, pair.FactChange,
-		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage:
+		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage, pair.FactBreakGlass:
 		return !pair.OfDrill(f.Procedure)
 	default:
 		return false

@@ -29,11 +29,11 @@ func (s *state) measuredCost(before, after pair.Record) string {
 		after.Policy.RPO.Milliseconds())
 }
 
-// endsIncident reports whether a fact ends a failover, an outage or a drill. Stored events name the kind of their
-// procedure only at the start of their text.
+// endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill. Stored events name the
+// kind of their procedure only at the start of their text.
 func endsIncident(f pair.Fact) bool {
 	switch f.Kind {
-	case pair.FactOutage, pair.FactDrillDone, pair.FactDrillFailed:
+	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed:
 		return true
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		return strings.HasPrefix(f.Cause, pair.KindFailover.String()) || strings.HasPrefix(f.Cause, pair.KindForced.String())

@@ -36,4 +36,10 @@ func TestIncidents(t *testing.T) {
 	if r, _ := l.Pair("id"); r.Cost.Outage != 5500*time.Millisecond || r.Cost.To != "beta" {
 		t.Errorf("last cost: %+v", r.Cost)
 	}
+
+	n.must("id", pair.Adopt{Epoch: 1_000_005, Primary: "alpha", Override: true})
+	events = restored(t, n.image()).Events(EventFilter{Incidents: true, Lasting: true})
+	if len(events) != 4 || events[3].Fact.Kind != pair.FactBreakGlass || events[3].Asked.Request != "" {
+		t.Errorf("incidents after a break glass: %+v", events)
+	}
 }

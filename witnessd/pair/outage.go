@@ -42,6 +42,10 @@ func hearOutage(r Record, w Watch, e *Heard) Watch {
 			}
 		}
 		return w
+	case report.Override, o.expected && report.Serving && report.Epoch < r.Epoch:
+		// The host has yet to enter the recorded epoch, and may stop for a moment when it does. That gap is part of the
+		// event that began the epoch.
+		return w
 	}
 	o.partnerLost = false
 	restarted := o.run != "" && report.Engine.Run != "" && report.Engine.Run != o.run
@@ -106,6 +110,9 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 	switch b := body.(type) {
 	case Begin, Adopt, Promote:
 		w.outage = outageWatch{expected: true, ended: w.outage.ended}
+		if a, ok := b.(Adopt); ok && a.Override {
+			w.outage.ended = Note{} // recorded after the break glass, it would become the last cost
+		}
 	case Note:
 		if b.Kind != FactOutage {
 			break

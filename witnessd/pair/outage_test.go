@@ -124,3 +124,32 @@ func TestLongOutage(t *testing.T) {
 		t.Errorf("events: %v", l.facts)
 	}
 }
+
+// TestBreakGlassLeavesNoCost: nobody has measured a break glass, so neither an earlier outage nor the moment in which
+// the host enters the recorded epoch may stand as its cost.
+func TestBreakGlassLeavesNoCost(t *testing.T) {
+	l := armed(t)
+	l.primary("1", true)
+	l.primary("2", true)
+	if l.r.Cost == nil {
+		t.Fatal("the restart has no cost")
+	}
+	l.after(20 * time.Second)
+	epoch := l.r.Epoch + 1_000_000
+	for range 2 { // the second report was sent before the host heard of the adoption
+		l.says("a", func(r *pair.Report) {
+			r.Override, r.Epoch, r.EpochPrimary, r.Serving, r.Engine.Run = true, epoch, "a", true, "3"
+		})
+	}
+	l.primary("", false)
+	l.after(200 * ms)
+	l.primary("4", true)
+	l.tick()
+	if len(l.factsOf(pair.FactBreakGlass)) != 1 || len(l.factsOf(pair.FactOutage)) != 1 || l.r.Cost != nil {
+		t.Errorf("last cost %+v after the events %v", l.r.Cost, l.facts)
+	}
+	l.primary("5", true)
+	if len(l.factsOf(pair.FactOutage)) != 2 {
+		t.Errorf("a later outage was not recorded: %v", l.facts)
+	}
+}

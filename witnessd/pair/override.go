@@ -42,9 +42,7 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	if r.Procedure != nil {
 		r.Last = &Outcome{Procedure: *r.Procedure, Reason: ReasonStaleEpoch, Detail: b.Cause, Ended: at}
 	}
-	if r.Cost != nil && !r.Cost.Served {
-		r.Cost = nil // nobody measured on
-	}
+	r.Cost = nil // nobody has measured this incident, and an earlier cost would pass for its cost
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
 	return r.fact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil

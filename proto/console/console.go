@@ -103,15 +103,22 @@ func (c *Console) latest() (*picture, <-chan struct{}) {
 // first bounds how long a page waits for the first picture.
 const first = 2 * time.Second
 
+// wakeTimeout bounds how long the first page after an idle time waits for a current picture.
+const wakeTimeout = maxProbes*probeTimeout + first
+
 // look is what a page is made of: the newest picture, or the first one if that comes soon, also the first after a time
 // in which nobody looked. Whoever has been looking sees an old one at once, and that it is old.
 func (c *Console) look(ctx context.Context) *picture {
-	again := c.left()
-	ctx, cancel := context.WithTimeout(ctx, first)
+	timeout, ready := first, func(p *picture) bool { return p.asOf != nil && p.asked || p.trying != "" }
+	if c.left() && c.recent().asked {
+		// An error may be from before the idle time, or from one node only, so it does not end the wait.
+		timeout, ready = wakeTimeout, func(p *picture) bool { return !p.old() && p.quorum() }
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		p, changed := c.latest()
-		if p.asOf != nil && p.asked && !(again && (p.old() || now().Sub(p.statusCame) > statusTimeout)) || p.trying != "" {
+		if ready(p) {
 			return p
 		}
 		select {

@@ -31,6 +31,9 @@ const (
 	answer = 2 * time.Second
 	// leaderlessTimeout is how long a node without a leader may take for the status.
 	leaderlessTimeout = 10 * time.Second
+	// probeTimeout is how long a node may take for its own view after an idle time, and maxProbes how often that is tried.
+	probeTimeout = time.Second
+	maxProbes    = 3
 )
 
 // Run follows the witness while somebody looks, until ctx ends.
@@ -57,6 +60,9 @@ func (c *Console) left() bool {
 func (c *Console) whileLookedAt(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if c.recent().asked {
+		c.findLiveNode(ctx)
+	}
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { repeat(ctx, pause, c.followPairs) })
@@ -72,6 +78,16 @@ func (c *Console) whileLookedAt(ctx context.Context) {
 	for sleep(ctx, time.Second) {
 		if c.left() {
 			cancel()
+		}
+	}
+}
+
+// findLiveNode makes the client drop connections to nodes that were switched off during an idle time. Such a connection
+// looks ready, and the stream of pairs would wait on it for several seconds.
+func (c *Console) findLiveNode(ctx context.Context) {
+	for range maxProbes {
+		if _, err := c.status(ctx, true, probeTimeout); err == nil {
+			return
 		}
 	}
 }
@@ -151,7 +167,9 @@ func (c *Console) recent() *picture {
 // are down; meanwhile its own view replaces the last status, which says nothing of the present.
 func (c *Console) askStatus(ctx context.Context) {
 	set := func(s *witnessv1.GetStatusResponse, alone bool) {
-		c.publish(func(p *picture) { p.status, p.alone, p.statusCame, p.asked = s, alone, now(), true })
+		if ctx.Err() == nil { // a request that the console has canceled says nothing about the witness
+			c.publish(func(p *picture) { p.status, p.alone, p.statusCame, p.asked = s, alone, now(), true })
+		}
 	}
 	answered := make(chan *witnessv1.GetStatusResponse)
 	go func() {
@@ -163,7 +181,7 @@ func (c *Console) askStatus(ctx context.Context) {
 	case s = <-answered:
 	case <-time.After(answer / 2):
 		own, _ := c.status(ctx, true, answer)
-		if own.GetLeader() == "" && c.needsOwnView() {
+		if own != nil && own.GetLeader() == "" && c.needsOwnView() {
 			set(own, true)
 		}
 		if s = <-answered; s == nil {
@@ -173,6 +191,17 @@ func (c *Console) askStatus(ctx context.Context) {
 		}
 	}
 	set(s, false)
+	if s != nil && s.GetLeader() == "" && c.recent().current() {
+		c.preferNodeWithLeader(ctx)
+	}
+}
+
+// preferNodeWithLeader sends a request that needs the leader, which moves the client on to a node that has one. The
+// client stays with a node that answers, and a node that was removed or cut off still answers requests for the status.
+func (c *Console) preferNodeWithLeader(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, leaderlessTimeout)
+	defer cancel()
+	_, _ = c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Limit: 1}) // only the choice of node matters
 }
 
 // needsOwnView reports whether the last status says less of a witness without a leader than one node's own view does.

@@ -3,9 +3,11 @@ package console_test
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
@@ -111,5 +113,95 @@ func TestAdviceForAPausedPair(t *testing.T) {
 		if page := b.do(http.MethodGet, "/pairs/till", nil).Body.String(); strings.Contains(page, "pair resume") {
 			t.Errorf("the advice is to resume:\n%s", page)
 		}
+	})
+}
+
+func TestBreakGlassIsAnIncident(t *testing.T) {
+	open(t, console.Options{}, nil, func(b *browser) {
+		b.Set(till(), &witnessv1.Event{Kind: "BREAK_GLASS", PairName: "till", Host: "db7", At: nodetest.Ago(time.Minute),
+			Cause: "break glass: db7 is primary"})
+		b.sees("/incidents", "break glass", "outage and loss not known; db7 is primary")
+	})
+}
+
+// answerSlowly delays the status of the witness, but not a node's own view.
+func (b *browser) answerSlowly(delay time.Duration) {
+	status := b.Answering("GetStatus")
+	b.Do("GetStatus", func(c nodetest.Call, send func(proto.Message) error) error {
+		if !c.Request.(*witnessv1.GetStatusRequest).GetLocal() {
+			select {
+			case <-time.After(delay):
+			case <-c.Context.Done():
+			}
+		}
+		return status(c, send)
+	})
+}
+
+// TestPageAsTheConsoleGoesIdle: the request that the console cancels then is not taken for a witness without a status.
+func TestPageAsTheConsoleGoesIdle(t *testing.T) {
+	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
+		b.answerSlowly(700 * time.Millisecond) // the fifth request lasts from 10.8 s to 11.5 s
+		b.sees("/", "Nothing is down")
+		time.Sleep(10500 * time.Millisecond)
+		b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
+	})
+}
+
+// TestFirstPageAfterIdleTime: it is current, whatever has happened to the connections in the meantime.
+func TestFirstPageAfterIdleTime(t *testing.T) {
+	for name, meanwhile := range map[string]func(*browser){
+		"the witness is back": func(b *browser) {
+			b.Kill("w1:7401")
+			b.Kill("w2:7401")
+			time.Sleep(time.Minute)
+			b.Start("w2:7401")
+		},
+		"the node in use is switched off": func(b *browser) {
+			time.Sleep(time.Minute)
+			var first atomic.Pointer[string]
+			for _, method := range []string{"GetStatus", "WatchPairs", "ListEvents"} {
+				answer := b.Answering(method)
+				b.Do(method, func(c nodetest.Call, send func(proto.Message) error) error {
+					if first.CompareAndSwap(nil, &c.Node); c.Node == *first.Load() {
+						<-c.Context.Done()
+						return c.Context.Err()
+					}
+					return answer(c, send)
+				})
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
+				b.sees("/", "Nothing is down")
+				meanwhile(b)
+				b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
+			})
+		})
+	}
+}
+
+// TestStatusFromARemovedNode: the console leaves a node that has no leader while the pairs show that there is one.
+func TestStatusFromARemovedNode(t *testing.T) {
+	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
+		b.sees("/", "Nothing is down")
+		time.Sleep(time.Second)
+		b.Do("GetStatus", func(c nodetest.Call, send func(proto.Message) error) error {
+			s := nodetest.Status()
+			if c.Node == "w1:7401" {
+				s.Leader = ""
+			}
+			return send(s)
+		})
+		events := b.Answering("ListEvents")
+		b.Do("ListEvents", func(c nodetest.Call, send func(proto.Message) error) error {
+			if c.Node == "w1:7401" {
+				return nodetest.Refusal(codes.Unavailable, "NO_LEADER", "node w1 knows of no leader", "")
+			}
+			return events(c, send)
+		})
+		time.Sleep(5 * time.Second)
+		b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
 	})
 }

@@ -98,7 +98,7 @@ func pairAdvice(reason, pair string) string {
 	case "GROUP_CHANGE":
 		return "see witnessctl status"
 	case "PAIRS_NOT_READY", "STEP_FAILED":
-		return "mend what is named above, then repeat the command: what is done stays done"
+		return "fix what is named above, then repeat the command: what is done stays done"
 	case "NO_SUCH_PROCEDURE":
 		return "see witnessctl pair list and witnessctl events"
 	default:

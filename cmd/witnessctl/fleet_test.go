@@ -61,6 +61,7 @@ func TestHostDrain(t *testing.T) {
 		moved.Primary, moved.Mirror = "db7", "db8"
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
 		c.expect("host drain db7", exitNotDone, "do NOT reboot db7")
+		moved.Drained = []*witnessv1.HostDrain{{Host: "db7"}}
 		end.Steps[1].State, end.Steps[1].Detail = left, "db8 is silent"
 		end.Outcome = &witnessv1.CampaignOutcome{Reason: "PAIRS_NOT_READY", Detail: "pairb cannot be moved now"}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})

@@ -55,6 +55,7 @@ type awaiting struct {
 	last           *witnessv1.Pair // nil: nothing was heard
 	began, heard   time.Time       // when the first and the last answer came
 	polled         bool
+	shown          string // view.Change of the last line of progress
 }
 
 // notYet means that a pair did not come into a state in time.
@@ -81,6 +82,9 @@ func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) e
 	case ctx.Err() != nil || !errors.Is(until.Err(), context.DeadlineExceeded):
 		return err
 	case w.last == nil || time.Since(w.heard) > watchQuiet:
+		if u, ok := errors.AsType[*client.UnavailableError](nodes.LastError()); ok && u.NoLeader {
+			return u
+		}
 		why := "was silent at the end of the wait; " + rpcerror.Last(nodes)
 		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
@@ -110,12 +114,12 @@ func (w *awaiting) each(ctx context.Context, m *witnessv1.WatchPairsResponse) (d
 		return true, &notYet{what: "not " + w.state(), why: "the pair was removed"}
 	}
 	for _, p := range m.GetPairs() {
-		news := w.last == nil || view.Change(w.last) != view.Change(p)
 		w.last = p
 		if w.confirm(ctx) {
 			return true, nil
 		}
-		if news && ctx.Err() == nil {
+		if change := view.Change(w.last); change != w.shown && ctx.Err() == nil {
+			w.shown = change
 			w.run.progress.say(view.Line(w.last))
 		}
 	}

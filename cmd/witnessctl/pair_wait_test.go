@@ -215,3 +215,22 @@ func TestAcceptWarnings(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitWithoutAQuorum(t *testing.T) {
+	at(t, func(c *console) {
+		c.Fail("WatchPairs", nodetest.Refusal(codes.Unavailable, "NO_LEADER", "node w1 knows of no leader", ""))
+		c.expect("pair wait sales --armed --for 5s", exitUnreached, "has no leader", "until a majority is up")
+	})
+}
+
+// TestWaitRepeatsNoLine: messages of the watch that are older than what was polled since are no news.
+func TestWaitRepeatsNoLine(t *testing.T) {
+	at(t, func(c *console) {
+		c.reports(func() *witnessv1.Pair { return nodetest.Pair("sales") })
+		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", nodetest.Exposed)})
+		c.expect("pair wait sales --armed --for 5s", exitRefused)
+		if n := strings.Count(c.err.String(), "... sales: exposed"); n != 1 {
+			t.Errorf("%d lines of progress:\n%s", n, c.err)
+		}
+	})
+}

@@ -89,7 +89,7 @@ func (i *installation) copy(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, "sh", "-c", command)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, i.run.err, i.run.err
 		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%w from this command; mend what it says and repeat witness init:\n%s", err, command)
+			return fmt.Errorf("%w from this command; fix what it says and repeat witness init:\n%s", err, command)
 		}
 	}
 	return nil

@@ -150,6 +150,9 @@ func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 		}
 		return "can begin"
 	}
+	if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
+		return "not done" // "left" would read as if the pair had left the host
+	}
 	return word(s.GetState().String(), "CAMPAIGN_STATE_")
 }
 

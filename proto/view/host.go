@@ -22,6 +22,8 @@ type Host struct {
 	Age    time.Duration // of its newest report
 	// Drained is who has drained it, and why; empty: nobody has.
 	Drained string
+
+	duplicate string // see duplicateNote
 }
 
 // Add takes in what a pair says of the host.
@@ -38,6 +40,7 @@ func (h *Host) Add(p *witnessv1.Pair) {
 		}
 	}
 	said := host(p, h.Name)
+	h.duplicate = cmp.Or(h.duplicate, duplicateNote(said))
 	h.Silent = h.Silent || !said.GetFresh()
 	if age := said.GetAge().AsDuration(); said.GetHeard() && (!h.Heard || age < h.Age) {
 		h.Heard, h.Age = true, age
@@ -104,12 +107,11 @@ func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*
 
 // Note is what a person wants to know of a host beside its numbers.
 func (h *Host) Note() table.Cell {
-	c := table.Cell{Text: h.Drained, Style: table.Warn}
-	switch silent := h.Silence(); {
-	case silent != "" && h.Drained != "":
-		return table.Cell{Text: silent + "; " + h.Drained, Style: table.Bad}
-	case silent != "":
-		return table.Cell{Text: silent, Style: table.Bad}
+	notes := slices.DeleteFunc([]string{h.duplicate, h.Silence(), h.Drained}, func(s string) bool { return s == "" })
+	c := table.Cell{Text: strings.Join(notes, "; "), Style: table.Warn}
+	switch {
+	case h.Silent || h.duplicate != "":
+		c.Style = table.Bad
 	case h.Drained == "" && h.Primaries+h.Mirrors == 0:
 		return table.Cell{Text: "in no pair"}
 	}

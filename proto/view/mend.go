@@ -28,12 +28,12 @@ func Mend(p *witnessv1.Pair) string {
 		return "start " + mirror + " and its agent; on that host witness-agent doctor says what keeps it from the witness"
 	case sole && (e.GetStep() != "" || e.GetFollowing()):
 		if warns := warning(p); warns != "" {
-			return "mend what may keep " + mirror + " from having everything; " + warns
+			return "fix what may keep " + mirror + " from having everything; " + warns
 		}
 		return "nothing: the pair arms by itself when " + mirror + " has everything; witnessctl pair watch " + name +
 			" shows how far it is"
 	case m.GetReport().GetComplaint() != "":
-		return "mend what " + mirror + " complains of, and the pair arms by itself: " + m.GetReport().GetComplaint()
+		return "fix what " + mirror + " complains of, and the pair arms by itself: " + m.GetReport().GetComplaint()
 	case sole:
 		return "look at the log of the agent of " + mirror + ", which should make it follow"
 	default:

@@ -3,6 +3,8 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -31,6 +33,32 @@ type State struct {
 // StateOf finds the word for a pair: the worst that is known of it. Of a stale answer only the record is
 // known, and the word speaks of the record.
 func StateOf(p *witnessv1.Pair) State {
+	s := stateOf(p)
+	// A copy of a host is named in every state, and first, because lists cut long notes.
+	for _, h := range p.GetHosts() {
+		if note := duplicateNote(h); note != "" && !describesDuplicate(s.Note, h) {
+			s.Level, s.Note = min(s.Level, Attention), strings.TrimSuffix(h.GetHost()+": "+note+"; "+s.Note, "; ")
+		}
+	}
+	return s
+}
+
+// duplicateNote describes a second machine that runs under a host's name; empty: there is none.
+func duplicateNote(h *witnessv1.HostState) string {
+	if h.GetDuplicate() == nil {
+		return ""
+	}
+	return "a duplicate of this host runs at " + cmp.Or(h.GetDuplicate().GetAddress(), "an unknown address")
+}
+
+// describesDuplicate reports whether a note is the witness's own warning about a copy of the host.
+func describesDuplicate(note string, h *witnessv1.HostState) bool {
+	return slices.ContainsFunc(HostWarnings(h), func(w *witnessv1.Warning) bool {
+		return w.GetCode() == "duplicate_host" && note == w.GetHost()+": "+w.GetText()
+	})
+}
+
+func stateOf(p *witnessv1.Pair) State {
 	switch p.GetStage() {
 	case witnessv1.Stage_STAGE_FORMING:
 		if s, watched := watching(p); watched {

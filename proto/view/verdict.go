@@ -64,7 +64,8 @@ func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPr
 func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) string {
 	where := few(hosts, manyAlike)
 	if len(risks) > 0 {
-		return v.paragraph("do NOT reboot "+where+": "+few(risks, manyAlike), "", table.Bad)
+		return v.paragraph("do NOT reboot "+where+": "+few(risks, manyAlike), "", table.Bad) +
+			v.stillDrained(hosts, pairs)
 	}
 	mirrored := slices.DeleteFunc(slices.Clone(pairs), func(p *witnessv1.Pair) bool {
 		return !slices.Contains(hosts, p.GetMirror())
@@ -73,6 +74,24 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 		drainCost(mirrored)
 	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
 	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain)
+}
+
+// stillDrained tells which hosts stay drained although a reboot is not safe; empty: none does.
+func (v View) stillDrained(hosts []string, pairs []*witnessv1.Pair) string {
+	var names []string
+	for _, h := range HostsOf(pairs, nil) {
+		if h.Drained != "" && slices.Contains(hosts, h.Name) {
+			names = append(names, h.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	verb := " stays"
+	if len(names) > 1 {
+		verb = " stay"
+	}
+	return v.paragraph(few(names, manyAlike)+verb+" drained until you run witnessctl host undrain", "", table.Warn)
 }
 
 // Emptied tells whether hosts may be rebooted, as far as their pairs show it.

@@ -145,7 +145,7 @@ func askDrill(r Record, w Watch, wish WishDrill, now Instant) (Body, *Refusal) {
 		return nil, refuse(ReasonBadSpec, "choose switchover or plug", "the drill's degree is not valid")
 	}
 	if bad := DrillVerdict(r, w, now).Refusal(); bad != nil {
-		bad.Do = "mend that first; see witnessctl pair drill " + r.Name
+		bad.Do = "fix that first; see witnessctl pair drill " + r.Name
 		return nil, bad
 	}
 	return StartDrill{Drill: Drill{

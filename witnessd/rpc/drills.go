@@ -89,7 +89,7 @@ func (a adminService) StartDrill(
 		return nil, err
 	}
 	if bad := a.drillVerdict(ctx, one).Refusal(); bad != nil {
-		bad.Do = "mend that first; see witnessctl pair drill " + one.Record.Name
+		bad.Do = "fix that first; see witnessctl pair drill " + one.Record.Name
 		return nil, a.refused(bad, one.Record.Name)
 	}
 	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishDrill{

@@ -64,7 +64,7 @@ func mirroringErrors(number int32) meaning {
 	case 1462: // Redo failed for good; cannot be resumed.
 		return meaning{ClassHuman, adviceRebuild}
 	case 1453, 1454: // Suspended by an error, here or there.
-		return meaning{ClassHuman, "mend what the error log says (a full disk, a damaged page), then resume"}
+		return meaning{ClassHuman, "fix what the error log says (a full disk, a damaged page), then resume"}
 	case 1408, 1412, 1478: // The mirror's copy lacks log.
 		return meaning{ClassHuman, "restore the missing log backups on the mirror WITH NORECOVERY"}
 	case 1419, 1464, 1465, 1409, 1460: // Set-up is wrong: state, version, already configured.

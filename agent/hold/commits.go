@@ -1,6 +1,9 @@
 package hold
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // holding follows the proof of rule R8: commits are seen to hold first, then a position is read, then the
 // mirror is seen to have everything up to it.
@@ -129,7 +132,8 @@ func (s *State) wish(now Instant) Request {
 		s.requestWhy = "the engine has stopped holding commits by itself"
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
-		s.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v", s.engine.Began.Sub(s.mirrorOK))
+		s.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
+			s.engine.Began.Sub(s.mirrorOK).Round(100*time.Millisecond))
 		return RequestExpose
 	}
 	return RequestNone

@@ -38,8 +38,8 @@ func TestEngineThatExposesByItself(t *testing.T) {
 func TestCauseOfExposureIsRounded(t *testing.T) {
 	a := leasedPrimary(t)
 	a.looks(attached)
-	for i := range time.Duration(10) {
-		a.at((i + 1) * (210*ms + 389780*time.Nanosecond))
+	for i := range 10 {
+		a.at(time.Duration(i+1) * 210_389_780)
 		a.looks(detached)
 	}
 	if got, want := a.report().RequestCause, "mirror has confirmed nothing for 2.1s"; got != want {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -67,6 +68,18 @@ func TestNodes(t *testing.T) {
 		}
 		_, err = w.witness(by).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: "n4"})
 		wantReason(t, err, "UNKNOWN_NODE")
+
+		// The removed node keeps running, and sends callers to the others.
+		time.Sleep(time.Second)
+		_, err = w.witness("n4").AddNode(t.Context(), add)
+		wantReason(t, err, "NO_LEADER")
+		if want := "no longer a member of the witness; stop it, and use the other nodes as endpoints: n1:7401, " +
+			"n2:7401, n3:7401"; !strings.Contains(err.Error(), want) {
+			t.Errorf("add through the removed node: %v", err)
+		}
+		if st := w.fullStatus("n4"); len(statusview.RemovedFrom(st)) != 3 {
+			t.Errorf("status of the removed node: %v", st)
+		}
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/place"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
@@ -193,13 +194,13 @@ func (w *world) witness(id string) witnessv1.WitnessServiceClient {
 	return witnessv1.NewWitnessServiceClient(w.conn(id))
 }
 
-// leader waits for a leader that a majority of the nodes agree on, and no reachable one denies.
+// leader waits for a leader that a majority of the nodes agree on, and no reachable member denies.
 func (w *world) leader() string {
 	w.t.Helper()
 	for range 400 {
 		votes := make(map[string]int)
 		for id := range w.nodes {
-			if st, err := w.local(id); err == nil {
+			if st, err := w.local(id); err == nil && len(statusview.RemovedFrom(st)) == 0 {
 				votes[st.GetLeader()]++
 			}
 		}

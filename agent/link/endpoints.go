@@ -65,18 +65,28 @@ func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*beat]) {
 	if !w.connected() {
 		w.begun(s, m)
 	}
-	s.node, s.nodes, s.out, s.failed = m.GetNode(), usable(m), out, time.Time{}
-	w.led(m.GetLeader())
+	s.node, s.out, s.failed = m.GetNode(), out, time.Time{}
+	w.applyWelcomeLocked(s, m)
 	w.welcomes.put(struct{}{})
 }
 
 // renamed takes a further Welcome of a running session in.
 func (w *Witness) renamed(s *session, m *witnessv1.Welcome) {
 	w.mu.Lock()
-	s.nodes = usable(m)
-	w.led(m.GetLeader())
+	w.applyWelcomeLocked(s, m)
 	w.mu.Unlock()
 	w.welcomes.put(struct{}{})
+}
+
+// applyWelcomeLocked records which nodes a Welcome names, and who leads.
+func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
+	s.nodes = usable(m)
+	s.outside = m.GetLeader() == "" &&
+		!slices.ContainsFunc(s.nodes, func(n *witnessv1.WitnessNode) bool { return n.GetId() == s.node })
+	if m.GetLeader() == "" && s.node == w.leader {
+		w.leader = "" // it may have come back with an empty disk, and its list must not pass for the leader's
+	}
+	w.led(m.GetLeader())
 }
 
 // usable are the nodes of a Welcome that can be tried, and not more than a witness can have.
@@ -134,6 +144,9 @@ func (w *Witness) review(ctx context.Context) {
 		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < maxNodes {
 			w.begin(ctx, n.GetApiAddress(), false)
 			learned++
+			if w.missed >= unanswered && w.slower == 0 {
+				w.sessions[n.GetApiAddress()].wake() // the others were woken when the answers stopped
+			}
 		}
 	}
 	w.callMore()
@@ -165,23 +178,22 @@ func (w *Witness) drop(s *session) {
 	s.stop(errElsewhere)
 }
 
-// forget gives a learned endpoint up if the nodes that answer do not name it.
+// forget gives a learned endpoint up if the leader answers and no node that answers names it. Without the leader, the
+// only list may be that of a removed or emptied node.
 func (w *Witness) forget(s *session) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	someUp := false
 	for _, other := range w.sessions {
 		if !other.up() {
 			continue
 		}
-		someUp = true
 		for _, n := range other.nodes {
 			if n.GetApiAddress() == s.endpoint {
 				return false
 			}
 		}
 	}
-	if s.configured || !someUp {
+	if leader, _ := w.two(); s.configured || leader == nil {
 		return false
 	}
 	delete(w.sessions, s.endpoint)

@@ -40,3 +40,18 @@ func Greet(
 	_, detail, _ := explain(err)
 	return false, do, errors.New(detail)
 }
+
+// memberService is the name under which a node's health service reports whether the node is a member of a witness.
+const memberService = "witness.member"
+
+// IsNoMember reports whether the node at an endpoint says that it was removed or waits for node add. A node of an older
+// release does not say.
+func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
+	var m *healthv1.HealthCheckResponse
+	node := who.Dialer(identity.Only(identity.Node))
+	err := once(ctx, endpoint, dialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
+		m, err = healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{Service: memberService})
+		return err
+	})
+	return err == nil && m.GetStatus() == healthv1.HealthCheckResponse_NOT_SERVING
+}

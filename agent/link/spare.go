@@ -61,7 +61,7 @@ func (w *Witness) two() (leader, reserve *session) {
 		case !s.up():
 		case s.node == w.leader && w.leader != "":
 			leader = s
-		case reserve == nil || s == w.preferred:
+		case reserve == nil || reserve.outside || s == w.preferred && !s.outside:
 			reserve = s
 		}
 	}
@@ -71,7 +71,7 @@ func (w *Witness) two() (leader, reserve *session) {
 // complete says whether there are those two. Called with mu held.
 func (w *Witness) complete() bool {
 	leader, reserve := w.two()
-	return leader != nil && reserve != nil
+	return leader != nil && reserve != nil && !reserve.outside
 }
 
 // connected says whether a session is up. Called with mu held.
@@ -83,7 +83,7 @@ func (w *Witness) connected() bool {
 // spare lets all sessions rest but those two, if they are good for anything. Called with mu held.
 func (w *Witness) spare() {
 	leader, reserve := w.two()
-	if leader == nil || reserve == nil || w.missed >= unanswered {
+	if !w.complete() || w.missed >= unanswered {
 		return
 	}
 	for _, s := range w.sessions {

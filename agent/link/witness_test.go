@@ -613,6 +613,15 @@ func TestLearnedEndpoints(t *testing.T) {
 			d.start()
 		}
 		time.Sleep(2 * time.Minute)
+		if a.last(nodes[2].address).Forgotten {
+			t.Error("a node was forgotten without the leader's word")
+		}
+		nodes[1].stop() // without a reserve the agent keeps trying n3
+		nodes[0].set(func() { nodes[0].leader = "n1" })
+		nodes[0].stop()
+		nodes[0].start()
+		time.Sleep(2 * time.Minute)
+		nodes[1].start()
 		last := a.last(nodes[2].address)
 		if !last.Forgotten || last.Up {
 			t.Errorf("of the removed node was told %+v; want that it is forgotten", last)

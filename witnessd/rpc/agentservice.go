@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -62,13 +63,13 @@ func (a agentService) Session(stream agentStream) error {
 	return err
 }
 
-// welcome says who answers, and who leads.
+// welcome says who answers, who leads, and which nodes there are.
 func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
-	s.leader = a.group.Leader()
+	s.leader, s.nodes = a.group.Leader(), a.namedNodes(a.group.Status())
 	m := &witnessv1.Welcome{
 		Node: a.node, Leader: s.leader, ReadsSame: true, Slower: uint32(a.slower()),
 	}
-	for _, n := range a.nodes() {
+	for _, n := range s.nodes {
 		m.Nodes = append(m.Nodes, fromNode(n))
 	}
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{Welcome: m}}
@@ -102,6 +103,11 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 			s.hears(message.Answer)
 		}
 		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
+			return err
+		}
+	}
+	if m.welcome && !slices.Equal(s.nodes, a.namedNodes(a.group.Status())) {
+		if err := stream.Send(a.welcome(s)); err != nil {
 			return err
 		}
 	}

@@ -151,6 +151,9 @@ func (s *Server) refused(r *pair.Refusal, name string) error {
 			info.Metadata[key] = value
 		}
 	}
+	if r.Reason == reasonNoLeader && s.noMember(s.group.Status()) {
+		info.Metadata[noMemberKey] = "true"
+	}
 	details := []protoadapt.MessageV1{info}
 	if r.Reason == reasonBusy { // not all at the same time
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(patience + rand.N(2*patience))})

@@ -150,6 +150,11 @@ func (s *Server) atLeader(
 	defer giveUp.Stop()
 	for {
 		term, changed := s.leading()
+		if term == nil && !isPassedOn(ctx) {
+			if st := s.group.Status(); s.noMember(st) {
+				return s.refused(s.noMemberRefusal(st, reasonNoLeader), "")
+			}
+		}
 		err := s.refused(&pair.Refusal{Reason: reasonNoLeader, Detail: "node " + s.node + " knows of no leader",
 			Do: "try again; if it lasts, see witnessctl status"}, "")
 		switch leader := s.group.Leader(); {

@@ -168,6 +168,7 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 	s.work.Go(func() { s.keepRoute(ctx) })
 	s.work.Go(func() { s.keepPeers(ctx) })
 	s.work.Go(func() { s.watchHealth(ctx) })
+	s.work.Go(func() { s.watchMembership(ctx) })
 	if s.identity == nil {
 		return func() error {
 			if err := s.servers[""].Serve(l); !errors.Is(err, grpc.ErrServerStopped) { // so it says when Stop was first

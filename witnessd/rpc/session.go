@@ -11,6 +11,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -30,13 +31,15 @@ type session struct {
 
 	// Of the sender.
 	told   toldLast
-	leader string // as the agent was told last
+	leader string        // as the agent was told last
+	nodes  []ledger.Node // likewise
 }
 
 // mail is what waits for a session's sender, which makes messages of it: the leader's loop must not be kept waiting.
 type mail struct {
 	answers []answer
 	nudge   bool
+	welcome bool  // the nodes may have changed
 	end     error // the first reason to end the session: a *pair.Refusal, or what has ended its receiver
 }
 
@@ -60,7 +63,7 @@ func (s *session) take(wake func()) (m mail, some bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m, s.waiting = s.waiting, mail{}
-	if some = len(m.answers) > 0 || m.nudge || m.end != nil; !some {
+	if some = len(m.answers) > 0 || m.nudge || m.welcome || m.end != nil; !some {
 		s.wake = wake
 	}
 	return m, some
@@ -163,6 +166,12 @@ func (a *sessions) stop(why *pair.Refusal) {
 	for _, s := range a.sessions {
 		s.End(why)
 	}
+}
+
+func (a *sessions) all() []*session {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Collect(maps.Values(a.sessions))
 }
 
 func (a *sessions) count() int {

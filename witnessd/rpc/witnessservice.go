@@ -33,6 +33,9 @@ func (w witnessService) GetStatus(
 ) (*witnessv1.GetStatusResponse, error) {
 	st := w.group.Status()
 	leader := w.group.Leader()
+	if w.noMember(st) {
+		leader = "" // Raft remembers the last one for a moment
+	}
 	term, _ := w.leading()
 	m := &witnessv1.GetStatusResponse{
 		Node: w.node, Leader: leader, Term: st.Term, CommitIndex: st.Committed,
@@ -82,7 +85,7 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 		}
 		return byID[id]
 	}
-	for _, n := range w.nodes() {
+	for _, n := range w.namedNodes(st) {
 		m := of(n.ID)
 		m.RaftAddress, m.ApiAddress = n.RaftAddress, n.APIAddress
 	}

@@ -160,9 +160,13 @@ func (c *Client) attempt(ctx context.Context, k *call, conn *connection, hasOthe
 			return true, k.refusal
 		}
 	case notProcessed:
-		u.NoLeader = u.NoLeader || isNoLeader(err)
-		u.record(Attempt{Endpoint: endpoint, Detail: detail})
+		remedy := noMemberRemedy(err)
+		u.NoLeader = u.NoLeader || isNoLeader(err) && remedy == ""
+		u.record(Attempt{Endpoint: endpoint, Detail: detail, Remedy: remedy})
 		c.moveToBack(conn.node)
+		if u.isPermanent(len(c.Endpoints())) {
+			return true, u
+		}
 	case noResponse:
 		attempt := Attempt{Endpoint: endpoint, Detail: detail, timedOut: isTimeout(err)}
 		u.OutcomeUnknown = !k.readOnly

@@ -71,6 +71,15 @@ func isNoLeader(err error) bool {
 	return reason == witnessv1.Reason_REASON_NO_LEADER || reason == witnessv1.Reason_REASON_NOT_LEADER
 }
 
+// noMemberRemedy returns the remedy of a node that was removed or waits to be added, and "" for any other error. Such a
+// node refuses with NO_LEADER, so that older clients try the next one, but knows nothing about the witness's leader.
+func noMemberRemedy(err error) string {
+	if metadata := errorInfo(status.Convert(err)).GetMetadata(); metadata["no_member"] != "" {
+		return metadata[remedyKey]
+	}
+	return ""
+}
+
 // statusDetail returns a status's message without the remedy, which the witness appends for clients that show only the
 // message.
 func statusDetail(st *status.Status) string {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -178,6 +179,23 @@ func TestErrors(t *testing.T) {
 }
 
 // TestConcurrentCalls checks that calls share one connection, and that one call's timeout does not abort the others.
+func TestRemovedNodesAreTriedOnce(t *testing.T) {
+	withClient(t, func(t *testing.T, f *fixture) {
+		st, err := status.New(codes.Unavailable, "no longer a member").WithDetails(&errdetails.ErrorInfo{
+			Reason: "NO_LEADER", Metadata: map[string]string{"no_member": "true", "do": "use w4"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.Fail("AddNode", st.Err())
+		_, err = witnessv1.NewWitnessServiceClient(f.client).AddNode(t.Context(), &witnessv1.AddNodeRequest{})
+		u, ok := errors.AsType[*client.UnavailableError](err)
+		if calls := len(f.Calls("AddNode")); !ok || u.NoLeader || u.Remedy() != "use w4" || calls != 3 {
+			t.Errorf("got %#v after %d calls, want the remedy after one call to each node", err, calls)
+		}
+	})
+}
+
 func TestConcurrentCalls(t *testing.T) {
 	withClient(t, func(t *testing.T, f *fixture) {
 		f.Do("Pause", func(_ nodetest.Call, send sendFunc) error {

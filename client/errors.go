@@ -85,8 +85,8 @@ func (e *RefusalError) isTransient() bool {
 	return reason == witnessv1.Reason_REASON_CHANGE_UNDECIDED || reason == witnessv1.Reason_REASON_STALE_TERM
 }
 
-// UnavailableError means that no node gave a result: the time ran out, every node failed the TLS handshake, or the
-// response to a request that must not be sent twice was lost.
+// UnavailableError means that no node gave a result: the time ran out, every node failed the TLS handshake or is no
+// member, or the response to a request that must not be sent twice was lost.
 type UnavailableError struct {
 	// Attempts holds the most recent failure of each endpoint, sorted by endpoint.
 	Attempts []Attempt

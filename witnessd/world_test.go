@@ -21,9 +21,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/place"
+	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/witnessd"
 	"github.com/witnessd/witnessd/witnessd/pair"

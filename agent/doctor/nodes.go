@@ -25,6 +25,9 @@ func (h host) checkNodes(ctx context.Context, who *identity.Keeper) []Finding {
 			f.Do = "if that node was replaced, set witness.endpoints to " + strings.Join(known.Learned, ", ") +
 				", which the agent has learned and uses (" + path + "); otherwise " + startIt
 		}
+		if f.Do == replaceIt && len(known.Learned) > 0 && !slices.Contains(known.Learned, e) {
+			f.Do += "; the current nodes are " + strings.Join(known.Learned, ", ")
+		}
 		found = append(found, f)
 	}
 	for _, e := range known.Learned {

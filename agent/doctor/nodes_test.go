@@ -33,3 +33,14 @@ func TestDoctorUsesLearnedNodes(t *testing.T) {
 		t.Errorf("found %+v", found)
 	}
 }
+
+func TestDoctorNamesARemovedNode(t *testing.T) {
+	house := identitytest.New(t, "house")
+	removed := answering(t, house.Keeper(identity.Node, "n1"), identity.Only(identity.Host),
+		healthv1.HealthCheckResponse_NOT_SERVING, "witness.member")
+	h := host{config: config.Config{StateDir: t.TempDir(), Witness: config.Witness{Endpoints: []string{removed}}}}
+	found := h.checkNodes(t.Context(), house.Keeper(identity.Host, "db1"))
+	if len(found) != 1 || !strings.Contains(found[0].Detail, "not a member") || found[0].Do != replaceIt {
+		t.Errorf("found %+v", found)
+	}
+}

@@ -67,6 +67,8 @@ func checkOther(ctx context.Context, what, address string, who *identity.Keeper,
 		return f.weak("no answer within "+greetTime.String(), startIt)
 	case err != nil:
 		return f.weak(engine.OneLine(err.Error()), startIt)
+	case !serves && link.IsNoMember(ctx, address, who):
+		return f.weak("answers, but is not a member of the witness: it was removed, or waits for node add", replaceIt)
 	case !serves:
 		return f.weak("answers, and knows of no leader", "bring back nodes until a majority is up: witnessctl status")
 	}
@@ -74,4 +76,7 @@ func checkOther(ctx context.Context, what, address string, who *identity.Keeper,
 	return f
 }
 
-const startIt = "start it, or check firewalls and DNS in between"
+const (
+	startIt   = "start it, or check firewalls and DNS in between"
+	replaceIt = "if it was removed, stop it and take it out of witness.endpoints"
+)

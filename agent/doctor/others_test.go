@@ -19,6 +19,7 @@ import (
 
 // answering is the door of a node or an agent on loopback; with a nil Keeper it was started with --insecure.
 func answering(t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
+	services ...string,
 ) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -27,7 +28,9 @@ func answering(t *testing.T, who *identity.Keeper, accept identity.Accept, statu
 	}
 	listener, credentials := identitytest.Behind(l, who, accept)
 	server, healthy, ended := grpc.NewServer(credentials), health.NewServer(), make(chan struct{})
-	healthy.SetServingStatus("", status)
+	for _, service := range append(services, "") {
+		healthy.SetServingStatus(service, status)
+	}
 	healthv1.RegisterHealthServer(server, healthy)
 	go func() {
 		defer close(ended)

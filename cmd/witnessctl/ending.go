@@ -98,9 +98,25 @@ func (e *unseen) Error() string {
 func (e *unseen) Unwrap() error { return e.err }
 
 // outside means that the node that was asked is no part of a witness.
-type outside struct{ node string }
+type outside struct {
+	node   string
+	others []string // API addresses of the witness that it was removed from; nil: it was not
+}
 
-func (e *outside) Error() string { return e.node + " is no part of a witness: it waits for node add" }
+func (e *outside) Error() string {
+	if len(e.others) > 0 {
+		return e.node + " was removed from the witness"
+	}
+	return e.node + " is no part of a witness: it waits for node add"
+}
+
+func (e *outside) remedy() string {
+	if len(e.others) > 0 {
+		return "stop witnessd on " + e.node + ", and use the other nodes: --endpoint " + strings.Join(e.others, ",")
+	}
+	return "name a node of the witness with --endpoint, and have it take this one in, " +
+		"started with an empty data directory: witnessctl node add " + e.node
+}
 
 // notReady is the answer of pair explain and what-if with --exit-code; everything was printed already.
 type notReady struct{}
@@ -196,9 +212,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		}
 	}
 	if o, ok := errors.AsType[*outside](err); ok {
-		e.Code = exitUnreached
-		e.Do = "name a node of the witness with --endpoint, and have it take this one in, " +
-			"started with an empty data directory: witnessctl node add " + o.node
+		e.Code, e.Do = exitUnreached, o.remedy()
 	}
 	if i, ok := errors.AsType[*client.CanceledError](err); ok || errors.Is(err, context.Canceled) {
 		e.Code, e.Why = exitInterrupted, ""

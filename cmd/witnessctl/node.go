@@ -12,7 +12,7 @@ const membershipTimeout = time.Minute
 // replaceNodeHelp is the order that docs/nodes.md gives.
 const replaceNodeHelp = `To replace a node, dead or alive: 1. node remove OLD, and stop it.
 2. Revoke its certificate. 3. Start the new node with an empty data directory and join: true.
-4. node add NEW. See docs/nodes.md.`
+4. node add NEW. 5. Update the endpoints of witnessctl and the agents. See docs/nodes.md.`
 
 func (r *run) node() *cobra.Command {
 	return group("node", "change the nodes of the witness",

@@ -29,8 +29,10 @@ witness.
 			return err
 		}
 		return r.show(a, func(view.View) string {
-			return fmt.Sprintf("%s is no part of the witness\nnow revoke its certificate: witnessctl certs revoke, and copy "+
-				"revoked.crl to every node and host\n", args[0])
+			return fmt.Sprintf("removed %[1]s from the witness\nnext:\n  1. stop witnessd on %[1]s, if it still runs\n"+
+				"  2. revoke its certificate: witnessctl certs revoke, and copy revoked.crl to every node and host\n"+
+				"  3. take its address out of the endpoints of witnessctl and the agents, unless a new node reuses it\n",
+				args[0])
 		})
 	})
 	return cmd

@@ -162,7 +162,8 @@ func TestNodes(t *testing.T) {
 			t.Errorf("asked for %v, want %v", got, want)
 		}
 		c.Say("RemoveNode", &witnessv1.RemoveNodeResponse{})
-		c.expect("node remove w1", exitDone, "w1 is no part of the witness", "now revoke its certificate: witnessctl certs revoke")
+		c.expect("node remove w1", exitDone, "removed w1 from the witness", "stop witnessd on w1",
+			"revoke its certificate: witnessctl certs revoke")
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{Leader: "w3"})
 		c.expect("node transfer --to w3", exitDone, "w3 leads")
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{})
@@ -286,6 +287,12 @@ func TestStatus(t *testing.T) {
 		s.Leader, s.Ready, s.Nodes[0].Leader = "", false, false
 		c.Say("GetStatus", s)
 		c.golden("status-no-leader", "status")
+	})
+	at(t, func(c *console) { // one that was removed
+		s := nodetest.Status()
+		s.Leader, s.Ready, s.Nodes[0] = "", false, &witnessv1.NodeStatus{Id: "w1", Reachable: true}
+		c.Say("GetStatus", s)
+		c.golden("status-removed", "status -e w1:7401")
 	})
 	at(t, func(c *console) { // one that is no part of a witness
 		s := witnessStatus("w4", "")

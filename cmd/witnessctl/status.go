@@ -47,7 +47,7 @@ func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
 	try := client.Attempt{Endpoint: a.GetNode()}
 	switch {
 	case view.Outside(a):
-		return &outside{a.GetNode()}
+		return &outside{node: a.GetNode(), others: view.RemovedFrom(a)}
 	case a.GetLeader() == "":
 		try.Detail, try.Remedy = "knows of no leader", noLeaderAdvice(a)
 	case stale, view.Voters(a).HasQuorum():
@@ -92,6 +92,9 @@ func (r *run) anotherView(
 			}
 			return a, true
 		}
+		if err == nil && view.Outside(mine) && !view.Outside(a) {
+			mine, alone = a, true // a member's view says more, even without a leader
+		}
 	}
-	return mine, false
+	return mine, alone
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,7 +54,7 @@ func recoverCommand() *cobra.Command {
 				return &configError{err}
 			}
 			session.Outlive()
-			options.Log = witnessd.NewLogger(cmd.ErrOrStderr(), c.Log)
+			options.Log = offlineLogger(cmd, c.Log)
 			r, err := witnessd.Recover(cmd.Context(), c, options)
 			if err != nil {
 				return fmt.Errorf("recover: %w", err)
@@ -109,4 +110,12 @@ func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.R
 		fmt.Fprintf(&b, "its former data is kept in %s\n", r.Kept)
 	}
 	return b.String() + fmt.Sprintf(afterAlone, c.Node)
+}
+
+// offlineLogger keeps Raft's routine lines out of the output of a command that a person reads. Level debug shows them.
+func offlineLogger(cmd *cobra.Command, c witnessd.Log) *slog.Logger {
+	if c.Level == "" || c.Level == "info" {
+		c.Level = "warn"
+	}
+	return witnessd.NewLogger(cmd.ErrOrStderr(), c)
 }

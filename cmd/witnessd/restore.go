@@ -70,7 +70,7 @@ lease has passed and both agents have reported what they remember; see "witnessc
 			if err != nil {
 				return fmt.Errorf("%s: %w", snapshot, err)
 			}
-			r, err := witnessd.Restore(c, backup, generation, witnessd.NewLogger(cmd.ErrOrStderr(), c.Log))
+			r, err := witnessd.Restore(c, backup, generation, offlineLogger(cmd, c.Log))
 			if err != nil {
 				return err
 			}

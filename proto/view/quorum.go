@@ -68,7 +68,12 @@ func fromLeader(s *witnessv1.GetStatusResponse) bool {
 func Quorum(s *witnessv1.GetStatusResponse) table.Cell {
 	c := Voters(s)
 	text := fmt.Sprintf("%d of %d voting nodes answer, %d are needed: ", c.Active, c.Total, c.Needed)
+	if c.Total == 1 {
+		text = fmt.Sprintf("%d of 1 voting node answers, 1 is needed: ", c.Active)
+	}
 	switch {
+	case len(RemovedFrom(s)) > 0:
+		return table.Cell{Text: table.Clean(s.GetNode()) + " is no longer a member: the quorum is unknown", Style: table.Bad}
 	case s.GetLeader() == "":
 		return table.Cell{Text: "no leader, so no quorum: nothing can be decided", Style: table.Bad}
 	case !fromLeader(s):

@@ -15,6 +15,10 @@ import (
 // Status shows the witness itself: its nodes, and whether it can decide. Alone is the view of a node that has
 // not asked the others.
 func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
+	if others := RemovedFrom(s); len(others) > 0 {
+		return v.Screen.Paint(table.Clean(s.GetNode()+" is no longer a member of the witness, and cannot tell its state"),
+			table.Warn) + "\n" + table.Clean("the other nodes when it was removed: "+strings.Join(others, ", ")) + "\n"
+	}
 	var b strings.Builder
 	leader, style := "leader "+s.GetLeader(), table.Faint
 	switch s.GetLeader() {
@@ -174,6 +178,25 @@ func Outside(s *witnessv1.GetStatusResponse) bool {
 		waits := n.GetParticipation() == witnessv1.Participation_PARTICIPATION_EMPTY && len(s.GetNodes()) > 1
 		return n.GetId() == s.GetNode() && (n.GetVoter() || waits)
 	})
+}
+
+// RemovedFrom returns the API addresses of the remaining voters if the node that answered was removed, and else nil. Such
+// a node lists itself without an address.
+func RemovedFrom(s *witnessv1.GetStatusResponse) []string {
+	if !Outside(s) {
+		return nil
+	}
+	var others []string
+	for _, n := range s.GetNodes() {
+		joining := n.GetRaftAddress() != "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_CATCHING_UP
+		if n.GetId() == s.GetNode() && joining {
+			return nil
+		}
+		if n.GetVoter() && n.GetApiAddress() != "" {
+			others = append(others, n.GetApiAddress())
+		}
+	}
+	return others
 }
 
 // quorum is Quorum for a terminal.

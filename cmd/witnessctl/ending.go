@@ -186,7 +186,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		return e
 	}
 	if back, ok := errors.AsType[*takenBack](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, back.why, "neither host has it; mend that and ask again"
+		e.Code, e.Why, e.Do = exitRefused, back.why, "neither host has it; fix that and ask again"
 	}
 	if late, ok := errors.AsType[*notYet](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.whereToLook()

@@ -180,8 +180,8 @@ func Outside(s *witnessv1.GetStatusResponse) bool {
 	})
 }
 
-// RemovedFrom returns the API addresses of the remaining voters if the node that answered was removed, and else nil. Such
-// a node lists itself without an address.
+// RemovedFrom returns the API addresses of the remaining voters if the node that answered was removed, and else nil.
+// Such a node lists itself without an address.
 func RemovedFrom(s *witnessv1.GetStatusResponse) []string {
 	if !Outside(s) {
 		return nil

@@ -135,9 +135,10 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassAsked) error {
 	st := i.state.Status(a.clock())
 	e.reply <- BreakGlassStatus{
 		Instance: i.name, Pair: st.Name, Partner: partner, Primary: st.Primary, Refusal: refusal,
-		Broken:   st.Primary && i.state.File.Override,
-		Writable: st.Serving && st.Op == hold.OpNone && (st.Engine.Commits != hold.CommitsHeld || st.Engine.MirrorAttached),
-		Problem:  st.Complaint,
+		Broken: st.Primary && i.state.File.Override || i.state.OverridePending(),
+		Writable: st.Serving && st.Op == hold.OpNone && !i.state.OverridePending() &&
+			(st.Engine.Commits != hold.CommitsHeld || st.Engine.MirrorAttached),
+		Problem: st.Complaint,
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ type State struct {
 	// Incarnation identifies this boot of this machine (rule R17); the caller sets it after New.
 	Incarnation string
 	claim       claim
+	overrideAt  Instant // when an override begins (rule R18); 0: none is pending
 
 	// What this start has heard from the witness. Before that, the right is unknown and treated as leased.
 	heard     bool
@@ -151,12 +152,13 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	case Contested:
 		s.contested(e, now, o)
 	case Override:
-		s.override(now, o)
+		s.takeOverride(now)
 	case Tick:
 	default:
 		panic(fmt.Sprintf("hold: unknown event %T", ev))
 	}
 	if s.Known {
+		s.beginOverride(now, o)
 		s.enforce(now, o)
 		s.negotiate(now, o)
 		s.enforce(now, o)

@@ -15,7 +15,7 @@ func (s *State) Next(now Instant) Instant {
 	for _, at := range [...]Instant{
 		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now),
-		s.hold.notUntil, s.claim.blocked, s.retryAt, s.followSeen.Add(reattachTime),
+		s.hold.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTime),
 		// These last until they are older than a lease.
 		s.askAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {

@@ -35,25 +35,48 @@ func (s *State) OverrideRefusal(now Instant) string {
 	return ""
 }
 
-// override starts the host's own epoch.
-func (s *State) override(now Instant, o *out) {
-	if s.overridden() || s.OverrideRefusal(now) != "" {
+// takeOverride takes the operator's word. The override begins only when the witness, wherever it is, no longer counts
+// the partner's last report as fresh: it would otherwise take the word for wrong, and overrule it.
+func (s *State) takeOverride(now Instant) {
+	if !s.overridden() && s.overrideAt == 0 && s.OverrideRefusal(now) == "" {
+		s.overrideAt = now.Add(s.File.Longest + s.File.Timing.Heartbeat)
+	}
+}
+
+// OverridePending reports whether an operator's word was taken and the override has yet to begin.
+func (s *State) OverridePending() bool { return s.overrideAt != 0 }
+
+// beginOverride starts the host's own epoch when it is due, unless the witness or the partner has answered meanwhile.
+func (s *State) beginOverride(now Instant, o *out) {
+	if s.overrideAt == 0 {
 		return
 	}
+	if why := s.OverrideRefusal(now); why != "" {
+		s.overrideAt = 0
+		o.note(true, "break glass canceled: %s", why)
+		return
+	}
+	if now < s.overrideAt {
+		return
+	}
+	s.overrideAt = 0
 	step := Epoch(overrideEpochs)
 	if s.Self > s.File.Peer.Host {
 		step *= 2 // if both hosts were overridden, their epochs must differ, so that one gives way at first contact
 	}
 	s.newEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
 	s.stopped = false
-	// A witness that has only just lost the partner may overrule this. Nothing is acknowledged until it no longer would.
-	s.promise = max(s.promise, now.Add(s.File.Longest))
 	o.note(true, "break glass: serving alone on an operator's word that %s is off; keep it off until the witness "+
 		"has recorded this", s.File.Peer.Host)
 }
 
-// outlivesOverride reports whether this host leaves the partner's override to the witness. It is serving with the
-// witness's consent, so the operator's word was wrong, or is weeks old, and stepping down would lose the newer data.
-func (s *State) outlivesOverride(says Says, now Instant) bool {
-	return says.Override && s.allowed && !s.overridden() && s.hearsWitness(now)
+// waitsForWitness reports whether this host ignores the partner's later epoch until the witness speaks.
+func (s *State) waitsForWitness(says Says, now Instant) bool {
+	if s.overridden() {
+		// The witness's confirmation of the override. From the partner it comes without a right, and would fence the host.
+		return says.Primary == s.Self
+	}
+	// This host serves with the witness's consent, so the word behind the partner's override was wrong, or is weeks old,
+	// and stepping down would lose the newer data.
+	return says.Override && s.allowed && s.hearsWitness(now)
 }

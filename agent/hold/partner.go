@@ -85,7 +85,7 @@ func (s *State) hear(says Says, now Instant, o *out) {
 	if says.Engine.Following {
 		s.peerFollows = now
 	}
-	if says.Epoch > s.File.Epoch && says.Primary != "" && !s.formingHere(says) && !s.outlivesOverride(says, now) {
+	if says.Epoch > s.File.Epoch && says.Primary != "" && !s.formingHere(says) && !s.waitsForWitness(says, now) {
 		mirror := s.Self
 		if says.Primary == s.Self {
 			mirror = s.File.Peer.Host

@@ -117,6 +117,9 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 		switch {
 		case err != nil:
 			return err
+		case !st.Broken:
+			return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
+				"the agent was restarted before it began, or somebody answered meanwhile; run this command again"))
 		case st.Writable:
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
 				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, st.Partner)

@@ -8,7 +8,7 @@ import (
 // mayBreakGlass reports whether the agent of x would take an operator's word.
 func (s *state) mayBreakGlass(x side) bool {
 	h := s.hosts[x]
-	return h.alive && !h.frozen && h.managed && s.overridden == 0 && !h.file.Override &&
+	return h.alive && !h.frozen && h.managed && !s.glassBroken && !h.file.Override &&
 		h.state.OverrideRefusal(s.hostNow()) == ""
 }
 
@@ -20,11 +20,17 @@ func (s *state) breakGlass(x side) {
 		s.forgiven |= s.lacking(x)
 	}
 	s.step(x, hold.Override{}, survives)
-	s.off, s.overridden = int8(x.other()), s.hosts[x].file.Epoch
+	s.off, s.glassBroken = int8(x.other()), true
 }
 
 // keptOffForOverride reports whether the witness has yet to be told.
-func (s *state) keptOffForOverride() bool { return hold.Epoch(s.record.Epoch) < s.overridden }
+func (s *state) keptOffForOverride() bool {
+	if !s.glassBroken {
+		return false
+	}
+	h := s.partner(side(s.off))
+	return h.state.OverridePending() || h.file.Override && h.file.Epoch > hold.Epoch(s.record.Epoch)
+}
 
 // survive loses the witness and the partner of x, and then makes x serve alone.
 func (s *state) survive(x side) {
@@ -32,4 +38,5 @@ func (s *state) survive(x side) {
 	s.lose(x.other())
 	s.live(5)
 	s.breakGlass(x)
+	s.live(3) // the override begins in the next step
 }

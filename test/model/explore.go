@@ -244,7 +244,7 @@ func (q *search) deadEnd(s *state, e *encoder) string {
 func (s *state) mend() {
 	s.faults, s.cuts, s.stall, s.clone, s.moves = 0, 0, false, nil, 0
 	if !s.keptOffForOverride() {
-		s.off = -1
+		s.off, s.glassBroken = -1, false
 	}
 	for _, i := range s.late {
 		if i.kind == commit || i.kind == done {

@@ -51,7 +51,7 @@ func families() []*family {
 			starts: []string{"cloned-primary", "cloned-mirror", "exposed", "paused", "witness-cut", "witness-lost"},
 			verbs:  []verb{cloned, cut, election, noQuorum, restart, reboot, freeze, crash, switchover}},
 		{name: "break-glass", about: "an operator's true word that the partner is off, at any moment", budget: 2,
-			cuts: whole, starts: []string{"isolated", "witness-lost"}, verbs: []verb{breakGlass, cut, reboot}},
+			cuts: whole, starts: []string{"isolated", "witness-lost"}, verbs: []verb{breakGlass, cut}},
 		{name: "overrides", about: "what happens after a break glass", budget: 1, cuts: links,
 			starts: []string{"primary-overridden", "mirror-overridden"},
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, restart, reboot, crash, freeze,

@@ -194,7 +194,7 @@ func (e *encoder) fingerprint(s *state) uint64 {
 	e.int(int64(s.faults))
 	e.int(int64(s.off))
 	e.bool(s.stall)
-	e.bool(s.overridden != 0)
+	e.bool(s.glassBroken)
 	if e.bool(s.clone != nil); s.clone != nil {
 		e.put(&s.clone.state)
 	}

@@ -293,7 +293,7 @@ func (f *family) after(s *state, m move) *state {
 func (s *state) settle() {
 	s.clients()
 	if s.off >= 0 && s.record.Procedure == nil && !s.keptOffForOverride() {
-		s.off, s.overridden = -1, 0
+		s.off, s.glassBroken = -1, false
 	}
 	s.dropClone()
 	ofStale := func(i *item) bool { return i.term == s.stale.term && i.kind == confirm }

@@ -83,8 +83,8 @@ type state struct {
 	off    int8 // the host that an operator keeps off, -1: none
 	backup *pair.Record
 	clone  *clone // nil: none runs
-	// overridden is the epoch of a break glass that the witness has not recorded yet; 0: none.
-	overridden hold.Epoch
+	// glassBroken is set while the host that is off is kept so for a break glass.
+	glassBroken bool
 
 	acked    uint32 // writes that clients were told are safe, and that not both copies have
 	forgiven uint32 // writes lost with an operator's word

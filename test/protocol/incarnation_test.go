@@ -139,7 +139,7 @@ func TestBreakGlass(t *testing.T) {
 			from := w.now
 			h.step(hold.Override{})
 			w.run(5 * time.Second)
-			w.servedBy(t, name, from, 3500*time.Millisecond)
+			w.servedBy(t, name, from, 4*time.Second)
 
 			h.lose()
 			from = w.now
@@ -163,6 +163,7 @@ func TestBreakGlass(t *testing.T) {
 			w.run(5 * time.Second)
 			h := w.hosts["b"]
 			h.step(hold.Override{})
+			w.run(5 * time.Second)
 			if got := h.state.OverrideRefusal(h.now()); h.file.Override || !strings.Contains(got, why) {
 				t.Errorf("override %t, refusal %q; want one with %q", h.file.Override, got, why)
 			}
@@ -191,6 +192,7 @@ func TestBreakGlass(t *testing.T) {
 			a.lose()
 			w.run(5 * time.Second)
 			b.step(hold.Override{})
+			w.until(5*time.Second, func() bool { return b.file.Override })
 			b.lose()
 			w.elect(0)
 			a.boot()
@@ -221,11 +223,12 @@ func TestBreakGlass(t *testing.T) {
 			if !w.hosts["a"].db.following {
 				t.Error("the former primary does not follow")
 			}
+			from := w.now
 			w.cut("b", "w") // the partner brings the news
 			w.elect(0)
 			w.run(5 * time.Second)
-			if w.record.Primary != "b" {
-				t.Errorf("the witness was not told: %s", w.summary())
+			if gap := w.longestGap(from); w.record.Primary != "b" || gap > 50*time.Millisecond {
+				t.Errorf("after the witness's return: %s, longest time without a write %v", w.summary(), gap)
 			}
 			w.heal("b", "w")
 			w.armedAgain(t)

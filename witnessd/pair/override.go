@@ -22,14 +22,12 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.Partner(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone on an operator's word that %s was off", host, partner)}
-	if r.Stage == StageReady && r.Primary == partner {
-		switch seen := w.seen(r, partner); {
-		case !seen.Heard && now < w.Since.Add(r.LongestLease):
-			return w, nil // a new leader gives it one lease to report
-		case w.Fresh(r, partner, now) && seen.Report.Serving && seen.Report.Epoch == r.Epoch:
-			a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
-				"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
-		}
+	// A report from before this term may have waited in a relay since the partner was switched off.
+	said := &w.seen(r, partner).Report
+	serving := w.Fresh(r, partner, now) && said.Serving && said.Epoch == r.Epoch && said.TermHeard == w.Term
+	if r.Stage == StageReady && r.Primary == partner && serving {
+		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
+			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
 	}
 	return propose(r, w, a, 0, nil)
 }

@@ -19,7 +19,8 @@ type engine struct {
 	primary   string // script: the application's database, on db1
 	mirror    string // script: what the documentation asks for on db2
 	connect   func(ctx context.Context) (session, error)
-	onlyGroup bool // only the rows of the group "shutdown" support it
+	setupGap  time.Duration // how long creating the pair may stop writes; 0: as the row says
+	onlyGroup bool          // only the rows of the group "shutdown" support it
 }
 
 // A session is a client's connection to the host that accepts writes.
@@ -47,6 +48,7 @@ end`,
 	},
 	"mariadb": {
 		image: "-mariadb", unit: "mariadb.service", connect: connectMariaDB, onlyGroup: true,
+		setupGap: startAgain, // docs/mariadb.md allows some seconds
 		site: `printf '[mariadbd]\nbind-address = 0.0.0.0\nlog_bin\nlog_slave_updates\nbinlog_format = ROW\n' \
 	>/etc/mysql/mariadb.conf.d/90-site.cnf
 systemctl disable --now mariadb.socket && systemctl restart mariadb`,

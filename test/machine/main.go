@@ -46,6 +46,7 @@ func main() {
 	case e.onlyGroup && slices.ContainsFunc(chosen, isOtherRow):
 		err = fmt.Errorf("engine %s has only the rows of -rows %s", *database, shutdownGroup)
 	case dir != "":
+		chosen[0].gap = max(chosen[0].gap, e.setupGap) // setup is always the first row
 		err = work(ctx, dir, *packages, e, repeat(chosen, *runs), *slack, *shell)
 	default:
 		err = apart(ctx, *suite+e.image)

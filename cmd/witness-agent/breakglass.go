@@ -90,7 +90,8 @@ func breakGlassRisks(st agent.BreakGlassStatus) string {
 		loss = fmt.Sprintf("This host is the last primary of %[1]s that it knows of. If %[2]s has taken over since, the "+
 			"commits that it acknowledged are lost.", st.Pair, st.Partner)
 	}
-	return fmt.Sprintf("%s\nIf a witness node still runs, it has the last recorded state: witnessctl pair show %s --stale\n"+
+	return fmt.Sprintf("%s\nIf a witness node still runs, it has the last recorded state: "+
+		"witnessctl pair show %s --stale\n"+
 		"If %s runs or starts, both hosts may accept writes.\n", loss, st.Pair, st.Partner)
 }
 

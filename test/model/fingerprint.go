@@ -82,7 +82,7 @@ var forPeople = map[string]bool{
 	"State.requestWhy": true, "State.opID": true, "File.Name": true, "WitnessSays.Name": true,
 	"Look.Shown": true, "Report.Shown": true, "Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // what it costs
-	"Report.Address": true, "Watch.duplicates": true,
+	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,

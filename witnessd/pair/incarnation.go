@@ -116,6 +116,7 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	own, d := w.seen(r, rep.Host), &w.duplicates[r.index(rep.Host)]
 	c := &w.challenges[r.index(rep.Host)]
 	if !rep.Duplicate {
+		w.refusedAt[r.index(rep.Host)] = e.Receipt
 		if c.sent == c.answered {
 			c.sent = e.Receipt
 		}
@@ -136,6 +137,12 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	}
 	d.noted = true
 	return propose(r, w, Note{Kind: FactDuplicateHost, Host: rep.Host, Cause: d.Describe(rep.Host)}, 0, nil)
+}
+
+// awaitsAdmission reports whether a host's latest heartbeat came from an incarnation that is not listened to yet.
+func (w *Watch) awaitsAdmission(r Record, h HostID, now Instant) bool {
+	i := r.index(h)
+	return i >= 0 && w.refusedAt[i] > w.Seen[i].At && now.Sub(w.refusedAt[i]) <= r.LongestLease
 }
 
 // duplicateDropped has a note proposed again that may have been the dropped command. Twice is better than never.

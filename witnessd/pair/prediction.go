@@ -47,6 +47,14 @@ const electionTime = 700 * time.Millisecond
 // Predict says what becomes of a pair if all of this is lost now. It asks what the leader itself will ask then: may
 // the mirror be promoted ([FailoverVerdict]), and who grants the primary its leases.
 func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
+	p := predictFromReports(r, w, now, l)
+	if p.Fate == FateDown && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
+		return unforeseen(ReasonGrace, fmt.Sprintf("%s has just rebooted, and is listened to within one lease", r.Mirror))
+	}
+	return p
+}
+
+func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	if l.Leader { // R4: the next one waits as if this one had granted a lease with its last breath
 		w.LeaseUntil = later(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
 	}

@@ -36,6 +36,7 @@ type Watch struct {
 	Seen       [2]Seen      // by the place of the host in Record.Members
 	duplicates [2]Duplicate // likewise
 	challenges [2]challenge
+	refusedAt  [2]Instant // when a newcomer was last refused; only predictions use it
 
 	// Released is the highest epoch of which this leader has heard the release, from whomever.
 	Released           Epoch

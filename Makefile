@@ -140,7 +140,7 @@ model: ## search every way in which a few faults can befall a pair (about 6 min 
 	go run ./test/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
+	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
 bench-scale: ## what a witness costs, and how it bears many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
 	go run ./test/scale -agents $(AGENTS)
@@ -153,7 +153,7 @@ fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 
 nightly: ## the long forms of all that make test and CI do a share of (hours)
 	go run ./test/model -more 1 -states 20000000
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills)$$' -timeout 5h -seeds 200000
+	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -timeout 5h -seeds 200000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
 	$(MAKE) --no-print-directory browser
 	$(MAKE) --no-print-directory drivers compat SLACK=2

@@ -5,7 +5,7 @@ func releases() []mutant {
 	return []mutant{
 		{"release-not-final", "R9", "A database that is up again may go on with its lease.",
 			one(holdFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
-			[]try{scenario("TestMutantsOfOrders")}},
+			[]try{scenario("TestTextScenarios")}},
 		{"release-not-on-disk", "R9 R7", "The witness is told; it will not forget.",
 			one(releaseFile, `	s.save(o)
 	o.note(true, "epoch %d released", s.File.Epoch)

@@ -13,6 +13,6 @@ func verdicts() []mutant {
 			[]try{scenario("TestSafeDrains")}},
 		{"drain-trusts-an-earlier-report", "R1", "The primary was heard a moment before the drain.",
 			one(safetyFile, "age > s.Now.Sub(since) {", "age > r.Policy.Lease {"),
-			[]try{scenario("TestSafeDrains")}},
+			[]try{scenario("TestDrainReleasesCommits")}},
 	}
 }

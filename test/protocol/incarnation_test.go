@@ -51,6 +51,15 @@ func TestClone(t *testing.T) {
 			w.run(15 * time.Second)
 			w.steady(t, from, 1)
 		}},
+		{"that reaches only a witness which the primary does not", func(t *testing.T, w *world) {
+			w.cut("a", "w")
+			w.cut("a'", "b")
+			w.run(5 * time.Second)
+			from := w.now
+			w.hosts["a"].clone()
+			w.run(15 * time.Second)
+			w.steady(t, from, 1)
+		}},
 		{"of the mirror that reaches nobody does not replicate", func(t *testing.T, w *world) {
 			w.cut("b'", "w")
 			w.cut("b'", "a")
@@ -175,14 +184,19 @@ func TestBreakGlass(t *testing.T) {
 		{"on a primary that has not heard of a promotion", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a", "b")
-			w.until(10*time.Second, func() bool { return w.record.Primary == "b" })
+			w.until(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole })
 			w.hosts["b"].lose()
+			w.forgive(w.lacking(w.hosts["a"].db)) // what b acknowledged alone, as the command warns
 			w.run(5 * time.Second)
 			w.hosts["a"].step(hold.Override{})
 			w.run(5 * time.Second)
+			from := w.now
 			w.heal("a", "w")
 			w.heal("a", "b")
-			w.run(2 * time.Second)
+			w.run(5 * time.Second)
+			if gap := w.longestGap(from); gap > 300*time.Millisecond {
+				t.Errorf("longest time without a write %v", gap)
+			}
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -264,6 +266,9 @@ func (s *schedule) mend() {
 		}
 	}
 	s.run(4 * time.Second)
+	if s.fleet != nil && slices.ContainsFunc(s.fleet.all, campaign.Campaign.UnderWay) {
+		s.fleet.endsAll() // a drain keeps pairs exposed while it waits, which may be for minutes
+	}
 	for range 75 {
 		if s.settled() || len(s.faults) > 0 {
 			return

@@ -340,6 +340,13 @@ func TestDrainReleasesCommits(t *testing.T) {
 	play(t, []scenario{
 		{"mirror's host is switched off at once", switchedOff("b")},
 		{"primary's host is switched off at once", switchedOff("a")},
+		{"a second drain does not trust the last report of a primary that has just died", func(t *testing.T, w *world) {
+			w.drain(t, "b")
+			w.hosts["a"].lose()
+			if w.order(t, campaign.Drain, "b") {
+				t.Error("the only living copy was safe to lose")
+			}
+		}},
 		{"arms again after the timeout", func(t *testing.T, w *world) {
 			w.drain(t, "b")
 			if w.until(releaseTimeout-time.Second, func() bool { return w.record.Armed() }) {

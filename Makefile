@@ -136,7 +136,7 @@ drivers: ## the connection strings of docs/clients.md, with the real drivers and
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
 	go run ./test/compat $(RELEASES)
 
-model: ## search every way in which a few faults can befall a pair (about 6 min on two cores)
+model: ## search every way in which a few faults can befall a pair (over 10 min on two cores)
 	go run ./test/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min

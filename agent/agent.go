@@ -55,7 +55,7 @@ type Agent struct {
 	clock       func() hold.Instant
 	log         *slog.Logger
 	memory      memory.Memory
-	id          string // of the memory, for ever
+	id          string // of the state directory; it never changes
 	start       string // of this start
 	incarnation string // of this boot of this machine
 	started     hold.Instant

@@ -16,7 +16,7 @@ func (m Memory) Retired(instance string) RetiredFile {
 	return RetiredFile{Path: filepath.Join(m.stateDir, instance+".retired")}
 }
 
-// Write creates the file. Its text is for whoever finds it.
+// Write creates the file. Its text is for the operator.
 func (f RetiredFile) Write(pair string) error {
 	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no pair,\n" +
 		"witness-agent stops it whenever it runs as a copy, because clients would read old rows.\n"

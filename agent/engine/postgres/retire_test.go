@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestRetire: a former mirror is stopped whoever has started it, leaves no slot behind, and can join a pair or become
+// TestRetire: a former mirror is stopped however it was started, leaves no slot behind, and can join a pair or become
 // an ordinary database. A primary is never stopped.
 func TestRetire(t *testing.T) {
 	t.Parallel()

@@ -96,6 +96,11 @@ func TestForcedServiceLosesExactly(t *testing.T) {
 		t.Fatalf("before RESUME the old principal keeps what it has: %+v", now)
 	}
 	w.refuses(w.p, Resume, 1470)
+	// The view shows SUSPENDED whether or not the partner is connected, and RESUME needs it.
+	w.until("the new principal has its mirror", func() (connected bool) {
+		w.m.run(func() { connected = w.m.session(testDB).connected })
+		return connected
+	})
 	w.verb(w.m, Resume, "")
 	w.untilIs(w.m, "principal SYNCHRONIZED")
 	w.untilIs(w.p, "mirror SYNCHRONIZED")

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // What rows say about an instance's health. Everything here is a pure function; health.go asks and remembers.
@@ -96,7 +97,7 @@ func databaseWarnings(rows []DatabaseRow) []engine.Warning {
 		}
 		if !broken(r.State) {
 			w.Remedy = "bring it online when the maintenance is done"
-			w.Command = "ALTER DATABASE " + name(r.Name) + " SET ONLINE"
+			w.Command = tsql.SetOnline(r.Name).Text
 		}
 		list = append(list, w)
 	}
@@ -111,7 +112,7 @@ func DurabilityWarnings(rows []DatabaseRow) []engine.Warning {
 	for _, r := range rows {
 		w := engine.Warning{
 			Severity: engine.SeverityWarning, Remedy: "disable delayed durability on the primary",
-			Command: "ALTER DATABASE " + name(r.Name) + " SET DELAYED_DURABILITY = DISABLED",
+			Command: tsql.SetDelayedDurability(r.Name, tsql.DurabilityDisabled).Text,
 		}
 		switch r.DelayedDurability {
 		case DurabilityDisabled:

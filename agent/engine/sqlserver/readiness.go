@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // This file has the readiness checks that the engines share. None of them changes anything.
@@ -130,13 +131,13 @@ func missingRight(login string, granted []string, needed []Right) error {
 	const remedy = "run deploy/sqlserver/create-login.sql, or this statement in master"
 	if slices.Contains(needed, RightMirroring) {
 		return emergency.WithCommand(fmt.Errorf("the login %s is not a member of sysadmin", login), remedy,
-			"ALTER SERVER ROLE [sysadmin] ADD MEMBER "+name(login))
+			tsql.AddSysadmin(login).Text)
 	}
 	for _, right := range needed {
 		anyOf := right.permissions()
 		if len(anyOf) > 0 && !slices.ContainsFunc(anyOf, func(p string) bool { return slices.Contains(granted, p) }) {
 			return emergency.WithCommand(fmt.Errorf("the login %s lacks the permission %s", login, anyOf[0]), remedy,
-				"GRANT "+anyOf[0]+" TO "+name(login))
+				tsql.GrantServer(tsql.Permission(anyOf[0]), login).Text)
 		}
 	}
 	return nil
@@ -174,7 +175,7 @@ func (c *Client) CheckEndpoint(ctx context.Context) error {
 			"start the endpoint", EndpointStart(endpoint.Name).Text())
 	case endpoint.Role == "WITNESS":
 		return emergency.WithCommand(fmt.Errorf("the mirroring endpoint %s has the role WITNESS", endpoint.Name),
-			"let it act as a partner", "ALTER ENDPOINT "+name(endpoint.Name)+" FOR DATABASE_MIRRORING (ROLE = ALL)")
+			"let it act as a partner", tsql.SetEndpointRole(endpoint.Name, tsql.RoleAll).Text)
 	}
 	return nil
 }

@@ -3,6 +3,8 @@ package sqlserver
 import (
 	"slices"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // The statements*.go files hold every statement that a running agent sends. No other package can make one: a
@@ -63,9 +65,6 @@ func (s Statement) Modes() Mode { return s.modes }
 
 // Right is what it needs.
 func (s Statement) Right() Right { return s.right }
-
-// name quotes an identifier.
-func name(identifier string) string { return "[" + strings.ReplaceAll(identifier, "]", "]]") + "]" }
 
 // literal quotes a string.
 func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
@@ -131,7 +130,8 @@ func lookDiagnostics() Statement {
 // WriteProbe writes one row of the probe's table, which never grows. Its commit waits for the database's log disk
 // and, as every commit does, for the mirror.
 func WriteProbe(database string) Statement {
-	return Statement{"UPDATE " + name(database) + ".[witness_agent].[probe] SET [beat] = [beat] + 1", modesAll, RightProbe}
+	text := "UPDATE " + tsql.Name(database) + ".[witness_agent].[probe] SET [beat] = [beat] + 1"
+	return Statement{text, modesAll, RightProbe}
 }
 
 // Statements lists one of each statement, with example names.

@@ -3,6 +3,8 @@ package sqlserver
 import (
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // Each query covers all groups of the instance, so that a health check needs the same round trips for any number.
@@ -75,13 +77,13 @@ func GroupLease(group string, left time.Duration) Statement {
 }
 
 func alterGroup(group, what string) Statement {
-	text := asClusterManager + "ALTER AVAILABILITY GROUP " + name(group) + " " + what
+	text := asClusterManager + "ALTER AVAILABILITY GROUP " + tsql.Name(group) + " " + what
 	return Statement{text, ModeAvailability, RightGroup}
 }
 
 // HadrResume lets a suspended database of a group go on.
 func HadrResume(database string) Statement {
-	return Statement{"ALTER DATABASE " + name(database) + " SET HADR RESUME", ModeAvailability, RightDatabase}
+	return Statement{"ALTER DATABASE " + tsql.Name(database) + " SET HADR RESUME", ModeAvailability, RightDatabase}
 }
 
 func groupStatements() []Statement {

@@ -1,5 +1,7 @@
 package sqlserver
 
+import "github.com/witnessd/witnessd/internal/sqlserver/tsql"
+
 // lookMirroring asks for every mirroring session of the instance. States are read by their text only: of the numbers
 // 5 and 6 the documents say opposite things.
 func lookMirroring() Statement {
@@ -54,17 +56,17 @@ func WitnessSet(database, address string) Statement {
 }
 
 func alterDatabase(database, what string, mode Mode) Statement {
-	return Statement{"ALTER DATABASE " + name(database) + " " + what, mode, RightDatabase}
+	return Statement{"ALTER DATABASE " + tsql.Name(database) + " " + what, mode, RightDatabase}
 }
 
 // EndpointStop closes the mirroring endpoint to everybody, for good until EndpointStart.
 func EndpointStop(endpoint string) Statement {
-	return Statement{"ALTER ENDPOINT " + name(endpoint) + " STATE = STOPPED", ModeMirroring, RightEndpoint}
+	return Statement{"ALTER ENDPOINT " + tsql.Name(endpoint) + " STATE = STOPPED", ModeMirroring, RightEndpoint}
 }
 
 // EndpointStart opens the mirroring endpoint.
 func EndpointStart(endpoint string) Statement {
-	return Statement{"ALTER ENDPOINT " + name(endpoint) + " STATE = STARTED", ModeMirroring, RightEndpoint}
+	return Statement{"ALTER ENDPOINT " + tsql.Name(endpoint) + " STATE = STARTED", ModeMirroring, RightEndpoint}
 }
 
 func mirroringStatements() []Statement {

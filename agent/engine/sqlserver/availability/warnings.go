@@ -74,8 +74,8 @@ func replicaWarnings(v view) []engine.Warning {
 	w := notReady("configuration_replica_missing", fmt.Sprintf("the group %s has no configuration-only replica. "+
 		"Microsoft does not support that: the loss of either host leaves no majority, so there is no failover", v.name),
 		"add one on a third host (SQL Server Express will do), and join it to the group there")
-	w.Command = "ALTER AVAILABILITY GROUP " + tsql.Name(v.name) + " ADD REPLICA ON N'SERVER' WITH (ENDPOINT_URL = " +
-		"N'TCP://HOST:5022', AVAILABILITY_MODE = CONFIGURATION_ONLY)"
+	w.Command = tsql.AddReplica(v.name,
+		tsql.Replica{Server: "SERVER", EndpointURL: "TCP://HOST:5022", ConfigurationOnly: true}).Text
 	w.BlocksSwitchover = false
 	return []engine.Warning{w}
 }
@@ -127,7 +127,7 @@ func databaseWarnings(v view, m stored) (list []engine.Warning) {
 	if missing := missingFrom(v.remote(), v.local()); v.primary() && other.Connected != disconnected && missing != "" {
 		w := notReady("database_not_joined", fmt.Sprintf("%s has not joined on %s", missing, other.Server),
 			"wait for automatic seeding, or restore it there WITH NORECOVERY and join it there")
-		w.Command = "ALTER DATABASE " + tsql.Name(missing) + " SET HADR AVAILABILITY GROUP = " + tsql.Name(v.name)
+		w.Command = tsql.JoinDatabase(v.name, missing).Text
 		list = append(list, w)
 	}
 	return list

@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // Problems reports the settings of a configuration's sessions with which a pair is not armed: SQL Server's own witness,
@@ -103,7 +104,7 @@ func notReady(code, text, remedy, command string) engine.Warning {
 func alter(databases []string, option string) string {
 	var statements []string
 	for _, name := range databases {
-		statements = append(statements, "ALTER DATABASE ["+strings.ReplaceAll(name, "]", "]]")+"] SET "+option)
+		statements = append(statements, "ALTER DATABASE "+tsql.Name(name)+" SET "+option)
 	}
 	return strings.Join(statements, "; ")
 }

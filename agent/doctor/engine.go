@@ -26,7 +26,7 @@ func (h host) examine(ctx context.Context, c config.Instance, options Options) [
 		return nil
 	}
 	defer examiner.Close()
-	if timed, ok := examiner.(interface{ SetLease(time.Duration) }); ok {
+	if timed, ok := examiner.(engine.LeaseAware); ok {
 		if file, known, err := h.memory.Epoch(c.Name).Load(); err == nil && known && file.Timing.Lease > 0 {
 			timed.SetLease(file.Timing.Lease)
 		}

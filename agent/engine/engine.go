@@ -264,7 +264,7 @@ type TimedFence interface {
 	Extend(ctx context.Context, left time.Duration) error
 }
 
-// LeaseAware is a [TimedFence] that cannot follow a lease of every length.
+// LeaseAware is a [TimedFence] that cannot follow a lease of every length, or an [Examiner] that checks against it.
 type LeaseAware interface {
 	// SetLease is called with the pair's lease before a right is passed to Extend. It never blocks.
 	SetLease(lease time.Duration)

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -38,7 +37,6 @@ type Client struct {
 	connector *connector // a pointer keeps Client comparable, as it was released
 	// unpaired is set while the instance is in no pair; nothing is then checked in the background.
 	unpaired atomic.Bool
-	recorder *transcript.Recorder
 }
 
 // NewClient makes a client for the instance at an address, host:port, with the login of a configuration. It connects
@@ -63,7 +61,7 @@ func newClient(c connector) *Client {
 	}
 	return &Client{
 		address: c.address, looks: open(2), commands: open(1), slow: open(2), admin: open(4),
-		connector: &c, recorder: c.cfg.Recorder,
+		connector: &c,
 	}
 }
 
@@ -96,14 +94,14 @@ func (c *Client) exec(ctx context.Context, db *sql.DB, patience time.Duration, s
 }
 
 // query runs a look and hands every row to read.
-func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error, args ...any) error {
-	return c.queryOn(ctx, c.looks, lookPatience, s, read, args...)
+func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error) error {
+	return c.queryOn(ctx, c.looks, lookPatience, s, read)
 }
 
 func (c *Client) queryOn(
-	ctx context.Context, db *sql.DB, patience time.Duration, s Statement, read func(*sql.Rows) error, args ...any,
+	ctx context.Context, db *sql.DB, patience time.Duration, s Statement, read func(*sql.Rows) error,
 ) error {
-	return c.send(ctx, db, patience, request{Statement: tsql.Statement{Text: s.text}, params: args, read: read})
+	return c.send(ctx, db, patience, request{Statement: tsql.Statement{Text: s.text}, read: read})
 }
 
 // request is a statement to send.

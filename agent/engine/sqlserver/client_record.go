@@ -19,14 +19,15 @@ type recording struct {
 }
 
 func (c *Client) beginRecording(r request) *recording {
-	if c.recorder == nil {
+	cfg := &c.connector.cfg
+	if cfg.Recorder == nil {
 		return nil
 	}
-	entry := transcript.Entry{Instance: c.address, Login: c.connector.cfg.User, Text: r.String()}
+	entry := transcript.Entry{Instance: c.address, Login: cfg.User, Text: r.String()}
 	for _, param := range r.params {
 		entry.Params = append(entry.Params, fmt.Sprint(param))
 	}
-	return &recording{recorder: c.recorder, entry: entry, begun: now()}
+	return &recording{recorder: cfg.Recorder, entry: entry, begun: now()}
 }
 
 // addResult begins a result set.

@@ -86,12 +86,12 @@ var _ engine.Comparer = (*Instance)(nil)
 
 // Description tells the partner's agent which certificate this instance has; nil before the first login.
 func (i *Instance) Description() []byte {
-	i.relay.mu.Lock()
-	defer i.relay.mu.Unlock()
-	if i.relay.local == "" {
+	i.Config.relay.mu.Lock()
+	defer i.Config.relay.mu.Unlock()
+	if i.Config.relay.local == "" {
 		return nil
 	}
-	text, err := json.Marshal(description{Certificate: string(i.relay.local)})
+	text, err := json.Marshal(description{Certificate: string(i.Config.relay.local)})
 	if err != nil {
 		return nil
 	}
@@ -105,15 +105,15 @@ func (i *Instance) Compare(partner engine.Partner) {
 	if err := json.Unmarshal(partner.Description, &reported); err != nil {
 		reported = description{}
 	}
-	i.relay.mu.Lock()
-	defer i.relay.mu.Unlock()
-	i.relay.partner, _ = parseFingerprint(reported.Certificate)
+	i.Config.relay.mu.Lock()
+	defer i.Config.relay.mu.Unlock()
+	i.Config.relay.partner, _ = parseFingerprint(reported.Certificate)
 }
 
 // learnCertificate logs in once with TLS if the agent's own connections have none (encrypt: disable), because the
 // partner's always do.
 func (i *Instance) learnCertificate(ctx context.Context) {
-	if !i.relay.takeUnseen() {
+	if !i.Config.relay.takeUnseen() {
 		return
 	}
 	c := *i.Client.connector

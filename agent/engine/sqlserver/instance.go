@@ -48,7 +48,6 @@ type Instance struct {
 	// Settle is how long what SQL Server has acknowledged may show no effect: such a command can still fail, silently.
 	Settle time.Duration
 
-	relay    *certificateRelay
 	exits    chan engine.Exit
 	done     chan struct{}  // closed by Close
 	work     sync.WaitGroup // of what runs beside the agent's calls
@@ -84,7 +83,6 @@ func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instanc
 	return &Instance{
 		Config: cfg, Log: log, Process: process, Client: client, Health: NewHealth(cfg, client), Settle: 2 * time.Second,
 		exits: make(chan engine.Exit, exitQueue), done: make(chan struct{}), starting: make(chan struct{}, 1),
-		relay: cfg.relay,
 	}
 }
 
@@ -99,11 +97,10 @@ func (i *Instance) Done() <-chan struct{} { return i.done }
 
 // Watch tells the agent of the ends that nobody asked for: before is called first, and after when it is told.
 func (i *Instance) Watch(before func(run string), after func()) {
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:forbidigo // it runs until Close, beyond any call
-	i.work.Go(func() { i.watchLogins(ctx) })
 	i.work.Go(func() {
-		<-i.done
-		cancel()
+		ctx, cancel := i.untilClosed(context.Background()) //nolint:forbidigo // it runs until Close, beyond any call
+		defer cancel()
+		i.watchLogins(ctx)
 	})
 	i.work.Go(func() {
 		for {

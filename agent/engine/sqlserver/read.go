@@ -36,9 +36,11 @@ func (c *Client) Started(ctx context.Context) (string, error) {
 	return at.Format("2006-01-02T15:04:05.000"), nil
 }
 
+// invalidColumn is the error for a column that an older version lacks.
+const invalidColumn = 207
+
 // Databases asks for the state of every database.
 func (c *Client) Databases(ctx context.Context) ([]DatabaseRow, error) {
-	const invalidColumn = 207
 	all, err := c.databases(ctx, lookDatabases())
 	if NumberOf(err) == invalidColumn {
 		return c.databases(ctx, lookDatabases2012())

@@ -99,7 +99,6 @@ func (c *Client) GroupDatabases(ctx context.Context, group string) ([]GroupDatab
 // The maps below are keyed by the group's name in lower case.
 
 func (c *Client) leases(ctx context.Context) (map[string]Lease, error) {
-	const invalidColumn = 207
 	all := map[string]Lease{}
 	err := c.query(ctx, lookLease(), func(rows *sql.Rows) error {
 		var group string

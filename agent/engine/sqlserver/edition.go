@@ -4,18 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-)
-
-// The values of SERVERPROPERTY('EngineEdition') that the checks tell apart.
-const (
-	engineEnterprise = 3 // also Developer and Evaluation
-	engineExpress    = 4
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // primaryCheckTimeout bounds the query at the primary, so that a host that is gone does not make a whole round stale.
@@ -67,7 +61,7 @@ func editionUnknown(of string, err error) engine.Warning {
 func EditionWarnings(s Server) []engine.Warning {
 	const remedy = "change it to Standard or Enterprise edition"
 	switch {
-	case s.EngineEdition == engineExpress || strings.HasPrefix(s.Edition, "Web"):
+	case s.EngineEdition == tsql.EditionExpress || strings.HasPrefix(s.Edition, "Web"):
 		return []engine.Warning{{
 			Code: "edition_unsupported", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text: s.Edition + " cannot be a mirroring partner, or a replica that holds data", Remedy: remedy,
@@ -96,22 +90,13 @@ func CompareEditions(primary, mirror Server) []engine.Warning {
 		list = append(list, w)
 	}
 	if primary.EngineEdition != mirror.EngineEdition {
-		differ("edition_differs", primary.EngineEdition == engineEnterprise || mirror.EngineEdition == engineExpress,
+		lesser := primary.EngineEdition == tsql.EditionEnterprise || mirror.EngineEdition == tsql.EditionExpress
+		differ("edition_differs", lesser,
 			primary.Edition, mirror.Edition, "run the same edition on both hosts")
 	}
-	if p, m := primary.major(), mirror.major(); p != m {
+	if p, m := tsql.Major(primary.ProductVersion), tsql.Major(mirror.ProductVersion); p != m {
 		differ("version_differs", m < p, "version "+primary.ProductVersion, mirror.ProductVersion,
 			"upgrade the older instance")
 	}
 	return list
-}
-
-// major is the first number of the product version; 0 if there is none.
-func (s Server) major() int {
-	first, _, _ := strings.Cut(s.ProductVersion, ".")
-	n, err := strconv.Atoi(first)
-	if err != nil {
-		return 0
-	}
-	return n
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // need is something that a check requires beyond its fixture.
@@ -74,15 +76,15 @@ func (r *run) lacks(c check) string {
 func (r *run) lacksFixture(f fixture) string {
 	for _, s := range []*server{r.a, r.b} {
 		switch {
-		case s.engineEdition == editionExpress:
+		case s.engineEdition == tsql.EditionExpress:
 			return s.name + " is Express edition, which can only be the third instance"
 		case f == mirroredDatabases && s.BackupDir == "":
 			return "a mirror is restored from a backup: give --backup-dir, a directory that the first two instances share"
-		case f == leasedGroups && s.major() < version2019:
+		case f == leasedGroups && s.major() < tsql.Version2019:
 			return "the write lease needs SQL Server 2019, and " + s.name + " is version " + s.version
-		case f == containedGroups && s.major() < version2022:
+		case f == containedGroups && s.major() < tsql.Version2022:
 			return "contained groups need SQL Server 2022, and " + s.name + " is version " + s.version
-		case f == containedGroups && s.engineEdition == editionStandard:
+		case f == containedGroups && s.engineEdition == tsql.EditionStandard:
 			return "contained groups need Enterprise edition, and " + s.name + " is " + s.edition
 		}
 	}
@@ -94,7 +96,7 @@ func (r *run) lacksFixture(f fixture) string {
 	}
 	for _, s := range r.servers {
 		switch {
-		case s.major() < version2017:
+		case s.major() < tsql.Version2017:
 			return "CLUSTER_TYPE = EXTERNAL needs SQL Server 2017, and " + s.name + " is version " + s.version
 		case !s.hadr:
 			return "availability groups are disabled on " + s.name + ": set MSSQL_ENABLE_HADR=1, or run mssql-conf set " +

@@ -42,7 +42,7 @@ func (s *server) createEndpoint(ctx context.Context) error {
 		return err
 	}
 	role := tsql.RoleAll
-	if s.engineEdition == editionExpress {
+	if s.engineEdition == tsql.EditionExpress {
 		role = tsql.RoleWitness
 	}
 	return s.admin(tsql.CreateCertificate(ownCertificate),

@@ -45,7 +45,7 @@ func (r *run) askConfigurationReplica() []step {
 		if err != nil {
 			return err
 		}
-		if r.a.major() >= version2019 {
+		if r.a.major() >= tsql.Version2019 {
 			r.recorder.SetBehavior("NoLeaseIsNull", !lease.Known)
 		}
 		r.recorder.SetBehavior("ConfigOnlyHealthy", remote.SynchronizeHealth == "HEALTHY")

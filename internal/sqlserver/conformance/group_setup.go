@@ -34,7 +34,7 @@ func (r *run) createGroups() []step {
 	for i, name := range r.groups {
 		group := tsql.Group{
 			Name: name, Databases: r.databases[i : i+1], Contained: r.fixture == containedGroups,
-			Basic: r.a.engineEdition == editionStandard || r.b.engineEdition == editionStandard,
+			Basic: r.a.engineEdition == tsql.EditionStandard || r.b.engineEdition == tsql.EditionStandard,
 		}
 		if r.fixture == leasedGroups {
 			group.LeaseSeconds = leaseSeconds

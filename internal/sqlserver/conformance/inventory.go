@@ -61,7 +61,7 @@ func (s *server) inventory(ctx context.Context) (inventory, error) {
 		return inv, err
 	}
 	inv.keepOwn("the witness of the mirrored database", ownDatabases, witnessed)
-	if s.hadr && s.major() >= version2017 {
+	if s.hadr && s.major() >= tsql.Version2017 {
 		groups, err := s.column(ctx, tsql.Groups(), "name")
 		if err != nil {
 			return inv, err
@@ -152,7 +152,7 @@ func (inv inventory) securityRemovals() (plan []removal) {
 }
 
 func (s *server) deleteBackup(file string) tsql.Statement {
-	if s.major() < version2019 {
+	if s.major() < tsql.Version2019 {
 		return tsql.DeleteBackup(file)
 	}
 	return tsql.DeleteFile(file)

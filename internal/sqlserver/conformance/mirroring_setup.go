@@ -110,7 +110,7 @@ func (r *run) resumeAfterForce(principal *server) step {
 // withSafetyOff makes the first session asynchronous and runs steps, unless the edition has no such sessions.
 func (r *run) withSafetyOff(steps ...step) step {
 	return func(ctx context.Context) error {
-		if r.a.engineEdition == editionStandard {
+		if r.a.engineEdition == tsql.EditionStandard {
 			r.answer("Standard edition has no SAFETY OFF")
 			return nil
 		}

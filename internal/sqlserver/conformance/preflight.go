@@ -21,7 +21,7 @@ func (r *run) preflight(ctx context.Context) error {
 		if err := r.do(ctx, r.connect(s)); err != nil {
 			return err
 		}
-		if s.major() < version2016 {
+		if s.major() < tsql.Version2016 {
 			// Older versions lack DROP ... IF EXISTS, so the cleanup would fail.
 			return fmt.Errorf("%s is version %s: use SQL Server 2016 or later", s.Address, s.version)
 		}

@@ -12,20 +12,6 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// Values of SERVERPROPERTY('EngineEdition').
-const (
-	editionStandard = 2
-	editionExpress  = 4
-)
-
-// Major versions.
-const (
-	version2016 = 13
-	version2017 = 14
-	version2019 = 15
-	version2022 = 16
-)
-
 // server is a scratch instance during a run.
 type server struct {
 	Server
@@ -48,10 +34,7 @@ type properties struct {
 	dataPath, logPath              string
 }
 
-func (p properties) major() int {
-	major, _, _ := strings.Cut(p.version, ".")
-	return number(major)
-}
+func (p properties) major() int { return tsql.Major(p.version) }
 
 func (s *server) readProperties(ctx context.Context) error {
 	row, err := s.row(ctx, tsql.ServerProperties())

@@ -161,7 +161,7 @@ func (r *report) judgeVersion() {
 	case err != nil:
 		r.bad(name, recipe.Note("use Standard or Enterprise edition, 2017 or later for a group and 2012 or later for "+
 			"mirroring"), "%v", err)
-	case r.mode == sqlserver.ModeAvailability && r.config.WriteLease > 0 && i.Major() < Version2019:
+	case r.mode == sqlserver.ModeAvailability && r.config.WriteLease > 0 && i.Major() < tsql.Version2019:
 		r.bad(name, recipe.Note("set write_lease: 0s, or upgrade"), "write_lease needs SQL Server 2019, and this is %s",
 			i.Version)
 	case r.mode == sqlserver.ModeAvailability && i.Basic():
@@ -328,7 +328,7 @@ func (r *report) judgeThird() {
 			fix = append(fix, recipe.Note("if it takes clients at another address, set configuration_replica")...)
 		}
 		r.bad(checkThird, fix, "%v; the agent does not fail over without it", i.err)
-	case i.Major() < Version2017:
+	case i.Major() < tsql.Version2017:
 		r.bad(checkThird, recipe.Note("install SQL Server 2017 CU1 or later there; Express edition is enough"),
 			"%s has version %s", i.label(), i.Version)
 	default:

@@ -4,22 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
-
-// Major versions of SQL Server.
-const (
-	Version2012 = 11
-	Version2017 = 14 // CLUSTER_TYPE = EXTERNAL
-	Version2019 = 15 // write leases
-)
-
-// engineStandard is SERVERPROPERTY('EngineEdition') of Standard edition.
-const engineStandard = 2
 
 // Server is what an instance tells any login about itself and about that login.
 type Server struct {
@@ -62,14 +50,10 @@ func Inspect(ctx context.Context, client *sqlserver.Client) (Server, error) {
 }
 
 // Major returns the major version, or 0 if it is not known.
-func (s Server) Major() int {
-	major, _, _ := strings.Cut(s.Version, ".")
-	n, _ := strconv.Atoi(major) // 0 fails every comparison with a minimum
-	return n
-}
+func (s Server) Major() int { return tsql.Major(s.Version) }
 
 // Basic reports whether the edition has only basic availability groups, of one database each.
-func (s Server) Basic() bool { return s.EngineEdition == engineStandard }
+func (s Server) Basic() bool { return s.EngineEdition == tsql.EditionStandard }
 
 // Unsuitable returns why the instance cannot hold a copy of the databases in a mode, or nil.
 func (s Server) Unsuitable(mode sqlserver.Mode) error {
@@ -79,9 +63,9 @@ func (s Server) Unsuitable(mode sqlserver.Mode) error {
 		}
 	}
 	switch {
-	case mode == sqlserver.ModeAvailability && s.Major() < Version2017:
+	case mode == sqlserver.ModeAvailability && s.Major() < tsql.Version2017:
 		return fmt.Errorf("version %s has no CLUSTER_TYPE = EXTERNAL, which came with SQL Server 2017", s.Version)
-	case s.Major() < Version2012:
+	case s.Major() < tsql.Version2012:
 		return fmt.Errorf("version %s has no sp_server_diagnostics, which came with SQL Server 2012", s.Version)
 	}
 	return nil

@@ -52,10 +52,10 @@ func ReadState(ctx context.Context, client *sqlserver.Client, server Server) (St
 	}
 	var s State
 	reads := []func(context.Context, *sqlserver.Client) error{s.readLogins, s.readEndpoint, s.readDatabases}
-	if server.Major() > Version2012 { // which lacks a column of that query
+	if server.Major() > tsql.Version2012 { // which lacks a column of that query
 		reads = append(reads, s.readBackups)
 	}
-	if server.HADR && server.Major() >= Version2017 {
+	if server.HADR && server.Major() >= tsql.Version2017 {
 		reads = append(reads, s.readGroups)
 	}
 	for _, read := range reads {

@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/internal/sqlserver/doctor"
 	"github.com/witnessd/witnessd/internal/sqlserver/recipe"
+	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
 // survey is what was read of the instance. Its methods decide, and are pure.
@@ -33,7 +34,7 @@ func (s survey) chooseMode(o Options) (sqlserver.Mode, error) {
 		return 0, usagef("%s has both availability groups and mirrored databases: choose with --engine", s.Name)
 	case slices.ContainsFunc(sessions, func(r sqlserver.MirroringRow) bool { return r.Witness != "" }):
 		return sqlserver.ModeRescue, nil
-	case len(sessions) > 0, s.Major() < doctor.Version2017:
+	case len(sessions) > 0, s.Major() < tsql.Version2017:
 		return sqlserver.ModeMirroring, nil
 	}
 	return sqlserver.ModeAvailability, nil
@@ -85,11 +86,11 @@ func (s survey) chooseMembers(c *sqlserver.Config, mode sqlserver.Mode, o Option
 		c.Group, c.Groups = groups[0], nil
 	}
 	switch _, exists := s.Group(groups[0]); {
-	case o.WriteLease != nil && *o.WriteLease > 0 && s.Major() < doctor.Version2019:
+	case o.WriteLease != nil && *o.WriteLease > 0 && s.Major() < tsql.Version2019:
 		return usagef("--write-lease needs SQL Server 2019, and %s has version %s", s.Name, s.Version)
 	case o.WriteLease != nil:
 		c.WriteLease = *o.WriteLease
-	case exists && s.leased, !exists && s.Major() >= doctor.Version2019:
+	case exists && s.leased, !exists && s.Major() >= tsql.Version2019:
 		c.WriteLease = defaultWriteLease
 	}
 	return nil

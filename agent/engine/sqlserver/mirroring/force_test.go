@@ -78,11 +78,7 @@ func TestTheFakeRefusesToForceServiceWithAStoppedEndpoint(t *testing.T) {
 func TestThePartnerReconnectsBeforeServiceIsForced(t *testing.T) {
 	t.Parallel()
 	a, b := armed(t, "one", "two")
-	c := a.client(t, "two")
-	stop := c.busy(t)
-	c.written(t, 10)
-	a.end(t)
-	stop()
+	c := a.endUnderLoad(t, "two")
 	if err := a.instance.Knobs().Listener(false); err != nil {
 		t.Fatal(err)
 	}

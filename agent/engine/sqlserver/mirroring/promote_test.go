@@ -51,12 +51,7 @@ func TestThePrimaryDies(t *testing.T) {
 func TestThePrimarysAgentIsDead(t *testing.T) {
 	t.Parallel()
 	a, b := armed(t, "one", "two")
-	c := a.client(t, "one")
-	stop := c.busy(t)
-	c.written(t, 10)
-	a.end(t)
-	// The fence of its host has cut the clients off; the instance lives.
-	stop()
+	c := a.endUnderLoad(t, "one")
 	b.must(t, "promote")
 	c.mustHave(t, b, "one")
 	a.becomes(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
@@ -68,11 +63,7 @@ func TestThePrimarysAgentIsDead(t *testing.T) {
 func TestThePrimaryLivesAndAnswersNobody(t *testing.T) {
 	t.Parallel()
 	a, b := armedWith(t, model.MirroringBehavior{ReconnectDelay: time.Second}, "one", "two")
-	c := a.client(t, "one")
-	stop := c.busy(t)
-	c.written(t, 10)
-	a.end(t)
-	stop()
+	c := a.endUnderLoad(t, "one")
 	if err := a.instance.Knobs().Listener(false); err != nil {
 		t.Fatal(err)
 	}

@@ -413,6 +413,18 @@ func (c *client) write(ctx context.Context) error {
 	return nil
 }
 
+// endUnderLoad ends the host's agent while a client writes. The client then stops, as the host's fence would make it;
+// the instance lives.
+func (h *host) endUnderLoad(t *testing.T, database string) *client {
+	t.Helper()
+	c := h.client(t, database)
+	stop := c.busy(t)
+	c.written(t, 10)
+	h.end(t)
+	stop()
+	return c
+}
+
 // busy writes until the returned function is called, or the server ends.
 func (c *client) busy(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())

@@ -62,13 +62,13 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 		if last != nil && !c.MayPass(last) {
 			return s, last
 		}
-		patience := i.Settle
+		timeout := i.Settle
 		if last != nil {
-			patience = min(patience, c.Unanswered)
+			timeout = min(timeout, c.Unanswered)
 		}
 		var reached bool
 		var err error
-		if s, reached, err = c.settled(ctx, patience, i.Config.Target.Recovery); err != nil || reached {
+		if s, reached, err = c.settled(ctx, timeout, i.Config.Target.Recovery); err != nil || reached {
 			return s, err
 		}
 		if last == nil && sent {
@@ -89,7 +89,7 @@ func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statemen
 		statements = c.Statements(s)
 	}
 	for _, last = range statements {
-		err := client.Bounded(ctx, last, cmp.Or(c.Patience, commandPatience))
+		err := client.Bounded(ctx, last, cmp.Or(c.Patience, commandTimeout))
 		if err != nil && (!c.MayPass(err) || ClassOf(err) == ClassUnreachable) {
 			return last, err
 		}
@@ -99,7 +99,7 @@ func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statemen
 }
 
 // settled waits until a change is seen, or is not to be expected any more.
-func (c Change[S]) settled(ctx context.Context, patience, longest time.Duration) (S, bool, error) {
+func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
 	begun, still := now(), now()
 	var s S
 	for {
@@ -116,7 +116,7 @@ func (c Change[S]) settled(ctx context.Context, patience, longest time.Duration)
 				still = now()
 			}
 		}
-		if now().Sub(still) > patience || now().Sub(begun) > longest {
+		if now().Sub(still) > timeout || now().Sub(begun) > longest {
 			return s, false, nil
 		}
 		if err := clock.Pause(ctx, LookPause); err != nil {

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// attentionPatience is how long a server that is told to stop a statement may take to say that it has. The driver
+	// attentionTimeout is how long a server that is told to stop a statement may take to say that it has. The driver
 	// would wait for five seconds, twice.
-	attentionPatience = 50 * time.Millisecond
-	// lookPatience and commandPatience bound calls whose caller gave no deadline.
-	lookPatience    = 5 * time.Second
-	commandPatience = 60 * time.Second
+	attentionTimeout = 50 * time.Millisecond
+	// lookTimeout and commandTimeout bound calls whose caller gave no deadline.
+	lookTimeout    = 5 * time.Second
+	commandTimeout = 60 * time.Second
 	// idleFor is after how long a connection that nobody uses is closed.
 	idleFor = time.Minute
 )
@@ -76,32 +76,32 @@ func (c *Client) Close() error {
 // Exec sends a command and waits for the answer. SQL Server may say yes and fail later: whoever needs the outcome
 // looks again.
 func (c *Client) Exec(ctx context.Context, s Statement) error {
-	return c.exec(ctx, c.commands, commandPatience, s)
+	return c.exec(ctx, c.commands, commandTimeout, s)
 }
 
 // Bounded is Exec that waits no longer than that.
-func (c *Client) Bounded(ctx context.Context, s Statement, patience time.Duration) error {
-	return c.exec(ctx, c.commands, patience, s)
+func (c *Client) Bounded(ctx context.Context, s Statement, timeout time.Duration) error {
+	return c.exec(ctx, c.commands, timeout, s)
 }
 
 // Probe writes to a database; it may hang for as long as that database's disk, or mirror, does.
 func (c *Client) Probe(ctx context.Context, database string) error {
-	return c.exec(ctx, c.slow, commandPatience, WriteProbe(database))
+	return c.exec(ctx, c.slow, commandTimeout, WriteProbe(database))
 }
 
-func (c *Client) exec(ctx context.Context, db *sql.DB, patience time.Duration, s Statement) error {
-	return c.send(ctx, db, patience, request{Statement: tsql.Statement{Text: s.text}})
+func (c *Client) exec(ctx context.Context, db *sql.DB, timeout time.Duration, s Statement) error {
+	return c.send(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}})
 }
 
 // query runs a look and hands every row to read.
 func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error) error {
-	return c.queryOn(ctx, c.looks, lookPatience, s, read)
+	return c.queryOn(ctx, c.looks, lookTimeout, s, read)
 }
 
 func (c *Client) queryOn(
-	ctx context.Context, db *sql.DB, patience time.Duration, s Statement, read func(*sql.Rows) error,
+	ctx context.Context, db *sql.DB, timeout time.Duration, s Statement, read func(*sql.Rows) error,
 ) error {
-	return c.send(ctx, db, patience, request{Statement: tsql.Statement{Text: s.text}, read: read})
+	return c.send(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}, read: read})
 }
 
 // request is a statement to send.
@@ -167,7 +167,7 @@ func withConnection(ctx context.Context, db *sql.DB, do func(*sql.Conn) error) e
 	}
 	stop := context.AfterFunc(ctx, func() {
 		//nolint:errcheck // it fails only on a closed connection, on which nobody waits
-		raw.SetDeadline(soon(attentionPatience))
+		raw.SetDeadline(soon(attentionTimeout))
 	})
 	err = do(one)
 	if !stop() {

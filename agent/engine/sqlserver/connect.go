@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// dialPatience bounds the making of a TCP connection.
-	dialPatience = 2 * time.Second
-	// loginPatience bounds everything until a connection can be used.
-	loginPatience = 4 * time.Second
+	// dialTimeout bounds the making of a TCP connection.
+	dialTimeout = 2 * time.Second
+	// loginTimeout bounds everything until a connection can be used.
+	loginTimeout = 4 * time.Second
 	// appName is how the agent shows in sys.dm_exec_sessions.
 	appName = "witness-agent"
 )
@@ -57,7 +57,7 @@ func (c connector) Driver() driver.Driver { return &mssql.Driver{} }
 // Connect makes a connection that is logged in. It dials before it involves the driver, because how the login is
 // protected depends on where the socket leads.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, loginPatience)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	socket, release, err := c.open(ctx)
 	if err != nil {
@@ -86,7 +86,7 @@ func (c connector) tryLogin(ctx context.Context) error {
 
 // open dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in time.
 func (c connector) open(ctx context.Context) (socket net.Conn, release func() bool, err error) {
-	dialing, cancel := context.WithTimeout(ctx, dialPatience)
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	if socket, err = c.dial(dialing, "tcp", c.address); err != nil {
 		return nil, nil, err

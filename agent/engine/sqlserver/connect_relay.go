@@ -24,7 +24,7 @@ type certificateRelay struct {
 var (
 	// ErrOwnInstance says that the partner's address leads to this host's instance, as a gate does on the primary.
 	ErrOwnInstance = errors.New("the partner's address leads to this host's own instance")
-	// ErrNotReported says that the partner's instance answers with a certificate that only its agent could vouch for, and
+	// ErrNotReported says that the partner's instance answers with a certificate that only its agent could confirm, and
 	// that agent has reported none: it is of an earlier release, or has not been reached yet.
 	ErrNotReported = errors.New("the partner's agent has not reported a certificate")
 )

@@ -17,11 +17,11 @@ const (
 	// exitQueue is how many ends of processes wait for a reader. Each needs a start by the reader's own command or by a
 	// person, so more than a few means that nobody reads; then the oldest goes.
 	exitQueue = 16
-	// startPatience is how long an instance may take until it takes logins: it recovers its system databases first, and
+	// startTimeout is how long an instance may take until it takes logins: it recovers its system databases first, and
 	// may be upgrading them.
-	startPatience = 5 * time.Minute
-	// stopPatience is how long an orderly stop of the process may take before it is killed.
-	stopPatience = 10 * time.Second
+	startTimeout = 5 * time.Minute
+	// stopTimeout is how long an orderly stop of the process may take before it is killed.
+	stopTimeout = 10 * time.Second
 	// idlePause is at least between two calls of Stop that find nothing to do: the agent asks again as soon as one ends.
 	idlePause = 200 * time.Millisecond
 	// LookPause is between two looks at something that is expected to change.
@@ -212,7 +212,7 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 			return l, nil
 		case ctx.Err() != nil:
 			return l, context.Cause(ctx)
-		case now().Sub(begun) > startPatience:
+		case now().Sub(begun) > startTimeout:
 			return l, err
 		case ClassOf(err) == ClassUnreachable, Refusal(err) != "" && ClassOf(err) == ClassRetry:
 			lastDown = now()
@@ -265,7 +265,7 @@ func (i *Instance) Starting() bool {
 
 // End makes the process end: it asks, and kills what does not go.
 func (i *Instance) End(ctx context.Context) error {
-	asked, cancel := context.WithTimeout(ctx, stopPatience)
+	asked, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	err := i.Process.Stop(asked)
 	if err != nil && ctx.Err() == nil {
@@ -310,9 +310,9 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 	return nil
 }
 
-// Until looks again and again until done says so or patience has passed. A refused login ends it at once.
+// Until looks again and again until done says so or the timeout has passed. A refused login ends it at once.
 func Until[L any](
-	ctx context.Context, look func(context.Context) (L, error), patience time.Duration, done func(L) bool,
+	ctx context.Context, look func(context.Context) (L, error), timeout time.Duration, done func(L) bool,
 ) (L, bool, error) {
 	begun := now()
 	for {
@@ -323,7 +323,7 @@ func Until[L any](
 		if ctx.Err() != nil {
 			return l, false, context.Cause(ctx)
 		}
-		if now().Sub(begun) > patience || ClassOf(err) == ClassLogin {
+		if now().Sub(begun) > timeout || ClassOf(err) == ClassLogin {
 			return l, false, err
 		}
 		if err := clock.Pause(ctx, LookPause); err != nil {

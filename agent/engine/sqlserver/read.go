@@ -145,7 +145,7 @@ func (c *Client) counters(ctx context.Context, s Statement) ([]CounterRow, error
 // connection of its own.
 func (c *Client) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 	var all []DiagnosticRow
-	err := c.queryOn(ctx, c.slow, commandPatience, lookDiagnostics(), func(rows *sql.Rows) error {
+	err := c.queryOn(ctx, c.slow, commandTimeout, lookDiagnostics(), func(rows *sql.Rows) error {
 		r, err := scanDiagnostic(rows)
 		all = append(all, r)
 		return err

@@ -39,8 +39,8 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 			slowest = max(slowest, time.Since(began))
 			time.Sleep(7 * time.Millisecond)
 		}
-		// The faster of two followers; each hears a heartbeat every 25 to 50 ms.
-		if slowest > 50*time.Millisecond {
+		// The faster of two followers; each hears a heartbeat every 50 to 100 ms.
+		if slowest > 100*time.Millisecond {
 			t.Errorf("confirmed after %v", slowest)
 		}
 	})
@@ -75,7 +75,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 			for _, f := range g.followers(l) {
 				g.network.Cut(f.id, l.id) // they hear, and are not heard
 			}
-			time.Sleep(60 * time.Millisecond) // the leader has asked again
+			time.Sleep(120 * time.Millisecond) // the leader has asked again
 			before, mark := confirmed(t, l, term), l.Mark()
 			g.network.HealAll()
 			synctest.Wait()

@@ -21,17 +21,15 @@ type contact struct {
 	heard time.Time // on this node's clock; zero if never
 	asked time.Time // when the message was sent that it answered then
 	lost  bool
-	took  worst // of its answers
 }
 
 // note is called after each message to a peer, which was sent at asked.
 func (c *contacts) note(peer raft.ServerID, asked time.Time, failure error) {
 	c.mu.Lock()
 	before := c.peers[peer]
-	after := contact{heard: before.heard, asked: before.asked, took: before.took, lost: true}
+	after := contact{heard: before.heard, asked: before.asked, lost: true}
 	if failure == nil {
 		after.heard, after.asked, after.lost = now(), asked, false
-		after.took.note(after.heard, after.heard.Sub(asked))
 	}
 	c.peers[peer] = after
 	c.mu.Unlock()

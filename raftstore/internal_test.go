@@ -113,7 +113,7 @@ func TestTimingValidate(t *testing.T) {
 	tests := map[string]func(*Timing){
 		"at least 5ms":                  func(t *Timing) { t.LeaderLease = time.Millisecond },
 		"at least 1ms":                  func(t *Timing) { t.Commit = 0 },
-		"should step down before":       func(t *Timing) { t.LeaderLease = 300 * time.Millisecond },
+		"should step down before":       func(t *Timing) { t.LeaderLease = 600 * time.Millisecond },
 		"at least half the heartbeat":   func(t *Timing) { t.LeaderLease = 100 * time.Millisecond },
 		"election time-out (100ms)":     func(t *Timing) { t.Election = 100 * time.Millisecond },
 		"rpc time-out (200ms) must not": func(t *Timing) { t.RPC = 200 * time.Millisecond },

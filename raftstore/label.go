@@ -182,7 +182,7 @@ func (t *transport) accept(rpc raft.RPC, r incoming) error {
 		id.Group, id.AdmittedTerm, id.Empty = r.group, r.term, false
 		return true
 	})
-	t.bePatient(t.timing.Heartbeat)
+	t.updateElectionTimeout()
 	if joined {
 		t.peers.log.Info("joining without a vote until this node has caught up", "witness", r.group)
 	}
@@ -211,7 +211,7 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 			}
 			return adopt || done
 		})
-		t.bePatient(t.timing.Heartbeat)
+		t.updateElectionTimeout()
 	}
 	rpc.RespChan <- answer
 }

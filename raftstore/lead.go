@@ -57,7 +57,6 @@ func (s *Store) endLeading() {
 // enter has a barrier applied and opens the leadership. Raft announces a leader before its state has caught up,
 // and a transfer of leadership that comes to nothing refuses barriers for a while without an announcement.
 func (s *Store) enter(r *leadership) {
-	s.network.bePatient(s.timing.Heartbeat) // how often a leader is heard depends on it
 	for {
 		// The barrier is in the log of some term of this node. Terms only rise: if it is the same one before
 		// and after, it is the barrier's.

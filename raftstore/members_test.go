@@ -247,7 +247,7 @@ func TestTransferLeadership(t *testing.T) {
 			if next := g.leader(); next != f {
 				t.Fatalf("%s leads, want %s", next.id, f.id)
 			}
-			if gap := time.Since(began); gap > 100*time.Millisecond {
+			if gap := time.Since(began); gap > 200*time.Millisecond {
 				t.Errorf("nobody led for %v", gap)
 			}
 			g.propose(f, "x")
@@ -277,8 +277,8 @@ func TestTransferToNodeBehind(t *testing.T) {
 			}
 		}
 		g.stop(f.id)
-		refused(f.id, f.id+" does not answer", 250*time.Millisecond)
-		refused(f.id, f.id+" is 1 entry behind", 250*time.Millisecond)
+		refused(f.id, f.id+" does not answer", raftstore.DefaultTiming().Election)
+		refused(f.id, f.id+" is 1 entry behind", raftstore.DefaultTiming().Election)
 		g.propose(l, numbered(134)...)
 		refused(f.id, f.id+" is 136 entries behind", 0)
 		time.Sleep(25 * time.Second) // until attempts are ten seconds apart
@@ -320,7 +320,7 @@ func TestTransferToNobody(t *testing.T) {
 		began := time.Now()
 		err = l.TransferLeadership(t.Context(), "")
 		wantError(t, err, raftstore.ErrBehind)
-		if took := time.Since(began); took > 250*time.Millisecond || strings.Count(err.Error(), "behind") != 4 {
+		if took := time.Since(began); took > raftstore.DefaultTiming().Election || strings.Count(err.Error(), "behind") != 4 {
 			t.Errorf("after %v: %v", took, err)
 		}
 	})
@@ -396,12 +396,12 @@ func TestStatus(t *testing.T) {
 			t.Errorf("leader's status %+v", s)
 		}
 		for _, p := range s.Peers {
-			if time.Since(p.Heard) > 100*time.Millisecond || p.Match != s.Last {
+			if time.Since(p.Heard) > 200*time.Millisecond || p.Match != s.Last {
 				t.Errorf("peer %+v, want all up to %d", p, s.Last)
 			}
 		}
 		fs := f.Status()
-		if fs.Role != raftstore.Follower || fs.Leader != l.id || time.Since(fs.LastContact) > 100*time.Millisecond {
+		if fs.Role != raftstore.Follower || fs.Leader != l.id || time.Since(fs.LastContact) > 200*time.Millisecond {
 			t.Errorf("follower's status %+v", fs)
 		}
 		if leader, ok := f.Leader(); !ok || leader != server(l.id) {

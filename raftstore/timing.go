@@ -8,7 +8,7 @@ import (
 
 // Timing is how fast the nodes notice that a leader is gone, and how long they are patient with each other.
 type Timing struct {
-	Heartbeat   time.Duration // a follower that heard nothing for one to two of these looks for a new leader
+	Heartbeat   time.Duration // a follower that heard nothing for so long looks for a new leader
 	Election    time.Duration // an election that is not won within one to two of these starts again
 	LeaderLease time.Duration // a leader that reached no quorum for so long steps down by itself
 	Commit      time.Duration // followers hear of a commit after one to two of these, if not by the next entry
@@ -16,13 +16,13 @@ type Timing struct {
 	Repeat      time.Duration // a leader does not wait longer for an answer before it asks on behalf of others; 0: it does
 }
 
-// DefaultTiming finds a new leader in about half a second, at most 0.7, among nodes whose round trip is
-// below 20 ms. Lower values were tried: from 100 ms down a busy processor alone makes leaders change.
+// DefaultTiming finds a new leader in about 0.6 s, among nodes whose round trip is below 20 ms. With shorter
+// timeouts a busy CPU alone deposes leaders, and the next leader would be just as busy.
 func DefaultTiming() Timing {
 	return Timing{
-		Heartbeat:   250 * time.Millisecond,
-		Election:    250 * time.Millisecond,
-		LeaderLease: 250 * time.Millisecond,
+		Heartbeat:   500 * time.Millisecond,
+		Election:    500 * time.Millisecond,
+		LeaderLease: 500 * time.Millisecond,
 		Commit:      100 * time.Millisecond,
 		RPC:         time.Second,
 	}
@@ -68,4 +68,4 @@ func (t Timing) Validate() error {
 
 // rest is how long a leader leaves a node alone when nobody waits for a confirmation: with what raft adds, less than
 // half of the time after which the node looks for another leader.
-func (t Timing) rest() time.Duration { return t.Heartbeat * 2 / 5 }
+func (t Timing) rest() time.Duration { return t.Heartbeat / 5 }

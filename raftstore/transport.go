@@ -14,21 +14,20 @@ import (
 // transport is raft's own network transport, with some things added: sends are numbered, for confirmations; an answer
 // counts only if it comes from the node that was asked; heartbeats do not meet an election that is under way, and are
 // fewer while nobody waits for one; requests say which group they are from (label.go); nodes may be far
-// apart (far.go), and busy (busy.go).
+// apart (far.go).
 type transport struct {
 	*raft.NetworkTransport
 	id      raft.ServerID
 	confirm *confirmations
 	peers   *contacts
 	timing  Timing
-	rhythm  rhythm
 
 	identity *identityStore
 	admitted admissions
 	claimed  atomic.Bool                     // an existing group has called this node while it was empty
 	links    atomic.Pointer[map[string]link] // see checkLinks
 
-	// raft takes its requests from here: those of the network, and the heartbeats that heartbeat sends on.
+	// raft takes its requests from here: those of the network, and the heartbeats that SetHeartbeatHandler passes on.
 	requests chan raft.RPC
 	raft     atomic.Pointer[raft.Raft] // set once it runs
 
@@ -59,6 +58,7 @@ func newTransport(
 		asking:           make(map[raft.ServerID]int),
 	}
 	t.forwarder.Go(t.forward)
+	t.forwarder.Go(t.watchLeaderContact)
 	return t
 }
 
@@ -74,7 +74,6 @@ func (t *transport) AppendEntries(
 			defer close(answered)
 			go t.repeat(answered, id, address, request)
 		}
-		return t.beat(id, address, request, response)
 	}
 	return t.exchange(id, address, request, response)
 }
@@ -241,7 +240,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		defer t.handling.Done()
 		t.receive(rpc, func(rpc raft.RPC) {
 			if t.changesNothing(rpc) {
-				t.heartbeat(rpc, handle)
+				handle(rpc)
 			} else {
 				t.hand(rpc)
 			}
@@ -253,11 +252,6 @@ func (t *transport) changesNothing(heartbeat raft.RPC) bool {
 	r := t.raft.Load()
 	request, ok := heartbeat.Command.(*raft.AppendEntriesRequest)
 	return r != nil && ok && r.State() == raft.Follower && r.CurrentTerm() == request.Term
-}
-
-func (t *transport) heartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	handle(rpc)
-	t.bePatient(t.rhythm.heard(now(), rpc.Command.(*raft.AppendEntriesRequest).Term, t.timing))
 }
 
 // begin counts something that Close waits for, unless it is too late.

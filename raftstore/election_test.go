@@ -1,0 +1,39 @@
+package raftstore_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// TestBusyLeaderStays: every message is late, as on machines that have too much to do. Another leader would be as late.
+func TestBusyLeaderStays(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t, "a", "b", "c")
+		l := g.leader()
+		term := l.CurrentTerm()
+		g.network.SetLatency(130 * time.Millisecond)
+		time.Sleep(time.Minute)
+		if now := g.leader(); now != l || now.CurrentTerm() != term {
+			t.Errorf("%s led term %d, now %s leads term %d", l.id, term, now.id, now.CurrentTerm())
+		}
+	})
+}
+
+// TestLostLeaderIsReplacedSoon fails if followers notice the loss only by raft's own timer.
+func TestLostLeaderIsReplacedSoon(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t, "a", "b", "c")
+		for range 10 {
+			time.Sleep(30 * time.Second)
+			l, began := g.leader(), time.Now()
+			g.network.Isolate(l.id)
+			g.leader(l.id)
+			if took := time.Since(began); took > 800*time.Millisecond {
+				t.Errorf("a new leader after %v", took)
+			}
+			g.network.HealAll()
+		}
+	})
+}

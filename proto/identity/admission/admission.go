@@ -21,8 +21,12 @@ type Options struct {
 	Protocols []string        // of what is spoken after the handshake, the first that the peer knows
 	Limits    Limits
 	// Late, if not nil, says how late those who are in are served; 0: in time. Newcomers wait for a part of that.
+	//
+	// Deprecated: the limit on handshakes is enough.
 	Late func() time.Duration
 	// Sent, if not nil, is called when a host that is in has sent something. It may block, to hold that up.
+	//
+	// Deprecated: the leader's queue orders the hosts.
 	Sent   func(host string)
 	Turned func(why string) // is told of everybody who was turned away
 	Log    *slog.Logger
@@ -53,6 +57,9 @@ const (
 	Message         = "message"     // too large, or its headers
 )
 
+// maxLateDelay bounds the wait that Options.Late causes.
+const maxLateDelay = 300 * time.Millisecond
+
 var errCrowded = errors.New("too many connections")
 
 // Listener is a listener whose connections are of type *[Conn].
@@ -63,7 +70,7 @@ type Listener struct {
 	accepted chan accepted
 	closing  chan struct{}
 	over     chan struct{} // has room for one: a handshake is
-	turns    turns
+	cpus     cpuSlots
 	work     sync.WaitGroup // the goroutine that accepts, and handshakes
 
 	mu      sync.Mutex
@@ -85,7 +92,7 @@ func Listen(l net.Listener, o Options) *Listener {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	return &Listener{Listener: l, o: o, accepted: make(chan accepted), closing: make(chan struct{}),
-		over: make(chan struct{}, 1), turns: newTurns(), tell: reporter{turned: o.Turned, log: o.Log}}
+		over: make(chan struct{}, 1), cpus: newCPUSlots(), tell: reporter{turned: o.Turned, log: o.Log}}
 }
 
 // Conn is a connection that was let in.
@@ -121,7 +128,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 // listen hands errors on too: whoever accepts waits a while after one, and this goroutine with it.
 func (l *Listener) listen() {
-	for l.waitForRoom() {
+	for l.waitForHandshakeSlot() {
 		raw, err := l.Listener.Accept()
 		switch {
 		case err == nil:
@@ -144,7 +151,7 @@ func (l *Listener) hand(a accepted) bool {
 
 // receive begins to find out who has connected. It counts the connection before the next one is accepted.
 func (l *Listener) receive(bare net.Conn) {
-	limits, raw := l.o.Limits, newSilenceConn(bare, l.turns, l.o.Late)
+	limits, raw := l.o.Limits, newSilenceConn(bare, l.cpus)
 	shaking := &entry{raw: raw, idle: raw.silence,
 		places: addresses(raw.RemoteAddr(), limits.ShakesOfOne, limits.Shakes)}
 	if l.enter(&l.shaking, shaking, limits.Chance, Handshakes) {
@@ -155,8 +162,11 @@ func (l *Listener) receive(bare net.Conn) {
 // shake finds out who it is, and lets him in.
 func (l *Listener) shake(raw *silenceConn, shaking *entry) {
 	limits := l.o.Limits
+	if l.o.Late != nil {
+		time.Sleep(min(l.o.Late()/6, maxLateDelay))
+	}
 	conn, info, err := l.o.Identity.Server(raw, limits.Shake, l.o.Accept, l.o.Protocols...)
-	raw.end()
+	raw.releaseCPU()
 	there := l.leave(&l.shaking, shaking)
 	select {
 	case l.over <- struct{}{}:

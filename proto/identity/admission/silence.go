@@ -14,17 +14,15 @@ type silenceConn struct {
 	silent atomic.Int64 // since when a read waits, in nanoseconds since begun; negative: none does
 	in     atomic.Bool  // the handshake is over, nobody asks any more
 	sent   func()       // see Options; set before in
-	free   time.Time    // until when the next read is not held up; of the goroutine that reads
 
-	// Of the goroutine that shakes hands; see turns.
-	late  func() time.Duration // see Options
-	turns turns
-	turn  bool      // it has one
-	until time.Time // the handshake's deadline
+	// Owned by the goroutine of the handshake.
+	cpus     cpuSlots
+	holdsCPU bool
+	deadline time.Time
 }
 
-func newSilenceConn(raw net.Conn, t turns, late func() time.Duration) *silenceConn {
-	return &silenceConn{Conn: raw, begun: now(), turns: t, late: late}
+func newSilenceConn(raw net.Conn, cpus cpuSlots) *silenceConn {
+	return &silenceConn{Conn: raw, begun: now(), cpus: cpus}
 }
 
 // Read implements net.Conn.
@@ -32,41 +30,24 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 	if c.in.Load() {
 		n, err := c.Conn.Read(b)
 		if c.sent != nil && n < len(b) { // a long message is held up once, at its end
-			c.hold()
+			c.sent()
 		}
 		return n, err
 	}
-	c.end()
+	c.releaseCPU()
 	c.silent.Store(int64(now().Sub(c.begun)))
 	n, err := c.Conn.Read(b)
 	c.silent.Store(-1)
 	if err != nil {
 		return n, err
 	}
-	return n, c.begin()
+	return n, c.acquireCPU()
 }
 
-// After a wait that is longer than catchUp, one read within catchUp is not held up.
-const catchUp = 100 * time.Millisecond
-
-// hold has a host wait with what it has sent. What has come in the meantime goes along: the answer to an old heartbeat
-// gives little of a lease, and the newer one would have to stand in line all over again.
-func (c *silenceConn) hold() {
-	came := now()
-	if came.Before(c.free) {
-		c.free = time.Time{}
-		return
-	}
-	c.sent()
-	if left := now(); left.Sub(came) > catchUp {
-		c.free = left.Add(catchUp)
-	}
-}
-
-// Write implements net.Conn. It takes no new turn: what follows is the wait for an answer.
+// Write implements net.Conn. It takes no new slot: what follows is the wait for an answer.
 func (c *silenceConn) Write(b []byte) (int, error) {
 	if !c.in.Load() {
-		c.end()
+		c.releaseCPU()
 	}
 	return c.Conn.Write(b)
 }

@@ -1,0 +1,79 @@
+package admission
+
+import (
+	"errors"
+	"runtime"
+	"time"
+)
+
+// handshakesPerCPU is how many handshakes may be in progress for each CPU, not counting those of silent peers. With
+// round trips of a few milliseconds, that keeps the CPUs busy.
+const handshakesPerCPU = 32
+
+// waitForHandshakeSlot waits until one more connection may be accepted; false: the listener is closed. Other peers wait
+// in the kernel's backlog, which costs nothing and does not count towards their timeout.
+func (l *Listener) waitForHandshakeSlot() bool {
+	// A silent peer holds up the others only for a part of the time after which it would be evicted.
+	silence := l.o.Limits.Chance / 4
+	for l.activeHandshakes(silence) >= handshakesPerCPU*runtime.GOMAXPROCS(0) {
+		select {
+		case <-l.over:
+		case <-time.After(silence / 4):
+		case <-l.closing:
+			return false
+		}
+	}
+	return true
+}
+
+// activeHandshakes counts the handshakes whose peers have been silent for less than the given time.
+func (l *Listener) activeHandshakes(silence time.Duration) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at := now()
+	for _, e := range l.shaking.of[""] {
+		if e.idle(at) < silence {
+			n++
+		}
+	}
+	return n
+}
+
+// cpuSlots is a semaphore that leaves half of the CPUs to Raft and to open sessions. A handshake holds a slot while it
+// computes, and not while it waits for its peer.
+type cpuSlots chan struct{}
+
+func newCPUSlots() cpuSlots { return make(cpuSlots, max(1, runtime.GOMAXPROCS(0)/2)) }
+
+var errLeft = errors.New("the peer has left before its turn came")
+
+// acquireCPU waits for a slot. It fails if the peer has given up meanwhile, which spares those behind it the work.
+func (c *silenceConn) acquireCPU() error {
+	began := now()
+	c.cpus <- struct{}{}
+	c.holdsCPU = true
+	if !c.deadline.IsZero() { // the timeout is for the peer: waiting for this machine does not count
+		if err := c.SetDeadline(c.deadline.Add(now().Sub(began))); err != nil {
+			return err
+		}
+	}
+	if hasLeft(c.Conn) {
+		return errLeft
+	}
+	return nil
+}
+
+func (c *silenceConn) releaseCPU() {
+	if c.holdsCPU {
+		c.holdsCPU = false
+		<-c.cpus
+	}
+}
+
+// SetDeadline implements net.Conn.
+func (c *silenceConn) SetDeadline(t time.Time) error {
+	if !c.in.Load() {
+		c.deadline = t
+	}
+	return c.Conn.SetDeadline(t)
+}

@@ -884,7 +884,7 @@ type HostState struct {
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	// This leader has received a report of the host on this pair.
 	Heard bool `protobuf:"varint,2,opt,name=heard,proto3" json:"heard,omitempty"`
-	// The host counts as heard: within one lease, or of many hosts up to three for a mirror that its primary hears.
+	// The host counts as heard: its report is at most one lease old, or its next one is not overdue yet.
 	Fresh bool `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// How old the report is.
 	Age *durationpb.Duration `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`

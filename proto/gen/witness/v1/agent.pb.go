@@ -388,10 +388,12 @@ type Welcome struct {
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The node reads heartbeats that say only that nothing is new.
 	ReadsSame bool `protobuf:"varint,4,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
-	// As in an Answer, as far as the number of pairs tells. Whoever has a session can wait with another one for a while.
-	Slower        uint32 `protobuf:"varint,5,opt,name=slower,proto3" json:"slower,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in the latest Answer that has passed through this node.
+	Slower uint32 `protobuf:"varint,5,opt,name=slower,proto3" json:"slower,omitempty"`
+	// Likewise. The longer it is, the longer an agent that has a session waits before it opens another one.
+	ReportInterval *durationpb.Duration `protobuf:"bytes,6,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -459,6 +461,13 @@ func (x *Welcome) GetSlower() uint32 {
 	return 0
 }
 
+func (x *Welcome) GetReportInterval() *durationpb.Duration {
+	if x != nil {
+		return x.ReportInterval
+	}
+	return nil
+}
+
 // WitnessNode is where a node of the witness listens.
 type WitnessNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -516,7 +525,9 @@ func (x *WitnessNode) GetApiAddress() string {
 
 // Nudge asks for a heartbeat now.
 type Nudge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All agents get this nudge, because the leader has changed. A host with nothing urgent may keep to its schedule.
+	Broadcast     bool `protobuf:"varint,1,opt,name=broadcast,proto3" json:"broadcast,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +562,13 @@ func (*Nudge) Descriptor() ([]byte, []int) {
 	return file_witness_v1_agent_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *Nudge) GetBroadcast() bool {
+	if x != nil {
+		return x.Broadcast
+	}
+	return false
+}
+
 // Heartbeat reports and asks for all pairs of a host. It is never written to the log.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -562,9 +580,11 @@ type Heartbeat struct {
 	Pairs []*PairReport `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Instead of reports: they are those of the last heartbeat of this session that had some, but for what is here, one
 	// for each of them. Only for a node that reads it.
-	Same          []*Pulse `protobuf:"bytes,4,rep,name=same,proto3" json:"same,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Same []*Pulse `protobuf:"bytes,4,rep,name=same,proto3" json:"same,omitempty"`
+	// The next heartbeat follows within this time, or at once on any change. Unset: within a third of the lease.
+	ReportInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -621,6 +641,13 @@ func (x *Heartbeat) GetPairs() []*PairReport {
 func (x *Heartbeat) GetSame() []*Pulse {
 	if x != nil {
 		return x.Same
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetReportInterval() *durationpb.Duration {
+	if x != nil {
+		return x.ReportInterval
 	}
 	return nil
 }
@@ -791,7 +818,9 @@ type PairReport struct {
 	// The agent has just started and has not heard the partner yet, so an empty partner_incarnation means nothing.
 	PartnerUnknown bool `protobuf:"varint,44,opt,name=partner_unknown,json=partnerUnknown,proto3" json:"partner_unknown,omitempty"`
 	// Repeated from the latest answer.
-	Challenge     uint64 `protobuf:"varint,45,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	Challenge uint64 `protobuf:"varint,45,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	// Clients depend on the witness's answer, or soon will: for example, the partner has missed a heartbeat.
+	Urgent        bool `protobuf:"varint,46,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1113,6 +1142,13 @@ func (x *PairReport) GetChallenge() uint64 {
 	return 0
 }
 
+func (x *PairReport) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
 // ProgramOrder asks a host for a program that its administrator has named in the agent's configuration.
 type ProgramOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1417,15 +1453,17 @@ type Answer struct {
 	// Pairs of the heartbeat that were removed, or that name another host instead: the agent forgets their ids.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
 	// Term, pairs and removed are those of the last answer of this session without this: the same leases are granted once
-	// more. Only for an agent that reads it.
+	// more. Only earlier releases send it, and only to an agent that reads it.
 	Same bool `protobuf:"varint,5,opt,name=same,proto3" json:"same,omitempty"`
-	// The witness has many hosts to hear: heartbeats are to come so many percent slower than the policies say, as far as
-	// leases have room for it.
+	// For agents that do not read report_interval: heartbeats are to come so many percent slower than the policies say,
+	// as far as leases have room for it.
 	Slower uint32 `protobuf:"varint,6,opt,name=slower,proto3" json:"slower,omitempty"`
-	// The host may be silent for longer than a lease: it is a mirror, and its primary says that it hears it.
-	Rest          bool `protobuf:"varint,7,opt,name=rest,proto3" json:"rest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Permits a mirror to be silent for longer than a lease. Only witnesses that send no report_interval set it.
+	Rest bool `protobuf:"varint,7,opt,name=rest,proto3" json:"rest,omitempty"`
+	// How often a host reports while none of its reports is urgent. Unset: at the heartbeat interval of its policies.
+	ReportInterval *durationpb.Duration `protobuf:"bytes,8,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
@@ -1505,6 +1543,13 @@ func (x *Answer) GetRest() bool {
 		return x.Rest
 	}
 	return false
+}
+
+func (x *Answer) GetReportInterval() *durationpb.Duration {
+	if x != nil {
+		return x.ReportInterval
+	}
+	return nil
 }
 
 // PairAnswer is the record, and a lease if one is granted.
@@ -1812,32 +1857,35 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"reads_same\x18\x06 \x01(\bR\treadsSame\x12 \n" +
 	"\vincarnation\x18( \x01(\tR\vincarnation\x12\x18\n" +
-	"\aaddress\x18) \x01(\tR\aaddress\"\x9b\x01\n" +
+	"\aaddress\x18) \x01(\tR\aaddress\"\xdf\x01\n" +
 	"\aWelcome\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12-\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x17.witness.v1.WitnessNodeR\x05nodes\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x1d\n" +
 	"\n" +
 	"reads_same\x18\x04 \x01(\bR\treadsSame\x12\x16\n" +
-	"\x06slower\x18\x05 \x01(\rR\x06slower\">\n" +
+	"\x06slower\x18\x05 \x01(\rR\x06slower\x12B\n" +
+	"\x0freport_interval\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\">\n" +
 	"\vWitnessNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
-	"apiAddress\"\a\n" +
-	"\x05Nudge\"\x9b\x01\n" +
+	"apiAddress\"%\n" +
+	"\x05Nudge\x12\x1c\n" +
+	"\tbroadcast\x18\x01 \x01(\bR\tbroadcast\"\xdf\x01\n" +
 	"\tHeartbeat\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"term_heard\x18\x02 \x01(\x04R\ttermHeard\x12,\n" +
 	"\x05pairs\x18\x03 \x03(\v2\x16.witness.v1.PairReportR\x05pairs\x12%\n" +
-	"\x04same\x18\x04 \x03(\v2\x11.witness.v1.PulseR\x04same\"\x9f\x01\n" +
+	"\x04same\x18\x04 \x03(\v2\x11.witness.v1.PulseR\x04same\x12B\n" +
+	"\x0freport_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\x9f\x01\n" +
 	"\x05Pulse\x12\x18\n" +
 	"\apromise\x18\x01 \x01(\x03R\apromise\x12\x1d\n" +
 	"\n" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xe4\f\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xfc\f\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -1886,7 +1934,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x13partner_incarnation\x18* \x01(\tR\x12partnerIncarnation\x12\x1a\n" +
 	"\boverride\x18+ \x01(\bR\boverride\x12'\n" +
 	"\x0fpartner_unknown\x18, \x01(\bR\x0epartnerUnknown\x12\x1c\n" +
-	"\tchallenge\x18- \x01(\x04R\tchallenge\"D\n" +
+	"\tchallenge\x18- \x01(\x04R\tchallenge\x12\x16\n" +
+	"\x06urgent\x18. \x01(\bR\x06urgent\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -1907,7 +1956,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\acommand\x18\x04 \x01(\tR\acommand\x12\x0e\n" +
 	"\x02ok\x18\x05 \x01(\bR\x02ok\x12\x16\n" +
 	"\x06detail\x18\x06 \x01(\tR\x06detail\x12-\n" +
-	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\xc0\x01\n" +
+	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\x84\x02\n" +
 	"\x06Answer\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12,\n" +
@@ -1915,7 +1964,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\aremoved\x18\x04 \x03(\tR\aremoved\x12\x12\n" +
 	"\x04same\x18\x05 \x01(\bR\x04same\x12\x16\n" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
-	"\x04rest\x18\a \x01(\bR\x04rest\"\xf3\a\n" +
+	"\x04rest\x18\a \x01(\bR\x04rest\x12B\n" +
+	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\xf3\a\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -1988,8 +2038,8 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*HookResult)(nil),          // 13: witness.v1.HookResult
 	(*Answer)(nil),              // 14: witness.v1.Answer
 	(*PairAnswer)(nil),          // 15: witness.v1.PairAnswer
-	(*Member)(nil),              // 16: witness.v1.Member
-	(*durationpb.Duration)(nil), // 17: google.protobuf.Duration
+	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
+	(*Member)(nil),              // 17: witness.v1.Member
 	(*EngineState)(nil),         // 18: witness.v1.EngineState
 	(*SharedState)(nil),         // 19: witness.v1.SharedState
 	(*DrillState)(nil),          // 20: witness.v1.DrillState
@@ -2008,41 +2058,44 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	14, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	6,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	5,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	9,  // 6: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
-	8,  // 7: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	16, // 8: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	17, // 9: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
-	0,  // 10: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	17, // 11: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	17, // 12: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	18, // 13: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	13, // 14: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	19, // 15: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	12, // 16: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	20, // 17: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	11, // 18: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	10, // 19: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	17, // 20: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	15, // 21: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	21, // 22: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	22, // 23: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	23, // 24: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	24, // 25: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	17, // 26: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	25, // 27: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	16, // 28: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	17, // 29: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	26, // 30: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	27, // 31: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	10, // 32: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	17, // 33: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	1,  // 34: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	2,  // 35: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	35, // [35:36] is the sub-list for method output_type
-	34, // [34:35] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	16, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	9,  // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
+	8,  // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
+	16, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	17, // 10: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	16, // 11: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	0,  // 12: witness.v1.PairReport.request:type_name -> witness.v1.Request
+	16, // 13: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	16, // 14: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	18, // 15: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	13, // 16: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	19, // 17: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	12, // 18: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	20, // 19: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	11, // 20: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	10, // 21: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	16, // 22: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	15, // 23: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	16, // 24: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	21, // 25: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	22, // 26: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	23, // 27: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	24, // 28: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	16, // 29: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	25, // 30: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	17, // 31: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	16, // 32: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	26, // 33: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	27, // 34: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	10, // 35: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	16, // 36: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	1,  // 37: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	2,  // 38: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	38, // [38:39] is the sub-list for method output_type
+	37, // [37:38] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }

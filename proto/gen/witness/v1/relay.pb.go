@@ -258,7 +258,7 @@ type RelayResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order in which they are to be sent.
 	Responses []*RelayedResponse `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
-	// The leader reads heartbeats that say only that nothing is new; in the first message.
+	// The leader reads heartbeats that say only that nothing is new; in the first message. Only earlier releases set it.
 	ReadsSame     bool `protobuf:"varint,2,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

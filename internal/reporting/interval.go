@@ -1,0 +1,28 @@
+// Package reporting decides when a host reports to the witness. It is the first of the two load controls; package
+// workqueue is the second. The leader names one [Interval] for all hosts, and each agent keeps a [Schedule].
+//
+// The package is pure, so the agent, the simulation and the benchmark run the same code. Safety does not depend on it:
+// a host that reports less often only holds fewer leases.
+package reporting
+
+import "time"
+
+const (
+	// intervalPerHost keeps a quiet witness at about 700 reports a second, up to MaxInterval.
+	intervalPerHost = 1500 * time.Microsecond
+	// fullRateHosts is how many hosts can all report as often as their policies say.
+	fullRateHosts = 500
+	// MaxInterval bounds how old the witness's picture of a healthy host can be.
+	MaxInterval = 15 * time.Second
+)
+
+// Interval returns the report interval for this many hosts. Zero means the heartbeat interval of each pair's policy.
+func Interval(hosts int) time.Duration {
+	if hosts <= fullRateHosts {
+		return 0
+	}
+	return Clamp(time.Duration(hosts) * intervalPerHost)
+}
+
+// Clamp bounds an interval that a peer has sent.
+func Clamp(interval time.Duration) time.Duration { return min(max(interval, 0), MaxInterval) }

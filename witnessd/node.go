@@ -85,7 +85,6 @@ type Node struct {
 	store    *raftstore.Store
 	opened   atomic.Pointer[raftstore.Store] // store, for those who may ask before it is there
 	arbiter  *arbiter.Arbiter
-	respite  respite
 	journal  *journal.Journal
 	webhooks *webhook.Sender
 	rpc      *rpc.Server
@@ -174,13 +173,12 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 	}
 	n.opened.Store(n.store)
 	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
-	n.respite = newRespite()
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.committed.Store(int64(after))
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
-		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: observer{metrics, n.respite}, Logger: n.log,
+		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
@@ -268,7 +266,6 @@ func (n *Node) Run(ctx context.Context) error {
 		})
 	}
 	parts.Go(func() { n.store.Supervise(work) })
-	parts.Go(func() { n.respite.keep(work, n.store.LeaderChanged, n.rpc.Crowded) })
 	parts.Go(func() { n.backups.run(work) })
 	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })
 	if n.screen != nil {

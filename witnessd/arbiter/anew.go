@@ -28,16 +28,15 @@ func (t *Term) readAnew() {
 			t.overlook(old)
 			continue
 		}
-		ps := &pairState{record: new(r), watch: pair.NewWatch(r, t.number, t.now), appointed: pair.Never}
+		ps := t.newPairState(r, t.reportInterval())
 		if old != nil {
 			t.letGo(old)
-			ps.proposal, ps.paid = old.proposal+1, old.paid
-			if !old.untold() {
-				ps.queuedFor = old.queuedFor // it has had its turn
-			}
+			ps.proposal, ps.changeQuotas = old.proposal+1, old.changeQuotas
 		}
 		t.enter(ps)
 		t.appoint(ps)
+		t.nudge(r.Primary)
+		t.nudge(r.Mirror)
 		t.created(r.Name).reply(Reply{Live: t.live(ps), Created: true}, nil)
 	}
 }
@@ -57,6 +56,6 @@ func (t *Term) letGo(ps *pairState) {
 	delete(t.names, ps.record.Name)
 	t.unindex(ps, *ps.record)
 	t.unclaim(ps)
-	t.throttle.release(ps)
+	t.queue.Remove(ps)
 	ps.waiter.reply(Reply{}, ErrOutcomeUnknown)
 }

@@ -52,8 +52,7 @@ type Observer interface {
 	Answered(after time.Duration)
 	// Proposed is called for each proposal when its outcome is known: applied, refused, dropped or unknown.
 	Proposed(outcome string)
-	// PutOff is called with "exposure" each time that a primary has to ask again, and with "failover" each time that a
-	// new primary is told after a long wait, or while more wait than there are free slots.
+	// PutOff is called with "exposure" or "failover" when such a change has to wait for a slot.
 	PutOff(kind string)
 }
 
@@ -69,7 +68,7 @@ type Options struct {
 	NewID func() pair.ID
 	// Nodes returns the nodes of the witness without blocking, for the safety check of a drain.
 	Nodes func() []pair.Node
-	// ChangesAtOnce is for how many pairs a change may be under way before others wait (throttle.go); 0: any number.
+	// ChangesAtOnce is for how many pairs a change may be under way before others wait in the queue; 0: any number.
 	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.

@@ -75,7 +75,7 @@ func (t *Term) ask(ctx context.Context, hear func(*inquiry)) (replied, error) {
 		return replied{}, ErrNotLeading
 	}
 	select {
-	case t.calls <- func() { t.wait(&question{mark: mark, inquiry: q}) }:
+	case t.calls <- func() { t.wait(&question{mark: mark, inquiry: q, urgent: true}) }:
 	default:
 		return replied{}, ErrBusy
 	}
@@ -102,13 +102,17 @@ func (t *Term) ask(ctx context.Context, hear func(*inquiry)) (replied, error) {
 
 // Ask asks for a wish of an operator. The error is a *pair.Refusal if a rule says no.
 func (t *Term) Ask(ctx context.Context, a Ask) (Reply, error) {
-	r, err := t.ask(ctx, func(q *inquiry) {
+	r, err := t.askUntilRefreshed(ctx, func(q *inquiry) {
 		ps := t.find(a.Pair)
 		if ps == nil || !t.Ledger.Carries(ps.record.ID, a.Limits) {
 			q.reply(Reply{}, t.unknown(a.Pair))
 			return
 		}
 		q.basedOn = ps.record.Revision
+		if needsReports(a.Wish) && !t.refresh(ps) {
+			q.reply(Reply{}, errReportsPending)
+			return
+		}
 		if bad := t.prepare(ps, &a); bad != nil {
 			q.reply(Reply{}, bad)
 			return

@@ -47,6 +47,12 @@ func (t *Term) act(c campaign.Campaign, act campaign.Action) {
 		if ps := t.pairs[a.Pair]; ps != nil {
 			t.step(ps, pair.Ask{Wish: a.Wish})
 		}
+	case campaign.Refresh:
+		if ps := t.pairs[a.Pair]; ps != nil {
+			t.step(ps, pair.Refresh{})
+			// The next look must come while the new reports are current, however many steps the campaign has.
+			t.campaigns.look = min(t.campaigns.look, t.now.Add(ps.record.Policy.Lease/6))
+		}
 	case campaign.Move:
 		t.proposeFor(c, ledger.EncodeStepCampaign(c.ID, a.Step))
 	case campaign.Finish:
@@ -85,7 +91,7 @@ func (t *Term) sight(c campaign.Campaign) campaign.Sight {
 			continue
 		}
 		of(step.Host)
-		if h := t.hosts[step.Host]; h != nil && h.heard != 0 && t.now.Sub(h.heard) < claimTime {
+		if h := t.hosts[step.Host]; h != nil && h.heard != 0 && h.reporting(t.now) {
 			s.Programs[step.Host] = h.program
 		}
 	}

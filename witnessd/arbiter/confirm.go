@@ -13,6 +13,7 @@ import (
 type question struct {
 	mark    uint64
 	inquiry *inquiry // nil: it is a heartbeat's
+	urgent  bool     // clients or an operator wait for the answer
 	request
 	// changing is the pair of which the host waits for a change that is being decided, and proposal the number of that;
 	// nil: none.
@@ -25,11 +26,10 @@ const changeTime = 500 * time.Millisecond
 
 // early says whether an answer is better given in a moment. An exposure or a promotion needs the log's next exchange
 // with a quorum, as the confirmation does, and clients wait for it. An agent that hears of it only when it asks again
-// waits two more round trips. One of a crowd also waits for a change that follows at once, such as the end of its
-// failover: to be told of that by itself would take two more heartbeats.
+// waits two more round trips.
 func (t *Term) early(q *question) bool {
 	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeTime &&
-		(q.changing.proposal == q.proposal || t.slower() > 0)
+		q.changing.proposal == q.proposal
 }
 
 // request is the part of a heartbeat that is to be answered.
@@ -44,6 +44,9 @@ type request struct {
 // wait queues a question. Of one session two can wait. The older one keeps its place, or heartbeats that come faster
 // than confirmations would put off their answer for ever; the newer one gives way to the next, whose answer says more.
 func (t *Term) wait(q *question) {
+	if q.urgent {
+		t.urgentMark = max(t.urgentMark, q.mark)
+	}
 	switch s := q.session; {
 	case s == nil && t.inquiries >= inquiryRoom:
 		q.inquiry.reply(Reply{}, ErrBusy)
@@ -59,16 +62,15 @@ func (t *Term) wait(q *question) {
 	}
 	t.waiting = append(t.waiting, q)
 	t.oldest = min(t.oldest, q.mark)
-	t.hurried = t.hurried || q.changing != nil
 }
 
-// hurry spares the clients of a new primary the wait for the log's next heartbeat. Where hosts are many it would be one
-// after the other when they need the witness most.
-func (t *Term) hurry() {
-	if t.hurried && t.slower() == 0 {
+// hurry spares urgent questions the wait for Raft's next heartbeat. One such exchange is in flight at a time, so under
+// load each serves many questions.
+func (t *Term) hurry(confirmed uint64) {
+	if t.urgentMark > confirmed && t.hurriedMark <= confirmed {
+		t.hurriedMark = t.urgentMark
 		t.Log.Hurry()
 	}
-	t.hurried = false
 }
 
 // confirm answers all questions whose marks are confirmed; one exchange with a quorum serves them all. It
@@ -81,6 +83,7 @@ func (t *Term) confirm() bool {
 	if !leading {
 		return false
 	}
+	t.hurry(mark)
 	if t.oldest > mark {
 		return true
 	}
@@ -116,8 +119,7 @@ func (t *Term) confirm() bool {
 	return true
 }
 
-// answer tells an agent the records of its pairs, with what leases may be granted now. A new primary hears nothing
-// of its pair before its turn.
+// answer tells an agent the records of its pairs, with what leases may be granted now.
 func (t *Term) answer(q *request) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
@@ -126,22 +128,18 @@ func (t *Term) answer(q *request) {
 		return // a newer start speaks for the host
 	}
 	a := Answer{
-		Sequence: q.sequence, Term: t.number, Pairs: make([]PairAnswer, 0, len(h.pairs)), Slower: t.slower(),
+		Sequence: q.sequence, Term: t.number, Pairs: make([]PairAnswer, 0, len(h.pairs)),
+		ReportInterval: t.reportInterval(), Slower: Slower(t.pairedHosts),
 	}
-	a.Rest = a.Slower > 0
 	var run ProgramOrder
 	if c, ok := t.Ledger.Drain(host); ok && c.Kind == campaign.Run && h.program.Campaign != c.ID {
 		run = ProgramOrder{Campaign: c.ID, Program: c.Program}
 	}
 	for _, ps := range h.pairs {
-		said := pair.Answer{Mute: true}
-		if !ps.keptFrom(host) {
-			said = t.step(ps, pair.Confirmed{
-				Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID),
-			})
-		}
+		said := t.step(ps, pair.Confirmed{
+			Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID),
+		})
 		report := &ps.watch.Seen[ps.member(host)].Report
-		a.Rest = a.Rest && ps.watch.MayRest(*ps.record, host, t.now)
 		a.Pairs = append(a.Pairs, PairAnswer{
 			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
@@ -153,9 +151,6 @@ func (t *Term) answer(q *request) {
 		if t.gone(id, host) {
 			a.Removed = append(a.Removed, id)
 		}
-	}
-	if speaks {
-		h.answered = q.sequence
 	}
 	q.session.out.Answer(a)
 	t.Observer.Answered(time.Duration(t.now - q.receipt))

@@ -1,7 +1,6 @@
 package arbiter
 
 import (
-	"cmp"
 	"container/heap"
 	"fmt"
 
@@ -29,11 +28,6 @@ func (a *appointments) Pop() any {
 	(*a)[last] = appointment{}
 	*a = (*a)[:last]
 	return x
-}
-
-// reckon finds when the passing of time alone can next change a decision.
-func (ps *pairState) reckon() {
-	ps.decides = min(pair.Due(*ps.record, ps.watch, ps.stepped), cmp.Or(ps.slotUntil, pair.Never))
 }
 
 // due is when time alone can next matter to a pair.
@@ -67,9 +61,6 @@ func (t *Term) tick() error {
 			continue // it has an earlier one that is over, or was removed
 		}
 		ps.appointed = pair.Never
-		if ps.steady && t.now >= ps.decides {
-			ps.reckon() // reports that were repeated may have put it off
-		}
 		switch {
 		case ps.doubt != 0 && t.now > ps.doubt+doubtLimit:
 			return fmt.Errorf("pair %s in term %d: %w", ps.record.Name, t.number, ErrOutcomeUnknown)
@@ -96,9 +87,6 @@ func (t *Term) next() pair.Instant {
 	next := min(t.now+longestRest, t.campaigns.look)
 	if len(t.appointments) > 0 {
 		next = min(next, t.appointments[0].at)
-	}
-	if t.now < t.tellsFrom {
-		next = min(next, t.tellsFrom)
 	}
 	if len(t.late) > 0 {
 		next = min(next, t.now+lateGap)

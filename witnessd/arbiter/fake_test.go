@@ -121,7 +121,8 @@ func (c *leader) look(o *arbiter.Term, name string) arbiter.Live {
 
 // fakeLog applies what is proposed to a ledger after a moment, and confirms marks by itself every 30 ms.
 type fakeLog struct {
-	ledger *ledger.Ledger
+	ledger  *ledger.Ledger
+	hurries atomic.Int64
 
 	mu        sync.Mutex
 	term      uint64
@@ -212,7 +213,7 @@ func (f *fakeLog) Confirmed(term uint64) (uint64, bool) {
 	return f.confirmed, true
 }
 
-func (f *fakeLog) Hurry() {}
+func (f *fakeLog) Hurry() { f.hurries.Add(1) }
 
 func (f *fakeLog) ConfirmChanged() <-chan struct{} {
 	f.mu.Lock()
@@ -270,6 +271,7 @@ type agent struct {
 	sequence uint64
 	term     pair.Term
 	said     pair.Report
+	interval time.Duration // that it announces
 	program  campaign.Program
 	id       pair.ID
 }
@@ -330,6 +332,7 @@ func (a *agent) beat(change func(*pair.Report)) bool {
 	a.sequence++
 	hb := arbiter.Heartbeat{
 		Sequence: a.sequence, TermHeard: a.term, Reports: []arbiter.Report{{Pair: a.id, Said: a.said, Program: a.program}},
+		ReportInterval: a.interval,
 	}
 	a.mu.Unlock()
 	return a.session.Heartbeat(hb)

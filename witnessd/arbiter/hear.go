@@ -10,12 +10,12 @@ import (
 // line, once, and of each host only so many are heard in a second.
 const (
 	// beatGap is how soon a host is heard again that has used up beatBurst. No agent sends heartbeats faster.
-	beatGap   = pair.Instant(5 * time.Millisecond)
+	beatGap   = 5 * time.Millisecond
 	beatBurst = 200
 	// changeGap is how soon a host can have a pair's record changed again (arm, announce, hooks) when it has used up
 	// changeBurst: an agent that never has enough would fill the log and push others out of the history. A pair whose
 	// mirror comes and goes all the time needs half of that.
-	changeGap   = pair.Instant(time.Second)
+	changeGap   = time.Second
 	changeBurst = 60
 )
 
@@ -40,12 +40,8 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 		t.Observer.HeartbeatDropped() // the older one
 		return true
 	}
-	line := t.patient
-	if hb.NeedsLease {
-		line = t.urgent
-	}
 	select {
-	case line <- s:
+	case t.arrivals <- s:
 		return true
 	default:
 		s.hear()
@@ -71,33 +67,21 @@ func (s *session) hear() beat {
 	return b
 }
 
-// allowed says whether one more heartbeat of a host is heard now.
-func (h *host) allowed(now pair.Instant) bool {
-	if h.paid > now+beatBurst*beatGap {
-		return false
-	}
-	h.paid = max(h.paid, now) + beatGap
-	return true
+// needsLease reports whether a primary stops if the session's waiting heartbeat is answered late.
+func (s *session) needsLease() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last.NeedsLease
 }
 
-const (
-	// crowd is how many hosts are heard as often as their policies say.
-	crowd = 1000
-	// slowest is where only mirrors that rest have room for more.
-	slowest = 1000
-)
+// quotaTime is the term's clock in the form that a rate.Limiter takes.
+func (t *Term) quotaTime() time.Time { return time.Unix(0, int64(t.now)) }
 
-// Slower is by how many percent the heartbeats of so many hosts are to come slower. A lease has room for several, and
-// the more often each host is heard in quiet times, the later all are when much happens at once.
-func Slower(hosts int) int { return min(max(0, hosts-crowd)/10, slowest) }
-
-func (t *Term) slower() int { return Slower(len(t.hosts)) }
-
-// tell tells a pair what an agent says of it. An agent that has used up its changes, or for whose changes there is no
-// slot, is heard without them, and goes on asking. The wish to expose is always heard: clients wait for it (rule R8).
+// tell tells a pair what an agent says of it. An agent that has used up its quota of changes is heard without them, and
+// goes on asking. A request to expose is always heard: clients wait for it (rule R8).
 func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
-	paid := &ps.paid[ps.member(report.Host)]
-	may := *paid <= receipt+changeBurst*changeGap && (t.throttle.open() || ps.record.Stage != pair.StageReady)
+	quota := ps.changeQuotas[ps.member(report.Host)]
+	may := quota.TokensAt(t.quotaTime()) >= 1
 	known, _ := ps.record.Member(report.Host)
 	if !may {
 		report.Member = known
@@ -110,7 +94,7 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	}
 	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead of the record, and serves on
 	before := ps.proposal
-	t.said = pair.Heard{Report: report, Receipt: receipt, Slower: t.slower()}
+	t.said = pair.Heard{Report: report, Receipt: receipt}
 	t.step(ps, &t.said)
 	changes := report.Request == pair.RequestArm || report.Member != known
 	admitted := ps.watch.Seen[ps.member(report.Host)].Report.Start == report.Start
@@ -119,9 +103,8 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 		changes = true
 	}
 	if changes && ps.proposal != before {
-		*paid = max(*paid, receipt) + changeGap
+		quota.AllowN(t.quotaTime(), 1)
 	}
-	ps.remember(r, &t.said, may && !changes && len(r.Hooks) == 0 && r.Said.Member.Place == known.Place)
 }
 
 // member is the index of one of its hosts among the record's members.
@@ -132,22 +115,6 @@ func (ps *pairState) member(h pair.HostID) int {
 	return 1
 }
 
-// takeAll hears a session and others in line, most of all those who need a lease. What they have said came before
-// the clock is read.
-func (t *Term) takeAll(s *session) {
-	t.turn = append(t.turn[:0], s)
-	for range min(burst*7/8, len(t.urgent)) { // the rest is left for the others, or they would starve
-		t.turn = append(t.turn, <-t.urgent)
-	}
-	for range min(burst-len(t.turn), len(t.patient)) {
-		t.turn = append(t.turn, <-t.patient)
-	}
-	t.read()
-	for _, s := range t.turn {
-		t.take(s)
-	}
-}
-
 // take hears a session whose turn it is. One whose host was heard too often of late stays in line for a moment.
 func (t *Term) take(s *session) {
 	if !t.admit(s) {
@@ -155,7 +122,7 @@ func (t *Term) take(s *session) {
 		return
 	}
 	h := s.host
-	if !h.allowed(t.now) {
+	if !h.heartbeatQuota.AllowN(t.quotaTime(), 1) {
 		t.late = append(t.late, s)
 		return
 	}
@@ -165,11 +132,13 @@ func (t *Term) take(s *session) {
 	case t.isRival(h, &b):
 		t.heard(h, b)
 	case t.speaks(h, b):
-		h.heard, h.by, h.said = b.receipt, s.order, b.Reports
+		h.heard, h.interval, h.said = b.receipt, b.ReportInterval, b.Reports
 		if len(b.Reports) > 0 {
 			h.program = b.Reports[0].Program
 		}
+		t.reporter = h
 		t.heard(h, b)
+		t.reporter = nil
 	}
 }
 
@@ -188,12 +157,6 @@ func (t *Term) heard(h *host, b beat) {
 	var moving *pairState // to this host, as is being decided
 	for i := range b.Reports {
 		r := &b.Reports[i]
-		if ps := t.repeat(h, &b, i); ps != nil {
-			if r.Said.AskLease {
-				q.asks = append(q.asks, ps.record.ID)
-			}
-			continue
-		}
 		ps := h.find(b.session.agent.Host, r)
 		if r.Pair != "" && (ps == nil || ps.record.ID != r.Pair) {
 			q.strays = append(q.strays, r.Pair)
@@ -210,6 +173,7 @@ func (t *Term) heard(h *host, b beat) {
 		if ps.watch.Pending.MovesEpoch && report.Host == ps.record.Mirror {
 			moving = ps
 		}
+		q.urgent = q.urgent || report.Urgent || ps.watch.Pending.Active || ps.record.Procedure != nil
 		if report.AskLease {
 			q.asks = append(q.asks, ps.record.ID)
 		}
@@ -249,6 +213,6 @@ func heardAs(b *beat, i int, id pair.ID) pair.Report {
 	report.Host, report.Start = b.session.agent.Host, b.session.agent.Start
 	report.Incarnation, report.Address = b.session.agent.Incarnation, b.session.agent.Address
 	report.Member.Host = b.session.agent.Host
-	report.Sequence, report.TermHeard = b.Sequence, b.TermHeard
+	report.Sequence, report.TermHeard, report.Interval = b.Sequence, b.TermHeard, b.ReportInterval
 	return report
 }

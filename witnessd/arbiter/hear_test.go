@@ -19,7 +19,7 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 		c, o, a, _ := formed(t)
 		var crowd []arbiter.Session
 		out := counter{new(atomic.Int64), new(atomic.Int64)}
-		for i := range 50_100 {
+		for i := range 100_100 {
 			who := arbiter.Agent{Host: hostName(i/16, 0), ID: "x", Start: "1"}
 			crowd = append(crowd, o.Join(who, out))
 		}
@@ -93,7 +93,7 @@ type placeInLine struct {
 
 func (p *placeInLine) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
 
-// TestLeasesComeFirst: a heartbeat that asks for one overtakes those that do not, and does not keep them out.
+// TestLeasesComeFirst: a heartbeat that asks for one overtakes those that do not, which are answered after it.
 func TestLeasesComeFirst(t *testing.T) {
 	const crowd = 5000
 	for _, crowdAsks := range []bool{false, true} {
@@ -105,13 +105,13 @@ func TestLeasesComeFirst(t *testing.T) {
 					arbiter.Heartbeat{Sequence: 1, NeedsLease: asks})
 			}
 			last := &placeInLine{counter: counter{new(atomic.Int64), new(atomic.Int64)}}
-			last.place.Store(crowd)
+			last.place.Store(crowd + 1)
 			for i := range crowd {
 				say(hostName(i, 0), crowdAsks, last.counter)
 			}
 			say("last", !crowdAsks, last)
 			settle(func() { close(stuck) })
-			if got := last.place.Load(); got > crowd/10 {
+			if got := last.place.Load(); !crowdAsks && got > 0 || got > crowd {
 				t.Errorf("the others ask for leases: %t; it was answered after %d of them", crowdAsks, got)
 			}
 		})
@@ -310,61 +310,33 @@ func TestPlace(t *testing.T) {
 	})
 }
 
-// TestCrowdIsHeardMoreSeldom: the more hosts there are, the longer each is to wait between heartbeats.
-func TestCrowdIsHeardMoreSeldom(t *testing.T) {
+// TestOnlyUrgentReportsHurry: they share one extra exchange with the quorum, and routine reports cause none.
+func TestOnlyUrgentReportsHurry(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
-		slower := func() int {
-			settle(func() { a.beat(nil) })
-			answer, _ := a.last()
-			return answer.Slower
-		}
-		if got := slower(); got != 0 {
-			t.Errorf("with two hosts %d %% slower", got)
-		}
-		c.crowd(o, 2998)
-		if got := slower(); got != 200 {
-			t.Errorf("with 3,000 hosts %d %% slower, want 200", got)
-		}
-	})
-}
-
-// TestCrowdIsNudgedOnce: one of many hosts is asked for a heartbeat only by the session that it uses, and by the others
-// when that is gone.
-func TestCrowdIsNudgedOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
-		c.crowd(o, 2000)
-		reserve := c.agent(o, "b", b.who.ID, b.who.Start)
-		settle(func() { reserve.beat(nil); b.beat(nil) })
-		for i, want := range [][2]int64{{1, 0}, {0, 1}} {
-			b.nudges.Store(0)
-			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = fmt.Sprint("a:", i+1) }) })
-			if got := [2]int64{b.nudges.Load(), reserve.nudges.Load()}; got != want {
-				t.Errorf("change %d: nudges by the session and by its reserve %v, want %v", i+1, got, want)
+		c, _, a, b := formed(t)
+		c.log.set(func() { c.log.held = true })
+		c.log.hurries.Store(0)
+		for want, urgent := range []bool{false, true} {
+			for _, host := range []*agent{a, b} {
+				settle(func() { host.beat(func(r *pair.Report) { r.Urgent = urgent }) })
 			}
-			settle(b.session.Leave)
+			if got := c.log.hurries.Load(); got != int64(want) {
+				t.Errorf("urgent: %t; %d extra exchanges, want %d", urgent, got, want)
+			}
 		}
 	})
 }
 
-// TestCrowdIsNudgedDespiteASecondAnswer: an answer that is about to tell the news spares a nudge, but not one that the
-// agent will not look at because it has had another to the same heartbeat.
-func TestCrowdIsNudgedDespiteASecondAnswer(t *testing.T) {
-	for _, second := range []bool{false, true} {
+func TestNoNudgeWhileAnAnswerIsPending(t *testing.T) {
+	for _, pending := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
-			c, o, a, b := formed(t)
-			c.crowd(o, 2000)
-			settle(func() { b.beat(nil) })
-			c.log.set(func() { c.log.held = true })
-			if second {
-				b.sequence--
-			}
+			c, _, a, b := formed(t)
+			c.log.set(func() { c.log.held = pending })
 			settle(func() { b.beat(nil) })
 			b.nudges.Store(0)
 			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = "a:1" }) })
-			if nudged := b.nudges.Load() > 0; nudged != second {
-				t.Errorf("the answer that waits is the second: %t; nudged: %t", second, nudged)
+			if nudged := b.nudges.Load() > 0; nudged == pending {
+				t.Errorf("an answer is pending: %t; nudged: %t", pending, nudged)
 			}
 		})
 	}

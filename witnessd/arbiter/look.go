@@ -20,13 +20,18 @@ type Live struct {
 // Look returns the pair of this name or id, or all pairs by name if it is empty. The answer holds everything
 // that was accepted before the call. A removed pair is found by its id.
 func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
-	r, err := t.ask(ctx, func(q *inquiry) {
+	deadline := t.Clock().Add(lookRefreshTimeout)
+	r, err := t.askUntilRefreshed(ctx, func(q *inquiry) {
 		if nameOrID == "" {
 			q.end(replied{all: t.allLive()})
 			return
 		}
 		t.catchUp()
 		if ps := t.find(nameOrID); ps != nil {
+			if !t.refresh(ps) && t.now < deadline {
+				q.end(replied{err: errReportsPending})
+				return
+			}
 			q.end(replied{all: []Live{t.live(ps)}})
 			return
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -15,13 +17,9 @@ type pairState struct {
 	watch  pair.Watch
 	// decides is when the passing of time alone can next change a decision.
 	decides pair.Instant
-	// stepped is when it was last told of a report or of the time.
-	stepped    pair.Instant
-	steady     bool // as pair.Steady said then
-	repeatable repeatable
 	// appointed is when it is looked at next, see appointments.
 	appointed pair.Instant
-	forgotten bool // it is not the term's any more; appointments and the throttle may still have it
+	forgotten bool // it is not the term's any more; appointments may still have it
 
 	// proposal counts the proposals for this pair; the outcome of an earlier one is none of a later one's.
 	proposal uint64
@@ -39,14 +37,8 @@ type pairState struct {
 	// again, or a fault in the rules would fill the log as fast as the disk can write.
 	dropAt pair.Instant
 	drops  int
-	// slotUntil is until when at most its change has a slot of the throttle; zero: it has none.
-	slotUntil  pair.Instant
-	exposing   bool         // the throttle counts that change among the exposures
-	queued     pair.Instant // since when it waits for a slot; zero: it does not
-	queuedFor  pair.Epoch   // of the last failover that was queued
-	passedOver bool         // it was silent at its turn, and has been sent to the end of the queue
-	// paid is until when the changes that each host has asked for are paid with time, see changeGap.
-	paid [2]pair.Instant
+	// changeQuotas limit the changes that each host may request, see changeGap.
+	changeQuotas [2]*rate.Limiter
 }
 
 const (
@@ -55,12 +47,20 @@ const (
 	dropLimit = 500 * time.Millisecond
 )
 
+// newPairState begins to watch a pair whose hosts may take one report interval to report.
+func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
+	ps := &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), appointed: pair.Never}
+	for i := range ps.changeQuotas {
+		ps.changeQuotas[i] = rate.NewLimiter(rate.Every(changeGap), changeBurst)
+	}
+	return ps
+}
+
 // enter puts a pair under the term's eyes.
 func (t *Term) enter(ps *pairState) {
 	t.pairs[ps.record.ID] = ps
 	t.names[ps.record.Name] = ps
 	t.index(ps)
-	t.throttle.lineUp(ps, t.now)
 	for _, m := range ps.record.Members {
 		t.claims[place{m.Host, m.Instance}] = ps.record.Name
 	}
@@ -70,6 +70,9 @@ func (t *Term) enter(ps *pairState) {
 func (t *Term) index(ps *pairState) {
 	for _, m := range ps.record.Members {
 		h := t.host(m.Host)
+		if len(h.pairs) == 0 {
+			t.pairedHosts++
+		}
 		h.pairs = insertByID(h.pairs, ps)
 	}
 }
@@ -77,8 +80,10 @@ func (t *Term) index(ps *pairState) {
 // unindex takes a pair, as it was, out of the indexes.
 func (t *Term) unindex(ps *pairState, r pair.Record) {
 	for _, m := range r.Members {
-		if h := t.hosts[m.Host]; h != nil {
-			h.pairs = without(h.pairs, ps)
+		if h := t.hosts[m.Host]; h != nil && len(h.pairs) > 0 {
+			if h.pairs = without(h.pairs, ps); len(h.pairs) == 0 {
+				t.pairedHosts--
+			}
 		}
 		delete(t.claims, place{m.Host, m.Instance})
 	}
@@ -96,7 +101,7 @@ func (t *Term) follow(c *ledger.Change) {
 	case ps == nil && c.After.Stage == pair.StageRemoved:
 		return
 	case ps == nil:
-		ps = &pairState{watch: pair.NewWatch(c.After, t.number, t.now), appointed: pair.Never}
+		ps = t.newPairState(c.After, 0) // its hosts are nudged
 	case c.Before.Revision != ps.record.Revision:
 		if c.After.Revision <= ps.record.Revision {
 			return // it was in the records already when the term read them
@@ -132,26 +137,23 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step is the only place where a watch changes, but for repeat and postpone. It returns the answer to a confirmed
-// request.
+// step is the only place where a watch changes. It returns the answer to a confirmed request.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
-	var actions []pair.Action
-	ps.postpone(t.now)
-	ps.watch, actions = pair.Step(*ps.record, ps.watch, ev, t.now)
+	waited := ps.watch.Waiting()
+	actions := t.queue.Step(ps, ps.record, &ps.watch, ev, t.now)
+	if waits := ps.watch.Waiting(); waits != waited {
+		t.reportQueued(waits)
+	}
 	for _, action := range actions {
 		switch a := action.(type) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			if !t.mayPropose(ps, a.Command.Body) {
-				ps.watch.Pending = pair.Pending{} // nobody has heard of it
-				continue
-			}
 			t.propose(ps, a)
 		case pair.Reply:
 			t.replyTo(ps, a)
 		case pair.Nudge:
-			if t.worthNudging(ps, a.Host) {
+			if recordsNote(ev) || t.needsNudge(ps, a.Host) {
 				t.nudge(a.Host)
 			}
 		case pair.RunFence:
@@ -161,33 +163,12 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		}
 	}
 	switch ev.(type) {
-	case pair.Confirmed: // looks at nothing but the question, so a wait that has run out still counts
-		return answer
-	case pair.Ask: // the same
-		ps.repeatable = repeatable{}
-		return answer
-	case pair.Applied:
-		ps.repeatable = repeatable{}
-	}
-	t.throttle.update(ps, t.now)
-	ps.stepped = t.now
-	ps.reckon()
-	t.appoint(ps)
-	if ps.steady = pair.Steady(*ps.record, ps.watch, t.now); !ps.steady {
-		ps.repeatable = repeatable{}
+	case pair.Confirmed, pair.Ask: // these look only at the question, so a deadline that has passed is still due
+	default:
+		ps.decides = pair.Due(*ps.record, ps.watch, t.now)
+		t.appoint(ps)
 	}
 	return answer
-}
-
-// worthNudging says whether a host would hear news. Of a crowd thousands may be lost at once; one that is there after
-// all speaks by itself.
-func (t *Term) worthNudging(ps *pairState, h pair.HostID) bool {
-	return !ps.keptFrom(h) && (t.slower() == 0 || !ps.silent(h, t.now))
-}
-
-// silent says whether a host is not heard, although it has had the time to speak to this leader.
-func (ps *pairState) silent(h pair.HostID, now pair.Instant) bool {
-	return now.Sub(ps.watch.Since) > ps.record.Policy.Lease && !ps.watch.Fresh(*ps.record, h, now)
 }
 
 func insertByID(pairs []*pairState, ps *pairState) []*pairState {

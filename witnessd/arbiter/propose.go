@@ -41,7 +41,7 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 		}
 		c.Body = b
 	case pair.Promote:
-		if t.slower() == 0 { // see hurry
+		if t.needsNudge(ps, b.To) {
 			t.nudge(b.To) // its next heartbeat comes while this is recorded
 		}
 		// An older node would forget the last cost at a drill's promotion without a toll.

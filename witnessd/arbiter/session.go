@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -38,8 +40,10 @@ type Heartbeat struct {
 	Reports   []Report
 	// Pulses are what has changed since in each of the reports, which several heartbeats share then; nil: nothing has.
 	Pulses []pair.Pulse
-	// NeedsLease says that a database may stop if the answer is late. It is false for a sole primary.
+	// NeedsLease says that a database may stop if the answer is late. Such heartbeats are handled first.
 	NeedsLease bool
+	// ReportInterval is as in [pair.Report.Interval].
+	ReportInterval time.Duration
 }
 
 // Said is what the heartbeat says of one instance.
@@ -82,9 +86,11 @@ type Answer struct {
 	Pairs    []PairAnswer
 	// Removed are the pairs of the heartbeat that do not name the host any more.
 	Removed []pair.ID
-	// Slower is by how many percent heartbeats are to come slower than the policies say, see slower.
+	// ReportInterval is how often a host reports while it is not urgent; 0: as often as its policies say.
+	ReportInterval time.Duration
+	// Slower takes its place for agents of earlier releases, see [Slower].
 	Slower int
-	// Rest says that the host may be silent for longer than a lease: it is a mirror, and its primaries hear it.
+	// Rest is never set by a term: ReportInterval has replaced it.
 	Rest bool
 }
 
@@ -128,13 +134,15 @@ type host struct {
 	agent    Agent
 	order    uint64 // of the first session of that start
 	heard    pair.Instant
-	by       uint64   // order of the session by which it was
-	said     []Report // then, of all its instances
-	answered uint64   // the heartbeat that was last: its agent does not look at a second answer to one
+	interval time.Duration // that it announced then
+	said     []Report      // then, of all its instances
 	// program is what the agent says of the program that it ran last for a campaign.
-	program campaign.Program
-	paid    pair.Instant // up to when its heartbeats have used up what is heard of one host, see allowed
+	program        campaign.Program
+	heartbeatQuota *rate.Limiter // see beatGap
 }
+
+// reporting reports whether the host's agent has not been silent for longer than it may.
+func (h *host) reporting(now pair.Instant) bool { return now.Sub(h.heard) < h.interval+claimTime }
 
 // Session is one session of an agent's in a term.
 type Session interface {
@@ -165,7 +173,7 @@ type session struct {
 func (t *Term) host(id pair.HostID) *host {
 	h := t.hosts[id]
 	if h == nil {
-		h = &host{}
+		h = &host{heartbeatQuota: rate.NewLimiter(rate.Every(beatGap), beatBurst)}
 		t.hosts[id] = h
 	}
 	return h
@@ -212,13 +220,13 @@ func (t *Term) join(s *session) *pair.Refusal {
 // claimed refuses an agent while another one speaks for the host: with two, either could make the witness
 // believe what the other has not promised.
 func (h *host) claimed(agent Agent, now pair.Instant) *pair.Refusal {
-	if h.agent.ID == "" || h.agent.ID == agent.ID || now.Sub(h.heard) >= claimTime {
+	if h.agent.ID == "" || h.agent.ID == agent.ID || !h.reporting(now) {
 		return nil
 	}
 	return &pair.Refusal{
 		Reason: ReasonHostClaimed,
 		Detail: fmt.Sprintf("another agent (id %s) speaks for host %s", h.agent.ID, agent.Host),
-		Do:     "give each agent a host name of its own, or stop the other agent and wait " + claimTime.String(),
+		Do:     "give each agent a host name of its own, or stop the other agent and wait " + (h.interval + claimTime).String(),
 	}
 }
 
@@ -293,30 +301,6 @@ func (t *Term) end(h *host, why *pair.Refusal, which func(*session) bool) {
 		s.out.End(why)
 		return true
 	})
-}
-
-// nudge asks a host's agent, by all its sessions, for a heartbeat. Where hosts are many, thousands are asked at once:
-// by the session that it uses, then, and not if an answer is about to tell it all. What it has asked for while another
-// change was under way it has to say again.
-func (t *Term) nudge(id pair.HostID) {
-	h := t.hosts[id]
-	if h == nil {
-		return
-	}
-	if i := slices.IndexFunc(h.sessions, func(s *session) bool { return s.order == h.by }); i >= 0 && t.slower() > 0 {
-		waits := func(r Report) bool {
-			ps := h.find(id, &r)
-			return len(r.Hooks) > 0 || ps != nil && r.Said.Request != pair.RequestNone &&
-				r.Said.RequestRevision == ps.record.Revision // else the answer is news, and the agent speaks by itself
-		}
-		if s := h.sessions[i]; s.waits == 0 || s.newest.sequence == h.answered || slices.ContainsFunc(h.said, waits) {
-			s.out.Nudge()
-		}
-		return
-	}
-	for _, s := range h.sessions {
-		s.out.Nudge()
-	}
 }
 
 // sweep forgets hosts that are in no pair and have no agent.

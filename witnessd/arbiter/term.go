@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/workqueue"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -19,8 +21,8 @@ const (
 	sweepEvery = pair.Instant(10 * time.Second)
 	// longestRest is for how long the term does nothing at most: timers do not count suspend, and its clock does.
 	longestRest = pair.Instant(time.Second)
-	// beatRoom is how many sessions each line holds: those of 50,000 hosts.
-	beatRoom = 50_000
+	// beatRoom is how many sessions can wait to be queued: two each of 50,000 hosts.
+	beatRoom = 100_000
 	// callRoom bounds what operators and sessions that end can pile up.
 	callRoom = 1024
 	// inquiryRoom bounds the questions of operators that wait for their confirmation.
@@ -39,8 +41,7 @@ type Term struct {
 	ctx    context.Context
 	done   chan struct{} // closed when the term is closed
 
-	urgent   chan *session // in line to be heard, each once: those who need a lease
-	patient  chan *session // and those who do not
+	arrivals chan *session // with a heartbeat that is not in the queue yet, each once
 	calls    chan func()
 	outcomes chan outcome
 	watch    *ledger.Watch
@@ -55,16 +56,21 @@ type Term struct {
 	names    map[string]*pairState
 	hosts    map[pair.HostID]*host
 	claims   map[place]string // pair that has, or is about to have, an instance
-	turn     []*session       // whose turn it is
 	late     []*session       // in line too, see take
+	reporter *host            // whose heartbeat is being handled; nil: none
 	said     pair.Heard       // what its pair is being told
-	throttle throttle
+	queue    *workqueue.Queue[*session, *pairState]
+	// pairedHosts counts the hosts that are in a pair. It follows from the ledger, so a new leader knows the report
+	// interval that its predecessor has named.
+	pairedHosts     int
+	nextOverloadLog pair.Instant
 	// appointments say when pairs are to be looked at.
 	appointments appointments
 	waiting      []*question
 	oldest       uint64 // no mark of theirs is below it: the loop comes by more often than confirmations do
 	held         bool   // one of them waits for a change, see early
-	hurried      bool   // a new one does
+	urgentMark   uint64 // of the latest urgent one
+	hurriedMark  uint64 // urgentMark at the last call of Log.Hurry
 	// inquiries is how many of them are operators'.
 	inquiries int
 	// overview is all pairs, gathered once for all who ask for them in one round of answers.
@@ -73,9 +79,8 @@ type Term struct {
 	creating  map[string]*inquiry
 	campaigns campaigns
 	swept     pair.Instant
-	tellsFrom pair.Instant // from when on new primaries are told, see settleTime
-	joined    uint64       // counts the sessions, in order
-	asked     uint64       // counts what operators asked
+	joined    uint64 // counts the sessions, in order
+	asked     uint64 // counts what operators asked
 }
 
 // place is a database instance on a host; it belongs to one pair at most.
@@ -87,11 +92,11 @@ type place struct {
 func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	t := &Term{
 		Options: options, number: number, ctx: ctx, done: make(chan struct{}),
-		urgent: make(chan *session, beatRoom), patient: make(chan *session, beatRoom),
-		calls: make(chan func(), callRoom), outcomes: make(chan outcome),
+		arrivals: make(chan *session, beatRoom),
+		calls:    make(chan func(), callRoom), outcomes: make(chan outcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
 		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
-		throttle:  throttle{slots: options.ChangesAtOnce, free: options.ChangesAtOnce},
+		queue:     workqueue.New[*session, *pairState](options.ChangesAtOnce),
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
@@ -100,16 +105,24 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
 	t.read()
+	interval := reporting.Interval(countHosts(records))
 	for _, r := range records {
-		ps := &pairState{record: new(r), watch: pair.NewWatch(r, number, t.now), appointed: pair.Never}
+		ps := t.newPairState(r, interval)
 		t.enter(ps)
 		t.appoint(ps)
 	}
-	if t.slower() > 0 && len(t.throttle.queue) > t.throttle.free {
-		t.tellsFrom = t.now.Add(settleTime)
-	}
 	return t
 }
+
+func countHosts(records []pair.Record) int {
+	hosts := make(map[pair.HostID]bool)
+	for i := range records {
+		hosts[records[i].Members[0].Host], hosts[records[i].Members[1].Host] = true, true
+	}
+	return len(hosts)
+}
+
+func (t *Term) reportInterval() time.Duration { return reporting.Interval(t.pairedHosts) }
 
 // Done is closed when the term has ended.
 func (t *Term) Done() <-chan struct{} { return t.done }
@@ -120,20 +133,25 @@ func (t *Term) read() { t.now = t.Clock() }
 func (t *Term) run() error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	ready := make(chan struct{})
+	close(ready)
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
-		t.tellQueued()
 		// Taken before Confirmed is asked, so that no confirmation is missed in between.
 		confirmed := t.confirmChanged()
 		if !t.confirm() {
 			return nil
 		}
-		t.hurry()
 		// A timer that is due too early does no harm, and is not set anew for every heartbeat.
 		if next := t.next(); wakes == 0 || next < wakes {
 			t.read()
 			timer.Reset(next.Sub(t.now))
 			wakes = next
+		}
+		// New heartbeats wait until the queue has been worked off, so that its lowest priority cannot starve.
+		arrivals, queued := t.arrivals, chan struct{}(nil)
+		if t.queue.Ready() {
+			arrivals, queued = nil, ready
 		}
 		select {
 		case <-t.ctx.Done():
@@ -146,10 +164,11 @@ func (t *Term) run() error {
 				continue
 			}
 			doBatch(c, t.watch.Changes(), t.follow)
-		case s := <-t.urgent:
-			t.takeAll(s)
-		case s := <-t.patient:
-			t.takeAll(s)
+		case s := <-arrivals:
+			t.enqueueArrivals(s)
+			t.runQueue()
+		case <-queued:
+			t.runQueue()
 		case call := <-t.calls:
 			doBatch(call, t.calls, t.call)
 		case out := <-t.outcomes:

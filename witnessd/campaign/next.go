@@ -64,6 +64,9 @@ type Ask struct {
 	Wish pair.Wish
 }
 
+// Refresh asks a pair for recent reports of its hosts.
+type Refresh struct{ Pair pair.ID }
+
 // Move records how far a program on a host has come: before it is told to begin, so that no leader has it run twice.
 type Move struct{ Step Step }
 
@@ -73,9 +76,10 @@ type Finish struct {
 	Left    []Step
 }
 
-func (Ask) action()    {}
-func (Move) action()   {}
-func (Finish) action() {}
+func (Ask) action()     {}
+func (Refresh) action() {}
+func (Move) action()    {}
+func (Finish) action()  {}
 
 // survey is how far a campaign has come.
 type survey struct {
@@ -108,8 +112,12 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 		if v.moving+len(v.bare)+len(acts) >= c.AtOnce {
 			break
 		}
-		if pair.MaySwitchOver(p.Record, p.Watch, s.Now) && c.Refusal(p, s.Now) == nil {
+		switch {
+		case !pair.MaySwitchOver(p.Record, p.Watch, s.Now) || c.Refusal(p, s.Now) != nil:
+		case p.Watch.ReportsCurrent(p.Record, s.Now):
 			acts = append(acts, Ask{Pair: p.Record.ID, Wish: c.wish()})
+		default:
+			acts = append(acts, Refresh{Pair: p.Record.ID})
 		}
 	}
 	switch {
@@ -134,7 +142,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 	var risks []Step
 	timeout := drainCheckTimeout
 	for _, p := range s.Pairs {
-		timeout = max(timeout, p.Record.Policy.Lease) // a primary reports at least once per lease
+		timeout = max(timeout, p.Record.Policy.Lease+p.Watch.InitialInterval) // every primary has reported by then
 	}
 	switch {
 	case c.Kind == Drain:
@@ -147,7 +155,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:
-		return w, nil
+		return w, refreshAtRisk(risks, s)
 	case len(risks) > 0:
 		return w, []Action{finishUnsafe(risks, s)}
 	case host != "":

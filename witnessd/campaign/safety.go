@@ -51,6 +51,20 @@ func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 	return risks
 }
 
+// refreshAtRisk asks for reports of the pairs whose risk may rest on an old one.
+func refreshAtRisk(risks []Step, s Sight) (acts []Action) {
+	atRisk := make(map[pair.ID]bool, len(risks))
+	for _, risk := range risks {
+		atRisk[risk.Pair] = true
+	}
+	for _, p := range s.Pairs {
+		if atRisk[p.Record.ID] && !p.Watch.ReportsCurrent(p.Record, s.Now) {
+			acts = append(acts, Refresh{Pair: p.Record.ID})
+		}
+	}
+	return acts
+}
+
 // RisksAfter returns the risks that a drain which has not begun would still have after it has moved its pairs.
 func (c Campaign) RisksAfter(s Sight) []Step {
 	moved := make(map[pair.ID]bool, len(c.Steps))

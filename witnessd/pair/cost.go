@@ -33,6 +33,9 @@ type Cost struct {
 func toll(r Record, w Watch, now Instant) *Toll {
 	t := &Toll{Outage: now.Sub(w.unservedSince(r)), OutageMore: w.lastServed(r) == 0}
 	lost, open := loss(r, w)
+	if lost > 0 && open == doubtNone && r.Right == RightSole {
+		lost += w.seen(r, r.Primary).Report.Interval // the primary may have committed for so long after its last report
+	}
 	t.Loss, t.LossMore = lost, open != doubtNone
 	p, m := w.seen(r, r.Primary).Report.Engine, w.seen(r, r.Mirror).Report.Engine
 	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline && p.Position > m.Position {

@@ -12,7 +12,8 @@ func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
 	for _, at := range [...]Instant{
 		w.LeaseUntil,
-		w.seen(r, r.Primary).At.Add(r.Policy.Lease), w.seen(r, r.Mirror).At.Add(w.silence(r, r.Mirror, now)), // fresh
+		w.Seen[0].freshUntil(&r.Policy), w.Seen[1].freshUntil(&r.Policy), w.Since.Add(w.InitialInterval),
+		w.Seen[0].nextNudge(&r.Policy), w.Seen[1].nextNudge(&r.Policy), w.slot.until,
 		w.ReleasedAt.Add(r.LongestLease),
 		w.idleSince.Add(r.Policy.PromoteTimeout),
 		w.agreedSince.Add(r.LongestLease),

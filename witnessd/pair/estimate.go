@@ -53,11 +53,24 @@ func servedBefore(r Record, last Seen, e *Heard) Instant {
 	case !last.Heard:
 		return 0
 	case e.Report.Host == r.Primary && last.Report.Serving && !e.Report.Serving:
+		if last.due != 0 && last.Report.Start == e.Report.Start {
+			return min(e.Receipt, last.due)
+		}
 		return min(e.Receipt, last.At.Add(r.Policy.Heartbeat))
 	case e.Report.Host == r.Mirror && last.Report.Promise > 0 && e.Report.Promise <= 0:
 		return min(e.Receipt, last.At.Add(last.Report.Promise-r.Policy.Lease))
 	}
 	return 0
+}
+
+// servedBetweenReports returns when a serving primary with a long report interval last renewed its lease with the
+// mirror that sent e; 0: e does not tell.
+func (w *Watch) servedBetweenReports(r Record, e *Heard) Instant {
+	p, m := w.seen(r, r.Primary), &e.Report
+	if m.Host != r.Mirror || !m.HearsPartner || m.Promise <= 0 || p.due == 0 || !p.Report.Serving {
+		return 0
+	}
+	return min(e.Receipt, e.Receipt.Add(m.Promise-r.Policy.Lease))
 }
 
 // unserved is for how long nobody was known to serve; 0 while the primary does.

@@ -9,7 +9,7 @@ type Event interface{ event() }
 type Heard struct {
 	Report  Report
 	Receipt Instant // the leader's, never a relay's (R1)
-	Slower  int     // percent by which the host is asked to speak slower than by policy
+	Slower  int     // only copied to Seen; Report.Interval has replaced it
 }
 
 // Hooked tells how hooks ended on a host, oldest first. It comes with each heartbeat that reports them, until the
@@ -41,6 +41,12 @@ type Dropped struct{}
 // Tick is the passing of time.
 type Tick struct{}
 
+// Refresh asks for recent reports of both hosts, see [Watch.ReportsCurrent].
+type Refresh struct{}
+
+// Admitted says that the pair's wait for a slot is over, see [StepLimited].
+type Admitted struct{}
+
 // Ask is an operator's wish. Token comes back in a Reply or in the Propose it leads to.
 type Ask struct {
 	Token uint64
@@ -63,6 +69,8 @@ func (Confirmed) event() {}
 func (Applied) event()   {}
 func (Dropped) event()   {}
 func (Tick) event()      {}
+func (Refresh) event()   {}
+func (Admitted) event()  {}
 func (Ask) event()       {}
 func (FenceDone) event() {}
 

@@ -42,7 +42,7 @@ func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 // incumbent returns the incarnation for which a host's name is reserved; empty: any may take the name.
 func incumbent(r Record, w *Watch, h HostID, now Instant) string {
 	own := w.seen(r, h)
-	silence := now.Sub(own.At)
+	silence := now.Sub(own.At) - own.Report.Interval
 	if own.Heard && (silence <= r.LongestLease || w.Fresh(r, h, now)) {
 		return own.Report.Incarnation
 	}
@@ -54,7 +54,8 @@ func incumbent(r Record, w *Watch, h HostID, now Instant) string {
 	}
 	// The mirror has every acknowledged commit, and a newcomer may be an older image of the primary: the failover goes
 	// first. The wait is bounded, because a mirror of an earlier release would vouch for the newcomer forever.
-	if own.Heard && h == r.Primary && silence <= 2*r.LongestLease && mayFailOverOnLoss(r, *w, now) {
+	failoverDue := silence <= 2*r.LongestLease || w.Waiting() == PriorityPromotion
+	if own.Heard && h == r.Primary && failoverDue && mayFailOverOnLoss(r, *w, now) {
 		return own.Report.Incarnation
 	}
 	return ""
@@ -76,12 +77,12 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 		return true
 	}
 	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets
-	// one lease to report. A rebooted host waits as long after its start anyway (rule R7), so this delays it only if
-	// the leader or the partner came up after it.
+	// one lease beyond its report interval. A rebooted host waits a lease after its start anyway (rule R7), so this
+	// delays it mostly if the leader or the partner came up after it.
 	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.seen(r, other).Report.PartnerUnknown {
 		return false
 	}
-	return own.Heard || now >= w.Since.Add(r.LongestLease)
+	return own.Heard || now >= w.Since.Add(r.LongestLease+w.InitialInterval)
 }
 
 // refuseIncarnation answers an incarnation whose reports are not listened to; false: they are.
@@ -132,7 +133,7 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	if own.Report.Incarnation != rep.Incarnation {
 		d.Incumbent = own.Report.Address
 	}
-	if d.noted || w.Pending.Active || !own.Heard && e.Receipt < w.Since.Add(r.LongestLease) {
+	if d.noted || w.Pending.Active || !own.Heard && e.Receipt < w.Since.Add(r.LongestLease+w.InitialInterval) {
 		return w, nil
 	}
 	d.noted = true

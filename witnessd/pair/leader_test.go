@@ -22,7 +22,6 @@ type leader struct {
 	seq  uint64
 	due  pair.Instant // before that a tick decides nothing
 
-	slower   int  // percent by which all are asked to speak slower
 	wait     bool // proposals stay pending
 	pending  *pair.Propose
 	proposed []pair.Body
@@ -117,7 +116,7 @@ func (l *leader) says(h pair.HostID, changes ...func(*pair.Report)) {
 	for _, change := range changes {
 		change(&r)
 	}
-	l.step(&pair.Heard{Report: r, Receipt: l.now, Slower: l.slower})
+	l.step(&pair.Heard{Report: r, Receipt: l.now})
 }
 
 func (l *leader) hear(hosts ...pair.HostID) {

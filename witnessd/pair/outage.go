@@ -69,7 +69,8 @@ const causeUnexplained = "it did not accept writes"
 // outageCause returns what proves that clients were refused during an open gap; empty: nothing does yet.
 func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 	stopped := !e.Report.Serving
-	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.seen(r, r.Mirror).Report.Promise > 0
+	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.seen(r, r.Mirror).Report.Promise > 0 ||
+		!w.seen(r, r.Mirror).Heard && w.awaitsFirstReports(e.Receipt)
 	switch {
 	case stopped && r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised:
 		return "its lease ran out, and it was fenced"
@@ -131,7 +132,7 @@ const minDownDelay = 10 * time.Second
 
 // downDue is when a primary that does not serve becomes worth FactPrimaryDown.
 func (w *Watch) downDue(r Record) Instant {
-	return later(w.unservedSince(r), w.outage.alive).Add(max(minDownDelay, 2*r.Policy.Lease))
+	return max(w.unservedSince(r), w.outage.alive, w.Since.Add(w.InitialInterval)).Add(max(minDownDelay, 2*r.Policy.Lease))
 }
 
 // outageDue returns the note of an outage that has ended, or of one that lasts; zero: there is nothing to record.

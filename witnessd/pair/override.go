@@ -24,6 +24,9 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		"%s is primary: it served alone on an operator's word that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
 	said := &w.seen(r, partner).Report
+	if !w.ReportsCurrent(r, now) || said.Interval > 0 && said.TermHeard != w.Term && w.Fresh(r, partner, now) {
+		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
+	}
 	serving := w.Fresh(r, partner, now) && said.Serving && said.Epoch == r.Epoch && said.TermHeard == w.Term
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+

@@ -71,7 +71,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unforeseen(ReasonChangeUndecided, fmt.Sprintf("%s has just asked for another right", r.Primary))
 	case l.Hosts[r.Primary], w.stopped(r, now):
 		return takeover(r, w, now, l)
-	case !p.Heard, now.Sub(p.At) > r.Policy.Lease*2/3: // heard once in three fifths of one, it may be gone
+	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
 		return unforeseen(ReasonPrimarySilent, w.age(r, r.Primary, now))
 	case !p.Report.Serving || p.Report.Epoch != r.Epoch:
 		return unforeseen(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s lets no client write now", r.Primary)))

@@ -269,7 +269,7 @@ func promoteDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
 	case w.released(r):
 		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s gave epoch %d back before it served", r.Primary, r.Epoch))
-	case now >= w.LeaseUntil && (!w.Fresh(r, r.Primary, now) || s.Report.Epoch < r.Epoch):
+	case now >= w.LeaseUntil && (w.unreachable(r, r.Primary, now) || s.Heard && s.Report.Epoch < r.Epoch):
 		return end(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s was lost before it served", r.Primary))
 	case late:
 		return end(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not serve within %v", r.Primary, r.Procedure.Timeout))

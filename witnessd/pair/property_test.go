@@ -166,7 +166,9 @@ func (c *notebook) moves() map[string]func(*rapid.T) {
 			if r.Released > 0 && r.Released == c.r.Epoch && r.Host == c.r.Primary {
 				c.released, c.all = true, c.all || r.ReleasedEverything
 			}
-			c.step(&pair.Heard{Report: r, Receipt: c.now, Slower: rapid.SampledFrom([]int{0, 900}).Draw(t, "slower")})
+			r.Interval = rapid.SampledFrom([]time.Duration{0, 10 * time.Second}).Draw(t, "interval")
+			r.Urgent = rapid.Bool().Draw(t, "urgent")
+			c.step(&pair.Heard{Report: r, Receipt: c.now})
 		},
 		"confirmed": func(t *rapid.T) {
 			c.t = t

@@ -59,6 +59,9 @@ type Report struct {
 	// TermHeard is the term of the newest answer this start has had: a promise or a release reported to a
 	// leader that the agent has not heard could have been overtaken (rule R5).
 	TermHeard Term
+	// Interval is within which time the next report follows; 0: within a third of the lease.
+	Interval time.Duration
+	Urgent   bool // clients depend on the witness, or soon may
 
 	// Who speaks (rule R17). Incarnation is empty for an agent of an earlier release.
 	Incarnation        string  // identifies this boot of this machine

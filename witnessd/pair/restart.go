@@ -50,7 +50,7 @@ func restartDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
 	case w.released(r):
 		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s gave epoch %d back", r.Primary, r.Epoch))
-	case !w.Fresh(r, r.Primary, now) && now >= w.LeaseUntil:
+	case w.unreachable(r, r.Primary, now) && now >= w.LeaseUntil:
 		return end(r, w, false, ReasonPrimarySilent, w.age(r, r.Primary, now))
 	case p.Target == r.Mirror && anew && s.Report.Engine.Following && s.Report.Engine.Promotable &&
 		s.Report.Engine.SwitchoverBlocked == "":

@@ -9,6 +9,27 @@ import (
 // a Propose, conditional on the record and the term it was decided on. Events must come in the order of
 // their now.
 func Step(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
+	w, acts := StepLimited(r, w, ev, now, true)
+	w.slot = slot{}
+	return w, acts
+}
+
+// StepLimited is [Step] for a leader that limits its work in flight. Unless a slot is available, no change that needs
+// one is decided; the pair is then [Watch.Waiting], and looks at the situation again when it gets [Admitted].
+func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (Watch, []Action) {
+	if e, ok := ev.(Confirmed); ok {
+		return confirm(r, w, e)
+	}
+	w.slot.available = slotAvailable
+	w, acts := handleEvent(r, w, ev, now)
+	w.slot.available = false
+	w.releaseSlotIfDone(&r, now)
+	_, refresh := ev.(Refresh)
+	acts = w.pollHosts(&r, refresh, now, acts)
+	return w, acts
+}
+
+func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	var acts []Action
 	switch e := ev.(type) {
 	case *Heard:
@@ -19,14 +40,14 @@ func Step(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 			return w, acts
 		}
 		return hooked(r, w, e, now)
-	case Confirmed:
-		return confirm(r, w, e)
+	case Admitted:
+		w, acts = admitted(r, w, now)
 	case Applied:
 		w, acts = applied(r, w, e, now)
 	case Dropped:
 		w.Pending = Pending{}
 		w = duplicateDropped(hookDropped(w))
-	case Tick:
+	case Tick, Refresh:
 	case Ask:
 		return ask(r, w, e, now)
 	case FenceDone:
@@ -54,9 +75,9 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 		return w, nil
 	}
 	hearChallenge(r, &w, &e.Report)
-	w.served = later(w.served, servedBefore(r, w.Seen[i], e))
+	w.served = max(w.served, servedBefore(r, w.Seen[i], e), w.servedBetweenReports(r, e))
 	w = hearOutage(r, w, e)
-	w.Seen[i] = Seen{Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower}
+	w.Seen[i] = Seen{Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt)}
 	w = hearIdle(r, w, e)
 	w, acts := hearReleases(r, w, e)
 	if p, ok := request(r, w, e.Report); ok && !w.Pending.Active && ahead(r, w) == "" {
@@ -209,7 +230,8 @@ func withheld(r Record) bool {
 func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	if _, restored := e.Body.(Restore); restored {
 		// R15: what was heard before, and the time that passed, were of another history.
-		return NewWatch(r, w.Term, now), []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
+		w = NewWatchWithInterval(r, w.Term, now, w.InitialInterval)
+		return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
 	}
 	w.Pending = Pending{}
 	if r.Epoch != e.Before.Epoch {
@@ -237,8 +259,11 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
 }
 
-// propose decides on a command and sets the mark of rule R3 in the same step.
+// propose decides on a command and sets the mark of rule R3 in the same step, unless it has to wait for a slot.
 func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []Action) {
+	if !w.slot.acquire(&r, b) {
+		return w, acts
+	}
 	w.Pending = Pending{Active: true, MovesEpoch: MovesEpoch(b)}
 	c := Command{Pair: r.ID, Revision: r.Revision, Term: w.Term, Body: b}
 	return w, append(acts, Propose{Command: c, Token: token})

@@ -154,7 +154,7 @@ func (q *inquiry) mirror(r Record, w Watch, now Instant) {
 		q.require(r.knowsMirror(), "primary has heard of its mirror", ReasonPrimarySilent, func() string {
 			return mirrorKnownText(r)
 		})
-		q.require(!w.Fresh(r, r.Primary, now), "witness does not hear the primary", ReasonPrimaryHeard,
+		q.require(w.unreachable(r, r.Primary, now), "witness does not hear the primary", ReasonPrimaryHeard,
 			func() string {
 				return w.age(r, r.Primary, now)
 			})
@@ -261,7 +261,7 @@ func underWay(r Record, w Watch) string {
 
 // age says how long a host has been silent, in the words of package view.
 func (w *Watch) age(r Record, h HostID, now Instant) string {
-	s, limit := w.seen(r, h), w.silence(r, h, now)
+	s, limit := w.seen(r, h), round(w.silence(r, h))
 	ago := now.Sub(s.At)
 	switch {
 	case !s.Heard:

@@ -174,45 +174,6 @@ func TestSilentHost(t *testing.T) {
 	}
 }
 
-// TestMirrorRests: a mirror may be silent for as long as its primary hears it and its own promise binds it.
-func TestMirrorRests(t *testing.T) {
-	const long = 7 * time.Second
-	for _, test := range []struct {
-		name string
-		to   func(l *leader)
-		want bool
-	}{
-		{"its primary hears it", func(l *leader) { l.at(long); l.hear("a") }, true},
-		{"nobody hears either", func(l *leader) { l.at(long) }, false},
-		{"its primary does not hear it any more", func(l *leader) {
-			l.at(long)
-			l.says("a", func(r *pair.Report) { r.HearsPartner = false })
-		}, false},
-		{"for too long", func(l *leader) { l.at(3 * long); l.hear("a") }, false},
-		{"its next heartbeats are late", func(l *leader) {
-			l.slower = 100
-			l.hear("b")
-			l.at(long)
-			l.hear("a")
-		}, false},
-		{"it had promised nothing", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Promise = 0 })
-			l.at(long)
-			l.hear("a")
-		}, false},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
-			l.slower = 900
-			l.hear("a", "b")
-			test.to(l)
-			if got := l.w.Fresh(l.r, "b", l.now); got != test.want {
-				t.Errorf("counts as heard: %v, want %v", got, test.want)
-			}
-		})
-	}
-}
-
 func TestExplainAnswersForEachStage(t *testing.T) {
 	for _, test := range []struct {
 		name string

@@ -7,7 +7,11 @@ type Seen struct {
 	Report Report
 	At     Instant // of receipt at the leader
 	Heard  bool
-	Slower int // percent by which it was asked to speak slower than by policy
+	Slower int // as in Heard
+
+	// Both are zero unless the host has announced a long report interval.
+	due      Instant // when its next report is expected
+	nudgedAt Instant // when that report was last requested
 }
 
 // Pending marks a command that was proposed and whose outcome is not known yet. One at a time: every command
@@ -29,10 +33,13 @@ type stepClock struct {
 type Watch struct {
 	Term  Term
 	Since Instant // when the first barrier of this term was applied
+	// InitialInterval is the report interval at Since: a healthy host may take so long to report to this leader.
+	InitialInterval time.Duration
 	// LeaseUntil is the end, on this leader's clock, of every witness lease that the present primary may
 	// hold, a predecessor's grants included.
 	LeaseUntil Instant
 	Pending    Pending
+	slot       slot
 	Seen       [2]Seen      // by the place of the host in Record.Members
 	duplicates [2]Duplicate // likewise
 	challenges [2]challenge
@@ -74,7 +81,12 @@ type Watch struct {
 // NewWatch starts a term for a pair: empty, and as if the predecessor had granted every lease a moment
 // before the election (rule R4). now is when the first barrier of the term was applied.
 func NewWatch(r Record, term Term, now Instant) Watch {
-	return Watch{Term: term, Since: now, LeaseUntil: now.Add(r.LongestLease)}
+	return NewWatchWithInterval(r, term, now, 0)
+}
+
+// NewWatchWithInterval is [NewWatch] for a witness whose hosts report at the given interval.
+func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Duration) Watch {
+	return Watch{Term: term, Since: now, InitialInterval: interval, LeaseUntil: now.Add(r.LongestLease)}
 }
 
 // seen returns what was last heard of a host.
@@ -83,42 +95,6 @@ func (w *Watch) seen(r Record, h HostID) *Seen {
 		return &w.Seen[i]
 	}
 	return &Seen{}
-}
-
-// mirrorRest is for how many leases a mirror may be silent at most.
-const mirrorRest = 3
-
-// Fresh says whether what a host has said last still holds.
-func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
-	s := w.seen(r, h)
-	return s.Heard && now.Sub(s.At) <= w.silence(r, h, now)
-}
-
-// silence is for how long a host may be silent: one lease. A mirror of a crowd may miss two heartbeats if its primary
-// hears it. It has promised to follow, and speaks when that promise ends, before anybody may promote it.
-func (w *Watch) silence(r Record, h HostID, now Instant) time.Duration {
-	lease := r.Policy.Lease
-	if h != r.Mirror {
-		return lease
-	}
-	p, m := w.seen(r, r.Primary), w.seen(r, r.Mirror)
-	if m.Report.Promise <= 0 || !p.Heard || !p.Report.HearsPartner || now.Sub(p.At) > lease {
-		return lease
-	}
-	beat := r.Policy.Heartbeat + r.Policy.Heartbeat*time.Duration(m.Slower)/100
-	return min(max(lease, 3*beat), mirrorRest*lease)
-}
-
-// MayRest says whether a host is believed to be there for longer than a lease.
-func (w *Watch) MayRest(r Record, h HostID, now Instant) bool {
-	return w.silence(r, h, now) > r.Policy.Lease
-}
-
-// Postpone is for a new primary that has not been told yet: the lease that comes with its epoch (rule R4), and the time
-// that it has to serve, begin now. To believe a lease longer is always safe.
-func (w *Watch) Postpone(r Record, now Instant) {
-	w.LeaseUntil = later(w.LeaseUntil, now.Add(r.LongestLease))
-	w.step.Since, w.idle = now, false
 }
 
 // released says whether the present epoch was given back.

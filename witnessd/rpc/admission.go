@@ -47,7 +47,6 @@ func TurnedAway() []string {
 func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 	return admission.Listen(l, admission.Options{
 		Identity: s.identity, Protocols: []string{identity.HTTP2}, Turned: s.turned, Log: s.log,
-		Late: s.lateBy, Sent: s.sent,
 		Limits: admission.Limits{
 			Shake: shakeTime, Chance: chance, ShakesOfOne: shakesFromOne, Shakes: shakesAtOnce, Strangers: strangers,
 			OpenOf: func(who identity.Identity) int { return allowed(who.Kind).conns },

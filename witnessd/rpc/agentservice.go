@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -50,9 +49,8 @@ func (a agentService) Session(stream agentStream) error {
 		return a.refuse(stream.Context(), bad)
 	}
 	defer a.sessions.dismiss(s)
-	s.told.reads = first.GetHello().GetReadsSame()
 	// Returning ends the stream, and with it the receiver's wait for a message.
-	(&receiver{Server: a.Server, stream: stream, session: s}).listen()
+	a.work.Go((&receiver{Server: a.Server, stream: stream, session: s}).run)
 	err = a.send(stream, s)
 	if why, ok := errors.AsType[*pair.Refusal](err); ok {
 		return a.refuse(stream.Context(), why)
@@ -66,8 +64,10 @@ func (a agentService) Session(stream agentStream) error {
 // welcome says who answers, who leads, and which nodes there are.
 func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	s.leader, s.nodes = a.group.Leader(), a.namedNodes(a.group.Status())
+	latest := a.latestAnswer.Load()
 	m := &witnessv1.Welcome{
-		Node: a.node, Leader: s.leader, ReadsSame: true, Slower: uint32(a.slower()),
+		Node: a.node, Leader: s.leader, ReadsSame: true,
+		ReportInterval: latest.GetReportInterval(), Slower: latest.GetSlower(),
 	}
 	for _, n := range s.nodes {
 		m.Nodes = append(m.Nodes, fromNode(n))
@@ -75,33 +75,21 @@ func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{Welcome: m}}
 }
 
-// send has a session's mail sent, by one of the crew at a time, and returns why that ends.
+// send delivers a session's mail, and returns why that has ended.
 func (a agentService) send(stream agentStream, s *session) error {
-	ended := make(chan error, 1)
-	var wake func()
-	flush := func() {
-		for m, some := s.take(wake); some; m, some = s.take(wake) {
-			if err := cmp.Or(m.end, a.deliver(stream, s, m)); err != nil {
-				ended <- err
-				return
-			}
-		}
+	err := stream.Send(a.welcome(s))
+	for err == nil {
+		<-s.ready
+		m := s.take()
+		err = cmp.Or(m.end, a.deliver(stream, s, m))
 	}
-	wake = func() { a.senders.do(flush) }
-	if err := stream.Send(a.welcome(s)); err != nil {
-		return err
-	}
-	wake()
-	return <-ended
+	return err
 }
 
 func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 	for _, answer := range m.answers {
-		a.late.answered(time.Duration(s.heard.Swap(0)), a.uptime())
-		message := &witnessv1.SessionResponse_Answer{Answer: s.told.next(s.agent.Host, answer)}
-		if !message.Answer.GetSame() {
-			s.hears(message.Answer)
-		}
+		message := &witnessv1.SessionResponse_Answer{Answer: answer.message(s.agent.Host)}
+		a.latestAnswer.Store(message.Answer)
 		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
 			return err
 		}
@@ -111,7 +99,7 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 			return err
 		}
 	}
-	if !m.nudge {
+	if !m.nudge && !m.leaderChanged {
 		return nil
 	}
 	if leader := a.group.Leader(); leader != "" && leader != s.leader {
@@ -119,7 +107,8 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 			return err
 		}
 	}
-	return stream.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{}}})
+	nudge := &witnessv1.Nudge{Broadcast: !m.nudge}
+	return stream.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: nudge}})
 }
 
 // refuse ends a session with a reason. The log names the agent if a limit was the reason.

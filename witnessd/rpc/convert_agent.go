@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/place"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -49,7 +50,10 @@ func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 
 // toHeartbeat refuses what an honest agent of any release cannot have sent.
 func toHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
-	hb := arbiter.Heartbeat{Sequence: m.GetSequence(), TermHeard: pair.Term(m.GetTermHeard())}
+	hb := arbiter.Heartbeat{
+		Sequence: m.GetSequence(), TermHeard: pair.Term(m.GetTermHeard()),
+		ReportInterval: reporting.Clamp(m.GetReportInterval().AsDuration()),
+	}
 	if size := proto.Size(m); size > maxBeat {
 		return hb, badRequest("", "a heartbeat of %d bytes, at most %d are taken", size, maxBeat)
 	}
@@ -68,19 +72,15 @@ func toHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 	return hb, nil
 }
 
-// needsLease says that a report is of a primary whose right ends unless it is renewed.
+// needsLease says that a report is of a primary whose right ends unless the witness renews it.
 func needsLease(r *witnessv1.PairReport) bool {
-	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0
+	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
 }
 
 // shownReport is what a host has said of itself, as it said it; a field that is new passes through the witness without
 // a line. What it remembers of another pair says nothing about this one.
 func shownReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	said, _ := r.Shown.(*witnessv1.PairReport)
-	if p, ok := r.Shown.(pulsed); ok {
-		said = p.report()
-		sayNone(said)
-	}
 	switch {
 	case said == nil || said.GetPair() == string(id) && len(said.GetHooks()) == 0:
 		return said
@@ -164,6 +164,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Override:                  m.GetOverride(),
 		PartnerUnknown:            m.GetPartnerUnknown(),
 		Challenge:                 pair.Instant(m.GetChallenge()),
+		Urgent:                    m.GetUrgent(),
 		Shown:                     m,
 	}}, nil
 }
@@ -224,6 +225,9 @@ func oneLine(s string) string {
 // fromAnswer is what goes to an agent on host.
 func fromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
 	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), Slower: uint32(a.Slower), Rest: a.Rest}
+	if a.ReportInterval > 0 {
+		m.ReportInterval = durationpb.New(a.ReportInterval)
+	}
 	for _, p := range a.Pairs {
 		m.Pairs = append(m.Pairs, fromPairAnswer(host, p))
 	}

@@ -126,8 +126,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		except  []string
 	}{
 		// Labels and drains are the ledger's, beside the record. A pair that is blocked is not ready. Reports do not say everything again
-		// that their host state says. Arrivals are those of hosts that were never heard. Who reads short messages is the
-		// session's matter, see same.go.
+		// that their host state says. Arrivals are those of hosts that were never heard. Short messages are a
+		// matter of earlier releases.
 		"pair": {fromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate",
@@ -157,7 +157,7 @@ func TestReports(t *testing.T) {
 	}
 	// These are the session's and the heartbeat's.
 	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
-	got.Said.Incarnation, got.Said.Address = "i", "192.0.2.1"
+	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
 	if names := zero(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}

@@ -80,7 +80,7 @@ func TestSlowSession(t *testing.T) {
 	}
 	s.End(&pair.Refusal{Reason: "FIRST"})
 	s.End(&pair.Refusal{Reason: "SECOND"})
-	m, _ := s.take(nil)
+	m := s.take()
 	why, ok := errors.AsType[*pair.Refusal](m.end)
 	if len(m.answers) != sessionRoom || !m.nudge || !ok || why.Reason != "FIRST" {
 		t.Errorf("%d answers wait, a nudge: %t, ended by %v", len(m.answers), m.nudge, m.end)
@@ -115,7 +115,7 @@ func TestSlowRelay(t *testing.T) {
 				told = append(told, relayedSteps(r.take()))
 			default:
 				m := &witnessv1.Heartbeat{Sequence: uint64(i + 1)}
-				joined[step].heartbeat(heartbeat{m, m}, arbiter.Heartbeat{})
+				joined[step].heartbeat(m, arbiter.Heartbeat{})
 			}
 		}
 		if got := strings.Join(told, " | "); got != tt.want {

@@ -32,32 +32,3 @@ func (s *Server) overview(ctx context.Context, name string) (done func(), err er
 		return nil, s.failure(ctx.Err(), "")
 	}
 }
-
-// sessionsShown is of how many agents a watch shows the reports in a second.
-const sessionsShown = 1000
-
-// rounds say when a watch gathers all pairs. Beside thousands of agents that makes more garbage than all their
-// heartbeats, and answers are late while it is collected.
-type rounds struct {
-	waited int    // seconds since everything was shown
-	index  uint64 // of the ledger when pairs were gathered last
-}
-
-// next is asked after a change of the ledger, and when a second is over.
-func (r *rounds) next(second bool, index uint64, sessions int, busy bool) (gather, everything bool) {
-	seconds := sessions / sessionsShown
-	if seconds < 3 { // clients of smaller fleets rely on every second
-		return true, second
-	}
-	if !second {
-		return false, false
-	}
-	r.waited++
-	if busy && r.waited < 2*seconds || r.waited < seconds && index == r.index {
-		return false, false
-	}
-	if r.index, everything = index, r.waited >= seconds; everything {
-		r.waited = 0
-	}
-	return true, everything
-}

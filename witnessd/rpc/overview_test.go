@@ -45,30 +45,3 @@ func TestOverviewsTakeTurns(t *testing.T) {
 		}
 	})
 }
-
-// TestRounds: beside many agents a watch shows less often what they report, and least while they are answered late.
-func TestRounds(t *testing.T) {
-	for _, test := range []struct {
-		sessions     int
-		changes      uint64 // in each tenth of a second
-		busy         bool
-		gathers, all int // in a minute
-	}{
-		{2999, 1, true, 600, 60}, {10_000, 0, false, 6, 6}, {10_000, 1, false, 60, 6}, {10_000, 1, true, 3, 3},
-	} {
-		var r rounds
-		gathers, all := 0, 0
-		for tenth := range uint64(600) {
-			gather, everything := r.next(tenth%10 == 0, tenth*test.changes+test.changes, test.sessions, test.busy)
-			if gather {
-				gathers++
-			}
-			if everything {
-				all++
-			}
-		}
-		if gathers != test.gathers || all != test.all {
-			t.Errorf("%+v: gathered %d times, %d of them for everything", test, gathers, all)
-		}
-	}
-}

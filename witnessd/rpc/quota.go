@@ -3,69 +3,42 @@ package rpc
 import (
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
-// rate bounds how often something is done: at first many times at once, then perSecond.
-type rate struct {
-	burst, perSecond float64
+// quotaRate bounds how often something is done: at first many times at once, then perSecond.
+type quotaRate struct {
+	burst     int
+	perSecond rate.Limit
 }
 
 // What one peer can make a node do, beside what a single message costs. Honest peers are far from all of them.
 
 // enrolmentRate: signing is work. Only the holder of a token that is good gets so far.
-func enrolmentRate() rate { return rate{burst: 20, perSecond: 2} }
+func enrolmentRate() quotaRate { return quotaRate{burst: 20, perSecond: 2} }
 
 // renewalRate: an agent renews once in weeks, and tries again after minutes.
-func renewalRate() rate { return rate{burst: 5, perSecond: 1.0 / 60} }
+func renewalRate() quotaRate { return quotaRate{burst: 5, perSecond: 1.0 / 60} }
 
 // refusalRate: refusals are written down, but must not push everything else out of the history or the log.
-func refusalRate() rate { return rate{burst: 20, perSecond: 1.0 / 10} }
+func refusalRate() quotaRate { return quotaRate{burst: 20, perSecond: 1.0 / 10} }
 
 // heartbeatRate is one host's. An agent leaves 5 ms between two heartbeats, so it sends up to 200 a second on a session
 // while hundreds of instances change at once, and twice that to a node that it reaches by two endpoints. The rate must
 // be above that: a session that is ended costs a primary its leases.
-func heartbeatRate() rate { return rate{burst: 1000, perSecond: 500} }
+func heartbeatRate() quotaRate { return quotaRate{burst: 1000, perSecond: 500} }
 
 // beatBytesRate is one host's, in bytes of heartbeats: the largest every 50 ms, which is as often as a policy may want,
 // on two sessions. An agent whose instances all change at once can be above it for a moment, and only has to wait.
-func beatBytesRate() rate { return rate{burst: 64 * maxBeat, perSecond: 40 * maxBeat} }
-
-// bucket is what is left of a rate.
-type bucket struct {
-	left float64 // negative: what was taken on credit
-	at   time.Duration
-}
-
-// fill is called with the time since the node's start, and never at the same time by two.
-func (b *bucket) fill(r rate, now time.Duration) {
-	b.left = min(r.burst, b.left+r.perSecond*(now-b.at).Seconds())
-	b.at = now
-}
-
-// take is for what is done now or not at all.
-func (b *bucket) take(r rate, now time.Duration) bool {
-	b.fill(r, now)
-	if b.left < 1 {
-		return false
-	}
-	b.left--
-	return true
-}
-
-// wait is for what is done in any case, and says how long after now. Credit has an end: an agent that comes after
-// others have used up the quota of its host must not wait for ever.
-func (b *bucket) wait(r rate, cost float64, now time.Duration) time.Duration {
-	b.fill(r, now)
-	b.left = max(b.left-cost, -r.burst)
-	return time.Duration(max(0, -b.left) / r.perSecond * float64(time.Second))
-}
+func beatBytesRate() quotaRate { return quotaRate{burst: 64 * maxBeat, perSecond: 40 * maxBeat} }
 
 // quota is one rate for each of many peers.
 type quota struct {
-	rate
+	quotaRate
 
 	mu    sync.Mutex
-	of    map[string]*bucket
+	of    map[string]*rate.Limiter
 	swept time.Duration // when it was looked for those that can be forgotten
 }
 
@@ -76,18 +49,22 @@ const maxQuotas = 200_000
 func (q *quota) take(who string, now time.Duration) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bucket(who, now).take(q.rate, now)
+	return q.bucket(who, now).AllowN(limiterTime(now), 1)
 }
 
-// wait says how long a peer has to wait with something of that cost.
-func (q *quota) wait(who string, cost float64, now time.Duration) time.Duration {
+// wait says how long a peer has to wait with something of that cost. Debt is bounded by the burst: an agent that
+// comes after others have used up the quota of its host must not wait forever.
+func (q *quota) wait(who string, cost int, now time.Duration) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bucket(who, now).wait(q.rate, cost, now)
+	b, at := q.bucket(who, now), limiterTime(now)
+	return b.ReserveN(at, min(cost, q.burst, q.burst+int(b.TokensAt(at)))).DelayFrom(at)
 }
 
+func limiterTime(uptime time.Duration) time.Time { return time.Unix(0, int64(uptime)) }
+
 // bucket is a peer's. Called with mu held.
-func (q *quota) bucket(who string, now time.Duration) *bucket {
+func (q *quota) bucket(who string, now time.Duration) *rate.Limiter {
 	b := q.of[who]
 	if b == nil {
 		if len(q.of) >= maxQuotas && now > q.swept+time.Second {
@@ -95,9 +72,9 @@ func (q *quota) bucket(who string, now time.Duration) *bucket {
 			q.forget(now)
 		}
 		if q.of == nil || len(q.of) >= maxQuotas {
-			q.of = make(map[string]*bucket)
+			q.of = make(map[string]*rate.Limiter)
 		}
-		b = &bucket{left: q.burst, at: now}
+		b = rate.NewLimiter(q.perSecond, q.burst)
 		q.of[who] = b
 	}
 	return b
@@ -106,7 +83,7 @@ func (q *quota) bucket(who string, now time.Duration) *bucket {
 // forget lets go of those whose bucket is full again: they are as good as new.
 func (q *quota) forget(now time.Duration) {
 	for who, b := range q.of {
-		if b.left+q.perSecond*(now-b.at).Seconds() >= q.burst {
+		if b.TokensAt(limiterTime(now)) >= float64(q.burst) {
 			delete(q.of, who)
 		}
 	}

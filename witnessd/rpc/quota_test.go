@@ -11,7 +11,7 @@ import (
 )
 
 func TestQuota(t *testing.T) {
-	q := quota{rate: rate{burst: 3, perSecond: 0.5}}
+	q := quota{quotaRate: quotaRate{burst: 3, perSecond: 0.5}}
 	for _, c := range []struct {
 		who  string
 		at   time.Duration
@@ -31,10 +31,10 @@ func TestQuota(t *testing.T) {
 
 // TestQuotaWaits: what costs more than there is waits until it is paid, each after the one before, but nobody for ever.
 func TestQuotaWaits(t *testing.T) {
-	q := quota{rate: rate{burst: 10, perSecond: 2}}
+	q := quota{quotaRate: quotaRate{burst: 10, perSecond: 2}}
 	for _, c := range []struct {
 		who            string
-		cost           float64
+		cost           int
 		at, wantedWait time.Duration
 	}{
 		{"a", 8, 0, 0}, {"a", 4, 0, time.Second}, {"a", 4, 0, 3 * time.Second},
@@ -52,7 +52,7 @@ func TestQuotaWaits(t *testing.T) {
 // TestQuotaForgets: strangers with ever new addresses take no more than so much memory, and whoever has used his up does
 // not get a new one that way while there is another to forget.
 func TestQuotaForgets(t *testing.T) {
-	q := quota{rate: rate{burst: 1, perSecond: 1}}
+	q := quota{quotaRate: quotaRate{burst: 1, perSecond: 1}}
 	for i := range 3 * maxQuotas {
 		q.take(fmt.Sprint(i), time.Duration(i)*time.Millisecond)
 		if len(q.of) > maxQuotas {

@@ -3,7 +3,6 @@ package rpc
 import (
 	"container/list"
 	"context"
-	"runtime"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -18,8 +17,6 @@ import (
 type relay struct {
 	done  chan struct{} // closed when the stream has ended
 	ready chan struct{} // has room for one: there is news
-	// readsSame says that the leader reads short heartbeats. It is set before any session enters.
-	readsSame bool
 
 	mu       sync.Mutex
 	sessions map[uint64]*relayedSession
@@ -32,13 +29,10 @@ type relayedSession struct {
 	relay *relay
 
 	// Guarded by relay.mu.
-	place *list.Element // in the line; nil: there is no news
-	begun bool          // the leader has been told of the session
-	news  heartbeat     // that it has not been told; zero: none
+	place *list.Element        // in the line; nil: there is no news
+	begun bool                 // the leader has been told of the session
+	news  *witnessv1.Heartbeat // that it has not been told; nil: none
 	left  bool
-
-	said     *witnessv1.Heartbeat // of the relay's sender: what the leader takes a short heartbeat to repeat
-	answered *witnessv1.Answer    // of its receiver: what a short answer repeats
 }
 
 func newRelay() *relay {
@@ -58,7 +52,7 @@ func (r *relay) enter(s *session) leaderSession {
 
 // heartbeat takes the place of an older one that the leader has not been told yet: it says all that one said. So what
 // waits is bounded by the sessions, however slowly the leader reads, and nobody's heartbeat gives way to another's.
-func (s *relayedSession) heartbeat(h heartbeat, _ arbiter.Heartbeat) {
+func (s *relayedSession) heartbeat(h *witnessv1.Heartbeat, _ arbiter.Heartbeat) {
 	s.relay.mu.Lock()
 	defer s.relay.mu.Unlock()
 	s.news = h
@@ -106,20 +100,15 @@ func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 			return batch[len(batch)-1]
 		}
 		if !s.begun {
-			hello := fromAgent(s.agent)
-			hello.ReadsSame = true
-			add().Message = &witnessv1.RelayedRequest_Hello{Hello: hello}
+			add().Message = &witnessv1.RelayedRequest_Hello{Hello: fromAgent(s.agent)}
 		}
-		if s.news.came != nil {
-			add().Message = &witnessv1.RelayedRequest_Heartbeat{Heartbeat: s.news.after(s.said)}
-			if r.readsSame {
-				s.said = s.news.whole
-			}
+		if s.news != nil {
+			add().Message = &witnessv1.RelayedRequest_Heartbeat{Heartbeat: s.news}
 		}
 		if s.left {
 			add().Message = &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}}
 		}
-		s.place, s.begun, s.news = nil, true, heartbeat{}
+		s.place, s.begun, s.news = nil, true, nil
 	}
 	return batch
 }
@@ -136,11 +125,9 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 	if err := stream.Send(&witnessv1.RelayRequest{Node: node}); err != nil {
 		return err
 	}
-	first, err := stream.Recv()
-	if err != nil {
+	if _, err := stream.Recv(); err != nil {
 		return err
 	}
-	r.readsSame = first.GetReadsSame()
 	close(accepted)
 	var sender sync.WaitGroup
 	defer sender.Wait()
@@ -153,7 +140,6 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 			case <-stream.Context().Done():
 				return
 			}
-			runtime.Gosched() // else it runs right after each session that has news, ahead of those that are about to
 			err := batches(r.take(), func(batch []*witnessv1.RelayedRequest) error {
 				return stream.Send(&witnessv1.RelayRequest{Requests: batch})
 			})
@@ -182,13 +168,7 @@ func (r *relay) deliver(m *witnessv1.RelayedResponse) {
 	}
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedResponse_Answer:
-		a := said.Answer
-		if !a.GetSame() {
-			s.answered = a
-		}
-		s.answer(answer{relayed: s.answered, Answer: arbiter.Answer{
-			Sequence: a.GetSequence(), Term: pair.Term(a.GetTerm()), Slower: int(a.GetSlower()), Rest: a.GetRest(),
-		}})
+		s.answer(answer{relayed: said.Answer})
 	case *witnessv1.RelayedResponse_Nudge:
 		s.Nudge()
 	case *witnessv1.RelayedResponse_End:

@@ -55,7 +55,7 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 		return r.refused(refusal, "")
 	}
 	c := &carried{term: term, sessions: make(map[uint64]*carriedSession), ready: make(chan struct{}, 1)}
-	if err := stream.Send(&witnessv1.RelayResponse{ReadsSame: true}); err != nil {
+	if err := stream.Send(&witnessv1.RelayResponse{}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
@@ -134,8 +134,7 @@ func (r *carriedResponse) message() *witnessv1.RelayedResponse {
 	m := &witnessv1.RelayedResponse{Session: r.session.number}
 	switch {
 	case r.answer != nil:
-		s := r.session
-		m.Message = &witnessv1.RelayedResponse_Answer{Answer: s.told.next(s.agent.Host, answer{Answer: *r.answer})}
+		m.Message = &witnessv1.RelayedResponse_Answer{Answer: fromAnswer(r.session.agent.Host, *r.answer)}
 	case r.end != nil:
 		why := brief(r.end)
 		m.Message = &witnessv1.RelayedResponse_End{End: &witnessv1.SessionEnd{
@@ -160,9 +159,8 @@ func (c *carried) hear(m *witnessv1.RelayedRequest) {
 		if s == nil || s.joined == nil {
 			return
 		}
-		hb, bad := s.said.take(said.Heartbeat)
+		hb, bad := toHeartbeat(said.Heartbeat)
 		if bad != nil {
-			s.said = saidLast{} // the next short one does not repeat what was said before this
 			s.End(bad)
 			return
 		}
@@ -177,7 +175,7 @@ func (c *carried) hear(m *witnessv1.RelayedRequest) {
 
 func (c *carried) begin(number uint64, hello *witnessv1.Hello) {
 	agent, bad := toAgent(hello)
-	s := &carriedSession{number: number, agent: agent, of: c, told: toldLast{reads: hello.GetReadsSame()}}
+	s := &carriedSession{number: number, agent: agent, of: c}
 	c.sessions[number] = s
 	if bad != nil {
 		s.End(bad)
@@ -211,8 +209,6 @@ type carriedSession struct {
 	agent  arbiter.Agent
 	of     *carried
 	joined arbiter.Session // nil: it was refused
-	said   saidLast        // of the receiver
-	told   toldLast        // of the sender
 }
 
 func (s *carriedSession) Answer(a arbiter.Answer) { s.of.put(&carriedResponse{session: s, answer: &a}) }

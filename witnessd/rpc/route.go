@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 )
 
@@ -20,7 +21,7 @@ type route interface {
 // leaderSession is a session as the leader has it, by one route.
 type leaderSession interface {
 	// heartbeat passes one on: as a message, if it has to be sent, or as it was understood.
-	heartbeat(heartbeat, arbiter.Heartbeat)
+	heartbeat(*witnessv1.Heartbeat, arbiter.Heartbeat)
 	leave()
 }
 
@@ -33,8 +34,8 @@ func (r localRoute) enter(s *session) leaderSession { return localSession{r.term
 
 type localSession struct{ arbiter.Session }
 
-func (s localSession) heartbeat(_ heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
-func (s localSession) leave()                                      { s.Leave() }
+func (s localSession) heartbeat(_ *witnessv1.Heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
+func (s localSession) leave()                                                 { s.Leave() }
 
 // keepRoute finds, again and again, where the sessions of this node are heard: here while this node leads,
 // else at the leader. Runs until ctx ends.
@@ -59,12 +60,12 @@ func (s *Server) keepRoute(ctx context.Context) {
 // use sends the sessions by a route until it is gone.
 func (s *Server) use(ctx context.Context, r route) {
 	s.log.DebugContext(ctx, "sessions moved", "sessions", s.sessions.count())
-	s.sessions.move(r, s.busy)
+	s.sessions.move(r)
 	select {
 	case <-r.gone():
 	case <-ctx.Done():
 	}
-	s.sessions.move(nil, nil)
+	s.sessions.move(nil)
 }
 
 // relayTo carries the sessions to a leader for as long as it leads. Whoever calls a leader that has died must hear at

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -79,10 +80,9 @@ type Server struct {
 	relays     *peers // for heartbeats: calls must not keep them waiting
 	calls      counts // of users, by certificate
 	sessions   *sessions
-	late       lateness
-	turnstile  *turnstile
-	senders    *crew
 	overviews  overviews
+	// latestAnswer is the last one sent to any agent. A Welcome repeats its report interval.
+	latestAnswer atomic.Pointer[witnessv1.Answer]
 
 	stopping chan struct{}  // closed when Stop begins: streams end
 	work     sync.WaitGroup // the route's keeper, and receivers of streams
@@ -100,9 +100,8 @@ func New(o Options) *Server {
 		log: o.Log, health: health.NewServer(), sessions: newSessions(), overviews: newOverviews(),
 		stopping: make(chan struct{}), cancel: func() {},
 	}
-	s.turnstile, s.senders = newTurnstile(s.stopping), newCrew(s.stopping)
-	s.enrolments.rate, s.renewals.rate, s.refusals.rate = enrolmentRate(), renewalRate(), refusalRate()
-	s.beats.rate, s.beatBytes.rate = heartbeatRate(), beatBytesRate()
+	s.enrolments.quotaRate, s.renewals.quotaRate, s.refusals.quotaRate = enrolmentRate(), renewalRate(), refusalRate()
+	s.beats.quotaRate, s.beatBytes.quotaRate = heartbeatRate(), beatBytesRate()
 	if s.turned = o.TurnedAway; s.turned == nil {
 		s.turned = func(string) {}
 	}
@@ -177,7 +176,6 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 			return nil
 		}
 	}
-	s.work.Go(func() { s.turnstile.turn(s.uptime) })
 	d := s.listenForPeers(l)
 	s.work.Go(func() {
 		<-s.stopping

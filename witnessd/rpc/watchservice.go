@@ -43,8 +43,9 @@ func (s *Server) pace(ctx context.Context, look func(refreshed bool) (through bo
 	}
 }
 
-// WatchPairs sends all pairs, then changes at once and everything every second, or as rounds allow. It ends with
-// the term; the node that the client called then goes on with the next leader's.
+// WatchPairs sends all pairs, then changes soon and everything every second. With a longer report interval, a watch of
+// all pairs sends everything once in an interval, and changes four times. It ends with the term;
+// the node that the client called then goes on with the next leader's.
 func (a adminService) WatchPairs(
 	req *witnessv1.WatchPairsRequest, stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse],
 ) error {
@@ -52,14 +53,17 @@ func (a adminService) WatchPairs(
 	reset := true
 	shown := make(map[pair.ID]pair.Revision)
 	name := req.GetPair()
-	var rounds rounds
+	var nextChanges, nextFull time.Duration // by the node's uptime
 	return a.pace(ctx, func(refreshed bool) (bool, error) {
-		if name == "" && !reset {
-			gather, everything := rounds.next(refreshed, a.ledger.AppliedIndex(), a.sessions.count(), a.busy())
-			if !gather {
+		if name == "" {
+			now, interval := a.uptime(), a.latestAnswer.Load().GetReportInterval().AsDuration()
+			if now < nextChanges {
 				return false, a.sendNoNews(stream, refreshed)
 			}
-			refreshed = everything
+			nextChanges = now + interval/4
+			if refreshed = now >= nextFull; refreshed {
+				nextFull = now + max(refresh, interval) - notice/2
+			}
 		}
 		all, err := a.look(ctx, name)
 		if reasonOf(err) == reasonBusy && !reset {

@@ -1,0 +1,53 @@
+package arbiter
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+const (
+	// refreshRetryInterval is how often an operator's request checks whether the hosts' reports have arrived.
+	refreshRetryInterval = 50 * time.Millisecond
+	// lookRefreshTimeout bounds that wait for a read. A host that has not answered is shown with its report's age.
+	lookRefreshTimeout = 500 * time.Millisecond
+)
+
+// errReportsPending is the reply of a request that waits for reports. It does not leave the package.
+var errReportsPending = errors.New("waiting for the hosts' reports")
+
+// refresh reports whether the pair's reports are current, and asks its hosts for new ones if not.
+func (t *Term) refresh(ps *pairState) bool {
+	if ps.watch.ReportsCurrent(*ps.record, t.now) {
+		return true
+	}
+	t.step(ps, pair.Refresh{})
+	return false
+}
+
+// askUntilRefreshed repeats a request for as long as it waits for reports.
+func (t *Term) askUntilRefreshed(ctx context.Context, handle func(*inquiry)) (replied, error) {
+	for {
+		r, err := t.ask(ctx, handle)
+		if !errors.Is(err, errReportsPending) {
+			return r, err
+		}
+		select {
+		case <-time.After(refreshRetryInterval):
+		case <-ctx.Done():
+			return r, &pair.Refusal{Reason: ReasonGivenUp, Do: "try again",
+				Detail: "the request timed out while the witness waited for both hosts to report; nothing was changed"}
+		}
+	}
+}
+
+// needsReports reports whether a request is decided on the state of the hosts.
+func needsReports(wish pair.Wish) bool {
+	switch wish.(type) {
+	case pair.WishCommand, pair.WishSpeak, pair.WishStopDrill:
+		return false
+	}
+	return true
+}

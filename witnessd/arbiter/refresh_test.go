@@ -1,0 +1,93 @@
+package arbiter_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestReportInterval: the interval follows the hosts that are in pairs, and the next leader names the same.
+func TestReportInterval(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, _ := formed(t)
+		expect := func(interval time.Duration, slower int) {
+			t.Helper()
+			settle(func() { a.beat(nil) })
+			if got, _ := a.last(); got.ReportInterval != interval || got.Slower != slower {
+				t.Errorf("interval %v and %d %% slower, want %v and %d", got.ReportInterval, got.Slower, interval, slower)
+			}
+		}
+		for i := 1; i <= 600; i++ {
+			if i == 250 {
+				expect(0, 0)
+			}
+			if _, err := o.Create(t.Context(), spec(fmt.Sprint("p", i), hostName(i, 0), hostName(i, 1))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := o.Ask(t.Context(), arbiter.Ask{Pair: "p600", Wish: pair.WishRemove{}}); err != nil {
+			t.Fatal(err)
+		}
+		expect(1800*time.Millisecond, 20)
+		c.end()
+		o = c.lead()
+		a.join(o)
+		expect(1800*time.Millisecond, 20)
+		if got := c.look(o, "sales").Watch.InitialInterval; got != 1800*time.Millisecond {
+			t.Errorf("the new leader waits %v for first reports", got)
+		}
+	})
+}
+
+func TestSwitchoverWaitsForReports(t *testing.T) {
+	for _, mirrorAnswers := range []bool{true, false} {
+		virtualtime.Test(t, func(t *testing.T) {
+			_, o, a, b := formed(t)
+			a.interval, b.interval = 15*time.Second, 15*time.Second
+			a.beat(nil)
+			b.beat(func(r *pair.Report) { r.Promise = 3 * time.Second })
+			time.Sleep(10 * time.Second)
+			a.nudges.Store(0)
+			b.nudges.Store(0)
+			done := make(chan error, 1)
+			go func() {
+				_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishSwitchover{}})
+				done <- err
+			}()
+			for len(done) == 0 {
+				settle(func() {
+					if a.nudges.Swap(0) > 0 {
+						a.beat(nil)
+					}
+					if b.nudges.Swap(0) > 0 && mirrorAnswers {
+						b.beat(nil)
+					}
+				})
+			}
+			err := <-done
+			refusal, _ := errors.AsType[*pair.Refusal](err)
+			if mirrorAnswers && err != nil || !mirrorAnswers && (refusal == nil || refusal.Reason != pair.ReasonMirrorSilent) {
+				t.Errorf("the mirror answers: %t; got %v", mirrorAnswers, err)
+			}
+		})
+	}
+}
+
+func TestHostKeepsItsNameBetweenReports(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, _ := formed(t)
+		a.interval = 15 * time.Second
+		a.beat(nil)
+		time.Sleep(14 * time.Second)
+		other := c.agent(o, "a", "another-id", "1")
+		settle(func() { other.beat(nil) })
+		if other.ended == nil || other.ended.Reason != arbiter.ReasonHostClaimed {
+			t.Errorf("the second agent's session ended with %v", other.ended)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package pair
+
+import (
+	"slices"
+	"time"
+)
+
+// In a large fleet a healthy host reports only every few seconds, and announces that in Report.Interval. It reports
+// every change at once, so its last report holds until the next one is overdue. Whenever the leader needs to know
+// sooner that the host is still there, it brings that deadline forward and nudges the host until a report arrives.
+
+// Fresh reports whether a host's last report still holds.
+func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
+	s := w.seen(r, h)
+	return s.Heard && now <= s.freshUntil(&r.Policy)
+}
+
+// silence returns for how long after its last report a host counts as reachable.
+func (w *Watch) silence(r Record, h HostID) time.Duration {
+	s := w.seen(r, h)
+	return s.freshUntil(&r.Policy).Sub(s.At)
+}
+
+// ReportsCurrent reports whether waiting would tell nothing new about the hosts: each has reported within a third of a
+// lease, or reports that often anyway, or is unreachable. An operator's request should wait for this after a [Refresh]:
+// a switchover to a mirror that was lost since its last report would stop the primary for nothing.
+func (w *Watch) ReportsCurrent(r Record, now Instant) bool {
+	for i := range w.Seen {
+		switch s := &w.Seen[i]; {
+		case !s.Heard && w.awaitsFirstReports(now):
+			return false
+		case s.due != 0 && now.Sub(s.At) > pollInterval(&r.Policy) && now <= s.freshUntil(&r.Policy):
+			return false
+		}
+	}
+	return true
+}
+
+// awaitsFirstReports reports whether a healthy host may not have reported to this leader yet.
+func (w *Watch) awaitsFirstReports(now Instant) bool {
+	return w.InitialInterval > 0 && now < w.Since.Add(w.InitialInterval)
+}
+
+// unreachable is the opposite of Fresh, except for a host whose first report may still come.
+func (w *Watch) unreachable(r Record, h HostID, now Instant) bool {
+	return !w.Fresh(r, h, now) && (w.seen(r, h).Heard || !w.awaitsFirstReports(now))
+}
+
+func pollInterval(p *Policy) time.Duration { return p.Lease / 3 }
+
+// freshUntil leaves a late report two thirds of a lease, whatever the host's interval.
+func (s *Seen) freshUntil(p *Policy) Instant {
+	if s.due == 0 {
+		return s.At.Add(p.Lease)
+	}
+	return later(s.At.Add(p.Lease), s.due.Add(p.Lease-pollInterval(p)))
+}
+
+func nextReportDue(rep *Report, receipt Instant) Instant {
+	if rep.Interval == 0 {
+		return 0
+	}
+	return receipt.Add(rep.Interval)
+}
+
+// nextNudge returns when to request the host's next report; 0: never.
+func (s *Seen) nextNudge(p *Policy) Instant {
+	at := later(s.due, s.At.Add(pollInterval(p)))
+	if s.nudgedAt != 0 {
+		at = later(at, s.nudgedAt.Add(pollInterval(p)))
+	}
+	if s.due == 0 || at >= s.freshUntil(p) {
+		return 0
+	}
+	return at
+}
+
+// pollHosts adds a nudge for each host whose report is due or needed, unless acts has one.
+func (w *Watch) pollHosts(r *Record, refresh bool, now Instant, acts []Action) []Action {
+	for i := range w.Seen {
+		s, partner := &w.Seen[i], &w.Seen[1-i]
+		if s.due == 0 {
+			continue
+		}
+		partnerUrgent := partner.Report.Urgent && now <= partner.freshUntil(&r.Policy)
+		changing := r.Procedure != nil || r.Drill != nil || overrideOf(*r, w) != nil
+		if refresh || partnerUrgent || changing || s.Report.Revision < r.Revision {
+			s.due = min(s.due, later(now, s.At.Add(pollInterval(&r.Policy))))
+		}
+		if at := s.nextNudge(&r.Policy); at == 0 || now < at {
+			continue
+		}
+		s.nudgedAt = now
+		if nudge := Action(Nudge{Host: r.Members[i].Host}); !slices.Contains(acts, nudge) {
+			acts = append(acts, nudge)
+		}
+	}
+	return acts
+}

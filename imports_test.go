@@ -70,6 +70,8 @@ const (
 	words      = "proto/view/..."
 	privateLog = "proto/gen/witnesslog/v1"
 
+	reportTiming = "internal/reporting"
+
 	tsql        = "internal/sqlserver/tsql"
 	transcripts = "internal/sqlserver/transcript"
 )
@@ -81,7 +83,7 @@ var pure = []string{
 
 // deterministic names the packages that must give the same answer to the same input, on every node and in
 // every replay. They may speak of time, never ask for it: see impurities.
-var deterministic = []string{"witnessd/pair", "witnessd/campaign", "witnessd/ledger", "agent/hold"}
+var deterministic = []string{"witnessd/pair", "witnessd/campaign", "witnessd/ledger", "agent/hold", reportTiming, "internal/workqueue"}
 
 var table = []row{
 	{packages: ".", why: "the root holds rules about the module, no code"},
@@ -124,7 +126,16 @@ var table = []row{
 		why: "it signs; whose files and which clock is its caller's business",
 	},
 
+	{
+		packages: reportTiming, std: pure,
+		why: "agent, simulation and benchmark must report at the same instants",
+	},
+
 	// The witness.
+	{
+		packages: "internal/workqueue", ours: []string{"witnessd/pair"}, std: pure,
+		why: "the simulation must run the same queue as the leader",
+	},
 	{
 		packages: "witnessd/pair", std: pure,
 		why: "deciding is a pure function of its arguments: no clock, no file, no network, no log",
@@ -151,7 +162,8 @@ var table = []row{
 	},
 	{
 		packages: "witnessd/arbiter",
-		ours:     []string{"witnessd/pair", "witnessd/campaign", "witnessd/ledger", "witnessd/journal"},
+		ours:     []string{"witnessd/pair", "witnessd/campaign", "witnessd/ledger", "witnessd/journal", "internal/workqueue", reportTiming},
+		libs:     []string{"golang.org/x/time/rate"},
 		why: "it owns the clock and the watches; the log and the network are handed to it as small " +
 			"interfaces of its own, so that a test can be both",
 	},
@@ -159,7 +171,7 @@ var table = []row{
 		packages: "witnessd/rpc",
 		ours: []string{
 			"witnessd/pair", "witnessd/campaign", "witnessd/ledger", "witnessd/journal", "witnessd/arbiter", publicAPI, pulses,
-			whoSpeaks, whoComesIn, places, typedFiles,
+			whoSpeaks, whoComesIn, places, typedFiles, reportTiming,
 		},
 		libs: []string{grpc, protobuf, rpcErrors, prometheus, goTeam},
 		why: "it converts and asks, in the arbiter's own types; the term that it asks is an interface, so that no " +
@@ -294,7 +306,7 @@ var table = []row{
 	{
 		packages: "agent/link", ours: []string{
 			"agent/hold", "agent/hook", "agent/vip", "agent/dial", "agent/clock", "agent/engine", "agent/drill", publicAPI,
-			"agent/disk", typedFiles, pulses, whoSpeaks, whoComesIn,
+			"agent/disk", typedFiles, reportTiming, whoSpeaks, whoComesIn,
 		},
 		libs: []string{grpc, protobuf, rpcErrors, goTeam},
 		why:  "it turns messages into values and back; what they mean is decided in hold",
@@ -337,7 +349,7 @@ var table = []row{
 		why: "it looks at whatever an agent uses, and runs without one",
 	},
 	{
-		packages: "agent", ours: []string{"agent/...", "proto/identity/..."},
+		packages: "agent", ours: []string{"agent/...", "proto/identity/...", reportTiming},
 		libs: []string{prometheus, yaml, systemd, "github.com/google/uuid", goTeam},
 		why:  "it puts the parts of the host's side together; it speaks to others only through agent/link",
 	},

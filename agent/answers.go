@@ -17,12 +17,13 @@ func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 		return nil // answered already by another way, or too old to matter
 	}
 	delete(b.sent, answer.Sequence)
-	a.owed(sent)
+	b.schedule.Answered(sent)
 	if answer.Sequence > b.termOf {
 		b.termOf = answer.Sequence
 		// The new leader must hear that it was heard (rule R5).
 		b.now = b.now || answer.Term != b.term
-		b.term, b.slower, b.rest = answer.Term, answer.Slower, answer.Rest
+		b.term = answer.Term
+		b.followInterval(answer)
 	}
 	a.metrics.answers.Inc()
 	a.metrics.roundTrip.Observe(a.clock().Sub(sent).Seconds())
@@ -42,18 +43,6 @@ func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 		}
 	}
 	return nil
-}
-
-// owed notes since when an answer is owed, after one has come: requests older than the answered one no longer
-// speak of a slow witness.
-func (a *Agent) owed(answered hold.Instant) {
-	b := &a.beat
-	b.waiting = 0
-	for _, sent := range b.sent {
-		if sent > answered && (b.waiting == 0 || sent < b.waiting) {
-			b.waiting = sent
-		}
-	}
 }
 
 func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {

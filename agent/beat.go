@@ -2,12 +2,15 @@ package agent
 
 import (
 	"cmp"
+	"maps"
+	"math/rand/v2"
+	"reflect"
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/reporting"
 )
 
 // firstInterval is the heartbeat of an agent that has not heard any pair's policy yet.
@@ -22,32 +25,22 @@ const sentKept = 64
 
 // beat is the rhythm of the heartbeats to the witness. It is owned by the loop.
 type beat struct {
-	sequence uint64
-	term     uint64 // of the answer to the heartbeat termOf, the newest that was answered;
-	termOf   uint64 // not the highest one: a restored witness counts from lower
-	last     moment
-	sent     map[uint64]hold.Instant // unanswered, by sequence
-	waiting  hold.Instant            // since when an answer is owed; 0: none is
-	now      bool                    // send without waiting for the beat
-	partners bool
-	linked   moment // when partners were last sent to; news for the witness must not put that off
-	reply    hold.Says
-	unknown  map[string]unknownPair // pairs that name an instance this agent does not have
-	told     bool                   // the operator was told that the host is in no pair
-	slower   int                    // percent, as the witness asked last
-	rest     bool                   // see hold.Standing, as the witness said last
-	refused  map[string]string      // by endpoint: why the session is refused
-}
-
-// moment is when heartbeats were sent.
-type moment struct {
-	at   hold.Instant
-	wall time.Time
-}
-
-// next is when those after them are due.
-func (b *beat) next(after moment, pause time.Duration) hold.Instant {
-	return after.at.Add(hold.InStep(pause, after.wall, b.slower))
+	sequence       uint64
+	term           uint64 // of the answer to the heartbeat termOf, the newest that was answered;
+	termOf         uint64 // not the highest one: a restored witness counts from lower
+	last           hold.Instant
+	schedule       reporting.Schedule[hold.Instant]
+	reportInterval time.Duration           // as the witness named it last
+	reported       []link.PairReport       // in the last heartbeat
+	sent           map[uint64]hold.Instant // unanswered, by sequence
+	now            bool                    // send without waiting for the beat
+	partners       bool
+	linked         hold.Instant // when partners were last sent to; news for the witness must not put that off
+	reply          hold.Says
+	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
+	keepReporting  bool                   // as if urgent, see followInterval
+	told           bool                   // the operator was told that the host is in no pair
+	refused        map[string]string      // by endpoint: why the session is refused
 }
 
 type unknownPair struct{ name, instance string }
@@ -60,48 +53,66 @@ type peerBeat struct {
 
 // interval is the heartbeat of the pair that has the shortest one.
 func (a *Agent) interval() time.Duration {
-	return a.shortest(func(i *instance) time.Duration { return i.state.File.Timing.Heartbeat })
-}
-
-// toWitness is the same for the witness, which may have too much to do for that.
-func (a *Agent) toWitness(now hold.Instant) time.Duration {
-	owed := time.Duration(0)
-	if a.beat.waiting != 0 {
-		owed = now.Sub(a.beat.waiting)
-	}
-	return a.shortest(func(i *instance) time.Duration { return i.state.Pace(a.beat.slower, a.beat.rest, owed, now) })
-}
-
-func (a *Agent) shortest(of func(*instance) time.Duration) time.Duration {
 	shortest := time.Duration(0)
 	for _, i := range a.instances {
-		if h := of(i); i.managed && h > 0 && (shortest == 0 || h < shortest) {
+		if h := i.state.File.Timing.Heartbeat; i.managed && h > 0 && (shortest == 0 || h < shortest) {
 			shortest = h
 		}
 	}
-	if shortest == 0 {
-		return firstInterval
+	return cmp.Or(shortest, firstInterval)
+}
+
+// followInterval takes the report interval from the latest answer.
+func (b *beat) followInterval(answer link.Answer) {
+	b.reportInterval = answer.ReportInterval
+	// Nothing nudges a host when the witness stops withholding a pair.
+	b.keepReporting = slices.ContainsFunc(answer.Pairs, func(p link.PairAnswer) bool { return p.Mute })
+	if answer.ReportInterval == 0 && answer.Slower > 0 {
+		// A large witness of an earlier release wants few reports, but misses a host after one lease.
+		b.reportInterval, b.keepReporting = reporting.MaxInterval, true
 	}
-	return shortest
+}
+
+// cadence returns how often the host must report to the witness now.
+func (a *Agent) cadence(now hold.Instant) (c reporting.Cadence) {
+	for _, i := range a.instances {
+		if t := i.state.File.Timing; i.managed && t.Heartbeat > 0 {
+			policy := reporting.Policy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
+			c = c.Merge(policy.Cadence(a.beat.reportInterval, a.beat.keepReporting || i.state.Urgent(now)))
+		}
+	}
+	return cmp.Or(c, reporting.Unpaired().Cadence(a.beat.reportInterval, a.beat.keepReporting))
+}
+
+// sameState reports whether a report tells the witness nothing new. Hooks are repeated until they are recorded.
+func sameState(a, b link.PairReport) bool {
+	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 {
+		return false
+	}
+	a.Report, b.Report = hold.Report{}, hold.Report{}
+	return reflect.DeepEqual(a, b) // also covers fields that are added later
 }
 
 // sendDue sends what is due: the beat's, or at once what a decision asked for.
 func (a *Agent) sendDue(now hold.Instant) {
 	b := &a.beat
-	every, toWitness := a.interval(), a.toWitness(now)
-	witness, partners := b.next(b.last, toWitness), b.next(b.linked, every)
+	every, cadence := a.interval(), a.cadence(now)
+	witness, partners := b.schedule.Next(cadence), b.linked.Add(every)
 	// Whoever is due takes along who is nearly due, so that both beats come to fall together.
 	soon := now
 	if min(witness, partners) <= now {
 		soon = now.Add(every / 2)
 	}
-	if witness <= soon || b.now && now.Sub(b.last.at) >= minGap {
-		a.sendWitness(now, toWitness)
+	if partners <= soon && b.schedule.Relaxed() && !slices.EqualFunc(b.reported, a.reports(now), sameState) {
+		b.now = true
+	}
+	if witness <= soon || b.now && now.Sub(b.last) >= minGap {
+		a.sendWitness(now, cadence)
 	}
 	if partners > soon && !b.partners {
 		return
 	}
-	b.partners, b.linked = false, moment{now, clock.Wall()}
+	b.partners, b.linked = false, now
 	a.sendPartners(now)
 	for _, i := range a.instances {
 		i.mayRest.Store(i.state.File.Timing.MirrorTimeout >= restfulLooks*min(every, calmInterval))
@@ -116,27 +127,27 @@ func (a *Agent) sendDue(now hold.Instant) {
 func (a *Agent) nextBeat(now hold.Instant) hold.Instant {
 	b := &a.beat
 	if b.now {
-		return b.last.at.Add(minGap)
+		return b.last.Add(minGap)
 	}
-	return min(b.next(b.last, a.toWitness(now)), b.next(b.linked, a.interval()))
+	return min(b.schedule.Next(a.cadence(now)), b.linked.Add(a.interval()))
 }
 
-func (a *Agent) sendWitness(now hold.Instant, every time.Duration) {
+func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 	b := &a.beat
 	if b.sent == nil {
 		b.sent = map[uint64]hold.Instant{}
 	}
-	late := b.waiting != 0 && now.Sub(b.waiting) >= hold.InStep(every, b.last.wall, b.slower)
-	b.now, b.last = false, moment{now, clock.Wall()}
+	announce, overdue := b.schedule.Send(now, cadence, rand.Float64())
+	b.now, b.last = false, now
 	b.sequence++
 	// R1: the instant is taken before anything of the message is built.
 	b.sent[b.sequence] = now
 	forgetOld(b.sent, b.sequence)
-	if b.waiting == 0 {
-		b.waiting = now
-	}
+	b.reported = a.reports(now)
 	a.metrics.heartbeats.Inc()
-	a.witness.Send(link.Heartbeat{Sequence: b.sequence, TermHeard: b.term, Pairs: a.reports(now)}, late)
+	a.witness.Send(link.Heartbeat{
+		Sequence: b.sequence, TermHeard: b.term, Pairs: b.reported, ReportInterval: announce,
+	}, overdue)
 }
 
 func forgetOld(sent map[uint64]hold.Instant, newest uint64) {
@@ -180,7 +191,8 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 			reports = append(reports, r)
 		}
 	}
-	for pair, u := range a.beat.unknown {
+	for _, pair := range slices.Sorted(maps.Keys(a.beat.unknown)) {
+		u := a.beat.unknown[pair]
 		reports = append(reports, link.PairReport{
 			Member: link.Member{Host: a.config.Host, Instance: u.instance},
 			Report: hold.Report{Pair: pair, Complaint: "agent of " + a.config.Host + " has no instance named " +

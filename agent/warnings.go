@@ -42,7 +42,7 @@ func (a *Agent) refreshWarnings(ctx context.Context, i *instance, now hold.Insta
 		}
 	}
 	if !slices.EqualFunc(all, w.logged, sameKind) {
-		a.beat.now = true // a resting mirror reports only every few seconds
+		a.beat.now = true // the next report may be many seconds away
 	}
 	w.logged = all
 }

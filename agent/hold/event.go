@@ -34,6 +34,8 @@ type WitnessSays struct {
 	PartnerIncarnation string
 	// Challenge is to be repeated in reports, as proof that this incarnation still runs; 0: none is needed.
 	Challenge uint64
+	// ReportInterval is how often a host reports while it is not urgent; 0: at every heartbeat.
+	ReportInterval time.Duration
 }
 
 // Contested is the witness's refusal to listen to this incarnation, because it has heard another one of the host.

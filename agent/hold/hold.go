@@ -32,6 +32,8 @@ type State struct {
 	// the highest one: a restored witness counts from lower.
 	TermHeard uint64
 	termSent  Instant
+	// reportInterval is WitnessSays.ReportInterval of that answer.
+	reportInterval time.Duration
 
 	// gate is rule R10: only an answer to a request sent after it opens the database.
 	gate Instant
@@ -78,6 +80,10 @@ type State struct {
 	// followed is the epoch in which an OpFollow succeeded, followSeen when changes were last seen to stream.
 	followed   Epoch
 	followSeen Instant
+
+	// crashWaitUntil is until when a crashed database is left stopped, so that an answer of the witness can turn the
+	// crash into a failover; 0: it is not.
+	crashWaitUntil Instant
 
 	release   release
 	shutdown  shutdown

@@ -94,7 +94,7 @@ func (s *State) acceptedByPartner() {
 }
 
 func (s *State) hearsWitness(now Instant) bool {
-	return s.termSent != 0 && now.Sub(s.termSent) <= s.File.Longest
+	return s.termSent != 0 && now.Sub(s.termSent) <= s.File.Longest+s.reportInterval
 }
 
 // heardPartner is the partner's incarnation that this host may have a promise outstanding to; empty: none.

@@ -122,6 +122,8 @@ func (s *State) nextPrimary(now Instant) Op {
 		return OpNone
 	case e.Running && s.restart != "" && s.restart == e.Run:
 		return OpStop // on an operator's word, and is brought up again in its place
+	case s.crashWaitUntil != 0:
+		return OpNone
 	case s.vanished:
 		return OpNone // by itself, and then the mirror may be quicker; or by this agent's hand, as the next look will show
 	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteTries):
@@ -202,13 +204,18 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 		return
 	}
 	s.hold = holding{notUntil: s.hold.notUntil}
+	replaceable := was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.partnerTakes(now)
 	switch {
 	case s.release.begun:
-	case was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.witnessed(now) && s.partnerTakes(now):
+	case replaceable && s.witnessed(now):
 		s.beginRelease(false, "the database died", o)
 	default:
 		s.closeGate(now)
 		s.diedAgain(e, OpPromote, now)
+		if replaceable && s.witnessExpected(now) {
+			s.crashWaitUntil = now.Add(s.File.Timing.Lease)
+			o.add(SendWitness{})
+		}
 	}
 }
 

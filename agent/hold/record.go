@@ -7,7 +7,7 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 	}
 	if e.Sent >= s.termSent {
 		s.acceptedByWitness(e)
-		s.TermHeard, s.termSent = e.Term, e.Sent
+		s.TermHeard, s.termSent, s.reportInterval = e.Term, e.Sent, e.ReportInterval
 	}
 	if s.Known && e.Epoch < s.File.Epoch {
 		// The partner has told us of a later epoch; this answer is older than that.
@@ -99,7 +99,7 @@ func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now
 	s.witnessLease, s.partnerLease = 0, 0
 	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
 	s.request, s.hold, s.mark, s.prepared = RequestNone, holding{}, Mark{}, ""
-	s.hung.crashes, s.mirrorDrained = 0, false
+	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
 	s.restart = "" // it was asked of a host in its former role
 	// Until the record of this epoch is heard, the more careful of two rights is assumed: leased.
 	s.right, s.ask = RightUnknown, AskNothing

@@ -26,6 +26,9 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.finishRelease(now, o)
 		return
 	}
+	if s.considerCrashRelease(now, o); s.release.begun {
+		return
+	}
 	// What was asked a while ago may not be asked any more: nobody could promote the mirror then.
 	asked := s.askEpoch == s.File.Epoch && now.Sub(s.askAt) <= s.File.Timing.Lease &&
 		(s.ask == AskHandOver || s.ask == AskRelease || s.ask == AskWithhold)
@@ -49,6 +52,20 @@ func (s *State) considerRelease(now Instant, o *out) {
 			return
 		}
 		s.shut(why, now, o) // and is started again
+	}
+}
+
+// considerCrashRelease ends the wait of a primary that held no witness lease when its database crashed. It releases the
+// epoch only on a new lease, because a release that no witness receives is an outage. Otherwise the database is
+// restarted in place.
+func (s *State) considerCrashRelease(now Instant, o *out) {
+	switch {
+	case s.crashWaitUntil == 0:
+	case now >= s.crashWaitUntil || s.trustedSole() || !s.partnerTakes(now):
+		s.crashWaitUntil = 0
+	case s.witnessed(now):
+		s.crashWaitUntil = 0
+		s.beginRelease(false, "the database died", o)
 	}
 }
 

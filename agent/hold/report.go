@@ -34,7 +34,7 @@ type Report struct {
 	PartnerIncarnation        string // the one that this host has heard within a lease; empty: none
 	PartnerUnknown            bool   // this agent has just started, and has not heard the partner yet
 	Challenge                 uint64 // as in WitnessSays
-	// Calm says that no client depends on the witness. It is not told: it says how soon the witness is asked.
+	// Calm is the opposite of [State.Urgent].
 	Calm bool
 }
 
@@ -50,7 +50,7 @@ func (s State) Report(now Instant) Report {
 		Request:  s.request, RequestRevision: s.File.Revision, RequestCause: s.requestWhy,
 		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.hearsPartner(now),
 		Serving: s.takesWrites(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
-		Complaint: s.complains(), Engine: s.offered(), Calm: s.calm(now),
+		Complaint: s.complains(), Engine: s.offered(), Calm: !s.Urgent(now),
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.heardPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,

@@ -129,7 +129,7 @@ func (s *State) noSwitchoverReason(now Instant) string {
 	switch {
 	case s.partnerShuttingDown(now):
 		return "the mirror's host is shutting down too"
-	case !s.heard || now.Sub(s.termSent) > s.File.Timing.Lease:
+	case !s.heard || now.Sub(s.termSent) > s.File.Timing.Lease+s.reportInterval:
 		return "the witness is unreachable"
 	case !s.automatic:
 		return "the pair is paused"

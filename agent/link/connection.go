@@ -31,7 +31,7 @@ const (
 
 // ReserveTime and ReserveTimeout are the same for sessions with the witness. Most of its pings are those of reserves:
 // that the other node is silent is noticed by the answers that do not come. A busy one that is cut off for its silence
-// has a handshake more to do. Those of a crowd are longer apart, up to longestReserveTime.
+// has a handshake more to do. Pings grow rarer with the report interval, up to longestReserveTime.
 const (
 	ReserveTime    = 30 * time.Second
 	ReserveTimeout = 10 * time.Second
@@ -45,7 +45,7 @@ const (
 	// turnTimeout bounds the way to an open stream with a node. When all agents come at once it serves one after the
 	// other, and whoever begins anew makes it more work and stands at the end again. So it is longer than a node needs for
 	// as many connections as a system keeps waiting (4,096): else those before this one would all have given up when their
-	// turn comes, and nobody would ever get in. From a node that hangs an agent turns away long before, see queueTime.
+	// turn comes, and nobody would ever get in. An agent turns from a hung node long before, see handshakeWait.
 	turnTimeout = time.Minute
 )
 
@@ -59,7 +59,8 @@ type connOptions struct {
 func (w *Witness) withNodes() connOptions {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	pings := keepalive.ClientParameters{Time: min(w.unhurried(ReserveTime), longestReserveTime), Timeout: ReserveTimeout}
+	interval := min(ReserveTime+spreadIntervals*w.reportInterval, longestReserveTime)
+	pings := keepalive.ClientParameters{Time: interval, Timeout: ReserveTimeout}
 	return connOptions{turnTimeout, pings, w.options.NewClient}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -17,6 +18,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
+		ReportInterval: duration(h.ReportInterval),
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -67,6 +69,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		PartnerUnknown:            p.PartnerUnknown,
 		Challenge:                 p.Challenge,
 		Override:                  p.Override,
+		Urgent:                    p.urgent(),
 	}
 }
 
@@ -121,7 +124,10 @@ func request(r hold.Request) witnessv1.Request {
 
 // answerOf turns an answer into values. What was not understood is returned as well, to be told once.
 func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
-	a := Answer{Sequence: m.GetSequence(), Term: m.GetTerm(), Slower: slower(m), Rest: m.GetRest()}
+	a := Answer{
+		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
+		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(),
+	}
 	var odd []oddity
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
@@ -129,6 +135,7 @@ func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
 			odd = append(odd, oddity{pair: text(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
+			answer.Says.ReportInterval = a.ReportInterval
 			a.Pairs = append(a.Pairs, answer)
 		}
 	}
@@ -142,8 +149,9 @@ func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
 	return a, odd
 }
 
-// slower is bounded, so that nothing overflows; what leases have room for is less.
-func slower(m interface{ GetSlower() uint32 }) int { return int(min(m.GetSlower(), 1000)) }
+func reportInterval(m interface{ GetReportInterval() *durationpb.Duration }) time.Duration {
+	return reporting.Clamp(m.GetReportInterval().AsDuration())
+}
 
 // pairAnswer turns the answer about one pair into values. It is mute if the witness says so and if anything in
 // it was not understood; in the latter case the error says what. Without a name to call it by it is empty.

@@ -89,8 +89,9 @@ func empty(m protoreflect.Message) []string {
 func TestHeartbeatIsWhole(t *testing.T) {
 	var h Heartbeat
 	fill(reflect.ValueOf(&h).Elem())
+	h.Pairs[0].Calm = false
 	m := heartbeatRequest(h).GetHeartbeat()
-	m.Same = []*witnessv1.Pulse{pulse.Of(m.GetPairs()[0])} // instead of the reports, see repeater
+	m.Same = []*witnessv1.Pulse{pulse.Of(m.GetPairs()[0])} // only agents of an earlier release send it
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
 	if forgotten := empty(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)
@@ -159,11 +160,13 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 
 // TestNoFieldOfTheRecordIsForgotten: what hold wants to hear of the witness is there.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
-	got, err := pairAnswer(goodAnswer(), 7)
-	if err != nil {
-		t.Fatal(err)
+	got, odd := answerOf(&witnessv1.Answer{
+		Term: 7, ReportInterval: duration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
+	})
+	if len(odd) > 0 {
+		t.Fatal(odd)
 	}
-	leaves(reflect.ValueOf(got.Says), "", func(field string, v reflect.Value) {
+	leaves(reflect.ValueOf(got.Pairs[0].Says), "", func(field string, v reflect.Value) {
 		known := field != "Sent" && field != "Forming" // the sender's own; and this pair is ready
 		if v.IsZero() == known {
 			t.Errorf("%s is %v", field, v)

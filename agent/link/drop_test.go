@@ -10,8 +10,8 @@ import (
 // to the same node. The session must not become the preferred one: nothing that is put there is ever sent.
 func TestAnswerOfADroppedSession(t *testing.T) {
 	w := NewWitness(WitnessOptions{})
-	other := newOutbox[*beat]()
-	dropped := &session{witness: w, endpoint: "n1:1", out: newOutbox[*beat]()}
+	other := newOutbox[*witnessv1.SessionRequest]()
+	dropped := &session{witness: w, endpoint: "n1:1", out: newOutbox[*witnessv1.SessionRequest]()}
 	dropped.stop = func(error) {}
 	w.sessions["n1:1"] = dropped
 	w.sessions["n2:1"] = &session{witness: w, endpoint: "n2:1", out: other}
@@ -24,7 +24,7 @@ func TestAnswerOfADroppedSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Send(Heartbeat{Sequence: 2}, false)
-	if b := <-other; b.whole.GetHeartbeat().GetSequence() != 2 {
-		t.Errorf("got %v, want heartbeat 2", b.whole)
+	if b := <-other; b.GetHeartbeat().GetSequence() != 2 {
+		t.Errorf("got %v, want heartbeat 2", b)
 	}
 }

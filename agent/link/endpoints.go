@@ -56,14 +56,17 @@ func (w *Witness) Endpoints() []string {
 }
 
 // joined makes the session one that heartbeats go by.
-func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*beat]) {
+func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*witnessv1.SessionRequest]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s.resting != nil {
 		return // another one was a moment sooner, and this one is ending
 	}
-	if !w.connected() {
-		w.begun(s, m)
+	if !w.connectedLocked() {
+		w.reportInterval, w.missed, w.noDialUntil = max(w.reportInterval, reportInterval(m)), 0, time.Time{}
+		if m.GetLeader() != "" { // a node that knows no leader may be cut off, so the next one is dialed at once
+			w.deferDialLocked(0)
+		}
 	}
 	s.node, s.out, s.failed = m.GetNode(), out, time.Time{}
 	w.applyWelcomeLocked(s, m)
@@ -86,7 +89,7 @@ func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 	if m.GetLeader() == "" && s.node == w.leader {
 		w.leader = "" // it may have come back with an empty disk, and its list must not pass for the leader's
 	}
-	w.led(m.GetLeader())
+	w.setLeaderLocked(m.GetLeader())
 }
 
 // usable are the nodes of a Welcome that can be tried, and not more than a witness can have.
@@ -106,14 +109,8 @@ func (w *Witness) left(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.retire(s)
-	switch {
-	case s.resting != nil:
-	case w.slower > 0:
-		w.takeTime() // before the next Welcome comes; if it was the last session, failed calls another
-	case w.connected():
-		w.wakeWithin(wakeTime)
-	default:
-		w.wake()
+	if s.resting == nil && w.connectedLocked() {
+		w.deferDialLocked(redialDelay)
 	}
 }
 
@@ -144,13 +141,13 @@ func (w *Witness) review(ctx context.Context) {
 		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < maxNodes {
 			w.begin(ctx, n.GetApiAddress(), false)
 			learned++
-			if w.missed >= unanswered && w.slower == 0 {
+			if w.missed >= unanswered {
 				w.sessions[n.GetApiAddress()].wake() // the others were woken when the answers stopped
 			}
 		}
 	}
-	w.callMore()
-	w.spare()
+	w.dialIfNeededLocked()
+	w.closeExtraSessionsLocked()
 }
 
 // reached returns the session that reaches each node, and drops learned ones that reach the same.
@@ -193,7 +190,7 @@ func (w *Witness) forget(s *session) bool {
 			}
 		}
 	}
-	if leader, _ := w.two(); s.configured || leader == nil {
+	if leader, _ := w.leaderAndReserveLocked(); s.configured || leader == nil {
 		return false
 	}
 	delete(w.sessions, s.endpoint)

@@ -111,8 +111,8 @@ func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
 			added = true
 		}
 	}
-	if added && !w.connected() {
-		w.calls.Reset(callTime)
+	if added && !w.connectedLocked() {
+		w.dialTimer.Reset(dialInterval)
 	}
 }
 
@@ -121,7 +121,7 @@ func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
 func (w *Witness) currentNodes(former []string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	source, reserve := w.two()
+	source, reserve := w.leaderAndReserveLocked()
 	if source != nil {
 		former = nil
 	} else {

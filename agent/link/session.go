@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"time"
 
@@ -29,13 +30,13 @@ type session struct {
 	refused bool             // in the last try
 
 	// Guarded by Witness.mu.
-	node    string                   // who answered there last
-	nodes   []*witnessv1.WitnessNode // of its last Welcome
-	outside bool                     // that Welcome named neither a leader nor the node itself, which is no member
-	out     outbox[*beat]            // nil unless the session is up
-	end     context.CancelCauseFunc  // ends the present try, and the connection that has come of it
-	reached time.Time                // when somebody was there in the present try; zero: nobody was
-	failed  time.Time                // when its last try did; zero: it has not
+	node    string                            // who answered there last
+	nodes   []*witnessv1.WitnessNode          // of its last Welcome
+	outside bool                              // that Welcome named neither a leader nor the node itself, which is no member
+	out     outbox[*witnessv1.SessionRequest] // nil unless the session is up
+	end     context.CancelCauseFunc           // ends the present try, and the connection that has come of it
+	reached time.Time                         // when somebody was there in the present try; zero: nobody was
+	failed  time.Time                         // when its last try did; zero: it has not
 	// resting is closed when the session is wanted again; nil: it is.
 	resting chan struct{}
 }
@@ -135,30 +136,29 @@ func (s *session) talk(
 	opened()
 	s.settled = time.After(settleTime)
 
-	out := newOutbox[*beat]()
+	out := newOutbox[*witnessv1.SessionRequest]()
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer fail(nil)
-	said := repeater{may: welcome.GetReadsSame()}
-	beside.Go(func() { pump(ctx, stream, out, said.message, fail) })
+	asIs := func(m *witnessv1.SessionRequest) *witnessv1.SessionRequest { return m }
+	beside.Go(func() { pump(ctx, stream, out, asIs, fail) })
 
 	s.witness.joined(s, welcome, out)
 	defer s.witness.left(s)
 	s.tellUp(ctx, &beside)
-	var last Answer
 	for {
 		message, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if err := s.hear(message, welcome.GetNode(), &last); err != nil {
+		if err := s.hear(message, welcome.GetNode()); err != nil {
 			return err
 		}
 	}
 }
 
-// hear takes a message in. last is the last answer of the session that said everything.
-func (s *session) hear(message *witnessv1.SessionResponse, node string, last *Answer) error {
+// hear takes a message in.
+func (s *session) hear(message *witnessv1.SessionResponse, node string) error {
 	switch m := message.GetMessage().(type) {
 	case *witnessv1.SessionResponse_Answer:
 		if err := checkAnswer(m.Answer); err != nil {
@@ -167,21 +167,12 @@ func (s *session) hear(message *witnessv1.SessionResponse, node string, last *An
 		if err := s.witness.accept(s, m.Answer); err != nil {
 			return err
 		}
-		if m.Answer.GetSame() {
-			if m.Answer.GetTerm() != last.Term {
-				return malformed("nothing is new since an answer of term %d, in term %d", last.Term, m.Answer.GetTerm())
-			}
-			last.Sequence, last.Slower, last.Rest = m.Answer.GetSequence(), slower(m.Answer), m.Answer.GetRest()
-			s.witness.options.OnAnswer(*last)
-			return nil
-		}
 		answer, odd := answerOf(m.Answer)
 		answer.Node = node
 		s.witness.oddly.note(odd)
-		*last = answer
 		s.witness.options.OnAnswer(answer)
 	case *witnessv1.SessionResponse_Nudge:
-		s.witness.nudged(s)
+		s.witness.nudged(m.Nudge)
 	case *witnessv1.SessionResponse_Welcome:
 		s.witness.renamed(s, m.Welcome)
 	default:
@@ -213,4 +204,54 @@ func (s *session) tell(state SessionState) {
 		s.told = state
 		s.witness.options.OnState(state)
 	}
+}
+
+// reaches opens the session's sockets, and notes that somebody is there.
+func (s *session) reaches(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := s.witness.options.Dial(ctx, address)
+	if err == nil {
+		s.witness.mu.Lock()
+		s.reached = now()
+		s.witness.mu.Unlock()
+	}
+	return conn, err
+}
+
+// with says whether the session is one with this node, as far as is known. Called with Witness.mu held.
+func (s *session) with(node string) bool {
+	if node == "" || s.node != "" {
+		return node != "" && s.node == node
+	}
+	for _, other := range s.witness.sessions {
+		for _, n := range other.nodes {
+			if n.GetId() == node && n.GetApiAddress() == s.endpoint {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// wake has the session tried again. Called with Witness.mu held.
+func (s *session) wake() {
+	if s.resting != nil {
+		close(s.resting)
+		s.resting = nil
+	}
+}
+
+// rest ends the session until it is wanted again. Called with Witness.mu held.
+func (s *session) rest() {
+	if s.resting == nil {
+		s.witness.retire(s)
+		s.resting = make(chan struct{})
+		s.end(errSpare)
+	}
+}
+
+// rests returns what is closed when a session that rests is to be tried again; nil: it does not rest.
+func (s *session) rests() <-chan struct{} {
+	s.witness.mu.Lock()
+	defer s.witness.mu.Unlock()
+	return s.resting
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -101,6 +100,8 @@ type Heartbeat struct {
 	Sequence  uint64 // rises with every heartbeat of this start, from 1
 	TermHeard uint64
 	Pairs     []PairReport
+	// ReportInterval announces that the next heartbeat may take so long; 0: a third of a lease at most.
+	ReportInterval time.Duration
 }
 
 // PairAnswer is what the witness says of one pair.
@@ -132,8 +133,11 @@ type Answer struct {
 	Term     uint64
 	Pairs    []PairAnswer
 	Removed  []string // ids of pairs to forget; nothing else tells that a pair was removed
-	Slower   int      // percent by which heartbeats are to come slower than by policy, where leases have room for that
-	Rest     bool     // the witness does not miss this host for longer than a lease: its primary hears it
+	// ReportInterval is how often to report while no pair is urgent; 0: as often as the policies say.
+	ReportInterval time.Duration
+	// Slower and Rest are as in the message. The agent follows ReportInterval instead.
+	Slower int
+	Rest   bool
 }
 
 // Witness keeps sessions with the nodes of the witness: with the leader and mostly another one, or, if no node says who
@@ -141,7 +145,6 @@ type Answer struct {
 type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
-	lot      float64 // between 0 and 1, see share
 	oddly    oddities
 	running  sync.WaitGroup   // one for each session
 	welcomes outbox[struct{}] // rung when one has come
@@ -151,23 +154,18 @@ type Witness struct {
 	sessions map[string]*session // by endpoint
 	// preferred was the first to answer the newest heartbeat that was answered, or is the leader and has answered it
 	// too, and is up. Nil: heartbeats go by all.
-	preferred  *session
-	answered   uint64      // that heartbeat
-	known      uint64      // the same when the last one was sent
-	slower     int         // see Answer.Slower: the more hosts there are, the higher it is
-	sent       uint64      // the newest given to Send
-	asked      time.Time   // when a heartbeat was sent whose answer is timed; zero: none is
-	timed      uint64      // that heartbeat
-	late       bool        // the last such answer took more than lateTime
-	leader     string      // the node that leads, as a node has said last; empty: none has
-	strayed    time.Time   // since when another one is preferred; zero: none is
-	missed     int         // heartbeats in a row without an answer
-	silent     time.Time   // since when they are too many, or a node was called for that
-	content    time.Time   // until when the sessions that are up are enough
-	calls      *time.Timer // runs callMore
-	calm       bool        // by the last heartbeat
-	needsLease bool        // by the last heartbeat too
-	slow       int         // heartbeats for which another answer had come, but late
+	preferred *session
+	answered  uint64    // that heartbeat
+	known     uint64    // the same when the last one was sent
+	sent      uint64    // the newest given to Send
+	idle      bool      // that one was, see Heartbeat.idle
+	leader    string    // the node that leads, as a node has said last; empty: none has
+	strayed   time.Time // since when another one is preferred; zero: none is
+	missed    int       // heartbeats in a row without an answer
+
+	reportInterval time.Duration // as the witness named it last
+	noDialUntil    time.Time     // applies while a session is up
+	dialTimer      *time.Timer   // runs dialIfNeededLocked
 }
 
 // NewWitness prepares the sessions; Run opens them.
@@ -185,10 +183,10 @@ func NewWitness(o WitnessOptions) *Witness {
 		o.OnState = func(SessionState) {}
 	}
 	return &Witness{
-		options: o, lot: rand.Float64(),
+		options: o,
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
 			Host: utf(o.Host), AgentId: utf(o.AgentID), Start: utf(o.Start), Version: utf(o.Version),
-			HttpAddress: utf(o.HTTPAddress), ReadsSame: true, Incarnation: utf(o.Incarnation),
+			HttpAddress: utf(o.HTTPAddress), Incarnation: utf(o.Incarnation),
 		}}},
 		oddly:    oddities{log: o.Logger},
 		welcomes: newOutbox[struct{}](),
@@ -208,7 +206,7 @@ func (w *Witness) Run(ctx context.Context) error {
 			w.begin(ctx, endpoint, true)
 		}
 	}
-	w.start()
+	w.startDialerLocked()
 	w.mu.Unlock()
 	if w.options.NodesFile != "" {
 		w.running.Go(func() { w.keepKnownNodes(ctx) })
@@ -237,39 +235,33 @@ func (o *WitnessOptions) check() error {
 	return cmp.Or(checkName("host", o.Host), checkName("agent id", o.AgentID), checkName("start", o.Start))
 }
 
-// Send sends by the preferred node, or by all if there is none or everywhere says so; one of a crowd only if it
-// needs a lease. It never waits. A session that is not up gets nothing: by the time it is, the report would be old.
-func (w *Witness) Send(h Heartbeat, everywhere bool) {
+// Send sends by the preferred node, or by all if there is none or an answer is overdue. It never waits. A session that
+// is not up gets nothing: by the time it is, the report would be old.
+func (w *Witness) Send(h Heartbeat, overdue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sent, w.calm, w.needsLease = max(w.sent, h.Sequence), h.calm(), h.needsLease()
-	if !w.connected() {
+	w.sent = max(w.sent, h.Sequence)
+	if !w.connectedLocked() {
 		return
 	}
-	if w.asked.IsZero() {
-		w.asked, w.timed = now(), h.Sequence
-	}
-	b := newBeat(h) // one for all sessions: nobody changes it
-	if p := w.route(everywhere); p != nil {
-		p.out.put(b)
-		return
-	}
+	only := w.routeLocked(&h, overdue)
+	w.idle = h.idle()
+	m := heartbeatRequest(h) // one for all sessions: nobody changes it
 	for _, s := range w.sessions {
-		if s.up() {
-			s.out.put(b)
+		if s.up() && (only == nil || s == only) {
+			s.out.put(m)
 		}
 	}
 }
 
-// nudged asks for a heartbeat. One of a crowd is nudged by a single node, and answers there if the one that it has used
-// owes an answer: that may have vanished.
-func (w *Witness) nudged(s *session) {
+// nudged asks for a heartbeat. An idle host ignores a broadcast, or a new leader would get all reports at once.
+func (w *Witness) nudged(m *witnessv1.Nudge) {
 	w.mu.Lock()
-	if w.slower > 0 && w.sent > w.answered && s.up() {
-		w.preferred, w.missed = s, 0
-	}
+	ignore := m.GetBroadcast() && w.idle
 	w.mu.Unlock()
-	w.options.OnNudge()
+	if !ignore {
+		w.options.OnNudge()
+	}
 }
 
 // accept takes note of an answer, and refuses one that answers nothing.
@@ -283,14 +275,11 @@ func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
 	if first := sequence > w.answered; s.up() && (first || sequence == w.answered && s.node == w.leader) {
 		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node
 	}
-	if sequence >= w.timed && !w.asked.IsZero() {
-		w.late, w.asked = now().Sub(w.asked) > lateTime, time.Time{}
-	}
 	w.answered = max(w.answered, sequence)
-	w.heard(slower(m))
+	w.reportInterval = reportInterval(m)
 	if w.missed > 0 {
 		w.missed = 0
-		w.spare()
+		w.closeExtraSessionsLocked()
 	}
 	return nil
 }

@@ -32,19 +32,18 @@ type node struct {
 	net           *network
 	server        *grpc.Server
 
-	mu      sync.Mutex
-	refusal error         // of sessions
-	deaf    chan struct{} // not nil: heartbeats are read only when it is closed
-	silent  bool          // sessions are not even welcomed
-	late    error         // refusal of sessions that were welcomed
-	nodes   []*witnessv1.WitnessNode
-	leader  string                                                  // that it tells of
-	brief   bool                                                    // it reads short heartbeats
-	slower  uint32                                                  // that its Welcome says
-	answer  func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
-	hellos  list[*witnessv1.Hello]
-	got     list[uint64] // sequences of heartbeats
-	streams map[nodeStream]bool
+	mu       sync.Mutex
+	refusal  error         // of sessions
+	deaf     chan struct{} // not nil: heartbeats are read only when it is closed
+	silent   bool          // sessions are not even welcomed
+	late     error         // refusal of sessions that were welcomed
+	nodes    []*witnessv1.WitnessNode
+	leader   string                                                  // that it tells of
+	interval *durationpb.Duration                                    // that its Welcome says
+	answer   func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
+	hellos   list[*witnessv1.Hello]
+	got      list[uint64] // sequences of heartbeats
+	streams  map[nodeStream]bool
 }
 
 func newNode(n *network, name string) *node {
@@ -98,7 +97,7 @@ func (d *node) Session(stream nodeStream) error {
 		return nil
 	}
 	d.mu.Lock()
-	welcome := &witnessv1.Welcome{Node: d.name, Nodes: d.nodes, Leader: d.leader, ReadsSame: d.brief, Slower: d.slower}
+	welcome := &witnessv1.Welcome{Node: d.name, Nodes: d.nodes, Leader: d.leader, ReportInterval: d.interval}
 	d.streams[stream] = true
 	d.mu.Unlock()
 	defer d.set(func() { delete(d.streams, stream) })
@@ -384,7 +383,7 @@ func TestBlockedStream(t *testing.T) {
 		for i := range big.Pairs {
 			big.Pairs[i].Complaint = strings.Repeat("x", 1000)
 		}
-		const last = 98 // one that goes by all, see slowShare
+		const last = 98
 		began := time.Now()
 		for big.Sequence = 2; big.Sequence <= last; big.Sequence++ {
 			w.Send(big, true)
@@ -413,6 +412,14 @@ func TestNudge(t *testing.T) {
 		w.nodes["n2"].say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{}})
 		synctest.Wait()
 		expect(t, "nudges", len(w.nudges.all()), 1)
+
+		broadcast := &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{Broadcast: true}}
+		for i, interval := range []time.Duration{10 * time.Second, 0} {
+			w.Send(link.Heartbeat{Sequence: uint64(i + 1), ReportInterval: interval}, false)
+			w.nodes["n2"].say(&witnessv1.SessionResponse{Message: broadcast})
+			synctest.Wait()
+			expect(t, "nudges after a broadcast at interval "+interval.String(), len(w.nudges.all()), 1+i)
+		}
 	})
 }
 

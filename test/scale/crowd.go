@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/rpc"
 	"os"
 	"os/exec"
@@ -87,7 +86,7 @@ func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
 			return err
 		}
 		h := &host{name: g.Name, number: g.Number, endpoints: i.Endpoints, keeper: keeper, books: &c.books,
-			clockError: rand.N(2*clockError) - clockError, instances: make([]instance, i.Instances)}
+			instances: make([]instance, i.Instances)}
 		if c.hosts = append(c.hosts, h); n%2 == 1 {
 			h.partner, c.hosts[n-1].partner = c.hosts[n-1], h
 		}
@@ -145,7 +144,7 @@ func (c *Crowd) Leave(places []int, _ *struct{}) error {
 type Seen struct {
 	Primaries []int  // places
 	Alone     []int  // those of them that commit without their mirrors
-	Leased    int    // primaries with a lease of the witness, in an armed pair
+	Leased    int    // primaries of armed pairs that have had a lease since their start
 	Reserves  int    // hosts with two sessions
 	Term      uint64 // the highest that a host has heard
 	Tally            // until now

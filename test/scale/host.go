@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"sync"
@@ -9,28 +10,26 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
 const (
-	// heartbeat and lease are those of the default profile.
-	heartbeat, lease = 500 * time.Millisecond, 3 * time.Second
+	// heartbeat, lease and guard are those of the default profile.
+	heartbeat, lease, guard = 500 * time.Millisecond, 3 * time.Second, 300 * time.Millisecond
 	// promotionTime is from a new primary's first lease until its database serves, as with a small PostgreSQL.
 	promotionTime = 200 * time.Millisecond
-	// clockError is by how much the time of day of a host is wrong at most, as with NTP in a company's network.
-	clockError = 5 * time.Millisecond
 )
 
 // host is the agent of one host: the sessions are those of the real one (agent/link), its databases are always well,
 // and its partner is in the same process, so that they need no connection.
 type host struct {
-	name       string
-	number     int
-	keeper     *identity.Keeper
-	endpoints  []string
-	partner    *host
-	books      *books
-	clockError time.Duration
+	name      string
+	number    int
+	keeper    *identity.Keeper
+	endpoints []string
+	partner   *host
+	books     *books
 
 	mu        sync.Mutex
 	link      *link.Witness // nil while the host is lost
@@ -39,23 +38,21 @@ type host struct {
 	alarms    uint64 // that were set; the last one counts
 	cameAt    time.Time
 	lostAt    time.Time
+	missedAt  time.Time // when its partner notices the loss
 	sequence  uint64
-	newest    uint64        // heartbeat that was answered
 	sent      [64]time.Time // by sequence; zero: answered
 	term      uint64
-	last      time.Time       // when the last one was sent
-	slower    int             // percent, as the witness asked last
-	rest      bool            // as the witness said last
-	up        map[string]bool // sessions
+	schedule  reporting.Schedule[time.Duration] // since cameAt
+	interval  time.Duration                     // as the witness named it last
+	up        map[string]bool                   // sessions
 	instances []instance
 }
 
 // instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
 type instance struct {
-	pair   string
-	says   hold.WitnessSays // what was heard last
-	lease  time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
-	lapsed bool             // that lease has, and is counted
+	pair  string
+	says  hold.WitnessSays // what was heard last
+	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
 	// missed is the last epoch in which it has said that its promise to a lost primary is over. That one may be back when
 	// the answer comes.
 	missed hold.Epoch
@@ -71,7 +68,8 @@ func (h *host) come(ctx context.Context) {
 	defer h.mu.Unlock()
 	ctx, h.stop = context.WithCancel(ctx)
 	h.cameAt = time.Now()
-	h.sequence, h.newest, h.term, h.sent, h.slower, h.up = 0, 0, 0, [64]time.Time{}, 0, map[string]bool{}
+	h.schedule = reporting.Schedule[time.Duration]{}
+	h.sequence, h.term, h.sent, h.interval, h.up = 0, 0, [64]time.Time{}, 0, map[string]bool{}
 	for n := range h.instances {
 		h.instances[n].lease = time.Time{}
 	}
@@ -98,6 +96,7 @@ func (h *host) come(ctx context.Context) {
 		}
 	}()
 	h.alarm(heartbeat)
+	time.AfterFunc(heartbeat, h.partner.say) // a host reports that its partner is back
 }
 
 // dial has each host come from an address of its own, as real ones do: a node bounds what one address may take.
@@ -113,7 +112,10 @@ func (h *host) lose() {
 	defer h.mu.Unlock()
 	if h.link != nil {
 		h.link, h.lostAt = nil, time.Now()
-		time.AfterFunc(lease, h.partner.say) // a mirror speaks when its promise ends
+		// The partner misses the next heartbeat, and reports again when its promise ends.
+		h.missedAt = h.lostAt.Add(2*heartbeat - rand.N(heartbeat))
+		time.AfterFunc(time.Until(h.missedAt), h.partner.say)
+		time.AfterFunc(lease, h.partner.say)
 	}
 }
 
@@ -131,13 +133,14 @@ type seen struct {
 	lostAt  time.Time // zero: it is there
 	heard   bool      // within one lease
 	follows bool
+	overdue bool // it has missed a heartbeat
 }
 
 func (h *host) seen() seen {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
-		return seen{lostAt: h.lostAt, heard: time.Since(h.lostAt) < lease}
+		return seen{lostAt: h.lostAt, heard: time.Since(h.lostAt) < lease, overdue: !time.Now().Before(h.missedAt)}
 	}
 	return seen{heard: true, follows: h.instances[0].says.Mirror == h.name}
 }
@@ -152,17 +155,16 @@ func (h *host) say() {
 	}
 	now := time.Now()
 	h.look(now, partner)
-	owed := h.owed(now)
-	late := owed > 0 && owed >= h.pause(partner, owed)
+	announce, overdue := h.schedule.Send(now.Sub(h.cameAt), h.cadence(partner), rand.Float64())
 	h.sequence++
-	h.sent[h.sequence%64], h.last = now, now
+	h.sent[h.sequence%64] = now
 	reports := make([]link.PairReport, 0, 4) // on the stack
 	for n := range h.instances {
 		reports = append(reports, h.report(n, now, partner))
 	}
-	h.link.Send(link.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Pairs: reports}, late)
+	h.link.Send(link.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Pairs: reports, ReportInterval: announce}, overdue)
 	if len(h.up) > 0 {
-		h.alarm(min(h.pause(partner, 0), h.pause(partner, max(1, owed))))
+		h.alarm(h.left(partner))
 	}
 }
 
@@ -185,55 +187,51 @@ func (h *host) alarm(after time.Duration) {
 	})
 }
 
+func (h *host) sayIfDue() {
+	partner := h.partner.seen()
+	h.mu.Lock()
+	due := h.link != nil && h.left(partner) <= 0
+	h.mu.Unlock()
+	if due {
+		h.say()
+	}
+}
+
 // left is the time until the next heartbeat.
 func (h *host) left(partner seen) time.Duration {
-	now := time.Now()
-	return h.last.Add(h.pause(partner, h.owed(now))).Sub(now)
+	return h.schedule.Next(h.cadence(partner)) - time.Since(h.cameAt)
 }
 
-// owed is for how long an answer has been owed.
-func (h *host) owed(now time.Time) (longest time.Duration) {
-	for n := h.newest + 1; n <= h.sequence && n+64 > h.sequence; n++ {
-		longest = max(longest, now.Sub(h.sent[n%64]))
+func (h *host) cadence(partner seen) (c reporting.Cadence) {
+	policy := reporting.Policy{Heartbeat: heartbeat, Lease: lease, Guard: guard}
+	for n := range h.instances {
+		c = c.Merge(policy.Cadence(h.interval, !h.calm(&h.instances[n], partner)))
 	}
-	return longest
-}
-
-// pause is the one after the last heartbeat.
-func (h *host) pause(partner seen, owed time.Duration) time.Duration {
-	pause := heartbeat
-	if i := &h.instances[0]; i.says.Timing.Heartbeat != 0 {
-		standing := hold.Standing{Serves: h.primary(i), Calm: h.calm(i, partner), Rests: h.rest}
-		pause = i.says.Timing.Pace(h.slower, owed, standing)
-	}
-	if pause%heartbeat <= heartbeat/2 { // the one to the partner takes it along
-		pause = pause.Truncate(heartbeat)
-	}
-	return hold.InStep(pause, h.last.Add(h.clockError), h.slower)
+	return c
 }
 
 func (h *host) primary(i *instance) bool { return i.says.Epoch > 0 && i.says.Primary == h.name }
 
+// calm stands in for hold.State.Urgent, which needs a database and a link to the partner.
 func (h *host) calm(i *instance, partner seen) bool {
-	if h.primary(i) {
-		return partner.follows || i.says.Right == hold.RightSole
+	switch {
+	case i.says.Epoch == 0:
+		return false
+	case h.primary(i) && i.says.Right == hold.RightSole:
+		return !partner.follows // else it asks to arm
 	}
-	return partner.heard
+	return !partner.overdue
 }
 
-// look counts leases of the witness that have run out under a primary that needs one, and the primaries that stop.
+// look counts the primaries that stop because both of their leases have run out.
 func (h *host) look(now time.Time, partner seen) {
 	for n := range h.instances {
 		i := &h.instances[n]
 		if !h.primary(i) || i.says.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
 			continue
 		}
-		if !i.lapsed {
-			i.lapsed = true
-			h.books.count(lapsed)
-		}
 		// A mirror's last promise was asked for up to a heartbeat before its loss.
-		vouches := lease - heartbeat - i.says.Timing.Guard
+		const vouches = lease - heartbeat - guard
 		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > vouches {
 			i.lease = time.Time{}
 			h.books.count(stopped)
@@ -299,10 +297,10 @@ func (h *host) answered(a link.Answer) {
 		return // by another session before, or too long ago
 	}
 	h.sent[a.Sequence%64] = time.Time{}
-	h.newest = max(h.newest, a.Sequence)
+	h.schedule.Answered(sent.Sub(h.cameAt))
 	h.books.note(now.Sub(sent))
 	news, promotes := h.term != a.Term, false
-	h.term, h.slower, h.rest = a.Term, a.Slower, a.Rest
+	h.term, h.interval = a.Term, a.ReportInterval
 	h.look(now, partner)
 	for _, p := range a.Pairs {
 		n, _ := strconv.Atoi(p.Instance[len("db"):])
@@ -323,7 +321,7 @@ func (h *host) answered(a link.Answer) {
 		}
 		i.says = p.Says
 		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
-			i.lease, i.lapsed = ends, false
+			i.lease = ends
 		}
 		promotes = h.promote(i, now) || promotes
 	}
@@ -332,7 +330,8 @@ func (h *host) answered(a link.Answer) {
 	}
 	if news {
 		go h.say()
-	} else if now.Sub(sent) > heartbeat { // it was put off for this answer
+		go h.partner.sayIfDue() // it may have a mirror to arm with now
+	} else {
 		h.alarm(h.left(partner))
 	}
 }
@@ -368,7 +367,7 @@ func (h *host) standing() standing {
 		i := &h.instances[n]
 		s.primary = s.primary && h.primary(i)
 		s.alone = s.alone && s.primary && i.says.Right == hold.RightSole
-		s.armed = s.armed && s.primary && time.Now().Before(i.lease) && i.says.Right == hold.RightLeased
+		s.armed = s.armed && s.primary && !i.lease.IsZero() && i.says.Right == hold.RightLeased
 	}
 	return s
 }

@@ -13,8 +13,7 @@ import (
 
 // What agents count.
 const (
-	lapsed    = iota // leases of the witness, under a primary that needs one
-	stopped          // of them, those that no mirror made up for
+	stopped   = iota // primaries that had a lease from neither the witness nor their mirror
 	moved            // promotions of a mirror that had not missed its primary
 	calls            // connections that were opened
 	collected        // times that a process of agents stood still for its garbage, which lets leases lapse by itself
@@ -32,8 +31,8 @@ func (t Tally) plus(other Tally, times int) Tally {
 }
 
 func (t Tally) String() string {
-	text := fmt.Sprintf("%d leases lapsed, %d primaries stopped, %d false failovers, %d connections opened",
-		t[lapsed], t[stopped], t[moved], t[calls])
+	text := fmt.Sprintf("%d primaries stopped, %d false failovers, %d connections opened",
+		t[stopped], t[moved], t[calls])
 	if t[collected] > 0 {
 		text += fmt.Sprintf("; the agents' processes collected garbage %d times", t[collected])
 	}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/pulse"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 )
 
@@ -69,49 +68,38 @@ func (t *tap) dial(ctx context.Context, from *raftstoretest.Host, to string) (ne
 		c.out.message = func(m []byte) { t.ask(m) }
 		c.in.message = func(m []byte) { t.vouched(name, m) }
 	} else {
-		var said *witnessv1.Heartbeat // last, in full
-		var told *witnessv1.Answer
-		c.out.message = func(m []byte) { said = t.beat(said, m) }
-		c.in.message = func(m []byte) { told = t.answered(name, told, m) }
+		c.out.message = t.beat
+		c.in.message = func(m []byte) { t.answered(name, m) }
 	}
 	c.out.skip = len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 	return c, nil
 }
 
-// beat returns what was said last, with this message.
-func (t *tap) beat(last *witnessv1.Heartbeat, raw []byte) *witnessv1.Heartbeat {
+func (t *tap) beat(raw []byte) {
 	var m witnessv1.SessionRequest
 	if proto.Unmarshal(raw, &m) != nil || m.GetHeartbeat() == nil {
-		return last
+		return
 	}
 	said := m.GetHeartbeat()
-	for i, p := range said.GetSame() {
-		said.Pairs = append(said.Pairs, pulse.With(last.GetPairs()[i], p))
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, twice := t.beats[said.GetSequence()]; twice {
-		return said
+		return
 	}
 	t.beats[said.GetSequence()] = t.w.now()
 	for _, r := range said.GetPairs() {
 		t.reports = append(t.reports, report{at: t.w.now(), PairReport: r})
 	}
-	return said
 }
 
-// answered returns what was answered last, with this message.
-func (t *tap) answered(node string, last *witnessv1.Answer, raw []byte) *witnessv1.Answer {
+func (t *tap) answered(node string, raw []byte) {
 	var m witnessv1.SessionResponse
 	if proto.Unmarshal(raw, &m) != nil || m.GetAnswer() == nil {
-		return last
+		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := m.GetAnswer()
-	if a.GetSame() {
-		a.Pairs = last.GetPairs()
-	}
 	h := heard{node: node, sent: t.beats[a.GetSequence()], arrived: t.w.now(), term: a.GetTerm()}
 	for _, p := range a.GetPairs() {
 		if p.GetLease().AsDuration() > 0 {
@@ -122,7 +110,6 @@ func (t *tap) answered(node string, last *witnessv1.Answer, raw []byte) *witness
 		}
 	}
 	t.answers = append(t.answers, h)
-	return a
 }
 
 func (t *tap) ask(raw []byte) {

@@ -1,13 +1,12 @@
 package link_test
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -124,8 +123,8 @@ func TestOneCallAfterTheOther(t *testing.T) {
 	})
 }
 
-// TestCrowdLooksAroundSlowly: agents of a large fleet take their time to call the node that they do not need.
-func TestCrowdLooksAroundSlowly(t *testing.T) {
+// TestProbesAreSpread: agents of a large fleet take their time to call the node that they do not need.
+func TestProbesAreSpread(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		var endpoints []string
@@ -142,7 +141,7 @@ func TestCrowdLooksAroundSlowly(t *testing.T) {
 			defer d.stop()
 			nodes, listed, endpoints = append(nodes, d), append(listed, d.listed(name)), append(endpoints, d.address)
 			d.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
-				return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, Slower: 900})
+				return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, ReportInterval: durationpb.New(15 * time.Second)})
 			}
 		}
 		for _, d := range nodes {
@@ -158,7 +157,7 @@ func TestCrowdLooksAroundSlowly(t *testing.T) {
 			needed := dials() - before
 			time.Sleep(time.Minute)
 			early += dials() - before - needed
-			time.Sleep(99 * time.Minute)
+			time.Sleep(101 * time.Minute)
 			expect(t, "calls when each node was looked at", dials()-before, 3)
 			a.end()
 			synctest.Wait()
@@ -166,22 +165,6 @@ func TestCrowdLooksAroundSlowly(t *testing.T) {
 		if early > agents/5 {
 			t.Errorf("%d of %d agents called the third node in the first minute", early, agents)
 		}
-	})
-}
-
-// TestFewAskTwice: while answers come, but late, only every fourth heartbeat asks another node too.
-func TestFewAskTwice(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		defer w.close()
-		w.lead("n2")
-		w.beat(1, false)
-		asked := 0
-		for sequence := uint64(2); sequence < 10; sequence++ {
-			w.beat(sequence, true)
-			asked += len(strings.Fields(w.who(sequence)))
-		}
-		expect(t, "nodes asked by eight heartbeats", asked, 8+2)
 	})
 }
 
@@ -229,43 +212,5 @@ func TestLateAnswers(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 		}
 		expect(t, "sessions", w.sessions(), 2)
-	})
-}
-
-// TestNothingNew: a heartbeat without news is short, for a node that reads that, and so is its answer.
-func TestNothingNew(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		n := newNode(newNetwork(), "n1")
-		defer n.stop()
-		n.brief = true
-		var got []*witnessv1.Heartbeat
-		n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
-			got = append(got, h)
-			a := &witnessv1.Answer{Sequence: h.GetSequence(), Term: 3, Same: len(h.GetSame()) > 0}
-			if !a.GetSame() {
-				a.Removed = []string{"gone"}
-			}
-			return answering(a)
-		}
-		a := newAgent(t, n.net, n.address)
-		defer a.end()
-		synctest.Wait()
-		for i, complaint := range []string{"", "", "news", "news"} {
-			r := hold.Report{Pair: "p", Promise: time.Duration(i) * time.Second, Complaint: complaint}
-			r.Engine.Position = uint64(i)
-			a.Send(link.Heartbeat{Sequence: uint64(i + 1), Pairs: []link.PairReport{{Report: r}}}, false)
-			synctest.Wait()
-		}
-		for i, short := range []bool{false, true, false, true} {
-			if len(got) != 4 || len(got[i].GetPairs()) == 1 == short || len(got[i].GetSame()) == 1 != short ||
-				short && (got[i].GetSame()[0].GetPosition() != uint64(i) || got[i].GetSame()[0].GetPromise() != int64(i)*1e9) {
-				t.Fatalf("heartbeat %d is %v", i+1, got)
-			}
-		}
-		for i, answer := range a.answers.all() {
-			if answer.Sequence != uint64(i+1) || len(answer.Removed) != 1 || answer.Term != 3 || answer.Node != "n1" {
-				t.Errorf("answer %d is taken for %+v", i+1, answer)
-			}
-		}
 	})
 }

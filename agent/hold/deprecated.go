@@ -3,6 +3,8 @@ package hold
 import "time"
 
 // Standing is what the pace of a host's heartbeats depends on in one pair.
+//
+// Deprecated: agents follow the leader's report interval; see [State.Urgent].
 type Standing struct {
 	Serves bool // it is the primary, or about to be
 	Calm   bool // see Report.Calm
@@ -12,6 +14,8 @@ type Standing struct {
 // Pace is how long a host waits from one heartbeat to the next. The witness may ask for them to come slower by so
 // many percent, as far as the host has room for that. One that has owed an answer for a while has too much to do, and
 // whoever goes on asking gives it more. So a calm host asks no sooner than it would have anyway.
+//
+// Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
 	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, t.room(s))
 	if owed > 0 {
@@ -34,6 +38,8 @@ const stride = 100 * time.Millisecond
 // hosts whose clocks agree then come in batches: waking up for each costs a node more than answering it. A clock that
 // is wrong, or jumps, makes one heartbeat a little early and none late. Hosts that are too few to be slowed down
 // keep their own rhythm.
+//
+// Deprecated: agents no longer align their heartbeats.
 func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
 	if slower == 0 || pause%stride != 0 {
 		return pause
@@ -65,22 +71,9 @@ func (t Timing) room(s Standing) time.Duration {
 const longestRest = 7500 * time.Millisecond
 
 // Pace is that of this host now. One that is about to serve needs its lease as much as one that does.
+//
+// Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {
-	standing := Standing{Serves: s.serving(now) || s.primary(), Calm: s.calm(now), Rests: rest}
+	standing := Standing{Serves: s.serving(now) || s.primary(), Calm: !s.Urgent(now), Rests: rest}
 	return s.File.Timing.Pace(slower, owed, standing)
-}
-
-// calm says that no client depends on the witness now, nor will in a moment: a primary's mirror has to vouch for it for
-// a while yet.
-func (s *State) calm(now Instant) bool {
-	switch {
-	case s.ask != AskNothing, s.request == RequestExpose, max(s.File.Released, s.partnerOver) >= s.File.Epoch:
-		return false
-	case !s.primary():
-		return s.hearsPartner(now) && now < s.promise
-	case !s.serving(now), s.engine.Commits == CommitsHeld && !s.engine.MirrorAttached:
-		return false
-	}
-	_, endless, _ := s.ServeUntil(now)
-	return endless || s.partnerLease.Sub(now) > s.File.Timing.Lease/2
 }

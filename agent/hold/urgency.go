@@ -1,0 +1,64 @@
+package hold
+
+import "time"
+
+// Urgent reports whether clients depend on the witness, or soon may. An urgent host reports often enough to keep a
+// witness lease. Any other reports at the leader's interval, and a primary then serves on its mirror's lease alone.
+func (s *State) Urgent(now Instant) bool {
+	switch {
+	case s.ask != AskNothing, s.request != RequestNone, s.shutdown.begun, s.suspect(),
+		max(s.File.Released, s.partnerOver) >= s.File.Epoch:
+		return true
+	case !s.primary():
+		return !s.hearsPartner(now) || now >= s.partnerLeaseOverdue()
+	case !s.takesWrites(now), s.engine.Commits == CommitsHeld && !s.engine.MirrorAttached:
+		return true
+	case max(s.hung.failing, s.hung.silence) > s.File.Timing.Heartbeat:
+		return true // releasing or restarting a hung database needs a recent answer
+	}
+	if _, endless, _ := s.ServeUntil(now); endless && !s.hearsPartner(now) {
+		return false
+	}
+	return now >= s.partnerLeaseOverdue()
+}
+
+// partnerLeaseOverdue returns when the lease between the two hosts has missed a renewal, as this host sees it.
+func (s *State) partnerLeaseOverdue() Instant {
+	t := s.File.Timing
+	renewed := s.promise.Add(-t.Lease)
+	if s.primary() {
+		renewed = s.partnerLease.Add(t.Guard - t.Lease)
+	}
+	return renewed.Add(max(2*t.Heartbeat, t.Lease/3))
+}
+
+// witnessExpected reports whether the witness has granted a lease as recently as this host had to ask for one. It
+// allows for one report that an election has left unanswered.
+func (s *State) witnessExpected(now Instant) bool {
+	return s.witnessLease != 0 && now < s.witnessLease.Add(2*s.reportInterval)
+}
+
+// SameState reports whether two reports differ only in what changes all the time on a healthy host: positions, time
+// left, and the figures in texts.
+func (r *Report) SameState(other *Report) bool { return r.state() == other.state() }
+
+// reportedState leaves out the fields of urgentNews, which are sent at once in any case.
+type reportedState struct {
+	calm, hearsPartner, partnerUnknown, running, attached, refused bool
+	partnerIncarnation, run, systemID                              string
+	challenge, timeline                                            uint64
+	role                                                           Role
+	commits                                                        Commits
+	serveIn                                                        time.Duration
+}
+
+func (r *Report) state() reportedState {
+	e := &r.Engine
+	return reportedState{
+		calm: r.Calm, hearsPartner: r.HearsPartner, partnerUnknown: r.PartnerUnknown,
+		running: e.Running, attached: e.MirrorAttached, refused: e.Refused != "",
+		partnerIncarnation: r.PartnerIncarnation, run: e.Run, systemID: e.SystemID,
+		challenge: r.Challenge, timeline: e.Timeline, role: e.Role, commits: e.Commits,
+		serveIn: e.ServeIn.Truncate(time.Second),
+	}
+}

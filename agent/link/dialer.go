@@ -1,0 +1,179 @@
+package link
+
+import (
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// An agent keeps two sessions: one with the leader, and one with another node as a reserve. It dials one node at a
+// time until it has both. Whatever makes one agent dial usually makes all of them dial, and a handshake costs a node
+// as much as many heartbeats. So an agent that has a session waits for a random time that grows with the report
+// interval, and agents without one get through first.
+
+const (
+	// dialInterval is the time between dials of different nodes.
+	dialInterval = 500 * time.Millisecond
+	// handshakeWait takes its place when a node has accepted the connection and is silent, because other agents may be
+	// ahead of this one. It doubles with each such node.
+	handshakeWait = 4 * time.Second
+	// redialDelay is within which time one of the two sessions is replaced, beside the spread.
+	redialDelay = 3 * time.Second
+	// spreadIntervals is over how many report intervals dials are spread: about 100 handshakes a second in all.
+	spreadIntervals = 6
+	// probeDelay is how long after its start an agent may try the remaining nodes, so that a certificate which one of
+	// them refuses is reported before that node is needed. Probes are spread over probeIntervals report intervals.
+	probeDelay     = 30 * time.Second
+	probeIntervals = 400
+)
+
+var errSpare = errors.New("two other sessions are enough")
+
+// jitter returns a random duration between a quarter of d and d.
+func jitter(d time.Duration) time.Duration { return d - rand.N(d*3/4+1) }
+
+// afterLocked runs f with mu held after a delay.
+func (w *Witness) afterLocked(delay time.Duration, f func()) *time.Timer {
+	return time.AfterFunc(delay, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		f()
+	})
+}
+
+func (w *Witness) startDialerLocked() {
+	w.dialTimer = w.afterLocked(dialInterval, w.dialIfNeededLocked)
+	w.dialOneLocked()
+	w.afterLocked(probeDelay, func() {
+		w.afterLocked(rand.N(probeDelay+probeIntervals*w.reportInterval), w.dialAllLocked)
+	})
+}
+
+// dialIfNeededLocked dials the next node if a session is missing and the wait is over.
+func (w *Witness) dialIfNeededLocked() {
+	switch wait := w.noDialUntil.Sub(now()); {
+	case w.hasBothSessionsLocked():
+	case wait > 0 && w.connectedLocked():
+		w.dialTimer.Reset(wait)
+	case w.awaitsHandshakeLocked(), w.dialOneLocked():
+		w.dialTimer.Reset(dialInterval)
+	}
+}
+
+// deferDialLocked begins the wait before the next dial, unless one is under way.
+func (w *Witness) deferDialLocked(delay time.Duration) {
+	if now().Before(w.noDialUntil) {
+		return
+	}
+	delay = jitter(delay + spreadIntervals*w.reportInterval)
+	w.noDialUntil = now().Add(delay)
+	w.dialTimer.Reset(delay)
+}
+
+// awaitsHandshakeLocked reports whether a node has accepted a connection and may answer soon.
+func (w *Witness) awaitsHandshakeLocked() bool {
+	pending, latest := 0, time.Time{}
+	for _, s := range w.sessions {
+		if s.resting == nil && !s.up() && !s.reached.IsZero() {
+			pending++
+			if s.reached.After(latest) {
+				latest = s.reached
+			}
+		}
+	}
+	return pending > 0 && now().Sub(latest) < handshakeWait<<(pending-1)
+}
+
+// dialOneLocked has one of the sessions that rest tried: of those that have not failed, or longest ago, that with the
+// leader if it is known; false: none rests.
+func (w *Witness) dialOneLocked() bool {
+	resting := slices.Collect(maps.Values(w.sessions))
+	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.resting == nil })
+	if len(resting) == 0 {
+		return false
+	}
+	oldest := slices.MinFunc(resting, func(a, b *session) int { return a.failed.Compare(b.failed) }).failed
+	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.failed.After(oldest) })
+	i := slices.IndexFunc(resting, func(s *session) bool { return s.with(w.leader) })
+	if i < 0 {
+		i = rand.N(len(resting))
+	}
+	resting[i].wake()
+	return true
+}
+
+// failed hands a session whose connection has failed or ended back to the dialer.
+func (w *Witness) failed(s *session) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s.failed = now()
+	if !w.connectedLocked() {
+		w.dialOneLocked() // and s retries with its own backoff
+		w.dialTimer.Reset(dialInterval)
+		return
+	}
+	s.rest()
+	w.deferDialLocked(0)
+}
+
+// dialIfUnansweredLocked dials all nodes unless an answer arrives soon: the two in use may be cut off from the leader.
+// A primary that needs a lease goes before the other hosts.
+func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
+	delay := dialInterval + w.reportInterval
+	if !needsLease {
+		delay += spreadIntervals * w.reportInterval
+	}
+	w.afterLocked(jitter(delay), func() {
+		if w.missed >= unanswered {
+			w.dialAllLocked()
+		}
+	})
+}
+
+// leaderAndReserveLocked are the sessions that are enough; nil: one of them is missing.
+func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
+	for _, s := range w.sessions {
+		switch {
+		case !s.up():
+		case s.node == w.leader && w.leader != "":
+			leader = s
+		case reserve == nil || reserve.outside || s == w.preferred && !s.outside:
+			reserve = s
+		}
+	}
+	return leader, reserve
+}
+
+// hasBothSessionsLocked says whether there are those two.
+func (w *Witness) hasBothSessionsLocked() bool {
+	leader, reserve := w.leaderAndReserveLocked()
+	return leader != nil && reserve != nil && !reserve.outside
+}
+
+// connectedLocked says whether a session is up.
+func (w *Witness) connectedLocked() bool {
+	leader, reserve := w.leaderAndReserveLocked()
+	return leader != nil || reserve != nil
+}
+
+// closeExtraSessionsLocked lets all sessions rest but those two, if they are good for anything.
+func (w *Witness) closeExtraSessionsLocked() {
+	leader, reserve := w.leaderAndReserveLocked()
+	if !w.hasBothSessionsLocked() || w.missed >= unanswered {
+		return
+	}
+	for _, s := range w.sessions {
+		if s != leader && s != reserve {
+			s.rest()
+		}
+	}
+}
+
+// dialAllLocked has all sessions tried again.
+func (w *Witness) dialAllLocked() {
+	for _, s := range w.sessions {
+		s.wake()
+	}
+}

@@ -1,0 +1,155 @@
+package link_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// newLargeFleet is a world of 10,000 hosts, of which the agent is one; n2 leads.
+func newLargeFleet(t *testing.T) *world {
+	t.Helper()
+	w := &world{net: newNetwork(), nodes: map[string]*node{}}
+	var endpoints []string
+	for _, name := range []string{"n1", "n2", "n3"} {
+		n := newNode(w.net, name)
+		n.leader, n.interval = "n2", durationpb.New(15*time.Second)
+		n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
+			return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, ReportInterval: n.interval})
+		}
+		w.nodes[name], endpoints = n, append(endpoints, n.address)
+	}
+	w.agent = newAgent(t, w.net, endpoints...)
+	synctest.Wait()
+	return w
+}
+
+// beats has the agent send heartbeats for a while, and returns the next one's number.
+func (w *world) beats(next uint64, while time.Duration) uint64 {
+	for ; while > 0; while -= 5 * time.Second {
+		w.beat(next, false)
+		next++
+		time.Sleep(5 * time.Second)
+	}
+	return next
+}
+
+// TestReserveIsDeferred: an agent has one session at first, and another one when all others have theirs.
+func TestReserveIsDeferred(t *testing.T) {
+	for _, dead := range []string{"", "n1"} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newLargeFleet(t)
+			defer w.close()
+			next := w.beats(1, 5*time.Second)
+			expect(t, "sessions at first", w.sessions(), 1)
+			if dead != "" {
+				w.nodes[dead].stop()
+			}
+			w.beats(next, 30*time.Minute)
+			expect(t, "sessions", w.sessions(), 2)
+			expect(t, "with the leader", w.nodes["n2"].sessions(), 1)
+			if dead != "" {
+				w.nodes[dead].start()
+			}
+		})
+	}
+}
+
+func (w *world) calls() (all int) {
+	for _, n := range w.nodes {
+		all += len(w.net.dialled(n.address))
+	}
+	return all
+}
+
+// TestRedialIsDeferred: the reserve will do while the next leader has most to do, and the node that comes back is
+// not called by all at once.
+func TestRedialIsDeferred(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newLargeFleet(t)
+		defer w.close()
+		next := w.beats(1, 2*time.Hour)
+		before := w.calls()
+		w.nodes["n2"].stop()
+		w.nodes["n2"].start()
+		w.lead("n3")
+		next = w.beats(next, 20*time.Second)
+		expect(t, "calls in 20 s", w.calls()-before, 0)
+		expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.who(next-1))), 1)
+		w.beats(next, 2*time.Minute)
+		expect(t, "sessions", w.sessions(), 2)
+		expect(t, "with the leader", w.nodes["n3"].sessions(), 1)
+	})
+}
+
+// TestDialWhenUnanswered: hosts whose clients wait call a further node before those do that have their partners.
+func TestDialWhenUnanswered(t *testing.T) {
+	for name, test := range map[string]struct {
+		report   hold.Report
+		from, to time.Duration
+	}{
+		"calm":         {hold.Report{Epoch: 1, Calm: true}, 25 * time.Second, 112 * time.Second},
+		"clients wait": {hold.Report{Epoch: 1, AskLease: true}, 0, 17 * time.Second},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newLargeFleet(t)
+			defer w.close()
+			next := w.beats(1, 2*time.Hour)
+			none := &witnessv1.SessionResponse{} // a nudge would be a sign of life
+			for _, n := range w.nodes {
+				n.set(func() { n.answer = func(*witnessv1.Heartbeat) *witnessv1.SessionResponse { return none } })
+			}
+			begun := time.Now()
+			for before := w.calls(); w.calls() == before && time.Since(begun) < 2*time.Minute; next++ {
+				w.Send(link.Heartbeat{Sequence: next, Pairs: []link.PairReport{{Report: test.report}}}, true)
+				time.Sleep(200 * time.Millisecond)
+			}
+			if took := time.Since(begun); took < test.from || took > test.to {
+				t.Errorf("%s: another node is called after %v, want %v to %v", name, took, test.from, test.to)
+			}
+		})
+	}
+}
+
+// needy is a primary that stops unless the witness answers.
+func needy() []link.PairReport {
+	return []link.PairReport{{Report: hold.Report{Known: true, Epoch: 1, AskLease: true}}}
+}
+
+// TestFirstUrgentReportGoesByBothSessions: one of them may have died during the long interval.
+func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newLargeFleet(t)
+		defer w.close()
+		next := w.beats(1, 2*time.Hour)
+		for i, h := range []link.Heartbeat{{ReportInterval: 10 * time.Second}, {Pairs: needy()}, {Pairs: needy()}} {
+			h.Sequence = next + uint64(i)
+			w.Send(h, false)
+			synctest.Wait()
+			expect(t, "nodes that got it", len(strings.Fields(w.who(h.Sequence))), []int{1, 2, 1}[i])
+		}
+	})
+}
+
+// TestLeaderVanishes: the next report does not go to it alone, also if the agent has no session with the new leader.
+func TestLeaderVanishes(t *testing.T) {
+	for _, next := range []string{"n1", "n3"} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newLargeFleet(t)
+			defer w.close()
+			sequence := w.beats(1, 2*time.Hour)
+			w.net.cut(w.nodes["n2"].address)
+			w.lead(next)
+			w.beat(sequence, false)
+			expect(t, "nodes that got the report", len(strings.Fields(w.who(sequence))), 1)
+		})
+	}
+}

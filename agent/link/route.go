@@ -1,0 +1,78 @@
+package link
+
+import "time"
+
+const (
+	// unanswered is how many retries in a row must go without any answer before further nodes are dialed.
+	unanswered = 2
+	// strayTime is for how long heartbeats go by another node than the leader because that one answered sooner.
+	strayTime = 15 * time.Second
+)
+
+// setLeaderLocked records who leads, and sends heartbeats there from now on if it can.
+func (w *Witness) setLeaderLocked(leader string) {
+	if leader == "" {
+		return
+	}
+	changed := w.leader != "" && w.leader != leader
+	w.leader = leader
+	for _, s := range w.sessions {
+		switch {
+		case !s.with(leader): // it may never have been dialed
+		case s.up():
+			if s != w.preferred {
+				w.missed = 0 // it has not been asked
+			}
+			w.preferred, w.strayed = s, time.Time{}
+		case changed:
+			w.preferred = nil // the former leader may have vanished without closing its connection
+			w.deferDialLocked(redialDelay)
+		}
+	}
+}
+
+// routeLocked returns the session for a heartbeat; nil means all of them.
+func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
+	if overdue && w.answered == w.known {
+		if w.missed++; w.missed >= unanswered {
+			w.dialIfUnansweredLocked(h.needsLease())
+		}
+	}
+	w.known = w.answered
+	// After a long interval the preferred session may have died unnoticed, and a primary has no time to find out.
+	if overdue || w.preferred == nil || w.idle && h.needsLease() {
+		return nil
+	}
+	switch {
+	case w.preferred.node == w.leader || w.leader == "":
+		w.strayed = time.Time{}
+	case w.strayed.IsZero():
+		w.strayed = now()
+	case now().Sub(w.strayed) > strayTime:
+		w.strayed = now()
+		w.setLeaderLocked(w.leader)
+	}
+	return w.preferred
+}
+
+// needsLease reports whether a primary on the host may stop unless the witness answers.
+func (h *Heartbeat) needsLease() bool {
+	for i := range h.Pairs {
+		if r := &h.Pairs[i]; r.AskLease && !r.Calm {
+			return true
+		}
+	}
+	return false
+}
+
+// idle reports whether the heartbeat announces a long interval, and none of the host's pairs is urgent.
+func (h *Heartbeat) idle() bool {
+	for i := range h.Pairs {
+		if r := &h.Pairs[i]; r.urgent() {
+			return false
+		}
+	}
+	return h.ReportInterval > 0
+}
+
+func (r *PairReport) urgent() bool { return r.Known && !r.Calm }

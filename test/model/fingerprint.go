@@ -83,6 +83,7 @@ var forPeople = map[string]bool{
 	"Look.Shown": true, "Report.Shown": true, "Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // what it costs
 	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
+	"Report.Urgent": true, // no host announces a long interval here
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,

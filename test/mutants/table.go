@@ -5,6 +5,7 @@ func table() []mutant {
 	var all []mutant
 	for _, part := range [][]mutant{
 		leases(), leaders(), promotions(), files(), rights(), releases(), starts(), operators(), restores(), members(),
+		intervals(),
 		incarnations(),
 		verdicts(),
 	} {

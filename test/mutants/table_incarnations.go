@@ -12,7 +12,7 @@ func incarnations() []mutant {
 		{"newest-incarnation-speaks", "R17", "A new incarnation is a reboot.",
 			one(witnessIncarnationFile, "return holder == rep.Incarnation", "return true"), clone},
 		{"new-leader-takes-the-first", "R17", "The first machine to call is the host.",
-			one(witnessIncarnationFile, "now >= w.Since.Add(r.LongestLease)", "now >= w.Since"), clone},
+			one(witnessIncarnationFile, "now >= w.Since.Add(r.LongestLease+w.InitialInterval)", "now >= w.Since"), clone},
 		{"witness-ignores-partner-lease", "R17", "A host that the leader does not hear is gone.",
 			one(witnessIncarnationFile, `p.Report.PartnerIncarnation != "" &&`, "false &&"), clone},
 		{"partner-grants-to-any-incarnation", "R17", "The certificate proves who calls.",

@@ -27,7 +27,7 @@ func operators() []mutant {
 			[]try{scenario("TestForcedFailover")}},
 		{"forced-while-the-witness-hears-the-primary", "R14", "The primary was asked to release, and did not.",
 			one(verdictFile,
-				"q.require(!w.Fresh(r, r.Primary, now), \"witness does not hear",
+				"q.require(w.unreachable(r, r.Primary, now), \"witness does not hear",
 				"q.require(true, \"witness does not hear"),
 			[]try{scenario("TestMutantsOfOrders")}},
 		{"failed-fence-is-a-fence", "R14", "The fencing command has ended.",

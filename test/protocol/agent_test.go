@@ -1,10 +1,13 @@
 package protocol
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -26,15 +29,18 @@ type agent struct {
 	// database that may well run behind it. Without it, the agent kills the database.
 	kernel bool
 
-	parts       []*host
-	sequence    uint64
-	startName   string
-	linkAddress string
-	lastBeat    time.Duration
-	lastLink    time.Duration
-	due         bool // a heartbeat was asked for
-	dueLink     bool
-	program     struct { // the last one that it ran for a campaign
+	parts         []*host
+	sequence      uint64
+	startName     string
+	linkAddress   string
+	schedule      reporting.Schedule[hold.Instant]
+	namedInterval time.Duration // as the witness named it last
+	muted         bool          // the last answer withheld a pair
+	lastBeat      time.Duration
+	lastLink      time.Duration
+	due           bool // a heartbeat was asked for
+	dueLink       bool
+	program       struct { // the last one that it ran for a campaign
 		of    string
 		start int
 		ends  time.Duration
@@ -60,6 +66,7 @@ func (a *agent) boot() {
 	a.start++
 	a.startName, a.linkAddress = fmt.Sprint(a.start), fmt.Sprintf("%s:%d", a.name, a.start)
 	a.alive, a.frozen, a.queued, a.due, a.dueLink = true, false, nil, false, false
+	a.schedule, a.namedInterval = reporting.Schedule[hold.Instant]{}, 0
 	for _, h := range a.parts {
 		h.begun()
 	}
@@ -125,11 +132,11 @@ func (a *agent) ticks(start int) {
 		for _, h := range a.parts {
 			h.step(hold.Tick{})
 		}
-		every := a.interval()
-		if a.e.now-a.lastBeat >= every {
+		partnersDue := a.e.now-a.lastLink >= a.interval()
+		if a.reportDue() || partnersDue && a.schedule.Relaxed() && a.changed() {
 			a.beat()
 		}
-		if a.e.now-a.lastLink >= every {
+		if partnersDue {
 			a.beatPartners()
 		}
 	}
@@ -148,6 +155,42 @@ func (a *agent) interval() time.Duration {
 		return 500 * time.Millisecond
 	}
 	return shortest
+}
+
+// scripted reports whether heartbeats keep an exact rhythm, to which the faults of a scenario are timed.
+func (a *agent) scripted() bool { return a.e.ticks == nil && a.e.reportInterval == 0 }
+
+func (a *agent) reportDue() bool {
+	if a.scripted() {
+		return a.e.now-a.lastBeat >= a.interval()
+	}
+	return a.now() >= a.schedule.Next(a.cadence())
+}
+
+// cadence is how often it must report to the witness now.
+func (a *agent) cadence() (c reporting.Cadence) {
+	for _, h := range a.parts {
+		if t := h.state.File.Timing; h.managed && t.Heartbeat > 0 {
+			policy := reporting.Policy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
+			c = c.Merge(policy.Cadence(a.namedInterval, a.muted || h.state.Urgent(a.now())))
+		}
+	}
+	return cmp.Or(c, reporting.Unpaired().Cadence(a.namedInterval, a.muted))
+}
+
+// changed reports whether there is news since the last heartbeat.
+func (a *agent) changed() bool {
+	return slices.ContainsFunc(a.parts, func(h *host) bool {
+		report := h.report()
+		return !h.mute() && !report.SameState(&h.reported)
+	})
+}
+
+// leaderChanged is the nudge that the nodes broadcast after an election.
+func (a *agent) leaderChanged() {
+	if !a.scripted() && !a.schedule.Relaxed() {
+		a.soon()
+	}
 }
 
 func (a *agent) looks(start int) {
@@ -180,10 +223,14 @@ func (a *agent) beat() {
 	}
 	a.sequence++
 	a.lastBeat = a.e.now
+	announce, _ := a.schedule.Send(a.now(), a.cadence(), float64(a.sequence*7%10)/10)
 	reports := make([]said, 0, len(a.parts))
 	for _, h := range a.parts {
 		if !h.mute() {
-			reports = append(reports, said{h, h.convert(h.report())})
+			h.reported = h.report()
+			report := h.convert(h.reported)
+			report.Interval = announce
+			reports = append(reports, said{h, report})
 		}
 	}
 	a.e.heartbeat(a, reports)

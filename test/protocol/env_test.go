@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +34,9 @@ type env struct {
 	group          int    // how often the witness was restored: its nodes are others after that
 	fleet          *fleet // nil: there are neither campaigns nor drills
 
+	reportInterval time.Duration // that leaders name
+	slots          int           // their limit on changes in flight
+
 	chance
 	told   bool // a trace is wanted
 	trace  []string
@@ -59,10 +63,9 @@ type chance struct {
 	lag     func() time.Duration // of a fence of level engine
 	rhythm  time.Duration        // of a client's writes
 	pace    float64              // how many times longer than usual operations of databases take
-	slower  int                  // percent, as a crowd's hosts are asked to speak: their mirrors may be silent for longer
 }
 
-func newEnv() *env { return &env{cuts: map[string]bool{}} }
+func newEnv() *env { return &env{cuts: map[string]bool{}, slots: math.MaxInt} }
 
 func (e *env) after(d time.Duration, do func()) {
 	e.seq++

@@ -61,6 +61,12 @@ func (f *fleet) act(r *leadership, id string, a campaign.Action) {
 				w.step(r.leaders[i], pair.Ask{Wish: a.Wish})
 			}
 		}
+	case campaign.Refresh:
+		for i, w := range f.s.pairs {
+			if w.record.ID == a.Pair {
+				w.step(r.leaders[i], pair.Refresh{})
+			}
+		}
 	case campaign.Move:
 		f.propose(r, id, func(c campaign.Campaign) campaign.Campaign { return c.Move(a.Step) })
 	case campaign.Finish:

@@ -14,8 +14,9 @@ import (
 // host is one pair's part of a host: what the agent knows of the pair, and its database.
 type host struct {
 	*agent
-	w     *world
-	state hold.State
+	w        *world
+	state    hold.State
+	reported hold.Report // in the last heartbeat
 	// managed says that the agent knows of a pair for its instance.
 	managed bool
 	letGo   bool // the pair was removed, and with it the rule of the kernel

@@ -1,9 +1,11 @@
 package protocol
 
 import (
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/workqueue"
 	"github.com/witnessd/witnessd/test/wire"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -17,6 +19,8 @@ type leadership struct {
 	rate    float64
 	offset  pair.Instant
 	leaders []*leader // by the place of the pair in env.pairs
+	work    *workqueue.Queue[func(), *world]
+	working bool // runQueue is under way
 
 	frozen  bool
 	queued  []func() // what arrived while it was frozen
@@ -105,16 +109,19 @@ func (e *env) elect(d time.Duration) {
 			e.fleet.outlived()
 		}
 		e.term++
-		r := &leadership{e: e, term: e.term, rate: 1, offset: 1e12}
+		r := &leadership{e: e, term: e.term, rate: 1, offset: 1e12, work: workqueue.New[func(), *world](e.slots)}
 		if e.clock != nil {
 			r.rate, r.offset = e.clock()
 		}
 		e.leadership = r
 		for _, w := range e.pairs {
-			w.leader = &leader{leadership: r, watch: pair.NewWatch(w.record, r.term, r.instant())}
+			w.leader = &leader{leadership: r, watch: pair.NewWatchWithInterval(w.record, r.term, r.instant(), e.reportInterval)}
 			r.leaders = append(r.leaders, w.leader)
 		}
 		e.logf("leader of term %d", r.term)
+		for _, a := range e.agents {
+			e.send("w", a.address, a.leaderChanged)
+		}
 		r.tick()
 	})
 }
@@ -181,10 +188,23 @@ func (w *world) step(l *leader, ev pair.Event) {
 	if l.ended() {
 		return
 	}
-	var acts []pair.Action
-	l.watch, acts = pair.Step(w.recordOf(l), l.watch, ev, l.instant())
-	for _, a := range acts {
+	record := w.recordOf(l)
+	for _, a := range l.work.Step(w, &record, &l.watch, ev, l.instant()) {
 		w.act(l, a)
+	}
+	l.runQueue()
+}
+
+// runQueue does all work that can begin.
+func (r *leadership) runQueue() {
+	if r.working {
+		return
+	}
+	for r.working = true; r.working; {
+		r.working = r.work.RunNext(func(hear func()) { hear() }, func(w *world) {
+			w.logf("admitted from the queue")
+			w.step(r.leaders[w.place], pair.Admitted{})
+		})
 	}
 }
 
@@ -315,7 +335,11 @@ func (e *env) heartbeat(a *agent, reports []said) {
 			return // the session was with nodes that are gone
 		}
 		if r := e.leadership; r != nil {
-			r.receive(func() { r.hear(a, reports, sent, start) })
+			r.receive(func() {
+				needsLease := slices.ContainsFunc(reports, func(s said) bool { return s.r.AskLease && s.r.Urgent })
+				r.work.PushHeartbeat(func() { r.hear(a, reports, sent, start) }, needsLease)
+				r.runQueue()
+			})
 		}
 		if r := e.lastLeadership; r != nil && e.stray != nil && !r.ended() && e.stray() {
 			r.receive(func() { r.note(reports, r.instant()) }) // by a node that knows no better
@@ -325,7 +349,7 @@ func (e *env) heartbeat(a *agent, reports []said) {
 
 func (r *leadership) note(reports []said, receipt pair.Instant) {
 	for _, s := range reports {
-		s.h.w.step(r.leaders[s.h.w.place], &pair.Heard{Report: s.r, Receipt: receipt, Slower: r.e.slower})
+		s.h.w.step(r.leaders[s.h.w.place], &pair.Heard{Report: s.r, Receipt: receipt})
 	}
 }
 
@@ -351,10 +375,13 @@ func (r *leadership) hear(a *agent, reports []said, sent hold.Instant, start int
 // answer is what the arbiter says to a confirmed heartbeat.
 func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent hold.Instant, start int) {
 	answers := make([]answer, 0, len(reports))
+	muted := false
 	for i := range reports {
 		s := &reports[i]
 		w := s.h.w
-		if t, ok := w.answer(r.leaders[w.place], s, receipt, sent); ok {
+		t, ok := w.answer(r.leaders[w.place], s, receipt, sent)
+		muted = muted || t.refusal != nil || !ok && !t.forget
+		if ok {
 			answers = append(answers, t)
 		}
 	}
@@ -362,6 +389,8 @@ func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent
 	r.e.send("w", a.address, func() {
 		if a.start == start && a.alive && r.e.group == group {
 			a.receive(func() {
+				a.schedule.Answered(sent)
+				a.namedInterval, a.muted = r.e.reportInterval, muted
 				for i := range answers {
 					answers[i].h.hear(answers[i])
 				}
@@ -378,8 +407,7 @@ func (w *world) answer(l *leader, s *said, receipt pair.Instant, sent hold.Insta
 		t.forget = true
 		return t, s.r.FileKnown && record.Stage != pair.StageRestored
 	}
-	var acts []pair.Action
-	l.watch, acts = pair.Step(record, l.watch,
+	acts := l.work.Step(w, &record, &l.watch,
 		pair.Confirmed{Host: s.h.id(), Incarnation: s.r.Incarnation, Receipt: receipt, AskLease: s.r.AskLease}, l.instant())
 	for _, act := range acts {
 		a, ok := act.(pair.Answer)
@@ -389,7 +417,7 @@ func (w *world) answer(l *leader, s *said, receipt pair.Instant, sent hold.Insta
 		}
 		if ok && !a.Mute {
 			t.says = s.h.says(&record, l, a)
-			t.says.Sent = sent
+			t.says.Sent, t.says.ReportInterval = sent, w.reportInterval
 			if record.Drill != nil {
 				t.drilled = &record
 			}

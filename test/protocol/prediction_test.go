@@ -45,7 +45,7 @@ func (s *schedule) playPartOfPlan(r *rand.Rand) {
 	for _, a := range s.agents {
 		a.thaw()
 	}
-	s.run(7*time.Second + millis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
+	s.run(7*time.Second + s.reportInterval + millis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
 }
 
 // foretell plays a part of the plan, predicts what a loss would do, and lets it happen.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -177,7 +178,10 @@ func (s *schedule) leaveToChance(r *rand.Rand) {
 		turns:  func() time.Duration { return millis(s.r, 20, 400) },
 		lag:    func() time.Duration { return s.upTo(180 * time.Millisecond) },
 		quorum: func() time.Duration { return millis(s.r, 2, 60) },
-		rhythm: 40 * time.Millisecond, pace: 0.05 + r.Float64(), slower: 900 * r.IntN(2),
+		rhythm: 40 * time.Millisecond, pace: 0.05 + r.Float64(),
+	}
+	if r.IntN(2) == 1 { // as in a large fleet whose leader has more to do than it can
+		s.reportInterval, s.slots = reporting.Interval([]int{600, 1500, 4000, 10_000}[s.r.IntN(4)]), 1
 	}
 }
 

@@ -96,6 +96,12 @@ func (w *world) ask(wish pair.Wish) *pair.Refusal {
 	if w.leader == nil {
 		panic("no leader to ask")
 	}
+	for l := w.leader; !l.watch.ReportsCurrent(w.record, l.instant()); {
+		w.step(l, pair.Refresh{})
+		if w.run(50 * time.Millisecond); w.leader != l || l.frozen {
+			return &pair.Refusal{Reason: pair.ReasonStaleTerm, Detail: "the leader was lost meanwhile"}
+		}
+	}
 	w.step(w.leader, pair.Ask{Token: 7, Wish: wish})
 	w.run(2 * commit)
 	delete(w.tokens, 7)

@@ -30,8 +30,8 @@ func Report(from Sender, r hold.Report) pair.Report {
 		RequestCause: r.RequestCause, Promise: r.Promise, HearsPartner: r.HearsPartner, Serving: r.Serving,
 		Unmanaged: r.Unmanaged, Complaint: r.Complaint,
 		ShuttingDown: r.ShuttingDown, AskSwitchover: r.AskSwitchover, ReadsMirrorDrained: true,
-		MirrorOptional: r.MirrorOptional,
-		Incarnation:    from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
+		MirrorOptional: r.MirrorOptional, Urgent: r.Known && !r.Calm,
+		Incarnation: from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
 		PartnerIncarnation: r.PartnerIncarnation, Override: r.Override,
 		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge),
 		Engine: pair.Engine{

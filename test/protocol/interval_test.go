@@ -1,0 +1,149 @@
+package protocol
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// relax gives an armed pair the longest report interval, and runs it until the primary's witness lease has long expired
+// and neither host is about to report.
+func (w *world) relax(t *testing.T) {
+	t.Helper()
+	w.reportInterval = reporting.MaxInterval
+	w.run(8 * time.Second)
+	if l := w.leader; l.instant() < l.watch.LeaseUntil || !w.ready() {
+		t.Fatalf("lease ends in %v; ready: %t", l.watch.LeaseUntil.Sub(l.instant()), w.ready())
+	}
+}
+
+func (w *world) ready() bool {
+	return pair.Obstacle(w.record, w.leader.watch, w.leader.instant()) == nil
+}
+
+// TestLongIntervalCostsNoTime plays each fault at the shortest and at the longest report interval.
+func TestLongIntervalCostsNoTime(t *testing.T) {
+	for name, fault := range map[string]func(*testing.T, *world){
+		"crash":        func(_ *testing.T, w *world) { w.hosts["a"].crash() },
+		"hang":         func(_ *testing.T, w *world) { w.hosts["a"].db.hung = true },
+		"primary lost": func(_ *testing.T, w *world) { w.hosts["a"].lose() },
+		"mirror lost":  func(_ *testing.T, w *world) { w.hosts["b"].lose() },
+		"hosts cut":    func(_ *testing.T, w *world) { w.cut("a", "b") },
+		"switchover":   func(t *testing.T, w *world) { t.Helper(); w.must(t, pair.WishSwitchover{}) },
+		"mirror and leader lost": func(_ *testing.T, w *world) {
+			w.hosts["b"].lose()
+			w.elect(1400 * time.Millisecond)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			small, large := armed(t), armed(t)
+			small.run(8 * time.Second)
+			large.relax(t)
+			from := small.now
+			for _, w := range []*world{small, large} {
+				fault(t, w)
+				w.run(30 * time.Second)
+			}
+			if got, want := large.longestGap(from), small.longestGap(from); got > want+50*time.Millisecond {
+				t.Errorf("no writes for %v; at the short interval, for %v", got, want)
+			}
+			if got, want := large.summary(), small.summary(); got != want {
+				t.Fatalf("%s, want %s", got, want)
+			}
+			if want := small.record.Cost; want != nil {
+				if got := large.record.Cost; (got.Outage - want.Outage).Abs() > 500*time.Millisecond {
+					t.Errorf("recorded an outage of %v; at the short interval, of %v", got.Outage, want.Outage)
+				}
+			}
+		})
+	}
+}
+
+func TestLongInterval(t *testing.T) {
+	play(t, []scenario{
+		{"a quiet pair stays ready and reports once in an interval", func(t *testing.T, w *world) {
+			w.relax(t)
+			from, before := w.now, w.hosts["a"].sequence+w.hosts["b"].sequence
+			if w.until(10*w.reportInterval, func() bool { return !w.ready() }) {
+				t.Error("not ready")
+			}
+			if reports := w.hosts["a"].sequence + w.hosts["b"].sequence - before; reports < 20 || reports > 24 {
+				t.Errorf("%d reports of two hosts in ten intervals", reports)
+			}
+			w.steady(t, from, 1)
+		}},
+		{"a crash without a witness releases nothing", func(t *testing.T, w *world) {
+			w.relax(t)
+			w.loseWitness()
+			w.hosts["a"].crash()
+			from := w.now + 100*time.Millisecond
+			w.run(10 * time.Second)
+			w.servedBy(t, "a", from, w.record.Policy.Lease+time.Second)
+		}},
+		{"no switchover to a mirror that was cut off after its last report", func(t *testing.T, w *world) {
+			w.relax(t)
+			from := w.now
+			w.cut("b", "w")
+			w.mustNot(t, pair.WishSwitchover{}, pair.ReasonMirrorSilent)
+			w.steady(t, from, 1)
+		}},
+		{"break glass is not overruled by the last report of a primary that is off", func(t *testing.T, w *world) {
+			w.relax(t)
+			w.cut("b", "w")
+			w.run(time.Minute)
+			w.hosts["a"].beat()
+			w.hosts["a"].lose()
+			w.run(4 * time.Second)
+			w.hosts["b"].step(hold.Override{})
+			w.run(4 * time.Second)
+			if !w.hosts["b"].file.Override {
+				t.Fatal("the glass was not broken")
+			}
+			w.heal("b", "w")
+			w.run(20 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, time.Second)
+		}},
+		{"a lost nudge is repeated", func(t *testing.T, w *world) {
+			w.relax(t)
+			w.cut("a", "w")
+			w.step(w.leader, pair.Ask{Wish: pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}})
+			w.run(100 * time.Millisecond)
+			w.heal("a", "w")
+			w.run(1200 * time.Millisecond)
+			if got := pair.Revision(w.hosts["a"].file.Revision); got != w.record.Revision {
+				t.Errorf("the primary has revision %v of %v", got, w.record.Revision)
+			}
+		}},
+		{"a host that its partner misses is unreachable after a lease", func(t *testing.T, w *world) {
+			w.relax(t)
+			w.hosts["b"].lose()
+			w.run(w.record.Policy.Lease + 100*time.Millisecond)
+			if w.leader.watch.Fresh(w.record, "b", w.leader.instant()) {
+				t.Error("its report still holds")
+			}
+		}},
+	})
+}
+
+// TestReadyDelay holds the delay of guarantee G7 in docs/sizing.md.
+func TestReadyDelay(t *testing.T) {
+	for hosts, limit := range map[int]time.Duration{2000: 5 * time.Second, 10_000: 17 * time.Second} {
+		t.Run(fmt.Sprint(hosts), func(t *testing.T) {
+			w := armed(t)
+			w.reportInterval = reporting.Interval(hosts)
+			w.run(time.Minute)
+			w.hosts["b"].beat()
+			w.cut("b", "w")
+			if w.run(limit - 50*time.Millisecond); !w.ready() {
+				t.Error("the delay is shorter than documented")
+			}
+			if w.run(100 * time.Millisecond); w.ready() {
+				t.Error("still ready")
+			}
+		})
+	}
+}

@@ -41,7 +41,7 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 		}
 		c.Body = b
 	case pair.Promote:
-		if t.needsNudge(ps, b.To) {
+		if t.hosts[b.To] != t.reporter { // else the answer to this heartbeat waits for the promotion
 			t.nudge(b.To) // its next heartbeat comes while this is recorded
 		}
 		// An older node would forget the last cost at a drill's promotion without a toll.

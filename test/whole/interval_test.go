@@ -1,0 +1,48 @@
+package whole
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/reporting"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// TestLongReportInterval runs real agents and nodes at an interval that outlasts the witness's lease.
+func TestLongReportInterval(t *testing.T) {
+	test(t, func(p *play) {
+		const absentPairs = 1400
+		admin := p.admin(p.leader().id)
+		for i := range absentPairs {
+			primary := fmt.Sprint("x", i)
+			if _, err := admin.CreatePair(p.t.Context(), &witnessv1.CreatePairRequest{
+				Name: primary, Primary: primary, Members: []*witnessv1.Member{{Host: primary}, {Host: fmt.Sprint("y", i)}},
+			}); err != nil {
+				p.t.Fatal(err)
+			}
+		}
+		interval := reporting.Interval(2*absentPairs + 2)
+		time.Sleep(time.Minute) // until the agents have probed the third node
+		from := p.now()
+		time.Sleep(5 * interval)
+		for _, h := range p.hosts {
+			if reports := len(h.tap.reported(from)); reports < 5 || reports > 8 {
+				p.t.Errorf("%s sent %d reports in five intervals", h.name, reports)
+			}
+		}
+		p.leader().vanish()
+		time.Sleep(2 * interval)
+		p.unnoticed(quiet)
+
+		p.until("the witness's lease has expired", 2*interval, func() bool {
+			return len(p.a.tap.reported(p.now()-lease)) == 0
+		})
+		from = p.now()
+		p.db(p.a).crash()
+		time.Sleep(lease)
+		if gap, r := p.sales.gap(from, p.now()), p.record(p.leader(), "sales"); gap > decided || r.GetPrimary() != "b" {
+			p.t.Errorf("after a crash %s is primary, and clients waited %v", r.GetPrimary(), gap)
+		}
+	})
+}

@@ -53,8 +53,8 @@ func (t *transport) watchLeaderContact() {
 	}
 }
 
-// checkLeaderContact makes raft run its own check now, which it does whenever its timeout is lowered. Raft still decides
-// by its own record of the last contact.
+// checkLeaderContact makes raft run its own check now, which it does whenever its timeout is lowered. Raft still
+// decides by its own record of the last contact.
 func (t *transport) checkLeaderContact(r *raft.Raft) {
 	t.mu.Lock() // see updateElectionTimeout
 	defer t.mu.Unlock()

@@ -32,7 +32,7 @@ type session struct {
 	// Guarded by Witness.mu.
 	node    string                            // who answered there last
 	nodes   []*witnessv1.WitnessNode          // of its last Welcome
-	outside bool                              // that Welcome named neither a leader nor the node itself, which is no member
+	outside bool                              // that Welcome named no leader, and the node is no member
 	out     outbox[*witnessv1.SessionRequest] // nil unless the session is up
 	end     context.CancelCauseFunc           // ends the present try, and the connection that has come of it
 	reached time.Time                         // when somebody was there in the present try; zero: nobody was

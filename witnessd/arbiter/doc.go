@@ -7,8 +7,8 @@
 // A heartbeat: session.Heartbeat stamps its receipt (hear.go), Term.run takes it in its turn (term.go), Term.heard
 // tells the pairs (pair.Step, by Term.step in pairstate.go), Term.confirm answers it once a quorum has confirmed this
 // leader (confirm.go). An operator's wish: Term.Ask (ask.go), the same confirmation, pair.Step, Term.propose
-// (propose.go), and the reply when the ledger shows the change (Term.follow in pairstate.go). Heartbeats, and changes that
-// find no free slot, wait in one priority queue (queue.go, package workqueue).
+// (propose.go), and the reply when the ledger shows the change (Term.follow in pairstate.go). Heartbeats, and changes
+// that find no free slot, wait in one priority queue (queue.go, package workqueue).
 //
 // # What it promises
 //

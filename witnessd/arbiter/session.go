@@ -226,7 +226,8 @@ func (h *host) claimed(agent Agent, now pair.Instant) *pair.Refusal {
 	return &pair.Refusal{
 		Reason: ReasonHostClaimed,
 		Detail: fmt.Sprintf("another agent (id %s) speaks for host %s", h.agent.ID, agent.Host),
-		Do:     "give each agent a host name of its own, or stop the other agent and wait " + (h.interval + claimTime).String(),
+		Do: "give each agent a host name of its own, or stop the other agent and wait " +
+			(h.interval + claimTime).String(),
 	}
 }
 

@@ -77,7 +77,9 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	hearChallenge(r, &w, &e.Report)
 	w.served = max(w.served, servedBefore(r, w.Seen[i], e), w.servedBetweenReports(r, e))
 	w = hearOutage(r, w, e)
-	w.Seen[i] = Seen{Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt)}
+	w.Seen[i] = Seen{
+		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
+	}
 	w = hearIdle(r, w, e)
 	w, acts := hearReleases(r, w, e)
 	if p, ok := request(r, w, e.Report); ok && !w.Pending.Active && ahead(r, w) == "" {

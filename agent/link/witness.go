@@ -254,10 +254,10 @@ func (w *Witness) Send(h Heartbeat, overdue bool) {
 	}
 }
 
-// nudged asks for a heartbeat. An idle host ignores a broadcast, or a new leader would get all reports at once.
+// nudged asks for a heartbeat. An idle host ignores a broadcast, unless the former leader left a report unanswered.
 func (w *Witness) nudged(m *witnessv1.Nudge) {
 	w.mu.Lock()
-	ignore := m.GetBroadcast() && w.idle
+	ignore := m.GetBroadcast() && w.idle && w.answered == w.sent
 	w.mu.Unlock()
 	if !ignore {
 		w.options.OnNudge()

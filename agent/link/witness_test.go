@@ -416,6 +416,7 @@ func TestNudge(t *testing.T) {
 		broadcast := &witnessv1.SessionResponse_Nudge{Nudge: &witnessv1.Nudge{Broadcast: true}}
 		for i, interval := range []time.Duration{10 * time.Second, 0} {
 			w.Send(link.Heartbeat{Sequence: uint64(i + 1), ReportInterval: interval}, false)
+			synctest.Wait()
 			w.nodes["n2"].say(&witnessv1.SessionResponse{Message: broadcast})
 			synctest.Wait()
 			expect(t, "nudges after a broadcast at interval "+interval.String(), len(w.nudges.all()), 1+i)

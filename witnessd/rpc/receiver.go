@@ -51,6 +51,7 @@ func (r *receiver) take(m *witnessv1.Heartbeat) error {
 	if bad != nil {
 		return bad
 	}
+	r.session.needsLease.Store(hb.NeedsLease)
 	if now := r.sessions.current(); now != r.by {
 		r.leave()
 		r.by, r.there = now, nil

@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
+	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -18,6 +22,8 @@ import (
 type session struct {
 	number uint64
 	agent  arbiter.Agent
+
+	needsLease atomic.Bool // by its latest heartbeat
 
 	mu      sync.Mutex
 	waiting mail
@@ -163,7 +169,8 @@ func (a *sessions) watch() (route, <-chan struct{}) {
 }
 
 // move makes another route the present one. All agents are asked for a heartbeat: the new leader knows nothing yet, and
-// counts what it hears only from agents that have heard it (rule R5).
+// counts what it hears only from agents that have heard it (rule R5). Primaries that need a lease are asked at once, and
+// the others at the usual rate of reports, or their messages would delay those leases.
 func (a *sessions) move(r route) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -174,6 +181,11 @@ func (a *sessions) move(r route) {
 		return
 	}
 	for _, s := range a.sessions {
-		s.post(func(m *mail) { m.leaderChanged = true })
+		notify := func() { s.post(func(m *mail) { m.leaderChanged = true }) }
+		if s.needsLease.Load() {
+			notify()
+		} else {
+			time.AfterFunc(rand.N(reporting.Interval(len(a.sessions))+1), notify)
+		}
 	}
 }

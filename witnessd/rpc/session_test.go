@@ -1,0 +1,39 @@
+package rpc
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestLeaderChangeIsSpread: a primary that needs a lease learns of a new leader at once, the rest within an interval.
+func TestLeaderChangeIsSpread(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const hosts = 2000
+		all := newSessions()
+		var primary *session
+		for i := range hosts {
+			primary, _ = all.admit(arbiter.Agent{Host: pair.HostID(fmt.Sprint("h", i))})
+		}
+		primary.needsLease.Store(true)
+		notified := func() (n int) {
+			for _, s := range all.all() {
+				n += len(s.ready)
+			}
+			return n
+		}
+		all.move(newRelay())
+		time.Sleep(100 * time.Millisecond)
+		if n := notified(); len(primary.ready) == 0 || n > hosts/10 {
+			t.Errorf("%d are notified at first; the primary: %t", n, len(primary.ready) > 0)
+		}
+		if time.Sleep(reporting.Interval(hosts)); notified() != hosts {
+			t.Errorf("%d of %d are notified after an interval", notified(), hosts)
+		}
+	})
+}

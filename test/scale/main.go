@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -103,7 +104,11 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 	if b.raftProfile != "local" && b.raftProfile != "wide" {
 		return fmt.Errorf("-raft-profile: there is no profile %q; there are local and wide", b.raftProfile)
 	}
-	var err error
+	// The nodes inherit this; the default is that of deploy/systemd/witnessd.service.
+	err := os.Setenv("GOGC", cmp.Or(os.Getenv("GOGC"), "200"))
+	if err != nil {
+		return err
+	}
 	options := fleet.Options{Engine: "demo", Programs: b.programs, RaftProfile: b.raftProfile, Log: os.Stdout}
 	if b.fleet, err = fleet.Start(ctx, options); err != nil {
 		return err

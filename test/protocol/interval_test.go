@@ -107,6 +107,18 @@ func TestLongInterval(t *testing.T) {
 			w.run(20 * time.Second)
 			w.servedBy(t, "b", w.now-time.Second, time.Second)
 		}},
+		{"a new leader predicts nothing before the hosts have reported", func(t *testing.T, w *world) {
+			w.relax(t)
+			w.elect(0)
+			lost := pair.Lost{Hosts: map[pair.HostID]bool{"a": true}}
+			w.run(time.Second)
+			for _, want := range []pair.Fate{pair.FateUnknown, pair.FateMoves} {
+				if got := pair.Predict(w.record, w.leader.watch, w.leader.instant(), lost); got.Fate != want {
+					t.Errorf("predicted %+v, want fate %d", got, want)
+				}
+				w.run(w.reportInterval)
+			}
+		}},
 		{"a lost nudge is repeated", func(t *testing.T, w *world) {
 			w.relax(t)
 			w.cut("a", "w")

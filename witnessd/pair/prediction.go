@@ -69,6 +69,8 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unforeseen(ReasonProcedureUnderWay, underWay(r, w))
 	case asked:
 		return unforeseen(ReasonChangeUndecided, fmt.Sprintf("%s has just asked for another right", r.Primary))
+	case w.awaitsFirstReports(now) && !(w.Seen[0].Heard && w.Seen[1].Heard):
+		return unforeseen(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
 	case l.Hosts[r.Primary], w.stopped(r, now):
 		return takeover(r, w, now, l)
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone

@@ -49,6 +49,7 @@ func TestMetricsAndHealth(t *testing.T) {
 	_, body := get("/metrics")
 	for _, line := range []string{
 		"witnessd_leader 1", "witnessd_term ", "witnessd_applied_index ", "witnessd_sessions 0",
+		"witnessd_report_interval_seconds 0",
 		"witnessd_voting 1", "witnessd_backup_last_seconds 0", "witnessd_backup_interval_seconds ",
 		`witnessd_pairs{state="armed"} 0`, `witnessd_heartbeats_total{result="dropped"} 0`,
 		`witnessd_proposals_total{outcome="unknown"} 0`, "witnessd_answer_seconds_count 0",

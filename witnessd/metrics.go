@@ -108,6 +108,9 @@ func (m *metrics) register(n *Node) error {
 			return float64(n.ledger.AppliedIndex())
 		}),
 		gauge("witnessd_sessions", "Agents' sessions on this node.", func() float64 { return float64(n.rpc.Sessions()) }),
+		gauge("witnessd_report_interval_seconds",
+			"How often healthy hosts report, as this node last told an agent; 0: at each pair's heartbeat interval.",
+			func() float64 { return n.rpc.ReportInterval().Seconds() }),
 		gauge("witnessd_disk_free_bytes", "Free space where the data directory is.", func() float64 {
 			return float64(diskFree(n.config.DataDir))
 		}),

@@ -91,7 +91,7 @@ func newPairMetrics() *pairMetrics {
 		nodesShared: gauge("shared_place_info", "1 for each place that several nodes are in and may "+
 			"be lost with; a site only if the nodes at others could not decide."),
 		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
-		heard:   desc("host_heard", "1 if the host's agent was heard within one lease."),
+		heard:   desc("host_heard", "1 if the host's agent is reporting, 0 if its report is overdue."),
 		serving: desc("host_serving", "1 if clients may write there as primary; absent while the host "+
 			"is not heard."),
 		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),

@@ -29,7 +29,7 @@ STATE is the worst that is known about a pair:
   armed               the mirror takes over if the primary is lost
 
 LAG is how far the mirror is behind; synced means that commits wait for it. AGE is the age of the older of the
-two hosts' reports. A "!" after a host means that its agent has not been heard for a lease.`,
+two hosts' reports. A "!" after a host means that its agent's report is overdue.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {

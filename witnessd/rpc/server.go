@@ -217,6 +217,11 @@ func end(g *grpc.Server) {
 // Sessions counts the agents' sessions on this node.
 func (s *Server) Sessions() int { return s.sessions.count() }
 
+// ReportInterval returns the report interval in the latest answer that this node has sent to an agent.
+func (s *Server) ReportInterval() time.Duration {
+	return s.latestAnswer.Load().GetReportInterval().AsDuration()
+}
+
 // Ready says whether agents and operators get answers by this node.
 func (s *Server) Ready() bool { return s.sessions.current() != nil && s.group.Leader() != "" }
 

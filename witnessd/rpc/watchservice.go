@@ -56,7 +56,7 @@ func (a adminService) WatchPairs(
 	var nextChanges, nextFull time.Duration // by the node's uptime
 	return a.pace(ctx, func(refreshed bool) (bool, error) {
 		if name == "" {
-			now, interval := a.uptime(), a.latestAnswer.Load().GetReportInterval().AsDuration()
+			now, interval := a.uptime(), a.ReportInterval()
 			if now < nextChanges {
 				return false, a.sendNoNews(stream, refreshed)
 			}

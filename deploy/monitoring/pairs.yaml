@@ -152,4 +152,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "So many hosts were lost at once that failovers, or the commits of primaries without a mirror, had to wait for their turn"
-          do: "That ends by itself, mostly within half a minute; until then witnessctl pair list shows these pairs as failing over or not ready. A primary without a mirror may stop for a moment meanwhile. Give the nodes more processors: docs/testing.md, how large a node must be."
+          do: "That ends by itself, mostly within half a minute; until then witnessctl pair list shows these pairs as down or not ready. A primary without a mirror may stop for a moment meanwhile. Give the nodes more processors: docs/sizing.md."

@@ -169,8 +169,8 @@ func (a *sessions) watch() (route, <-chan struct{}) {
 }
 
 // move makes another route the present one. All agents are asked for a heartbeat: the new leader knows nothing yet, and
-// counts what it hears only from agents that have heard it (rule R5). Primaries that need a lease are asked at once, and
-// the others at the usual rate of reports, or their messages would delay those leases.
+// counts what it hears only from agents that have heard it (rule R5). Primaries that need a lease are asked at once,
+// and the others at the usual rate of reports, or their messages would delay those leases.
 func (a *sessions) move(r route) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

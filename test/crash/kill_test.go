@@ -44,14 +44,18 @@ func TestKills(t *testing.T) {
 	b := startBackups(ctx, w, l)
 	rng := rand.New(rand.NewPCG(*seed, 1000))
 	for done := 0; done < *kills && !t.Failed(); {
-		wait(ctx, rng, 700)
+		// Kills can follow each other faster than elections, and would then find no change to lose.
+		for l.acknowledged.Load() < int64(done+len(w.clients)) && ctx.Err() == nil {
+			wait(ctx, rng, 50)
+		}
+		wait(ctx, rng, 1400)
 		n, err := w.strike(ctx, rng)
 		if err != nil {
 			t.Fatal(err)
 		}
 		done += n
 	}
-	wait(ctx, rng, 700)
+	wait(ctx, rng, 1400)
 	b.stop()
 	l.stop()
 	for _, problem := range w.settle(ctx, l) {

@@ -231,8 +231,8 @@ func (h *host) look(now time.Time, partner seen) {
 			continue
 		}
 		// A mirror's last promise was asked for up to a heartbeat before its loss.
-		const vouches = lease - heartbeat - guard
-		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > vouches {
+		const partnerLeaseLeft = lease - heartbeat - guard
+		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > partnerLeaseLeft {
 			i.lease = time.Time{}
 			h.books.count(stopped)
 		}

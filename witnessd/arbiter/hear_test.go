@@ -95,8 +95,8 @@ func (p *placeInLine) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
 
 // TestLeasesComeFirst: a heartbeat that asks for one overtakes those that do not, which are answered after it.
 func TestLeasesComeFirst(t *testing.T) {
-	const crowd = 5000
-	for _, crowdAsks := range []bool{false, true} {
+	const others = 5000
+	for _, othersAsk := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
 			_, o, a, _ := formed(t)
 			stuck := holdUp(o, a)
@@ -105,14 +105,14 @@ func TestLeasesComeFirst(t *testing.T) {
 					arbiter.Heartbeat{Sequence: 1, NeedsLease: asks})
 			}
 			last := &placeInLine{counter: counter{new(atomic.Int64), new(atomic.Int64)}}
-			last.place.Store(crowd + 1)
-			for i := range crowd {
-				say(hostName(i, 0), crowdAsks, last.counter)
+			last.place.Store(others + 1)
+			for i := range others {
+				say(hostName(i, 0), othersAsk, last.counter)
 			}
-			say("last", !crowdAsks, last)
+			say("last", !othersAsk, last)
 			settle(func() { close(stuck) })
-			if got := last.place.Load(); !crowdAsks && got > 0 || got > crowd {
-				t.Errorf("the others ask for leases: %t; it was answered after %d of them", crowdAsks, got)
+			if got := last.place.Load(); !othersAsk && got > 0 || got > others {
+				t.Errorf("the others ask for leases: %t; it was answered after %d of them", othersAsk, got)
 			}
 		})
 	}

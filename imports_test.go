@@ -61,13 +61,13 @@ const (
 	goTeam     = "golang.org/x/..."
 
 	publicAPI  = "proto/gen/witness/v1"
-	pulses     = "proto/pulse"
+	pulses     = "internal/pulse"
 	whoSpeaks  = "proto/identity"
-	whoComesIn = "proto/identity/admission"
-	builtFrom  = "proto/build"
-	places     = "proto/place"
-	typedFiles = "proto/textfile"
-	words      = "proto/view/..."
+	whoComesIn = "internal/admission"
+	builtFrom  = "internal/version"
+	places     = "internal/place"
+	typedFiles = "internal/textfile"
+	words      = "internal/view/..."
 	privateLog = "proto/gen/witnesslog/v1"
 
 	reportTiming = "internal/reporting"
@@ -93,7 +93,7 @@ var table = []row{
 	},
 
 	{
-		packages: "proto/textfile", libs: []string{yaml},
+		packages: "internal/textfile", libs: []string{yaml},
 		why: "files are typed and saved by the same people for all programs; whose they are it does not know",
 	},
 	{
@@ -102,7 +102,7 @@ var table = []row{
 	},
 
 	{
-		packages: "proto/identity/admission", ours: []string{whoSpeaks}, libs: []string{grpc, goTeam},
+		packages: "internal/admission", ours: []string{whoSpeaks}, libs: []string{grpc, goTeam},
 		why: "it counts connections by who is there; of what is said on them it knows refusals in HTTP/2, and no message",
 	},
 	{
@@ -110,15 +110,15 @@ var table = []row{
 		why:      "the chain over the events is of the protocol: whoever keeps an export checks it",
 	},
 	{
-		packages: "proto/pulse", ours: []string{publicAPI}, libs: []string{protobuf},
+		packages: "internal/pulse", ours: []string{publicAPI}, libs: []string{protobuf},
 		why: "an agent leaves out of its heartbeats what the witness puts in again: both must take the same for it",
 	},
 	{
-		packages: "proto/place", ours: []string{whoSpeaks},
+		packages: "internal/place", ours: []string{whoSpeaks},
 		why: "hosts and nodes say where they stand in one form, and the witness takes no other",
 	},
 	{
-		packages: "proto/build",
+		packages: "internal/version",
 		why:      "how a program names its release is of the protocol: screens show those of all parties",
 	},
 	{
@@ -184,7 +184,7 @@ var table = []row{
 		why:      "it tells others what is in the history; whether they listen decides nothing",
 	},
 	{
-		packages: "witnessd", ours: []string{"witnessd/...", "proto/console", "raftstore", publicAPI, "proto/identity/...", typedFiles, places},
+		packages: "witnessd", ours: []string{"witnessd/...", "internal/console", "raftstore", publicAPI, "proto/identity/...", typedFiles, places},
 		libs: []string{grpc, protobuf, prometheus, "github.com/prometheus/client_model/go", yaml, systemd, age, goTeam},
 		why:  "it puts the parts of the witness together; it knows nothing of databases",
 	},
@@ -200,14 +200,14 @@ var table = []row{
 			"is not its business",
 	},
 	{
-		packages: "agent/engine", ours: []string{"agent/hold", "agent/clock", "agent/disk"}, libs: []string{goTeam},
+		packages: "agent/engine", ours: []string{"agent/hold", "agent/clock", "internal/safefile"}, libs: []string{goTeam},
 		why: "what an agent asks of any database; an engine's library here would be in all of them",
 	},
 	{
 		packages: "agent/engine/...",
 		ours: []string{
-			"agent/engine", "agent/engine/owner", "agent/engine/process", "agent/engine/copies", "agent/engine/turn", "agent/engine/unit",
-			"agent/dial", "agent/clock", "agent/disk", "agent/internal/emergency", typedFiles,
+			"agent/engine", "agent/engine/internal/owner", "agent/engine/internal/process", "agent/engine/internal/copies", "agent/engine/internal/turn", "agent/engine/internal/unit",
+			"agent/dial", "agent/clock", "internal/safefile", "agent/internal/emergency", typedFiles,
 		},
 		libs: []string{anyLib},
 		why:  "an engine brings the library of its database; it obeys, and knows no other engine",
@@ -215,7 +215,7 @@ var table = []row{
 	{
 		packages: "agent/engine/sqlserver",
 		ours: []string{
-			"agent/engine", "agent/dial", "agent/clock", "agent/disk", "agent/engine/sqlserver/service", typedFiles,
+			"agent/engine", "agent/dial", "agent/clock", "internal/safefile", "agent/engine/sqlserver/service", typedFiles,
 			"agent/internal/emergency", tsql, transcripts,
 		},
 		libs: []string{anyLib},
@@ -223,14 +223,14 @@ var table = []row{
 	},
 	{
 		packages: "agent/engine/sqlserver/service",
-		ours:     []string{"agent/engine", "agent/engine/process", "agent/clock", "agent/disk"},
+		ours:     []string{"agent/engine", "agent/engine/internal/process", "agent/clock", "internal/safefile"},
 		libs:     []string{goTeam},
 		why:      "it knows processes and nothing of databases",
 	},
 	{
 		packages: "agent/engine/sqlserver/...",
 		ours: []string{
-			"agent/engine", "agent/dial", "agent/clock", "agent/disk", "agent/engine/sqlserver",
+			"agent/engine", "agent/dial", "agent/clock", "internal/safefile", "agent/engine/sqlserver",
 			"agent/engine/sqlserver/service", "agent/internal/emergency", tsql,
 		},
 		libs: []string{goTeam},
@@ -241,14 +241,14 @@ var table = []row{
 	{
 		packages: "internal/sqlserver/...",
 		ours: []string{
-			"internal/sqlserver/...", "agent/engine", "agent/engine/sqlserver/...", "agent/dial", "agent/clock", "agent/disk",
+			"internal/sqlserver/...", "agent/engine", "agent/engine/sqlserver/...", "agent/dial", "agent/clock", "internal/safefile",
 			typedFiles,
 		},
 		libs: []string{goTeam},
 		why:  "the tools for SQL Server use the agent's own client and engines, and know no witness",
 	},
 	{
-		packages: "agent/engine/owner", ours: []string{"agent/dial", "agent/disk"}, libs: []string{goTeam},
+		packages: "agent/engine/internal/owner", ours: []string{"agent/dial", "internal/safefile"}, libs: []string{goTeam},
 		why: "whom a database belongs to is the operating system's affair, whatever the database",
 	},
 	{
@@ -257,12 +257,12 @@ var table = []row{
 	},
 	{packages: "agent/internal/systemd", why: "it talks to the service manager; it knows no database and decides nothing"},
 	{
-		packages: "agent/engine/process", ours: []string{"agent/engine"}, libs: []string{goTeam},
+		packages: "agent/engine/internal/process", ours: []string{"agent/engine"}, libs: []string{goTeam},
 		why: "a process ends as the kernel tells, whatever it was",
 	},
 	{
 		packages: "agent/engine/demo",
-		ours:     []string{"agent/engine", "agent/engine/demo/kv", "agent/clock", "agent/disk"},
+		ours:     []string{"agent/engine", "agent/engine/demo/kv", "agent/clock", "internal/safefile"},
 		libs:     []string{goTeam},
 		why:      "demodb is our own database: the engine speaks its protocol",
 	},
@@ -288,7 +288,7 @@ var table = []row{
 		why:  "it has addresses on this host while a right lasts; why the right lasts it does not know",
 	},
 	{
-		packages: "agent/pooler", ours: []string{"agent/clock", "agent/disk"}, libs: []string{"github.com/jackc/pgx/v5/pgconn"},
+		packages: "agent/pooler", ours: []string{"agent/clock", "internal/safefile"}, libs: []string{"github.com/jackc/pgx/v5/pgconn"},
 		why: "it speaks to a pooler's console; nothing that the right rests on may wait for it",
 	},
 	{
@@ -306,7 +306,7 @@ var table = []row{
 	{
 		packages: "agent/link", ours: []string{
 			"agent/hold", "agent/hook", "agent/vip", "agent/dial", "agent/clock", "agent/engine", "agent/drill", publicAPI,
-			"agent/disk", typedFiles, reportTiming, whoSpeaks, whoComesIn,
+			"internal/safefile", typedFiles, reportTiming, whoSpeaks, whoComesIn,
 		},
 		libs: []string{grpc, protobuf, rpcErrors, goTeam},
 		why:  "it turns messages into values and back; what they mean is decided in hold",
@@ -316,17 +316,17 @@ var table = []row{
 		why: "the host's clock that counts suspend, and waiting; whoever waits below agent/ does it here",
 	},
 	{
-		packages: "agent/disk", libs: []string{goTeam},
+		packages: "internal/safefile", libs: []string{goTeam},
 		why: "files that are replaced as a whole, locks, and who may read them; what is in them it does not know",
 	},
 	{
-		packages: "agent/memory", ours: []string{"agent/hold", "agent/disk", "agent/clock"}, libs: []string{goTeam},
+		packages: "agent/memory", ours: []string{"agent/hold", "internal/safefile", "agent/clock"}, libs: []string{goTeam},
 		why: "what an agent must not forget; programs that run beside it, or after it, read the same",
 	},
 	{
 		packages: "agent/config",
 		ours: []string{
-			"agent/engine/...", "agent/disk", "agent/hook", "agent/pooler", "internal/sqlserver/doctor", whoSpeaks, typedFiles,
+			"agent/engine/...", "internal/safefile", "agent/hook", "agent/pooler", "internal/sqlserver/doctor", whoSpeaks, typedFiles,
 			places,
 		},
 		libs: []string{yaml, goTeam},
@@ -334,13 +334,13 @@ var table = []row{
 	},
 	{
 		packages: "agent/certificate",
-		ours:     []string{"agent/config", "agent/clock", "agent/disk", "agent/link", "proto/identity/...", typedFiles},
+		ours:     []string{"agent/config", "agent/clock", "internal/safefile", "agent/link", "proto/identity/...", typedFiles},
 		libs:     []string{prometheus, goTeam},
 		why:      "this host's own certificate: its first, its next, and what is wrong with it; no right rests on it",
 	},
 	{
 		packages: "agent/deadman",
-		ours:     []string{"agent/config", "agent/clock", "agent/disk", "agent/memory", "agent/engine", "agent/hold"},
+		ours:     []string{"agent/config", "agent/clock", "internal/safefile", "agent/memory", "agent/engine", "agent/hold"},
 		libs:     []string{goTeam},
 		why:      "the last act of a dead agent: it must work without an agent, a witness and a network",
 	},
@@ -361,15 +361,15 @@ var table = []row{
 
 	// What people read.
 	{
-		packages: "proto/view", ours: []string{"proto/view/table", publicAPI, whoSpeaks}, libs: []string{protobuf},
+		packages: "internal/view", ours: []string{"internal/view/table", publicAPI, whoSpeaks}, libs: []string{protobuf},
 		why: "every screen tells of a pair in the same words; it asks nobody, so that it tells the same of the same answer",
 	},
 	{
-		packages: "proto/console", ours: []string{"proto/view/...", publicAPI}, libs: []string{grpc, protobuf},
+		packages: "internal/console", ours: []string{"internal/view/...", publicAPI}, libs: []string{grpc, protobuf},
 		why: "a page is made of what the API says, by whichever program serves it; who asks is that program's business",
 	},
 	{
-		packages: "proto/view/table", std: pure,
+		packages: "internal/view/table", std: pure,
 		why: "it lays out text; what the text says it does not know",
 	},
 
@@ -380,18 +380,18 @@ var table = []row{
 
 	// The programs.
 	{
-		packages: "cmd/session",
+		packages: "internal/hangup",
 		why:      "a program's signals are no business of what it runs",
 	},
 	{
-		packages: "cmd/witnessd/...", ours: []string{"cmd/witnessd/...", "cmd/session", "witnessd", "deploy", builtFrom},
+		packages: "cmd/witnessd/...", ours: []string{"cmd/witnessd/...", "internal/hangup", "witnessd", "deploy", builtFrom},
 		libs: []string{cobra, goTeam},
 		why:  "a main is a page: flags, signals, and the one package that it runs",
 	},
 	{
 		packages: "cmd/witness-agent/...",
 		ours: []string{
-			"cmd/witness-agent/...", "cmd/session", "agent/...", "internal/sqlserver/...", typedFiles, "deploy", builtFrom,
+			"cmd/witness-agent/...", "internal/hangup", "agent/...", "internal/sqlserver/...", typedFiles, "deploy", builtFrom,
 		},
 		libs: []string{cobra, goTeam},
 		why:  "a main is a page: flags, signals, and the room that it runs",
@@ -403,7 +403,7 @@ var table = []row{
 	{
 		packages: "cmd/witnessctl/...",
 		ours: []string{
-			"cmd/witnessctl/...", "cmd/session", "proto/console", words, publicAPI, "proto/chain", "proto/identity/...", typedFiles, "deploy",
+			"cmd/witnessctl/...", "internal/hangup", "internal/console", words, publicAPI, "proto/chain", "proto/identity/...", typedFiles, "deploy",
 			"client", builtFrom,
 		},
 		libs: []string{cobra, grpc, protobuf, rpcErrors, yaml, age, goTeam},

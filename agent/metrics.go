@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/proto/identity/admission"
+	"github.com/witnessd/witnessd/internal/admission"
 )
 
 // metrics are what the loop counts.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // names knows the addresses behind the names of partner hosts, for the fence of the kernel and for gates. Questions are
@@ -56,7 +56,7 @@ func (n *names) remember() {
 	raw, err := json.Marshal(n.known)
 	n.mu.Unlock()
 	if err == nil {
-		_ = disk.Replace(n.path, raw, false)
+		_ = safefile.Replace(n.path, raw, false)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // programTime is the time limit of a program that names none.
@@ -42,7 +42,7 @@ func openPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 		hooks = append(hooks, hook.Hook{Instances: []string{name}, Command: program.Command, Timeout: program.Timeout})
 	}
 	p.runner = hook.New(ctx, hook.Options{Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: p.done})
-	raw, err := disk.Read(file)
+	raw, err := safefile.Read(file)
 	if err != nil || json.Unmarshal(raw, &p.state) != nil {
 		return p
 	}
@@ -100,7 +100,7 @@ func (p *programs) save(s link.ProgramState) error {
 	if err != nil {
 		return err
 	}
-	return disk.Replace(p.file, raw, true)
+	return safefile.Replace(p.file, raw, true)
 }
 
 func (p *programs) say() link.ProgramState {

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/proto/identity/admission"
+	"github.com/witnessd/witnessd/internal/admission"
 )
 
 // The role endpoints answer load balancers with 200 or 503. An answer is made at the instant of the question from

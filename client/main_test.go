@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // TestMain starts the node that the examples call: a fake behind real mutual TLS. test/api uses a real witness.

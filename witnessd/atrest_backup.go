@@ -10,7 +10,7 @@ import (
 	encryption "filippo.io/age"
 	"filippo.io/age/armor"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // encryptedHead begins a file that age has encrypted, unless it is written as text (armor.Header).

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/place"
-	"github.com/witnessd/witnessd/proto/textfile"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/webhook"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/console"
+	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	statusview "github.com/witnessd/witnessd/proto/view"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	statusview "github.com/witnessd/witnessd/proto/view"
+	statusview "github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 

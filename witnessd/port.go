@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
 	"github.com/witnessd/witnessd/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/proto/console"
+	"github.com/witnessd/witnessd/internal/console"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )

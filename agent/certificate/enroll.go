@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // Enroll gets this host's first certificate with a token, and writes it, its key and the authorities' certificates
@@ -43,17 +43,17 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 		return who, err
 	}
 	// Before the token is spent. A key without a certificate is of no use.
-	if err := disk.Replace(c.TLS.Key, secret, true); err != nil {
+	if err := safefile.Replace(c.TLS.Key, secret, true); err != nil {
 		return who, fmt.Errorf("enroll: write the key: %w; the token was not tried", err)
 	}
 	certificate, authorities, err := link.Enroll(ctx, c.Witness.Endpoints, nil, t, c.Host, request)
 	if err != nil {
-		return who, errors.Join(fmt.Errorf("enroll: %w", err), disk.Remove(c.TLS.Key))
+		return who, errors.Join(fmt.Errorf("enroll: %w", err), safefile.Remove(c.TLS.Key))
 	}
 	if who, err = takeIn(c, t, certificate, authorities, trusted); err != nil {
-		left := []error{disk.Remove(c.TLS.Key), disk.Remove(c.TLS.Cert)}
+		left := []error{safefile.Remove(c.TLS.Key), safefile.Remove(c.TLS.Cert)}
 		if !trusted {
-			left = append(left, disk.Remove(c.TLS.CA))
+			left = append(left, safefile.Remove(c.TLS.CA))
 		}
 		return who, errors.Join(fmt.Errorf("enroll: %w; the token is used up: when that is mended, make a new one", err),
 			errors.Join(left...))
@@ -84,12 +84,12 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 		return false, err
 	}
 	for _, path := range []string{c.TLS.Key, c.TLS.Cert, c.TLS.CA} {
-		if err := disk.MakeDir(filepath.Dir(path)); err != nil {
+		if err := safefile.MakeDir(filepath.Dir(path)); err != nil {
 			return false, err
 		}
 		try := path + ".try"
-		err := disk.Replace(try, make([]byte, roomForFile), true)
-		if err := errors.Join(err, disk.Remove(try), disk.Remove(try+".new")); err != nil {
+		err := safefile.Replace(try, make([]byte, roomForFile), true)
+		if err := errors.Join(err, safefile.Remove(try), safefile.Remove(try+".new")); err != nil {
 			return false, err
 		}
 	}
@@ -107,11 +107,11 @@ func takeIn(
 		if !includes(authorities, t) {
 			return who, errors.New("the witness has sent other authorities than the one that the token names")
 		}
-		if err := disk.Replace(c.TLS.CA, authorities, true); err != nil {
+		if err := safefile.Replace(c.TLS.CA, authorities, true); err != nil {
 			return who, fmt.Errorf("write the authorities: %w", err)
 		}
 	}
-	if err := disk.Replace(c.TLS.Cert, certificate, true); err != nil {
+	if err := safefile.Replace(c.TLS.Cert, certificate, true); err != nil {
 		return who, fmt.Errorf("write the certificate: %w", err)
 	}
 	k, err := identity.Open(c.TLS, identity.Host, nil)

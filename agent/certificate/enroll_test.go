@@ -24,10 +24,10 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/clock"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
@@ -86,7 +86,7 @@ func (o *Own) renew(ctx context.Context) error {
 		}
 		return nil
 	}
-	if err := disk.ReplaceIf(may, o.Config.TLS.Cert, certificate, true); err != nil {
+	if err := safefile.ReplaceIf(may, o.Config.TLS.Cert, certificate, true); err != nil {
 		return fmt.Errorf("replace the certificate: %w", err)
 	}
 	k.Reload(ctx)

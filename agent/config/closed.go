@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // CloseAtRest sees to it that nobody else can read or write what the agent keeps: whoever writes an epoch file or a
@@ -21,18 +21,18 @@ func (c Config) OpenAtRest() (open []string, err error) { return c.atRest(false)
 // atRest finds what is open to others, and closes what it may if it is told to.
 func (c Config) atRest(mend bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
-		found, bad := disk.CloseDir(dir[0], dir[1], mend)
+		found, bad := safefile.CloseDir(dir[0], dir[1], mend)
 		open, err = append(open, found...), errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {
 		switch i.Engine {
 		case EnginePostgres:
-			err = errors.Join(err, disk.CheckClosed("replication_passfile of instance "+i.Name, i.Postgres.ReplicationPassfile))
+			err = errors.Join(err, safefile.CheckClosed("replication_passfile of instance "+i.Name, i.Postgres.ReplicationPassfile))
 		case EngineMariaDB:
-			err = errors.Join(err, disk.CheckClosed("password_file of instance "+i.Name, i.MariaDB.PasswordFile),
-				disk.CheckClosed("replication_password_file of instance "+i.Name, i.MariaDB.ReplicationPasswordFile))
+			err = errors.Join(err, safefile.CheckClosed("password_file of instance "+i.Name, i.MariaDB.PasswordFile),
+				safefile.CheckClosed("replication_password_file of instance "+i.Name, i.MariaDB.ReplicationPasswordFile))
 		case EngineMirroring, EngineGroup, EngineRescue:
-			err = errors.Join(err, disk.CheckOwn("password_file of instance "+i.Name, i.SQLServer.PasswordFile))
+			err = errors.Join(err, safefile.CheckOwn("password_file of instance "+i.Name, i.SQLServer.PasswordFile))
 		}
 	}
 	return open, err

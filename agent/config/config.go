@@ -21,9 +21,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/place"
-	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // Config is the agent's configuration file. deploy/config/witness-agent.yaml explains every key.

@@ -3,7 +3,7 @@ package config
 import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // The words that some keys take.

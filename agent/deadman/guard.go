@@ -10,7 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 // no agent was.
 func Guard(ctx context.Context, c config.Config, o Options) error {
 	h := newHost(c, o)
-	lock, err := disk.Lock(guardLock(c))
+	lock, err := safefile.Lock(guardLock(c))
 	if err != nil {
 		h.Logger.InfoContext(ctx, "another guard is there", "reason", err)
 		return nil
@@ -101,7 +101,7 @@ func (w *watch) forever(ctx context.Context) {
 // says whether one was there a moment ago.
 func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded *atomic.Bool, log *slog.Logger) {
 	for ctx.Err() == nil {
-		there := disk.Locked(guardLock(c))
+		there := safefile.Locked(guardLock(c))
 		guarded.Store(there)
 		if !there {
 			if err := start(); err != nil {

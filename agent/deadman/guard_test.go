@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -97,7 +97,7 @@ func checkGuard(t *testing.T, began time.Time, fenced []time.Time, want time.Dur
 // TestOneGuard: a second one leaves the first alone.
 func TestOneGuard(t *testing.T) {
 	c := config.Config{Host: "a", StateDir: t.TempDir(), RunDir: t.TempDir()}
-	lock, err := disk.Lock(guardLock(c))
+	lock, err := safefile.Lock(guardLock(c))
 	if err != nil {
 		t.Fatal(err)
 	}

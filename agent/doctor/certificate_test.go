@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 

@@ -15,10 +15,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -89,7 +89,7 @@ func checkDir(what, dir string) Finding {
 		return f.bad(err, "make it, for the user that the agent runs as (root)")
 	}
 	path := filepath.Join(dir, fmt.Sprintf(".doctor-%d", os.Getpid()))
-	err := disk.Replace(path, []byte("doctor\n"), true)
+	err := safefile.Replace(path, []byte("doctor\n"), true)
 	if err = errors.Join(err, os.Remove(path)); err != nil {
 		return f.bad(err, "run this as the user that the agent runs as (root), and look at the disk")
 	}
@@ -141,7 +141,7 @@ func checkAtRest(c config.Config) Finding {
 	case err != nil:
 		return f.bad(err, "see the message; the agent cannot start like this")
 	case len(open) > 0:
-		return f.weak("open to others: "+strings.Join(open, ", "), disk.HowClosed)
+		return f.weak("open to others: "+strings.Join(open, ", "), safefile.HowClosed)
 	}
 	return f
 }

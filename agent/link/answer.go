@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/admission"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity/admission"
 )
 
 // Serve answers partners on the listener until ctx ends, and closes it.

@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/pulse"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/pulse"
 )
 
 // What the other side's schema has and this side does not take in, by message and field, with the reason. The

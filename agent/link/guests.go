@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
 )
 
 // A primary may live on what its partner hears here, so nobody else may take up room: every host of the witness has a

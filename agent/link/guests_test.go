@@ -14,10 +14,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 

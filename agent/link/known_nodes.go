@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/disk"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 const (
@@ -89,7 +89,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 		}
 		next := KnownNodes{Learned: learned, Configured: configured}
 		raw, _ := json.Marshal(next) // strings always can be
-		if err := disk.Replace(path, append(raw, '\n'), true); err != nil {
+		if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
 			if !failed {
 				log.WarnContext(ctx, "witness nodes not saved; retrying", "error", err)
 			}

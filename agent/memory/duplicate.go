@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 func (m Memory) duplicate() string { return filepath.Join(m.stateDir, "duplicate") }
@@ -13,13 +13,13 @@ func (m Memory) duplicate() string { return filepath.Join(m.stateDir, "duplicate
 // IsCopyOf reports whether this machine was found to be a copy of the host (rule R17). A machine that has been given a
 // name of its own since is none.
 func (m Memory) IsCopyOf(host string) bool {
-	raw, err := disk.Read(m.duplicate())
+	raw, err := safefile.Read(m.duplicate())
 	return err == nil && strings.TrimSpace(string(raw)) == host
 }
 
 // MarkCopyOf saves that finding.
 func (m Memory) MarkCopyOf(host string) error {
-	if err := disk.Replace(m.duplicate(), []byte(host+"\n"), true); err != nil {
+	if err := safefile.Replace(m.duplicate(), []byte(host+"\n"), true); err != nil {
 		return fmt.Errorf("save that this machine is a copy of host %s: %w", host, err)
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // EpochFile is the file of rule R7 for one instance. It is replaced as a whole: written beside, synced,
@@ -50,7 +50,7 @@ const epochFormat = 1
 // Load reads the file; known is false if there is none. A damaged file is an error: an agent that went on
 // as if there were none would forget what it released.
 func (f EpochFile) Load() (file hold.File, known bool, err error) {
-	raw, err := disk.Read(f.path)
+	raw, err := safefile.Read(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return hold.File{}, false, nil
 	}
@@ -107,7 +107,7 @@ func (f EpochFile) CheckSave() (full bool, err error) {
 	if err != nil || !full {
 		return false, err
 	}
-	if spare, err := os.Stat(f.path + disk.SpareSuffix); err != nil || spare.Size() == 0 {
+	if spare, err := os.Stat(f.path + safefile.SpareSuffix); err != nil || spare.Size() == 0 {
 		return true, fmt.Errorf("%s is full, and no space could be reserved before", filepath.Dir(f.path))
 	}
 	return true, nil
@@ -120,17 +120,17 @@ const spareSize = 4 << 10
 
 // replaceEvenIfFull falls back on the file's spare, and says whether it had to.
 func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {
-	err = disk.Replace(path, content, durable)
+	err = safefile.Replace(path, content, durable)
 	if err == nil {
 		reserve(path)
 	}
-	if !disk.IsFull(err) {
+	if !safefile.IsFull(err) {
 		return false, err
 	}
 	dir, failed := os.OpenRoot(filepath.Dir(path))
 	if failed == nil {
 		defer dir.Close()
-		failed = disk.ReplaceFromSpare(dir, filepath.Base(path), content)
+		failed = safefile.ReplaceFromSpare(dir, filepath.Base(path), content)
 	}
 	if failed != nil {
 		return true, err // the full disk is the cause
@@ -141,19 +141,19 @@ func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, er
 func reserve(path string) {
 	if dir, err := os.OpenRoot(filepath.Dir(path)); err == nil {
 		defer dir.Close()
-		_ = disk.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a spare that is missing when it is needed
+		_ = safefile.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a spare that is missing when it is needed
 	}
 }
 
 // Remove forgets a pair that is a tombstone.
 func (f EpochFile) Remove() error {
-	if err := disk.Remove(f.path); err != nil {
+	if err := safefile.Remove(f.path); err != nil {
 		return fmt.Errorf("remove epoch file: %w", err)
 	}
-	for _, suffix := range []string{disk.SpareSuffix, checkSuffix, checkSuffix + disk.SpareSuffix} {
-		_ = disk.Remove(f.path + suffix) // one that stays does no harm
+	for _, suffix := range []string{safefile.SpareSuffix, checkSuffix, checkSuffix + safefile.SpareSuffix} {
+		_ = safefile.Remove(f.path + suffix) // one that stays does no harm
 	}
-	return disk.SyncDir(filepath.Dir(f.path))
+	return safefile.SyncDir(filepath.Dir(f.path))
 }
 
 func sum(b []byte) string {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const fullDisk = "EPOCHFILE_FULL_DISK"
@@ -85,7 +85,7 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 			t.Fatalf("the file holds %+v, %v", got, err)
 		}
 	}
-	if err := os.Remove(f.path + disk.SpareSuffix); err != nil {
+	if err := os.Remove(f.path + safefile.SpareSuffix); err != nil {
 		t.Fatal(err)
 	}
 	fill()

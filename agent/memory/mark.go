@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // MarkFile remembers until when clients may be in, for the next start of the agent (rule R10: a timed fence
@@ -26,7 +26,7 @@ type storedMark struct {
 
 // Load returns the mark of this boot, or none.
 func (m MarkFile) Load() hold.Mark {
-	raw, err := disk.Read(m.path)
+	raw, err := safefile.Read(m.path)
 	if err != nil {
 		return hold.Mark{}
 	}
@@ -43,7 +43,7 @@ func (m MarkFile) Write(r hold.Renew) error {
 	if err != nil {
 		return fmt.Errorf("encode mark: %w", err)
 	}
-	if err := disk.Replace(m.path, raw, false); err != nil {
+	if err := safefile.Replace(m.path, raw, false); err != nil {
 		return fmt.Errorf("write mark: %w", err)
 	}
 	return nil
@@ -51,7 +51,7 @@ func (m MarkFile) Write(r hold.Renew) error {
 
 // Clear says that there is no right.
 func (m MarkFile) Clear() error {
-	if err := disk.Remove(m.path); err != nil {
+	if err := safefile.Remove(m.path); err != nil {
 		return fmt.Errorf("clear mark: %w", err)
 	}
 	return nil
@@ -62,14 +62,14 @@ func (m MarkFile) stopped() string { return strings.TrimSuffix(m.path, ".mark") 
 
 // WasStopped says whether a person has stopped the database, as far as the former start knew.
 func (m MarkFile) WasStopped() bool {
-	raw, err := disk.Read(m.stopped())
+	raw, err := safefile.Read(m.stopped())
 	return err == nil && m.boot != "" && string(raw) == m.boot
 }
 
 // NoteStopped remembers it, or that somebody has started the database again.
 func (m MarkFile) NoteStopped(is bool) error {
 	if is {
-		return disk.Replace(m.stopped(), []byte(m.boot), false)
+		return safefile.Replace(m.stopped(), []byte(m.boot), false)
 	}
-	return disk.Remove(m.stopped())
+	return safefile.Remove(m.stopped())
 }

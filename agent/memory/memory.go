@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/clock"
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Memory is one agent's, in this boot of its host.
@@ -38,10 +38,10 @@ func (m Memory) Mark(instance string) MarkFile {
 func (m Memory) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
 
 // Lock keeps a second agent from the same memory: two loops with one epoch file would promise against each other.
-func (m Memory) Lock() (*os.File, error) { return disk.Lock(m.lock()) }
+func (m Memory) Lock() (*os.File, error) { return safefile.Lock(m.lock()) }
 
 // InUse says whether an agent runs.
-func (m Memory) InUse() bool { return disk.Locked(m.lock()) }
+func (m Memory) InUse() bool { return safefile.Locked(m.lock()) }
 
 func (m Memory) lock() string { return filepath.Join(m.stateDir, "lock") }
 
@@ -56,7 +56,7 @@ func (m Memory) AgentID() (string, error) {
 		return "", fmt.Errorf("read agent id: %w", err)
 	}
 	id := rand.Text()
-	if err := disk.Replace(path, []byte(id+"\n"), true); err != nil {
+	if err := safefile.Replace(path, []byte(id+"\n"), true); err != nil {
 		return "", fmt.Errorf("write agent id: %w", err)
 	}
 	return id, nil

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // RetiredFile records, across reboots, that an instance has left a pair and must not run as a copy.
@@ -20,7 +20,7 @@ func (m Memory) Retired(instance string) RetiredFile {
 func (f RetiredFile) Write(pair string) error {
 	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no pair,\n" +
 		"witness-agent stops it whenever it runs as a copy, because clients would read old rows.\n"
-	if err := disk.Replace(f.Path, []byte(text), true); err != nil {
+	if err := safefile.Replace(f.Path, []byte(text), true); err != nil {
 		return fmt.Errorf("record that the instance has left its pair: %w", err)
 	}
 	return nil
@@ -33,4 +33,4 @@ func (f RetiredFile) Exists() bool {
 }
 
 // Remove deletes the file, if there is one.
-func (f RetiredFile) Remove() error { return disk.Remove(f.Path) }
+func (f RetiredFile) Remove() error { return safefile.Remove(f.Path) }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Silence is that of a host whose plug a drill has pulled. It has an end in any case, and is void in another boot.
@@ -31,7 +31,7 @@ type storedSilence struct {
 
 // Load returns the last silence of this boot, which may be over, or none.
 func (f SilenceFile) Load() Silence {
-	raw, err := disk.Read(f.path)
+	raw, err := safefile.Read(f.path)
 	var s storedSilence
 	if err != nil || json.Unmarshal(raw, &s) != nil || f.boot == "" || s.Boot != f.boot {
 		return Silence{}
@@ -43,7 +43,7 @@ func (f SilenceFile) Load() Silence {
 func (f SilenceFile) Write(s Silence) error {
 	raw, err := json.Marshal(storedSilence{Boot: f.boot, Silence: s})
 	if err == nil {
-		err = disk.Replace(f.path, raw, false)
+		err = safefile.Replace(f.path, raw, false)
 	}
 	if err != nil {
 		return fmt.Errorf("remember that this host is to be silent: %w", err)

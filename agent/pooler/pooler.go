@@ -23,7 +23,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/clock"
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Config names the PgBouncers in front of an instance.
@@ -174,7 +174,7 @@ func (p *Poolers) Suspect(ctx context.Context) {
 
 // remember has the next start of the agent let clients go on.
 func (p *Poolers) remember(ctx context.Context, sync bool) {
-	if err := disk.Replace(p.note, nil, sync); err != nil {
+	if err := safefile.Replace(p.note, nil, sync); err != nil {
 		p.log.WarnContext(ctx, "if this agent ends now, its next start will not let the clients of PgBouncer go on",
 			"error", err)
 	}
@@ -219,7 +219,7 @@ func (p *Poolers) resumed(ctx context.Context) {
 		return // given up, or clients are held anew
 	}
 	p.held, p.resuming = false, false
-	if err := disk.Remove(p.note); err != nil {
+	if err := safefile.Remove(p.note); err != nil {
 		p.log.WarnContext(ctx, "the next start of this agent may end a PAUSE of PgBouncer that a person has given",
 			"error", err)
 	}

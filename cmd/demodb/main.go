@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 const about = `demodb is the demonstration database of witnessd: a small key-value store that writes
@@ -39,7 +39,7 @@ func command() *cobra.Command {
 	var level slog.Level
 	run := &cobra.Command{
 		Use: "demodb --dir DIRECTORY", Short: "a demonstration database with a mirror", Long: about,
-		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true, Version: build.Line("demodb"),
+		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true, Version: version.Line("demodb"),
 		RunE: func(*cobra.Command, []string) error {
 			return serve(dir, listen, admin, level)
 		},

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 // demodb says what it is, and does nothing without being told where.
@@ -18,7 +18,7 @@ func TestCommandLine(t *testing.T) {
 		refusal string // a part of the error; "" if it succeeds
 	}{
 		{args: []string{"--help"}, out: "Do not keep data in it that you need."},
-		{args: []string{"--version"}, out: build.Line("demodb") + "\n"},
+		{args: []string{"--version"}, out: version.Line("demodb") + "\n"},
 		{refusal: "say which directory"},
 		{args: []string{"init"}, refusal: "say which directory"},
 		{args: []string{"--dir", dir}, refusal: "is not a directory"},

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/sqlserver/conformance"
 )
 
@@ -91,8 +91,8 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	}
 	o.Output = cmd.OutOrStdout()
 	// The cleanup must run even when the terminal or the reader of a pipe goes away.
-	defer session.Unread()()
-	report, err := conformance.Run(session.Within(cmd.Context()), o)
+	defer hangup.Unread()()
+	report, err := conformance.Run(hangup.Within(cmd.Context()), o)
 	switch failed := report.Count(conformance.Fail); {
 	case errors.Is(err, conformance.ErrRefused):
 		return usageError(err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 type doctorFlags struct {
@@ -43,7 +43,7 @@ table. It may reload a server but never restarts one. --fix --dry-run prints wha
 
 Exit codes: 0 all good or weak, 1 something is bad, 2 wrong usage or configuration.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
-		return flags.report(session.Within(cmd.Context()), cmd.OutOrStdout(), c)
+		return flags.report(hangup.Within(cmd.Context()), cmd.OutOrStdout(), c)
 	})
 	cmd.Flags().StringVarP(&flags.output, "output", "o", "table", "table or json")
 	cmd.Flags().BoolVar(&flags.json, "json", false, "the same as --output json")

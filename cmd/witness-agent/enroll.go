@@ -10,8 +10,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/session"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 func enrollCommand() *cobra.Command {
@@ -29,7 +29,7 @@ configuration's tls section says; the agent renews the certificate when two thir
 		if err != nil {
 			return err
 		}
-		who, err := certificate.Enroll(session.Within(cmd.Context()), c, token)
+		who, err := certificate.Enroll(hangup.Within(cmd.Context()), c, token)
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/memory"
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 func fenceCommand() *cobra.Command {
@@ -117,7 +117,7 @@ waits, and returns at once; with --wait it waits itself.`,
 			return leaveBehind(c.File, "fence", "at-end", "--wait") // which has no other directory than the root
 		}
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		session.Outlive()
+		hangup.Outlive()
 		return deadman.AtEnd(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence at-end"))})
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait here")
@@ -133,7 +133,7 @@ itself: because it was killed, or is frozen. On Windows the agent starts this by
 kernel's fence, or systemd with fence at-end, does better. It ends when for a minute no agent was there.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		session.Outlive()
+		hangup.Outlive()
 		return deadman.Guard(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence guard"))})
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent"
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 // Exit codes, documented in docs/operations.md. 1 is any other failure.
@@ -60,7 +60,7 @@ take over or stop, and cuts clients off when the right to serve ends.
 
 Exit codes: 0 done, 1 failed, 2 wrong usage or configuration,
 70 the agent's own disk failed and its databases were fenced.`,
-		Version:       build.Line("witness-agent"),
+		Version:       version.Line("witness-agent"),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}

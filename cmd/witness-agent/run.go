@@ -12,8 +12,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/session"
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 func runCommand() *cobra.Command {
@@ -30,7 +30,7 @@ When the host shuts down, the agent first hands its primaries over and stops its
 it detects a shutdown by itself; elsewhere send it SIGUSR1 and wait until it exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			session.Outlive()
+			hangup.Outlive()
 			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
 		},
 	}
@@ -57,7 +57,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	}
 	giveGatesRoom(c)
 	a, err := agent.New(c, agent.Options{
-		Logger: log, Version: build.This().String(), StartGuard: guardian(path), Control: true,
+		Logger: log, Version: version.This().String(), StartGuard: guardian(path), Control: true,
 	})
 	if err != nil {
 		return err

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/windows/svc/eventlog"
 	"golang.org/x/sys/windows/svc/mgr"
 
-	"github.com/witnessd/witnessd/agent/disk"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // defaultConfig is where an installation puts the configuration.
@@ -94,7 +94,7 @@ func install(config, account, password string) error {
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
-	if err := disk.CloseDataDir(account); err != nil {
+	if err := safefile.CloseDataDir(account); err != nil {
 		return err
 	}
 	manager, err := mgr.Connect()

@@ -18,9 +18,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/safefile"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
@@ -73,7 +73,7 @@ certificate that is there already stays as it is, and so does the database of a 
 				s.asks, s.sql.AskPassword = true, s.askPassword(f)
 			}
 			s.sql.noteGiven(cmd.Flags())
-			return s.run(session.Within(cmd.Context()))
+			return s.run(hangup.Within(cmd.Context()))
 		},
 	}
 	flags := cmd.Flags()
@@ -157,10 +157,10 @@ func yamlList(values []string) string {
 
 // write saves a new configuration.
 func (s *setup) write(text string) error {
-	if err := disk.MakeDir(filepath.Dir(s.path)); err != nil {
+	if err := safefile.MakeDir(filepath.Dir(s.path)); err != nil {
 		return fmt.Errorf("write the configuration: %w", err)
 	}
-	if err := disk.Replace(s.path, []byte(text), true); err != nil {
+	if err := safefile.Replace(s.path, []byte(text), true); err != nil {
 		return fmt.Errorf("write the configuration: %w", err)
 	}
 	s.wrote = true
@@ -203,7 +203,7 @@ func (s *setup) takeBack() error {
 	if !s.wrote {
 		return nil
 	}
-	if err := disk.Remove(s.path); err != nil {
+	if err := safefile.Remove(s.path); err != nil {
 		return fmt.Errorf("take the configuration back: %w", err)
 	}
 	s.say("configuration: removed again, because this host got no certificate: correct the command and repeat it")

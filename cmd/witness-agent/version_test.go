@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 func TestVersion(t *testing.T) {
@@ -13,7 +13,7 @@ func TestVersion(t *testing.T) {
 		cmd := root()
 		cmd.SetArgs([]string{arg})
 		cmd.SetOut(&out)
-		if err := cmd.ExecuteContext(t.Context()); err != nil || out.String() != build.Line("witness-agent")+"\n" {
+		if err := cmd.ExecuteContext(t.Context()); err != nil || out.String() != version.Line("witness-agent")+"\n" {
 			t.Errorf("%s: %v, %q", arg, err, out.String())
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 const nodeCertHelp = `Issue the certificate of a node. It is valid for the node's NAME and for each --address,

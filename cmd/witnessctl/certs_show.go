@@ -16,11 +16,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/textfile"
-	"github.com/witnessd/witnessd/proto/view"
-	"github.com/witnessd/witnessd/proto/view/table"
 )
 
 // made is what a command has written, for programs.

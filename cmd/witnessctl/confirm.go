@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/proto/view/table"
+	"github.com/witnessd/witnessd/internal/view/table"
 )
 
 // canAsk says whether somebody is there who sees a question and can answer it.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
-	browser "github.com/witnessd/witnessd/proto/console"
+	browser "github.com/witnessd/witnessd/internal/console"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 

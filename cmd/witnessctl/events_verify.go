@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/proto/chain"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // maxEventLine bounds one event of an export.

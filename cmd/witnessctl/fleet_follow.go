@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // campaign begins a campaign and follows it to its end, or says what it would do. What it returns is nil until the

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/proto/view"
+	"github.com/witnessd/witnessd/internal/view"
 )
 
 // position is how an error of the decoder says where: by line and column, or by the only key it can be.

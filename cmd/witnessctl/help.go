@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/proto/view/table"
+	"github.com/witnessd/witnessd/internal/view/table"
 )
 
 // helps makes the help of all commands fit what it is read on.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // A prediction is unknown while any change of its pair is being recorded, even a line of the history. That passes, so

@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // warnInsecure is on every screen of a run without TLS.

@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // secureNodes are the doors of nodes on loopback; with a nil Keeper they were started with --insecure.

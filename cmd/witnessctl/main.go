@@ -8,12 +8,12 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first interrupt ends what runs with a word about what goes on without it; the second just ends it.
 	context.AfterFunc(ctx, stop)
-	os.Exit(execute(session.Within(ctx), system(), os.Args[1:]))
+	os.Exit(execute(hangup.Within(ctx), system(), os.Args[1:]))
 }

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/proto/view"
+	"github.com/witnessd/witnessd/internal/view"
 )
 
 // show prints an answer: text for people, or the API's message as one document for programs.

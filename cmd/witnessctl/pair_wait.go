@@ -11,8 +11,8 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // defaultWait is long enough for a small mirror to be cloned and short enough for a script that nobody watches.

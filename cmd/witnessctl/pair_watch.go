@@ -12,9 +12,9 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/rpcerror"
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
-	"github.com/witnessd/witnessd/proto/view/table"
 )
 
 // watchQuiet is how long a stream of pairs may be silent; the witness refreshes it every second.

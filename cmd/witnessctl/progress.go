@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/view"
-	"github.com/witnessd/witnessd/proto/view/table"
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 )
 
 // progress tells on stderr that something takes long: on a terminal in one line that is repainted, and

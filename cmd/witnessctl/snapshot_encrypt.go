@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // secretKey begins the secret half of age's keys.

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 // surroundings are all that a run gets from the machine it runs on.
@@ -26,7 +26,7 @@ type surroundings struct {
 	by                                   string         // who asks, for the witness's history
 	zone                                 *time.Location // in which times are printed
 	dial                                 func(ctx context.Context, address string) (net.Conn, error)
-	unread                               func() (stop func()) // see session.Unread
+	unread                               func() (stop func()) // see hangup.Unread
 
 	credentials credentials.TransportCredentials // nil: by the settings
 }
@@ -45,7 +45,7 @@ func system() surroundings {
 		dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", address)
 		},
-		unread: session.Unread,
+		unread: hangup.Unread,
 	}
 }
 

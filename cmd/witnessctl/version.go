@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 func (r *run) version() *cobra.Command {
@@ -23,12 +23,12 @@ for the releases of the nodes, and pair show for those of the agents.`,
 
 func (r *run) printVersion(context.Context, []string) error {
 	if r.settings.Output == outputTable {
-		return r.write(build.Line(program) + "\n")
+		return r.write(version.Line(program) + "\n")
 	}
-	this := build.This()
+	this := version.This()
 	raw, err := json.Marshal(map[string]any{
 		"version": this.String(), "commit": this.Commit, "modified": this.Modified, "go": runtime.Version(),
-		"platform": build.Platform(),
+		"platform": version.Platform(),
 	})
 	if err != nil {
 		return err

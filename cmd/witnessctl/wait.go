@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view"
 )
 
 // How long a wait puts up with silence. A procedure goes on without us; only our view of it can be lost.

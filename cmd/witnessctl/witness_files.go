@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // installation is what a new witness is made of. In its directory lies an authority, as witnessctl certs has it, and

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/witnessd"
 )
 

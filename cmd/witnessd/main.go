@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 // Exit codes, documented in docs/operations.md.
@@ -50,7 +50,7 @@ database pairs, which host may serve.
 
 Exit codes: 0 stopped when told to, 1 failed, 2 wrong usage or configuration,
 75 the node's disk hangs or fails: start it again, and look at the disk.`,
-		Version:       build.Line("witnessd"),
+		Version:       version.Line("witnessd"),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args: usage(func(_ *cobra.Command, args []string) error {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/version"
 )
 
 const example = "../../deploy/config/witnessd.yaml"
@@ -24,8 +24,8 @@ func TestCommands(t *testing.T) {
 		want string // in the output or in the error
 	}{
 		{"no command", nil, 0, "Available Commands"},
-		{"version", []string{"version"}, 0, build.Line("witnessd") + "\n"},
-		{"version as a flag", []string{"--version"}, 0, build.Line("witnessd") + "\n"},
+		{"version", []string{"version"}, 0, version.Line("witnessd") + "\n"},
+		{"version as a flag", []string{"--version"}, 0, version.Line("witnessd") + "\n"},
 		{"config check", []string{"config", "check", "--config", example}, 0, "data_dir: /var/lib/witnessd"},
 		{"config", []string{"config"}, 0, "check"},
 		{"config example", []string{"config", "example"}, 0, "# The name of this node"},

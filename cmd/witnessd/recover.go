@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -53,7 +53,7 @@ func recoverCommand() *cobra.Command {
 			if err := c.CheckAtRest(); err != nil {
 				return &configError{err}
 			}
-			session.Outlive()
+			hangup.Outlive()
 			options.Log = offlineLogger(cmd, c.Log)
 			r, err := witnessd.Recover(cmd.Context(), c, options)
 			if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/session"
+	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -60,7 +60,7 @@ lease has passed and both agents have reported what they remember; see "witnessc
 			if err := c.CheckAtRest(); err != nil {
 				return &configError{err}
 			}
-			session.Outlive()
+			hangup.Outlive()
 			file, err := os.Open(snapshot)
 			if err != nil {
 				return fmt.Errorf("open the backup: %w", err)

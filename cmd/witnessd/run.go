@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/cmd/session"
-	"github.com/witnessd/witnessd/proto/build"
+	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/version"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -43,7 +43,7 @@ A data directory that was begun with --insecure is never opened without it, nor 
 says how a witness gets from there to TLS.`,
 		Args: usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			session.Outlive()
+			hangup.Outlive()
 			c, err := load(path)
 			if err != nil {
 				return err
@@ -53,7 +53,7 @@ says how a witness gets from there to TLS.`,
 				return &configError{err}
 			}
 			n, err := witnessd.New(c, witnessd.Options{
-				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: build.This().String(), OnFault: fault,
+				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.This().String(), OnFault: fault,
 			})
 			if err != nil {
 				return err

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // Files are where a party's certificate lies, all PEM.

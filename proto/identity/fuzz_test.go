@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 func FuzzParse(f *testing.F) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // BenchmarkHandshake is what a new connection costs both sides together: after a restart of the whole witness every

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 const hour = time.Hour

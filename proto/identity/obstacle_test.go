@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // TestObstacle: a node refuses a certificate when the handshake is over for the host, and closes the connection. The host

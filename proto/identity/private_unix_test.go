@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // TestOpenFiles: a key that others may read is refused. Whoever writes one of the files can do as much harm, which is told

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // met says how a handshake of a host with a node ended; empty: well.

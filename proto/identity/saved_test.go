@@ -7,9 +7,9 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // TestSavedByWindows: certificates that went through PowerShell (openssl ... > tls.crt) or Notepad are used, and known

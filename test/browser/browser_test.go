@@ -26,7 +26,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/proto/console"
+	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 

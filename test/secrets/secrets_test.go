@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 )
 
 // TestFinds plants a secret in every place and form that the search knows: a search that finds nothing must be one that

@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
 )
 
 // What one peer may take of a node before it has shown who it is. Whoever reaches a limit is turned away; nobody else

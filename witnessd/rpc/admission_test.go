@@ -21,10 +21,10 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
-	"github.com/witnessd/witnessd/proto/identity/identitytest"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/textfile"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/textfile"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/admission"
 )
 
 // allowance is what one kind of peers may take of a node. gRPC reads a message whole before anybody can look at the

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // secretPrefix begins a key that is written in base64, as the specification has it.

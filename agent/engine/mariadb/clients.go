@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/clock"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // isClient reports whether a row of the process list is neither a thread of the server's own nor a replica.

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // clone makes a new copy of the primary beside the data directory, which stays as it is until the copy is whole. Its

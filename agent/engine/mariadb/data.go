@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // noteFile is the engine's own file in the data directory. A directory there would be a database.
@@ -141,7 +141,7 @@ func (e *Engine) checkNote() error {
 func (e *Engine) removeNote() error {
 	e.noting.Lock()
 	defer e.noting.Unlock()
-	for _, name := range []string{noteFile + disk.SpareSuffix, noteFile} {
+	for _, name := range []string{noteFile + safefile.SpareSuffix, noteFile} {
 		if err := os.Remove(e.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -6,7 +6,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // deferredWork is the goroutine that runs a plan's deferred steps. The zero value is ready to use.

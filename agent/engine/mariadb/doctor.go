@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/copies"
-	"github.com/witnessd/witnessd/agent/engine/process"
-	"github.com/witnessd/witnessd/agent/engine/unit"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
 var _ engine.Examiner = (*examiner)(nil)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // The thread that sends the binary log can be alive and useless. After RESET MASTER it stays at the deleted file and

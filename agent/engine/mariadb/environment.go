@@ -5,8 +5,8 @@ package mariadb
 import (
 	"log/slog"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // environmentFile holds the variables of the server that the agent took over.

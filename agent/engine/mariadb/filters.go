@@ -13,9 +13,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Some settings let a mirror acknowledge a transaction and end up with other rows than its primary. The pair is not
@@ -139,7 +139,7 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 			return nil, err
 		}
 		filters = strings.TrimSpace(string(text))
-	} else if err = disk.Replace(name, []byte(filters+"\n"), true); err == nil {
+	} else if err = safefile.Replace(name, []byte(filters+"\n"), true); err == nil {
 		err = e.writeNote(func(n *note) { n.PromotedWith = "" })
 	}
 	return []engine.Warning{{

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // Follow makes the instance a running mirror of its peer: it attaches if it can, and is cloned if it cannot.

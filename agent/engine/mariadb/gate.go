@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // The restart gate (rule R10): an option file that every start reads, so that a server which anybody starts lets no

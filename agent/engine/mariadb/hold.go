@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // That commits are held is not believed but seen. The server says that semi-synchronous replication is on as soon as it

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // keepHostFiles links the host's own certificates, keys and configuration from the data directory into a clone that is

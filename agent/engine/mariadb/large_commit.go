@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // A bulk load is copied to the binary log and synced while all other commits queue behind it, the agent's too. That is

@@ -27,7 +27,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // mariadb-backup reads the data directory, so it runs on the primary's host, and the copy is needed on the mirror's.

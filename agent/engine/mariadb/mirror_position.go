@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // partnerLook asks the mirror how far it has come. The primary does not know: it keeps no place for those who confirm.

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 var _ engine.Keyholder = (*Engine)(nil)

@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -362,7 +362,7 @@ func TestNoteOnFullDisk(t *testing.T) {
 	}
 	check(t, h.writeNote(func(n *note) { n.Binlog = h.path("bin") }))
 	h.notReady("storage_unusable", "full")
-	check(t, os.Rename(h.path(noteFile+disk.SpareSuffix), h.path("taken")))
+	check(t, os.Rename(h.path(noteFile+safefile.SpareSuffix), h.path("taken")))
 	if h.checkNote() == nil {
 		t.Error("the check passes without a spare")
 	}

@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/unit"
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // serves says whether a process is the instance's server: it keeps the data directory as its working directory. Only

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent

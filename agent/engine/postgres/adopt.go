@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/disk"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A primary that runs when the agent is told to promote it is adopted as it runs: no session ends. Its commits
@@ -101,7 +101,7 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 			return err
 		}
 	}
-	return errors.Join(files.Remove(adoptedFile+disk.SpareSuffix), files.Remove(adoptedFile))
+	return errors.Join(files.Remove(adoptedFile+safefile.SpareSuffix), files.Remove(adoptedFile))
 }
 
 // toPromote returns the server that is to be the primary: a running primary as it is, if it is fit, and else

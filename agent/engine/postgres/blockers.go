@@ -14,7 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/clock"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // A mirror is promoted when PostgreSQL has replayed all that it has received, and a client that reads there can hold

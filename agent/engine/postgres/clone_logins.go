@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // A clone does not bring pg_hba.conf and pg_ident.conf if they lie outside the data directory, as on Debian. A new

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // environment reads the names of the server's environment variables. Their values never leave the host.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // Debian's tools start and stop clusters too: pg_ctlcluster, a package's scripts, the unit postgresql@VERSION-NAME.

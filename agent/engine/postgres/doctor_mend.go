@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // mending is one call of Mend.

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/copies"
-	"github.com/witnessd/witnessd/agent/engine/owner"
-	"github.com/witnessd/witnessd/agent/engine/process"
-	"github.com/witnessd/witnessd/agent/engine/turn"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 

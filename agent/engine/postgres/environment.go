@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // environment is that of the server and its programs. A source that cannot be read is left out, because a server

@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/disk"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // The restart gate (rule R10): what lies in the data directory so that a server which anybody starts comes
@@ -204,7 +204,7 @@ func (e *Engine) undoGate(files *owner.Files, r *run, before gateParts) error {
 	} else {
 		err = errors.Join(files.Remove(restFile), files.Remove(agentDir+"/"+copyNotice))
 	}
-	err = errors.Join(err, files.Remove(adoptedFile), files.Remove(adoptedFile+disk.SpareSuffix))
+	err = errors.Join(err, files.Remove(adoptedFile), files.Remove(adoptedFile+safefile.SpareSuffix))
 	if !before.dir {
 		_ = files.Root.Remove(agentDir) // Unless there is more in it.
 	}

@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/agent/engine/process"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/scratch"

@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A primary writes a commit to its own WAL before it waits for the mirror, so most failovers leave a few commits on the
@@ -65,7 +65,7 @@ func (e *Engine) writeHeldSince(ctx context.Context, r *run, peer engine.Peer) e
 	if err != nil {
 		return err
 	}
-	return disk.Replace(e.heldSinceFile(), append(text, '\n'), false)
+	return safefile.Replace(e.heldSinceFile(), append(text, '\n'), false)
 }
 
 // forgetHeld deletes the record durably, or a crash could bring it back and hide a loss. It needs no free space, and
@@ -74,7 +74,7 @@ func (e *Engine) forgetHeld(ctx context.Context) {
 	name := e.heldSinceFile()
 	err := os.Remove(name)
 	if err == nil {
-		err = disk.SyncDir(filepath.Dir(name))
+		err = safefile.SyncDir(filepath.Dir(name))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		e.log.ErrorContext(ctx, "after a forced failover, lost commits may be reported as unacknowledged",

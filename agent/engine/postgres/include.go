@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // A configuration outside the data directory gets the agent's line in a file of the agent's own, if the

@@ -18,10 +18,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/copies"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // LetGo gives a primary back to its administrator: one that runs, or one that does not run and was a primary
@@ -220,8 +220,8 @@ func (e *Engine) ungate(files *owner.Files, r *run, first string) []func() error
 			if r != nil {
 				r.adopted.Store(false)
 			}
-			return errors.Join(files.Remove(adoptedFile), files.Remove(adoptedFile+disk.SpareSuffix),
-				files.Remove(runFile+disk.SpareSuffix))
+			return errors.Join(files.Remove(adoptedFile), files.Remove(adoptedFile+safefile.SpareSuffix),
+				files.Remove(runFile+safefile.SpareSuffix))
 		},
 		func() error {
 			if r != nil && r.managed {

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // dropStaleLocks removes lock files that a killed server left behind, if their process number is another program's by

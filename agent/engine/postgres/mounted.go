@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // A data directory on a disk of its own is an empty one, or none, while that disk is not mounted. It must not be taken

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // lookSQL sees all that State needs at once. A primary's timeline is in the name of the file that it writes

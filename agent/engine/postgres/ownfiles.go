@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // pg_rewind and pg_basebackup bring every file of the partner's data directory, including its configuration and

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // TestPasswordTold: a mirror whose password file is missing or old gets the password from the primary's agent. A wrong

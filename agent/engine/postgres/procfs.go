@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // serves says whether a process belongs to the instance. Every process of a server keeps the data directory

@@ -5,7 +5,7 @@ package postgres
 import (
 	"regexp"
 
-	"github.com/witnessd/witnessd/agent/engine/unit"
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
 // Red Hat has no start.conf beside a configuration. So a condition is added to the unit of the server.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // requiredSettings are those of which a copy needs at least what its primary had when it wrote the log: with less it

@@ -9,8 +9,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 var _ engine.Retirer = (*Engine)(nil)
@@ -83,7 +83,7 @@ func FreeFormerMirror(ctx context.Context, cfg Config, say func(string)) error {
 	if data, why := e.data(); data != engine.DataPresent {
 		return fmt.Errorf("%s holds no complete database: %s", e.cfg.DataDir, why)
 	}
-	if err := disk.Remove(e.path(agentDir + "/" + copyNotice)); err != nil {
+	if err := safefile.Remove(e.path(agentDir + "/" + copyNotice)); err != nil {
 		return err
 	}
 	if err := FreeCopy(e.cfg.DataDir, e.cfg.ConfigFile, say); err != nil {

@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/disk"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const controlFile = "global/pg_control"
@@ -100,7 +100,7 @@ func (f *following) protectCommonWAL(ctx context.Context, dir string) (restore f
 				err = errors.Join(err, link(links, wal, name))
 			}
 		}
-		if err = errors.Join(err, disk.SyncDir(wal), os.RemoveAll(links)); err != nil {
+		if err = errors.Join(err, safefile.SyncDir(wal), os.RemoveAll(links)); err != nil {
 			f.log.WarnContext(ctx, "WAL from before the divergence was not preserved; the rewound copy may need a clone",
 				slog.Any("error", err))
 		}

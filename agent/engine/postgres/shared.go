@@ -17,7 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // Settings for both hosts are set by ALTER SYSTEM: PostgreSQL itself checks them, they count before what stands in

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // Login rules for both hosts stand at the end of pg_hba.conf, each with a mark. PostgreSQL goes by the first rule that

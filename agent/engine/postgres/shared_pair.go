@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // sharedPairFile names the pair for which sharedFile and the marks in pg_hba.conf are.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // takeBack changes what was set for both hosts, and is to be otherwise now, in the files of a server that does not run:

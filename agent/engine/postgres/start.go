@@ -20,8 +20,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // launch starts the server as a copy, with commits held for nobody, and returns when its process runs. There

@@ -16,11 +16,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // A tablespace of the primary that lies outside of its data directory. PostgreSQL would copy it to the same
@@ -213,7 +213,7 @@ func (e *Engine) relink(dataDir, oid, target string) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("link tablespace %s: %w", oid, err), os.Remove(draft))
 	}
-	return disk.SyncDir(filepath.Dir(link))
+	return safefile.SyncDir(filepath.Dir(link))
 }
 
 // removeClone deletes an unfinished clone with its tablespaces. Only names that the agent makes are deleted, and

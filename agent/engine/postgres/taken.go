@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // A promotion begins a new timeline, and PostgreSQL asks restore_command which numbers are taken: where several

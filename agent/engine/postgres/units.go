@@ -7,7 +7,7 @@ import (
 	"regexp"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/unit"
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
 var _ engine.UnitOverrider = (*Engine)(nil)

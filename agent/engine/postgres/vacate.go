@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // Vacate makes room for a clone on the host that is to be a mirror: it sets aside the cluster that Debian's package, or

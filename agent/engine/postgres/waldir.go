@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
 // A pg_wal that is a link has a disk of its own. A clone's log goes there too, into a directory of its own, which it

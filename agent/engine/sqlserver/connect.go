@@ -17,7 +17,7 @@ import (
 	"github.com/microsoft/go-mssqldb/msdsn"
 
 	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 const (

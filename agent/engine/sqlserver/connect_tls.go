@@ -11,7 +11,7 @@ import (
 
 	"github.com/microsoft/go-mssqldb/msdsn"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // target is which instance a connection is for, as the prefix of the configuration's keys for it.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/disk"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // SaveState writes what an engine must not forget, as JSON, and returns when it is on disk: what rests on it is done
@@ -21,7 +21,7 @@ func SaveState(path string, state any) error {
 	if err != nil {
 		return fmt.Errorf("write state file: %w", err)
 	}
-	if err := disk.Replace(path, append(raw, '\n'), true); err != nil {
+	if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
 		return fmt.Errorf("write state file: %w", err)
 	}
 	return nil
@@ -51,8 +51,8 @@ func ForgetState(path string) error {
 	if path == "" {
 		return nil
 	}
-	if err := disk.Remove(path); err != nil {
+	if err := safefile.Remove(path); err != nil {
 		return fmt.Errorf("remove state file: %w", err)
 	}
-	return disk.SyncDir(filepath.Dir(path))
+	return safefile.SyncDir(filepath.Dir(path))
 }

@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/disk"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/sqlserver/doctor"
 	"github.com/witnessd/witnessd/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // SQL Server's errors for a login that fails.
@@ -198,8 +198,8 @@ func (p *Plan) apply(ctx context.Context, client *sqlserver.Client, c Change) er
 		_, err := client.Admin(ctx, c.statement)
 		return err
 	}
-	if err := disk.MakeDir(filepath.Dir(p.Config.PasswordFile)); err != nil {
+	if err := safefile.MakeDir(filepath.Dir(p.Config.PasswordFile)); err != nil {
 		return err
 	}
-	return disk.Replace(p.Config.PasswordFile, []byte(c.password+"\n"), true)
+	return safefile.Replace(p.Config.PasswordFile, []byte(c.password+"\n"), true)
 }

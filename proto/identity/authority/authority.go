@@ -21,8 +21,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/textfile"
 )
 
 // The types of PEM blocks.

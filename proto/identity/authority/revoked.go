@@ -10,7 +10,7 @@ import (
 	"math/big"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/textfile"
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // maxSerial is how many bits a certificate's serial number has at most (RFC 5280).

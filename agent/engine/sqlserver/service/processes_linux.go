@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // processes are the living processes of an instance.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
 // holdTimeout bounds the request that keeps the service manager from restarting a killed instance.

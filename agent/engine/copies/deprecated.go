@@ -1,0 +1,31 @@
+//go:build linux
+
+// Package copies forwards to agent/engine/internal/copies.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package copies
+
+import (
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+)
+
+// Types of release 0.2.0.
+type (
+	Clones = copies.Clones
+	Place  = copies.Place
+)
+
+// GlobEscape calls [copies.GlobEscape].
+func GlobEscape(name string) string { return copies.GlobEscape(name) }
+
+// MountPoint calls [copies.MountPoint].
+func MountPoint(name string) (bool, error) { return copies.MountPoint(name) }
+
+// Rename calls [copies.Rename].
+func Rename(from string, to string) error { return copies.Rename(from, to) }
+
+// Resolve calls [copies.Resolve].
+func Resolve(dir string) (string, error) { return copies.Resolve(dir) }
+
+// Stamp calls [copies.Stamp].
+func Stamp() string { return copies.Stamp() }

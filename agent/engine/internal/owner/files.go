@@ -1,0 +1,162 @@
+//go:build linux
+
+package owner
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"syscall"
+
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// Files writes files into a directory as the instance's owner. It goes through os.Root and creates
+// every file anew: the directory belongs to a user with fewer rights than the agent may have, and a link
+// planted there must not lead a root agent to write elsewhere.
+type Files struct {
+	Root *os.Root
+	User User
+}
+
+// Open opens a directory.
+func Open(dir string, user User) (*Files, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &Files{Root: root, User: user}, nil
+}
+
+// Close lets go of the directory.
+func (s *Files) Close() { _ = s.Root.Close() }
+
+// Mkdir makes a directory of the owner's, unless it is there.
+func (s *Files) Mkdir(name string) error {
+	err := s.Root.Mkdir(name, 0o700)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("make %s: %w", name, err)
+	}
+	if err := s.Root.Lchown(name, s.User.UID, s.User.GID); err != nil {
+		return fmt.Errorf("give %s to %s: %w", name, s.User.Name, err)
+	}
+	return nil
+}
+
+// Write replaces a file at once and whole: a server that reads it sees the old or the new content. On a full disk
+// it uses the file's spare, if [Files.Reserve] has made one.
+func (s *Files) Write(name string, content []byte, mode fs.FileMode, durable bool) error {
+	err := s.Replace(name, content, mode, durable)
+	if safefile.IsFull(err) && s.Has(name+safefile.SpareSuffix) {
+		defer s.lockSpare(name)()
+		err = safefile.ReplaceFromSpare(s.Root, name, content)
+	}
+	if err != nil {
+		return fmt.Errorf("write %s in the data directory: %w", name, err)
+	}
+	return nil
+}
+
+// Replace is Write for a file outside of a data directory.
+func (s *Files) Replace(name string, content []byte, mode fs.FileMode, durable bool) error {
+	draft := name + ".draft"
+	if err := s.Root.Remove(draft); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := s.Root.OpenFile(draft, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err == nil {
+		err = f.Chown(s.User.UID, s.User.GID)
+	}
+	if err == nil {
+		err = f.Chmod(mode) // Whatever the agent's umask has made of it.
+	}
+	if err == nil && durable {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		_ = s.Root.Remove(draft)
+		return err
+	}
+	if err := s.Root.Rename(draft, name); err != nil || !durable {
+		return err
+	}
+	return s.Sync(path.Dir(name))
+}
+
+// Ensure writes a file durably unless it already has this content.
+func (s *Files) Ensure(name string, content []byte) error {
+	have, err := s.Root.ReadFile(name)
+	if err == nil && bytes.Equal(have, content) {
+		return nil
+	}
+	return s.Write(name, content, 0o600, true)
+}
+
+// Remove deletes a file durably, if it is there.
+func (s *Files) Remove(name string) error {
+	err := s.Root.Remove(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = s.Sync(path.Dir(name))
+	}
+	if err != nil {
+		return fmt.Errorf("remove %s from the data directory: %w", name, err)
+	}
+	return nil
+}
+
+// Has says whether there is such a name.
+func (s *Files) Has(name string) bool {
+	_, err := s.Root.Lstat(name)
+	return err == nil
+}
+
+// Sync makes names in a directory durable.
+func (s *Files) Sync(name string) error {
+	dir, err := s.Root.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// Rewrite replaces a file of the administrator's whole; it keeps its owner and rights.
+func Rewrite(name string, text []byte, user User) error {
+	info, err := os.Lstat(name)
+	if err == nil && !info.Mode().IsRegular() {
+		err = errors.New("it is not a regular file")
+	}
+	if err != nil {
+		return fmt.Errorf("change %s: %w", name, err)
+	}
+	files, err := Open(filepath.Dir(name), Of(info, user))
+	if err != nil {
+		return fmt.Errorf("change %s: %w", name, err)
+	}
+	defer files.Close()
+	if err := files.Replace(filepath.Base(name), text, info.Mode().Perm(), true); err != nil {
+		return fmt.Errorf("change %s: %w", name, err)
+	}
+	return nil
+}
+
+// Of is who a file belongs to; by default otherwise.
+func Of(info fs.FileInfo, otherwise User) User {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return User{UID: int(stat.Uid), GID: int(stat.Gid)}
+	}
+	return otherwise
+}

@@ -1,0 +1,132 @@
+//go:build linux
+
+package owner
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// minFreeInodes is what a change of roles needs for its few new files.
+const minFreeInodes = 16
+
+// CheckRoom returns an error unless the file system of dir has room for a few new files of this total size in bytes.
+// What is reserved for root does not count.
+func CheckRoom(dir string, size uint64) error {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return fmt.Errorf("get the free space of %s: %w", dir, err)
+	}
+	// File systems without a limit report a total of 0.
+	if free := stat.Bavail * uint64(stat.Bsize); stat.Blocks > 0 && free < size {
+		return fmt.Errorf("the disk of %s is full: %d kB are free, %d kB are needed", dir, free>>10, (size+1023)>>10)
+	}
+	if stat.Files > 0 && stat.Ffree < minFreeInodes {
+		return fmt.Errorf("the disk of %s is full: %d inodes are free", dir, stat.Ffree)
+	}
+	return nil
+}
+
+// CheckWritable returns an error for the first path that this user cannot read and write, or enter if it is a
+// directory. The kernel decides, so read-only mounts, immutable files and ACLs count.
+func (u User) CheckWritable(paths ...string) error { return u.checkWritable(paths, false) }
+
+// CheckWritableIfExists is [User.CheckWritable] for paths that may be missing.
+func (u User) CheckWritableIfExists(paths ...string) error { return u.checkWritable(paths, true) }
+
+func (u User) checkWritable(paths []string, optional bool) error {
+	return u.Do(func() error {
+		for _, name := range paths {
+			if err := checkAccess(name); err != nil && (!optional || !errors.Is(err, fs.ErrNotExist)) {
+				return fmt.Errorf("user %s %w", u.Name, err)
+			}
+		}
+		return nil
+	})
+}
+
+func checkAccess(name string) error {
+	var stat unix.Stat_t
+	err := unix.Stat(name, &stat)
+	if err == nil {
+		mode := uint32(unix.R_OK | unix.W_OK)
+		if stat.Mode&unix.S_IFMT == unix.S_IFDIR {
+			mode |= unix.X_OK
+		}
+		// Not Faccessat, which replaces the kernel's EPERM for an immutable file with a guess from the file's mode.
+		if err = unix.Faccessat2(unix.AT_FDCWD, name, mode, unix.AT_EACCESS); errors.Is(err, unix.ENOSYS) ||
+			errors.Is(err, unix.EPERM) && errors.Is(unix.Faccessat2(unix.AT_FDCWD, "/", unix.F_OK, 0), unix.EPERM) {
+			err = unix.Faccessat(unix.AT_FDCWD, name, mode, unix.AT_EACCESS) // Before Linux 5.8, or under seccomp.
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read and write %s: %w", name, err)
+	}
+	return nil
+}
+
+// spareLocks has a mutex for each file with a spare: a spare that is being filled must not become the file.
+var spareLocks sync.Map //nolint:gochecknoglobals // Every caller opens its own Files for the same directory.
+
+func (s *Files) lockSpare(name string) (unlock func()) {
+	lock, _ := spareLocks.LoadOrStore(filepath.Join(s.Root.Name(), name), new(sync.Mutex))
+	mu, _ := lock.(*sync.Mutex)
+	mu.Lock()
+	return mu.Unlock
+}
+
+// Reserve allocates size bytes with which [Files.Write] can replace name on a full disk.
+func (s *Files) Reserve(name string, size int) error {
+	defer s.lockSpare(name)()
+	if info, err := s.Root.Lstat(name + safefile.SpareSuffix); err == nil && info.Size() >= int64(size) {
+		return nil
+	}
+	// As the owner, because the server must be able to read the spare, also for a backup.
+	if err := s.User.Do(func() error { return safefile.Reserve(s.Root, name, size) }); err != nil {
+		return fmt.Errorf("reserve space for %s: %w", name, err)
+	}
+	return nil
+}
+
+// CheckWrite returns an error if [Files.Write] could not replace name with size bytes. It changes nothing.
+func (s *Files) CheckWrite(name string, size int) error {
+	dir := filepath.Join(s.Root.Name(), path.Dir(name))
+	if err := checkAccess(dir); err != nil {
+		return fmt.Errorf("the agent %w", err)
+	}
+	err := CheckRoom(dir, uint64(size))
+	if err == nil || copiesOnWrite(dir) {
+		return err
+	}
+	if info, bad := s.Root.Lstat(name + safefile.SpareSuffix); bad == nil && allocated(info) >= int64(size) {
+		return nil
+	}
+	return err
+}
+
+func allocated(info fs.FileInfo) int64 {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return stat.Blocks * 512
+	}
+	return 0
+}
+
+// copiesOnWrite reports whether overwriting a file in dir needs free space, which makes a spare useless.
+func copiesOnWrite(dir string) bool {
+	const zfsMagic = 0x2fc12fc1
+	var stat unix.Statfs_t
+	if unix.Statfs(dir, &stat) != nil {
+		return true
+	}
+	kind := uint32(stat.Type)
+	return kind == unix.BTRFS_SUPER_MAGIC || kind == unix.BCACHEFS_SUPER_MAGIC || kind == zfsMagic
+}

@@ -1,0 +1,76 @@
+package unit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// runtimeDir holds units and drop-ins until the next boot. It exists only where systemd runs.
+const runtimeDir = "/run/systemd/system"
+
+// Override is a drop-in that a package's unit gets while its database belongs to a pair.
+type Override struct {
+	Unit string
+	Name string // tells apart the instances that share a unit; may be empty
+	Text string
+}
+
+// RefuseStart is the override for a unit that would skip a start, or a restart, and report success. systemctl then
+// points to the unit's status, whose first line says what to do.
+func RefuseStart(name, product string) Override {
+	return Override{Unit: name, Text: "[Unit]\n" + Description(product) + "RefuseManualStart=yes\n"}
+}
+
+// Description is the line that tells a reader of "systemctl status" how to restart a paired database.
+func Description(product string) string {
+	return "Description=" + product + ", run by witness-agent; to restart it, use: witnessctl pair restart PAIR\n"
+}
+
+// SetOverrides installs or removes overrides, and reloads systemd if that changed a file. Without systemd it does
+// nothing. The files are volatile, so none outlives an uninstalled agent for long.
+func SetOverrides(ctx context.Context, overrides []Override, install bool) error {
+	if _, err := os.Stat(runtimeDir); err != nil {
+		return nil //nolint:nilerr // There is no systemd.
+	}
+	changed, err := writeOverrides(runtimeDir, overrides, install)
+	if !changed {
+		return err
+	}
+	if out, failed := exec.CommandContext(ctx, "systemctl", "daemon-reload").CombinedOutput(); failed != nil {
+		err = errors.Join(err, fmt.Errorf("systemctl daemon-reload: %w: %s", failed, engine.OneLine(string(out))))
+	}
+	for _, o := range overrides {
+		// A unit has failed if setup or an earlier release has stopped its server. One that is not loaded is an error here.
+		_ = exec.CommandContext(ctx, "systemctl", "reset-failed", o.Unit).Run()
+	}
+	return err
+}
+
+func writeOverrides(dir string, overrides []Override, install bool) (changed bool, err error) {
+	for _, o := range overrides {
+		name := filepath.Join(dir, o.Unit+".d", "witness-agent-paired"+o.Name+".conf")
+		want := "# Written by witness-agent, which removes it when the database leaves its pair.\n" + o.Text
+		have, unread := os.ReadFile(name)
+		switch {
+		case install && string(have) != want:
+			//nolint:gosec // systemctl reads drop-ins as any user.
+			err = errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(want), 0o644))
+		case !install && unread == nil:
+			err = safefile.Remove(name)
+		default:
+			continue
+		}
+		if err != nil {
+			return changed, fmt.Errorf("update the drop-in of %s: %w", o.Unit, err)
+		}
+		changed = true
+	}
+	return changed, nil
+}

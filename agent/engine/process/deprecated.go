@@ -1,0 +1,45 @@
+//go:build linux
+
+// Package process forwards to agent/engine/internal/process.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package process
+
+import (
+	"os"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+)
+
+// Types of release 0.2.0.
+type (
+	Handle  = process.Handle
+	Process = process.Process
+	Run     = process.Run
+	Watcher = process.Watcher
+)
+
+// AwaitEnd calls [process.AwaitEnd].
+func AwaitEnd(all []Process, limit time.Duration) error { return process.AwaitEnd(all, limit) }
+
+// Boot calls [process.Boot].
+func Boot() (string, error) { return process.Boot() }
+
+// Leaving calls [process.Leaving].
+func Leaving(pid int) bool { return process.Leaving(pid) }
+
+// NewRun calls [process.NewRun].
+func NewRun(pid int, child *os.Process) (*Run, error) { return process.NewRun(pid, child) }
+
+// NewWatcher calls [process.NewWatcher].
+func NewWatcher() (*Watcher, error) { return process.NewWatcher() }
+
+// Read calls [process.Read].
+func Read(pid int) (Process, error) { return process.Read(pid) }
+
+// Take calls [process.Take].
+func Take(pid int) (*Handle, error) { return process.Take(pid) }
+
+// Urgently calls [process.Urgently].
+func Urgently(work func() error) error { return process.Urgently(work) }

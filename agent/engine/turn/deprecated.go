@@ -1,0 +1,20 @@
+// Package turn forwards to agent/engine/internal/turn.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package turn
+
+import (
+	"github.com/witnessd/witnessd/agent/engine/internal/turn"
+)
+
+// Types of release 0.2.0.
+type (
+	Looks = turn.Looks
+	Turn  = turn.Turn
+)
+
+// New calls [turn.New].
+func New() *Turn { return turn.New() }
+
+// NewLooks calls [turn.NewLooks].
+func NewLooks() Looks { return turn.NewLooks() }

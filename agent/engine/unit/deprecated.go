@@ -1,0 +1,18 @@
+// Package unit forwards to agent/engine/internal/unit.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package unit
+
+import (
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
+)
+
+// Types of release 0.2.0.
+type (
+	Condition = unit.Condition
+)
+
+// Constants of release 0.2.0.
+const (
+	Dir = unit.Dir
+)

@@ -1,0 +1,299 @@
+package admission_test
+
+import (
+	"errors"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+// porch is a listener on loopback that lets few in.
+type porch struct {
+	*testing.T
+	house identitytest.House
+	l     *admission.Listener
+
+	late   atomic.Int64
+	sent   atomic.Int64
+	mu     sync.Mutex
+	turned []string
+}
+
+func newPorch(t *testing.T) *porch {
+	return newPorchFor(t, 2, 10*time.Second)
+}
+
+// newPorchFor lets so many shake hands at once, each for so long; who is silent for a twentieth of that has to go.
+func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &porch{T: t, house: identitytest.New(t, "house")}
+	p.l = admission.Listen(l, admission.Options{
+		Identity: p.house.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
+		Late: func() time.Duration { return time.Duration(p.late.Load()) },
+		Turned: func(why string) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.turned = append(p.turned, why)
+		},
+		Limits: admission.Limits{
+			Shake: shake, Chance: shake / 20, ShakesOfOne: shakes, Shakes: 5 * shakes, Strangers: 10,
+			OpenOf: func(who identity.Identity) int {
+				if who.IsZero() {
+					return 1
+				}
+				return shakes
+			},
+		},
+	})
+	t.Cleanup(func() { _ = p.l.Close() })
+	return p
+}
+
+// saw says whom the listener has turned away, and forgets it.
+func (p *porch) saw(what string, want ...string) {
+	p.Helper()
+	var turned []string
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		p.mu.Lock()
+		turned = slices.Clone(p.turned)
+		p.mu.Unlock()
+		if len(turned) >= len(want) {
+			break
+		}
+	}
+	if !slices.Equal(turned, want) {
+		p.Errorf("%s: turned away for %q, want %q", what, turned, want)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.turned = nil
+}
+
+func (p *porch) knock() net.Conn {
+	p.Helper()
+	c, err := net.Dial("tcp", p.l.Addr().String())
+	if err != nil {
+		p.Fatal(err)
+	}
+	p.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// come is a party with a certificate that is let in.
+func (p *porch) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
+	p.Helper()
+	raw, ends := p.knock(), make(chan net.Conn, 1)
+	go func() {
+		c, _ := who.Client(raw, 5*time.Second, identity.Only(identity.Node))
+		ends <- c
+	}()
+	c, err := p.l.Accept()
+	if err != nil {
+		p.Fatal(err)
+	}
+	return <-ends, c.(*admission.Conn)
+}
+
+func closed(c net.Conn) bool {
+	_ = c.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+	_, err := c.Read(make([]byte, 1))
+	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+func TestHandshakes(t *testing.T) {
+	p := newPorch(t)
+	go func() { _, _ = p.l.Accept() }() // the first call begins to listen
+	silent := []net.Conn{p.knock(), p.knock(), p.knock()}
+	p.saw("a third at once", admission.Handshakes)
+	time.Sleep(500 * time.Millisecond)
+	last := p.knock()
+	p.saw("one more when the others have had their chance", admission.Handshakes)
+	gone := 0
+	for _, c := range silent {
+		if closed(c) {
+			gone++
+		}
+	}
+	if gone != 2 || closed(last) {
+		t.Errorf("%d of three are gone, want two; the last one is gone: %t", gone, closed(last))
+	}
+	begun := time.Now()
+	if err := p.l.Close(); err != nil || time.Since(begun) > time.Second {
+		t.Errorf("closed after %v: %v", time.Since(begun), err)
+	}
+}
+
+// TestBusy: where those who are in need the machine, newcomers come in all the same, one after the other.
+func TestBusy(t *testing.T) {
+	p := newPorchFor(t, 10, 10*time.Second)
+	p.late.Store(int64(150 * time.Millisecond))
+	begun := time.Now()
+	for range 4 {
+		p.come(p.house.Keeper(identity.Host, "db1"))
+	}
+	if took := time.Since(begun); took < 90*time.Millisecond {
+		t.Errorf("four came in %v", took)
+	}
+}
+
+func TestGuests(t *testing.T) {
+	p := newPorch(t)
+	db1 := p.house.Keeper(identity.Host, "db1")
+	oldest, guest := p.come(db1)
+	if guest.Info.Peer.Name != "db1" {
+		t.Errorf("%v is there", guest.Info.Peer)
+	}
+	_, second := p.come(db1)
+	p.come(p.house.Keeper(identity.Host, "db2"))
+	p.saw("two of one, one of another")
+	_ = second.Close()
+	p.come(db1)
+	p.saw("one after another has left")
+	p.come(db1)
+	p.saw("a third", admission.Connections)
+	if !closed(oldest) {
+		t.Error("the oldest of too many stays open")
+	}
+	_, _ = p.knock().Write([]byte("GET / HTTP/1.1\r\n\r\n"))
+	p.saw("no TLS", admission.FailedHandshake)
+}
+
+// TestReunion: many more parties come at once than can shake hands at once, as after a restart of the witness, on a
+// machine that is slow for it. All get in with their first connection: whoever begins anew makes everybody late.
+func TestReunion(t *testing.T) {
+	p := newPorchFor(t, 256, time.Minute)
+	go p.serve()
+	db1 := p.house.Keeper(identity.Host, "db1")
+	var coming sync.WaitGroup
+	for range 400 {
+		coming.Go(func() {
+			if err := p.visit(db1, 30*time.Second); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	coming.Wait()
+	p.saw("a crowd")
+}
+
+// TestSilentCrowd: those who say nothing hold up others for a moment only, also if they are as many as can be served.
+func TestSilentCrowd(t *testing.T) {
+	p := newPorchFor(t, 256, 10*time.Second)
+	go p.serve()
+	for range admission.ServedAtOnce() {
+		p.knock()
+	}
+	if err := p.visit(p.house.Keeper(identity.Host, "db1"), 3*time.Second); err != nil {
+		t.Error(err)
+	}
+}
+
+// serve lets everybody in and says so.
+func (p *porch) serve() {
+	for {
+		c, err := p.l.Accept()
+		if err != nil {
+			return
+		}
+		_, _ = c.Write([]byte{1})
+		_ = c.Close()
+	}
+}
+
+// visit comes in once and leaves.
+func (p *porch) visit(who *identity.Keeper, patience time.Duration) error {
+	raw, err := net.Dial("tcp", p.l.Addr().String())
+	if err != nil {
+		return err
+	}
+	c, err := who.Client(raw, patience, identity.Only(identity.Node))
+	if err != nil {
+		return err
+	}
+	_, err = c.Read(make([]byte, 1))
+	return errors.Join(err, c.Close())
+}
+
+// TestTurns: while a machine is busy with other handshakes a peer waits for longer than its own may take, and gets in.
+// One that gives up meanwhile is not served.
+func TestTurns(t *testing.T) {
+	const shake = 300 * time.Millisecond
+	p := newPorchFor(t, 2, shake)
+	free := p.l.Occupy()
+	admitted := make(chan string, 2)
+	go func() {
+		for c, err := p.l.Accept(); err == nil; c, err = p.l.Accept() {
+			admitted <- c.(*admission.Conn).Info.Peer.Name
+		}
+	}()
+	hello := make(chan struct{}, 2)
+	for _, name := range []string{"db1", "db2"} {
+		raw := &heard{Conn: p.knock(), said: hello}
+		patience := 10 * time.Second
+		if name == "db1" {
+			patience = shake
+		}
+		who := p.house.Keeper(identity.Host, name)
+		done := make(chan error, 1)
+		go func() {
+			_, err := who.Client(raw, patience, identity.Only(identity.Node))
+			done <- err
+		}()
+		<-hello
+		if name == "db1" {
+			if err := <-done; err == nil {
+				t.Error("a handshake without a turn")
+			}
+			continue
+		}
+		time.Sleep(2 * shake)
+		free()
+		if err := <-done; err != nil {
+			t.Errorf("one that has waited: %v", err)
+		}
+	}
+	if name := <-admitted; name != "db2" {
+		t.Errorf("%s was let in", name)
+	}
+	p.saw("one has left", admission.FailedHandshake)
+}
+
+// heard tells when something was said.
+type heard struct {
+	net.Conn
+	said chan<- struct{}
+}
+
+func (h *heard) Write(b []byte) (int, error) {
+	n, err := h.Conn.Write(b)
+	select {
+	case h.said <- struct{}{}:
+	default:
+	}
+	return n, err
+}
+
+// TestOnlyHostsAreHeldUp: what nodes say, and people, does not stand in line behind thousands of heartbeats.
+func TestOnlyHostsAreHeldUp(t *testing.T) {
+	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
+		p := newPorch(t)
+		there, here := p.come(p.house.Keeper(kind, "x"))
+		if _, err := there.Write([]byte{1}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := here.Read(make([]byte, 1)); err != nil || p.sent.Load() != want {
+			t.Errorf("a %s was held up %d times, want %d: %v", kind, p.sent.Load(), want, err)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package admission_test
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/admission"
+)
+
+// TestWeb: beside more silent connections of its own address than the server holds, whoever asks is answered; also if
+// they come while the answer is being made.
+func TestWeb(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const connections = 600
+	var turned atomic.Int64
+	asked, crowded := make(chan struct{}), make(chan struct{})
+	server := admission.NewWeb(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			close(asked)
+			<-crowded
+		}
+		_, _ = io.WriteString(w, "ok")
+	}), func(why string) {
+		if why != admission.Web {
+			t.Errorf("turned away for %q", why)
+		}
+		turned.Add(1)
+	}, nil)
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		_ = server.Serve(l)
+	}()
+	defer func() {
+		_ = server.Close()
+		<-served
+	}()
+	get := func(path string) {
+		r, err := http.Get("http://" + l.Addr().String() + path)
+		if err != nil {
+			t.Errorf("%s: %v", path, err)
+			return
+		}
+		defer r.Body.Close()
+		if body, err := io.ReadAll(r.Body); err != nil || string(body) != "ok" {
+			t.Errorf("%s: %q, %v", path, body, err)
+		}
+	}
+	slow := make(chan struct{})
+	go func() {
+		defer close(slow)
+		get("/slow")
+	}()
+	<-asked
+	for range connections {
+		c, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+	}
+	for end := time.Now().Add(10 * time.Second); turned.Load() < connections-512 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	get("/")
+	close(crowded)
+	<-slow
+	if turned.Load() < connections-512 {
+		t.Errorf("%d of %d were turned away", turned.Load(), connections)
+	}
+}

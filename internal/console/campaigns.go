@@ -1,0 +1,87 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// campaignRow is a campaign as its pages show it.
+type campaignRow struct {
+	ID, Path, Title string
+	Begun           string // when, by whom and why
+	Progress        table.Cell
+	Steps           table.Table
+	More            int // steps that are not shown
+	UnderWay        bool
+}
+
+func (c *Console) campaignRow(m *witnessv1.Campaign) campaignRow {
+	o := campaignRow{
+		ID: m.GetId(), Path: campaignPath(m), Title: m.GetTitle(), Begun: c.view.Begun(m), UnderWay: m.GetOutcome() == nil,
+		Progress: table.Cell{Text: view.Progress(m), Style: view.CampaignStyle(m)}, Steps: view.Steps(m).Clean(),
+	}
+	if over := len(o.Steps.Rows) - atOnce; over > 0 {
+		o.Steps.Rows, o.More = o.Steps.Rows[:atOnce], over
+	}
+	return o
+}
+
+// rehearsal is a drill that is under way.
+type rehearsal struct{ Pair, Text string }
+
+type campaignsData struct {
+	UnderWay, Ended []campaignRow
+	Drills          []rehearsal
+}
+
+// campaigns answers: what is being done with many pairs, and which are being drilled?
+func (c *Console) campaigns(r *http.Request) (page, error) {
+	p := c.look(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), answer)
+	defer cancel()
+	a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
+	if err != nil && status.Code(err) != codes.PermissionDenied { // who may see only some pairs sees their drills
+		return page{}, err
+	}
+	d := campaignsData{}
+	for _, m := range slices.Backward(a.GetCampaigns()) {
+		if o := c.campaignRow(m); o.UnderWay {
+			d.UnderWay = append(d.UnderWay, o)
+		} else {
+			d.Ended = append(d.Ended, o)
+		}
+	}
+	for _, e := range p.pairs {
+		if e.GetDrill() != nil {
+			d.Drills = append(d.Drills, rehearsal{e.GetName(), table.Clean(c.view.Drill(e.GetDrill(), p.asOf))})
+		}
+	}
+	return page{Template: "campaigns", Title: "Campaigns", Data: d}, nil
+}
+
+func (c *Console) campaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
+	ctx, cancel := context.WithTimeout(ctx, answer)
+	defer cancel()
+	a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{Campaign: id})
+	if err != nil || len(a.GetCampaigns()) == 0 {
+		return nil, err
+	}
+	return a.GetCampaigns()[0], nil
+}
+
+// oneCampaign answers: how far has it come, and what keeps the rest?
+func (c *Console) oneCampaign(r *http.Request) (page, error) {
+	m, err := c.campaign(r.Context(), r.PathValue("campaign"))
+	if err != nil {
+		return page{}, err
+	}
+	return page{Template: "campaign", Title: m.GetTitle(), Data: c.campaignRow(m)}, nil
+}

@@ -1,0 +1,58 @@
+package console
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func ofHosts() []deed {
+	return []deed{
+		campaign("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
+			"Its primaries move to their mirrors, a few at a time and without loss; clients of each lose their connections "+
+				"once. Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
+				"or for one hour. The drain is done only if every pair would keep serving without this host."),
+		campaign("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
+			"Primaries may come back here, and those that were moved away do, a few at a time and without loss."),
+	}
+}
+
+// campaign is the deed that begins a campaign for a host.
+func campaign(name, title, button string, kind witnessv1.CampaignKind, effect string) deed {
+	order := func(host string) *witnessv1.CampaignOrder {
+		return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
+	}
+	return deed{
+		Name: name, Title: title, Button: button,
+		plan: func(ctx context.Context, c *Console, d *confirmData) error {
+			a, err := c.admin().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
+			d.Explains, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
+			return err
+		},
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			m, err := a.StartCampaign(ctx, &witnessv1.StartCampaignRequest{Order: order(q.subject), By: q.by, Reason: q.reason})
+			return campaignPath(m.GetCampaign()), err
+		},
+	}
+}
+
+func campaignPath(c *witnessv1.Campaign) string { return "/campaigns/" + url.PathEscape(c.GetId()) }
+
+func ofCampaigns() []deed {
+	return []deed{{
+		Name: "stop", Title: "Stop", Button: "Stop it now",
+		plan: func(ctx context.Context, c *Console, d *confirmData) error {
+			m, err := c.campaign(ctx, d.id)
+			d.Explains = "Nothing more begins. Pairs that are on their way go on, and what was done stays as it is: a host " +
+				"stays drained until it is undrained."
+			d.Plan, d.May = view.Steps(m).Clean(), m.GetOutcome() == nil
+			return err
+		},
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			_, err := a.StopCampaign(ctx, &witnessv1.StopCampaignRequest{Campaign: q.subject, By: q.by})
+			return "", err
+		},
+	}}
+}

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func ofPairs() []deed {
+	return []deed{
+		{
+			Name: "switchover", Title: "Switch over", Button: "Switch over now", plan: planSwitchover,
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+				_, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
+					Pair: q.subject, Target: q.target, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
+					AcceptWarnings: q.acceptWarnings,
+				})
+				return "", err
+			},
+		},
+		{
+			Name: "pause", Title: "Pause", Button: "Pause now", Reason: true,
+			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
+				return fmt.Sprintf("The witness stops deciding about this pair. %s goes on without needing a lease. If it is "+
+					"lost, %s does not take over until somebody asks for it. The pause lasts until you resume.",
+					p.GetPrimary(), p.GetMirror())
+			}),
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+				_, err := a.Pause(ctx, &witnessv1.PauseRequest{
+					Pair: q.subject, Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
+				})
+				return "", err
+			},
+		},
+		{
+			Name: "resume", Title: "Resume", Button: "Resume now",
+			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
+				return fmt.Sprintf("The witness decides again. As soon as %s has everything, it takes over by itself if %s is "+
+					"lost.", p.GetMirror(), p.GetPrimary())
+			}),
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+				_, err := a.Resume(ctx, &witnessv1.ResumeRequest{
+					Pair: q.subject, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
+				})
+				return "", err
+			},
+		},
+		drill("drill", "Drill", witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER),
+		drill("pull-plug", "Pull the plug of", witnessv1.DrillDegree_DRILL_DEGREE_PLUG),
+		{
+			Name: "stop-drill", Title: "Stop the drill of", Button: "Stop it now",
+			plan: planned("", func(p *witnessv1.Pair) string {
+				return fmt.Sprintf("A change of primary that is under way is finished, and nothing more is moved. %s is primary "+
+					"now; the drill began on %s.", p.GetPrimary(), p.GetDrill().GetHome())
+			}),
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+				_, err := a.StopDrill(ctx, &witnessv1.StopDrillRequest{Pair: q.subject, By: q.by})
+				return "", err
+			},
+		},
+	}
+}
+
+// planned plans a change that the witness does not refuse, whatever it answers to a question.
+func planned(asks string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData) error {
+	return func(ctx context.Context, c *Console, d *confirmData) error {
+		p, err := c.explain(ctx, d, asks)
+		if err == nil {
+			d.Explains = effect(p)
+		}
+		return err
+	}
+}
+
+// explain asks the witness how a pair is, and the question that tells whether the change makes sense.
+func (c *Console) explain(ctx context.Context, d *confirmData, asks string) (*witnessv1.Pair, error) {
+	a, err := c.admin().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: d.id})
+	if err != nil {
+		return nil, err
+	}
+	for _, q := range a.GetVerdicts() {
+		if q.GetAsked() == asks {
+			d.Question = questionOf(q)
+		}
+	}
+	c.of(d, a.GetPair())
+	return a.GetPair(), nil
+}
+
+// of fills in how the pair is that is to be changed.
+func (c *Console) of(d *confirmData, p *witnessv1.Pair) {
+	view.Date([]*witnessv1.Pair{p}, c.recent().asOf)
+	s := view.StateOf(p)
+	d.Word, d.Look, d.Target, d.Epoch = s.Word, look(s.Style()), p.GetMirror(), p.GetEpoch()
+}
+
+func questionOf(q *witnessv1.Verdict) question {
+	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), q.GetOk(),
+		view.OnlyCriticalWarning(q)}
+}
+
+func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
+	p, err := c.explain(ctx, d, "SWITCHOVER")
+	if err != nil {
+		return err
+	}
+	d.May, d.Accept = d.Question.ok || d.Question.waivable, d.Question.waivable
+	d.Explains = fmt.Sprintf("%s stops, and hands over to %s when that has everything: nothing is lost. Clients cannot "+
+		"write for about a second, and their connections end. If it is not possible, %s goes on.",
+		p.GetPrimary(), p.GetMirror(), p.GetPrimary())
+	for _, m := range view.Remarks(p) {
+		if m.Host == d.Target {
+			d.Remarks = append(d.Remarks, m)
+		}
+	}
+	for _, one := range view.DatabasesOf(p, view.Choice{}) {
+		d.Moves = append(d.Moves, one.Name)
+	}
+	return nil
+}
+
+// drill is the deed of drills that go equally far.
+func drill(name, title string, degree witnessv1.DrillDegree) deed {
+	return deed{
+		Name: name, Title: title, Button: "Begin the drill now", Typed: true,
+		plan: func(ctx context.Context, c *Console, d *confirmData) error {
+			a, err := c.admin().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
+			if err != nil {
+				return err
+			}
+			c.of(d, a.GetPair())
+			r := view.RehearsalOf(a)
+			d.Explains, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
+			d.Question, d.May, d.Target = questionOf(a.GetVerdict()), a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
+			return nil
+		},
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			_, err := a.StartDrill(ctx, &witnessv1.StartDrillRequest{
+				Pair: q.subject, Degree: degree, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
+			})
+			return "", err
+		},
+	}
+}

@@ -1,0 +1,423 @@
+package console_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/console"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// browser is one in front of a console, with a witness behind it. Time is that of a bubble.
+type browser struct {
+	*nodetest.Witness
+	*nodetest.Fleet
+	t       *testing.T
+	console *console.Console
+}
+
+// open runs a test with a console that shows pairs.
+func open(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *browser)) {
+	t.Helper()
+	virtualtime.Test(t, func(t *testing.T) {
+		b := &browser{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
+		b.Fleet = b.Keeps(pairs...)
+		conn, err := client.New(client.Config{
+			Endpoints: []string{"w1:7401", "w2:7401"}, Dial: b.Dial, Credentials: insecure.NewCredentials(),
+			Timeout: 3 * time.Second,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.Witness, o.Zone = conn, time.UTC
+		b.console = console.New(o)
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { b.console.Run(ctx) })
+		defer func() {
+			cancel()
+			running.Wait()
+			if err := conn.Close(); err != nil {
+				t.Error(err)
+			}
+		}()
+		f(b)
+	})
+}
+
+// do sends a request as a browser does that has the console's page open.
+func (b *browser) do(method, path string, form url.Values, change ...func(*http.Request)) *httptest.ResponseRecorder {
+	r := httptest.NewRequestWithContext(b.t.Context(), method, "http://127.0.0.1:8000"+path, strings.NewReader(form.Encode()))
+	if method == http.MethodPost {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		r.Header.Set("Origin", "http://127.0.0.1:8000")
+		r.Header.Set("Sec-Fetch-Site", "same-origin")
+	}
+	for _, c := range change {
+		c(r)
+	}
+	w := httptest.NewRecorder()
+	b.console.ServeHTTP(w, r)
+	return w
+}
+
+// sees asks for a page and looks for texts in it.
+func (b *browser) sees(path string, texts ...string) string {
+	b.t.Helper()
+	w := b.do(http.MethodGet, path, nil)
+	if w.Code != http.StatusOK {
+		b.t.Errorf("%s: status %d", path, w.Code)
+	}
+	page := w.Body.String()
+	for _, text := range texts {
+		if !strings.Contains(page, text) {
+			b.t.Errorf("%s: %q is not on the page:\n%s", path, text, page)
+		}
+	}
+	return page
+}
+
+// till is a pair that has failed over two minutes ago.
+func till() *witnessv1.Pair {
+	return nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) { p.Cost.At = nodetest.Ago(2 * time.Minute) })
+}
+
+// TestScreens: each screen answers its question.
+func TestScreens(t *testing.T) {
+	pairs := append(nodetest.Many(600),
+		nodetest.Pair("orders", nodetest.At("db9001", "db9002", 2), nodetest.Silent("db9001", 90*time.Second)))
+	open(t, console.Options{}, pairs, func(b *browser) {
+		b.Set(till(), nodetest.FailedOver(till())...)
+		b.Set(till(), &witnessv1.Event{Kind: "CHANGE", Call: "Snapshot", By: "ann", At: nodetest.Ago(0)})
+		b.sees("/", "1 pair of 602 down", ">orders</a>", "db9001 has not been heard for 1m30s", "no, 5 pairs would not",
+			"3 of 3 voting nodes answer", "failover to db7")
+		b.sees("/pairs", "602 pairs", "part 1 of 7")
+		b.sees("/pairs?page=7", "part 7 of 7")
+		b.sees("/pairs?q=state%3Dexposed", "2 of 602 pairs", "mail-0507")
+		b.sees("/pairs?q=host%3Ddb7", "11 of 602 pairs")
+		b.sees("/pairs?by=site", ">north</a>", ">south</a>", ">west</a>")
+		b.sees("/pairs/till", "db7, for another 2.4s: the witness and db8 have each granted a lease", "the whole story")
+		b.sees("/pairs/orders", "nobody is known to")
+		b.sees("/hosts", "122 hosts", "has not been heard for 1m30s")
+		b.sees("/hosts/db7", "primary of 11", "kernel")
+		b.sees("/witness", "1 may fail", "w3:7401", "12:00:00, 0.0s ago, by ann",
+			"w1: 40.0 GB free on its disk; its last change was on the disks of a majority after 6.2ms")
+		b.sees("/incidents", "failover to db7")
+		b.sees("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
+			"In the ten minutes before")
+		if w := b.do(http.MethodGet, "/pairs/nobody", nil); w.Code != http.StatusNotFound {
+			t.Errorf("an unknown pair: status %d", w.Code)
+		}
+		if w := b.do(http.MethodPost, "/pairs/till/pause", nil); w.Code == http.StatusSeeOther || len(b.Calls("Pause")) > 0 {
+			t.Errorf("a console that only shows has paused a pair: %d", w.Code)
+		}
+	})
+}
+
+// TestText: what agents, hosts and people have written stays text.
+func TestText(t *testing.T) {
+	const bad = `"><script>alert(1)</script><a href="javascript:alert(2)">`
+	p := nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) {
+		p.Pause.Reason, p.Labels = bad, []string{"team=" + bad}
+		for _, h := range p.GetHosts() {
+			h.Report.Complaint, h.Report.Engine.Warning, h.Report.FenceNote, h.Report.FenceLevel = bad, bad, bad, bad
+			h.Agent.HttpAddress, h.Agent.Version = bad, bad
+		}
+		p.GetFailoverBlocked().Detail = bad
+	})
+	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
+		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: bad, Cause: bad, By: bad, Procedure: "x", Host: bad})
+		c := &witnessv1.Campaign{Id: "x", Title: bad, By: bad, Reason: bad, Steps: []*witnessv1.CampaignStep{
+			{Pair: bad, Host: bad, State: 5, Detail: bad, Do: bad}}}
+		b.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{c}, Free: []string{bad}})
+		b.Say("ExplainCampaign", &witnessv1.ExplainCampaignResponse{Campaign: c})
+		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: p, Verdict: &witnessv1.Verdict{Question: bad}})
+		for _, path := range []string{
+			"/campaigns", "/campaigns/x", "/campaigns/x/stop", "/hosts/db1/drain", "/pairs/till/drill",
+			"/", "/pairs", "/pairs?by=team", "/pairs?q=" + url.QueryEscape(bad), "/pairs/till", "/pairs/till/resume", "/hosts",
+			"/hosts/db1", "/incidents/x?pair=till", "/pairs?by=" + url.QueryEscape(bad),
+		} {
+			if page := b.sees(path); strings.Contains(page, "<script>") || strings.Contains(page, `="javascript`) {
+				t.Errorf("%s: what somebody has written is a part of the page:\n%s", path, page)
+			}
+		}
+	})
+}
+
+// TestGuard: the page can switch databases over, so only who has the key may come, by the console's own name and pages.
+func TestGuard(t *testing.T) {
+	open(t, console.Options{By: "ann", Key: "secret"}, []*witnessv1.Pair{till()}, func(b *browser) {
+		b.Say("Pause", &witnessv1.PauseResponse{Pair: till()})
+		entered := b.do(http.MethodGet, "/enter?key=secret", nil)
+		cookies := entered.Result().Cookies()
+		if len(cookies) != 1 || !cookies[0].HttpOnly || cookies[0].SameSite != http.SameSiteStrictMode {
+			t.Fatalf("cookies: %v", cookies)
+		}
+		with := func(r *http.Request) { r.AddCookie(cookies[0]) }
+		page := b.do(http.MethodGet, "/pairs/till/pause", nil, with).Body.String()
+		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)
+		if token == nil {
+			t.Fatalf("no token in the form:\n%s", page)
+		}
+		good := url.Values{"token": {token[1]}, "epoch": {"7"}, "reason": {"disk"}}
+		for _, tt := range []struct {
+			name, method, path string
+			form               url.Values
+			change             func(*http.Request)
+			want               int
+		}{
+			{"no key", http.MethodGet, "/", nil, func(*http.Request) {}, http.StatusForbidden},
+			{"wrong key", http.MethodGet, "/enter?key=guess", nil, func(*http.Request) {}, http.StatusForbidden},
+			{"another name", http.MethodGet, "/", nil, func(r *http.Request) { with(r); r.Host = "evil.example:8000" }, http.StatusMisdirectedRequest},
+			{"by name", http.MethodGet, "/", nil, func(r *http.Request) { with(r); r.Host = "localhost:8000" }, http.StatusOK},
+			{"no token", http.MethodPost, "/pairs/till/pause", url.Values{"epoch": {"7"}, "reason": {"x"}}, with, http.StatusForbidden},
+			{"another site", http.MethodPost, "/pairs/till/pause", good, func(r *http.Request) {
+				with(r)
+				r.Header.Set("Sec-Fetch-Site", "cross-site")
+				r.Header.Set("Origin", "http://evil.example")
+			}, http.StatusForbidden},
+			{"another site, old browser", http.MethodPost, "/pairs/till/pause", good, func(r *http.Request) {
+				with(r)
+				r.Header.Del("Sec-Fetch-Site")
+				r.Header.Set("Origin", "http://evil.example")
+			}, http.StatusForbidden},
+			{"by an address", http.MethodGet, "/pairs/till/pause?token=" + token[1], nil, with, http.StatusOK},
+		} {
+			if w := b.do(tt.method, tt.path, tt.form, tt.change); w.Code != tt.want || len(b.Calls("Pause")) > 0 {
+				t.Errorf("%s: status %d, want %d; %d calls", tt.name, w.Code, tt.want, len(b.Calls("Pause")))
+			}
+		}
+		if w := b.do(http.MethodPost, "/pairs/till/pause", good, with); w.Code != http.StatusSeeOther {
+			t.Errorf("confirmed: status %d\n%s", w.Code, w.Body)
+		}
+		want := &witnessv1.PauseRequest{
+			Pair: till().GetId(), Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: 7, By: "ann", Reason: "disk",
+		}
+		if calls := b.Calls("Pause"); len(calls) != 1 || !proto.Equal(calls[0].Request, want) {
+			t.Errorf("calls: %v", calls)
+		}
+	})
+}
+
+// TestSwitchover: first what would happen, then the change; and why not, if the witness refuses.
+func TestSwitchover(t *testing.T) {
+	busy := nodetest.Pair("busy", nodetest.UnderWay(witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART, 1))
+	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{till(), busy}, func(b *browser) {
+		page := b.sees("/pairs/till/switchover", "could db8 take over by a switchover now?", "Switch over now")
+		if text := b.sees("/pairs/busy/switchover", "The witness would refuse it now"); strings.Contains(text, "<form") {
+			t.Error("what the witness would refuse can be asked for")
+		}
+		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
+		form := url.Values{"token": {token}, "epoch": {"7"}, "target": {"db8"}}
+		b.Fail("Switchover", nodetest.Refusal(codes.FailedPrecondition, "STALE_EPOCH", "the pair is now at epoch 8", "read it again"))
+		if w := b.do(http.MethodPost, "/pairs/till/switchover", form); w.Code != http.StatusConflict ||
+			!strings.Contains(w.Body.String(), "the pair is now at epoch 8 (STALE_EPOCH); read it again") {
+			t.Errorf("refused: status %d\n%s", w.Code, w.Body)
+		}
+		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: till()})
+		if w := b.do(http.MethodPost, "/pairs/till/switchover", form); w.Header().Get("Location") != "/pairs/till" {
+			t.Errorf("asked for: status %d\n%s", w.Code, w.Body)
+		}
+	})
+}
+
+// TestSwitchoverDespiteCriticalWarning: the form is offered, with a box that must be ticked.
+func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
+	p := till()
+	p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{
+		{Host: "db8", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "db8 would refuse app"},
+	}
+	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
+			{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Ok: true}, {Reason: "CRITICAL_WARNING"}}},
+		}})
+		b.sees("/", "Would not survive the next fault", "at risk", "db8 would refuse app")
+		page := b.sees("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
+		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
+		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: p})
+		b.do(http.MethodPost, "/pairs/till/switchover", url.Values{"token": {token}, "epoch": {"7"}, "accept": {"yes"}})
+		if calls := b.Calls("Switchover"); len(calls) != 1 || !calls[0].Request.(*witnessv1.SwitchoverRequest).GetAcceptWarnings() {
+			t.Errorf("asked %v", calls)
+		}
+	})
+}
+
+// stream is the answer that a browser listens to.
+type stream struct {
+	*httptest.ResponseRecorder
+	heard chan struct{}
+}
+
+func (s stream) Write(b []byte) (int, error) {
+	s.heard <- struct{}{}
+	return len(b), nil
+}
+
+// TestChanges: a browser hears of a change as soon as the console does, and of silence.
+func TestChanges(t *testing.T) {
+	open(t, console.Options{}, nodetest.Many(100), func(b *browser) {
+		b.sees("/", "Nothing is down")
+		ctx, leave := context.WithCancel(b.t.Context())
+		s := stream{httptest.NewRecorder(), make(chan struct{}, 1000)}
+		var listening sync.WaitGroup
+		listening.Go(func() {
+			b.console.ServeHTTP(s, httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/changes", nil))
+		})
+		defer listening.Wait()
+		defer leave()
+		time.Sleep(1500 * time.Millisecond)
+		for len(s.heard) > 0 {
+			<-s.heard
+		}
+		start := time.Now()
+		b.Set(nodetest.Pair("till", nodetest.Silent("db1", time.Minute)))
+		<-s.heard
+		b.sees("/", "1 pair of 101 down")
+		if took := time.Since(start); took > 100*time.Millisecond {
+			t.Errorf("a change was seen after %v", took)
+		}
+		b.Kill("w1:7401")
+		b.Kill("w2:7401")
+		time.Sleep(10 * time.Second)
+		b.sees("/", "what is shown is old", "connection refused")
+		b.Start("w2:7401")
+		time.Sleep(5 * time.Second)
+		if page := b.sees("/", "1 pair of 101 down"); strings.Contains(page, "what is shown is old") {
+			t.Error("it goes on, and the page does not say so")
+		}
+	})
+}
+
+// TestFrozen: a node that goes on to be connected and says nothing more is left for another, and until then the page says
+// that it is old.
+func TestFrozen(t *testing.T) {
+	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
+		watch, frozen := b.Answering("WatchPairs"), ""
+		b.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
+			if frozen == "" {
+				frozen = c.Node
+			}
+			if c.Node != frozen {
+				return watch(c, send)
+			}
+			for _, p := range nodetest.Many(10) {
+				if err := send(&witnessv1.WatchPairsResponse{Pairs: []*witnessv1.Pair{p}, AsOf: nodetest.AsOf()}); err != nil {
+					return err
+				}
+			}
+			if err := send(&witnessv1.WatchPairsResponse{Complete: true, AsOf: nodetest.AsOf()}); err != nil {
+				return err
+			}
+			<-c.Context.Done()
+			return nil
+		})
+		b.sees("/", "Nothing is down")
+		time.Sleep(4 * time.Second)
+		b.sees("/", "No news for 4.0s: what is shown is old.")
+		time.Sleep(4 * time.Second)
+		if page := b.sees("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+			t.Errorf("no other node was asked:\n%s", page)
+		}
+	})
+}
+
+// TestIdle: nobody looks, so the witness is left alone, until somebody does again.
+func TestIdle(t *testing.T) {
+	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
+		b.sees("/", "Nothing is down")
+		time.Sleep(5 * time.Minute)
+		asked := len(b.Calls("GetStatus"))
+		if time.Sleep(time.Hour); len(b.Calls("GetStatus")) != asked {
+			t.Error("the witness is asked although nobody looks")
+		}
+		if page := b.sees("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+			t.Error("the first page after a while is old")
+		}
+	})
+}
+
+// TestCampaigns: who may change pairs can drain a host, drill a pair and stop both here, each after the witness has said
+// what would happen; on a wall there are no such buttons.
+func TestCampaigns(t *testing.T) {
+	drain := nodetest.Drain(1)
+	ended := &witnessv1.Campaign{Id: "restart-b2c", Title: "restart of 2 pairs", By: "bob",
+		Outcome: &witnessv1.CampaignOutcome{Detail: "crm: timed out"}}
+	drilled := nodetest.Pair("crm", func(p *witnessv1.Pair) {
+		p.Drill = &witnessv1.Drill{Id: "drill-7", Step: witnessv1.DrillStep_DRILL_STEP_HOME, Home: "db1", Writer: "db2"}
+	})
+	answers := func(b *browser) {
+		b.Do("ListCampaigns", func(c nodetest.Call, send func(proto.Message) error) error {
+			m := &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{ended, drain}, Free: []string{"db99"}}
+			if c.Request.(*witnessv1.ListCampaignsRequest).GetCampaign() != "" {
+				m.Campaigns = m.GetCampaigns()[1:]
+			}
+			return send(m)
+		})
+		b.Say("ExplainCampaign", &witnessv1.ExplainCampaignResponse{Campaign: &witnessv1.Campaign{
+			Steps: []*witnessv1.CampaignStep{{Pair: "till", Host: "db7", State: 5, Detail: "db8 is silent"}}}})
+		b.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drain})
+		b.Say("StopCampaign", &witnessv1.StopCampaignResponse{Campaign: drain})
+		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: till(), Verdict: &witnessv1.Verdict{Ok: true}})
+		b.Say("StartDrill", &witnessv1.StartDrillResponse{Drill: "drill-8", Pair: till()})
+		b.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: drilled})
+	}
+	pairs := []*witnessv1.Pair{till(), drilled}
+	open(t, console.Options{By: "ann"}, pairs, func(b *browser) {
+		answers(b)
+		b.sees("/campaigns", "1 campaign under way", "1 of 3 done, 1 under way", "not done: crm: timed out", "/campaigns/drain-k3x/stop",
+			"the primary comes home to db1", "/pairs/crm/stop-drill")
+		b.sees("/campaigns/drain-k3x", "stock-0030")
+		b.sees("/hosts", "in no pair: db99")
+		b.sees("/hosts/db7", "/hosts/db7/drain")
+		b.sees("/pairs/till", "/pairs/till/drill", "/pairs/till/pull-plug")
+		page := b.sees("/hosts/db7/drain", "cannot begin", "db8 is silent", "Drain it now")
+		form := url.Values{"token": {regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]},
+			"epoch": {"7"}, "target": {"db7"}}
+		for _, tt := range []struct{ path, typed, call, next string }{
+			{"/hosts/db7/drain", "", "StartCampaign", "/campaigns/drain-k3x"},
+			{"/campaigns/drain-k3x/stop", "", "StopCampaign", "/campaigns/drain-k3x"},
+			{"/pairs/crm/stop-drill", "", "StopDrill", "/pairs/crm"},
+			{"/pairs/till/pull-plug", "db8", "", ""}, // the mirror
+			{"/pairs/till/pull-plug", "db7", "StartDrill", "/pairs/till"},
+		} {
+			b.sees(tt.path, "<form class=\"confirm\"")
+			form.Set("typed", tt.typed)
+			w := b.do(http.MethodPost, tt.path, form)
+			if w.Header().Get("Location") != tt.next || tt.call != "" && len(b.Calls(tt.call)) != 1 {
+				t.Errorf("%s: status %d, on to %q; %d calls", tt.path, w.Code, w.Header().Get("Location"), len(b.Calls(tt.call)))
+			}
+		}
+		q := b.Calls("StartDrill")[0].Request.(*witnessv1.StartDrillRequest)
+		if q.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_PLUG || q.GetExpectedEpoch() != 7 || q.GetBy() != "ann" {
+			t.Errorf("asked for %v", q)
+		}
+	})
+	open(t, console.Options{}, pairs, func(b *browser) {
+		answers(b)
+		for _, path := range []string{"/campaigns", "/campaigns/drain-k3x", "/hosts/db7", "/pairs/crm", "/pairs/till"} {
+			if page := b.sees(path); strings.Contains(page, `class="button"`) {
+				t.Errorf("%s: a console that only shows has buttons:\n%s", path, page)
+			}
+		}
+		for _, path := range []string{"/hosts/db7/drain", "/pairs/till/drill", "/campaigns/drain-k3x/stop"} {
+			if w := b.do(http.MethodPost, path, url.Values{"epoch": {"7"}}); w.Code != http.StatusNotFound &&
+				w.Code != http.StatusForbidden && w.Code != http.StatusMethodNotAllowed {
+				t.Errorf("%s: status %d", path, w.Code)
+			}
+		}
+	})
+}

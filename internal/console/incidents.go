@@ -1,0 +1,136 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+const (
+	// maxIncidents is how many of the newest incidents are listed: the limit of one answer of the witness.
+	maxIncidents = 1000
+	// incidentsInterval is how often the history is read while no pair has a new cost.
+	incidentsInterval = time.Minute
+)
+
+// incidentRow is a failover or an outage in a list.
+type incidentRow struct {
+	Pair, Path, What, At, Cost string
+	Missed                     bool // a target
+	at                         time.Time
+}
+
+// history is what was last read of the incidents.
+type history struct {
+	incidents []view.Incident
+	read      time.Time // by the clock of this machine; zero: never
+	version   int64     // of the pairs when it was read, see incidentVersion
+	trouble   string    // why the last attempt failed; empty: it did not
+}
+
+// incidentVersion changes whenever an incident of a pair ends. The witness has to go through its whole history for the
+// list, so it is not asked in between.
+func (p *picture) incidentVersion() (sum int64) {
+	for _, e := range p.pairs {
+		sum += e.GetCost().GetAt().AsTime().UnixMilli() + e.GetLast().GetEnded().AsTime().UnixMilli()
+		sum += e.GetEpochChanged().AsTime().UnixMilli() // a break glass has neither a cost nor a procedure
+		if e.GetCost().GetServed() != (e.GetDrill() != nil) {
+			sum++
+		}
+	}
+	return sum
+}
+
+// readIncidents brings the picture's history up to date, and returns it.
+func (c *Console) readIncidents(ctx context.Context, p *picture) history {
+	h, version := p.history, p.incidentVersion()
+	if h.version == version && now().Sub(h.read) < incidentsInterval {
+		return h
+	}
+	ctx, cancel := context.WithTimeout(ctx, answer)
+	defer cancel()
+	// A follower may not have the event yet that the leader's pairs tell of; without a leader it is all that there is.
+	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{
+		Lasting: true, Incidents: true, Limit: maxIncidents, Stale: !p.current(),
+	})
+	if err != nil {
+		h.trouble = why(err)
+	} else {
+		h = history{incidents: view.IncidentsOf(a.GetEvents()), read: now(), version: version}
+	}
+	c.publish(func(p *picture) { p.history = h })
+	return h
+}
+
+// incidentRows lists the incidents after a moment, the newest first. A pair's last cost stands in for one that the
+// history does not have yet.
+func (c *Console) incidentRows(p *picture, h history, after time.Time) []incidentRow {
+	var rows []incidentRow
+	listed := map[string]bool{}
+	for _, i := range h.incidents {
+		listed[i.Procedure] = true
+		rows = append(rows, recordedIncident(i))
+	}
+	for _, e := range p.pairs {
+		k, q := e.GetCost(), e.GetPolicy()
+		unplanned := k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER ||
+			k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED
+		drill := k.GetProcedure()[:max(0, strings.LastIndexByte(k.GetProcedure(), '-'))]
+		if !unplanned || listed[k.GetProcedure()] || view.OfDrill(drill) && listed[drill] {
+			continue
+		}
+		rows = append(rows, incidentRow{
+			Pair: e.GetName(), Path: incidentPath(k.GetProcedure(), e.GetName()), at: k.GetAt().AsTime(),
+			What: view.Kind(k.GetKind()) + " to " + k.GetTo(), Cost: view.Toll(e.Pair),
+			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
+		})
+	}
+	rows = slices.DeleteFunc(rows, func(r incidentRow) bool { return !r.at.After(after) })
+	slices.SortStableFunc(rows, func(a, b incidentRow) int { return b.at.Compare(a.at) })
+	rows = rows[:min(len(rows), maxIncidents)]
+	for i := range rows {
+		rows[i].At = c.moment(rows[i].at)
+	}
+	return rows
+}
+
+func recordedIncident(i view.Incident) incidentRow {
+	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(i.Detail),
+		What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair)}
+	switch i.Kind {
+	case view.IncidentOutage:
+		r.What, r.Path = "outage of "+i.Host+", no failover", ""
+		return r // the event says why
+	case view.IncidentBreakGlass:
+		r.What, r.Path = i.Kind, ""
+		r.Cost = "outage and loss not known; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
+	case view.IncidentDrill:
+		r.What, r.Path = "drill: failover from "+i.Host, ""
+	}
+	if i.Measured && i.LossMs == 0 && !i.LossMore {
+		r.Cost = i.Outage() + " without a primary, nothing lost"
+	}
+	return r
+}
+
+type incidentsData struct {
+	Down    few
+	Rows    []incidentRow
+	Trouble string
+}
+
+// incidents answers: what is down, and which failovers and outages have there been?
+func (c *Console) incidents(r *http.Request) (page, error) {
+	p := c.look(r.Context())
+	h := c.readIncidents(r.Context(), p)
+	return page{Template: "incidents", Title: "Incidents", Data: incidentsData{
+		Down: c.few(p.which((*entry).Down), "/pairs?q=is%3Ddown"), Rows: c.incidentRows(p, h, time.Time{}),
+		Trouble: h.trouble,
+	}}, nil
+}

@@ -1,0 +1,83 @@
+//go:build unix
+
+package hangup_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/hangup"
+)
+
+// TestSession ends the session of a child: it sends SIGHUP as often as a terminal and its shell do, and reads no more of
+// what the child writes.
+func TestSession(t *testing.T) {
+	if what := os.Getenv("SESSION_TEST"); what != "" {
+		os.Exit(child(what))
+	}
+	// What hears a signal leaves it to its children as it is by default, also when the tests run under nohup.
+	hangUps := make(chan os.Signal, 1)
+	signal.Notify(hangUps, syscall.SIGHUP)
+	t.Cleanup(func() { signal.Stop(hangUps) })
+	for _, tt := range []struct {
+		what, before string
+		code         int
+	}{
+		{"within", "", 3}, {"within", "trap '' HUP;", 4}, {"outlive", "", 4}, {"outlive", "trap '' HUP;", 4},
+	} {
+		t.Run(tt.what+tt.before, func(t *testing.T) {
+			t.Parallel()
+			c := exec.CommandContext(t.Context(), "sh", "-c", tt.before+`exec "$0" -test.run='^TestSession$'`, os.Args[0])
+			c.Env = append(os.Environ(), "SESSION_TEST="+tt.what)
+			out, err := c.StdoutPipe()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := c.Start(); err != nil {
+				t.Fatal(err)
+			}
+			if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
+				t.Fatalf("%q, %v", line, err)
+			}
+			if tt.what == "outlive" {
+				_ = out.Close()
+			}
+			for range 2 {
+				if err := c.Process.Signal(syscall.SIGHUP); err != nil && !errors.Is(err, os.ErrProcessDone) {
+					t.Error(err)
+				}
+			}
+			_ = c.Wait()
+			if code := c.ProcessState.ExitCode(); code != tt.code {
+				t.Errorf("%v, want code %d", c.ProcessState, tt.code)
+			}
+		})
+	}
+}
+
+// child returns 3 when its session has ended, and 4 if it has not noticed.
+func child(what string) int {
+	ctx := context.Background()
+	if what == "within" {
+		ctx = hangup.Within(ctx)
+	} else {
+		hangup.Outlive()
+	}
+	fmt.Println("ready")
+	select {
+	case <-ctx.Done():
+		time.Sleep(100 * time.Millisecond) // it cleans up
+		return 3
+	case <-time.After(time.Second):
+		fmt.Println("heard by nobody")
+		return 4
+	}
+}

@@ -1,0 +1,64 @@
+package identitytest
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+// Connect has one party call another on loopback, and returns both ends, and what either has against the other.
+func Connect(t testing.TB, from, to *identity.Keeper, expected, accepted identity.Accept) (
+	dialed, called net.Conn, err error,
+) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	ended := make(chan error, 1)
+	go func() {
+		raw, err := l.Accept()
+		if err == nil {
+			called, _, err = to.Server(raw, 5*time.Second, accepted)
+		}
+		ended <- err
+	}()
+	raw, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dialed, err = from.Client(raw, 5*time.Second, expected)
+	err = errors.Join(err, <-ended)
+	t.Cleanup(func() {
+		for _, c := range []net.Conn{dialed, called} {
+			if c != nil {
+				_ = c.Close()
+			}
+		}
+	})
+	return dialed, called, err
+}
+
+// Behind puts admission before a listener that lets any number in, and returns what a gRPC server needs behind it.
+// With a nil Keeper nobody proves anything.
+func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
+	if k == nil {
+		return l, grpc.Creds(insecure.NewCredentials())
+	}
+	const many = 1 << 20
+	return admission.Listen(l, admission.Options{
+		Identity: k, Accept: accept, Protocols: []string{identity.HTTP2}, Turned: func(string) {},
+		Limits: admission.Limits{
+			Shake: 5 * time.Second, ShakesOfOne: many, Shakes: many, Strangers: many,
+			OpenOf: func(identity.Identity) int { return many },
+		},
+	}), grpc.Creds(admission.Inside())
+}

@@ -1,0 +1,99 @@
+package safefile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"golang.org/x/sys/windows"
+)
+
+// DataDir holds what the agent has: keys, epoch files, marks, unless the configuration says otherwise.
+const DataDir = `C:\ProgramData\witnessd`
+
+// HowClosed mends what others may read.
+const HowClosed = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
+	"only; for another directory see icacls"
+
+// CloseDataDir makes the agent's directory, and gives it and what is in it to the system, to administrators and to the
+// account that the agent runs as: what lies in ProgramData may be read by every user of the machine. account may be
+// empty; then a directory that is closed already is left as it is.
+func CloseDataDir(account string) error { return closeTo(DataDir, account) }
+
+func closeTo(dir, account string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	access := "D:P(A;OICI;FA;;;SY)(A;OICI;FA;;;BA)"
+	if account != "" {
+		sid, _, _, err := windows.LookupSID("", account)
+		if err != nil {
+			return fmt.Errorf("find account %s: %w", account, err)
+		}
+		access += "(A;OICI;FA;;;" + sid.String() + ")"
+	} else if open, err := openToUsers(dir); err != nil || !open {
+		return err
+	}
+	sd, err := windows.SecurityDescriptorFromString(access)
+	if err != nil {
+		return fmt.Errorf("access list %s: %w", access, err)
+	}
+	list, _, err := sd.DACL()
+	if err != nil {
+		return fmt.Errorf("access list %s: %w", access, err)
+	}
+	err = windows.SetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT,
+		windows.DACL_SECURITY_INFORMATION|windows.PROTECTED_DACL_SECURITY_INFORMATION, nil, nil, list, nil)
+	if err != nil {
+		return fmt.Errorf("keep others out of %s (run this as administrator): %w", dir, err)
+	}
+	return nil
+}
+
+// MakeDir makes a directory for keys.
+func MakeDir(dir string) error {
+	if below := strings.ToLower(filepath.Clean(dir)) + `\`; strings.HasPrefix(below, strings.ToLower(DataDir)+`\`) {
+		if err := CloseDataDir(""); err != nil {
+			return err
+		}
+	}
+	return os.MkdirAll(dir, 0o700)
+}
+
+// openToUsers says whether every user of the machine may do something with a directory.
+func openToUsers(dir string) (bool, error) {
+	sd, err := windows.GetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
+	if err != nil {
+		return false, fmt.Errorf("look who may read %s: %w", dir, err)
+	}
+	// Built-in users, everybody, whoever has logged in; or there is no list at all.
+	return regexp.MatchString(`\(A;[^)]*;(BU|WD|AU)\)|NO_ACCESS_CONTROL`, sd.String())
+}
+
+// Windows has access lists instead of modes. What is made in a directory inherits the directory's, which is set by
+// whoever installs the agent (CloseDataDir). An agent that did so itself at its start could lock itself out.
+
+// CloseDir finds a directory that is open, and never closes it.
+func CloseDir(key, dir string, mend bool) ([]string, error) {
+	if mend {
+		return nil, nil
+	}
+	open, err := openToUsers(dir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !open {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return []string{fmt.Sprintf("%s %s (every user)", key, dir)}, nil
+}
+
+// CheckOwn has nothing to look at.
+func CheckOwn(string, string) error { return nil }
+
+// CheckClosed has nothing to look at.
+func CheckClosed(string, string) error { return nil }

@@ -1,0 +1,50 @@
+// Package safefile keeps an agent's files: it replaces them as a whole, locks them, and sees to it that nobody else reads
+// or writes them.
+package safefile
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Replace writes a file as a whole; durable waits for the disk.
+func Replace(path string, content []byte, durable bool) error {
+	return ReplaceIf(func() error { return nil }, path, content, durable)
+}
+
+// ReplaceIf is Replace for a file that others replace too: may is asked at the last moment, when the disk has been
+// waited for, and its error leaves the file as it is.
+func ReplaceIf(may func() error, path string, content []byte, durable bool) error {
+	temp := path + ".new"
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err == nil && durable {
+		err = f.Sync()
+	}
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	if err == nil {
+		if err := may(); err != nil {
+			return errors.Join(err, Remove(temp))
+		}
+		err = rename(temp, path)
+	}
+	if err == nil && durable {
+		err = SyncDir(filepath.Dir(path))
+	}
+	return err
+}
+
+// Remove removes a file that may not be there.
+func Remove(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

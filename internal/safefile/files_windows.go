@@ -1,0 +1,74 @@
+package safefile
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/windows"
+)
+
+// Read reads a file that may be replaced meanwhile: os.ReadFile would keep the agent from that.
+func Read(path string) ([]byte, error) {
+	name, err := windows.UTF16PtrFromString(path)
+	if err != nil {
+		return nil, err
+	}
+	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
+	h, err := windows.CreateFile(name, windows.GENERIC_READ, share, nil, windows.OPEN_EXISTING,
+		windows.FILE_ATTRIBUTE_NORMAL, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	f := os.NewFile(uintptr(h), path)
+	defer f.Close()
+	return io.ReadAll(f)
+}
+
+const (
+	// renameTries is for how long a rename waits for somebody who reads the file just now, a virus scanner for one.
+	renameTries = 20
+	renamePause = 5 * time.Millisecond
+)
+
+// rename puts a file in another's place and returns when that is on disk: Windows has no way to sync a directory.
+func rename(from, to string) error {
+	old, err := windows.UTF16PtrFromString(from)
+	if err != nil {
+		return err
+	}
+	fresh, err := windows.UTF16PtrFromString(to)
+	if err != nil {
+		return err
+	}
+	for range renameTries {
+		err = windows.MoveFileEx(old, fresh, windows.MOVEFILE_REPLACE_EXISTING|windows.MOVEFILE_WRITE_THROUGH)
+		if !errors.Is(err, windows.ERROR_ACCESS_DENIED) && !errors.Is(err, windows.ERROR_SHARING_VIOLATION) {
+			break
+		}
+		time.Sleep(renamePause)
+	}
+	return err
+}
+
+// SyncDir has nothing to do: rename has done it.
+func SyncDir(string) error { return nil }
+
+// tryLock is for a lock that the kernel drops with the process.
+func tryLock(f *os.File) error {
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{})
+}
+
+// exchange renames from to to, durably: Windows cannot swap two names.
+func exchange(dir *os.File, from, to string) error {
+	return rename(filepath.Join(dir.Name(), from), filepath.Join(dir.Name(), to))
+}
+
+// IsFull says whether an error means that there is no space left.
+func IsFull(err error) bool {
+	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
+}

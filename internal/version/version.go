@@ -1,0 +1,73 @@
+// Package version says what a program was built from, in the one form in which nodes and agents tell it to each other and
+// people read it: the release's tag, the commit, and whether the source had been changed since. All of it is what the
+// compiler wrote into the program.
+package version
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"strings"
+)
+
+// Build is what a program was built from.
+type Build struct {
+	Tag      string // v1.2.3; empty: the commit has none
+	Commit   string // empty: not known, as in a build from an archive of the source
+	Modified bool   // the source was not that of the commit
+}
+
+// This is the program that runs.
+func This() Build {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return Build{}
+	}
+	return of(info)
+}
+
+const (
+	commitDigits = 12 // as Go's own versions have
+	dirty        = "+dirty"
+)
+
+func of(info *debug.BuildInfo) Build {
+	var b Build
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			b.Commit = s.Value
+		case "vcs.modified":
+			b.Modified = s.Value == "true"
+		}
+	}
+	b.Tag = strings.TrimSuffix(info.Main.Version, dirty)
+	// Where there is no tag Go makes a version of the commit's time and name.
+	if b.Tag == "(devel)" || b.Commit != "" && strings.HasSuffix(b.Tag, "-"+short(b.Commit)) {
+		b.Tag = ""
+	}
+	return b
+}
+
+func short(commit string) string { return commit[:min(len(commit), commitDigits)] }
+
+// String is "v1.2.3 (0123456789ab)", with "modified" behind the commit if the source was.
+func (b Build) String() string {
+	commit := cmp.Or(short(b.Commit), "commit unknown")
+	switch {
+	case b.Commit == "" && b.Tag != "":
+		return b.Tag
+	case b.Modified:
+		commit += ", modified"
+	}
+	return fmt.Sprintf("%s (%s)", cmp.Or(b.Tag, "unreleased"), commit)
+}
+
+// Line is what a program says when it is asked for its version.
+func Line(program string) string {
+	return fmt.Sprintf("%s %v, %s, %s", program, This(), runtime.Version(), Platform())
+}
+
+// Platform is the system that the program was built for.
+func Platform() string { return runtime.GOOS + "/" + runtime.GOARCH }

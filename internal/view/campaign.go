@@ -1,0 +1,186 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// drained says which of a pair's hosts are drained, and why.
+func drained(p *witnessv1.Pair) string {
+	var hosts []string
+	for _, d := range p.GetDrained() {
+		text := d.GetHost() + " is drained" + drainedBy(d)
+		if d.GetHost() == p.GetPrimary() {
+			text = "the primary is on a drained host: " + text
+		}
+		hosts = append(hosts, text)
+	}
+	return strings.Join(hosts, "; ")
+}
+
+func drainedBy(d *witnessv1.HostDrain) string {
+	text := strings.TrimSuffix(d.GetBy()+": "+d.GetReason(), ": ")
+	if text == "" {
+		return ""
+	}
+	return " (" + text + ")"
+}
+
+// Plan shows what a campaign would do, and what could not begin now.
+func (v View) Plan(c *witnessv1.Campaign) string {
+	ready, left := 0, 0
+	for _, s := range c.GetSteps() {
+		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
+			left++
+		} else {
+			ready++
+		}
+	}
+	head := fmt.Sprintf("%s, %d at once: %d can begin now, %d cannot", c.GetTitle(), c.GetAtOnce(), ready, left)
+	if len(c.GetSteps()) == 0 {
+		head = c.GetTitle() + ": no primary has to move"
+	}
+	return v.paragraph(head, "", table.Plain) + v.listed(Steps(c))
+}
+
+// Campaign shows how far a campaign has come.
+func (v View) Campaign(c *witnessv1.Campaign) string {
+	return v.paragraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) + v.listed(Steps(c))
+}
+
+// Begun says when a campaign began, who asked for it, and why.
+func (v View) Begun(c *witnessv1.Campaign) string {
+	return "begun " + v.time(c.GetStarted()) + asked(c.GetBy(), c.GetReason())
+}
+
+// Campaigns shows all campaigns in a line each, and the hosts that are drained.
+func (v View) Campaigns(m *witnessv1.ListCampaignsResponse) string {
+	if len(m.GetCampaigns()) == 0 {
+		return "no campaigns\n"
+	}
+	t := table.Table{Columns: []table.Column{
+		{Title: "CAMPAIGN"}, {Title: "WHAT"}, {Title: "BEGUN"}, {Title: "BY", Drop: 1}, {Title: "NOW", Min: 30, Wrap: true},
+	}}
+	for _, c := range m.GetCampaigns() {
+		t.Rows = append(t.Rows, []table.Cell{{Text: c.GetId()}, {Text: c.GetTitle()}, {Text: v.time(c.GetStarted())},
+			{Text: c.GetBy()}, {Text: Progress(c), Style: CampaignStyle(c)}})
+	}
+	return t.Render(v.Screen)
+}
+
+// CampaignStyle is how the progress of a campaign looks.
+func CampaignStyle(c *witnessv1.Campaign) table.Style {
+	switch {
+	case c.GetOutcome() == nil:
+		return table.Warn
+	case c.GetOutcome().GetDone():
+		return table.Good
+	default:
+		return table.Bad
+	}
+}
+
+// Progress says how far a campaign has come, or how it ended.
+func Progress(c *witnessv1.Campaign) string {
+	if o := c.GetOutcome(); o != nil {
+		if o.GetDone() {
+			return "done: " + o.GetDetail()
+		}
+		return "not done: " + o.GetDetail()
+	}
+	done, under := 0, 0
+	for _, s := range c.GetSteps() {
+		switch s.GetState() {
+		case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:
+			done++
+		case witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN:
+			under++
+		default:
+		}
+	}
+	return fmt.Sprintf("%d of %d done, %d under way", done, len(c.GetSteps()), under)
+}
+
+// Steps are the steps of a campaign, those that want a person first.
+func Steps(c *witnessv1.Campaign) table.Table {
+	t := table.Table{Columns: []table.Column{
+		{Title: "PAIR", Min: 12, Good: whole}, {Title: "HOST", Min: 8, Good: whole}, {Title: "STEP"},
+		{Title: "WHY", Min: 30, Wrap: true},
+	}}
+	steps := slices.Clone(c.GetSteps())
+	slices.SortStableFunc(steps, func(a, b *witnessv1.CampaignStep) int { return cmp.Compare(b.GetState(), a.GetState()) })
+	for _, s := range steps {
+		style := table.Plain
+		if s.GetState() >= witnessv1.CampaignState_CAMPAIGN_STATE_FAILED {
+			style = table.Bad
+		}
+		why := s.GetDetail()
+		if s.GetDo() != "" {
+			why += "; " + s.GetDo()
+		}
+		t.Rows = append(t.Rows, []table.Cell{{Text: cmp.Or(s.GetPair(), "-")}, {Text: s.GetHost()},
+			{Text: stepWord(c, s), Style: style}, {Text: why}})
+	}
+	return t
+}
+
+func (v View) listed(t table.Table) string {
+	if len(t.Rows) == 0 {
+		return ""
+	}
+	return t.Render(v.Screen)
+}
+
+// Trouble lists the steps of a campaign that failed or were left.
+func (v View) Trouble(c *witnessv1.Campaign) string {
+	t := Steps(c)
+	t.Rows = slices.DeleteFunc(t.Rows, func(row []table.Cell) bool { return row[2].Style != table.Bad })
+	return v.listed(t)
+}
+
+func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
+	if c.GetId() == "" { // a plan
+		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
+			return "cannot begin"
+		}
+		return "can begin"
+	}
+	if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
+		return "not done" // "left" would read as if the pair had left the host
+	}
+	return word(s.GetState().String(), "CAMPAIGN_STATE_")
+}
+
+// CampaignStep tells that a step has come on; empty: that is not worth a line.
+func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
+	subject, did := s.GetPair(), ""
+	switch c.GetKind() {
+	case witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN:
+		did = "is back on " + s.GetHost()
+	case witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART:
+		did = "was restarted"
+	default:
+		did = "has left " + s.GetHost()
+	}
+	if subject == "" {
+		subject, did = s.GetHost(), "is through with "+c.GetProgram()
+	}
+	switch s.GetState() {
+	case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:
+		return strings.TrimSuffix(subject+" "+did+": "+s.GetDetail(), ": ")
+	case witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN:
+		if s.GetPair() == "" {
+			return c.GetProgram() + " runs on " + subject
+		}
+		return ""
+	case witnessv1.CampaignState_CAMPAIGN_STATE_FAILED:
+		return subject + " failed: " + s.GetDetail()
+	default:
+		return ""
+	}
+}

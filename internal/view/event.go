@@ -1,0 +1,101 @@
+package view
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+// Events is what comes before the events of a history: whose it is, how old, and whether there are any.
+func (v View) Events(a *witnessv1.ListEventsResponse) string {
+	text := v.header(a.GetAsOf()) + "\n"
+	if len(a.GetEvents()) == 0 {
+		text += "no events\n"
+	}
+	return text
+}
+
+// causeRoom is the least width for a cause beside the other columns.
+const causeRoom = 60
+
+// Event tells one line of the history. The columns do not depend on other events, so that a history that
+// goes on keeps its shape; on a narrow screen the cause is below them.
+func (v View) Event(e *witnessv1.Event) string {
+	cause := Cause(e) + about(e.GetRequest())
+	switch {
+	case e.GetBy() != "" && e.GetFrom() != "" && e.GetCall() == "": // see Changes
+		cause += " (asked by " + e.GetBy() + " from " + e.GetFrom() + ")"
+	case e.GetBy() != "":
+		cause += " (asked by " + e.GetBy() + ")"
+	}
+	name, epoch := "(the witness)", "" // what is of no pair
+	if e.GetPairName() != "" {
+		name, epoch = e.GetPairName(), fmt.Sprint("epoch ", e.GetEpoch())
+	}
+	at := v.time(e.GetAt()) + "  "
+	facts := table.Clean(fmt.Sprintf("%s#%-6d %-16s %-11s %-22s ", at, e.GetSequence(), name, epoch, e.GetKind()))
+	indent := len(facts)
+	if v.Screen.Width > 0 && v.Screen.Width < indent+causeRoom {
+		indent = len(at)
+		facts = strings.TrimRight(facts, " ") + "\n" + strings.Repeat(" ", indent)
+	}
+	text := facts + table.Wrap(cause, v.Screen.Width, strings.Repeat(" ", indent))
+	return v.Screen.Paint(text, EventStyle(e.GetKind()))
+}
+
+// Cause is the text of an event for people. Stored texts cannot change, so two are corrected here: a call of Configure
+// only proposes settings, and mode manual is called paused.
+func Cause(e *witnessv1.Event) string {
+	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
+		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"
+	}
+	if reason, paused := strings.CutPrefix(e.GetCause(), "mode is now manual"); paused && e.GetKind() == "MODE_CHANGED" {
+		return "mode is now " + Mode(witnessv1.Mode_MODE_MANUAL) + reason
+	}
+	return e.GetCause()
+}
+
+// about says whom a change concerns that is of no pair: a host or a node, and the certificate that came of it. The
+// request may be cut, and is another's text, which must not read like a word of ours: what is no name is left to
+// -o json.
+func about(request string) string {
+	d := json.NewDecoder(strings.NewReader(request))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return ""
+	}
+	var b strings.Builder
+	for d.More() {
+		key, err := d.Token()
+		var value any
+		if err != nil || d.Decode(&value) != nil {
+			break
+		}
+		field, _ := key.(string)
+		text, _ := value.(string)
+		if slices.Contains([]string{"host", "id", "to", "serial"}, field) && identity.CheckName(field, text) == nil {
+			b.WriteString(", " + field + " " + text)
+		}
+	}
+	return b.String()
+}
+
+// EventStyle makes a change of primary and a failure stand out.
+func EventStyle(kind string) table.Style {
+	switch kind {
+	case "PROMOTED", "REINSTATED", "ADOPTED":
+		return table.Strong
+	case "EXPOSED", "WOULD_FAIL_OVER", "TARGET_AT_RISK", "MODE_CHANGED", "CHANGE_REFUSED":
+		return table.Warn
+	case "PROCEDURE_FAILED", drillFailed, "DUPLICATE_HOST", "BREAK_GLASS",
+		"DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",
+		"CAMPAIGN_FAILED", "OUTAGE", "PRIMARY_DOWN":
+		return table.Bad
+	default:
+		return table.Plain
+	}
+}

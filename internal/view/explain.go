@@ -1,0 +1,93 @@
+package view
+
+import (
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Explain shows every question about a pair with its answer, and every precondition with the values that
+// decide it.
+func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
+	p := e.GetPair()
+	s := StateOf(p)
+	var b strings.Builder
+	b.WriteString(v.header(p.GetAsOf()) + "\n\n")
+	b.WriteString(v.title(p, s) + "\n" + v.remarks(p, Remark.Critical))
+	if len(e.GetVerdicts()) > 0 {
+		b.WriteString(v.verdict(p) + "\n" + v.targets(p))
+	}
+	if Awaited(p) {
+		b.WriteString("\n" + v.Arrivals(p))
+	}
+	for _, verdict := range e.GetVerdicts() {
+		b.WriteString("\n" + v.question(verdict))
+	}
+	if len(e.GetVerdicts()) == 0 {
+		b.WriteString("\nnothing is to be decided about a pair that is " + s.Word + "\n")
+	}
+	return b.String()
+}
+
+func (v View) question(q *witnessv1.Verdict) string {
+	answer := Answer(q)
+	t := table.Table{Columns: []table.Column{{}, {Min: 20, Good: 40, Wrap: true}, {Min: 30, Wrap: true}}}
+	for _, row := range Preconditions(q) {
+		row[0].Text = "  " + row[0].Text
+		t.Rows = append(t.Rows, row)
+	}
+	return table.Wrap(q.GetQuestion(), v.Screen.Width, "") + " " + v.Screen.Paint(answer.Text, answer.Style) + "\n" +
+		t.Render(v.Screen)
+}
+
+// Answer is that to one question about a pair.
+func Answer(q *witnessv1.Verdict) table.Cell {
+	switch {
+	case q.GetOk():
+		return table.Cell{Text: "yes", Style: table.Good}
+	case q.GetReady():
+		return table.Cell{Text: "yes, when the primary's leases are over", Style: table.Good}
+	case OnlyCriticalWarning(q):
+		return table.Cell{Text: "only with --accept-warnings", Style: table.Bad}
+	case q.GetAsked() == "FAILOVER" && firstFailure(q) == "READINESS_CHECK_FAILED":
+		return table.Cell{Text: "it would be attempted, and may fail", Style: table.Bad}
+	default:
+		return table.Cell{Text: "no", Style: table.Bad}
+	}
+}
+
+// Preconditions tells of each whether it holds, what it is, and the values that decide it.
+func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
+	var rows [][]table.Cell
+	for _, c := range q.GetPreconditions() {
+		mark := table.Cell{Text: "pass", Style: table.Good}
+		detail := c.GetDetail()
+		switch {
+		case c.GetOk():
+		case c.GetPrimaryLoss():
+			mark = table.Cell{Text: "wait", Style: table.Faint}
+			detail += ", as it should while the primary is well (" + c.GetReason() + ")"
+		default:
+			mark = table.Cell{Text: "FAIL", Style: table.Bad}
+			detail += " (" + c.GetReason() + ")"
+		}
+		rows = append(rows, []table.Cell{mark, {Text: c.GetName()}, {Text: detail}})
+	}
+	return rows
+}
+
+// OnlyCriticalWarning says that a switchover is refused only for a critical warning, which can be accepted.
+func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
+	return firstFailure(q) == "CRITICAL_WARNING" // the witness checks it last
+}
+
+// firstFailure is the reason of the first precondition that would fail even if the primary were lost.
+func firstFailure(q *witnessv1.Verdict) string {
+	for _, c := range q.GetPreconditions() {
+		if !c.GetOk() && !c.GetPrimaryLoss() {
+			return c.GetReason()
+		}
+	}
+	return ""
+}

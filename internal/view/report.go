@@ -1,0 +1,185 @@
+package view
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// DrillReport is what an auditor asks for: what was drilled in a time, what was not, and what really failed.
+type DrillReport struct {
+	From       time.Time `json:"from"`
+	Until      time.Time `json:"until"`
+	Drills     []Drilled `json:"drills"`
+	NotDrilled []string  `json:"not_drilled"` // pairs without a drill that came to its end
+	// Outages are the failovers and other outages that nobody had planned.
+	Outages []Incident `json:"outages"`
+}
+
+// Drilled is one drill and what it has measured.
+type Drilled struct {
+	Pair   string    `json:"pair"`
+	Ended  time.Time `json:"ended"`
+	Result string    `json:"result"` // met, missed, rows lost, not finished
+	By     string    `json:"by"`     // empty: the pair's weekly window
+	Detail string    `json:"detail"`
+	Event  uint64    `json:"event"`
+	Hash   string    `json:"hash"` // of the event, in the chain
+
+	Degree   string `json:"degree"`
+	Reason   string `json:"reason"`    // why it ended before its time, for programs; empty: it did not
+	OutageMs int64  `json:"outage_ms"` // when the mirror took over
+	HomeMs   int64  `json:"home_outage_ms"`
+	Rows     int64  `json:"rows"`
+	Lost     int64  `json:"lost"`
+	Twice    int64  `json:"twice"`
+	LossMs   int64  `json:"loss_ms"`
+	RTOMs    int64  `json:"rto_ms"`
+	RPOMs    int64  `json:"rpo_ms"`
+	RTOMet   bool   `json:"rto_met"`
+	RPOMet   bool   `json:"rpo_met"`
+}
+
+// ParseQuarter reads 2026Q4; without a text it is the quarter of now. Both ends are in UTC, the second is not part of
+// it.
+func ParseQuarter(text string, now time.Time) (from, until time.Time, err error) {
+	year, quarter := now.UTC().Year(), (int(now.UTC().Month())+2)/3
+	if text != "" {
+		n, err := fmt.Sscanf(strings.ToUpper(text), "%4dQ%1d", &year, &quarter)
+		if err != nil || n != 2 || len(text) != len("2026Q4") || year < 1970 || quarter < 1 || quarter > 4 {
+			return from, until, fmt.Errorf("%q is no quarter: write it as in 2026Q4", text)
+		}
+	}
+	from = time.Date(year, time.Month(3*quarter-2), 1, 0, 0, 0, 0, time.UTC)
+	return from, from.AddDate(0, 3, 0), nil
+}
+
+// DrillReportOf reads the drills of a time out of the history. A pair that was made later was nobody's to try.
+func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
+	r := DrillReport{From: from, Until: until, Drills: []Drilled{}, NotDrilled: []string{}}
+	tried, later := map[string]bool{}, map[string]bool{}
+	for _, e := range events {
+		at := e.GetAt().AsTime()
+		switch {
+		case e.GetKind() == "CREATED" && !at.Before(until):
+			later[e.GetPair()] = true
+		case EndsDrill(e) && !at.Before(from) && at.Before(until):
+			r.Drills = append(r.Drills, drilled(e))
+			tried[e.GetPair()] = tried[e.GetPair()] || DrillDone(e)
+		}
+	}
+	for _, p := range pairs {
+		if !tried[p.GetId()] && !later[p.GetId()] {
+			r.NotDrilled = append(r.NotDrilled, p.GetName())
+		}
+	}
+	slices.Sort(r.NotDrilled)
+	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i Incident) bool {
+		return i.Kind == IncidentDrill || i.Ended.Before(from) || !i.Ended.Before(until)
+	})
+	return r
+}
+
+func drilled(e *witnessv1.Event) Drilled {
+	var d Drilled
+	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // nothing was measured if the pair itself went
+	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
+	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
+	done := DrillDone(e)
+	d.RTOMet, d.RPOMet = done && d.OutageMs <= d.RTOMs, done && d.LossMs <= d.RPOMs
+	switch {
+	case d.Lost > 0 || d.Twice > 0:
+		d.Result = "rows lost"
+	case !done:
+		d.Result = "not finished"
+	case d.RTOMet && d.RPOMet:
+		d.Result = "met"
+	default:
+		d.Result = "missed"
+	}
+	return d
+}
+
+// DrillReport is the report for people.
+func (v View) DrillReport(r DrillReport) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "drills from %s to %s (UTC)\n\n", r.From.Format(time.DateOnly),
+		r.Until.AddDate(0, 0, -1).Format(time.DateOnly))
+	t := table.Table{Columns: []table.Column{
+		{Title: "PAIR", Min: 12}, {Title: "ENDED"}, {Title: "DEGREE"}, {Title: "RESULT"}, {Title: "OUTAGE", Right: true},
+		{Title: "RTO", Right: true}, {Title: "LOST", Right: true}, {Title: "RPO", Right: true}, {Title: "EVENT", Right: true},
+	}}
+	ms := func(n int64) table.Cell { return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)} }
+	for _, d := range r.Drills {
+		result := table.Cell{Text: d.Result, Style: table.Good}
+		outage, lost := table.Cell{Text: exactDuration(d.OutageMs)}, ms(d.LossMs)
+		if d.Result != "met" {
+			result.Style = table.Bad
+		}
+		if d.OutageMs == 0 {
+			outage, lost = table.Cell{Text: "-"}, table.Cell{Text: "-"}
+		}
+		t.Rows = append(t.Rows, []table.Cell{{Text: d.Pair}, {Text: d.Ended.In(v.Zone).Format("2006-01-02 15:04")},
+			{Text: d.Degree}, result, outage, ms(d.RTOMs), lost, ms(d.RPOMs), {Text: fmt.Sprint("#", d.Event)}})
+	}
+	if len(r.Drills) == 0 {
+		b.WriteString("no drills\n")
+	} else {
+		b.WriteString(t.Render(v.Screen))
+	}
+	rest := "every pair was drilled"
+	switch {
+	case len(r.Drills)+len(r.NotDrilled) == 0:
+		rest = "there are no pairs"
+	case len(r.NotDrilled) > 0:
+		rest = fmt.Sprintf("without a finished drill (%d): %s", len(r.NotDrilled), strings.Join(r.NotDrilled, ", "))
+	}
+	return b.String() + "\n" + v.paragraph(rest, "  ", table.Plain) + "\n" + v.outages(r.Outages)
+}
+
+// outages is the part of the report that lists what was no drill.
+func (v View) outages(list []Incident) string {
+	if len(list) == 0 {
+		return "no failover or outage was recorded\n"
+	}
+	t := table.Table{Columns: []table.Column{
+		{Title: "PAIR", Min: 12}, {Title: "ENDED"}, {Title: "KIND"}, {Title: "RESULT"}, {Title: "OUTAGE", Right: true},
+		{Title: "RTO", Right: true}, {Title: "LOST", Right: true}, {Title: "RPO", Right: true}, {Title: "EVENT", Right: true},
+	}}
+	var total int64
+	least := ""
+	for _, i := range list {
+		ms := func(n int64, more bool) table.Cell {
+			if !i.Measured || more && n == 0 {
+				return table.Cell{Text: "-"}
+			}
+			return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)}
+		}
+		result := table.Cell{Text: i.Result(), Style: table.Good}
+		if result.Text != "met" {
+			result.Style = table.Bad
+		}
+		lost := ms(i.LossMs, i.LossMore)
+		if i.Kind == IncidentBreakGlass {
+			lost.Text = "not known"
+		}
+		if total += i.OutageMs; !i.Measured || i.OutageMore {
+			least = "at least "
+		}
+		t.Rows = append(t.Rows, []table.Cell{{Text: i.Pair}, {Text: i.Ended.In(v.Zone).Format("2006-01-02 15:04")},
+			{Text: i.Kind}, result, {Text: i.Outage()}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
+			{Text: fmt.Sprint("#", i.Event)}})
+	}
+	sum := least + exactDuration(total)
+	if total == 0 {
+		sum = "an unknown time"
+	}
+	return fmt.Sprintf("failovers and outages: %d, with %s without a primary in all\n\n", len(list), sum) +
+		t.Render(v.Screen)
+}

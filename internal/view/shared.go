@@ -1,0 +1,72 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Shared tells what is set for both hosts, and how each has taken it on.
+func (v View) Shared(p *witnessv1.Pair) string {
+	var b strings.Builder
+	say := func(text string, style table.Style) {
+		b.WriteString(v.Screen.Paint(table.Wrap(table.Clean(text), v.Screen.Width, "  "), style) + "\n")
+	}
+	list := shared(p)
+	say("for both hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
+	for _, h := range p.GetHosts() {
+		c := taken(p, h)
+		say(h.GetHost()+": "+c.Text, c.Style)
+		if waits := pending(p, h).Text; waits != "" {
+			say(h.GetHost()+": restart pending for "+waits+"; see witnessctl pair restart", table.Warn)
+		}
+	}
+	return b.String()
+}
+
+func orNothing(list []string) string {
+	if len(list) == 0 {
+		return "nothing is set"
+	}
+	return strings.Join(list, "; ")
+}
+
+// shared lists what an operator set for both hosts.
+func shared(p *witnessv1.Pair) []string {
+	var list []string
+	for _, s := range p.GetShared().GetSettings() {
+		list = append(list, s.GetName()+" = "+s.GetValue())
+	}
+	return slices.Concat(list, p.GetShared().GetLogins())
+}
+
+// taken is how a host has taken on what was set for both; empty if nothing ever was.
+func taken(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+	s := h.GetReport().GetShared()
+	switch {
+	case p.GetShared() == nil:
+		return table.Cell{}
+	case len(s.GetRefused()) > 0:
+		return table.Cell{Text: "refuses " + strings.Join(s.GetRefused(), "; "), Style: table.Bad}
+	case s.GetRevision() != p.GetShared().GetRevision():
+		return table.Cell{Text: "does not have it yet", Style: table.Warn}
+	case len(s.GetWithoutEffect()) > 0:
+		text := "has it, partly without effect: " + strings.Join(s.GetWithoutEffect(), "; ")
+		return table.Cell{Text: text, Style: table.Warn}
+	default:
+		return table.Cell{Text: "has it"}
+	}
+}
+
+func pending(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+	names := h.GetReport().GetShared().GetRestartPending()
+	const most = 8
+	text := strings.Join(names[:min(len(names), most)], ", ")
+	if more := len(names) - most; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return table.Cell{Text: text, Style: table.Warn}
+}

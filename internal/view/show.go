@@ -1,0 +1,236 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Show tells all that is known of one pair: the record, and beside it what each host reports of itself.
+func (v View) Show(p *witnessv1.Pair) string {
+	var b strings.Builder
+	s := StateOf(p)
+	b.WriteString(v.header(p.GetAsOf()) + "\n\n")
+	b.WriteString(v.title(p, s))
+	if s.Note != "" {
+		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
+		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
+	}
+	b.WriteString("\n" + v.record(p) + "\n")
+	if len(p.GetHosts()) > 0 {
+		b.WriteString(v.hosts(p) + "\n")
+	}
+	if text := v.Remedies(p); text != "" {
+		b.WriteString(text + "\n")
+	}
+	if text := v.Databases(p, Choice{}); text != "" {
+		b.WriteString(text + "\n")
+	}
+	for _, text := range FenceWarnings(p) {
+		b.WriteString(v.Screen.Paint(table.Wrap(text, v.Screen.Width, ""), table.Warn) + "\n\n")
+	}
+	b.WriteString(v.verdict(p) + "\n")
+	return b.String()
+}
+
+// title is a pair's name and the word for it.
+func (v View) title(p *witnessv1.Pair, s State) string {
+	return v.Screen.Paint(table.Clean(p.GetName()), table.Strong) + "  " + v.Screen.Paint(s.Word, s.Style())
+}
+
+// Fact is what is told under one name: one field, or one for each host.
+type Fact struct {
+	Name  string
+	Cells []table.Cell
+}
+
+// record is Record for a terminal.
+func (v View) record(p *witnessv1.Pair) string {
+	t := table.Table{Columns: []table.Column{{}, {Min: 30, Wrap: true}}}
+	for _, l := range v.Record(p) {
+		t.Rows = append(t.Rows, append([]table.Cell{{Text: "  " + l.Name, Style: table.Faint}}, l.Cells...))
+	}
+	return t.Render(v.Screen)
+}
+
+// Record is what the witness has decided.
+func (v View) Record(p *witnessv1.Pair) []Fact {
+	now := p.GetAsOf()
+	var lines []Fact
+	row := func(name, text string) { lines = append(lines, Fact{name, []table.Cell{{Text: text}}}) }
+	row("id", fmt.Sprintf("%s, revision %s", p.GetId(), Revision(p.GetRevision())))
+	if len(p.GetLabels()) > 0 {
+		row("labels", strings.Join(p.GetLabels(), ", "))
+	}
+	row("primary", half(p, p.GetPrimary()))
+	row("mirror", half(p, p.GetMirror()))
+	epoch := "none yet"
+	if p.GetEpoch() > 0 {
+		epoch = fmt.Sprintf("%d since %s", p.GetEpoch(), v.since(p.GetEpochChanged(), now))
+	}
+	row("epoch", epoch)
+	right := Right(p.GetRight())
+	switch {
+	case p.GetStage() != witnessv1.Stage_STAGE_READY:
+	case p.GetRight() == witnessv1.Right_RIGHT_SOLE:
+		right += ": " + p.GetPrimary() + " needs no lease, and nobody else can become primary by itself"
+	case !now.GetStale():
+		right += ": " + p.GetPrimary() + " may hold a lease of the witness for another " +
+			Duration(p.GetLeaseLeft().AsDuration())
+	}
+	row("right", right)
+	mode := Mode(p.GetMode())
+	if p.GetPause() != nil {
+		mode += ": " + pausedBy(p)
+	}
+	row("mode", mode)
+	if p.GetStage() == witnessv1.Stage_STAGE_READY && !now.GetStale() {
+		row("lag", lagText(p))
+	}
+	row("policy", policy(p))
+	if p.GetPolicy().GetRto() != nil { // an older node knows none
+		row("RTO", rto(p))
+		row("RPO", rpo(p))
+	}
+	if p.GetCost() != nil {
+		row("last cost", v.cost(p))
+	}
+	if p.GetShared() != nil {
+		row("both hosts", orNothing(shared(p)))
+	}
+	row("procedure", v.procedure(p.GetProcedure(), now))
+	if d := p.GetDrill(); d != nil {
+		row("drill", v.Drill(d, now))
+	} else if p.GetDrilled() != nil {
+		ended := "done"
+		if !p.GetDrillDone() {
+			ended = "NOT finished: see witnessctl events --lasting --pair " + p.GetName()
+		}
+		row("last drill", "begun "+v.since(p.GetDrilled(), now)+", "+ended)
+	}
+	row("last", v.outcome(p.GetLast(), now))
+	row("changed", v.since(p.GetChanged(), now))
+	return lines
+}
+
+// lagText says how much of the primary's log the mirror has yet to store, and how much of its own it has yet to apply.
+func lagText(p *witnessv1.Pair) string {
+	primary, mirror := host(p, p.GetPrimary()), host(p, p.GetMirror())
+	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
+	distance := func(from, to uint64) string { return size(max(from, to)-from, member(p, p.GetPrimary()).GetEngine()) }
+	switch {
+	case !primary.GetFresh():
+		return "not known: " + silence(primary, p.GetPrimary())
+	case !e.GetMirrorAttached():
+		return "not known: " + p.GetMirror() + " does not replicate"
+	case e.GetMirrorFlushed() == 0: // the engine has no positions
+		return Lag(p)
+	}
+	text := distance(e.GetMirrorFlushed(), e.GetPosition()) + " not yet on the disk of " + p.GetMirror()
+	if mirror.GetFresh() && m.GetReplayed() > 0 {
+		text += ", " + distance(m.GetReplayed(), m.GetPosition()) + " not yet replayed there"
+	}
+	return text
+}
+
+// half names a host and its instance.
+func half(p *witnessv1.Pair, name string) string {
+	m := member(p, name)
+	text := name + ", instance " + m.GetInstance()
+	if m.GetEngine() != "" {
+		text += ", " + m.GetEngine() + " at " + cmp.Or(m.GetServiceAddress(), "an address that was not announced")
+	}
+	return text
+}
+
+// Policy is the timing of a pair and its targets, as Show has them.
+func (v View) Policy(p *witnessv1.Pair) string {
+	const name = "policy  "
+	return name + table.Wrap(policy(p), v.Screen.Width, strings.Repeat(" ", len(name))) + "\n" +
+		strings.TrimSuffix(v.targets(p), "\n")
+}
+
+func policy(p *witnessv1.Pair) string {
+	q := p.GetPolicy()
+	text := fmt.Sprintf("%s: heartbeat %s, lease %s, guard %s, mirror timeout %s, release timeout %s, promote timeout %s",
+		q.GetProfile(), setting(q.GetHeartbeat()), setting(q.GetLease()), setting(q.GetGuard()),
+		setting(q.GetMirrorTimeout()), setting(q.GetReleaseTimeout()), setting(q.GetPromoteTimeout()))
+	if q.GetDrills() != nil {
+		text += ", drilled " + Window(q.GetDrills())
+	}
+	if p.GetLongestLease().AsDuration() > q.GetLease().AsDuration() {
+		text += "; leases of up to " + setting(p.GetLongestLease()) + " may still be outstanding"
+	}
+	return text
+}
+
+func (v View) procedure(q *witnessv1.Procedure, now *witnessv1.AsOf) string {
+	if q == nil {
+		return "none under way"
+	}
+	return fmt.Sprintf("%s (%s, limit %s), started %s%s", stepText(q), q.GetId(), setting(q.GetTimeout()),
+		v.since(q.GetStarted(), now), asked(q.GetBy(), q.GetReason()))
+}
+
+func (v View) outcome(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
+	if o == nil {
+		return "no procedure so far"
+	}
+	q := o.GetProcedure()
+	done := "done"
+	if !o.GetDone() {
+		done = "NOT done"
+		if o.GetReason() != "" {
+			done += " (" + o.GetReason() + ")"
+		}
+	}
+	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", deed(q), q.GetId(), done, o.GetDetail(),
+		v.since(o.GetEnded(), now), asked(q.GetBy(), q.GetReason()))
+}
+
+func asked(by, reason string) string {
+	switch {
+	case by == "":
+		return ""
+	case reason == "":
+		return ", asked by " + by
+	default:
+		return ", asked by " + by + ": " + reason
+	}
+}
+
+// verdict answers the question that everybody has.
+func (v View) verdict(p *witnessv1.Pair) string {
+	const question = "would fail over if the primary were lost now: "
+	switch {
+	case p.GetAsOf().GetStale():
+		return question + v.Screen.Paint("not known", table.Warn) + ": this answer is stale"
+	case Protected(p):
+		return question + v.Screen.Paint("yes", table.Good)
+	case p.GetFailoverReady():
+		return question + v.Screen.Paint("yes", table.Warn) +
+			table.Behind(len(question+"yes"), table.Clean(", but "+Unprotected(p)), v.Screen.Width)
+	default:
+		why := ", because " + Blocked(p)
+		if reason := p.GetFailoverBlocked().GetReason(); reason != "" && reason != reasonNotAutomatic {
+			why += " (" + reason + ")"
+		}
+		answer := "no"
+		if checkFailed(p) {
+			answer = "not proven"
+		}
+		text := question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
+		if do := Mend(p); do != "" {
+			text += "\n" + table.Wrap(table.Clean("do: "+do), v.Screen.Width, "    ")
+		}
+		return text
+	}
+}
+
+// Elapsed prints how long something has taken, in a column.
+func Elapsed(d time.Duration) string { return fmt.Sprintf("%7s", Duration(d)) }

@@ -1,0 +1,307 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Status shows the witness itself: its nodes, and whether it can decide. Alone is the view of a node that has
+// not asked the others.
+func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
+	if others := RemovedFrom(s); len(others) > 0 {
+		return v.Screen.Paint(table.Clean(s.GetNode()+" is no longer a member of the witness, and cannot tell its state"),
+			table.Warn) + "\n" + table.Clean("the other nodes when it was removed: "+strings.Join(others, ", ")) + "\n"
+	}
+	var b strings.Builder
+	leader, style := "leader "+s.GetLeader(), table.Faint
+	switch s.GetLeader() {
+	case "":
+		leader, style = "NO LEADER IS KNOWN to it", table.Bad
+	case s.GetNode():
+		leader = "the leader"
+	}
+	b.WriteString(v.Screen.Paint(table.Clean(fmt.Sprintf("answered by %s, %s, term %d, at %s", s.GetNode(), leader,
+		s.GetTerm(), v.time(s.GetAt()))), style) + "\n\n")
+	b.WriteString(v.nodes(s, alone) + "\n")
+
+	switch {
+	case Outside(s):
+		b.WriteString(v.Screen.Paint("this node waits for node add: it is no part of a witness", table.Warn) + "\n")
+	case alone:
+		b.WriteString("the view of one node, which has not asked the others whether they answer\n")
+	default:
+		b.WriteString(v.quorum(s) + "\n")
+	}
+	if s.GetLeader() != "" && !s.GetReady() {
+		b.WriteString(v.Screen.Paint("not ready: the leader has not answered agents in its term yet", table.Warn) + "\n")
+	}
+	b.WriteString(v.versions(s) + v.sentences(ToMend(s)) + v.backupLine(s) + Log(s) + "\n")
+	return b.String()
+}
+
+// Log says how far the node that answered has come.
+func Log(s *witnessv1.GetStatusResponse) string {
+	generation := "never restored"
+	if s.GetGeneration() > 0 {
+		generation = fmt.Sprintf("restored, generation %d", s.GetGeneration())
+	}
+	return fmt.Sprintf("%s, log at %d of %d, %s", counted(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
+		generation)
+}
+
+// versions says what the nodes that answer were built from: once, for they should be alike except during an upgrade.
+func (v View) versions(s *witnessv1.GetStatusResponse) string {
+	c := Versions(s)
+	if c.Text == "" {
+		return ""
+	}
+	return v.Screen.Paint(table.Wrap(c.Text, v.Screen.Width, ""), c.Style) + "\n"
+}
+
+// Versions is what versions tells; empty: no node answers.
+func Versions(s *witnessv1.GetStatusResponse) table.Cell {
+	var versions []string
+	nodes := map[string][]string{}
+	for _, n := range s.GetNodes() {
+		if version := cmp.Or(n.GetVersion(), "a version that it does not say"); n.GetReachable() {
+			if nodes[version] == nil {
+				versions = append(versions, version)
+			}
+			nodes[version] = append(nodes[version], n.GetId())
+		}
+	}
+	if len(versions) == 0 {
+		return table.Cell{}
+	}
+	for i, version := range versions {
+		verb := " run "
+		if len(nodes[version]) == 1 {
+			verb = " runs "
+		}
+		versions[i] = strings.Join(nodes[version], ", ") + verb + version
+	}
+	text, style := strings.Join(versions, "; "), table.Plain
+	if len(versions) > 1 {
+		text, style = "DIFFERENT VERSIONS: "+text, table.Warn
+	}
+	return table.Cell{Text: text, Style: style}
+}
+
+const (
+	// expiresSoon is when a node's certificate needs a person, if the node is of a release that does not say.
+	expiresSoon = 30 * 24 * time.Hour
+	// namedHosts is how many hosts are named whose certificates want attention.
+	namedHosts = 5
+)
+
+// renewBy is when a node's certificate should have been replaced.
+func renewBy(n *witnessv1.NodeStatus) time.Time {
+	if by := n.GetCertificateRenewBy(); by != nil {
+		return by.AsTime()
+	}
+	return n.GetCertificateExpires().AsTime().Add(-expiresSoon)
+}
+
+// sentences puts each in a line.
+func (v View) sentences(list []table.Cell) string {
+	var b strings.Builder
+	for _, c := range list {
+		b.WriteString(v.Screen.Paint(c.Text, c.Style) + "\n")
+	}
+	return b.String()
+}
+
+// ToMend says what about the nodes wants a person, a sentence each.
+func ToMend(s *witnessv1.GetStatusResponse) []table.Cell {
+	return slices.Concat(participationWarnings(s), caWarnings(s), certificates(s), backupFailures(s), sharedPlaces(s))
+}
+
+// certificates says what somebody must do about the certificates of nodes and hosts, a sentence each.
+func certificates(s *witnessv1.GetStatusResponse) []table.Cell {
+	var list []table.Cell
+	say := func(style table.Style, text string) {
+		list = append(list, table.Cell{Text: table.Clean(text), Style: style})
+	}
+	for _, n := range s.GetNodes() {
+		if n.GetInsecure() && !n.GetReachable() {
+			say(table.Bad, "INSECURE: "+n.GetId()+" speaks no TLS, and the others do not hear it: was it started with "+
+				"--insecure?")
+			continue
+		}
+		if n.GetInsecure() {
+			say(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and obeys anybody who reaches it")
+			continue
+		}
+		if trouble := n.GetCertificateTrouble(); trouble != "" {
+			say(table.Bad, "certificate files of "+n.GetId()+" are not in order: "+trouble)
+		}
+		if n.GetCertificateSuperseded() {
+			say(table.Warn, "a change of authority is under way, and "+n.GetId()+" still has a certificate of the old one")
+		}
+		switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
+		case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
+		case left <= 0:
+			say(table.Bad, "the certificate of "+n.GetId()+" has expired: it can make no new connection")
+		case s.GetAt().AsTime().After(renewBy(n)):
+			say(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
+		}
+	}
+	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
+		say(table.Warn, "certificates of hosts want attention (witnessctl pair show says why): "+few(hosts, namedHosts))
+	}
+	return list
+}
+
+// Witness is the witness itself in one line, as Status has it, for whoever looks at a pair; empty if it was not told.
+func (v View) Witness(s *witnessv1.GetStatusResponse) string {
+	if s == nil {
+		return ""
+	}
+	leader := "led by " + s.GetLeader()
+	if s.GetLeader() == "" {
+		leader = v.Screen.Paint("NO LEADER IS KNOWN to "+table.Clean(s.GetNode()), table.Bad)
+	}
+	return "witness: " + leader + "; " + v.quorum(s) + "\n" + v.sentences(sharedPlaces(s))
+}
+
+// Outside says whether an answer is that of a node that is no part of a witness: not yet, or no more.
+func Outside(s *witnessv1.GetStatusResponse) bool {
+	return s.GetLeader() == "" && !slices.ContainsFunc(s.GetNodes(), func(n *witnessv1.NodeStatus) bool {
+		// An empty node that knows other nodes is listed in their configuration, and needs no node add.
+		waits := n.GetParticipation() == witnessv1.Participation_PARTICIPATION_EMPTY && len(s.GetNodes()) > 1
+		return n.GetId() == s.GetNode() && (n.GetVoter() || waits)
+	})
+}
+
+// RemovedFrom returns the API addresses of the remaining voters if the node that answered was removed, and else nil.
+// Such a node lists itself without an address.
+func RemovedFrom(s *witnessv1.GetStatusResponse) []string {
+	if !Outside(s) {
+		return nil
+	}
+	var others []string
+	for _, n := range s.GetNodes() {
+		joining := n.GetRaftAddress() != "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_CATCHING_UP
+		if n.GetId() == s.GetNode() && joining {
+			return nil
+		}
+		if n.GetVoter() && n.GetApiAddress() != "" {
+			others = append(others, n.GetApiAddress())
+		}
+	}
+	return others
+}
+
+// quorum is Quorum for a terminal.
+func (v View) quorum(s *witnessv1.GetStatusResponse) string {
+	c := Quorum(s)
+	return v.Screen.Paint(c.Text, c.Style)
+}
+
+func (v View) nodes(s *witnessv1.GetStatusResponse, alone bool) string {
+	return Nodes(s, alone).Render(v.Screen)
+}
+
+// Nodes has a row for each node of the witness.
+func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
+	t := table.Table{Columns: []table.Column{
+		{}, {Title: "NODE"}, {Title: "ROLE"}, {Title: "CONTACT", Right: true}, {Title: "BEHIND", Right: true},
+		{Title: "SESSIONS", Right: true, Drop: 1}, {Title: "UPTIME", Right: true, Drop: 3},
+		{Title: "API", Min: 12}, {Title: "RAFT", Min: 12, Drop: 4},
+	}}
+	if slices.ContainsFunc(s.GetNodes(), func(n *witnessv1.NodeStatus) bool { return len(n.GetPlace()) > 0 }) {
+		t.Columns = append(t.Columns, table.Column{Title: "PLACE", Min: 12, Drop: 2})
+	}
+	for _, n := range s.GetNodes() {
+		mark, role := table.Cell{}, table.Cell{Text: "follower"}
+		switch {
+		case n.GetLeader():
+			role = table.Cell{Text: "leader", Style: table.Good}
+		case absence(s, n) != "" && !alone:
+			mark, role = table.Cell{Text: "!", Style: table.Bad}, table.Cell{Text: absence(s, n), Style: table.Bad}
+		case !n.GetVoter():
+			role = table.Cell{Text: "no vote", Style: table.Warn}
+		}
+		row := []table.Cell{mark, {Text: n.GetId()}, role, {Text: contact(n)},
+			{Text: "-"}, {Text: "-"}, {Text: "-"}, {Text: n.GetApiAddress()}, {Text: n.GetRaftAddress()},
+			{Text: places(n.GetPlace())}}
+		switch {
+		case n.GetReachable():
+			row[4].Text = behind(s, n)
+			row[5].Text = strconv.FormatUint(uint64(n.GetSessions()), 10)
+			row[6].Text = Duration(n.GetUptime().AsDuration())
+		case alone:
+			row[3].Text = "not asked"
+		case TakesPart(s, n):
+			row[0], row[2] = table.Cell{Text: "!", Style: table.Warn}, table.Cell{Text: "no API", Style: table.Warn}
+		default:
+			row[0] = table.Cell{Text: "!", Style: table.Bad}
+			row[2] = table.Cell{Text: "down", Style: table.Bad}
+			if n.GetInsecure() {
+				row[2].Text = "no TLS"
+			} else if !n.GetVoter() {
+				row[2].Text = "down, no vote"
+			}
+			row[3].Style = table.Bad
+		}
+		t.Rows = append(t.Rows, row)
+	}
+	return t
+}
+
+// behind is how many log entries a node lacks; "-" if there is no leader's log to compare with.
+func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
+	if s.GetLeader() == "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_OTHER_WITNESS {
+		return "-"
+	}
+	newest := s.GetCommitIndex()
+	if fromLeader(s) {
+		// In older releases the commit index counts the entries that begin a term, which no node ever applies.
+		newest = s.GetAppliedIndex()
+	}
+	return strconv.FormatUint(newest-min(newest, n.GetAppliedIndex()), 10)
+}
+
+// contact is how long ago the leader heard from a node.
+func contact(n *witnessv1.NodeStatus) string {
+	switch {
+	case n.GetLeader():
+		return "-"
+	case n.GetLastContact() == nil && n.GetReachable():
+		return "answers"
+	case n.GetLastContact() == nil:
+		return "no answer"
+	default:
+		return Duration(n.GetLastContact().AsDuration())
+	}
+}
+
+// scarce is how much room a node's log and its next snapshot must never lack.
+const scarce = 1 << 30
+
+// Disks says of each node that answers how much room its disk has, and how fast the disks take a change.
+func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
+	var list []table.Cell
+	for _, n := range s.GetNodes() {
+		if !n.GetReachable() || n.GetDiskFree() == 0 {
+			continue
+		}
+		c := table.Cell{Text: n.GetId() + ": " + size(n.GetDiskFree(), enginePostgres) + " free on its disk"}
+		if n.GetDiskFree() < scarce {
+			c.Style = table.Bad
+		}
+		if took := n.GetCommitTime(); took != nil && n.GetLeader() {
+			c.Text += fmt.Sprintf("; its last change was on the disks of a majority after %v",
+				took.AsDuration().Round(100*time.Microsecond))
+		}
+		list = append(list, c)
+	}
+	return list
+}

@@ -1,0 +1,111 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Protected reports whether a pair is known to serve now, and to survive the loss of either host.
+func Protected(p *witnessv1.Pair) bool {
+	if next := p.GetNextFault(); next != nil {
+		return !Unserved(next)
+	}
+	return p.GetFailoverReady() && Serves(p) && p.GetDrill() == nil // a node of an earlier release
+}
+
+// Unprotected says why a pair is not [Protected]; empty: it is.
+func Unprotected(p *witnessv1.Pair) string {
+	switch {
+	case Protected(p):
+		return ""
+	case p.GetAsOf().GetStale():
+		return "this answer is stale"
+	case !p.GetFailoverReady():
+		return Blocked(p)
+	case p.GetNextFault() == nil && Serves(p):
+		return "a drill is under way"
+	}
+	return cmp.Or(p.GetNextFault().GetDetail(), p.GetPrimary()+" is not known to serve")
+}
+
+// RebootRisks lists what speaks against a reboot of hosts, given all pairs and the predictions for the loss of the
+// hosts; empty: every pair that is on them would keep serving, and the witness would keep its quorum.
+func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPredictionsResponse) []string {
+	var primaries, risks []string
+	if lost.GetVotersLeft() < lost.GetVotersNeeded() {
+		risks = append(risks, fmt.Sprintf("the witness would lose its quorum (%d voting nodes left, %d needed)",
+			lost.GetVotersLeft(), lost.GetVotersNeeded()))
+	}
+	predictions := make(map[string]*witnessv1.Prediction, len(lost.GetPairs()))
+	for _, p := range lost.GetPairs() {
+		predictions[p.GetPair()] = p
+	}
+	for _, p := range pairs {
+		switch prediction := predictions[p.GetName()]; {
+		case slices.Contains(hosts, p.GetPrimary()):
+			primaries = append(primaries, p.GetName()+" on "+p.GetPrimary())
+		case slices.Contains(hosts, p.GetMirror()) && prediction.GetFate() != witnessv1.Fate_FATE_SERVES:
+			risks = append(risks, fmt.Sprintf("%s may stop serving (%s)", p.GetName(),
+				cmp.Or(prediction.GetDetail(), "it has just changed")))
+		}
+	}
+	if len(primaries) > 0 {
+		risks = slices.Insert(risks, 0, "there are still primaries: "+few(primaries, manyAlike))
+	}
+	return risks
+}
+
+// Reboot tells whether hosts may be rebooted; risks are those of [RebootRisks].
+func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) string {
+	where := few(hosts, manyAlike)
+	if len(risks) > 0 {
+		return v.paragraph("do NOT reboot "+where+": "+few(risks, manyAlike), "", table.Bad) +
+			v.stillDrained(hosts, pairs)
+	}
+	mirrored := slices.DeleteFunc(slices.Clone(pairs), func(p *witnessv1.Pair) bool {
+		return !slices.Contains(hosts, p.GetMirror())
+	})
+	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving" +
+		drainCost(mirrored)
+	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
+	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain)
+}
+
+// stillDrained tells which hosts stay drained although a reboot is not safe; empty: none does.
+func (v View) stillDrained(hosts []string, pairs []*witnessv1.Pair) string {
+	var names []string
+	for _, h := range HostsOf(pairs, nil) {
+		if h.Drained != "" && slices.Contains(hosts, h.Name) {
+			names = append(names, h.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	verb := " stays"
+	if len(names) > 1 {
+		verb = " stay"
+	}
+	return v.paragraph(few(names, manyAlike)+verb+" drained until you run witnessctl host undrain", "", table.Warn)
+}
+
+// Emptied tells whether hosts may be rebooted, as far as their pairs show it.
+//
+// Deprecated: it knows nothing of the witness's quorum. Use [RebootRisks] and [View.Reboot].
+func (v View) Emptied(hosts []string, pairs []*witnessv1.Pair) (text string, safe bool) {
+	lost := &witnessv1.ListPredictionsResponse{}
+	for _, p := range pairs {
+		prediction := &witnessv1.Prediction{Pair: p.GetName(), Detail: StateOf(p).Note}
+		if Serves(p) && p.GetProcedure() == nil && p.GetDrill() == nil {
+			prediction.Fate = witnessv1.Fate_FATE_SERVES
+		}
+		lost.Pairs = append(lost.Pairs, prediction)
+	}
+	risks := RebootRisks(hosts, pairs, lost)
+	return v.Reboot(hosts, pairs, risks), len(risks) == 0
+}

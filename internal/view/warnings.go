@@ -1,0 +1,160 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Remark is one warning of a host, ready to be displayed.
+type Remark struct {
+	Host string
+	What string // the warning's text, its remedy, and where Do must run
+	Do   string // a command that fixes it; empty: none is known
+	// Severity and Code are the warning's.
+	Severity witnessv1.Severity
+	Code     string
+}
+
+// Critical says whether a failover would fail, lose acknowledged data or lock clients out.
+func (m Remark) Critical() bool { return m.Severity == witnessv1.Severity_SEVERITY_CRITICAL }
+
+// Label is the severity in a word.
+func (m Remark) Label() string {
+	switch m.Severity {
+	case witnessv1.Severity_SEVERITY_CRITICAL:
+		return "CRITICAL"
+	case witnessv1.Severity_SEVERITY_NOTICE:
+		return "notice"
+	default:
+		return "warning"
+	}
+}
+
+// Style is how the severity looks.
+func (m Remark) Style() table.Style {
+	if m.Critical() {
+		return table.Bad
+	}
+	return table.Warn
+}
+
+// Remarks are the warnings of the hosts that are reporting, the most severe first.
+func Remarks(p *witnessv1.Pair) []Remark {
+	var list []Remark
+	for _, w := range warnings(p) {
+		what := w.GetText()
+		if w.GetRemedy() != "" {
+			what += "; " + w.GetRemedy()
+		}
+		switch {
+		case w.GetCommand() == "":
+		case w.GetCommandHost() == "":
+			what += "; to fix it, run"
+		default:
+			what += "; to fix it, run on " + w.GetCommandHost()
+		}
+		list = append(list, Remark{
+			Host: w.GetHost(), What: table.Clean(what), Do: table.Clean(w.GetCommand()),
+			Severity: w.GetSeverity(), Code: w.GetCode(),
+		})
+	}
+	return list
+}
+
+// warnings are those of the hosts that are reporting, the most severe first.
+func warnings(p *witnessv1.Pair) []*witnessv1.Warning {
+	var list []*witnessv1.Warning
+	for _, h := range p.GetHosts() {
+		if h.GetFresh() {
+			list = append(list, HostWarnings(h)...)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *witnessv1.Warning) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
+	return list
+}
+
+// HostWarnings are the warnings in a host's last report. A witness of an earlier release has only one text for all.
+func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
+	e := h.GetReport().GetEngine()
+	if list := e.GetWarnings(); e.GetWarning() == "" || len(list) > 0 && list[0].GetHost() != "" {
+		return list
+	}
+	return []*witnessv1.Warning{{
+		Code: "other", Severity: witnessv1.Severity_SEVERITY_WARNING, Host: h.GetHost(), Text: e.GetWarning(),
+	}}
+}
+
+// Critical is the first critical warning of a pair with its host's name; "" if it has none.
+func Critical(p *witnessv1.Pair) string {
+	if list := warnings(p); len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
+		return warning(p)
+	}
+	return ""
+}
+
+// warning is the most severe warning of a pair with its host's name; "" if it has none.
+func warning(p *witnessv1.Pair) string {
+	if list := warnings(p); len(list) > 0 {
+		return list[0].GetHost() + ": " + list[0].GetText()
+	}
+	return ""
+}
+
+// Beforehand is what to know before a host becomes primary: its warnings, and how long it takes to serve. Empty if
+// there is nothing.
+func (v View) Beforehand(p *witnessv1.Pair, target string) string {
+	name := cmp.Or(target, p.GetMirror())
+	text := v.remarks(p, func(m Remark) bool { return m.Host == name })
+	if text != "" {
+		text = v.paragraph(name+" warns, and would be primary:", "", table.Warn) + text
+	}
+	if d := host(p, name).GetReport().GetEngine().GetServeIn().AsDuration(); d > 0 {
+		text += v.paragraph(name+" would serve about "+Duration(d)+" after it was made primary", "", table.Plain)
+	}
+	return text
+}
+
+// Warnings lists the warnings that are not critical, after an empty line; Explain leads with the others. Empty if
+// there are none.
+func (v View) Warnings(p *witnessv1.Pair) string {
+	if text := v.remarks(p, func(m Remark) bool { return !m.Critical() }); text != "" {
+		return "\n" + text
+	}
+	return ""
+}
+
+// Remedies lists all warnings with what fixes them. Empty if there are none.
+func (v View) Remedies(p *witnessv1.Pair) string {
+	return v.remarks(p, func(Remark) bool { return true })
+}
+
+func (v View) remarks(p *witnessv1.Pair, wanted func(Remark) bool) string {
+	var b strings.Builder
+	for _, m := range Remarks(p) {
+		if !wanted(m) {
+			continue
+		}
+		text := m.Label() + " from " + m.Host + " (" + m.Code + "): " + m.What
+		if m.Do != "" {
+			text += ":"
+		}
+		b.WriteString(v.paragraph(text, "  ", m.Style()) + toCopy(m.Do))
+	}
+	return b.String()
+}
+
+// toCopy gives a command a line to itself, however narrow the screen: a break would become part of it.
+func toCopy(command string) string {
+	if command == "" {
+		return ""
+	}
+	return "    " + table.Clean(command) + "\n"
+}
+
+func (v View) paragraph(text, indent string, style table.Style) string {
+	return v.Screen.Paint(table.Wrap(table.Clean(text), v.Screen.Width, indent), style) + "\n"
+}

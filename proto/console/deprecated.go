@@ -1,0 +1,17 @@
+// Package console forwards to internal/console.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package console
+
+import (
+	"github.com/witnessd/witnessd/internal/console"
+)
+
+// Types of release 0.2.0.
+type (
+	Console = console.Console
+	Options = console.Options
+)
+
+// New calls [console.New].
+func New(o Options) *Console { return console.New(o) }

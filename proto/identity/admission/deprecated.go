@@ -1,0 +1,47 @@
+// Package admission forwards to internal/admission.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package admission
+
+import (
+	"log/slog"
+	"net"
+	"net/http"
+
+	"google.golang.org/grpc/credentials"
+
+	"github.com/witnessd/witnessd/internal/admission"
+)
+
+// Types of release 0.2.0.
+type (
+	Conn     = admission.Conn
+	Limits   = admission.Limits
+	Listener = admission.Listener
+	Options  = admission.Options
+)
+
+// Constants of release 0.2.0.
+const (
+	Calls           = admission.Calls
+	Connections     = admission.Connections
+	FailedHandshake = admission.FailedHandshake
+	Handshakes      = admission.Handshakes
+	Message         = admission.Message
+	Pings           = admission.Pings
+	Web             = admission.Web
+)
+
+// Inside calls [admission.Inside].
+func Inside() credentials.TransportCredentials { return admission.Inside() }
+
+// Listen calls [admission.Listen].
+func Listen(l net.Listener, o Options) *Listener { return admission.Listen(l, o) }
+
+// NetworkOf calls [admission.NetworkOf].
+func NetworkOf(from string) string { return admission.NetworkOf(from) }
+
+// NewWeb calls [admission.NewWeb].
+func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
+	return admission.NewWeb(h, turned, log)
+}

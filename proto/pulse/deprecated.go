@@ -1,0 +1,18 @@
+// Package pulse forwards to internal/pulse.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package pulse
+
+import (
+	"github.com/witnessd/witnessd/internal/pulse"
+	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Of calls [pulse.Of].
+func Of(r *witnessv1.PairReport) *witnessv1.Pulse { return pulse.Of(r) }
+
+// Put calls [pulse.Put].
+func Put(r *witnessv1.PairReport, p *witnessv1.Pulse) { pulse.Put(r, p) }
+
+// With calls [pulse.With].
+func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport { return pulse.With(r, p) }

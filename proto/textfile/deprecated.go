@@ -1,0 +1,29 @@
+// Package textfile forwards to internal/textfile.
+//
+// Deprecated: this path only keeps programs written for release 0.2.0 compiling.
+package textfile
+
+import (
+	"github.com/witnessd/witnessd/internal/textfile"
+)
+
+// Decode calls [textfile.Decode].
+func Decode(raw []byte) []byte { return textfile.Decode(raw) }
+
+// Distance calls [textfile.Distance].
+func Distance(a string, b string) int { return textfile.Distance(a, b) }
+
+// Print calls [textfile.Print].
+func Print(value any) (string, error) { return textfile.Print(value) }
+
+// Read calls [textfile.Read].
+func Read(path string) ([]byte, error) { return textfile.Read(path) }
+
+// Secret calls [textfile.Secret].
+func Secret(path string) (string, error) { return textfile.Secret(path) }
+
+// Word calls [textfile.Word].
+func Word(typed string, words ...string) string { return textfile.Word(typed, words...) }
+
+// YAML calls [textfile.YAML].
+func YAML(raw []byte, into any) error { return textfile.YAML(raw, into) }

@@ -200,14 +200,14 @@ var table = []row{
 			"is not its business",
 	},
 	{
-		packages: "agent/engine", ours: []string{"agent/hold", "agent/clock", "internal/safefile"}, libs: []string{goTeam},
+		packages: "agent/engine", ours: []string{"agent/hold", "internal/clock", "internal/safefile"}, libs: []string{goTeam},
 		why: "what an agent asks of any database; an engine's library here would be in all of them",
 	},
 	{
 		packages: "agent/engine/...",
 		ours: []string{
 			"agent/engine", "agent/engine/internal/owner", "agent/engine/internal/process", "agent/engine/internal/copies", "agent/engine/internal/turn", "agent/engine/internal/unit",
-			"agent/dial", "agent/clock", "internal/safefile", "agent/internal/emergency", typedFiles,
+			"agent/dial", "internal/clock", "internal/safefile", "agent/internal/emergency", typedFiles,
 		},
 		libs: []string{anyLib},
 		why:  "an engine brings the library of its database; it obeys, and knows no other engine",
@@ -215,7 +215,7 @@ var table = []row{
 	{
 		packages: "agent/engine/sqlserver",
 		ours: []string{
-			"agent/engine", "agent/dial", "agent/clock", "internal/safefile", "agent/engine/sqlserver/service", typedFiles,
+			"agent/engine", "agent/dial", "internal/clock", "internal/safefile", "agent/engine/sqlserver/service", typedFiles,
 			"agent/internal/emergency", tsql, transcripts,
 		},
 		libs: []string{anyLib},
@@ -223,14 +223,14 @@ var table = []row{
 	},
 	{
 		packages: "agent/engine/sqlserver/service",
-		ours:     []string{"agent/engine", "agent/engine/internal/process", "agent/clock", "internal/safefile"},
+		ours:     []string{"agent/engine", "agent/engine/internal/process", "internal/clock", "internal/safefile"},
 		libs:     []string{goTeam},
 		why:      "it knows processes and nothing of databases",
 	},
 	{
 		packages: "agent/engine/sqlserver/...",
 		ours: []string{
-			"agent/engine", "agent/dial", "agent/clock", "internal/safefile", "agent/engine/sqlserver",
+			"agent/engine", "agent/dial", "internal/clock", "internal/safefile", "agent/engine/sqlserver",
 			"agent/engine/sqlserver/service", "agent/internal/emergency", tsql,
 		},
 		libs: []string{goTeam},
@@ -241,7 +241,7 @@ var table = []row{
 	{
 		packages: "internal/sqlserver/...",
 		ours: []string{
-			"internal/sqlserver/...", "agent/engine", "agent/engine/sqlserver/...", "agent/dial", "agent/clock", "internal/safefile",
+			"internal/sqlserver/...", "agent/engine", "agent/engine/sqlserver/...", "agent/dial", "internal/clock", "internal/safefile",
 			typedFiles,
 		},
 		libs: []string{goTeam},
@@ -252,7 +252,7 @@ var table = []row{
 		why: "whom a database belongs to is the operating system's affair, whatever the database",
 	},
 	{
-		packages: "agent/internal/emergency", ours: []string{"agent/engine", "agent/clock"},
+		packages: "agent/internal/emergency", ours: []string{"agent/engine", "internal/clock"},
 		why: "it ties each step of an emergency path to its check; it knows no database",
 	},
 	{packages: "agent/internal/systemd", why: "it talks to the service manager; it knows no database and decides nothing"},
@@ -262,7 +262,7 @@ var table = []row{
 	},
 	{
 		packages: "agent/engine/demo",
-		ours:     []string{"agent/engine", "agent/engine/demo/kv", "agent/clock", "internal/safefile"},
+		ours:     []string{"agent/engine", "agent/engine/demo/kv", "internal/clock", "internal/safefile"},
 		libs:     []string{goTeam},
 		why:      "demodb is our own database: the engine speaks its protocol",
 	},
@@ -271,28 +271,28 @@ var table = []row{
 		why: "a database knows nothing of who decides about it",
 	},
 	{
-		packages: "agent/fence", ours: []string{"agent/hold", "agent/dial", "agent/clock"},
+		packages: "agent/fence", ours: []string{"agent/hold", "agent/dial", "internal/clock"},
 		libs: []string{
 			"github.com/google/nftables/...", "github.com/mdlayher/...", systemd, goTeam,
 		},
 		why: "a fence closes at an instant it is given; it must work when nothing else does",
 	},
 	{
-		packages: "agent/gate", ours: []string{"agent/hold", "agent/clock"},
+		packages: "agent/gate", ours: []string{"agent/hold", "internal/clock"},
 		libs: []string{prometheus, "github.com/pires/go-proxyproto", goTeam},
 		why:  "it passes bytes while a right lasts; where to is told to it, and whose they are it does not know",
 	},
 	{
-		packages: "agent/vip", ours: []string{"agent/hold", "agent/clock"},
+		packages: "agent/vip", ours: []string{"agent/hold", "internal/clock"},
 		libs: []string{"github.com/vishvananda/netlink", "github.com/mdlayher/...", goTeam},
 		why:  "it has addresses on this host while a right lasts; why the right lasts it does not know",
 	},
 	{
-		packages: "agent/pooler", ours: []string{"agent/clock", "internal/safefile"}, libs: []string{"github.com/jackc/pgx/v5/pgconn"},
+		packages: "agent/pooler", ours: []string{"internal/clock", "internal/safefile"}, libs: []string{"github.com/jackc/pgx/v5/pgconn"},
 		why: "it speaks to a pooler's console; nothing that the right rests on may wait for it",
 	},
 	{
-		packages: "agent/hook", ours: []string{"agent/clock"},
+		packages: "agent/hook", ours: []string{"internal/clock"},
 		why: "it runs an administrator's commands; nothing that the right rests on may wait for it",
 	},
 	{
@@ -300,19 +300,19 @@ var table = []row{
 		why: "it is fed by the loop, and by nothing that could turn while the loop does not",
 	},
 	{
-		packages: "agent/drill", ours: []string{"agent/engine", "agent/clock"},
+		packages: "agent/drill", ours: []string{"agent/engine", "internal/clock"},
 		why: "it writes and measures as a client does; what is drilled is the witness's business",
 	},
 	{
 		packages: "agent/link", ours: []string{
-			"agent/hold", "agent/hook", "agent/vip", "agent/dial", "agent/clock", "agent/engine", "agent/drill", publicAPI,
+			"agent/hold", "agent/hook", "agent/vip", "agent/dial", "internal/clock", "agent/engine", "agent/drill", publicAPI,
 			"internal/safefile", typedFiles, reportTiming, whoSpeaks, whoComesIn,
 		},
 		libs: []string{grpc, protobuf, rpcErrors, goTeam},
 		why:  "it turns messages into values and back; what they mean is decided in hold",
 	},
 	{
-		packages: "agent/clock", ours: []string{"agent/hold"}, libs: []string{goTeam},
+		packages: "internal/clock", ours: []string{"agent/hold"}, libs: []string{goTeam},
 		why: "the host's clock that counts suspend, and waiting; whoever waits below agent/ does it here",
 	},
 	{
@@ -320,7 +320,7 @@ var table = []row{
 		why: "files that are replaced as a whole, locks, and who may read them; what is in them it does not know",
 	},
 	{
-		packages: "agent/memory", ours: []string{"agent/hold", "internal/safefile", "agent/clock"}, libs: []string{goTeam},
+		packages: "agent/memory", ours: []string{"agent/hold", "internal/safefile", "internal/clock"}, libs: []string{goTeam},
 		why: "what an agent must not forget; programs that run beside it, or after it, read the same",
 	},
 	{
@@ -334,13 +334,13 @@ var table = []row{
 	},
 	{
 		packages: "agent/certificate",
-		ours:     []string{"agent/config", "agent/clock", "internal/safefile", "agent/link", "proto/identity/...", typedFiles},
+		ours:     []string{"agent/config", "internal/clock", "internal/safefile", "agent/link", "proto/identity/...", typedFiles},
 		libs:     []string{prometheus, goTeam},
 		why:      "this host's own certificate: its first, its next, and what is wrong with it; no right rests on it",
 	},
 	{
 		packages: "agent/deadman",
-		ours:     []string{"agent/config", "agent/clock", "internal/safefile", "agent/memory", "agent/engine", "agent/hold"},
+		ours:     []string{"agent/config", "internal/clock", "internal/safefile", "agent/memory", "agent/engine", "agent/hold"},
 		libs:     []string{goTeam},
 		why:      "the last act of a dead agent: it must work without an agent, a witness and a network",
 	},

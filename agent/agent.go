@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/witnessd/witnessd/agent/certificate"
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
@@ -26,6 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/agent/watchdog"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -104,7 +104,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 		ordered: map[string]string{}, reg: prometheus.NewRegistry(),
 	}
 	if a.clock == nil {
-		a.clock = clock.Boot
+		a.clock = clock.Boot[hold.Instant]
 	}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
@@ -144,11 +144,11 @@ func New(c config.Config, opts Options) (*Agent, error) {
 }
 
 // alarm is by the agent's clock. Where a test has one of its own, the kernel has no timer for it.
-func (a *Agent) alarm() clock.Alarm {
+func (a *Agent) alarm() clock.Alarm[hold.Instant] {
 	if a.opts.Clock != nil {
 		return clock.Polling(a.clock)
 	}
-	return clock.NewAlarm()
+	return clock.NewAlarm[hold.Instant]()
 }
 
 // atEndVariable is set by a unit that runs `witness-agent fence at-end` when the agent has ended.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -57,7 +58,7 @@ func (o *Options) complete() {
 		o.OnFault = func(err error) { panic(err) }
 	}
 	if o.Clock == nil {
-		o.Clock = bootClock
+		o.Clock = clock.Boot[pair.Instant]
 	}
 	if o.Wall == nil {
 		o.Wall = wallClock

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -34,7 +34,7 @@ func (o *Own) watch(ctx context.Context) {
 			o.Log.ErrorContext(ctx, "the certificate of this host has expired: open connections go on, new ones fail",
 				"expired", end, "do", "replace "+o.Config.TLS.Cert+" and "+o.Config.TLS.Key+" now")
 		}
-		if clock.Pause(ctx, lookAtFiles) != nil {
+		if clock.Sleep(ctx, lookAtFiles) != nil {
 			return
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // AtEnd ends the service of this host's databases when the right that a dead agent has left behind runs out, unless a
@@ -53,7 +53,7 @@ func (w *watch) untilEnded(ctx context.Context) error {
 			w.log.ErrorContext(ctx, "service has not ended; trying on", "error", err)
 			wait = again
 		}
-		if err := clock.Pause(ctx, wait); err != nil {
+		if err := clock.Sleep(ctx, wait); err != nil {
 			return fmt.Errorf("instance %s: wait for the end of its right: %w", w.instance.Name, err)
 		}
 	}

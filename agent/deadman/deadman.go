@@ -11,11 +11,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Options are what a test replaces. The zero value is production.
@@ -34,7 +34,7 @@ type host struct {
 
 func newHost(c config.Config, o Options) host {
 	if o.Clock == nil {
-		o.Clock = clock.Boot
+		o.Clock = clock.Boot[hold.Instant]
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -58,7 +58,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 		if alive.Store(there); there {
 			last = h.Clock()
 		}
-		if clock.Pause(ctx, guardLook) != nil {
+		if clock.Sleep(ctx, guardLook) != nil {
 			break // told to end
 		}
 	}
@@ -91,7 +91,7 @@ func (w *watch) forever(ctx context.Context) {
 				w.engine = nil
 			}
 		}
-		if clock.Pause(ctx, wait) != nil {
+		if clock.Sleep(ctx, wait) != nil {
 			return
 		}
 	}
@@ -108,7 +108,7 @@ func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded
 				log.ErrorContext(ctx, "no guard: a killed or frozen agent does not fence", "error", err)
 			}
 		}
-		if clock.Pause(ctx, guardStart) != nil {
+		if clock.Sleep(ctx, guardStart) != nil {
 			return
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -72,7 +72,7 @@ func (w *Writer) write(ctx context.Context, host string, table engine.DrillTable
 		if writeOne(ctx, table, row) == nil {
 			w.acknowledged(row, host)
 		}
-		if clock.Pause(ctx, pace) != nil {
+		if clock.Sleep(ctx, pace) != nil {
 			return
 		}
 	}
@@ -121,7 +121,7 @@ func (w *Writer) Close(ctx context.Context) {
 func (w *Writer) Count(ctx context.Context) (Result, error) {
 	defer w.Close(ctx)
 	for before := w.count(); w.count() == before; {
-		if err := clock.Pause(ctx, pace); err != nil {
+		if err := clock.Sleep(ctx, pace); err != nil {
 			return Result{}, fmt.Errorf("commit one more row: %w", err)
 		}
 	}
@@ -164,7 +164,7 @@ func atPrimary[T any](
 			}
 			refused = append(refused, fmt.Errorf("%s: %w", host, err))
 		}
-		if err := clock.Pause(ctx, pace); err != nil {
+		if err := clock.Sleep(ctx, pace); err != nil {
 			return none, errors.Join(refused...)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Level names how service is ended, from the strongest to the weakest that an agent has.
@@ -36,9 +36,9 @@ var ErrEnded = errors.New("there is no right to serve")
 
 // Fence ends service when the right ends: the level "engine".
 type Fence struct {
-	ctx    context.Context     // the process's; an end of it must not keep the fence from stopping the database
-	clock  func() hold.Instant // of the host's boot time
-	alarm  clock.Alarm         // by it
+	ctx    context.Context           // the process's; an end of it must not keep the fence from stopping the database
+	clock  func() hold.Instant       // of the host's boot time
+	alarm  clock.Alarm[hold.Instant] // by it
 	budget time.Duration
 	stop   func(ctx context.Context) error
 	onEnd  func(why string, err error)
@@ -59,7 +59,7 @@ type Fence struct {
 // New starts a fence that calls stop, which must end service within budget. The alarm is by the clock, and the fence
 // stops it. onEnd is called from the fence's goroutine each time a right ran out, after stop returned; it must not
 // block.
-func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm, budget time.Duration,
+func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.Instant], budget time.Duration,
 	stop func(context.Context) error, onEnd func(why string, err error),
 ) *Fence {
 	f := &Fence{

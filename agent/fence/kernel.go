@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // LevelKernel closes the database's port in the kernel's packet filter.
@@ -55,9 +55,9 @@ type StartService struct {
 
 // KernelOptions is what a Kernel needs. Table and Clock must be set.
 type KernelOptions struct {
-	Table  string              // of the family inet, for this agent alone
-	Clock  func() hold.Instant // of the host's boot time
-	Alarm  clock.Alarm         // by the clock, and stopped by the Kernel; nil: one that polls
+	Table  string                    // of the family inet, for this agent alone
+	Clock  func() hold.Instant       // of the host's boot time
+	Alarm  clock.Alarm[hold.Instant] // by the clock, and stopped by the Kernel; nil: one that polls
 	Logger *slog.Logger
 	// Services are the instances to fence. What the table has of others stays: whoever cannot say what an
 	// instance is must not open its port. It is closed, or will be when its time is over; LetGo takes it away.

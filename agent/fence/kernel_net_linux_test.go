@@ -20,8 +20,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // space is a host of a test: a network namespace with addresses of its own.
@@ -207,7 +207,7 @@ func (s *server) stop() {
 }
 
 // now is the clock of the tests' rights.
-func now() hold.Instant { return clock.Boot() }
+func now() hold.Instant { return clock.Boot[hold.Instant]() }
 
 func (w *world) service(name string) Service {
 	return Service{

@@ -12,7 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // tryLife is how long the spare port is open in a trial.
@@ -71,13 +72,13 @@ func (r *netRules) try(ctx context.Context, s Service, address string) error {
 	if c, err := dialer.DialContext(ctx, "tcp4", address); err == nil {
 		return fmt.Errorf("a closed port lets a client in: %w", errors.Join(ErrDoesNotCut, c.Close()))
 	}
-	closes := clock.Boot().Add(tryLife - shortestOpening)
+	closes := clock.Boot[hold.Instant]().Add(tryLife - shortestOpening)
 	if err := r.renew(func() []state { return []state{{service: s, left: tryLife}} }); err != nil {
 		return fmt.Errorf("open the port: %w", err)
 	}
 	refused := func(err error) error {
 		closed := errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, unix.ECONNRESET)
-		if closed && clock.Boot() >= closes {
+		if closed && clock.Boot[hold.Instant]() >= closes {
 			return fmt.Errorf("%w (%w)", errBusy, err)
 		}
 		return err

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -108,7 +108,7 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 		if wait := a.partners.asked(who); wait > 0 {
 			// What comes meanwhile waits with the sender. The agent has one loop for all.
 			a.partners.options.OnTurnedAway(TurnedRequests)
-			if clock.Pause(stream.Context(), wait) != nil {
+			if clock.Sleep(stream.Context(), wait) != nil {
 				return stream.Context().Err()
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -55,7 +55,7 @@ func (c *caller) run(ctx context.Context) {
 			c.partners.options.OnStranger(c.host)
 			delay = strangerDelay/2 + rand.N(strangerDelay/2)
 		}
-		if clock.Pause(ctx, delay) != nil {
+		if clock.Sleep(ctx, delay) != nil {
 			c.ended(ctx)
 			return
 		}

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -75,7 +75,7 @@ func (s *session) run(ctx context.Context) {
 			s.tell(SessionState{Reason: reason, Detail: detail, Forgotten: true})
 			return
 		}
-		if clock.Pause(ctx, delay) != nil {
+		if clock.Sleep(ctx, delay) != nil {
 			s.ended(ctx)
 			return
 		}
@@ -189,7 +189,7 @@ func (s *session) tellUp(ctx context.Context, beside *sync.WaitGroup) {
 		return
 	}
 	beside.Go(func() {
-		if clock.Pause(ctx, settleTime) == nil {
+		if clock.Sleep(ctx, settleTime) == nil {
 			s.tell(SessionState{Up: true})
 		}
 	})

@@ -22,7 +22,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -239,7 +239,7 @@ const (
 func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 	failed, wait := false, retryAfter
 	var answered func() time.Duration
-	for ; ctx.Err() == nil; _ = clock.Pause(ctx, wait) {
+	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, wait) {
 		try, cancel := context.WithTimeout(ctx, tellTime)
 		err := t.tell(try, "RESUME")
 		cancel()

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Options are what a Keeper needs. Clock must be set.
@@ -21,8 +21,8 @@ type Options struct {
 	Addresses []netip.Prefix
 	// Interface is where they are added; empty: for each the one whose subnet has it.
 	Interface string
-	Clock     func() hold.Instant // of the host's boot time
-	Alarm     clock.Alarm         // by the clock, and stopped by the Keeper; nil: one that polls
+	Clock     func() hold.Instant       // of the host's boot time
+	Alarm     clock.Alarm[hold.Instant] // by the clock, and stopped by the Keeper; nil: one that polls
 	Logger    *slog.Logger
 	// Found is the right that a former start has left behind. What is on the host without one is taken away.
 	Found hold.Renew

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // childOf is set for a process of a test that is an agent: "life partner", the latter if it knows that its partner has
@@ -42,10 +42,10 @@ func child(what string) error {
 	if err != nil {
 		return err
 	}
-	lease := func() hold.Renew { return hold.Renew{Epoch: 1, Until: clock.Boot().Add(life)} }
+	lease := func() hold.Renew { return hold.Renew{Epoch: 1, Until: clock.Boot[hold.Instant]().Add(life)} }
 	k := Open(context.Background(), Options{
 		Addresses: []netip.Prefix{netip.MustParsePrefix(virtual4 + "/32"), netip.MustParsePrefix(virtual6 + "/128")},
-		Clock:     clock.Boot, Alarm: clock.NewAlarm(), Found: lease(),
+		Clock:     clock.Boot[hold.Instant], Alarm: clock.NewAlarm[hold.Instant](), Found: lease(),
 	})
 	if partner {
 		k.HeldByPartner([]string{virtual4, virtual6})

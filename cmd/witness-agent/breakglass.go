@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent"
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const writablePollInterval = 100 * time.Millisecond
@@ -125,7 +125,7 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
 				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, st.Partner)
 			return err
-		case clock.Pause(waiting, writablePollInterval) != nil:
+		case clock.Sleep(waiting, writablePollInterval) != nil:
 			return fmt.Errorf("the host may serve alone now, but its database does not accept writes yet: %s; the agent "+
 				"keeps trying, see its log", cmp.Or(st.Problem, "it is still starting"))
 		}

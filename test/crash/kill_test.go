@@ -15,7 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -81,7 +81,7 @@ func TestKills(t *testing.T) {
 }
 
 func wait(ctx context.Context, rng *rand.Rand, most int) {
-	_ = clock.Pause(ctx, time.Duration(rng.IntN(most))*time.Millisecond)
+	_ = clock.Sleep(ctx, time.Duration(rng.IntN(most))*time.Millisecond)
 }
 
 // strike kills one node, at times two or all three at once, and starts them again in any order.

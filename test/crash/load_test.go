@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -225,7 +225,7 @@ func (l *load) persist(ctx context.Context, rng *rand.Rand, ask func(context.Con
 			return err
 		}
 		last = err
-		_ = clock.Pause(ctx, 20*time.Millisecond)
+		_ = clock.Sleep(ctx, 20*time.Millisecond)
 	}
 	return fmt.Errorf("no node has answered for %v: %w", patience, last)
 }

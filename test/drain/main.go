@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/ports"
@@ -130,7 +130,7 @@ func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string
 		return nil, err
 	}
 	l.gaps()
-	if err := clock.Pause(ctx, 10*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 10*time.Second); err != nil {
 		return nil, err
 	}
 	quiet := l.gaps()
@@ -193,7 +193,7 @@ func (l *laboratory) killLeader(ctx context.Context) (*fleet.Node, error) {
 				return leader, err
 			}
 		}
-		if err := clock.Pause(ctx, 20*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 20*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}
@@ -217,7 +217,7 @@ func (p *pair) write(ctx context.Context, address string) {
 	for n := 0; ctx.Err() == nil; {
 		conn, err := (&net.Dialer{Timeout: patience}).DialContext(ctx, "tcp", address)
 		if err != nil {
-			_ = clock.Pause(ctx, pace)
+			_ = clock.Sleep(ctx, pace)
 			continue
 		}
 		for answers := bufio.NewScanner(conn); ctx.Err() == nil; n++ {
@@ -231,10 +231,10 @@ func (p *pair) write(ctx context.Context, address string) {
 				p.longest, p.last = max(p.longest, now.Sub(p.last)), now
 				p.mu.Unlock()
 			}
-			_ = clock.Pause(ctx, pace)
+			_ = clock.Sleep(ctx, pace)
 		}
 		_ = conn.Close()
-		_ = clock.Pause(ctx, pace)
+		_ = clock.Sleep(ctx, pace)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent"
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // pair is two hosts and a HAProxy in front of them, with the configuration that we ship.
@@ -130,7 +130,7 @@ func listen(t *testing.T) net.Listener {
 
 func newHost(t *testing.T, name string, shown agent.Shown) *host {
 	h := &host{name: name, database: listen(t), http: listen(t), shown: shown}
-	endpoints := agent.RoleEndpoints(clock.Boot, func() map[string]agent.Shown {
+	endpoints := agent.RoleEndpoints(clock.Boot[hold.Instant], func() map[string]agent.Shown {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return map[string]agent.Shown{"main": h.shown}

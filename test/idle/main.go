@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -43,7 +43,7 @@ func measure(ctx context.Context, engine string, settle, length time.Duration, p
 	if _, err := f.WaitArmed(ctx, time.Minute); err != nil {
 		return err
 	}
-	if err := clock.Pause(ctx, settle); err != nil {
+	if err := clock.Sleep(ctx, settle); err != nil {
 		return err
 	}
 	primary, mirror, err := f.Pairs[0].Primary()
@@ -57,7 +57,7 @@ func measure(ctx context.Context, engine string, settle, length time.Duration, p
 			return err
 		}
 	}
-	if err := clock.Pause(ctx, length); err != nil {
+	if err := clock.Sleep(ctx, length); err != nil {
 		return err
 	}
 	fmt.Println("| host | agent | programs it runs | database | agent's memory |")

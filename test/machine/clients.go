@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // clients commit one row after the other, each over a session that it keeps for as long as it can.
@@ -43,7 +43,7 @@ func startClients(ctx context.Context, e engine) *clients {
 		go func() {
 			for ctx.Err() == nil {
 				c.serve(ctx)
-				_ = clock.Pause(ctx, 20*time.Millisecond)
+				_ = clock.Sleep(ctx, 20*time.Millisecond)
 			}
 		}()
 	}

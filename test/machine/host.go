@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A host is one machine. Its disk is the common one with its own changes over it.
@@ -131,7 +131,7 @@ func (h *host) up(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if clock.Pause(ctx, 100*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("%s does not come up: %w: %s", h.name, err, out)
 		}
 	}
@@ -150,7 +150,7 @@ func (h *host) reboot(ctx context.Context) error {
 		if now, err := h.run(ctx, boot); err == nil && now != before {
 			return nil
 		}
-		if err := clock.Pause(ctx, 100*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A laboratory is the machines, and the desk of their administrator: this program's own files with some put over them.
@@ -208,7 +208,7 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 const settled = 4 * time.Second
 
 // pause waits until what has just happened has had its effects.
-func (l *laboratory) pause(ctx context.Context) error { return clock.Pause(ctx, settled) }
+func (l *laboratory) pause(ctx context.Context) error { return clock.Sleep(ctx, settled) }
 
 // journals is where what the machines have said is kept.
 const journals = "bin/machine"

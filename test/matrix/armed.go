@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -105,7 +105,7 @@ func (d *draw) saysReady(ctx context.Context) bool {
 		if !since.IsZero() && time.Since(since) >= said {
 			return true
 		}
-		_ = clock.Pause(ctx, watchEvery)
+		_ = clock.Sleep(ctx, watchEvery)
 	}
 	return false
 }
@@ -196,7 +196,7 @@ func (d *draw) servedBy(
 				return a.At.Sub(after), true
 			}
 		}
-		_ = clock.Pause(ctx, 50*time.Millisecond)
+		_ = clock.Sleep(ctx, 50*time.Millisecond)
 	}
 	return time.Since(after), false
 }

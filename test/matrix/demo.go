@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -181,7 +181,7 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 	if err := r.remember(ctx); err != nil {
 		return err
 	}
-	if err := clock.Pause(ctx, 500*time.Millisecond); err != nil {
+	if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
 		return err
 	}
 	r.began = time.Now()
@@ -196,7 +196,7 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 		fmt.Println(indent(r.said))
 	}
 	ended := r.began.Add(s.watch)
-	if err := clock.Pause(ctx, time.Until(ended)); err != nil {
+	if err := clock.Sleep(ctx, time.Until(ended)); err != nil {
 		return err
 	}
 	if s.pair >= 0 {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // randomRow is the name of the random faults in the results.
@@ -148,7 +148,7 @@ func atTimes(faults []chosen) func(context.Context, *run) error {
 		errs := make([]error, len(faults))
 		for i, c := range faults {
 			all.Go(func() {
-				if errs[i] = clock.Pause(ctx, c.start); errs[i] == nil {
+				if errs[i] = clock.Sleep(ctx, c.start); errs[i] == nil {
 					errs[i] = lasting(c.row.fault, c.lasts)(ctx, r)
 				}
 			})

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -233,7 +233,7 @@ func together(faults ...fault) fault {
 // after waits before the fault.
 func after(d time.Duration, f fault) fault {
 	return func(ctx context.Context, r *run) (func() error, error) {
-		if err := clock.Pause(ctx, d); err != nil {
+		if err := clock.Sleep(ctx, d); err != nil {
 			return nil, err
 		}
 		return f(ctx, r)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -32,7 +32,7 @@ const pooledLimit = time.Second
 
 // nobodyNoticed: clients behind PgBouncer wait, and none of their transactions fails.
 func nobodyNoticed(ctx context.Context, r *run) {
-	_ = clock.Pause(ctx, 2*time.Second) // pgbench writes its log now and then
+	_ = clock.Sleep(ctx, 2*time.Second) // pgbench writes its log now and then
 	made, longest, failed, err := r.pooled.Stop()
 	if err != nil || failed != "" {
 		r.breaks("transactions behind PgBouncer failed: %s (%v)", failed, err)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -139,12 +139,12 @@ func restarted(ctx context.Context, h *fleet.Host) error {
 	h.LetStart()
 	for err == nil {
 		if _, ok := h.LogTime(began, "agent started"); ok {
-			return clock.Pause(ctx, 2*time.Second) // one heartbeat and one look of the leader at it
+			return clock.Sleep(ctx, 2*time.Second) // one heartbeat and one look of the leader at it
 		}
 		if time.Since(began) > 30*time.Second {
 			return fmt.Errorf("agent of %s did not start again within 30 s", h.Name)
 		}
-		err = clock.Pause(ctx, 20*time.Millisecond)
+		err = clock.Sleep(ctx, 20*time.Millisecond)
 	}
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -49,7 +49,7 @@ func (r *run) paused(ctx context.Context, do func() error) error {
 	if err := r.ctl(ctx, "pause"); err != nil {
 		return err
 	}
-	if err := clock.Pause(ctx, 4*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 4*time.Second); err != nil {
 		return err
 	}
 	if err := do(); err != nil {
@@ -69,7 +69,7 @@ func maintenance(ctx context.Context, r *run) error {
 				r.breaks("the agent started the server while the administrator worked on its files")
 				return nil
 			}
-			if err := clock.Pause(ctx, 100*time.Millisecond); err != nil {
+			if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 				return err
 			}
 		}
@@ -145,7 +145,7 @@ func archiveWhole(ctx context.Context, r *run) error {
 		if missing, err = clients.Lost(ctx, backup); err == nil && missing == 0 {
 			return nil
 		}
-		if err := clock.Pause(ctx, time.Second); err != nil {
+		if err := clock.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -164,7 +164,7 @@ func (r *run) switchFull(ctx context.Context, pair *fleet.Pair) error {
 		if _, err := primary.SQL(ctx, "select pg_switch_wal()"); err != nil {
 			return err
 		}
-		if err := clock.Pause(ctx, 100*time.Millisecond); err != nil {
+		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -140,7 +140,7 @@ func killTarget(ctx context.Context, r *run, step witnessv1.ProcedureStep) error
 	go func() { asked <- r.ctl(ctx, "switchover") }()
 	r.reach(ctx, step)
 	r.mirror.Kill()
-	if err := clock.Pause(ctx, 15*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 15*time.Second); err != nil {
 		return err
 	}
 	err := r.mirror.Start()
@@ -157,7 +157,7 @@ func leaderKilledAt(ctx context.Context, r *run, step witnessv1.ProcedureStep, b
 	go func() { begun <- begin() }()
 	r.reach(ctx, step)
 	r.leader.Kill()
-	if err := clock.Pause(ctx, 10*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 10*time.Second); err != nil {
 		return err
 	}
 	err := r.leader.Start()
@@ -196,13 +196,13 @@ func rolling(ctx context.Context, r *run) error {
 		if err := n.Start(); err != nil {
 			return err
 		}
-		if err := clock.Pause(ctx, settle); err != nil {
+		if err := clock.Sleep(ctx, settle); err != nil {
 			return err
 		}
 	}
 	for _, h := range []*fleet.Host{r.mirror, r.primary} {
 		h.RestartAgent()
-		if err := clock.Pause(ctx, settle); err != nil {
+		if err := clock.Sleep(ctx, settle); err != nil {
 			return err
 		}
 	}

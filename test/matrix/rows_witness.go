@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -69,11 +69,11 @@ func witnessRows() []row {
 			inject: func(ctx context.Context, r *run) error {
 				killNodes(r)
 				r.primary.Kill()
-				if err := clock.Pause(ctx, 12*time.Second); err != nil {
+				if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 					return err
 				}
 				r.servedAgain(startNodes(r))
-				if err := clock.Pause(ctx, 8*time.Second); err != nil {
+				if err := clock.Sleep(ctx, 8*time.Second); err != nil {
 					return err
 				}
 				return r.primary.Start()
@@ -85,15 +85,15 @@ func witnessRows() []row {
 // witnessThenMirror takes both votes from the primary, one after the other, and gives them back one after the other.
 func witnessThenMirror(ctx context.Context, r *run, first func(*run) error, second func(*fleet.Host) error) error {
 	killNodes(r)
-	if err := clock.Pause(ctx, 5*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 5*time.Second); err != nil {
 		return err
 	}
 	r.mirror.Kill()
-	if err := clock.Pause(ctx, 12*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}
 	r.servedAgain(first(r))
-	if err := clock.Pause(ctx, 12*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}
 	return second(r.mirror)

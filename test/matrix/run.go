@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 )
@@ -97,7 +97,7 @@ func (m *matrix) setProfile(ctx context.Context, profile string) error {
 		p, err := m.fleet.Get(ctx, name)
 		if err == nil && p.GetLongestLease().AsDuration() == p.GetPolicy().GetLease().AsDuration() && fleet.Armed(p) {
 			m.profile = profile
-			return clock.Pause(ctx, time.Second)
+			return clock.Sleep(ctx, time.Second)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -232,7 +232,7 @@ func lasting(f fault, lasts time.Duration) injection {
 			}
 			return err
 		}
-		if err := clock.Pause(ctx, lasts); err != nil || mend == nil {
+		if err := clock.Sleep(ctx, lasts); err != nil || mend == nil {
 			return err
 		}
 		return mend()
@@ -266,7 +266,7 @@ func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 		if r.pooled, err = r.pair.RunPooled(ctx, w.pooled); err != nil {
 			return nil, err
 		}
-		_ = clock.Pause(ctx, 2*time.Second)
+		_ = clock.Sleep(ctx, 2*time.Second)
 	}
 	if r.list = r.pair.Writers(); w.clients != nil {
 		r.list = w.clients(r.pair)
@@ -301,7 +301,7 @@ func (r *run) startLoad(ctx context.Context, sessions int) error {
 	if r.stopLoad, err = r.pair.Load(ctx, sessions); err != nil {
 		return err
 	}
-	return clock.Pause(ctx, 3*time.Second)
+	return clock.Sleep(ctx, 3*time.Second)
 }
 
 // endWork ends the load and those who write.
@@ -336,7 +336,7 @@ func (r *run) answered(ctx context.Context) error {
 			}
 		}
 		if silent == "" {
-			return clock.Pause(ctx, time.Second)
+			return clock.Sleep(ctx, time.Second)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
@@ -363,7 +363,7 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 	}
 	until := time.Now()
 	if w.clients != nil { // what was frozen with its sessions may still answer them
-		_ = clock.Pause(ctx, time.Until(r.mended.Add(afterwards)))
+		_ = clock.Sleep(ctx, time.Until(r.mended.Add(afterwards)))
 	}
 	if w.check != nil {
 		w.check(ctx, r)

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -60,7 +60,7 @@ func (m *matrix) soak(ctx context.Context, r *run, long time.Duration) error {
 		return err
 	}
 	for end := r.began.Add(long); time.Now().Before(end); {
-		if err := clock.Pause(ctx, min(time.Minute, time.Until(end))); err != nil {
+		if err := clock.Sleep(ctx, min(time.Minute, time.Until(end))); err != nil {
 			return err
 		}
 		p, err := r.fleet.Get(ctx, r.pair.Name)

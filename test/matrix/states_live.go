@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -25,7 +25,7 @@ func (d *draw) roles(ctx context.Context) (primary, mirror *fleet.Host, err erro
 // reboot takes the power from a host for a while.
 func reboot(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 	h.Kill()
-	if err := clock.Pause(ctx, dark); err != nil {
+	if err := clock.Sleep(ctx, dark); err != nil {
 		return err
 	}
 	return h.Start()
@@ -34,7 +34,7 @@ func reboot(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 // quiet waits until the pair says that it would fail over, or has had its time to: what comes next is to meet a pair
 // that has got over what was before.
 func (d *draw) quiet(ctx context.Context) error {
-	if err := clock.Pause(ctx, 2*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 2*time.Second); err != nil {
 		return err
 	}
 	_, _ = d.fleet.WaitArmed(ctx, 40*time.Second, d.pair.Name)
@@ -86,7 +86,7 @@ func pastStates() []state {
 		through("agents-restarted", 0, func(ctx context.Context, d *draw) error {
 			for _, h := range d.pair.Hosts {
 				h.RestartAgent()
-				if err := clock.Pause(ctx, time.Second); err != nil {
+				if err := clock.Sleep(ctx, time.Second); err != nil {
 					return err
 				}
 			}
@@ -159,7 +159,7 @@ func hardenLogin(ctx context.Context, _ *draw, at *fleet.Host) error {
 		return err
 	}
 	at.RestartAgent()
-	return clock.Pause(ctx, 3*time.Second)
+	return clock.Sleep(ctx, 3*time.Second)
 }
 
 // takeConnections logs in until nobody can any more.
@@ -197,7 +197,7 @@ func (d *draw) read(ctx context.Context, sql string) error {
 	if err := d.atPrimary(ctx, "create table report as select generate_series(1, 1000) n"); err != nil {
 		return err
 	}
-	if err := clock.Pause(ctx, time.Second); err != nil {
+	if err := clock.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
 	_, mirror, err := d.roles(ctx)
@@ -210,7 +210,7 @@ func (d *draw) read(ctx context.Context, sql string) error {
 	}
 	d.undo = append(d.undo, func() { _ = c.Conn().Close() })
 	go func() { _, _ = c.Exec(ctx, sql).ReadAll() }() // until it is cancelled
-	if err := clock.Pause(ctx, time.Second); err != nil {
+	if err := clock.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
 	return d.atPrimary(ctx, "alter table report add column more int")

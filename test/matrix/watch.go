@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -30,7 +30,7 @@ func watchPair(ctx context.Context, f *fleet.Fleet, pair string) *watch {
 		for ctx.Err() == nil {
 			p, err := f.Get(ctx, pair)
 			w.saw(time.Now(), err == nil && fleet.Armed(p))
-			_ = clock.Pause(ctx, watchEvery)
+			_ = clock.Sleep(ctx, watchEvery)
 		}
 	})
 	return w

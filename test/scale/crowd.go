@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -105,7 +105,7 @@ func (c *Crowd) Come(a Arrival, _ *struct{}) error {
 	begun := time.Now()
 	for n, place := range a.Places {
 		if a.Pace > 0 {
-			_ = clock.Pause(c.ctx, time.Until(begun.Add(time.Duration(float64(n)/a.Pace*float64(time.Second)))))
+			_ = clock.Sleep(c.ctx, time.Until(begun.Add(time.Duration(float64(n)/a.Pace*float64(time.Second)))))
 		}
 		c.hosts[place].come(c.ctx)
 		catchUp()

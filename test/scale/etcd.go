@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/ports"
 )
@@ -110,12 +110,12 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	if err != nil {
 		return err
 	}
-	_ = clock.Pause(ctx, 2*time.Second)
+	_ = clock.Sleep(ctx, 2*time.Second)
 	begun, err := used(members)
 	if err != nil {
 		return err
 	}
-	_ = clock.Pause(ctx, b.idle)
+	_ = clock.Sleep(ctx, b.idle)
 	bare, err := used(members)
 	if err != nil {
 		return err
@@ -146,13 +146,13 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 			return errors.New("not every lease was granted in time")
 		}
 	}
-	_ = clock.Pause(ctx, 5*time.Second)
+	_ = clock.Sleep(ctx, 5*time.Second)
 	before, err := used(members)
 	if err != nil {
 		return err
 	}
 	kept.Store(0)
-	_ = clock.Pause(ctx, min(b.steady, time.Minute))
+	_ = clock.Sleep(ctx, min(b.steady, time.Minute))
 	after, err := used(members)
 	if err != nil {
 		return err

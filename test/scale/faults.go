@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 )
@@ -49,7 +49,7 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 		case time.Since(begun) > b.patience:
 			return fmt.Errorf("%d of %d after %v", count(s), want, b.patience)
 		}
-		if err := clock.Pause(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*pausePerHost)); err != nil {
+		if err := clock.Sleep(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*pausePerHost)); err != nil {
 			return err
 		}
 	}

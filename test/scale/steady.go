@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 )
@@ -24,7 +24,7 @@ func (b *bench) rest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_ = clock.Pause(ctx, b.idle)
+	_ = clock.Sleep(ctx, b.idle)
 	after, err := used(b.fleet.Nodes)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (b *bench) answers() (all Answers, err error) {
 
 // sweep has the agents collect their garbage now, and waits until they have got over it.
 func (b *bench) sweep(ctx context.Context) error {
-	return errors.Join(b.crowds.clean(), clock.Pause(ctx, 5*time.Second))
+	return errors.Join(b.crowds.clean(), clock.Sleep(ctx, 5*time.Second))
 }
 
 // settle waits until the agents have opened their second sessions, and sweeps.
@@ -97,7 +97,7 @@ func (b *bench) watch(ctx context.Context, what string, while time.Duration) err
 	if err != nil {
 		return err
 	}
-	_ = clock.Pause(ctx, while)
+	_ = clock.Sleep(ctx, while)
 	answered, err := b.answers()
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func scrape(ctx context.Context, n *fleet.Node) error {
 		if !bytes.Contains(text, []byte("witnessd_pair_armed{")) {
 			err = errors.Join(err, fmt.Errorf("%s, and no pairs", answer.Status))
 		}
-		if err := cmp.Or(err, answer.Body.Close(), clock.Pause(ctx, scrapeEvery)); err != nil {
+		if err := cmp.Or(err, answer.Body.Close(), clock.Sleep(ctx, scrapeEvery)); err != nil {
 			return fmt.Errorf("read the leader's metrics: %w", err)
 		}
 	}

@@ -23,8 +23,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -276,7 +276,7 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 func (r *run) until(ctx context.Context, what string, done func() bool) {
 	r.t.Helper()
 	for !done() {
-		if clock.Pause(ctx, 100*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			r.t.Fatalf("waited for: %s", what)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -170,11 +170,11 @@ func (m *measurement) ready(ctx context.Context) (sides, error) {
 			return s, err
 		}
 		if now == s.leader {
-			return s, clock.Pause(ctx, 3*time.Second) // agents find it, and leases are granted again
+			return s, clock.Sleep(ctx, 3*time.Second) // agents find it, and leases are granted again
 		}
 		if out, err := m.fleet.Ctl(ctx, "node", "transfer", "--to", s.leader.ID); err != nil {
 			fmt.Fprintf(os.Stderr, "leadership stays with %s for now: %v: %s", now.ID, err, out)
-			_ = clock.Pause(ctx, time.Second) // a node that has just started has to catch up first
+			_ = clock.Sleep(ctx, time.Second) // a node that has just started has to catch up first
 		}
 	}
 	return s, fmt.Errorf("node %s does not become the leader", s.leader.ID)
@@ -199,7 +199,7 @@ func (m *measurement) rest(ctx context.Context) error {
 		}
 		begun = append(begun, a)
 	}
-	if err := clock.Pause(ctx, m.quiet); err != nil {
+	if err := clock.Sleep(ctx, m.quiet); err != nil {
 		return err
 	}
 	after, err := s.leader.Status(ctx)
@@ -256,7 +256,7 @@ func (m *measurement) lose(ctx context.Context, s sides, also func(), undo func(
 		return 0, err
 	}
 	defer clients.Stop()
-	if err := clock.Pause(ctx, 2*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 2*time.Second); err != nil {
 		return 0, err
 	}
 	began := time.Now()
@@ -282,12 +282,12 @@ func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, err
 		return 0, err
 	}
 	defer clients.Stop()
-	if err := clock.Pause(ctx, 3*time.Second); err != nil {
+	if err := clock.Sleep(ctx, 3*time.Second); err != nil {
 		return 0, err
 	}
 	began := time.Now()
 	err = m.sites[0].Cut(m.sites[1])
-	_ = clock.Pause(ctx, 20*time.Second)
+	_ = clock.Sleep(ctx, 20*time.Second)
 	pause := clients.Gap(began, time.Now())
 	serves, _, unserved := m.pair.Primary()
 	if err := errors.Join(err, unserved, m.sites[0].Mend(m.sites[1])); err != nil {

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -175,7 +175,7 @@ func (l *loneServers) awaitStart(ctx context.Context, server *loneServer) (sessi
 			return nil, fmt.Errorf("the server does not start (%v)", server.cmd.ProcessState)
 		default:
 		}
-		if clock.Pause(ctx, 50*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, fmt.Errorf("the server accepts no session: %w", refusal)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -56,7 +56,7 @@ type pairRun struct {
 
 // poll waits for a moment, reads the pair's state and checks that a healthy primary is still serving.
 func (r *pairRun) poll(ctx context.Context) {
-	_ = clock.Pause(ctx, pollInterval)
+	_ = clock.Sleep(ctx, pollInterval)
 	callCtx, cancel := context.WithTimeout(ctx, scale(queryTimeout, r.slack))
 	defer cancel()
 	response, err := r.admin.GetPair(callCtx, &witnessv1.GetPairRequest{Pair: r.pair.Name})
@@ -182,7 +182,7 @@ func (r *pairRun) losePrimary(ctx context.Context, extra time.Duration) bool {
 	if r.err = r.primary.CutToward(r.mirror); r.err != nil {
 		return false
 	}
-	_ = clock.Pause(ctx, cutOffDelay)
+	_ = clock.Sleep(ctx, cutOffDelay)
 	r.primary.Kill()
 	r.swapRoles(ctx)
 	return r.awaitWrites(ctx, "the loss of the primary", time.Now(), stated+extra)
@@ -252,7 +252,7 @@ func (r *pairRun) retry(ctx context.Context, call func(context.Context) error) e
 		if err == nil {
 			return nil
 		}
-		if clock.Pause(ctx, pollInterval) != nil {
+		if clock.Sleep(ctx, pollInterval) != nil {
 			return errors.Join(earlier, err)
 		}
 		earlier = err
@@ -266,7 +266,7 @@ func (r *pairRun) compareTables(ctx context.Context) bool {
 		r.writer.writeTo(ctx, r.db.hostEndpoint(r.primary))
 		r.healthySince = time.Now()
 	}()
-	for deadline := time.Now().Add(scale(queryTimeout, r.slack)); ; _ = clock.Pause(ctx, pollInterval) {
+	for deadline := time.Now().Add(scale(queryTimeout, r.slack)); ; _ = clock.Sleep(ctx, pollInterval) {
 		var sums [2]string
 		for i, h := range []*fleet.Host{r.primary, r.mirror} {
 			rows, err := r.read(ctx, h)

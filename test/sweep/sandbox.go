@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // The sweep gives servers absurd settings, so it runs in namespaces of its own: no traffic can leave them, and all
@@ -78,7 +78,7 @@ func prepareSandbox() error {
 
 // limitMemory kills every process in the sandbox that grows beyond maxProcessMemory, until ctx ends.
 func limitMemory(ctx context.Context, logf func(string, ...any)) {
-	for clock.Pause(ctx, 300*time.Millisecond) == nil {
+	for clock.Sleep(ctx, 300*time.Millisecond) == nil {
 		for _, pid := range sandboxProcesses() {
 			if residentBytes(pid) > maxProcessMemory {
 				// A lone server's result says that it was killed.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -43,7 +43,7 @@ func (w *writer) writeTo(ctx context.Context, to endpoint) {
 				w.lastErr = err
 				w.mu.Unlock()
 			}
-			_ = clock.Pause(ctx, writeRetryInterval)
+			_ = clock.Sleep(ctx, writeRetryInterval)
 		}
 	})
 }
@@ -71,7 +71,7 @@ func (w *writer) runSession(ctx context.Context, to endpoint) error {
 		w.mu.Lock()
 		w.commits, w.lastErr = append(w.commits, commit{id: w.lastID, sent: sent, acked: time.Now()}), nil
 		w.mu.Unlock()
-		if err := clock.Pause(ctx, writeInterval); err != nil {
+		if err := clock.Sleep(ctx, writeInterval); err != nil {
 			return err
 		}
 	}

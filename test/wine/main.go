@@ -23,7 +23,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 func main() {
@@ -335,7 +335,7 @@ func (b *bottle) answers(ctx context.Context) error {
 		if err == nil && strings.Contains(text, `"instance":"pool1"`) {
 			return nil
 		}
-		if clock.Pause(ctx, 200*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
 			return fmt.Errorf("no answer: %w: %s\n%s", err, text, b.said())
 		}
 	}
@@ -364,7 +364,7 @@ func (b *bottle) guarded(ctx context.Context) error {
 		if err == nil && strings.Contains(text, "a second process ends service") {
 			return nil
 		}
-		if clock.Pause(ctx, 200*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
 			return fmt.Errorf("the agent has no guard: %w: %s\n%s", err, text, b.said())
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -54,7 +54,7 @@ func (b *bottle) startFake(ctx context.Context, n int) (stop func(), err error) 
 			_ = cmd.Run()         // the step fails if the fake does not answer
 			_ = os.Remove(signal) // left from the previous start
 			for os.Remove(signal) != nil {
-				if clock.Pause(ctx, 50*time.Millisecond) != nil {
+				if clock.Sleep(ctx, 50*time.Millisecond) != nil {
 					return
 				}
 			}
@@ -142,7 +142,7 @@ func (b *bottle) createDatabase(ctx context.Context, address string) error {
 	for {
 		_, err := client.Admin(ctx, tsql.CreateDatabase("shop"))
 		if err == nil || sqlserver.ClassOf(err) != sqlserver.ClassUnreachable ||
-			clock.Pause(ctx, 50*time.Millisecond) != nil {
+			clock.Sleep(ctx, 50*time.Millisecond) != nil {
 			return err
 		}
 	}

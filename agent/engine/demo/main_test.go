@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -150,7 +150,7 @@ func (h *host) until(what string, ok func(engine.State) bool) engine.State {
 		if err == nil && ok(s) {
 			return s
 		}
-		if clock.Pause(ctx, 2*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 2*time.Millisecond) != nil {
 			h.t.Fatalf("waiting until %s: %+v %v", what, s, err)
 		}
 	}

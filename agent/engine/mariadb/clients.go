@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // isClient reports whether a row of the process list is neither a thread of the server's own nor a replica.
@@ -56,7 +56,7 @@ func (e *Engine) evictClients(ctx context.Context, r *process.Run) (stop func())
 		defer close(done)
 		// The first pass gives a new connection of the agent's own the time to record its id.
 		seen := map[string]bool{}
-		for clock.Pause(ctx, evictionInterval) == nil {
+		for clock.Sleep(ctx, evictionInterval) == nil {
 			err := e.terminateClients(ctx, func(found row) bool {
 				again := seen[found["id"]] && !e.isAgent(r, found)
 				seen[found["id"]] = true

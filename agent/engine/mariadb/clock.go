@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // now is the wall clock. It names kept directories and measures what a step took for the log; nothing is decided by it.
@@ -17,4 +17,4 @@ func since(t time.Time) time.Duration { return time.Since(t).Round(100 * time.Mi
 const pollEvery = 2 * time.Millisecond
 
 // pause waits for one poll's time.
-func pause(ctx context.Context) error { return clock.Pause(ctx, pollEvery) }
+func pause(ctx context.Context) error { return clock.Sleep(ctx, pollEvery) }

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
@@ -62,7 +62,7 @@ func (e *Engine) clearWay(ctx context.Context, r *run) (stop func()) {
 	ask := newSession(e)
 	var clearing sync.WaitGroup
 	clearing.Go(func() {
-		if clock.Pause(ctx, blockersAfter) != nil {
+		if clock.Sleep(ctx, blockersAfter) != nil {
 			return
 		}
 		// Twice as many each time that it did not help: whoever is in the way is found soon, whatever their number.
@@ -76,7 +76,7 @@ func (e *Engine) clearWay(ctx context.Context, r *run) (stop func()) {
 			case ctx.Err() == nil && !errors.Is(err, errNotReady):
 				e.log.WarnContext(ctx, "not seen whether readers hold up replay", slog.Any("error", err))
 			}
-			_ = clock.Pause(ctx, blockersEvery)
+			_ = clock.Sleep(ctx, blockersEvery)
 		}
 	})
 	return func() {

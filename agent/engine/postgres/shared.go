@@ -15,9 +15,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Settings for both hosts are set by ALTER SYSTEM: PostgreSQL itself checks them, they count before what stands in
@@ -294,7 +294,7 @@ func reloadAndWait(ctx context.Context, ask asks) error {
 		if err != nil || !slices.Equal(now, before) {
 			return err
 		}
-		if clock.Pause(ctx, 10*time.Millisecond) != nil {
+		if clock.Sleep(ctx, 10*time.Millisecond) != nil {
 			return fmt.Errorf("read the configuration anew: the server has not done it within %v", reloadTime)
 		}
 	}

@@ -18,10 +18,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // launch starts the server as a copy, with commits held for nobody, and returns when its process runs. There
@@ -250,4 +250,4 @@ func (e *Engine) killFenced(ctx context.Context, r *run) {
 }
 
 // pause waits for one poll's time.
-func pause(ctx context.Context) error { return clock.Pause(ctx, pollEvery) }
+func pause(ctx context.Context) error { return clock.Sleep(ctx, pollEvery) }

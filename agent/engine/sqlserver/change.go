@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -43,7 +43,7 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 	var last error
 	for try := range ChangeTries {
 		if try > 0 {
-			if err := clock.Pause(ctx, changePause); err != nil {
+			if err := clock.Sleep(ctx, changePause); err != nil {
 				return s, err
 			}
 		}
@@ -119,7 +119,7 @@ func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) 
 		if now().Sub(still) > timeout || now().Sub(begun) > longest {
 			return s, false, nil
 		}
-		if err := clock.Pause(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, LookPause); err != nil {
 			return s, false, err
 		}
 	}

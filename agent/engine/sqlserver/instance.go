@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -219,7 +219,7 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 		case Refusal(err) == "" || now().Sub(lastDown) > i.Settle:
 			return l, err
 		}
-		if err := clock.Pause(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, LookPause); err != nil {
 			return l, err
 		}
 	}
@@ -305,7 +305,7 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 		i.mu.Unlock()
 	}()
 	if since < idlePause {
-		return clock.Pause(ctx, idlePause-since)
+		return clock.Sleep(ctx, idlePause-since)
 	}
 	return nil
 }
@@ -326,7 +326,7 @@ func Until[L any](
 		if now().Sub(begun) > timeout || ClassOf(err) == ClassLogin {
 			return l, false, err
 		}
-		if err := clock.Pause(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, LookPause); err != nil {
 			return l, false, err
 		}
 	}

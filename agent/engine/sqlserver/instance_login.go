@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // loginCheckInterval is between two trial logins.
@@ -14,7 +14,7 @@ const loginCheckInterval = 2 * time.Second
 // watchLogins makes a new login now and then, until ctx ends. Open connections outlive a changed password or an expired
 // certificate, so health checks go on succeeding while the next failover, which needs a new connection, would not.
 func (i *Instance) watchLogins(ctx context.Context) {
-	for clock.Pause(ctx, loginCheckInterval) == nil {
+	for clock.Sleep(ctx, loginCheckInterval) == nil {
 		refusal := ""
 		if !i.Client.unpaired.Load() {
 			i.learnCertificate(ctx)

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -46,7 +46,7 @@ type Round func(ctx context.Context) []engine.Warning
 func (m *Monitor) Warnings(ctx context.Context, subject string, spawn func(func()) bool, round Round) []engine.Warning {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := clock.Wall()
+	now := clock.Now()
 	if subject != m.subject || m.since.IsZero() {
 		m.subject, m.since, m.started, m.result = subject, now, time.Time{}, nil
 	}

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Path names an emergency path. It is the first part of its warnings' codes.
@@ -142,7 +142,7 @@ func (p *Plan[T]) RunDeferred(ctx context.Context, arg T) {
 				again = append(again, s)
 			}
 		}
-		if pending = again; len(pending) == 0 || clock.Pause(ctx, delay) != nil {
+		if pending = again; len(pending) == 0 || clock.Sleep(ctx, delay) != nil {
 			return
 		}
 	}

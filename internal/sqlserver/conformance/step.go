@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -65,7 +65,7 @@ func (r *run) retry(ctx context.Context, what string, attempt step) error {
 			nextProgress += progressInterval
 			r.progress("%s: still waiting after %v: %v", what, elapsed().Round(time.Second), last)
 		}
-		if clock.Pause(ctx, r.Second/5) != nil {
+		if clock.Sleep(ctx, r.Second/5) != nil {
 			return fmt.Errorf("%s: gave up after %v: %w", what, elapsed(), last)
 		}
 	}
@@ -108,7 +108,7 @@ func repeat(ctx context.Context, interval time.Duration, f func(context.Context)
 		defer close(done)
 		for {
 			f(ctx)
-			if clock.Pause(ctx, interval) != nil {
+			if clock.Sleep(ctx, interval) != nil {
 				return
 			}
 		}
@@ -129,7 +129,7 @@ func each[S any](names []string, statement func(string) S) []S {
 }
 
 func pause(d time.Duration) step {
-	return func(ctx context.Context) error { return clock.Pause(ctx, d) }
+	return func(ctx context.Context) error { return clock.Sleep(ctx, d) }
 }
 
 // holdsWithin polls a condition for that many seconds. The last poll begins after them, however slow the others were.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -114,7 +114,7 @@ func (e *Engine) reset(ctx context.Context, stuck func(view) bool) {
 func (e *Engine) awaitStream(ctx context.Context, there views, progress func(engine.Progress)) error {
 	begun, reported := now(), ""
 	resumed := map[string]bool{}
-	for ; ctx.Err() == nil; _ = clock.Pause(ctx, sqlserver.LookPause) {
+	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.LookPause) {
 		l, err := e.look(ctx)
 		if err != nil && mayPass(err) && now().Sub(begun) < e.Config.Target.Recovery {
 			continue

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -102,7 +102,7 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 			return false
 		case groups.all(view.offline):
 			return true
-		case clock.Pause(ctx, fencePollInterval) != nil:
+		case clock.Sleep(ctx, fencePollInterval) != nil:
 			return false
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // joinPatience is how long a session may take to find its partner again: SQL Server tries every few seconds.
@@ -140,7 +140,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 		if !d.Connected() && !d.inaccessible() && now().Sub(begun) > joinPatience {
 			return e.unjoined(ctx, d)
 		}
-		if err := clock.Pause(ctx, sqlserver.LookPause); err != nil {
+		if err := clock.Sleep(ctx, sqlserver.LookPause); err != nil {
 			return err
 		}
 	}

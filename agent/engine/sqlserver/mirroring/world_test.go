@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -200,7 +200,7 @@ func (h *host) run(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	h.stop = stop
 	h.looks.Go(func() {
-		for clock.Pause(ctx, 20*time.Millisecond) == nil {
+		for clock.Sleep(ctx, 20*time.Millisecond) == nil {
 			look, cancel := context.WithTimeout(ctx, time.Second)
 			st, err := e.Observe(look)
 			cancel()

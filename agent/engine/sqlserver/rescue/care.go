@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -40,7 +40,7 @@ func (e *Engine) Care(ctx context.Context, told func(engine.Act)) {
 		if acted && ctx.Err() == nil {
 			continue // What comes next may be due already: a spare, after the dead witness was taken out.
 		}
-		if clock.Pause(ctx, lookEvery) != nil {
+		if clock.Sleep(ctx, lookEvery) != nil {
 			return
 		}
 	}
@@ -153,7 +153,7 @@ func (e *Engine) perform(ctx context.Context, one step) error {
 				return nil
 			}
 		}
-		if clock.Pause(settling, settleEvery) != nil {
+		if clock.Sleep(settling, settleEvery) != nil {
 			return fmt.Errorf("%s %w within %v: %s", one.statement().Text(), errNotDone, e.settle, last)
 		}
 	}
@@ -192,7 +192,7 @@ func (e *Engine) dialAll(ctx context.Context) {
 			})
 		}
 		all.Wait()
-		if clock.Pause(ctx, dialEvery) != nil {
+		if clock.Sleep(ctx, dialEvery) != nil {
 			return
 		}
 	}

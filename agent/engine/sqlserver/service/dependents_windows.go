@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/windows/svc"
 	"golang.org/x/sys/windows/svc/mgr"
 
-	"github.com/witnessd/witnessd/agent/clock"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // runningPollInterval is the wait between two checks whether a started instance has reported that it runs.
@@ -50,7 +50,7 @@ func stopService(ctx context.Context, name string) (wasRunning bool, err error) 
 				return true, err
 			}
 		}
-		if err := clock.Pause(ctx, pollInterval); err != nil {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return true, err
 		}
 	}
@@ -149,7 +149,7 @@ func (s *windowsService) awaitRunning(ctx context.Context) bool {
 		if err != nil || status.State != svc.StartPending {
 			return err == nil && status.State == svc.Running && ctx.Err() == nil
 		}
-		_ = clock.Pause(ctx, runningPollInterval) // the loop checks ctx
+		_ = clock.Sleep(ctx, runningPollInterval) // the loop checks ctx
 	}
 	return false
 }

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // holdTimeout bounds the request that keeps the service manager from restarting a killed instance.
@@ -214,7 +214,7 @@ func (l *linux) Start(ctx context.Context) error {
 		if err != nil || p.Running {
 			return err
 		}
-		if err := clock.Pause(ctx, pollInterval); err != nil {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return fmt.Errorf("start %s: no process of it is seen: %w", l.manager.name(), err)
 		}
 	}

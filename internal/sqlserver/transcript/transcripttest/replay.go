@@ -24,8 +24,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 )
 
@@ -96,7 +96,7 @@ func Replay(ctx context.Context, t transcript.Transcript, o Options) ([]Differen
 		if early := origin.Add(a.at).Sub(now()); early < 0 {
 			origin = origin.Add(-early)
 		} else if a.kind != actionAwait {
-			if err := clock.Pause(ctx, early); err != nil {
+			if err := clock.Sleep(ctx, early); err != nil {
 				return r.differences, err
 			}
 		}
@@ -178,7 +178,7 @@ func (r *replay) send(ctx context.Context, a action, s *server) {
 		defer cancel()
 		got := s.send(ctx, e.Login, text, e.Params)
 		for certain && compareOutcome(e, got) != "" && got.Error != nil && (unsent(got) || !unanswered(got)) {
-			if clock.Pause(ctx, pollInterval) != nil {
+			if clock.Sleep(ctx, pollInterval) != nil {
 				break
 			}
 			if again := s.send(ctx, e.Login, text, e.Params); ctx.Err() == nil {
@@ -220,7 +220,7 @@ func (r *replay) query(ctx context.Context, n int, s *server) {
 		if what == "" || !a.required || r.reported(e, what) {
 			return // A difference that is known is not waited for again.
 		}
-		if clock.Pause(ctx, pollInterval) != nil {
+		if clock.Sleep(ctx, pollInterval) != nil {
 			r.report(a, s, what)
 			return
 		}

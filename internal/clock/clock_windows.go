@@ -7,8 +7,6 @@ import (
 
 	"golang.org/x/sys/windows"
 	"golang.org/x/sys/windows/registry"
-
-	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // interruptTime counts from the start of the system, in 100 ns, and counts sleep and hibernation (rule R1).
@@ -17,14 +15,14 @@ var interruptTime = windows.NewLazySystemDLL("kernelbase.dll").NewProc("QueryInt
 
 // Boot reads a clock that counts suspend: a host that slept through its lease must not believe that it still
 // has it.
-func Boot() hold.Instant {
+func Boot[T Instant]() T {
 	if interruptTime.Find() != nil {
 		// Before Windows 10. It counts suspend too, in steps of some 16 ms.
-		return hold.Instant(windows.DurationSinceBoot())
+		return T(windows.DurationSinceBoot())
 	}
 	var hundreds uint64
 	_, _, _ = interruptTime.Call(uintptr(unsafe.Pointer(&hundreds)))
-	return hold.Instant(hundreds * 100)
+	return T(hundreds * 100)
 }
 
 // BootID identifies this boot of the host. The number that Windows counts its boots with is taken where there is one;

@@ -2,15 +2,13 @@ package clock
 
 import (
 	"time"
-
-	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // Alarm rings when an instant of the host's boot-time clock has come. That may be while the host sleeps: then it rings
 // as soon as the host is awake, which Go's own timers do not. It may ring early: who hears it looks at the clock.
-type Alarm interface {
+type Alarm[T Instant] interface {
 	// Set takes the place of what was set before.
-	Set(at hold.Instant)
+	Set(at T)
 	Rings() <-chan time.Time
 	Stop()
 }
@@ -19,16 +17,16 @@ type Alarm interface {
 const pollEvery = 100 * time.Millisecond
 
 // polling is an alarm for any clock, and on every system.
-type polling struct {
-	clock func() hold.Instant
+type polling[T Instant] struct {
+	clock func() T
 	timer *time.Timer
 }
 
 // Polling looks at the clock ten times a second.
-func Polling(clock func() hold.Instant) Alarm {
-	return polling{clock: clock, timer: time.NewTimer(pollEvery)}
+func Polling[T Instant](clock func() T) Alarm[T] {
+	return polling[T]{clock: clock, timer: time.NewTimer(pollEvery)}
 }
 
-func (p polling) Set(at hold.Instant)     { p.timer.Reset(min(max(at.Sub(p.clock()), 0), pollEvery)) }
-func (p polling) Rings() <-chan time.Time { return p.timer.C }
-func (p polling) Stop()                   { p.timer.Stop() }
+func (p polling[T]) Set(at T)                { p.timer.Reset(min(max(time.Duration(at-p.clock()), 0), pollEvery)) }
+func (p polling[T]) Rings() <-chan time.Time { return p.timer.C }
+func (p polling[T]) Stop()                   { p.timer.Stop() }

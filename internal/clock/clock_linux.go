@@ -5,18 +5,16 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // Boot reads CLOCK_BOOTTIME, which counts suspend (rule R1): a host that slept through its lease must
 // not believe that it still has it.
-func Boot() hold.Instant {
+func Boot[T Instant]() T {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		panic("clock: this kernel has no CLOCK_BOOTTIME: " + err.Error())
 	}
-	return hold.Instant(ts.Nano())
+	return T(ts.Nano())
 }
 
 // BootID identifies this boot of the host; boot-time instants of another boot mean nothing.

@@ -5,29 +5,27 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // timerfd is a timer of the kernel's on CLOCK_BOOTTIME (timerfd_create(2)).
-type timerfd struct {
+type timerfd[T Instant] struct {
 	fd    int
 	file  *os.File // of fd, so that Go's poller waits for it and no thread does
 	rings chan time.Time
 }
 
 // NewAlarm is an alarm by [Boot].
-func NewAlarm() Alarm {
+func NewAlarm[T Instant]() Alarm[T] {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
-		return Polling(Boot)
+		return Polling(Boot[T])
 	}
-	t := &timerfd{fd: fd, file: os.NewFile(uintptr(fd), "timerfd"), rings: make(chan time.Time, 1)}
+	t := &timerfd[T]{fd: fd, file: os.NewFile(uintptr(fd), "timerfd"), rings: make(chan time.Time, 1)}
 	go t.wait()
 	return t
 }
 
-func (t *timerfd) wait() {
+func (t *timerfd[T]) wait() {
 	var times [8]byte
 	for {
 		if _, err := t.file.Read(times[:]); err != nil {
@@ -40,7 +38,7 @@ func (t *timerfd) wait() {
 	}
 }
 
-func (t *timerfd) Set(at hold.Instant) {
+func (t *timerfd[T]) Set(at T) {
 	at = max(at, 1) // 0 would switch it off
 	value := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at))}
 	if err := unix.TimerfdSettime(t.fd, unix.TFD_TIMER_ABSTIME, &value, nil); err != nil {
@@ -48,5 +46,5 @@ func (t *timerfd) Set(at hold.Instant) {
 	}
 }
 
-func (t *timerfd) Rings() <-chan time.Time { return t.rings }
-func (t *timerfd) Stop()                   { _ = t.file.Close() }
+func (t *timerfd[T]) Rings() <-chan time.Time { return t.rings }
+func (t *timerfd[T]) Stop()                   { _ = t.file.Close() }

@@ -4,25 +4,25 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/clock"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // TestAlarm: an alarm rings when its instant has come and not before, at once for one that is past, and as it was set
 // last.
 func TestAlarm(t *testing.T) {
-	a := clock.NewAlarm()
+	a := clock.NewAlarm[hold.Instant]()
 	defer a.Stop()
 	a.Set(hold.Never)
-	a.Set(clock.Boot().Add(time.Hour))
-	at := clock.Boot().Add(20 * time.Millisecond)
+	a.Set(clock.Boot[hold.Instant]().Add(time.Hour))
+	at := clock.Boot[hold.Instant]().Add(20 * time.Millisecond)
 	a.Set(at)
 	<-a.Rings()
-	if now := clock.Boot(); now < at {
+	if now := clock.Boot[hold.Instant](); now < at {
 		t.Errorf("it has rung %v early", at.Sub(now))
 	}
 	for _, past := range []time.Duration{0, time.Hour} {
-		a.Set(clock.Boot().Add(-past))
+		a.Set(clock.Boot[hold.Instant]().Add(-past))
 		<-a.Rings()
 	}
 	a.Set(0)

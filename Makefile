@@ -137,7 +137,7 @@ demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|p
 	go run ./test/matrix -demo $(ENGINE) -slack $(SLACK)
 
 sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: answers, and what is lost costs (root; 40 min)
-	go run ./test/sites
+	go run ./test/matrix sites
 
 drivers: ## the connection strings of docs/clients.md, with the real drivers and a pulled cable (root; about 2 min)
 	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers

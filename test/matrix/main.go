@@ -1,18 +1,26 @@
-// Command matrix has faults befall real processes, and says whether the product kept what it promises. There is one
-// table of faults and three ways to use it:
+// Command matrix injects faults into real processes and checks the product's guarantees. One table of faults serves
+// three uses:
 //
-//	go run ./test/matrix -rows crash,host    some faults, or all, on PostgreSQL, or with -engine mariadb on MariaDB
-//	go run ./test/matrix -draws 60           pairs with settings and states drawn at random, whose primary is then lost
-//	go run ./test/matrix -demo demo          the faults that the product exists for, shown to people
+//	go run ./test/matrix -rows crash,host    some faults, or all, on PostgreSQL or with -engine mariadb
+//	go run ./test/matrix -draws 60           pairs with random settings and states, whose primary is then lost
+//	go run ./test/matrix -demo demo          the most important faults, as a demonstration
 //
-// But for the demonstration, each host and each node is a network namespace, with cables, disks and clocks that can
-// be made bad. Clients write all the time, those that know both hosts and those that know one; every acknowledged row
-// is looked up on both hosts afterwards. Results are added to a file after every run, so that a long matrix can be
-// run in pieces; the table of docs/failure-matrix.md is rendered from such a file alone.
+// Except in the demonstration, each host and node is a network namespace whose links, disks and clocks can fail.
+// Clients write throughout, and every acknowledged row is looked up on both hosts afterwards.
 //
-// It exits with 1 if a row was lost, if two hosts served at the same time, if redundancy was not back within 30 s, if a
-// median is above its limit (a single run: twice that, under load three times), or if the decision was another than the
-// documented one; also if a drawn combination did not keep the word that its pair had given.
+// With -json, results are saved after every run, and the same command resumes where it stopped. The manual's pages are
+// rendered from that file alone.
+//
+// The exit code is 1 if a row was lost, two hosts accepted writes at once, the pair was not armed again within 30 s, a
+// median is above its limit (a single run: twice the limit, under load three times), the decision differs from the
+// documented one, or a pair that reported ready did not fail over.
+//
+// Four modes measure other things on the same test fleet. Each has its own -h:
+//
+//	go run ./test/matrix drain     write downtime while a host with many primaries is drained
+//	go run ./test/matrix drills    the accuracy of what drills report
+//	go run ./test/matrix idle      CPU and memory of an idle pair
+//	go run ./test/matrix sites     a witness and a pair across distant sites
 package main
 
 import (
@@ -21,17 +29,46 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/witnessd/witnessd/test/matrix/internal/drain"
+	"github.com/witnessd/witnessd/test/matrix/internal/drills"
+	"github.com/witnessd/witnessd/test/matrix/internal/idle"
+	"github.com/witnessd/witnessd/test/matrix/internal/sites"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	err := runMode(ctx, os.Args[1:])
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "matrix:", err)
+		os.Exit(1)
+	}
+}
+
+// runMode runs the mode that the first argument names, or else the table of faults.
+func runMode(ctx context.Context, args []string) error {
+	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
+		return runFaults(ctx)
+	}
+	modes := map[string]func(context.Context, []string) error{
+		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "sites": sites.Run,
+	}
+	mode, ok := modes[args[0]]
+	if !ok {
+		return fmt.Errorf("unknown mode %q: use one of %v", args[0], slices.Sorted(maps.Keys(modes)))
+	}
+	return mode(ctx, args[1:])
+}
+
+func runFaults(ctx context.Context) error {
 	var o options
 	rows := flag.String("rows", "", "comma list of rows; empty: all; \"short\": the most important; \"none\": only what "+
 		"other flags ask for")
@@ -59,26 +96,20 @@ func main() {
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flag.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
 	flag.Parse()
-	err := func() error {
-		if *list {
-			printRows(os.Stdout, o.engine)
-			return nil
-		}
-		if *shown != "" {
-			return showDemo(ctx, *shown, o)
-		}
-		if err := o.checkEngine(*combination); err != nil {
-			return err
-		}
-		if err := errors.Join(o.choose(*rows), o.combine(*combination)); err != nil {
-			return err
-		}
-		return measure(ctx, o)
-	}()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "matrix:", err)
-		os.Exit(1) //nolint:gocritic // nothing is left to be undone
+	if *list {
+		printRows(os.Stdout, o.engine)
+		return nil
 	}
+	if *shown != "" {
+		return showDemo(ctx, *shown, o)
+	}
+	if err := o.checkEngine(*combination); err != nil {
+		return err
+	}
+	if err := errors.Join(o.choose(*rows), o.combine(*combination)); err != nil {
+		return err
+	}
+	return measure(ctx, o)
 }
 
 // options are what the command line says.

@@ -1,11 +1,11 @@
-// Command drills drills a PostgreSQL pair again and again under load, with a writer of its own outside of both hosts,
+// Package drills drills a PostgreSQL pair again and again under load, with a writer of its own outside of both hosts,
 // and compares what each drill has measured with what that writer has seen.
 //
-//	go run ./test/drills -runs 100
+//	go run ./test/matrix drills -runs 100
 //
 // Every other drill pulls the plug. It needs root: each host and each node is a network namespace. It fails if a drill
 // does not come to its end, if a row is lost or there twice, or if an outage is measured more than -off wrong.
-package main
+package drills
 
 import (
 	"context"
@@ -14,29 +14,24 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+// Run parses the flags of this mode and measures.
+func Run(ctx context.Context, args []string) error {
+	flags := flag.NewFlagSet("matrix drills", flag.ExitOnError)
 	var d drills
-	flag.IntVar(&d.runs, "runs", 100, "how many drills")
-	flag.IntVar(&d.clients, "clients", 4, "sessions of pgbench that load the pair meanwhile; 0: none")
-	flag.DurationVar(&d.off, "off", 50*time.Millisecond, "how far a measured outage may be from what clients saw")
-	flag.DurationVar(&d.limit, "limit", 24*time.Hour, "begin no drill after so long")
-	flag.Parse()
-	if err := d.all(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "drills:", err)
-		os.Exit(1) //nolint:gocritic // nothing is left to be undone
-	}
+	flags.IntVar(&d.runs, "runs", 100, "how many drills")
+	flags.IntVar(&d.clients, "clients", 4, "sessions of pgbench that load the pair meanwhile; 0: none")
+	flags.DurationVar(&d.off, "off", 50*time.Millisecond, "how far a measured outage may be from what clients saw")
+	flags.DurationVar(&d.limit, "limit", 24*time.Hour, "begin no drill after so long")
+	_ = flags.Parse(args) // exits on error
+	return d.all(ctx)
 }
 
 type drills struct {

@@ -1,13 +1,13 @@
-// Command drain measures for how long clients cannot write while the host of their databases is emptied and the
+// Package drain measures for how long clients cannot write while the host of their databases is emptied and the
 // witness's leader is killed in the midst.
 //
-//	go run ./test/drain -pairs 50 -runs 5
+//	go run ./test/matrix drain -pairs 50 -runs 5
 //
 // With -program it measures the same while a program runs on every host, one after the other.
 //
 // All is on loopback: three nodes, one agent with the primaries, five with the mirrors, and two databases for each
 // pair (demodb), to which two clients write all the time.
-package main
+package drain
 
 import (
 	"bufio"
@@ -18,7 +18,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,15 +40,15 @@ const (
 	patience = 5 * time.Second
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	pairs := flag.Int("pairs", 50, "how many primaries are on the host")
-	runs := flag.Int("runs", 1, "how often it is emptied, and filled again")
-	kill := flag.Bool("kill", true, "kill the leader when a third has moved")
-	program := flag.Bool("program", false, "run a program on every host instead, once")
-	keep := flag.Bool("keep", false, "leave logs and data behind")
-	flag.Parse()
+// Run parses the flags of this mode and measures.
+func Run(ctx context.Context, args []string) error {
+	flags := flag.NewFlagSet("matrix drain", flag.ExitOnError)
+	pairs := flags.Int("pairs", 50, "how many primaries are on the host")
+	runs := flags.Int("runs", 1, "how often it is emptied, and filled again")
+	kill := flags.Bool("kill", true, "kill the leader when a third has moved")
+	program := flags.Bool("program", false, "run a program on every host instead, once")
+	keep := flags.Bool("keep", false, "leave logs and data behind")
+	_ = flags.Parse(args) // exits on error
 	order := []string{"host", "drain", full}
 	if *program {
 		order, *runs = []string{"fleet", "run", "probe", full}, 1
@@ -57,10 +56,7 @@ func main() {
 			order = append(order, mirrorHost(i))
 		}
 	}
-	if err := measure(ctx, *pairs, *runs, *kill, *keep, order); err != nil {
-		fmt.Fprintln(os.Stderr, "drain:", err)
-		os.Exit(1) //nolint:gocritic // nothing is left to be undone
-	}
+	return measure(ctx, *pairs, *runs, *kill, *keep, order)
 }
 
 // laboratory is the whole system.

@@ -1,11 +1,11 @@
-// Command sites measures a witness and a pair whose parties are far apart: a node and a host of the pair at each of two
+// Package sites measures a witness and a pair whose parties are far apart: a node and a host of the pair at each of two
 // sites, the third node at a third.
 //
-//	go run ./test/sites -round-trips 50ms,200ms
+//	go run ./test/matrix sites -round-trips 50ms,200ms
 //
 // The databases are PostgreSQL, each host and each node is a network namespace, and what leaves a site is delayed. The
 // nodes have raft.profile wide. Every fault befalls the site where the primary and the leader are.
-package main
+package sites
 
 import (
 	"context"
@@ -13,43 +13,35 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+// Run parses the flags of this mode and measures.
+func Run(ctx context.Context, args []string) error {
+	flags := flag.NewFlagSet("matrix sites", flag.ExitOnError)
 	var m measurement
-	trips := flag.String("round-trips", "50ms,100ms,200ms", "round trips between any two sites, one after the other")
-	flag.DurationVar(&m.third, "third", 0, "round trip from the third site to the others; 0: the same")
-	profiles := flag.String("profiles", "default,patient", "timing profiles of the pair")
-	flag.DurationVar(&m.quiet, "quiet", 2*time.Minute, "how long to watch a witness with which nothing is wrong")
-	flag.IntVar(&m.runs, "runs", 3,
+	trips := flags.String("round-trips", "50ms,100ms,200ms", "round trips between any two sites, one after the other")
+	flags.DurationVar(&m.third, "third", 0, "round trip from the third site to the others; 0: the same")
+	profiles := flags.String("profiles", "default,patient", "timing profiles of the pair")
+	flags.DurationVar(&m.quiet, "quiet", 2*time.Minute, "how long to watch a witness with which nothing is wrong")
+	flags.IntVar(&m.runs, "runs", 3,
 		"how often each fault befalls the pair; the leader alone is lost three times as often")
-	flag.StringVar(&m.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
-	flag.Parse()
+	flags.StringVar(&m.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
+	_ = flags.Parse(args) // exits on error
 	m.profiles = strings.Split(*profiles, ",")
-	err := func() error {
-		for text := range strings.SplitSeq(*trips, ",") {
-			trip, err := time.ParseDuration(text)
-			if err != nil {
-				return fmt.Errorf("-round-trips: %w", err)
-			}
-			m.trips = append(m.trips, trip)
+	for text := range strings.SplitSeq(*trips, ",") {
+		trip, err := time.ParseDuration(text)
+		if err != nil {
+			return fmt.Errorf("-round-trips: %w", err)
 		}
-		return m.all(ctx)
-	}()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "sites:", err)
-		os.Exit(1) //nolint:gocritic // nothing is left to be undone
+		m.trips = append(m.trips, trip)
 	}
+	return m.all(ctx)
 }
 
 type measurement struct {

@@ -1,35 +1,30 @@
-// Command idle measures what a pair of database servers costs its hosts while nobody uses it.
+// Package idle measures what a pair of database servers costs its hosts while nobody uses it.
 //
-//	go run ./test/idle -for 2m
+//	go run ./test/matrix idle -for 2m
 //
 // Each host and each node is a network namespace. Printed is the processor time from /proc, as a share of one core.
-package main
+package idle
 
 import (
 	"context"
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	length := flag.Duration("for", 2*time.Minute, "how long to measure")
-	settle := flag.Duration("settle", 30*time.Second, "how long a new pair is left alone before")
-	programs := flag.String("programs", "", "directory of the programs to run; empty: those of this module are built")
-	engine := flag.String("engine", "postgres", "postgres or mariadb")
-	flag.Parse()
-	if err := measure(ctx, *engine, *settle, *length, *programs); err != nil {
-		fmt.Fprintln(os.Stderr, "idle:", err)
-		os.Exit(1) //nolint:gocritic // nothing is left to be undone
-	}
+// Run parses the flags of this mode and measures.
+func Run(ctx context.Context, args []string) error {
+	flags := flag.NewFlagSet("matrix idle", flag.ExitOnError)
+	length := flags.Duration("for", 2*time.Minute, "how long to measure")
+	settle := flags.Duration("settle", 30*time.Second, "how long a new pair is left alone before")
+	programs := flags.String("programs", "", "directory of the programs to run; empty: those of this module are built")
+	engine := flags.String("engine", "postgres", "postgres or mariadb")
+	_ = flags.Parse(args) // exits on error
+	return measure(ctx, *engine, *settle, *length, *programs)
 }
 
 func measure(ctx context.Context, engine string, settle, length time.Duration, programs string) error {

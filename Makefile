@@ -16,7 +16,8 @@ AGAINST  ?= proto/released.binpb.gz
 # The commits of the releases that the working tree must be able to replace.
 RELEASES ?= a9c8f81 99bc989
 SEEDS    ?= 20000
-RESULTS  ?= bin/failure-matrix.json
+# The matrix resumes from this file. It is named after the commit, so that a page never mixes in results of older code.
+RESULTS  ?= bin/failure-matrix-$(shell git rev-parse --short HEAD).json
 SEED     ?=
 AGENTS   ?= 1000
 SQLSERVER ?= 2022
@@ -112,11 +113,12 @@ faults: ENGINE = postgres
 faults: ## the faults that matter most (ROWS=crash,host,...), once, hosts as network namespaces (root; ENGINE=postgres|mariadb; about 2 min)
 	go run ./test/matrix -engine $(ENGINE) -rows $(ROWS) -runs 1 -slack $(SLACK)
 
-# What is measured with every core busy comes first: the soak fills the table's last line.
-matrix: ## the whole failure matrix, RUNS=5 times, 100 drawn combinations, 100 random faults, a soak of 30 min (root; hours); writes docs/failure-matrix.md
+# A limit missed with busy cores must not prevent the page; the last command checks that part again.
+matrix: ## the whole failure matrix, RUNS=5 times, 100 drawn combinations, 100 random faults, a soak of 30 min (root; hours; resumes); writes docs/failure-matrix.md
 	mkdir -p $(dir $(RESULTS))
-	go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS)
+	-go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS)
 	go run ./test/matrix -runs=$(RUNS) -states known -draws 100 -random 100 -soak 30m -json $(RESULTS) -doc docs/failure-matrix.md
+	go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS) -doc docs/failure-matrix.md
 
 matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours); writes docs/failure-matrix-mariadb.md
 	mkdir -p $(dir $(RESULTS))

@@ -25,13 +25,16 @@ func document(all results) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\n<!-- written by `make %s`; edit test/matrix, not this file -->\n\n", title, target)
 	first, newest := dates(all)
-	fmt.Fprintf(&b, "What happens to a pair of %s servers when things break, measured: %d runs between %s and "+
-		"%s, on a machine\nwith %d cores that makes 8 kB durable in %.1f ms. Default timing where the row does not say "+
-		"otherwise; times in seconds,\nmedian / longest.\n\n",
-		servers, len(all.Runs), first, newest, all.Machine.Cores, all.Machine.FsyncMS)
+	if first != newest {
+		first += " to " + newest
+	}
+	fmt.Fprintf(&b, "What happens to a pair of %s servers in each fault. Measured %s, in %d runs on a machine with %d "+
+		"cores\nand an fsync time of %.1f ms. Timing is the default unless a row names a profile. Times are in seconds: "+
+		"median / longest.\n\n", servers, first, len(all.Runs), all.Machine.Cores, all.Machine.FsyncMS)
 	b.WriteString(tableOf(all))
+	b.WriteString(unmeasuredList(all))
+	b.WriteString(failureList(all))
 	b.WriteString(drawnList(all))
-	b.WriteString(randomList(all))
 	b.WriteString(end)
 	return b.String()
 }
@@ -61,9 +64,8 @@ func dates(all results) (first, newest string) {
 		slices.MaxFunc(list, time.Time.Compare).Format(time.DateOnly)
 }
 
-const tableHead = "| row | what is done | documented decision | runs | nobody could write | limit of median | " +
-	"clients that know both hosts | lost rows | rows acknowledged by two hosts | redundancy back after | " +
-	"decision as documented |\n" +
+const tableHead = "| row | fault | expected behavior | runs | write downtime | limit of median | " +
+	"for multi-host clients | lost rows | split-brain rows | armed again after | as expected |\n" +
 	"|---|---|---|---:|---:|---:|---:|---:|---:|---:|---|\n"
 
 // tableOf has one line for each row that was run.
@@ -84,8 +86,9 @@ func tableOf(all results) string {
 			}
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %d | %s | %s | %s | %d | %d | %s | %s |\n", r.flag, r.name, r.decision.words(),
-			len(runs), r.outageWords(runs), limitWords(r.limit), spread(figures(runs, func(x result) int64 { return x.Users })),
-			lost, twice, spread(figures(runs, redundancyOf)), asDocumented(wrong, len(runs)))
+			len(runs), spread(figures(runs, outageOf)), r.downtimeLimitCell(runs),
+			spread(figures(runs, func(x result) int64 { return x.Users })),
+			lost, twice, r.redundancyCell(runs), asDocumented(wrong, len(runs)))
 	}
 	return b.String()
 }
@@ -93,18 +96,34 @@ func tableOf(all results) string {
 // words say the decision, and what is to be known of the figure beside it.
 func (d decision) words() string {
 	if d.service == stops {
-		return d.says + " (time: from the mending on)"
+		return d.says + " (downtime counts from the repair)"
 	}
 	return d.says
 }
 
-func (r row) outageWords(runs []result) string { return spread(figures(runs, outageOf)) }
-
-func limitWords(limit time.Duration) string {
-	if limit == 0 {
+// downtimeLimitCell marks a missed limit. Unlike the exit code, it allows no slack, not even for a single run.
+func (r row) downtimeLimitCell(runs []result) string {
+	outages := figures(runs, outageOf)
+	switch {
+	case r.limit == 0:
 		return "-"
+	case middle(outages) > r.limit.Milliseconds():
+		return fmt.Sprintf("%.1f **missed**", r.limit.Seconds())
+	case r.most > 0 && slices.Max(outages) > r.most.Milliseconds():
+		return fmt.Sprintf("%.1f; maximum of %.1f **missed**", r.limit.Seconds(), r.most.Seconds())
 	}
-	return fmt.Sprintf("%.1f", limit.Seconds())
+	return fmt.Sprintf("%.1f", r.limit.Seconds())
+}
+
+func (r row) redundancyCell(runs []result) string {
+	times := figures(runs, redundancyOf)
+	switch {
+	case slices.ContainsFunc(runs, func(x result) bool { return x.unarmed(1) }):
+		return fmt.Sprintf("%s; limit of %.0f **missed**", spread(times), redundancyLimit.Seconds())
+	case r.back > 0 && middle(times) > r.back.Milliseconds():
+		return fmt.Sprintf("%s; limit of %.0f **missed**", spread(times), r.back.Seconds())
+	}
+	return spread(times)
 }
 
 func asDocumented(wrong, runs int) string {
@@ -118,6 +137,9 @@ func asDocumented(wrong, runs int) string {
 func spread(list []int64) string {
 	if len(list) == 0 {
 		return "-"
+	}
+	if len(list) == 1 {
+		return seconds(list[0])
 	}
 	m := middle(list)
 	text := fmt.Sprintf("%s / %s", seconds(m), seconds(list[len(list)-1]))
@@ -134,52 +156,51 @@ func seconds(ms int64) string {
 	return fmt.Sprintf("%.2f", float64(ms)/1000)
 }
 
-// drawnList tells the combinations one by one.
+// unmeasuredList names the rows without a result, so that a gap is not mistaken for a pass.
+func unmeasuredList(all results) string {
+	var names []string
+	for _, r := range rendered(all.engine()) {
+		if r.unfit == "" && len(all.of(r.flag)) == 0 {
+			names = append(names, r.flag)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "\n**Not measured:** " + strings.Join(names, ", ") + ".\n"
+}
+
+// failureList describes each run that did not behave as expected.
+func failureList(all results) string {
+	var b strings.Builder
+	for _, r := range all.Runs {
+		name := r.Row
+		if r.Faults != "" {
+			name = fmt.Sprintf("%s, seed %d", r.Faults, r.Seed)
+		}
+		b.WriteString(failureItem(name, slices.Concat(r.Wrong, r.Broken)))
+	}
+	for _, d := range all.Drawn {
+		b.WriteString(failureItem(d.States, d.Broken))
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return "\n## Failed runs\n\n" + b.String()
+}
+
+func failureItem(name string, problems []string) string {
+	if len(problems) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("* %s: %s\n", name, strings.ReplaceAll(strings.Join(problems, "; "), "\n", " "))
+}
+
+// drawnList summarizes the combinations.
 func drawnList(all results) string {
 	if len(all.Drawn) == 0 {
 		return ""
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "\n## Combinations of settings and states\n\nWhat administrators have in their files, what has "+
-		"befallen the pair and what is there when its primary's host is lost, drawn\nat random and put together; `@a` is "+
-		"the host that was the primary at first. %s.\n\n"+
-		"| states | said | took writes after | broken |\n|---|---|---:|---|\n", kept(all.Drawn))
-	for _, d := range all.Drawn {
-		says, served := "would fail over", seconds(d.Served)
-		if d.Stated > 0 {
-			says += " in " + seconds(d.Stated) + " s"
-		}
-		if !d.Ready {
-			says, served = "would not: "+d.Words, "-"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", strings.ReplaceAll(d.States, ",", ", "), cell(says), served,
-			cell(strings.Join(d.Broken, "; ")))
-	}
-	return b.String()
-}
-
-// cell is text that ends no cell of a table.
-func cell(text string) string { return strings.NewReplacer("|", "/", "\n", " ").Replace(text) }
-
-// randomList tells the random faults one by one.
-func randomList(all results) string {
-	runs := all.of(randomRow)
-	if len(runs) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	b.WriteString("\n## Random faults\n\nThe faults of the table that can befall anything at any time, one after the " +
-		"other, sometimes two or three at once.\nThe right moved as often as the third column says.\n\n" +
-		"| | faults | moves | nobody could write | redundancy back after | broken |\n|---:|---|---:|---:|---:|---|\n")
-	seed := uint64(0)
-	for n, r := range runs {
-		if r.Seed != seed {
-			seed = r.Seed
-			fmt.Fprintf(&b, "| | seed %d | | | | |\n", seed)
-		}
-		broken := append(slices.Clone(r.Wrong), r.Broken...)
-		fmt.Fprintf(&b, "| %d | %s | %d | %s | %s | %s |\n", n+1, r.Faults, r.Moves, seconds(r.Outage), seconds(r.Redundancy),
-			strings.Join(broken, "; "))
-	}
-	return b.String()
+	return "\n## Combinations of settings and states\n\nEach pair gets a combination of settings and earlier faults, " +
+		"and then loses its primary's host.\n" + kept(all.Drawn) + ".\n"
 }

@@ -22,6 +22,8 @@ func TestDocument(t *testing.T) {
 			{Row: "link-pm", At: day, Outage: 2400, Users: 2500, Redundancy: -1, Twice: 1, Wrong: []string{"the mirror took over"}},
 			{Row: "random", At: day, Outage: 0, Redundancy: 0, Faults: "crash (from 0.0 s for 0.4 s)", Seed: 7, Moves: 1},
 			{Row: "random", At: day, Outage: 7000, Redundancy: 9000, Faults: "crash and link-pw", Seed: 7},
+			{Row: "leader", At: day, Outage: 230},
+			{Row: "host", At: day, Outage: 3000, Redundancy: 5100},
 			{Row: "soak", At: day, Outage: 70, Redundancy: 0},
 		},
 		Drawn: []drawn{

@@ -33,11 +33,7 @@ func (d *drawn) breaks(format string, args ...any) {
 }
 
 // drawAll tries many combinations, each on a pair of its own, several pairs at a time under one witness.
-func (m *matrix) drawAll(ctx context.Context) error {
-	seed := m.options.seed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano() / 1e6 % 1e9)
-	}
+func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 	m.close()
 	f, err := fleet.Start(ctx, fleet.Options{
 		Engine: "postgres", Log: m.out, Keep: m.options.keep, Namespaces: true, Programs: m.options.programs,
@@ -58,27 +54,22 @@ func (m *matrix) drawAll(ctx context.Context) error {
 				}
 				mu.Lock()
 				m.results.Drawn = append(m.results.Drawn, d)
-				m.tell(d, len(m.results.Drawn)-first)
+				m.tell(d, len(m.results.Drawn))
+				if m.options.json != "" {
+					err = m.results.write(m.options.json)
+				}
 				mu.Unlock()
 			}
 		})
 	}
-	for _, c := range m.options.states {
-		todo <- drawn{States: c.String()}
-	}
-	for n := range m.options.draws {
-		if ctx.Err() != nil {
-			break
+	for _, d := range draws {
+		if ctx.Err() == nil {
+			todo <- d
 		}
-		one := seed + uint64(n)
-		todo <- drawn{Seed: one, States: combine(one, states()).String()}
 	}
 	close(todo)
 	all.Wait()
 	m.sayf("%s; %v", kept(m.results.Drawn[first:]), time.Since(began).Round(time.Second))
-	if m.options.json != "" {
-		err = m.results.write(m.options.json)
-	}
 	return errors.Join(ctx.Err(), err)
 }
 

@@ -24,6 +24,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -75,7 +76,7 @@ func runFaults(ctx context.Context) error {
 	list := flag.Bool("list", false, "list the rows and end")
 	flag.StringVar(&o.engine, "engine", onPostgres, "engine of the pair that rows and random faults befall: "+onPostgres+
 		" or "+onMariaDB)
-	flag.IntVar(&o.runs, "runs", 5, "runs of each row")
+	flag.IntVar(&o.runs, "runs", 5, "runs of each row, counting those already in -json")
 	flag.IntVar(&o.random, "random", 0, "random faults in a row, after the rows")
 	flag.Uint64Var(&o.seed, "seed", 0, "seed of the random faults and of the first draw; 0: one is chosen and printed")
 	flag.IntVar(&o.draws, "draws", 0, "combinations of settings and states to draw; each pair's primary is then lost")
@@ -85,7 +86,7 @@ func runFaults(ctx context.Context) error {
 	combination := flag.String("states", "",
 		"combinations to try besides -draws, as draws print them, with spaces between; \"known\": those known from the field")
 	flag.DurationVar(&o.soak, "soak", 0, "length of the soak under bad lines and busy cores, after all else; 0: none")
-	flag.StringVar(&o.json, "json", "", "file that results are added to after every run; empty: none")
+	flag.StringVar(&o.json, "json", "", "file to save results in after every run, and to resume from")
 	flag.StringVar(&o.doc, "doc", "", "file to render the table into, from all results in -json; empty: none")
 	shown := flag.String("demo", "", "only show what happens, on two pairs of this engine: demo, postgres, "+
 		"mariadb, sqlserver-mirroring or sqlserver-ag (fakes of ours)")
@@ -96,6 +97,7 @@ func runFaults(ctx context.Context) error {
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flag.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
 	flag.Parse()
+	o.seed = cmp.Or(o.seed, uint64(time.Now().UnixMilli()%1e9))
 	if *list {
 		printRows(os.Stdout, o.engine)
 		return nil
@@ -228,11 +230,12 @@ func measure(ctx context.Context, o options) error {
 		return fmt.Errorf("%s has results of %s: take another file for %s", o.json, m.results.engine(), o.engine)
 	}
 	m.results.Engine = o.engine
-	var err error
-	if m.results.Machine, err = thisMachine(); err != nil {
-		return err
+	if len(m.results.Runs) == 0 {
+		var err error
+		if m.results.Machine, err = thisMachine(); err != nil {
+			return err
+		}
 	}
-	first, drawnBefore := len(m.results.Runs), len(m.results.Drawn)
 	failed := m.all(ctx)
 	if o.doc != "" {
 		if err := os.WriteFile(o.doc, []byte(document(m.results)), 0o644); err != nil {
@@ -240,9 +243,8 @@ func measure(ctx context.Context, o options) error {
 		}
 	}
 	m.sayf("\n%s", tableOf(m.results))
-	// What an earlier call broke was told by it.
-	fresh := results{Engine: o.engine, Runs: m.results.Runs[first:], Drawn: m.results.Drawn[drawnBefore:]}
-	return errors.Join(failed, verdict(fresh, o.slack))
+	// Earlier results count too: resuming must not turn a failure into exit code 0.
+	return errors.Join(failed, verdict(m.results, o.slack))
 }
 
 // all goes on with the next row where one could not be measured: hours of others must not be lost for it.
@@ -255,25 +257,23 @@ func (m *matrix) all(ctx context.Context) error {
 			m.close()
 		}
 	}
-	for _, r := range m.options.rows {
-		for n := range m.options.runs {
-			if ctx.Err() != nil {
-				return errors.Join(append(failed, ctx.Err())...)
-			}
-			if err := m.once(ctx, r, fmt.Sprintf("%d/%d", n+1, m.options.runs)); err != nil {
-				add(fmt.Errorf("%s, run %d: %w", r.flag, n+1, err))
-				break
-			}
+	work := remainingWork(m.options, m.results)
+	for _, next := range work.runs {
+		if ctx.Err() != nil {
+			break
+		}
+		if err := m.once(ctx, next.row, fmt.Sprintf("%d/%d", next.number, m.options.runs)); err != nil {
+			add(fmt.Errorf("%s, run %d: %w", next.row.flag, next.number, err))
 		}
 	}
-	if m.options.random > 0 && ctx.Err() == nil {
-		add(m.randomFaults(ctx))
+	if work.firstRandom < m.options.random && ctx.Err() == nil {
+		add(m.randomFaults(ctx, work.firstRandom))
 	}
-	if m.options.draws+len(m.options.states) > 0 && ctx.Err() == nil {
-		add(m.drawAll(ctx))
+	if len(work.draws) > 0 && ctx.Err() == nil {
+		add(m.drawAll(ctx, work.draws))
 	}
-	if m.options.soak > 0 && ctx.Err() == nil {
+	if work.soak && ctx.Err() == nil {
 		add(m.soakFor(ctx, m.options.soak))
 	}
-	return errors.Join(failed...)
+	return errors.Join(append(failed, ctx.Err())...)
 }

@@ -28,11 +28,8 @@ func (c chosen) String() string {
 }
 
 // randomFaults befall one laboratory, one after the other, now and then up to three at once.
-func (m *matrix) randomFaults(ctx context.Context) error {
+func (m *matrix) randomFaults(ctx context.Context, first int) error {
 	seed := m.options.seed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
 	// The pair is the same, whatever was measured before.
 	m.close()
 	list := schedule(seed, m.options.random, fitForRandom(m.options.engine, lab{}))
@@ -41,6 +38,9 @@ func (m *matrix) randomFaults(ctx context.Context) error {
 		m.sayf("  %3d  %s", n+1, words(faults))
 	}
 	for n, faults := range list {
+		if n < first {
+			continue
+		}
 		if err := m.randomOne(ctx, seed, n, faults); err != nil {
 			return fmt.Errorf("random fault %d of seed %d (%s): %w", n+1, seed, words(faults), err)
 		}

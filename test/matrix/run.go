@@ -190,10 +190,7 @@ func (m *matrix) once(ctx context.Context, w row, number string) error {
 	if err != nil {
 		return err
 	}
-	res.Row = w.flag
-	if m.options.busy {
-		res.Row = w.whileBusy().flag
-	}
+	res.Row = m.options.resultName(w)
 	return m.took(res, fmt.Sprintf("%-22s %5s", w.flag, number))
 }
 
@@ -388,7 +385,7 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 	}
 	res.Lost = r.lost(ctx)
 	res.Broken, res.Notes = r.broken, r.notes
-	return res, nil
+	return res, ctx.Err() // an interrupted run must not be saved as a failure
 }
 
 // afterwards is for how long clients at several places are watched after the mending.

@@ -1,0 +1,56 @@
+package main
+
+// work is the part of a command's measurements that has no saved result yet.
+type work struct {
+	runs        []plannedRun
+	firstRandom int // index of the next random fault
+	draws       []drawn
+	soak        bool
+}
+
+type plannedRun struct {
+	row    row
+	number int // from 1
+}
+
+// remainingWork subtracts the saved results from what the options ask for. Every row gets its first run before any
+// gets its second, so that an interrupted matrix is as complete as it can be. A failed run is a result and is not
+// repeated.
+func remainingWork(o options, saved results) work {
+	w := work{firstRandom: len(saved.of(randomRow)), soak: o.soak > 0 && len(saved.of(soakRow)) == 0}
+	for n := range o.runs {
+		for _, r := range o.rows {
+			if len(saved.of(o.resultName(r))) <= n {
+				w.runs = append(w.runs, plannedRun{r, n + 1})
+			}
+		}
+	}
+	named, seeded := map[string]bool{}, map[uint64]bool{}
+	for _, d := range saved.Drawn {
+		if d.Seed == 0 {
+			named[d.States] = true
+		} else {
+			seeded[d.Seed] = true
+		}
+	}
+	for _, c := range o.states {
+		if !named[c.String()] {
+			w.draws = append(w.draws, drawn{States: c.String()})
+		}
+	}
+	for seed := o.seed; len(seeded) < o.draws; seed++ {
+		if !seeded[seed] {
+			seeded[seed] = true
+			w.draws = append(w.draws, drawn{Seed: seed, States: combine(seed, states()).String()})
+		}
+	}
+	return w
+}
+
+// resultName returns the name under which the results of a row are saved.
+func (o *options) resultName(r row) string {
+	if o.busy {
+		return r.whileBusy().flag
+	}
+	return r.flag
+}

@@ -1,5 +1,5 @@
-// Package deploy holds the annotated configurations and the systemd units of an installation, for programs that print
-// them or fill them in: nobody needs a checkout for that.
+// Package deploy embeds the annotated configurations and systemd units, so that the programs can print them or
+// fill them in without a checkout.
 package deploy
 
 import (
@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The files, as they lie beside this one.
+// The embedded files.
 var (
 	//go:embed config/witnessd.yaml
 	NodeConfig string
@@ -24,8 +24,8 @@ var (
 	AgentUnit string
 )
 
-// Fill puts values in the place of those in an annotated configuration, whose comments stay. A value is YAML; its key
-// is named with the sections that it lies in, as "tls.cert". Of a list of sections the first one that has it counts.
+// Fill replaces values in an annotated configuration and preserves its comments. Keys are dotted paths such as
+// "tls.cert", and values are YAML. In a list, the first item that has the key is changed.
 func Fill(text string, values map[string]string) (string, error) {
 	lines := strings.Split(text, "\n")
 	for path, value := range values {
@@ -62,7 +62,7 @@ func fill(lines []string, path, value string) ([]string, error) {
 	}
 }
 
-// indent is how far a line's key stands to the right, a dash before it included; -1 if it has none.
+// indent returns the column of a line's key, after any list dash, or -1 if the line has no key.
 func indent(line string) int {
 	key := strings.TrimLeft(line, " ")
 	if key == "" || key[0] == '#' {
@@ -71,7 +71,7 @@ func indent(line string) int {
 	return len(line) - len(strings.TrimPrefix(key, "- "))
 }
 
-// find is the line of a key among the outermost of a section.
+// find returns the line of a top-level key within lines[from:to], or -1.
 func find(lines []string, from, to int, key string) int {
 	outermost := -1
 	for n := from; n < to; n++ {
@@ -86,7 +86,7 @@ func find(lines []string, from, to int, key string) int {
 	return -1
 }
 
-// end is the line after the last one that belongs to a key.
+// end returns the index after the last line that belongs to the key at line at.
 func end(lines []string, at, limit int) int {
 	last := at
 	for n := at + 1; n < limit; n++ {

@@ -1,8 +1,8 @@
-# The instances of witness-agent on a SQL Server host, here a Windows host with database mirroring. The other keys are as
-# in witness-agent.yaml. Every key of the sqlserver section is shown with its default, but for those marked "site".
-# docs/sql-server.md says which mode to take.
+# Configuration of witness-agent for SQL Server, here on Windows with database mirroring. See witness-agent.yaml for the
+# other keys. Every key of the sqlserver section is shown with its default, except those marked "site", which you must
+# set. docs/sql-server.md explains how to choose an engine.
 
-# The name of this host, as pairs name it. (site)
+# The name of this host in pairs. (site)
 host: sql1
 witness:
   endpoints: ["witness1:7401", "witness2:7401", "witness3:7401"] # (site)
@@ -14,10 +14,10 @@ instances:
     # sqlserver-mirroring  database mirroring, SAFETY FULL, without SQL Server's own witness: this witness decides
     #                      (Windows only: Microsoft does not support mirroring on Linux)
     # sqlserver-ag         an availability group with CLUSTER_TYPE = EXTERNAL: this witness decides
-    # sqlserver-rescue     SQL Server's own witness decides, and the agent looks after that witness (Windows only)
+    # sqlserver-rescue     SQL Server's own witness decides, and the agent replaces it if it fails (Windows only)
     engine: sqlserver-mirroring
-    # The fence of a Windows host: clients reach SQL Server only through the agent's gate, so a dead agent lets nobody in.
-    # Linux hosts have the kernel's fence and need no gate. (site)
+    # The fence on Windows: clients reach SQL Server only through the agent's TCP proxy, which closes when the agent
+    # dies. Linux hosts use the kernel fence and need no gate. (site)
     gate:
       listen: "sql1:1433"
       exclusive: true
@@ -29,8 +29,8 @@ instances:
       advertise: "sql1:1433"
       # Where this agent connects; empty: listen.
       connect: ""
-      # The login that deploy/sqlserver/create-login.sql makes, and its password: in a file (readable by the agent only)
-      # or in an environment variable. On Windows user may be empty: the agent's own account is taken. (site)
+      # The login that deploy/sqlserver/create-login.sql creates, and its password, from a file (readable by the agent
+      # only) or an environment variable. On Windows, an empty user means the agent's own account. (site)
       user: witness-agent
       password_file: /etc/witnessd/sqlserver.password
       password_env: ""
@@ -57,20 +57,21 @@ instances:
         fingerprints: []
         trust_server_certificate: false
         server_spn: ""
-      # The databases that move together, in this order; empty: all mirrored ones, by name. Better name them. (mirroring, rescue)
+      # The databases that fail over together, in this order. Listing them is recommended; empty: all mirrored
+      # databases, sorted by name. (mirroring, rescue)
       databases: [xds, lis, rtcab, rtcxds, rtcshared, rgsconfig, rgsdyn, cpsdyn]
-      # Names for some of them, for people: pair show --set User. A database may be in several.
+      # Named sets of databases for display, as in pair show --set User. A database may be in several sets.
       sets: {}
-      # Databases to leave out, where databases is empty.
+      # Databases to exclude when databases is empty.
       exclude: []
-      # Databases in which the agent writes one row every five seconds, to see that their disks take writes. The table is
-      # made by create-login.sql; empty: none.
+      # Databases in which the agent writes one row every five seconds to check their disks. create-login.sql creates
+      # the table. Empty: none.
       probe: []
-      # From which failure-condition level on the instance's own judgement (sp_server_diagnostics) counts as a failure, as
-      # with availability groups: 1 only its end, 2 no answer as well, 3 also "system" in error, 4 also "resource", 5 also
-      # "query_processing". Only while the mirror has everything, and only if it lasts for several leases.
+      # The failure-condition level for sp_server_diagnostics, as in availability groups: 1 the process exits, 2 also no
+      # response, 3 also "system" errors, 4 also "resource", 5 also "query_processing". A diagnosed condition counts
+      # only if the mirror has every commit and it lasts for several leases.
       health_level: 3
-      # The group. (ag)
+      # The availability group. (ag)
       group: ""
       # In place of group: several groups that fail over together, as Standard edition needs for several databases. (ag)
       groups: []
@@ -87,27 +88,27 @@ instances:
         server_spn: ""
       # The write lease that the group was created with; 0s: none. (ag)
       write_lease: 0s
-      # bounded: the mirror of a primary that is gone without a word is promoted, and how much may be lost is printed.
-      # strict: it is promoted on the primary's word only, or an operator's. (mirroring)
+      # bounded: promote the mirror if the primary is unreachable, and report the maximum data loss.
+      # strict: promote it only after the primary has stepped down or an operator confirms. (mirroring)
       policy: bounded
-      # Who starts and stops the process: exactly one of windows_service, unit (systemd: mssql-server.service) and
-      # command. (site)
+      # How the agent starts and stops SQL Server. Set exactly one of windows_service, unit (systemd:
+      # mssql-server.service) and command. (site)
       service:
         unit: ""
         windows_service: MSSQLSERVER
-        # A program in the foreground, by its absolute path, with its arguments; output takes what it prints.
+        # A foreground program (absolute path and arguments), and the file that receives its output.
         command: []
         output: ""
-      # SQL Server's own witness, and what may take its place. (rescue)
+      # SQL Server's own mirroring witness and its spares. (rescue)
       rescue:
-        # Empty: the one that the sessions have when the agent first looks.
+        # Empty: the witness that the sessions have at the agent's first check.
         witness: ""
         # TCP://host:port of each, in the order in which they are tried.
         spares: []
-        # For how long the witness must be gone, and for how long it must have answered to get its place back.
+        # How long the witness must be unreachable before a spare replaces it, and reachable before it is restored.
         patience: 10s
         return_after: 10m
-      # How long a failover may take (until the mirror serves), and how much log the mirror may lack, before a warning.
+      # Warning thresholds: the duration of a failover (RTO) and the mirror's lag (RPO).
       target:
         recovery: 5m
         point: 5m

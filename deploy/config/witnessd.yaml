@@ -1,16 +1,16 @@
 # Configuration of witnessd, one per witness node.
 # Every key is shown with its default, except those marked "site", which you must set.
-# Unknown keys are errors. `witnessd config check --config FILE` prints what is in force.
+# Unknown keys are errors. `witnessd config check --config FILE` prints the effective values.
 
 # The name of this node, one of those in `nodes`. (site)
 node: n1
 
-# The replicated log and its snapshots. If this directory is lost, the node has no vote until it has caught up with the
-# others: see docs/nodes.md.
+# The Raft log and snapshots. If this directory is lost, the node cannot vote until it has caught up with the others:
+# see docs/nodes.md.
 data_dir: /var/lib/witnessd
 
-# The first nodes of the witness: three, or five. The list is the same in each node's file. It matters at the first
-# start, and for `witnessd recover` after the addresses have changed. A new witness starts when all of them run. (site)
+# The initial nodes of the witness: three or five. Use the same list on every node. It is read at the first start, and
+# by `witnessd recover` after an address change. A new witness starts once all of them are running. (site)
 nodes:
   - id: n1
     raft: "witness1:7400"
@@ -22,12 +22,12 @@ nodes:
     raft: "witness3:7400"
     api: "witness3:7401"
 
-# true for a node that will be added to a running witness with `witnessctl node add`: it waits for that. It needs no
-# list of nodes, but both `advertise` keys below.
+# Set to true on a node that waits to be added to a running witness with `witnessctl node add`. Such a node needs both
+# `advertise` keys below, but no list of nodes.
 join: false
 
-# Where this node stands, in keys of your own: site, and what may fail as a whole within a site, such as rack or
-# hypervisor. You are warned of two nodes in one of these, and `witnessctl what-if` says what the loss of one would do.
+# Location labels: site, and any failure domains within a site, such as rack or hypervisor. The witness warns if two
+# nodes share a failure domain, and `witnessctl what-if` shows the effect of losing one.
 # Example: {site: north, rack: 4, hypervisor: esx3}
 place: {}
 
@@ -40,7 +40,7 @@ raft:
   # wide: nodes within 200 ms of each other; one to two seconds.
   profile: local
 
-# Connections from agents, witnessctl, and other nodes that pass on their calls.
+# Connections from agents, witnessctl, and nodes that forward requests.
 api:
   listen: ":7401"
   # How they reach this node; default: its address in `nodes`. (site)
@@ -49,34 +49,35 @@ api:
 # /metrics for Prometheus and /healthz (200 while this node has a leader, else 503). Empty turns it off.
 http:
   listen: "127.0.0.1:7402"
-  # true: also the pages of `witnessctl console`, for a screen on a wall. They change nothing. Whoever reaches the port
-  # sees all pairs, hosts, addresses and the history, without a certificate.
+  # Also serve `witnessctl console` as a read-only dashboard. Anyone who can reach the port sees all pairs, hosts,
+  # addresses and events, without a certificate.
   console: false
 
-# Who this node is: a certificate with the name witness://WITNESS/node/n1, its key (mode 0600), and the trusted
-# authorities. Make them with `witnessctl certs` or your own authority: see docs/security.md. Replaced files take effect
-# within seconds, without a restart. Without certificates the node does not start.
+# This node's identity: a certificate for witness://WITNESS/node/n1, its key (mode 0600) and the trusted CAs. Issue them
+# with `witnessctl certs` or your own CA: see docs/security.md. Replaced files take effect within seconds, without a
+# restart. The node does not start without them.
 tls:
   cert: /etc/witnessd/tls/tls.crt
   key: /etc/witnessd/tls/tls.key
   ca: /etc/witnessd/tls/ca.crt
-  # Revocation lists (CRL, PEM) of these authorities; empty: revoked.crl beside ca, if it exists.
+  # Certificate revocation lists (PEM); empty: revoked.crl next to ca, if it exists.
   revoked: ""
 
-# The authority's certificate and key, if the witness shall sign certificates of hosts (`witness-agent enroll`, and
-# renewals). They must be the same on every node, because the leader signs. Empty: hosts get certificates from
-# `witnessctl certs host` or your own authority, and you renew them. Whoever reads the key can be anybody: weigh that
-# against the work that it saves. Replaced files take effect within seconds here too.
+# The CA certificate and key, if the witness should issue and renew host certificates (`witness-agent setup` and
+# `enroll`). They must match on every node, because the leader signs. Empty: you issue and renew them with `witnessctl
+# certs host` or your own CA. Anyone with this key can impersonate any node, host or user, so weigh that against the
+# convenience. Replaced files take effect within seconds.
 authority:
   cert: ""
   key: ""
-  # How many days the certificates last; an agent renews its own after two thirds of them.
+  # Certificate lifetime in days. An agent renews its certificate after two thirds of it.
   days: 30
 
-# A command that cuts a database host off from its clients: power, hypervisor, switch port. If a primary serves alone
-# and does not answer, a forced failover needs this command, or an operator's word that the host is off. The host's name
-# is added as the last argument; exit code 0 means that the host is certainly cut off. That affects all of its pairs, so
-# the command is run only for an admin who may change each of them. The leader runs it: install it on every node.
+# A command that cuts a database host off from its clients (STONITH): power, hypervisor or switch port. If a standalone
+# primary is unreachable, a forced failover needs this command or an operator's confirmation that the host is off. The
+# host's name is appended as the last argument. Exit code 0 must mean that the host is cut off. That affects all of its
+# pairs, so the command runs only for an admin who may change each of them. The leader runs it: install it on every
+# node.
 fencing:
   command: []
   timeout: 30s
@@ -91,16 +92,16 @@ backup:
   # How many are kept.
   keep: 24
 
-# Web addresses that are told what happens to pairs, in order and at least once, signed as standardwebhooks.com
-# describes. The leader calls them, so write the same list into each node's file and copy the secret to each node. The
-# witness remembers under its name how far a webhook has come; a new name starts with what happens from now on.
+# Webhooks receive pair events in order and at least once, signed as standardwebhooks.com describes. The leader sends
+# them, so use the same list and secrets on every node. Delivery progress is stored by name; a new name receives only
+# future events.
 #   - name: pager
 #     url: "https://pager.example/witness"
-#     # The key that signs: whsec_ and base64 of 24 bytes or more; of several, one to a line, each signs.
+#     # Signing keys, one per line: whsec_ followed by at least 24 bytes in base64. Each key adds a signature.
 #     secret_file: /etc/witnessd/pager.secret
 #     events: [PROMOTED, EXPOSED, PROCEDURE_FAILED, HOOK_FAILED] # kinds of `witnessctl events`; [] means all
-#     pairs: ["payroll-*", sales] # names of pairs, * stands for anything; [] means all
-#     timeout: 5s # of one call, 1s to 1m
+#     pairs: ["payroll-*", sales] # pair names, * is a wildcard; [] means all
+#     timeout: 5s # per request, 1s to 1m
 webhooks: []
 
 log:

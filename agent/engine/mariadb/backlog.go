@@ -38,7 +38,8 @@ type backlog struct {
 	progress time.Time // when the applier last committed, had nothing to do, or waited for a client's lock
 }
 
-// update records that left transactions follow the applied one. locked says that a client holds the applier up.
+// update records the applied position and the number of transactions left. locked means that a client blocks the
+// applier.
 func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) {
 	if applied != b.applied || left <= 0 || locked || b.progress.IsZero() {
 		b.applied, b.progress = applied, at
@@ -54,7 +55,7 @@ func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) 
 	b.start, b.startApplied, b.startLeft = at, applied, left
 }
 
-// stalled is how long the applier has worked without committing.
+// stalled returns how long the applier has worked without committing.
 func (b *backlog) stalled(at time.Time) time.Duration { return at.Sub(b.progress) }
 
 // estimate returns the time needed for left transactions of so many bytes; 0 if it is less than a second.
@@ -73,7 +74,7 @@ func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// lookAtBacklog fills in when a mirror would serve, or that this cannot be told.
+// lookAtBacklog estimates how long a promotion would take, and warns if that is long or unknown.
 func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, state *engine.State) error {
 	b, t := &e.backlog, now()
 	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset

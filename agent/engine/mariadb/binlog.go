@@ -12,7 +12,8 @@ import (
 	"slices"
 )
 
-// A log's files can be read while no server runs. Only what is needed here is: which transactions there are.
+// This file scans binlogs and relay logs without a running server. It decodes only GTIDs and transaction
+// boundaries.
 
 // Types of events (enum Log_event_type).
 const (
@@ -28,17 +29,17 @@ const (
 
 const (
 	eventHeader = 19 // timestamp 4, type 1, server id 4, length 4, next position 4, flags 2
-	// Flags of a transaction whose first query is its end: DDL, and the second phase of a distributed one.
+	// Flags of a transaction that ends with its first query: DDL, and the second phase of an XA transaction.
 	flagStandalone  = 1
 	flagCompletedXA = 128
-	// mostQuery is more than the words have that end a transaction, with what stands around them.
+	// mostQuery is an upper bound, in bytes, for a query event that contains COMMIT or ROLLBACK.
 	mostQuery = 4 << 10
 )
 
 var errEncrypted = errors.New("the log is encrypted")
 
-// lastIn returns where a binary log ends. files are oldest first. The head of each tells what was before it, and no
-// transaction spans two of them, so the last file is usually enough. Neither holds for a relay log.
+// lastIn returns the end position of a binlog. files are oldest first. Each file begins with a list of earlier GTIDs
+// and no transaction spans two files, so the last file is usually enough. Neither holds for a relay log.
 func lastIn(files []string) (position, error) {
 	end := position{}
 	for _, name := range slices.Backward(files) {
@@ -180,7 +181,7 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// endsTransaction says whether a query event is the end of a transaction. A checksum may stand behind the words.
+// endsTransaction reports whether a query event is a COMMIT or ROLLBACK. A checksum may follow the statement.
 func endsTransaction(body []byte) bool {
 	const checksum = 4
 	for _, text := range [][]byte{body, body[:max(0, len(body)-checksum)]} {
@@ -191,7 +192,7 @@ func endsTransaction(body []byte) bool {
 	return false
 }
 
-// listed is what was before a file.
+// listed decodes a GTID list event, which holds the position at the start of a file.
 func listed(body []byte) position {
 	before := position{}
 	if len(body) < 4 {

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// bornID names data that no agent has named yet: by the UUID that was made with them, and stands in the head of Aria's
-// log. Every copy of the files has it too.
+// bornID identifies data that no agent has assigned an ID yet. It uses the UUID in Aria's control file, which is
+// generated at initialization and shared by every copy of the files.
 func (e *Engine) bornID() string {
 	const from, to = 4, 20
 	head, err := os.ReadFile(e.path("aria_log_control"))

@@ -39,7 +39,7 @@ func (e *Engine) readiness(ctx context.Context, r *process.Run, state *engine.St
 				e.settingWarnings(ctx, r, false))
 		}
 		list := slices.Concat(e.releasePlan.Check(ctx, r), e.settingWarnings(ctx, r, true))
-		if !attached { // There is nobody to hand over to, which the pair says already.
+		if !attached { // There is no mirror to hand over to, which the pair's status already shows.
 			return append(list, e.startWarnings(ctx)...)
 		}
 		return append(list, e.handoverPlan.Check(ctx, &handover{run: r})...)
@@ -69,7 +69,7 @@ func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 
 const fixOptions = "correct the server's option files"
 
-// checkFailed is the warning for a query whose answer is needed to call the pair ready.
+// checkFailed returns the warning for a failed query that readiness depends on.
 func checkFailed(code, what string, err error) engine.Warning {
 	return engine.Warning{
 		Code: code, Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
@@ -126,7 +126,7 @@ func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
 	return nil
 }
 
-// minFreeSpace is what a directory must have free for the server to go on writing there.
+// minFreeSpace is the free space, in bytes, that the server needs to keep writing to a directory.
 const minFreeSpace = 1 << 20
 
 // checkDirectory fails unless the server could create and extend files in dir. what names the directory's use.

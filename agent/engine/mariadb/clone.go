@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
-// clone makes a new copy of the primary beside the data directory, which stays as it is until the copy is whole. Its
-// callers have proved that nothing less will do, and why says how.
+// clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
+// why explains why a clone is unavoidable.
 func (f *following) clone(ctx context.Context, why string) error {
 	set, err := f.checkClone(ctx, why)
 	if err != nil {
@@ -26,8 +26,8 @@ func (f *following) clone(ctx context.Context, why string) error {
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
 	began := now()
-	f.tell(engine.Progress{Step: "clone", Detail: "waits for the primary's agent"})
-	// Its port is where the copy comes in: the one that the partner can reach in any case.
+	f.tell(engine.Progress{Step: "clone", Detail: "waiting for the primary's agent"})
+	// Stop the server to free its port. The backup arrives there because the partner can always reach that port.
 	if r, err := f.server(); err != nil {
 		return err
 	} else if r != nil {
@@ -42,7 +42,7 @@ func (f *following) clone(ctx context.Context, why string) error {
 		}
 	}
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, f.user.UID, f.user.GID)); err != nil {
-		return fmt.Errorf("make a directory for the clone: %w", err)
+		return fmt.Errorf("create the clone directory: %w", err)
 	}
 	ended := f.clones().Begin(why)
 	err = f.borrow(ctx, dir)
@@ -63,23 +63,23 @@ func (f *following) clone(ctx context.Context, why string) error {
 		return err
 	}
 	f.clones().Installed()
-	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", since(began)))
+	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", since(began)))
 	r, err := f.running(ctx, false)
 	if err == nil {
 		err = f.attach(ctx, r)
 	}
 	if err != nil && ctx.Err() == nil {
-		f.clones().Trouble(err) // Another copy would not mend it.
+		f.clones().Trouble(err) // Another clone would not fix this error.
 	}
 	return err
 }
 
-// checkClone refuses a clone that is not allowed or could not succeed. It returns what the option files say.
+// checkClone rejects a clone that is not allowed or cannot succeed. It returns the settings from the option files.
 func (f *following) checkClone(ctx context.Context, why string) (map[string]string, error) {
 	if data, _ := f.data(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
-		return nil, fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
+		return nil, fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
-	for _, name := range []string{backupProgram, unpackProgram} { // Before anything is given up.
+	for _, name := range []string{backupProgram, unpackProgram} { // Check before stopping the server.
 		if _, err := f.program(name); err != nil {
 			return nil, err
 		}
@@ -87,16 +87,16 @@ func (f *following) checkClone(ctx context.Context, why string) (map[string]stri
 	if mount, err := copies.MountPoint(f.cfg.DataDir); err != nil {
 		return nil, err
 	} else if mount {
-		return nil, fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not "+
-			"take its place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
+		return nil, fmt.Errorf("clone %s: data_dir (%s) is a mount point, so a clone cannot replace it; set data_dir to "+
+			"a subdirectory", f.peer.Host, f.cfg.DataDir)
 	}
 	set, err := f.adminSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if outside := f.outside(set); len(outside) > 0 {
-		return nil, fmt.Errorf("clone %s: a clone replaces data_dir only, and the server would go on with the old "+
-			"files of %s; move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
+		return nil, fmt.Errorf("clone %s: a clone replaces only data_dir, so the server would keep using the old files "+
+			"of %s; move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
 	}
 	// The clone brings the list of plugins with it.
 	if err := f.checkStartable(ctx); err != nil && !errors.Is(err, errPluginsUnknown) {
@@ -105,7 +105,7 @@ func (f *following) checkClone(ctx context.Context, why string) (map[string]stri
 	return set, f.clones().May(why)
 }
 
-// outside are the settings by which parts of the tables lie outside of the data directory.
+// outside returns the settings that place table data outside the data directory.
 func (e *Engine) outside(set map[string]string) (found []string) {
 	for _, name := range []string{
 		"innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path",
@@ -123,21 +123,21 @@ func (e *Engine) outside(set map[string]string) (found []string) {
 
 func (e *Engine) beside() copies.Place { return copies.Place{Dir: e.cfg.DataDir, User: e.user} }
 
-// clones remembers the clones of this primary.
+// clones returns the record of clone attempts from this primary.
 func (f *following) clones() copies.Clones {
 	return copies.Clones{Place: f.beside(), Primary: f.peer.Host, Log: f.log}
 }
 
-// prepareCopy makes a backup consistent, and notes where it begins to follow.
+// prepareCopy makes a backup consistent and records the position from which it will replicate.
 func (f *following) prepareCopy(ctx context.Context, dir string) error {
-	f.tell(engine.Progress{Step: "clone", Detail: "makes the copy consistent"})
+	f.tell(engine.Progress{Step: "clone", Detail: "preparing the backup"})
 	cmd, err := f.tool(ctx, backupProgram, "--prepare", "--target-dir="+dir)
 	if err != nil {
 		return err
 	}
 	defer bound(cmd)()
 	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("make the copy consistent: %w: %s", err, lastLines(string(said)))
+		return fmt.Errorf("prepare the backup: %w: %s", err, lastLines(string(said)))
 	}
 	begin, err := f.backupPosition(ctx, dir)
 	if err != nil {
@@ -147,8 +147,8 @@ func (f *following) prepareCopy(ctx context.Context, dir string) error {
 		Fresh: true})
 }
 
-// backupPosition is the last transaction that a backup has. The primary translates it from file and offset: the GTIDs
-// that the program records are gtid_current_pos, which may name transactions that are not in the primary's log.
+// backupPosition returns the last GTIDs in a backup. The primary derives them from file and offset, because
+// mariadb-backup records gtid_current_pos, which may include transactions that are not in the primary's binlog.
 func (f *following) backupPosition(ctx context.Context, dir string) (string, error) {
 	var text []byte
 	var err error
@@ -158,12 +158,12 @@ func (f *following) backupPosition(ctx context.Context, dir string) (string, err
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("find out where the copy begins to follow: %w", err)
+		return "", fmt.Errorf("determine the backup's binlog position: %w", err)
 	}
 	fields := strings.Split(strings.TrimSpace(string(text)), "\t")
 	offset, err := strconv.ParseUint(fields[min(1, len(fields)-1)], 10, 64)
 	if err != nil {
-		return "", fmt.Errorf("find out where the copy begins to follow: the backup says %q", text)
+		return "", fmt.Errorf("determine the backup's binlog position: cannot parse %q", text)
 	}
 	s, err := f.meet(ctx, f.peer)
 	if err != nil {
@@ -175,23 +175,24 @@ func (f *following) backupPosition(ctx context.Context, dir string) (string, err
 		err = fmt.Errorf("the primary no longer has %s; keep binary logs for longer (binlog_expire_logs_seconds)", fields[0])
 	}
 	if err != nil {
-		return "", fmt.Errorf("find out where the copy begins to follow: %w", err)
+		return "", fmt.Errorf("determine the backup's binlog position: %w", err)
 	}
 	return found["position"], nil
 }
 
-// swap puts the whole clone in the data directory's place.
+// swap replaces the data directory with the completed clone.
 func (f *following) swap(ctx context.Context) error {
 	if others, err := servers(f.cfg.DataDir); err != nil {
 		return err
 	} else if len(others) > 0 {
-		return fmt.Errorf("somebody has started the server that is to be replaced (process %d); stop it", others[0].PID)
+		return fmt.Errorf("cannot replace the data directory: a server was started on it (process %d); stop it",
+			others[0].PID)
 	}
 	if empty, err := emptyDir(f.cfg.DataDir); err != nil {
 		return err
 	} else if !empty {
 		aside := f.beside().AsideName()
-		f.tell(engine.Progress{Step: "keep-aside", Detail: "the replaced copy is kept as " + aside})
+		f.tell(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
 		if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
 			return err
 		}
@@ -203,13 +204,12 @@ func (f *following) swap(ctx context.Context) error {
 	return f.prune()
 }
 
-// finishSwap ends a swap that a crash interrupted: the data directory was set aside, and what is whole is not yet in
-// its place.
+// finishSwap completes a swap that a crash interrupted after the old data directory was moved away.
 func (e *Engine) finishSwap() error {
 	empty, err := emptyDir(e.cfg.DataDir)
 	if err != nil || !empty || !exists(e.cfg.DataDir+clonedSuffix) {
 		return err
 	}
-	e.log.Info("interrupted swap is finished")
+	e.log.Info("completing an interrupted swap of the data directory")
 	return copies.Rename(e.cfg.DataDir+clonedSuffix, e.cfg.DataDir)
 }

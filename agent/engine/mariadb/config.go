@@ -14,16 +14,15 @@ import (
 
 // Config is the mariadb section of an agent's configuration.
 type Config struct {
-	// BinDir holds mariadbd, mariadb-binlog, mariadb-backup and mbstream; "" takes them from where packages put
-	// them.
+	// BinDir contains mariadbd, mariadb-binlog, mariadb-backup and mbstream. Empty searches the standard locations.
 	BinDir string `yaml:"bin_dir"`
-	// DataDir is the instance's data directory. Its parent must have room for a second copy: a clone is made beside it
-	// and then takes its place, also if the directory itself is a mount point.
+	// DataDir is the data directory. Its parent needs space for a second copy, because a clone is written next to it and
+	// then replaces it. A mount point cannot be replaced.
 	DataDir string `yaml:"data_dir"`
-	// ConfigFile is the administrator's option file; "" stands for those that the server reads by itself. Each of several
-	// instances on one host needs its own.
+	// ConfigFile is the administrator's option file. Empty means the server's default files. Each instance on a host needs
+	// its own.
 	ConfigFile string `yaml:"config_file"`
-	// LogFile takes what a server that the agent starts writes to its standard error; "" is DataDir + ".log".
+	// LogFile receives the standard error of a server that the agent starts. The default is DataDir + ".log".
 	LogFile string `yaml:"log_file"`
 
 	// Listen is the host:port that serves clients and the partner.
@@ -34,66 +33,67 @@ type Config struct {
 	Socket string `yaml:"socket"`
 	// OSUser runs the server. The agent runs as root, or as this user.
 	OSUser string `yaml:"os_user"`
-	// User is the account as which the agent connects over the socket. It may do everything.
+	// User is the account that the agent uses over the socket. It needs all privileges.
 	User string `yaml:"user"`
-	// PasswordFile holds that account's password in its first line; "" if the socket tells who connects, or none is
-	// needed.
+	// PasswordFile contains that account's password on its first line. Leave it empty for unix_socket authentication or an
+	// account without a password.
 	PasswordFile string `yaml:"password_file"`
 
-	// ReplicationUser is the account as which a mirror connects to its primary. The agent makes it.
+	// ReplicationUser is the account that a mirror uses to connect to its primary. The agent creates it.
 	ReplicationUser string `yaml:"replication_user"`
-	// ReplicationPasswordFile holds its password in its first line; "" lets the agents make one up and share it.
+	// ReplicationPasswordFile contains the replication password on its first line. If empty, the agents generate a
+	// password and share it.
 	ReplicationPasswordFile string `yaml:"replication_password_file"`
 	// ReplicationTLS protects the connection of the mirror to its primary.
 	ReplicationTLS TLS `yaml:"replication_tls"`
 
-	// MirrorSync is what a mirror has done with a commit before the primary acknowledges it.
+	// MirrorSync is how durable a commit is on the mirror before the primary acknowledges it.
 	MirrorSync MirrorSync `yaml:"mirror_sync"`
 
 	Rejoin Rejoin `yaml:"rejoin"`
 
-	// StateFile is where the engine keeps what must outlive the data directory. Set by the agent; "" keeps it beside
-	// the data directory.
+	// StateFile stores state that must outlive the data directory. The agent sets it. If empty, the state is stored next
+	// to the data directory.
 	StateFile string `yaml:"-"`
 
-	// Settings are given to a server that the agent starts, over what the option files say.
+	// Settings override the option files when the agent starts the server.
 	Settings map[string]string `yaml:"settings"`
-	// Environment is given to a server that the agent starts, over the variables of the server that it took over.
+	// Environment applies when the agent starts the server. It overrides the variables saved from an adopted server.
 	Environment map[string]string `yaml:"environment"`
 }
 
-// MirrorSync names how safe a commit is on the mirror when a client hears of it.
+// MirrorSync is how durable a commit is on the mirror when it is acknowledged to the client.
 type MirrorSync string
 
 const (
-	// SyncDisk says that it is on the mirror's disk. No acknowledged commit is lost if both hosts lose power at once.
+	// SyncDisk means that the commit is on the mirror's disk. It survives a simultaneous power loss on both hosts.
 	SyncDisk MirrorSync = "disk"
-	// SyncMemory says that the mirror's operating system has it. None is lost if one host is, whichever; if both lose
-	// power within the same moments, the last ones may be.
+	// SyncMemory means that the commit is in the mirror's page cache. It survives the loss of either host, but the latest
+	// commits may be lost if both hosts lose power at once.
 	SyncMemory MirrorSync = "memory"
 )
 
-// TLS is how a mirror connects to its primary.
+// TLS configures TLS for the replication connection.
 type TLS struct {
-	// CA is the file of the authority that the primary's certificate must come from; "" connects without TLS.
+	// CA is the CA file that verifies the primary's certificate. Empty disables TLS.
 	CA string `yaml:"ca"`
-	// Cert and Key are the mirror's own, if the primary asks for them.
+	// Cert and Key are the mirror's client certificate and key, if the primary requires them.
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
 }
 
-// Rejoin says how far an instance may go to follow a primary again, after attaching as it is.
+// Rejoin limits what the agent may do when an instance cannot resume replication with its current data.
 type Rejoin struct {
 	// AllowClone lets a copy of the primary replace the data directory.
 	AllowClone bool `yaml:"allow_clone"`
-	// KeepDiverged is how many replaced data directories stay beside the new one, newest first, so that transactions
-	// which only they hold can be looked up. 0 deletes them.
+	// KeepDiverged is how many replaced data directories to keep, newest first. Directories that may hold the only copy
+	// of an acknowledged transaction do not count and are never deleted.
 	KeepDiverged int `yaml:"keep_diverged"`
-	// CloneRate limits what a clone reads of the primary in a second ("100M" is 100 MB/s); "" does not.
+	// CloneRate limits the transfer rate of a clone ("100M" is 100 MB/s). Empty means no limit.
 	CloneRate string `yaml:"clone_rate"`
 }
 
-// Default is a configuration that lacks only data_dir and listen.
+// Default returns a configuration that lacks only data_dir and listen.
 func Default() Config {
 	return Config{
 		Socket:          "/run/mysqld/mysqld.sock",
@@ -105,10 +105,10 @@ func Default() Config {
 	}
 }
 
-// maxSocketPath is what the kernel allows for a socket's name, less its final zero.
+// maxSocketPath is the kernel's limit for a socket path, in bytes, excluding the terminating NUL.
 const maxSocketPath = 107
 
-// Validate says in sentences what is wrong with a configuration.
+// Validate returns an error that lists every problem in the configuration.
 func (c Config) Validate() error {
 	var wrong []error
 	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
@@ -162,7 +162,7 @@ func (c Config) validatePaths() (wrong []error) {
 		case !filepath.IsAbs(key.path):
 			wrong = append(wrong, fmt.Errorf("%s (%q) must be an absolute path", key.name, key.path))
 		case liesIn(c.DataDir, key.path):
-			wrong = append(wrong, fmt.Errorf("%s (%q) must not lie in data_dir: a clone would replace it",
+			wrong = append(wrong, fmt.Errorf("%s (%q) must not be inside data_dir: a clone would replace it",
 				key.name, key.path))
 		}
 	}
@@ -174,8 +174,8 @@ func (c Config) validateAddresses() (wrong []error) {
 		wrong = append(wrong, fmt.Errorf("listen (%q) must be host:port: %w", c.Listen, err))
 	}
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
-		wrong = append(wrong, fmt.Errorf("listen (%q) takes every address, so advertise must say by which one the "+
-			"partner comes", c.Listen))
+		wrong = append(wrong, fmt.Errorf("listen (%q) is a wildcard address, so advertise must specify the address that "+
+			"the partner connects to", c.Listen))
 	}
 	if c.Advertise == "" {
 		return wrong
@@ -193,19 +193,19 @@ func (c Config) validateSettings() (wrong []error) {
 	for name := range c.Settings {
 		switch {
 		case !plainName(name):
-			wrong = append(wrong, fmt.Errorf("settings.%s is not a setting's name", name))
+			wrong = append(wrong, fmt.Errorf("settings.%s is not a valid setting name", name))
 		case slices.Contains(managedSettings(), canonical(name)):
-			wrong = append(wrong, fmt.Errorf("settings.%s must not be set: the agent sets it, because the pair's safety "+
-				"rests on it", name))
+			wrong = append(wrong, fmt.Errorf("settings.%s must not be set: the agent manages it, because the pair's safety "+
+				"depends on it", name))
 		}
 	}
 	return wrong
 }
 
-// canonical is a setting's name as the server lists it: option files and command lines also take dashes.
+// canonical returns a setting's name as the server lists it. Option files and command lines also accept dashes.
 func canonical(name string) string { return strings.ReplaceAll(strings.ToLower(name), "-", "_") }
 
-// plainName says that s may stand unquoted in an option file and on a command line.
+// plainName reports whether s needs no quoting in an option file or on a command line.
 func plainName(s string) bool {
 	return s != "" && strings.Trim(canonical(s), "abcdefghijklmnopqrstuvwxyz0123456789_") == "" && s[0] != '-'
 }

@@ -17,23 +17,26 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// noteFile is the engine's own file in the data directory. A directory there would be a database.
+// noteFile is the engine's file in the data directory. MariaDB would treat a subdirectory as a database.
 const noteFile = "witness-agent.json"
 
-// note is what must be known of a server that does not run. It goes with the data: a clone gets one of its own.
+// note is the state that the engine needs while the server is stopped. It belongs to the data, so a clone gets its
+// own.
 type note struct {
 	SystemID string `json:"system_id,omitempty"`
-	// Role is what the instance did last: it is written before the first commit of a primary, and when a mirror follows.
+	// Role is the instance's last role. It is written before a primary's first commit, and when a mirror starts
+	// replicating.
 	Role string `json:"role,omitempty"`
 	// Binlog is the path of the binary log's files, without their numbers.
 	Binlog string `json:"binlog,omitempty"`
-	// Boot is the start of the machine in which a mirror followed last.
+	// Boot is the ID of the host boot during which a mirror last replicated.
 	Boot string `json:"boot,omitempty"`
 	// Alone is true of a primary that has acknowledged commits which its mirror may not have.
 	Alone bool `json:"alone,omitempty"`
-	// Behind is true of a copy that may lack what was acknowledged: a clone, or a former primary whose log was cut.
+	// Behind is true if acknowledged commits may be missing: on a clone, or on a former primary whose binlog was
+	// truncated.
 	Behind bool `json:"behind,omitempty"`
-	// Begin is the last transaction that a clone has, until its server has heard of it.
+	// Begin is a clone's GTID position, until it has been set in the server.
 	Begin string `json:"begin,omitempty"`
 	// Written is true of a mirror on which a client has changed data.
 	Written bool `json:"written,omitempty"`
@@ -49,7 +52,7 @@ type note struct {
 	// Limits are the assignments that undo liftLimits in the run LimitsRun, one in a line.
 	Limits    string `json:"limits,omitempty"`
 	LimitsRun string `json:"limits_run,omitempty"`
-	// Fresh is true of a clone until it has followed its primary.
+	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
 	Events string `json:"events,omitempty"`
@@ -63,7 +66,7 @@ const (
 
 func (e *Engine) path(name string) string { return filepath.Join(e.cfg.DataDir, name) }
 
-// stateFile is a file of this instance that outlives a clone.
+// stateFile returns the path of a per-instance file that survives a clone.
 func (e *Engine) stateFile(extension string) string {
 	if e.cfg.StateFile == "" {
 		return e.cfg.DataDir + extension
@@ -75,12 +78,12 @@ func (e *Engine) readNote() note { return readNoteIn(e.cfg.DataDir) }
 
 func readNoteIn(dir string) (n note) {
 	if text, err := os.ReadFile(filepath.Join(dir, noteFile)); err == nil {
-		_ = json.Unmarshal(text, &n) // Broken by hand: as good as none.
+		_ = json.Unmarshal(text, &n) // A corrupt file counts as missing.
 	}
 	return n
 }
 
-// writeNote changes the note durably, if that changes anything.
+// writeNote applies change to the metadata and writes it durably if it differs.
 func (e *Engine) writeNote(change func(*note)) error {
 	e.noting.Lock()
 	defer e.noting.Unlock()
@@ -100,16 +103,16 @@ func (e *Engine) writeNoteIn(dir string, n note) error {
 	}
 	files, err := owner.Open(dir, e.user)
 	if err != nil {
-		return fmt.Errorf("write the agent's note: %w", err)
+		return fmt.Errorf("write the agent's metadata file: %w", err)
 	}
 	defer files.Close()
 	return files.Write(noteFile, append(text, '\n'), 0o600, true)
 }
 
-// noteSpareSize is more than a note needs, and less than a block.
+// noteSpareSize is larger than the metadata and smaller than a file system block.
 const noteSpareSize = 2048
 
-// reserveNote allocates the space with which the note can be changed on a full disk.
+// reserveNote preallocates space so that the metadata can be updated on a full disk.
 func (e *Engine) reserveNote() error {
 	e.noting.Lock()
 	defer e.noting.Unlock()
@@ -124,7 +127,7 @@ func (e *Engine) reserveNote() error {
 	return files.Reserve(noteFile, noteSpareSize)
 }
 
-// checkNote fails if the note could not be read or replaced.
+// checkNote fails if the metadata file cannot be read or replaced.
 func (e *Engine) checkNote() error {
 	if _, err := os.ReadFile(e.path(noteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -137,7 +140,7 @@ func (e *Engine) checkNote() error {
 	return files.CheckWrite(noteFile, noteSpareSize)
 }
 
-// removeNote gives the data directory back to its administrator.
+// removeNote deletes the metadata file, which marks the data directory as unmanaged.
 func (e *Engine) removeNote() error {
 	e.noting.Lock()
 	defer e.noting.Unlock()
@@ -149,10 +152,10 @@ func (e *Engine) removeNote() error {
 	return nil
 }
 
-// Directories beside the data directory, on the way to a new copy: what a crash leaves behind is told by its name.
+// Suffixes of the data directory's siblings. After a crash, the name shows how far a clone got.
 const (
 	cloningSuffix = ".cloning"   // a clone is being written
-	clonedSuffix  = ".cloned"    // whole, waiting to take the data directory's place
+	clonedSuffix  = ".cloned"    // complete, about to replace the data directory
 	divergedInfix = ".diverged-" // replaced, kept for its transactions
 )
 
@@ -161,25 +164,25 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// data says what lies in the data directory, and about what is no usable database, why.
+// data classifies the data directory. If it holds no usable database, the string explains why.
 func (e *Engine) data() (engine.Data, string) {
 	empty, err := emptyDir(e.cfg.DataDir)
 	switch {
 	case err != nil:
 		return engine.DataUnknown, err.Error()
 	case empty && (exists(e.cfg.DataDir+cloningSuffix) || exists(e.cfg.DataDir+clonedSuffix)):
-		return engine.DataIncomplete, "a clone did not finish; it is begun again when the primary can be followed"
+		return engine.DataIncomplete, "a clone did not finish; it restarts when the primary is available"
 	case empty:
 		return engine.DataEmpty, "the data directory is empty"
 	case !exists(e.path("ibdata1")) || !exists(e.path("mysql")):
-		return engine.DataUnknown, e.cfg.DataDir + " is not empty and not a data directory of MariaDB; empty it, or set " +
-			"data_dir to another place"
+		return engine.DataUnknown, e.cfg.DataDir + " is neither empty nor a MariaDB data directory; empty it, or change " +
+			"data_dir"
 	default:
 		return engine.DataPresent, ""
 	}
 }
 
-// usable refuses what must not be started.
+// usable returns engine.ErrNoData unless the server can be started on the data directory.
 func (e *Engine) usable() error {
 	data, why := e.data()
 	if data == engine.DataPresent {
@@ -188,19 +191,19 @@ func (e *Engine) usable() error {
 	return fmt.Errorf("%w: %s", engine.ErrNoData, why)
 }
 
-// emptyDir is true for an empty directory and for none. A file system's own directory does not count.
+// emptyDir reports whether a directory is empty or missing. It ignores lost+found.
 func emptyDir(name string) (bool, error) {
 	dir, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at the data directory: %w", err)
+		return false, fmt.Errorf("read the data directory: %w", err)
 	}
 	defer dir.Close()
 	names, err := dir.Readdirnames(2)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return false, fmt.Errorf("look at the data directory: %w", err)
+		return false, fmt.Errorf("read the data directory: %w", err)
 	}
 	return len(names) == 0 || len(names) == 1 && names[0] == "lost+found", nil
 }

@@ -1,25 +1,35 @@
-// Package mariadb drives one MariaDB instance (10.11 to 11.8, on Linux) for the agent: it starts the server,
-// makes it follow, promotes it, holds its commits for the mirror, hands over and fences.
+// Package mariadb manages one MariaDB instance (10.11 to 11.8, on Linux) for the agent. It starts the server,
+// sets up replication, promotes, makes commits wait for the mirror, hands over and fences.
 //
-// # Who may let a client write
+// # Restart gate
 //
-// Every start, by whomever, reads an option file of the agent's (gate.go) and comes up read-only, with commits that
-// wait for a mirror. The right to write is given to the running process alone, and ends with it.
+// Every start, including a manual one, reads the agent's option file and comes up read-only with semi-synchronous
+// replication on. Writes are enabled only in the running process, so the permission ends with that process.
 //
-// # What decides how a server is started
+// # Crash recovery
 //
-// After a crash of a primary its log may have transactions that nobody was told of. If it goes on as the primary they
-// stay; if another host is the primary they must go, and can go only at the first start. So a server is not started
-// before it is known which of the two it will be (follow.go), and one that was cut is not promoted before it has
-// caught up.
+// A crashed primary's binlog may contain unacknowledged transactions. They stay if it remains the primary. If
+// another host was promoted they must be truncated, which is possible only at the first start. The server is
+// therefore not started until its role is known (follow.go), and after a truncation it is not promoted until it
+// has caught up.
 //
-// # What a mirror has received
+// # Relay log
 //
-// It is acknowledged when it is in the relay log, and START SLAVE deletes that log after a restart. So the engine
-// has the server apply it first, whatever comes next (relay.go).
+// A mirror acknowledges a transaction once it is in the relay log, but START SLAVE deletes that log after a
+// restart. The engine therefore always has the server apply the relay log first (relay.go).
 //
-// # What makes a pair ready
+// # Readiness
 //
-// Promotion, release and handover are plans (promote.go, release.go, handover.go). Each required step has a check, and
-// checks.go runs those of the instance's role all the time.
+// Promotion, release and handover are plans (promote.go, release.go, handover.go). Each required step has a
+// check, and readiness.go continuously runs the checks for the instance's role.
+//
+// # Layout
+//
+// This package owns the server process and its role changes. The packages below internal/ never call back into it:
+//   - binlog parses GTIDs, binlogs and relay logs.
+//   - conf defines the configuration and the server settings.
+//   - sqlconn provides SQL sessions and typed queries.
+//   - instance accesses the local installation: binaries, option files, data directory and logins.
+//   - backup is the wire format of a clone.
+//   - doctor and setup implement the commands of those names.
 package mariadb

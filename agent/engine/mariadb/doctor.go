@@ -23,8 +23,7 @@ import (
 
 var _ engine.Examiner = (*examiner)(nil)
 
-// examiner looks at an instance for the doctor. It has an engine that never looked for a server, and so drives and
-// watches none: an agent may be doing that at the same time.
+// examiner checks an instance. It neither manages nor watches the server, so it can run beside an agent.
 type examiner struct {
 	*Engine
 	engine.Findings
@@ -39,10 +38,10 @@ func NewExaminer(cfg Config, logger *slog.Logger) (engine.Examiner, error) {
 	return &examiner{Engine: e}, nil
 }
 
-// Close lets go of connections.
+// Close closes the connection.
 func (x *examiner) Close() { _ = x.Engine.Close() }
 
-// examinePatience bounds the questions to a server that may hang.
+// examinePatience bounds the queries to a server that may hang.
 const examinePatience = 5 * time.Second
 
 // Examine checks everything that the present state allows.
@@ -59,7 +58,7 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 	case err != nil:
 		x.Bad("server", "see the message", "%v", err)
 	case len(running) == 0:
-		x.Good("server", "does not run")
+		x.Good("server", "not running")
 	default:
 		x.checkServer(ctx, running[0])
 	}
@@ -89,7 +88,7 @@ func (x *examiner) checkPrograms(ctx context.Context) {
 	if backup, err := x.programVersion(ctx, backupProgram); err != nil {
 		x.Bad(name, "install mariadb-backup: no mirror can be cloned without it", "%v", err)
 	} else if backup != server {
-		x.Weak(name, "install both in the same version", "%s is of version %v, and the server of %v", backupProgram, backup,
+		x.Weak(name, "install both in the same version", "%s is version %v, but the server is %v", backupProgram, backup,
 			server)
 	}
 }
@@ -100,7 +99,7 @@ func (x *examiner) checkData() {
 		x.Good("data", "a database is in %s", x.cfg.DataDir)
 	case engine.DataEmpty:
 		if !exists(x.cfg.DataDir) {
-			x.Weak("data", "correct data_dir if this host has a database", "%s does not exist: a copy would be made there",
+			x.Weak("data", "correct data_dir if this host has a database", "%s does not exist: a clone would be created there",
 				x.cfg.DataDir)
 			break
 		}
@@ -109,14 +108,14 @@ func (x *examiner) checkData() {
 		x.Bad("data", "see the message", "%s", why)
 	}
 	if mount, err := copies.MountPoint(x.cfg.DataDir); err == nil && mount {
-		x.Weak("clone", "set data_dir to a directory below it", "%s is a mount point: a clone cannot take its place",
+		x.Weak("clone", "set data_dir to a directory below it", "%s is a mount point, so a clone cannot replace it",
 			x.cfg.DataDir)
 	}
 	var disk unix.Statfs_t
 	if err := unix.Statfs(filepath.Dir(x.cfg.DataDir), &disk); err == nil {
 		free, size := int64(disk.Bavail)*disk.Bsize, sizeOf(x.cfg.DataDir)
 		if free < size+size/10 {
-			x.Weak("space for a clone", "make room, or the mirror cannot be cloned", "%s free, and a copy takes %s",
+			x.Weak("space for a clone", "free some space, or the mirror cannot be cloned", "%s free, but a clone needs %s",
 				engine.Bytes(free), engine.Bytes(size))
 		} else {
 			x.Good("space for a clone", "%s free", engine.Bytes(free))
@@ -145,30 +144,31 @@ func (x *examiner) checkOptions(ctx context.Context) {
 	filters["binlog_do_db"], filters["binlog_ignore_db"] = nil, nil
 	for _, setting := range slices.Sorted(maps.Keys(filters)) {
 		if value, found := set[setting]; found && !slices.Contains(filters[setting], strings.ToUpper(value)) {
-			x.Bad(name, "take it out of the option files", "%s = %s: the mirror would lack rows", setting, value)
+			x.Bad(name, "remove it from the option files", "%s = %s: the mirror would lack rows", setting, value)
 		}
 	}
 	for _, outside := range x.outside(set) {
 		x.Bad(name, "move it into data_dir", "%s: a clone would not replace it", outside)
 	}
 	if value, found := set["encrypt_binlog"]; found && !sameValue(strings.ToUpper(value), "OFF") {
-		x.Weak(name, "encrypt the disk instead", "encrypt_binlog: what a mirror has received cannot be read after its "+
-			"restart; it is not promoted then, before it has followed its primary again")
+		x.Weak(name, "encrypt the disk instead", "encrypt_binlog: a restarted mirror's relay log cannot be read, so it "+
+			"cannot be promoted until it has replicated again")
 	}
 	if strings.EqualFold(set["slave_exec_mode"], "IDEMPOTENT") {
-		x.Bad(name, "take it out of the option files", "slave_exec_mode = IDEMPOTENT hides that a mirror has other rows")
+		x.Bad(name, "remove it from the option files", "slave_exec_mode = IDEMPOTENT hides differences between primary "+
+			"and mirror")
 	}
 	if len(x.Findings) == before {
-		x.Good(name, "nothing in them stands against a pair; the agent's own starts set what one needs")
+		x.Good(name, "no conflicting settings; the agent sets the required ones when it starts the server")
 	}
 }
 
-// condition keeps Debian's unit, or Red Hat's, from starting the server while it is a pair's.
+// condition returns the condition that keeps the Debian or Red Hat unit from starting a paired server.
 func (x *examiner) condition() unit.Condition {
 	return unit.Condition{Dir: unit.Dir, Unit: "mariadb.service", Data: x.path("ibdata1"), Managed: x.path(noteFile)}
 }
 
-// packaged says whether the unit of the packages starts this very instance.
+// packaged reports whether the packaged systemd unit starts this instance.
 func (x *examiner) packaged() bool { return x.cfg.DataDir == packagedDataDir }
 
 func (x *examiner) checkStarters() {
@@ -180,10 +180,10 @@ func (x *examiner) checkStarters() {
 	}
 	if x.packaged() && x.condition().Lacking() {
 		x.Weak(name, "--fix adds a condition to the unit, or: systemctl disable mariadb.service",
-			"systemd starts mariadb.service at boot, as a copy, and again after the agent has killed it")
+			"systemd starts mariadb.service at boot, read-only, and restarts it after the agent has killed it")
 		return
 	}
-	x.Good(name, "no unit of a package starts this server beside the agent")
+	x.Good(name, "no packaged systemd unit starts this server")
 }
 
 func (x *examiner) checkServer(ctx context.Context, p process.Process) {
@@ -204,22 +204,23 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 		role = "mirror"
 	}
 	x.Good("server", "runs as %s, version %s", role, found["version"])
-	x.Good("connection", "%s gets in over the socket", found["me"])
+	x.Good("connection", "%s can log in over the socket", found["me"])
 	if lacks, err := x.lacks(ctx, x.acting); err != nil {
 		x.Bad("adoption", "see the message", "%v", err)
 	} else if lacks != "" {
-		x.Weak("adoption", "create the pair when that suits you, or set it in the option files and restart the server before",
-			"will be restarted once when its pair begins, because %s", lacks)
+		x.Weak("adoption", "create the pair in a maintenance window, or change the option files and restart the server "+
+			"first",
+			"will be restarted once when the pair is created, because %s", lacks)
 	} else if found["format"] == "STATEMENT" {
-		x.Weak("adoption", "set binlog_format = ROW and reconnect the clients before",
-			"its sessions will be terminated when its pair begins, because they have binlog_format = STATEMENT")
+		x.Weak("adoption", "set binlog_format = ROW and reconnect the clients first",
+			"its sessions will be terminated when the pair is created, because they have binlog_format = STATEMENT")
 	} else {
-		x.Good("adoption", "can go on as it runs; no session ends")
+		x.Good("adoption", "needs no restart; sessions stay connected")
 	}
 	x.checkPromise(ctx, role == "primary")
 }
 
-// checkPromise names what is there that the promise to lose nothing does not cover.
+// checkPromise reports tables, accounts and replicas that undermine the guarantee against data loss.
 func (x *examiner) checkPromise(ctx context.Context, primary bool) {
 	const name = "promise"
 	before := len(x.Findings)
@@ -245,12 +246,12 @@ func (x *examiner) checkPromise(ctx context.Context, primary bool) {
 	}
 }
 
-// checkPartner logs in at the partner's server, as the mirror does, and as the primary asks its mirror.
+// checkPartner tests the replication login on the partner's server. Both primary and mirror use it.
 func (x *examiner) checkPartner(ctx context.Context, partner engine.Partner) {
 	const name = "partner"
 	password, err := x.ownPassword()
 	if errors.Is(err, errNoPassword) {
-		x.Good(name, "the agents agree on a password when the pair begins")
+		x.Good(name, "the agents generate a password when the pair is created")
 		return
 	}
 	if err != nil {
@@ -273,20 +274,22 @@ func (x *examiner) checkPartner(ctx context.Context, partner engine.Partner) {
 	own, errOwn := x.programVersion(ctx, serverProgram)
 	other, errOther := parseVersion(theirs["version"])
 	if errors.Join(errOwn, errOther) == nil && (own[0] != other[0] || own[1] != other[1]) {
-		x.Weak(name, "bring both to one series; upgrade the mirror first", "it runs %v, and this host %v", other, own)
+		x.Weak(name, "run the same release series on both hosts; upgrade the mirror first",
+			"the partner runs %v, but this host runs %v",
+			other, own)
 		return
 	}
-	x.Good(name, "%s lets this host in, version %v", partner.Address, other)
+	x.Good(name, "%s accepts the replication login, version %v", partner.Address, other)
 }
 
-// Mend does what can be done without asking.
+// Mend applies the fixes that need no confirmation.
 func (x *examiner) Mend(_ context.Context, _ string, dry bool) []engine.Mended {
 	if !x.packaged() || !x.condition().Lacking() {
 		return nil
 	}
 	name, _ := x.condition().File()
 	m := engine.Mended{
-		What: "let only the agent start the server while it is a pair's",
+		What: "let only the agent start the server while it is in a pair",
 		How:  "a condition for mariadb.service in " + name,
 	}
 	if !dry {

@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestExamine: the doctor finds nothing wrong with a pair, and names what is.
+// TestExamine checks that doctor passes a healthy pair and reports real problems.
 func TestExamine(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

@@ -16,13 +16,13 @@ import (
 
 var _ engine.Driller = (*Engine)(nil)
 
-// drillSchema holds nothing but a drill's table. The account by which hosts log in at each other may do everything
-// there: so it can be dropped from whichever host is primary in the end.
+// drillSchema contains only a drill's table. The replication account has all privileges on it, so it can be dropped on
+// whichever host ends up as primary.
 const drillSchema = "witness_drill"
 
 func drillTable(drill string) string { return drillSchema + "." + quoteName(drill) }
 
-// OpenDrill makes the table.
+// OpenDrill creates the drill's table.
 func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	s, err := e.local()
 	if err != nil {
@@ -30,20 +30,20 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	}
 	defer s.close()
 	if err := s.do(ctx, "drop database if exists "+drillSchema, "create database "+drillSchema,
-		// No key: a row that came twice must be seen twice.
+		// No key, so that duplicate rows stay visible.
 		"create table "+drillTable(drill)+" (n bigint not null) engine=InnoDB"); err != nil {
 		return err
 	}
 	return s.exec(ctx, "grant all on "+drillSchema+".* to ?@'%'", e.cfg.ReplicationUser)
 }
 
-// DrillAt is a client's way to the table.
+// DrillAt returns a client for the drill's table at address.
 func (e *Engine) DrillAt(address, drill string) engine.DrillTable {
 	return &drillClient{engine: e, address: address, table: drillTable(drill)}
 }
 
-// drillClient is the writer at one instance. It comes as a client does, without the mark that lets the agent's own
-// connections through a closed fence.
+// drillClient writes to one instance. It connects like an ordinary client, without the socket mark that lets the
+// agent's connections through a closed fence.
 type drillClient struct {
 	engine  *Engine
 	address string
@@ -69,7 +69,7 @@ func (c *drillClient) connect() error {
 	return err
 }
 
-// Write commits a row. A copy refuses it without a line in its log.
+// Write commits a row. A mirror rejects it without logging an error.
 func (c *drillClient) Write(ctx context.Context, row int64) error {
 	if err := c.connect(); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (c *drillClient) Write(ctx context.Context, row int64) error {
 	return err
 }
 
-// Rows are the numbers of all rows that are there.
+// Rows returns the numbers of all stored rows.
 func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	if err := c.connect(); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (c *drillClient) Drop(ctx context.Context) error {
 	return c.session.do(ctx, "drop database "+drillSchema)
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *drillClient) Close(context.Context) {
 	if c.session != nil {
 		c.session.close()

@@ -19,7 +19,7 @@ import (
 // unconfirmedLimit is how long commits may wait while the mirror receives nothing and still counts as attached.
 const unconfirmedLimit = 2 * time.Second
 
-// dumpWatch belongs to the poll, of which there is one at a time.
+// dumpWatch tracks the binlog dump thread. Only the health check uses it, and those never overlap.
 type dumpWatch struct {
 	run      string
 	logged   position // the end of the primary's log at the last poll
@@ -34,7 +34,7 @@ func (e *Engine) watchLog(ctx context.Context, r *process.Run, logged position, 
 	if w.run != r.ID {
 		*w, before = dumpWatch{run: r.ID}, nil
 	}
-	// Only the agent's own domain tells: an administrator may delete another.
+	// Check only the agent's GTID domain, because an administrator may delete others.
 	if w.logged = logged; logged[0].number >= before[0].number {
 		return
 	}
@@ -48,8 +48,8 @@ func (e *Engine) watchLog(ctx context.Context, r *process.Run, logged position, 
 	})
 }
 
-// dumpStuck reports whether commits have waited too long for a mirror that answers and receives nothing. The mirror's
-// connection is then closed, so that it connects anew and learns the reason.
+// dumpStuck reports whether commits have waited too long for a mirror that is reachable but receives nothing. If so, it
+// closes the replication connection, so that the mirror reconnects and gets the actual error.
 func (e *Engine) dumpStuck(ctx context.Context, r *process.Run, mirror replica, status semiSync, all []row) bool {
 	// A new connection starts with the full limit.
 	w, progress := &e.dump, fmt.Sprint(mirror.readTo, status.confirmed, receiversOf(all, e.cfg.ReplicationUser).own)

@@ -25,7 +25,7 @@ var (
 	_ engine.PairAware = (*Engine)(nil)
 )
 
-// Engine drives one MariaDB instance.
+// Engine manages one MariaDB instance.
 type Engine struct {
 	cfg     Config
 	log     *slog.Logger
@@ -33,12 +33,12 @@ type Engine struct {
 	watcher *process.Watcher
 	turn    *turn.Turn // held by the one call that may change the instance
 
-	acting   *session // the connection of the call that holds the turn
-	looking  *session // Observe's
-	proving  *session // of commits that may wait for the mirror
-	writing  *session // of health's commits
-	checking *session // of the readiness checks
-	killing  *session // terminates clients while acting is blocked by them
+	acting   *session // used by the call that holds the turn
+	looking  *session // used by Observe
+	proving  *session // for probe commits, which may wait for the mirror
+	writing  *session // for health check commits
+	checking *session // for readiness checks
+	killing  *session // terminates clients that block adminConn
 
 	promotePlan  *emergency.Plan[*promotion]
 	releasePlan  *emergency.Plan[*process.Run]
@@ -55,10 +55,10 @@ type Engine struct {
 	gating  sync.Mutex    // held while the restart gate changes
 	noting  sync.Mutex    // held while the note in the data directory changes
 	finding sync.Mutex    // held while a server becomes the current run
-	looks   turn.Looks    // of Observe
+	looks   turn.Looks    // serializes Observe
 	closing chan struct{} // closed by Close
 	errands sync.WaitGroup
-	logFrom atomic.Int64 // where the log of the last start begins
+	logFrom atomic.Int64 // offset in the server log at the last start
 
 	mu      sync.Mutex // guards what follows; never held while waiting
 	closed  bool
@@ -69,9 +69,9 @@ type Engine struct {
 	step    string // what a long Follow is doing
 
 	mirror     partnerLook
-	ended      endedLog  // belongs to the look, of which there is one at a time
-	backlog    backlog   // as ended
-	confirming time.Time // as ended; see pollReplica
+	ended      endedLog  // used only by Observe
+	backlog    backlog   // used only by Observe
+	confirming time.Time // used only by Observe; see pollReplica
 	dump       dumpWatch
 	health     health
 	storage    storageWatch
@@ -79,7 +79,7 @@ type Engine struct {
 	notices    notices
 }
 
-// New prepares to drive an instance. It changes nothing, on disk or in a running server.
+// New returns an engine for an instance. It changes nothing on disk or in a running server.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e, err := build(cfg, logger)
 	if err != nil {
@@ -92,7 +92,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	return e, nil
 }
 
-// build makes an engine that has not yet looked for a server.
+// build returns an engine that has not yet searched for a running server.
 func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configuration of the mariadb engine: %w", err)
@@ -126,12 +126,12 @@ func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 	return e, err
 }
 
-// keptSessions are the local sessions that stay open.
+// keptSessions returns the local sessions that stay open.
 func (e *Engine) keptSessions() []*session {
 	return []*session{e.acting, e.looking, e.proving, e.writing, e.checking, e.killing}
 }
 
-// SetPaired tells whether the instance belongs to a pair. Outside a pair each poll closes its connections.
+// SetPaired records whether the instance belongs to a pair. Outside a pair, each poll closes its connections.
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
 	if !paired {
@@ -146,7 +146,7 @@ func (e *Engine) Kind() string { return "mariadb" }
 // Address is where clients and the partner reach the instance.
 func (e *Engine) Address() string { return e.cfg.Advertise }
 
-// Exits tells of servers that ended without the agent's asking.
+// Exits delivers server exits that the agent did not request.
 func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
 func (c Config) port() string {
@@ -154,10 +154,10 @@ func (c Config) port() string {
 	return port
 }
 
-// closePatience is how long Close waits for work in the background, which a hung disk may hold for ever.
+// closePatience bounds the wait for background work, which a hung disk may block forever.
 const closePatience = time.Second
 
-// Close lets go of the instance and leaves it running as it is. The caller has ended its other calls.
+// Close releases the engine's resources and leaves the server running. No other call may be in progress.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	first := !e.closed
@@ -177,13 +177,13 @@ func (e *Engine) Close() error {
 	select {
 	case <-ended:
 	case <-time.After(closePatience):
-		e.log.Warn("work in the background has not ended; a disk may hang")
+		e.log.Warn("background work has not finished; a disk may be hung")
 	}
 	return e.watcher.Close()
 }
 
-// background runs work on a goroutine of its own, unless the engine is closed. Its context ends with run r, unless
-// that is nil, with the engine, and not with the call that began the work.
+// background runs work in a goroutine, or returns false if the engine is closed. The work outlives ctx. It is canceled
+// when the engine closes or r, if not nil, exits.
 func (e *Engine) background(ctx context.Context, r *process.Run, work func(context.Context)) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -212,7 +212,7 @@ func (e *Engine) background(ctx context.Context, r *process.Run, work func(conte
 	return true
 }
 
-// named remembers the peer, whose server Observe asks how far it has come.
+// named records the peer, whose replication position Observe polls.
 func (e *Engine) named(peer engine.Peer) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -9,11 +9,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// That a dead server is noticed and a fenced one is gone rests on Linux's pidfd and /proc.
-var errLinuxOnly = errors.New("MariaDB is driven on Linux only; run it, and its agent, on a Linux host")
+// Exit detection and fencing depend on Linux's pidfd and /proc.
+var errLinuxOnly = errors.New("MariaDB is supported on Linux only; run it and its agent on a Linux host")
 
-// New refuses.
+// New always fails on this platform.
 func New(Config, *slog.Logger) (engine.Engine, error) { return nil, errLinuxOnly }
 
-// NewExaminer refuses.
+// NewExaminer always fails on this platform.
 func NewExaminer(Config, *slog.Logger) (engine.Examiner, error) { return nil, errLinuxOnly }

@@ -9,18 +9,18 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// environmentFile holds the variables of the server that the agent took over.
+// environmentFile returns the file that stores the environment of an adopted server.
 func (e *Engine) environmentFile() string { return e.stateFile(".environment") }
 
-// environment is that of the server and its programs. A server without a variable is better than no server, so a file
-// that cannot be read is left out; findNotices reports it.
+// environment returns the environment for the server and its tools. An unreadable environment file is skipped, because
+// a missing variable is better than no server. The engine warns about it separately.
 func (e *Engine) environment() []string {
 	saved, _ := owner.LoadEnvironment(e.environmentFile())
 	return e.user.EnvironmentWith(saved, e.cfg.Environment)
 }
 
-// saveEnvironment records the variables of a server that is still its administrator's. A later manual start of a
-// pair's server does not replace them with those of somebody's shell.
+// saveEnvironment records the environment of a server that is being adopted. A later manual start does not overwrite it
+// with a user's shell variables.
 func (e *Engine) saveEnvironment(r *process.Run) {
 	if e.readNote().Role != "" && exists(e.environmentFile()) {
 		return

@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// A mirror marks all events that it receives as disabled, those that are disabled at the primary too, and leaves it at
-// that when it becomes the primary. So the primary's engine keeps in a table which ones are off, and the next primary
-// switches the others on.
+// A mirror marks every replicated event as disabled, whatever its state on the primary, and a promotion does not
+// change that. The primary's engine therefore records the disabled events in a table, and the next primary
+// enables the rest.
 
-// event is an entry of the server's own timetable.
+// event identifies a scheduled event.
 type event struct{ schema, name string }
 
 // What a new primary has yet to do for scheduled events.
@@ -40,7 +40,7 @@ func (s *session) events(ctx context.Context) (map[event]row, error) {
 	return found, nil
 }
 
-// noted are the events of which the last primary has told that they are off.
+// notedEvents returns the events that the last primary recorded as disabled.
 func (s *session) notedEvents(ctx context.Context) ([]event, error) {
 	rows, err := s.query(ctx, "select event_schema, event_name from "+schema+".events_off")
 	if hasCode(err, codeNoTable) {
@@ -53,7 +53,7 @@ func (s *session) notedEvents(ctx context.Context) ([]event, error) {
 	return found, err
 }
 
-// noteEvents writes for the next primary which events are off at this one.
+// noteEvents records the currently disabled events for the next primary.
 func (s *session) noteEvents(ctx context.Context) error {
 	off, err := s.events(ctx)
 	if err != nil {
@@ -156,11 +156,11 @@ func (s *session) alterEvent(ctx context.Context, one event, found row, state st
 	return errors.Join(s.do(ctx, string(statement)), s.do(ctx, "set session sql_log_bin = 1, names utf8mb4"))
 }
 
-// quoteName writes a name as SQL takes it.
+// quoteName quotes an SQL identifier.
 func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
-// adminEvents says whether the administrator wants the server's own timetable to run. The agent's option file, which
-// switches it off for every start, is read last; so what stands before it counts.
+// adminEvents reports whether the administrator has enabled the event scheduler. The agent's option file is read last
+// and always disables it, so the preceding value counts.
 func (e *Engine) adminEvents(ctx context.Context) (bool, error) {
 	text, err := e.adminOptions(ctx)
 	return eventsBefore(text), err

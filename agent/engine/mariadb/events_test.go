@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestEvents: the server's own timetable goes on at whoever is the primary, and nowhere else.
+// TestEvents checks that scheduled events run only on the current primary.
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

@@ -153,7 +153,7 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 // runSettingsSeen is what settingWarnings remembers of one run. Only one round of checks runs at a time.
 type runSettingsSeen struct {
 	run string
-	// logFilters delivers the answer of the one query per run: these filters cannot change at run time.
+	// logFilters returns the result of the single query per run. These filters cannot change at run time.
 	logFilters func(context.Context) (string, error)
 	// Sessions with ids above statementFrom and up to statementTo were opened while binlog_format was STATEMENT.
 	statementFrom, statementTo uint64
@@ -219,7 +219,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 	if found["mode"] != "STRICT" || found["strict"] != "1" {
 		list = append(list, engine.Warning{
 			Code: "divergence_hidden", Severity: engine.SeverityWarning,
-			Text:    "slave_exec_mode = IDEMPOTENT or gtid_strict_mode = OFF hides that a mirror has other rows",
+			Text:    "slave_exec_mode = IDEMPOTENT or gtid_strict_mode = OFF hides differences between primary and mirror",
 			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
 		})
 	}
@@ -282,10 +282,10 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	w := engine.Warning{Code: "binlog_format", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true}
 	switch {
 	case forced:
-		w.Text = "wsrep_forced_binlog_format = STATEMENT lets the mirror compute other values than clients were told"
+		w.Text = "wsrep_forced_binlog_format = STATEMENT lets the mirror compute different values than the primary"
 		w.Command = unforceFormat
 	case seen.statement:
-		w.Text = "binlog_format = STATEMENT lets the mirror compute other values than clients were told"
+		w.Text = "binlog_format = STATEMENT lets the mirror compute different values than the primary"
 		w.Command = "SET GLOBAL binlog_format = ROW"
 	case len(affected) > 0:
 		w.Text = "sessions " + firstFew(affected) + " still have binlog_format = STATEMENT, " +

@@ -23,8 +23,8 @@ import (
 // findPatience bounds the reading of option files.
 const findPatience = 10 * time.Second
 
-// Find looks for the server of a package on this host, and says of it what a configuration must say. Only how the
-// partner reaches it is missing. Where there is no MariaDB it finds none; MySQL's server is none.
+// Find discovers the packaged MariaDB server on this host and returns its configuration, complete except for
+// Advertise. It returns nothing if MariaDB is not installed. MySQL does not count.
 func Find() ([]Config, error) {
 	e := &Engine{cfg: Default()}
 	if _, err := e.program(serverProgram); err != nil {
@@ -34,7 +34,7 @@ func Find() ([]Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	//nolint:forbidigo // For a command that somebody has typed.
+	//nolint:forbidigo // Only an interactive command calls this.
 	ctx, cancel := context.WithTimeout(context.Background(), findPatience)
 	defer cancel()
 	options, err := exec.CommandContext(ctx, program, "--mysqld").Output()
@@ -44,7 +44,7 @@ func Find() ([]Config, error) {
 	c := configOf(settingsOf(string(options)))
 	info, err := database(c.DataDir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // Clients only, or somebody else's way to keep a server.
+		return nil, nil // Only clients are installed, or the server has a custom layout.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look for MariaDB's data: %w", err)
@@ -57,8 +57,7 @@ func Find() ([]Config, error) {
 	return []Config{c}, nil
 }
 
-// database is what shows that a server keeps its data in a directory, or is to: an empty one is ready for a copy, as
-// Vacant asks for it.
+// database returns information on the system tablespace, or on the directory itself if it was emptied for a clone.
 func database(dataDir string) (fs.FileInfo, error) {
 	info, err := os.Stat(filepath.Join(dataDir, "ibdata1"))
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -70,13 +69,13 @@ func database(dataDir string) (fs.FileInfo, error) {
 	return nil, err
 }
 
-// configOf takes from a server's settings what the agent must know.
+// configOf derives the agent's configuration from a server's settings.
 func configOf(set map[string]string) Config {
 	c := Default()
 	c.DataDir = filepath.Clean(cmp.Or(set["datadir"], "/var/lib/mysql"))
 	c.Socket = cmp.Or(set["socket"], c.Socket)
 	host := set["bind_address"]
-	// One that listens on loopback only has to listen on more to be a pair's.
+	// The partner cannot reach a loopback address, so listen on all addresses instead.
 	if ip := net.ParseIP(host); engine.AnyHost(host) || host == "localhost" || ip != nil && ip.IsLoopback() {
 		host = ""
 	}
@@ -84,13 +83,13 @@ func configOf(set map[string]string) Config {
 	return c
 }
 
-// Vacant refuses to make a copy of an instance that has data: whether somebody needs them a person must say.
+// Vacant fails unless the data directory is empty. Only an administrator can decide that existing data may go.
 func Vacant(c Config) error {
 	empty, err := emptyDir(c.DataDir)
 	if err != nil || empty {
 		return err
 	}
-	return fmt.Errorf("a copy begins with an empty data directory, and %[1]s holds a database. If nobody needs it, as "+
-		"that which Debian's package makes, set it aside and repeat this command: systemctl stop mariadb && "+
-		"mv %[1]s %[1]s.aside && install -d -m 700 -o %[2]s -g %[2]s %[1]s", c.DataDir, c.OSUser)
+	return fmt.Errorf("a mirror needs an empty data directory, but %[1]s contains a database. If it is not needed "+
+		"(Debian's package creates one), move it away and repeat this command: systemctl stop mariadb && mv %[1]s "+
+		"%[1]s.aside && install -d -m 700 -o %[2]s -g %[2]s %[1]s", c.DataDir, c.OSUser)
 }

@@ -27,24 +27,24 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 	return e.turn.Call(ctx, "follow "+peer.Host, f.follow)
 }
 
-// following is one call of Follow.
+// following holds the state of one Follow call.
 type following struct {
 	*Engine
 	peer     engine.Peer
 	progress func(engine.Progress)
 	up       upstream
-	// tailDir keeps the transactions that only this host had, if they were kept before its log was cut.
+	// tailDir is where diverged transactions were saved before the binlog was truncated, if any were.
 	tailDir string
 	// retrying is true if the applier has failed on the transaction with which it begins again.
 	retrying bool
 }
 
-// upstream is what the primary said of itself.
+// upstream is the state that the primary reported.
 type upstream struct {
 	systemID string
 	position position
 	history  history
-	closed   bool // it takes no writes
+	closed   bool // read_only is on
 }
 
 // tell reports a step, and shows it in State.
@@ -103,11 +103,11 @@ func (f *following) follow(ctx context.Context) error {
 	return f.attach(ctx, r)
 }
 
-// room is how much a disk must have free for a mirror to go on.
+// room is the free space, in bytes, that a mirror needs to resume after its disk was full.
 const room = 64 << 20
 
-// wake ends a mirror that has found no room on its disk, once there is some: it would look again only after a minute,
-// and the pair has no mirror until then. What it has received is in its files.
+// wake kills a mirror that is waiting for disk space once space is available. The server would retry only after a
+// minute, leaving the pair without a mirror. Everything that it received is in its files.
 func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, error) {
 	if f.readNote().Role != wasMirror {
 		return r, nil
@@ -119,7 +119,7 @@ func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, err
 	if err := f.checkRoom(room); err != nil {
 		return nil, fmt.Errorf("%w; free some space", err)
 	}
-	f.log.InfoContext(ctx, "the mirror's disk has room again; its server is restarted")
+	f.log.InfoContext(ctx, "disk space is available again; restarting the mirror")
 	r.Asked.Store(true)
 	if err := r.Send(unix.SIGKILL); err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, err
 	return nil, f.awaitReaped(ctx)
 }
 
-// already says whether the running server follows this very peer, so that nothing need be done.
+// already reports whether the running server already replicates from this peer.
 func (f *following) already(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askPatience)
 	defer cancel()
@@ -144,10 +144,10 @@ func (f *following) already(ctx context.Context) (bool, error) {
 	return err == nil && now.follows(found) && was.Role == wasMirror && !was.Behind && was.Filtered == "", err
 }
 
-// ask learns what the primary has.
+// ask reads the primary's system ID and GTID state.
 func (f *following) ask(ctx context.Context) error {
-	f.tell(engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " what it has"})
-	ctx, cancel := context.WithTimeoutCause(ctx, partnerPatience, errors.New("it does not answer"))
+	f.tell(engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"})
+	ctx, cancel := context.WithTimeoutCause(ctx, partnerPatience, errors.New("timed out"))
 	defer cancel()
 	s, err := f.meet(ctx, f.peer)
 	if err != nil {
@@ -156,33 +156,33 @@ func (f *following) ask(ctx context.Context) error {
 	defer s.close()
 	f.up.systemID, err = s.systemID(ctx)
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	found, err := s.one(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
 		`+closedColumn)
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	f.up.closed = found["closed"] == "1"
 	if f.up.position, err = parsePosition(found["position"]); err != nil {
-		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	if f.up.history, err = parseHistory(found["history"]); err != nil {
-		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	switch {
 	case f.up.systemID == "":
-		return fmt.Errorf("%s has no database of a pair yet", f.peer.Host)
+		return fmt.Errorf("the database on %s is not initialized for a pair yet", f.peer.Host)
 	case f.up.closed:
-		return fmt.Errorf("the server at %s takes no writes, so it is no primary yet", f.peer.Host)
+		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
 	}
 	return nil
 }
 
-// related refuses to touch another database.
+// related returns engine.ErrForeign unless the local data has the primary's system ID.
 func (f *following) related(ctx context.Context, r *process.Run) error {
 	if err := checkOpens(f.path(noteFile)); err != nil {
-		return fmt.Errorf("find out which database this host has: %w", err)
+		return fmt.Errorf("identify the local database: %w", err)
 	}
 	own := f.readNote().SystemID
 	if own == "" && r != nil {
@@ -194,12 +194,12 @@ func (f *following) related(ctx context.Context, r *process.Run) error {
 	if own = cmp.Or(own, f.bornID()); own == f.up.systemID {
 		return nil
 	}
-	return fmt.Errorf("%w: this host holds %s, %s serves %s; if what is in %s may go, stop its server and empty the "+
-		"directory", engine.ErrForeign, own, f.peer.Host, f.up.systemID, f.cfg.DataDir)
+	return fmt.Errorf("%w: this host has %s, but %s has %s; if the data in %s is not needed, stop its server and "+
+		"empty the directory", engine.ErrForeign, own, f.peer.Host, f.up.systemID, f.cfg.DataDir)
 }
 
-// asCopy makes the instance run as a copy, whose log has nothing that was not committed. What a former primary had
-// written and acknowledged to nobody must go before it follows; the peer is primary now, so nobody else needs it.
+// asCopy runs the server read-only, with only committed transactions in its binlog. A former primary must discard its
+// unacknowledged transactions before it replicates. That is safe because the peer is now the primary.
 func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, error) {
 	was := f.readNote()
 	if r != nil {
@@ -208,7 +208,7 @@ func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, e
 			return nil, err
 		}
 		if found["closed"] == "0" {
-			f.log.WarnContext(ctx, "a primary runs here, and the peer is the primary: it is killed")
+			f.log.WarnContext(ctx, "killing the local server: it accepts writes, but the peer is the primary")
 			r.Asked.Store(true)
 			if err := r.Send(unix.SIGKILL); err != nil {
 				return nil, err
@@ -226,29 +226,29 @@ func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, e
 		}
 		return r, err
 	}
-	f.tell(engine.Progress{Step: "attach", Detail: "undoes what was never acknowledged"})
+	f.tell(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
 	if err := f.keepTail(ctx); err != nil {
 		return nil, err
 	}
-	// The cut may take acknowledged commits too, which the peer has.
+	// Truncation may also remove acknowledged commits, which the peer has.
 	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
 		return nil, err
 	}
 	r, err := f.running(ctx, true)
 	if err != nil && ctx.Err() == nil && strings.Contains(f.logSince(), "Cannot truncate the binary log") {
-		// DDL or a table without transactions is among it.
-		f.log.WarnContext(ctx, "the server cannot undo what was never acknowledged; it starts with it",
+		// The transactions include DDL or changes to a non-transactional table.
+		f.log.WarnContext(ctx, "cannot roll back unacknowledged transactions; starting the server without truncation",
 			slog.Any("error", err))
 		r, err = f.running(ctx, false)
 	}
 	return r, err
 }
 
-// errTorn says that the files of a mirror do not fit together after its machine lost power.
-var errTorn = errors.New("the machine has started anew, and the mirror's files do not fit together")
+// errTorn means that a mirror's files are inconsistent after a power loss.
+var errTorn = errors.New("the mirror's files are inconsistent after a reboot")
 
-// relax lets a mirror keep up with many writers: what it applies goes to disk a little later, as what it receives does.
-// A promotion ends that, before the first commit.
+// relax stops syncing each applied transaction, so that a mirror can keep up with many writers. A promotion restores
+// syncing before the first commit.
 func (f *following) relax(ctx context.Context) error {
 	if f.cfg.MirrorSync == SyncDisk {
 		return nil
@@ -257,25 +257,24 @@ func (f *following) relax(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// First on disk: after a loss of power the logs may not fit to the tables.
+	// Record the boot first: after a power loss, the logs may not match the tables.
 	if err := f.writeNote(func(n *note) { n.Boot = boot }); err != nil {
 		return err
 	}
 	return f.acting.do(ctx, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
 }
 
-// forgetLogs goes back to what the tables of a mirror have: after its machine has lost power its logs may have more
-// than them, or less.
+// forgetLogs resets a mirror's binlog and relay log, which may be ahead of or behind its tables after a power loss.
 func (f *following) forgetLogs(ctx context.Context) error {
-	f.log.WarnContext(ctx, "the machine has started anew; the mirror goes on from what its tables have")
+	f.log.WarnContext(ctx, "the host has rebooted; the mirror resumes from the position in its tables")
 	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
 		return err
 	}
 	return errors.Join(f.acting.forgetReplica(ctx), f.resetLog(ctx))
 }
 
-// beginCopy tells a clone's server where the copy begins to follow. Its logs may lie outside of the data directory,
-// and be those of what was there before.
+// beginCopy sets a clone's replication position. It resets the logs first, because logs outside the data directory
+// belong to the replaced data.
 func (f *following) beginCopy(ctx context.Context) error {
 	if err := f.acting.forgetReplica(ctx); err != nil {
 		return err
@@ -289,7 +288,7 @@ func (f *following) beginCopy(ctx context.Context) error {
 	return f.writeNote(func(n *note) { n.Begin = "" })
 }
 
-// attach lets a running copy receive from where it is, or clones if the primary does not have what it has.
+// attach starts replication from the current position, or clones if this host has diverged from the primary.
 func (f *following) attach(ctx context.Context, r *process.Run) error {
 	keep := f.keepReceived
 	switch was := f.readNote(); {
@@ -301,7 +300,7 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	if err := keep(ctx); err != nil {
 		return err
 	}
-	// Again: this host may have received, or copied, more since.
+	// Query again, because this host may have received or cloned newer transactions.
 	if err := f.ask(ctx); err != nil {
 		return err
 	}
@@ -332,7 +331,8 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	if err := f.changeMaster(ctx, f.peer); err != nil {
 		return err
 	}
-	// It acknowledges commits from here on, and until arrived has recorded its role, a promotion would not apply them.
+	// The mirror acknowledges commits from here on, but a promotion would not apply them until its role is
+	// recorded.
 	if err := f.writeNote(func(n *note) { n.Behind = n.Behind || n.Role != wasMirror }); err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	return f.stream(ctx)
 }
 
-// whyClone sets the position from which the copy would follow, and returns why it cannot; "" if it can.
+// whyClone sets the replication start position and returns why a clone is needed, or "" if it is not.
 func (f *following) whyClone(ctx context.Context) (string, error) {
 	found, err := f.acting.one(ctx, "select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied, "+
 		filterColumns())
@@ -377,7 +377,7 @@ func (f *following) whyClone(ctx context.Context) (string, error) {
 	case filtered:
 		return "this copy has run with " + was.Filtered + " and may lack rows", nil
 	case len(applied) == 0:
-		return "this copy has no place in the pair's log, so nobody knows what it lacks", nil
+		return "this copy has no GTID position, so its missing transactions cannot be determined", nil
 	case !f.up.history.hasAll(logged):
 		return fmt.Sprintf("this host has transactions up to %v, which %s does not have", logged, f.peer.Host), nil
 	case !f.up.history.hasAll(applied):
@@ -386,8 +386,8 @@ func (f *following) whyClone(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// keepReceived applies what the mirror has received from its last primary, before START SLAVE deletes it. The primary
-// of today has it too, but may be lost before it has sent it again.
+// keepReceived applies the relay log before START SLAVE deletes it. The current primary has those transactions too, but
+// may fail before it has resent them.
 func (f *following) keepReceived(ctx context.Context) error {
 	was, err := f.acting.replica(ctx)
 	if err != nil || !was.configured {
@@ -403,7 +403,7 @@ func (f *following) keepReceived(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	f.log.WarnContext(ctx, "what the mirror had received is not applied; the primary sends it again",
+	f.log.WarnContext(ctx, "cannot apply the relay log; the primary will resend its transactions",
 		slog.Any("error", err))
 	f.retrying = true
 	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
@@ -413,15 +413,15 @@ func (f *following) keepReceived(ctx context.Context) error {
 }
 
 const (
-	// streamPatience is how long a mirror may take to be let in.
+	// streamPatience bounds the mirror's attempt to connect to the primary.
 	streamPatience = 15 * time.Second
-	// codeNotInLog is the I/O thread's error when the primary does not have what it is asked to begin with
+	// codeNotInLog is the I/O thread's error when the primary's binlog lacks the start position
 	// (ER_MASTER_FATAL_ERROR_READING_BINLOG).
 	codeNotInLog = 1236
 )
 
-// stream waits until the mirror has received all that the primary had when it was asked. If the applier has failed
-// before, or has never run, it must also have applied that.
+// stream waits until the mirror has received everything up to the primary's last queried position. If the applier has
+// failed before or has never run, it also waits until that is applied.
 func (f *following) stream(ctx context.Context) error {
 	proven := !f.retrying && !f.readNote().Fresh
 	letIn, before := now().Add(streamPatience), int64(0)
@@ -441,13 +441,13 @@ func (f *following) stream(ctx context.Context) error {
 		case at.code == codeNotInLog:
 			return f.clone(ctx, at.trouble)
 		case at.diverged():
-			return f.clone(ctx, "the mirror cannot apply what comes: "+at.applyTrouble)
+			return f.clone(ctx, "the mirror cannot apply the primary's transactions: "+at.applyTrouble)
 		case !at.applying:
 			return fmt.Errorf("%w: %s", errNotApplying, at.applyTrouble)
 		case proven && at.receiving && at.received.covers(f.up.position):
 			return f.arrived(ctx)
 		case !at.receiving && now().After(letIn):
-			return fmt.Errorf("the primary at %s does not let this mirror in: %s", f.peer.Address, at.trouble)
+			return fmt.Errorf("the mirror cannot connect to the primary at %s: %s", f.peer.Address, at.trouble)
 		}
 		if left := f.up.position.beyond(at.received); left != before {
 			before = left
@@ -459,7 +459,7 @@ func (f *following) stream(ctx context.Context) error {
 	}
 }
 
-// arrived notes that the mirror has everything that was acknowledged before, and confirms what comes.
+// arrived records that the mirror has every acknowledged commit and acknowledges new ones.
 func (f *following) arrived(ctx context.Context) error {
 	if err := f.recordSourceFilter(ctx); err != nil {
 		return err

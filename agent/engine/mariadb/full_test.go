@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestLogFull: a server whose log has no room goes on answering, while no commit ends. The mirror has everything, so it
-// counts as attached for as long as that lasts, and the primary as stalled.
+// TestLogFull: a server whose binlog disk is full answers queries but blocks commits. The mirror has everything, so it
+// stays attached, and the primary counts as stalled.
 func TestLogFull(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {

@@ -15,19 +15,19 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
-// The restart gate (rule R10): an option file that every start reads, so that a server which anybody starts lets no
-// client write. What an administrator writes all the same waits for a mirror, for ever. The right to write exists only
-// in the running process.
+// The restart gate (rule R10) is an option file that makes every start read-only. If an administrator writes
+// anyway, the commit waits indefinitely for a mirror. Writes are enabled only in the running process.
 
-// optionDirs are where packages have the server look for more option files. The last file that it reads wins.
+// optionDirs returns the include directories of the distribution packages. The last file that the server reads wins.
 func optionDirs() []string {
 	return []string{"/etc/mysql/mariadb.conf.d", "/etc/my.cnf.d", "/etc/mysql/conf.d"}
 }
 
-// restName sorts behind all others.
+// restName sorts last, so that its settings win.
 const restName = "zz-witness-agent.cnf"
 
-// restFile is the option file, and the line by which the administrator's own includes it; "" where that is not needed.
+// restFile returns the path of the gate's option file and, if one is needed, the include line for the administrator's
+// file.
 func (e *Engine) restFile() (name, include string, err error) {
 	if e.cfg.ConfigFile != "" {
 		name = e.cfg.ConfigFile + ".witness"
@@ -38,11 +38,12 @@ func (e *Engine) restFile() (name, include string, err error) {
 			return filepath.Join(dir, restName), "", nil
 		}
 	}
-	return "", "", fmt.Errorf("none of %s is there for the agent's option file; set config_file to the server's own",
+	return "", "", fmt.Errorf("cannot place the agent's option file: none of %s exists; set config_file to the "+
+		"server's option file",
 		strings.Join(optionDirs(), ", "))
 }
 
-// restText is what every start reads. An id for the server is made with the file, and stays.
+// restText returns the contents of the gate's option file. The server ID is generated once, with the file.
 func restText(serverID string, set map[string]string) string {
 	var text strings.Builder
 	text.WriteString("# Written by witness-agent. A server that somebody else starts takes no writes: the witness\n" +
@@ -58,7 +59,7 @@ func restText(serverID string, set map[string]string) string {
 func (e *Engine) assureGate(ctx context.Context) error {
 	e.letGo.Store(false)
 	if err := e.fillGate(ctx); err != nil && e.checkGate(ctx) != nil {
-		return fmt.Errorf("put the restart gate in place: %w", err)
+		return fmt.Errorf("install the restart gate: %w", err)
 	}
 	return nil
 }
@@ -69,7 +70,7 @@ func (e *Engine) closeGate(ctx context.Context) error {
 		return nil
 	}
 	if err := e.fillGate(ctx); err != nil && e.checkGate(ctx) != nil {
-		return fmt.Errorf("put the restart gate in place: %w", err)
+		return fmt.Errorf("install the restart gate: %w", err)
 	}
 	return nil
 }
@@ -118,7 +119,7 @@ func (e *Engine) fillGate(ctx context.Context) error {
 	return e.checkRead(ctx, gateSettings())
 }
 
-// gateSettings are those that the gate's file has on every host.
+// gateSettings returns the gate's settings that are the same on every host.
 func gateSettings() []setting {
 	return append(fixedSettings(), setting{"rpl_semi_sync_master_enabled", "ON"})
 }
@@ -131,8 +132,8 @@ func (e *Engine) checkGate(ctx context.Context) error {
 	}))
 }
 
-// checkRead asks MariaDB's own program what a start would read: not every server reads the directories of the
-// packages, and what is read later wins.
+// checkRead uses my_print_defaults to verify that a start would get the wanted settings. Not every server reads the
+// include directories, and later files override earlier ones.
 func (e *Engine) checkRead(ctx context.Context, wanted []setting) error {
 	name, include, err := e.restFile()
 	if err != nil {
@@ -140,7 +141,7 @@ func (e *Engine) checkRead(ctx context.Context, wanted []setting) error {
 	}
 	set, err := e.adminSettings(ctx)
 	if err != nil {
-		// Nobody can start the server now, and once the files are corrected the gate is read again.
+		// The server cannot start now, and it will read the gate again once the files are fixed.
 		own, _ := os.ReadFile(e.cfg.ConfigFile) // An unreadable file does not have the line.
 		if exists(name) && (include == "" || withoutLine(string(own), include) != string(own)) {
 			return nil
@@ -149,14 +150,14 @@ func (e *Engine) checkRead(ctx context.Context, wanted []setting) error {
 	}
 	for _, s := range wanted {
 		if !strings.EqualFold(set[s.name], s.value) {
-			return fmt.Errorf("a start without the agent would not have %s = %s, which is in %s: something else is read after "+
-				"it, or it is not read at all; set config_file to the server's own option file", s.name, s.value, name)
+			return fmt.Errorf("a start without the agent would not have %s = %s: %s is overridden by a later file or not "+
+				"read at all; set config_file to the server's option file", s.name, s.value, name)
 		}
 	}
 	return nil
 }
 
-// withoutLine takes a line out of a text.
+// withoutLine returns text without any line that equals unwanted.
 func withoutLine(text, unwanted string) string {
 	var rest strings.Builder
 	for line := range strings.Lines(text) {
@@ -182,7 +183,7 @@ func writeOption(name, text string) error {
 	return files.Replace(filepath.Base(name), []byte(text), 0o644, true)
 }
 
-// removeGate takes the gate away again. The line goes before the file that it names.
+// removeGate removes the restart gate: first the include line, then the file that it refers to.
 func (e *Engine) removeGate() error {
 	e.gating.Lock()
 	defer e.gating.Unlock()

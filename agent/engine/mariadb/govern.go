@@ -15,7 +15,7 @@ import (
 // drifted returns the fixed settings that need no restart and have another value now, with that value.
 func (s *session) drifted(ctx context.Context) (map[setting]string, error) {
 	wanted := slices.DeleteFunc(fixedSettings(), func(s setting) bool {
-		// The role's, or only for a start.
+		// These depend on the role or apply only at startup.
 		return slices.Contains([]string{"read_only", "event_scheduler", "skip_slave_start", "log_slave_updates",
 			"rpl_semi_sync_slave_enabled", "gtid_domain_id", "relay_log_recovery"}, s.name)
 	})
@@ -55,7 +55,7 @@ func (e *Engine) govern(ctx context.Context, r *process.Run) error {
 	}
 	drift, err := e.acting.drifted(ctx)
 	for s, was := range drift {
-		// The values are the engine's own words and numbers.
+		// The values are constants, so they need no quoting.
 		if err := e.acting.do(ctx, "set global "+s.name+" = "+s.value); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func sameValue(shown, wanted string) bool {
 	return shown == wanted
 }
 
-// driftWarnings names the fixed settings that somebody has changed on a running primary.
+// driftWarnings reports fixed settings that were changed on a running primary.
 func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
 	drift, err := e.checking.drifted(ctx)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// gtid names a transaction: the server whose it was, and its number in its domain of the pair's log. The agent's own
-// and those of most sessions are in domain 0; who lets a long ALTER run beside the rest gives it another.
+// gtid identifies a transaction by domain, originating server and sequence number. The agent and most sessions use
+// domain 0. A client may use another domain to replicate a long ALTER in parallel.
 type gtid struct {
 	domain, server uint32
 	number         uint64
@@ -19,10 +19,10 @@ type gtid struct {
 
 func (g gtid) String() string { return fmt.Sprintf("%d-%d-%d", g.domain, g.server, g.number) }
 
-// position is a place in a log: the last transaction of each domain.
+// position is the last GTID of each domain.
 type position map[uint32]gtid
 
-// parseGTIDs reads a list as the server writes it.
+// parseGTIDs parses a comma-separated GTID list.
 func parseGTIDs(text string) ([]gtid, error) {
 	var all []gtid
 	for part := range strings.SplitSeq(text, ",") {
@@ -32,13 +32,13 @@ func parseGTIDs(text string) ([]gtid, error) {
 		}
 		fields := strings.Split(part, "-")
 		if len(fields) != 3 {
-			return nil, fmt.Errorf("%q is not a transaction's id", part)
+			return nil, fmt.Errorf("invalid GTID %q", part)
 		}
 		var n [3]uint64
 		for i, bits := range []int{32, 32, 64} {
 			var err error
 			if n[i], err = strconv.ParseUint(fields[i], 10, bits); err != nil {
-				return nil, fmt.Errorf("%q is not a transaction's id: %w", part, err)
+				return nil, fmt.Errorf("invalid GTID %q: %w", part, err)
 			}
 		}
 		all = append(all, gtid{domain: uint32(n[0]), server: uint32(n[1]), number: n[2]})
@@ -46,7 +46,7 @@ func parseGTIDs(text string) ([]gtid, error) {
 	return all, nil
 }
 
-// parsePosition reads a position, or a state of which the last transactions count.
+// parsePosition parses a GTID list and keeps the highest sequence number of each domain.
 func parsePosition(text string) (position, error) {
 	all, err := parseGTIDs(text)
 	p := position{}
@@ -56,14 +56,14 @@ func parsePosition(text string) (position, error) {
 	return p, err
 }
 
-// pass goes on to a transaction.
+// pass moves the position to g, unless it is already past g.
 func (p position) pass(g gtid) {
 	if g.number >= p[g.domain].number {
 		p[g.domain] = g
 	}
 }
 
-// covers says whether everything up to another position is there.
+// covers reports whether p is at or past other in every domain.
 func (p position) covers(other position) bool {
 	for domain, g := range other {
 		if p[domain].number < g.number {
@@ -73,7 +73,7 @@ func (p position) covers(other position) bool {
 	return true
 }
 
-// beyond is how many transactions a position is ahead of another.
+// beyond returns the number of transactions by which p is ahead of other.
 func (p position) beyond(other position) (n int64) {
 	for domain, g := range p {
 		n += max(0, int64(g.number)-int64(other[domain].number))
@@ -89,7 +89,7 @@ func (p position) String() string {
 	return strings.Join(texts, ",")
 }
 
-// shown is a position as an agent compares it, in one number that only grows.
+// shown sums the domains into a single monotonic offset that agents can compare.
 func (p position) shown() engine.Position {
 	at := engine.Position{Timeline: uint64(p[0].server)}
 	for _, g := range p {
@@ -101,7 +101,7 @@ func (p position) shown() engine.Position {
 // source is a server, in one domain.
 type source struct{ domain, server uint32 }
 
-// history is the last transaction of each source that a log has, as gtid_binlog_state tells.
+// history is the last sequence number of each source in a binlog, as in gtid_binlog_state.
 type history map[source]uint64
 
 func parseHistory(text string) (history, error) {
@@ -114,10 +114,10 @@ func parseHistory(text string) (history, error) {
 	return found, err
 }
 
-// has says whether a transaction is in the log.
+// has reports whether the binlog contains g.
 func (h history) has(g gtid) bool { return h[source{g.domain, g.server}] >= g.number }
 
-// hasAll says whether everything that leads to a position is.
+// hasAll reports whether the binlog contains every transaction up to p.
 func (h history) hasAll(p position) bool {
 	for _, g := range p {
 		if !h.has(g) {

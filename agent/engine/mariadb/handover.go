@@ -18,18 +18,19 @@ import (
 )
 
 const (
-	// closePause is how long a primary may take to refuse writes: it waits for commits under way.
+	// closePause bounds setting read_only, which waits for commits in progress.
 	closePause = 2 * time.Second
-	// confirmPatience bounds the wait for the mirror's word, while clients are refused.
+	// confirmPatience bounds the wait for the mirror to receive the last transaction, while writes are blocked.
 	confirmPatience = 3 * time.Second
-	// Clients that are sent away wait for what the mirror has still to apply. Under load that goes up and down, so a good
-	// moment is waited for: leastBacklog transactions are few enough at once, mostBacklog only after backlogPatience.
+	// Write downtime includes the time to apply the mirror's backlog. The backlog fluctuates under load, so a
+	// handover waits for a low point. The accepted size grows from leastBacklog to mostBacklog transactions over
+	// backlogPatience.
 	leastBacklog    = 20
 	mostBacklog     = 500
 	backlogPatience = 10 * time.Second
 )
 
-// handover is what the steps of one handover share.
+// handover is the state shared by the steps of one handover.
 type handover struct {
 	run    *process.Run
 	peer   engine.Peer
@@ -70,15 +71,15 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 // recordTimeout bounds the deferred steps of a handover, which must not outlast it: the instance follows next.
 const recordTimeout = 100 * time.Millisecond
 
-// HandOver drains and stops a primary so that its mirror ends with everything. Until the server is told to stop,
-// everything can be taken back: then it goes on to serve, and an error says why.
+// HandOver drains and stops a primary so that its mirror has every commit. If it fails before the shutdown begins, the
+// primary accepts writes again.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	e.named(peer)
 	var result engine.Handover
 	err := e.turn.Call(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
 		r, err := e.server()
 		if err != nil || r == nil {
-			return errors.Join(err, errors.New("the server does not run"))
+			return errors.Join(err, errors.New("the server is not running"))
 		}
 		h := &handover{run: r, peer: peer}
 		err = e.handoverPlan.Run(ctx, h)
@@ -101,7 +102,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	return result, err
 }
 
-// enoughApplied says whether a mirror may take over with so many transactions to apply, after so long a wait for fewer.
+// enoughApplied reports whether a backlog of left transactions is acceptable after waiting for the given time.
 func enoughApplied(left int64, waited time.Duration) bool {
 	return left <= leastBacklog+int64(float64(mostBacklog-leastBacklog)*waited.Seconds()/backlogPatience.Seconds())
 }
@@ -109,23 +110,23 @@ func enoughApplied(left int64, waited time.Duration) bool {
 // awaitBacklog waits until the mirror has little left to apply, while clients are served.
 func (e *Engine) awaitBacklog(ctx context.Context, mirror *session) error {
 	began := now()
-	ctx, cancel := context.WithTimeoutCause(ctx, backlogPatience, errors.New("it does not catch up"))
+	ctx, cancel := context.WithTimeoutCause(ctx, backlogPatience, errors.New("timed out waiting for it to catch up"))
 	defer cancel()
-	var first position // A count says nothing of one long transaction: all that had arrived by now must be applied.
+	var first position // A count misses one long transaction, so everything received by now must be applied.
 	for {
 		at, err := mirror.replica(ctx)
 		if err != nil {
-			return fmt.Errorf("ask the mirror: %w", err)
+			return fmt.Errorf("query the mirror: %w", err)
 		}
 		if first == nil {
 			first = at.received
 		}
 		if !at.receiving || !at.applying {
-			return fmt.Errorf("the mirror does not follow: %s", at.trouble)
+			return fmt.Errorf("the mirror is not replicating: %s", at.trouble)
 		}
 		applied, err := mirror.applied(ctx)
 		if err != nil {
-			return fmt.Errorf("ask the mirror: %w", err)
+			return fmt.Errorf("query the mirror: %w", err)
 		}
 		left := at.received.beyond(applied)
 		if applied.covers(first) && enoughApplied(left, now().Sub(began)) {
@@ -137,7 +138,7 @@ func (e *Engine) awaitBacklog(ctx context.Context, mirror *session) error {
 	}
 }
 
-// drain refuses new writes, ends the sessions of clients, and waits until the mirror has all.
+// drain blocks new writes, terminates client sessions, and waits until the mirror has received everything.
 func (e *Engine) drain(ctx context.Context, h *handover) error {
 	if h.peer.BeforeStop != nil {
 		if err := h.peer.BeforeStop(ctx); err != nil {
@@ -156,12 +157,12 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 	if h.last, err = parsePosition(found["position"]); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("it does not confirm"))
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("timed out"))
 	defer cancel()
 	for {
 		at, err := h.mirror.replica(ctx)
 		if err != nil {
-			return fmt.Errorf("ask the mirror: %w", err)
+			return fmt.Errorf("query the mirror: %w", err)
 		}
 		if at.received.covers(h.last) {
 			return nil
@@ -172,14 +173,14 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 	}
 }
 
-// againEvery is how often the sessions of clients are ended until writes are refused.
+// againEvery is how often client sessions are terminated until read_only takes effect.
 const againEvery = 10 * time.Millisecond
 
-// closeClients refuses new writes and ends the sessions of clients, both at once: the server refuses writes only when
-// all statements under way have ended, and one may wait for a row of a session whose own next statement waits for just
-// that. Whoever may write all the same must not either.
+// closeClients sets read_only and terminates client sessions concurrently. Setting read_only waits for running
+// statements, and one of those may wait for a row lock whose holder is blocked by the pending read_only. Sessions that
+// can bypass read_only must be terminated too.
 func (e *Engine) closeClients(ctx context.Context, r *process.Run) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, closePause, errors.New("statements under way do not end"))
+	ctx, cancel := context.WithTimeoutCause(ctx, closePause, errors.New("timed out waiting for running statements"))
 	defer cancel()
 	// The agent's own sessions that commit are terminated too.
 	mayWrite := func(found row) bool { return !found.isOneOf(r, e.acting, e.killing, e.looking, e.checking) }
@@ -205,7 +206,7 @@ func (e *Engine) closeClients(ctx context.Context, r *process.Run) error {
 	}
 }
 
-// reopen takes a drain back.
+// reopen enables writes again after a failed handover.
 func (e *Engine) reopen(ctx context.Context, r *process.Run) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePause)
 	defer cancel()
@@ -219,8 +220,8 @@ func (e *Engine) reopen(ctx context.Context, r *process.Run) error {
 	return e.writeNote(func(n *note) { n.Events = cmp.Or(n.Events, eventsScheduler) })
 }
 
-// end stops a server that has nothing left to do. What is in its memory only is in its logs too: to write all pages now
-// would cost clients the time, and the next start does it anyway.
+// end stops a drained server without flushing dirty pages. Their changes are in the redo log, so the next start
+// recovers them, and flushing now would add to the write downtime.
 func (e *Engine) end(ctx context.Context, r *process.Run) error {
 	if err := e.acting.do(ctx, "set global innodb_fast_shutdown = 2"); err != nil {
 		return err
@@ -240,12 +241,12 @@ func (e *Engine) end(ctx context.Context, r *process.Run) error {
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced
 	}
-	e.log.WarnContext(ctx, "the server has nothing left to do and does not end; it is killed", slog.String("run", r.ID))
+	e.log.WarnContext(ctx, "the drained server did not exit; killing it", slog.String("run", r.ID))
 	if err := r.Send(unix.SIGKILL); err != nil {
 		return err
 	}
 	return e.awaitReaped(context.WithoutCancel(ctx))
 }
 
-// endPatience is how long a server may take to end that has nothing left to do.
+// endPatience bounds the shutdown of a drained server.
 const endPatience = time.Second

@@ -43,7 +43,7 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// A host is one of a pair's two: an engine, and what a test needs to see behind it.
+// host is one host of a pair: an engine, plus direct access to its server.
 type host struct {
 	*Engine
 	t    testing.TB
@@ -160,7 +160,7 @@ func within(t testing.TB, limit time.Duration) context.Context {
 	return ctx
 }
 
-// ample is for what must happen, however busy the machine: only what never happens takes so long.
+// ample is long enough for any expected event, even on a busy machine.
 const ample = time.Minute
 
 // serve makes the host the primary.
@@ -182,7 +182,7 @@ func (h *host) follows(partner *host) string {
 	return strings.Join(steps, " ")
 }
 
-// looked has somebody look at the host until the returned function is called, as its agent does.
+// looked polls the host as its agent would, until the returned function is called.
 func (h *host) looked() (stop func()) {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var looks sync.WaitGroup
@@ -195,7 +195,7 @@ func (h *host) looked() (stop func()) {
 	return func() { cancel(); looks.Wait() }
 }
 
-// holds has commits held, and waits until the mirror is seen to have everything.
+// holds makes commits wait for the mirror, and waits until the mirror has caught up.
 func (h *host) holds(partner *host) {
 	h.t.Helper()
 	// The primary notices only with its next heartbeat that the connection of a killed mirror has gone.
@@ -333,7 +333,7 @@ func (w *writer) end() []int64 {
 	return w.rows
 }
 
-// lost are the rows that the host does not have.
+// lost returns the rows that the host lacks.
 func (h *host) lost(rows []int64) (missing []int64) {
 	h.t.Helper()
 	found, err := h.client("").query(within(h.t, ample), "select n from shop.t")

@@ -18,26 +18,26 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// An answer to a query proves little: it comes from memory, over a connection that was made in better times. So two
-// things are tried in the background, and State.Stalled says for how long one of them has not ended: on a primary a
-// commit of the engine's own, and on any server the greeting of a new client.
+// A successful query proves little, because it is served from memory over an established connection. Two probes
+// therefore run in the background: a test commit on a primary, and a new connection on any server. State.Stalled
+// is how long either has been pending.
 //
-// A commit that waits for the mirror has been written and synced; that wait is not the disk's fault. One that waits for
-// room is: the server hangs like that for as long as the disk of its log is full, while it goes on answering questions.
+// A commit that waits for the mirror is already synced, so it is not a stall. A commit that waits for disk space
+// is one: while the binlog's disk is full, the server blocks commits but still answers queries.
 
 const (
-	// writeEvery is how long the log may stand still before the engine commits something itself.
+	// writeEvery is how long the binlog may be idle before the engine makes a test commit.
 	writeEvery = time.Second
-	// knockEvery is the pause between two greetings.
+	// knockEvery is the time between two test connections.
 	knockEvery = 3 * time.Second
 )
 
-// health is what was tried, in one run of the server.
+// health is the state of the probes for one run of the server.
 type health struct {
 	mu           sync.Mutex
 	run          string
 	looked       time.Time
-	end          uint64 // of the log, as seen last
+	end          uint64 // last observed end of the binlog
 	moved        time.Time
 	locked       time.Time     // since when a lock blocks the commit; zero if none does
 	unserved     time.Duration // for how long no new client has been served
@@ -51,7 +51,7 @@ func warnOf(t *engine.Trial, state *engine.State, code, what string) {
 	if t.Stall() > 0 {
 		warn(state, engine.Warning{
 			Code: code + "_slow", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s has not ended for more than %v", what, engine.StallShown),
+			Text: fmt.Sprintf("%s has been pending for more than %v", what, engine.StallShown),
 		})
 	} else if t.Failed != "" {
 		warn(state, engine.Warning{
@@ -84,7 +84,7 @@ func (e *Engine) tryCommit(ctx context.Context) error {
 	return err
 }
 
-// lookAtHealth fills in what a server that has answered a look does not do all the same.
+// lookAtHealth starts the probes that are due and reports stalls and failures.
 func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine.State) {
 	h := &e.health
 	h.mu.Lock()
@@ -101,7 +101,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 		h.end, h.moved = state.Position.Offset, at
 		h.large.bytes, h.large.deadline = 0, time.Time{}
 	}
-	// Where nobody is there to confirm it, a commit would only wait; and this host may be about to lose its right.
+	// Without a mirror the commit would only wait, and this host may be about to lose its write lease.
 	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= writeEvery &&
 		(at.Sub(h.moved) >= writeEvery || h.write.Failed != "" || !h.locked.IsZero()) &&
 		(state.Commits == engine.CommitsAlone || state.Mirror.Attached)
@@ -115,7 +115,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 		case full:
 			warn(state, engine.Warning{
 				Code: "binlog_disk_full", Severity: engine.SeverityCritical,
-				Text: "the disk of the binary log is full, and no commit ends", Remedy: "free some space",
+				Text: "the disk of the binary log is full, so commits are blocked", Remedy: "free some space",
 			})
 		}
 	}
@@ -124,7 +124,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 	}
 	state.Stalled = max(h.write.Stall(), h.knock.Stall(), h.unserved.Truncate(engine.StallShown))
 	if state.Role == engine.RolePrimary {
-		warnOf(&h.write, state, "commit", "a commit of the agent's own")
+		warnOf(&h.write, state, "commit", "the agent's test commit")
 		if !h.locked.IsZero() && at.Sub(h.locked) >= lockShown {
 			warn(state, engine.Warning{
 				Code: "commits_locked", Severity: engine.SeverityWarning, Text: errLocked.Error(),
@@ -135,7 +135,7 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 	warnOf(&h.knock, state, "connection", "a new connection to the server")
 }
 
-// whyWaits says whether commits wait for room on the disk, or for the mirror.
+// whyWaits reports whether commits are waiting for disk space or for the mirror.
 func (e *Engine) whyWaits(ctx context.Context) (full, mirror bool) {
 	all, err := e.looking.sessions(ctx)
 	for _, found := range all {
@@ -145,7 +145,7 @@ func (e *Engine) whyWaits(ctx context.Context) (full, mirror bool) {
 	return full, mirror && err == nil
 }
 
-// try runs one try in the background. It has no limit of time: how long it takes is what it is for.
+// try runs one probe in the background. It has no timeout, because its duration is the measurement.
 func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what func(context.Context) error) bool {
 	return e.background(ctx, r, func(ctx context.Context) {
 		err := what(ctx)
@@ -153,7 +153,7 @@ func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what 
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.run != r.ID {
-			return // Of a run that has ended; the trial is another's now.
+			return // The server has restarted, and t now belongs to the new run.
 		}
 		failed := ""
 		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errRefused) {
@@ -163,7 +163,7 @@ func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what 
 	})
 }
 
-// greet connects as a new client does, and records whether the server can serve nobody.
+// greet opens a new connection and records whether the server rejects all clients.
 func (e *Engine) greet(ctx context.Context) error {
 	err := e.withSession(ctx, func(ctx context.Context, s *session) error { return s.do(ctx, "do 1") })
 	nobody := false
@@ -185,7 +185,7 @@ func (e *Engine) greet(ctx context.Context) error {
 	return err
 }
 
-// ownAddress is where this host reaches its server over TCP.
+// ownAddress returns the TCP address at which this host reaches its own server.
 func (c Config) ownAddress() string {
 	if host, _, _ := net.SplitHostPort(c.Listen); engine.AnyHost(host) { // Validate has split it before.
 		return c.Advertise

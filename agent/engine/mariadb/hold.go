@@ -16,31 +16,30 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// That commits are held is not believed but seen. The server says that semi-synchronous replication is on as soon as it
-// was told so, without any mirror. So the engine commits something itself: either that is seen to wait, or it was
-// acknowledged and the server has counted it as confirmed by the mirror.
+// The server reports semi-synchronous replication as on even without a mirror, so the engine verifies it with a
+// probe commit. That commit must either be seen waiting, or complete and be counted as acknowledged by the mirror.
 
-// proof is what the server had counted when commits were seen to be held. If one of the numbers has grown since, a
-// commit was acknowledged alone: somebody killed its wait, or switched the holding off.
+// proof holds the server's counters from the moment that commits were verified to wait. If a counter has grown since,
+// a commit completed without the mirror: its wait was killed, or semi-synchronous replication was disabled.
 type proof struct {
 	run   string
 	alone counters
 }
 
-// counters are the server's, of commits that were acknowledged without the mirror.
+// counters are the server's counts of commits that completed without the mirror.
 type counters struct{ transactions, times uint64 }
 
-// semiSync is what the server tells of the replication that holds commits.
+// semiSync is the server's semi-synchronous replication status.
 type semiSync struct {
-	clients   uint64 // who may confirm
-	confirmed uint64 // commits
+	clients   uint64 // replicas that may acknowledge commits
+	confirmed uint64 // commits that a replica acknowledged
 	alone     counters
 }
 
 func (s *session) semiSync(ctx context.Context) (semiSync, error) {
 	rows, err := s.query(ctx, "show global status like 'Rpl_semi_sync_master%'")
 	if err != nil {
-		return semiSync{}, fmt.Errorf("ask how commits are held: %w", err)
+		return semiSync{}, fmt.Errorf("query the semi-synchronous replication status: %w", err)
 	}
 	number := func(name string) uint64 {
 		for _, found := range rows {
@@ -57,7 +56,7 @@ func (s *session) semiSync(ctx context.Context) (semiSync, error) {
 	}, nil
 }
 
-// schema is the agent's own database. What it writes there is replicated as everything is.
+// schema is the agent's database. It is replicated like any other.
 const schema = "witness_agent"
 
 // Rows of the table for proofs: each use has its own, because a commit that waits keeps its row locked.
@@ -81,7 +80,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 			return err
 		}
 		if r == nil {
-			return errors.New("the server does not run")
+			return errors.New("the server is not running")
 		}
 		if err := e.govern(ctx, r); err != nil {
 			return err
@@ -90,7 +89,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// holdPatience is how long a proof may take: a commit of the engine's own on a disk that has others to serve.
+// holdPatience bounds the probe commit, allowing for a busy disk.
 const holdPatience = 10 * time.Second
 
 var errNotHeld = errors.New("a commit was neither seen to wait nor confirmed by the mirror")
@@ -98,10 +97,11 @@ var errNotHeld = errors.New("a commit was neither seen to wait nor confirmed by 
 // errLocked means that no commit can be tried now, because a backup or another session holds a lock.
 var errLocked = errors.New("a backup or another session holds a lock that blocks commits")
 
-// hold switches the holding on and returns when it was seen. With impatient, it does not wait for a lock.
+// hold enables semi-synchronous replication and verifies that commits wait. With failIfLocked, it does not wait for
+// a lock.
 func (e *Engine) hold(ctx context.Context, r *process.Run, impatient bool) error {
 	e.afterRelease.stop(ctx)
-	// First of all: whoever else may confirm commits, none is acknowledged by this host alone.
+	// Enable it first, so that no commit completes unreplicated even if the check below fails.
 	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = on"); err != nil {
 		return err
 	}
@@ -118,19 +118,19 @@ func (e *Engine) hold(ctx context.Context, r *process.Run, impatient bool) error
 		done, earlier := e.probe.begin(ctx, e, r)
 		held, err := e.seenHeld(ctx, r, before, done, impatient)
 		if err != nil {
-			return fmt.Errorf("see that commits are held: %w", err)
+			return fmt.Errorf("verify that commits wait for the mirror: %w", err)
 		}
 		if held {
 			e.prove(r, before)
 			return nil
 		}
-		if !earlier { // One that came back just now was perhaps confirmed before the server was asked.
-			return fmt.Errorf("see that commits are held: %w", errNotHeld)
+		if !earlier { // An earlier probe may have been acknowledged before the counters were read.
+			return fmt.Errorf("verify that commits wait for the mirror: %w", errNotHeld)
 		}
 	}
 }
 
-// seenHeld watches a commit until it is seen to wait, or comes back; then it says whether the mirror has confirmed it.
+// seenHeld reports whether the probe commit was seen waiting, or completed with the mirror's acknowledgment.
 func (e *Engine) seenHeld(
 	ctx context.Context, r *process.Run, before semiSync, done <-chan error, impatient bool,
 ) (bool, error) {
@@ -163,12 +163,11 @@ func (e *Engine) prove(r *process.Run, seen semiSync) {
 	e.proof = proof{run: r.ID, alone: seen.alone}
 }
 
-// probe is the commit that is seen to wait, or is confirmed. One that waits goes on to wait until the mirror comes or
-// commits are released: to kill it would make it final.
+// probe tracks the probe commit. It is left waiting until the mirror connects or commits are released, because
+// killing it would commit it.
 type probe struct{ underway atomic.Pointer[chan error] }
 
-// confirmed notes that the mirror has everything that was acknowledged before, if the commit that came back was
-// confirmed by it.
+// confirmed records that the mirror has all earlier commits, provided that it acknowledged the completed probe.
 func (e *Engine) confirmed(ctx context.Context, r *process.Run) error {
 	status, err := e.proving.semiSync(ctx)
 	if err != nil {
@@ -189,7 +188,7 @@ func (e *Engine) confirmed(ctx context.Context, r *process.Run) error {
 
 const holdMark = "/* witness: are commits held */ "
 
-// begin starts the commit, or returns an earlier one that waits still.
+// begin starts a probe commit, or returns an earlier one that is still waiting.
 func (p *probe) begin(ctx context.Context, e *Engine, r *process.Run) (done chan error, earlier bool) {
 	if last := p.underway.Load(); last != nil {
 		return *last, true
@@ -210,24 +209,24 @@ func (p *probe) begin(ctx context.Context, e *Engine, r *process.Run) (done chan
 	return done, false
 }
 
-// seenToWait says whether a commit waits for the mirror. It need not be the engine's own, which queues behind the
-// first.
+// seenToWait reports whether any commit waits for the mirror. The engine's probe may be queued behind a client's
+// commit.
 func (e *Engine) seenToWait(ctx context.Context) (bool, error) {
 	all, err := e.acting.sessions(ctx)
 	return slices.ContainsFunc(all, row.waits), err
 }
 
-// waits says of a session whether its commit waits for the mirror.
+// waits reports whether a session's commit waits for the mirror.
 func (r row) waits() bool { return strings.HasPrefix(r["state"], waitingState) }
 
-// lacksRoom says of a session whether it waits for room on a disk.
+// lacksRoom reports whether a session waits for disk space.
 func (r row) lacksRoom() bool { return strings.Contains(r["state"], "free space") }
 
-// errStranger says that somebody else could confirm commits in the mirror's place.
-var errStranger = errors.New("another replica would confirm commits in the mirror's place")
+// errStranger means that another replica could acknowledge commits instead of the mirror.
+var errStranger = errors.New("another replica could acknowledge commits instead of the mirror")
 
-// checkReceivers refuses to count on confirmations that may be another's: the server takes those of anybody who
-// replicates semi-synchronously, also of one that has received nothing.
+// checkReceivers fails if acknowledgments may come from another replica. The server accepts them from any
+// semi-synchronous replica, even one that has received nothing.
 func (e *Engine) checkReceivers(ctx context.Context) error {
 	found, err := e.acting.receivers(ctx, e.cfg.ReplicationUser)
 	if err != nil {
@@ -243,7 +242,7 @@ func (e *Engine) checkReceivers(ctx context.Context) error {
 	return nil
 }
 
-// receivers are those who read the primary's log.
+// receivers lists the clients that stream the primary's binlog.
 type receivers struct {
 	own    []string // host:port, with the pair's account
 	others []string // user at host:port
@@ -252,12 +251,12 @@ type receivers struct {
 func (s *session) receivers(ctx context.Context, user string) (receivers, error) {
 	all, err := s.sessions(ctx)
 	if err != nil {
-		return receivers{}, fmt.Errorf("ask who reads the log: %w", err)
+		return receivers{}, fmt.Errorf("list the binlog readers: %w", err)
 	}
 	return receiversOf(all, user), nil
 }
 
-// receiversOf finds those with the account of the pair, and others.
+// receiversOf splits the binlog readers into those with the pair's replication account and all others.
 func receiversOf(sessions []row, user string) (r receivers) {
 	for _, found := range sessions {
 		switch {
@@ -271,15 +270,15 @@ func receiversOf(sessions []row, user string) (r receivers) {
 	return r
 }
 
-// strange says who may confirm commits and is not the mirror; "" if nobody. The number of those who may is the
-// server's.
+// strange describes replicas other than the mirror that may acknowledge commits, or returns "". clients is the server's
+// count of semi-synchronous replicas.
 func (r receivers) strange(clients uint64) string {
-	const do = "; set rpl_semi_sync_slave_enabled = OFF there and restart its I/O thread, or let it follow the mirror"
+	const do = "; set rpl_semi_sync_slave_enabled = OFF there and restart its I/O thread, or replicate it from the mirror"
 	switch {
 	case len(r.own) > 1:
-		return "the pair's account reads the log from " + strings.Join(r.own, " and ") + "; only the mirror may"
-	case clients > uint64(len(r.own)) && len(r.others) > 0: // Else one that is just leaving is counted still.
-		return strings.Join(r.others, " and ") + " would confirm commits in the mirror's place" + do
+		return "the replication account reads the binlog from " + strings.Join(r.own, " and ") + "; only the mirror may"
+	case clients > uint64(len(r.own)) && len(r.others) > 0: // Without others, the count includes a closing connection.
+		return strings.Join(r.others, " and ") + " could acknowledge commits instead of the mirror" + do
 	}
 	return ""
 }

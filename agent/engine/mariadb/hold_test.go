@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// alone is a host that serves without a mirror, with commits held for one.
+// alone returns a primary whose commits wait for an absent mirror.
 func alone(t *testing.T) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t)
@@ -42,7 +42,7 @@ func (h *host) waits(statement string) <-chan error {
 	return done
 }
 
-// session is the number of one that fits, "" if none does.
+// session returns the ID of a matching session, or "".
 func (h *host) session(fits func(row) bool) string {
 	h.t.Helper()
 	c := h.client("")
@@ -57,7 +57,7 @@ func (h *host) session(fits func(row) bool) string {
 	return ""
 }
 
-// TestHeldAlone: a new primary holds its first commit, and lets it go when it is told to.
+// TestHeldAlone: a new primary's first commit waits until commits are released.
 func TestHeldAlone(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
@@ -119,7 +119,7 @@ func TestStranger(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	_, c := newHosts(t)
-	a.named(c.peer()) // Nobody else gets a copy.
+	a.named(c.peer()) // No other host gets a backup.
 	c.follows(a)
 	a.named(b.peer())
 	got := a.until("notices", func(s engine.State) bool { return s.Commits != engine.CommitsHeld })

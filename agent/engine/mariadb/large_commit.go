@@ -46,7 +46,7 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 	return at.Before(h.large.deadline)
 }
 
-// uncommittedBytes returns how much the binary log has behind its last commit; 0 if that cannot be told.
+// uncommittedBytes returns the size of the binlog after its last commit, or 0 if that is unknown.
 func (e *Engine) uncommittedBytes(ctx context.Context) int64 {
 	// SHOW MASTER STATUS would wait for the commit.
 	rows, err := e.checking.query(ctx, "show global status like 'Binlog_snapshot_%'")

@@ -30,39 +30,39 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// mariadb-backup reads the data directory, so it runs on the primary's host, and the copy is needed on the mirror's.
-// The two engines know each other only by their databases. So the mirror's asks with a statement at the primary that
-// does nothing but wait, and the primary's finds it in the list of processes. The copy then comes to the port at which
-// the mirror's own server will listen: no other has to be open between the hosts.
+// mariadb-backup must run on the primary's host, but the backup is needed on the mirror's. The two engines
+// communicate only through their databases, so the mirror requests a backup with a sleeping statement, which the
+// primary's engine finds in the process list. The backup is sent to the mirror's database port, so no additional
+// port has to be open.
 //
-// The request names a certificate that is made for this copy alone and holds a secret, so what is sent can be read by
-// nobody else, and nobody else can send. Who may ask is who has the pair's account.
+// The request carries the fingerprint of a single-use certificate and a secret, so only the mirror can read the
+// stream and only the primary can send it. A request requires the pair's replication account.
 
-// request is what a mirror asks for.
+// request is a mirror's request for a backup.
 type request struct {
-	Address     string `json:"address"` // where it waits for the copy
+	Address     string `json:"address"` // where the mirror listens for the stream
 	Certificate string `json:"certificate"`
 	Secret      string `json:"secret"`
-	Rate        int64  `json:"rate,omitempty"` // bytes in a second; 0: no limit
+	Rate        int64  `json:"rate,omitempty"` // bytes per second; 0: no limit
 }
 
 // requestMark begins the comment that holds a request.
 const requestMark = "witness clone "
 
-// offer is the first thing that comes.
+// offer is the first frame of a stream.
 type offer struct {
 	Secret string `json:"secret"`
-	Size   int64  `json:"size"` // about, in bytes
+	Size   int64  `json:"size"` // estimate, in bytes
 }
 
 const (
-	// offerPatience is how long the primary's engine may take to begin.
+	// offerPatience is how long the primary's engine may take to start sending.
 	offerPatience = 30 * time.Second
-	// mostFrame is the longest piece of a copy.
+	// mostFrame is the size limit of a frame, in bytes.
 	mostFrame = 1 << 20
 )
 
-// borrow asks the primary's engine for a copy and writes it to dir.
+// borrow requests a backup from the primary's engine and extracts it into dir.
 func (f *following) borrow(ctx context.Context, dir string) error {
 	certificate, fingerprint, err := newCertificate()
 	if err != nil {
@@ -71,7 +71,7 @@ func (f *following) borrow(ctx context.Context, dir string) error {
 	var listening net.ListenConfig
 	listener, err := listening.Listen(ctx, "tcp", f.cfg.Listen)
 	if err != nil {
-		return fmt.Errorf("wait for the copy: %w", err)
+		return fmt.Errorf("wait for the backup stream: %w", err)
 	}
 	defer listener.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -91,21 +91,22 @@ func (f *following) borrow(ctx context.Context, dir string) error {
 	go func() {
 		const day = "86400"
 		_, err := asking.query(ctx, "select /* "+requestMark+string(text)+" */ sleep("+day+")")
-		cancel(fmt.Errorf("the connection to the primary ended: %w", errors.Join(err, errors.New("it waits no longer"))))
+		cancel(fmt.Errorf("the connection to the primary ended: %w", errors.Join(err, errors.New("the backup request is "+
+			"no longer active"))))
 	}()
 	patience := time.AfterFunc(offerPatience, func() {
-		cancel(fmt.Errorf("the agent of %s has not begun to send; see its log", f.peer.Host))
+		cancel(fmt.Errorf("the agent on %s has not started to send the backup; see its log", f.peer.Host))
 	})
 	defer patience.Stop()
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
-			return fmt.Errorf("wait for the copy: %w", errors.Join(context.Cause(ctx), err))
+			return fmt.Errorf("wait for the backup stream: %w", errors.Join(context.Cause(ctx), err))
 		}
 		secure := tls.Server(conn, config)
 		begun, err := hear(ctx, secure, wanted.Secret)
-		if err != nil { // A client that looks for the database.
+		if err != nil { // Probably a database client.
 			_ = conn.Close()
 			continue
 		}
@@ -116,7 +117,7 @@ func (f *following) borrow(ctx context.Context, dir string) error {
 	}
 }
 
-// hear reads who calls.
+// hear completes the TLS handshake, reads the header and verifies its secret.
 func hear(ctx context.Context, conn *tls.Conn, secret string) (offer, error) {
 	const patience = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -132,12 +133,12 @@ func hear(ctx context.Context, conn *tls.Conn, secret string) (offer, error) {
 		err = json.Unmarshal(text, &begun)
 	}
 	if err == nil && begun.Secret != secret {
-		err = errors.New("it does not know the secret")
+		err = errors.New("wrong secret")
 	}
 	return begun, err
 }
 
-// unpack writes a copy to dir, as it comes.
+// unpack extracts a backup stream into dir.
 func (f *following) unpack(ctx context.Context, conn io.Reader, size int64, dir string) error {
 	cmd, err := f.tool(ctx, unpackProgram, "-x", "-C", dir)
 	if err != nil {
@@ -176,7 +177,7 @@ func (f *following) unpack(ctx context.Context, conn io.Reader, size int64, dir 
 		}
 	}
 	if err == nil {
-		// The end of the stream tells whether it is whole.
+		// The final frame carries the sender's error, and is empty on success.
 		var text []byte
 		if text, err = readFrame(conn, buffer); err == nil && len(text) > 0 {
 			err = errors.New(string(text))
@@ -189,10 +190,10 @@ func (f *following) unpack(ctx context.Context, conn io.Reader, size int64, dir 
 	return err
 }
 
-// tellEvery is how often progress is told.
+// tellEvery is the time between progress reports.
 const tellEvery = time.Second
 
-// writeFrame sends a piece with its length before it.
+// writeFrame writes a length-prefixed frame.
 func writeFrame(w io.Writer, piece []byte) error {
 	var head [4]byte
 	binary.BigEndian.PutUint32(head[:], uint32(len(piece)))
@@ -206,22 +207,22 @@ func writeFrame(w io.Writer, piece []byte) error {
 func readFrame(r io.Reader, buffer []byte) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, fmt.Errorf("receive the copy: %w", err)
+		return nil, fmt.Errorf("receive the backup: %w", err)
 	}
 	length := int(binary.BigEndian.Uint32(head[:]))
 	if length > mostFrame {
-		return nil, errors.New("receive the copy: a piece is too long")
+		return nil, errors.New("receive the backup: frame too large")
 	}
 	if buffer == nil {
 		buffer = make([]byte, length)
 	}
 	if _, err := io.ReadFull(r, buffer[:length]); err != nil {
-		return nil, fmt.Errorf("receive the copy: %w", err)
+		return nil, fmt.Errorf("receive the backup: %w", err)
 	}
 	return buffer[:length], nil
 }
 
-// newCertificate is one for a single copy, with its fingerprint.
+// newCertificate returns a single-use certificate and its fingerprint.
 func newCertificate() (tls.Certificate, string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -236,14 +237,14 @@ func newCertificate() (tls.Certificate, string, error) {
 	return tls.Certificate{Certificate: [][]byte{text}, PrivateKey: key}, hex.EncodeToString(sum[:]), nil
 }
 
-// lending is what this host's primary sends to a new mirror.
+// lending ensures that a primary serves each request once, and one at a time.
 type lending struct {
 	mu       sync.Mutex
 	underway bool
-	seen     map[string]bool // the secrets of requests: the server shows one for a while after it was met
+	seen     map[string]bool // secrets of served requests, which linger in the process list
 }
 
-// begin says whether a request is new, and nothing is sent yet.
+// begin claims a request. It returns false if the request was already served or another is in progress.
 func (l *lending) begin(secret string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,7 +264,7 @@ func (l *lending) end() {
 	l.underway = false
 }
 
-// lendOnRequest sends a copy to a mirror that asks for one. It does not wait for that.
+// lendOnRequest starts sending a backup if the mirror has requested one. It does not wait for the transfer.
 func (e *Engine) lendOnRequest(ctx context.Context, r *process.Run) error {
 	all, err := e.looking.query(ctx, "show full processlist")
 	for _, found := range all {
@@ -282,22 +283,22 @@ func requestIn(statement string) (wanted request, ok bool) {
 	return wanted, found && ended && json.Unmarshal([]byte(text), &wanted) == nil && wanted.Secret != ""
 }
 
-// lendTo begins to send, unless it is not the mirror who asks.
+// lendTo starts a transfer, unless the request comes from a host other than the mirror.
 func (e *Engine) lendTo(ctx context.Context, r *process.Run, wanted request) bool {
 	if known := e.partner().Address; known != "" && known != wanted.Address {
-		e.log.WarnContext(ctx, "a copy was asked for by somebody who is not the mirror, and is not sent",
+		e.log.WarnContext(ctx, "ignoring a backup request from a host that is not the mirror",
 			slog.String("address", wanted.Address), slog.String("mirror", known))
 		return false
 	}
 	return e.background(ctx, r, func(ctx context.Context) {
 		defer e.lending.end()
 		began := now()
-		e.log.InfoContext(ctx, "copy for the mirror begins", slog.String("address", wanted.Address))
+		e.log.InfoContext(ctx, "sending a backup to the mirror", slog.String("address", wanted.Address))
 		if err := e.lend(ctx, wanted); err != nil {
-			e.log.WarnContext(ctx, "copy for the mirror not sent", slog.Any("error", err))
+			e.log.WarnContext(ctx, "failed to send a backup to the mirror", slog.Any("error", err))
 			return
 		}
-		e.log.InfoContext(ctx, "copy for the mirror sent", slog.Duration("took", since(began)))
+		e.log.InfoContext(ctx, "sent a backup to the mirror", slog.Duration("took", since(began)))
 	})
 }
 
@@ -311,11 +312,11 @@ func (e *Engine) lend(ctx context.Context, wanted request) error {
 	defer context.AfterFunc(ctx, func() { _ = plain.Close() })()
 	conn := tls.Client(plain, &tls.Config{
 		MinVersion: tls.VersionTLS13,
-		//nolint:gosec // No authority knows a certificate that is made for one copy: the request names it.
+		//nolint:gosec // The single-use certificate has no CA; the request pins its fingerprint.
 		InsecureSkipVerify: true,
 		VerifyPeerCertificate: func(chain [][]byte, _ [][]*x509.Certificate) error {
 			if sum := sha256.Sum256(chain[0]); hex.EncodeToString(sum[:]) != wanted.Certificate {
-				return errors.New("it is not who asked for the copy")
+				return errors.New("the receiver's certificate does not match the request")
 			}
 			return nil
 		},
@@ -344,7 +345,7 @@ func (e *Engine) lend(ctx context.Context, wanted request) error {
 	}
 	sent := send(ctx, conn, out, wanted.Rate)
 	if sent != nil {
-		_ = cmd.Cancel() // Else it would wait for somebody to read.
+		_ = cmd.Cancel() // Otherwise it would block on the pipe.
 	}
 	if err = errors.Join(sent, cmd.Wait()); err != nil {
 		err = fmt.Errorf("%s: %w: %s%s", backupProgram, err, lastLines(string(said)), e.inheritedLimits(ctx))
@@ -375,7 +376,7 @@ func (e *Engine) inheritedLimits(ctx context.Context) string {
 	return "; its session inherits " + limits["text"]
 }
 
-// send passes a stream on in pieces, at most so many bytes in a second.
+// send copies a stream in frames, limited to rate bytes per second unless rate is 0.
 func send(ctx context.Context, to io.Writer, from io.Reader, rate int64) error {
 	buffer := make([]byte, 256<<10)
 	began, done := now(), int64(0)
@@ -399,7 +400,7 @@ func send(ctx context.Context, to io.Writer, from io.Reader, rate int64) error {
 	}
 }
 
-// tail keeps the end of what a program says.
+// tail keeps the last 4 KiB of a program's output.
 type tail []byte
 
 func (t *tail) Write(text []byte) (int, error) {
@@ -409,11 +410,11 @@ func (t *tail) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// sizeOf is about how much a backup of a data directory brings.
+// sizeOf estimates the size of a backup of dir, in bytes.
 func sizeOf(dir string) (size int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
-			return nil //nolint:nilerr // It is only about.
+			return nil //nolint:nilerr // This is only an estimate.
 		}
 		if info, err := entry.Info(); err == nil && !strings.Contains(entry.Name(), "-bin.") {
 			size += info.Size()

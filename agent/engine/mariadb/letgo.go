@@ -9,14 +9,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// LetGo gives a primary back to its administrator: one that runs, or one that does not run and was a primary when it
-// last did. A copy is left as it is, gate and all: it may lack what its primary has acknowledged, and must not become
-// a primary because somebody starts it.
+// LetGo stops managing a primary, whether it is running or stopped. A mirror keeps its restart gate, because it may
+// lack acknowledged commits and a manual start must not make it a primary.
 //
-// Commits go alone first, so that nobody waits for the mirror from here on; then the gate goes. A server that ends in
-// between comes up as a copy, which loses nothing.
+// Commits are released before the gate is removed. A server that exits in between restarts read-only, which loses
+// nothing.
 func (e *Engine) LetGo(ctx context.Context) error {
-	return e.turn.Call(ctx, "let go", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "stop managing the server", func(ctx context.Context) error {
 		if data, _ := e.data(); data != engine.DataPresent {
 			return nil
 		}
@@ -33,7 +32,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			primary = found["closed"] == "0"
 		}
 		if !primary {
-			e.log.InfoContext(ctx, "no primary is here to be let go of; nothing was changed")
+			e.log.InfoContext(ctx, "the server is not a primary, so it keeps its restart gate")
 			return nil
 		}
 		e.stopDeferred(ctx)
@@ -48,13 +47,13 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.removeNote(); err != nil {
 			return err
 		}
-		e.log.InfoContext(ctx, "let go: the server is its administrator's", slog.Bool("running", r != nil))
+		e.log.InfoContext(ctx, "the agent no longer manages the server", slog.Bool("running", r != nil))
 		e.warnOfNextStart(ctx)
 		return nil
 	})
 }
 
-// warnOfNextStart tells what a start by the administrator's option files alone would do otherwise.
+// warnOfNextStart logs what will change when the server starts with only the administrator's option files.
 func (e *Engine) warnOfNextStart(ctx context.Context) {
 	set, err := e.adminSettings(ctx)
 	if err != nil {
@@ -62,10 +61,10 @@ func (e *Engine) warnOfNextStart(ctx context.Context) {
 		return
 	}
 	if _, found := set["log_bin"]; !found {
-		e.log.WarnContext(ctx, "from its next start on the server writes no binary log, as its option files say")
+		e.log.WarnContext(ctx, "the option files do not set log_bin; the next start disables the binary log")
 	}
 	if port := set["port"]; port != e.cfg.port() && (port != "" || e.cfg.port() != "3306") {
-		e.log.WarnContext(ctx, "from its next start on the server listens at the port that its option files say",
+		e.log.WarnContext(ctx, "the option files set a different port, which applies at the next start",
 			slog.String("port", port), slog.String("now", e.cfg.Listen))
 	}
 }

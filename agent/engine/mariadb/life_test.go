@@ -170,8 +170,8 @@ func TestForced(t *testing.T) {
 	same(t, a, b)
 }
 
-// TestPowerLost: a mirror whose machine has started anew is not promoted before it has caught up, and goes on from its
-// tables: its logs may not fit to them.
+// TestPowerLost: a rebooted mirror is not promoted until it has caught up. It resumes from its tables, which its logs
+// may not match.
 func TestPowerLost(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -220,8 +220,8 @@ func TestLocalStatements(t *testing.T) {
 	}
 }
 
-// TestSilentPrimary: a mirror does not wait for a primary whose host is silent, and confirms nothing to it any more,
-// also if that goes on later.
+// TestSilentPrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that primary
+// resumes.
 func TestSilentPrimary(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -249,8 +249,8 @@ func TestSilentPrimary(t *testing.T) {
 	same(t, a, b)
 }
 
-// TestAcceptLoss: where the primary never comes back, a person can have a mirror go on whose machine has lost power,
-// with all that it has.
+// TestAcceptLoss: if the primary is lost for good, an administrator can promote a mirror that lost power, with the data
+// that it has.
 func TestAcceptLoss(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

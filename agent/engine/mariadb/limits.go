@@ -14,8 +14,8 @@ import (
 const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824, " +
 	"global read_binlog_speed_limit = 0"
 
-// liftLimits also lifts the limits that the applier shares with clients, until restore is called. The note keeps their
-// values for restoreLimits, in case that restore fails or the agent dies first.
+// liftLimits also lifts the limits that the applier shares with clients, until restore is called. The metadata keeps
+// their values for restoreLimits, in case restore fails or the agent dies first.
 func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 	const unlimited = "9223372036854771712"
 	lifted := []setting{
@@ -31,7 +31,7 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 	var lift, assignments []string
 	for _, s := range lifted {
 		lift = append(lift, "global "+s.name+" = "+s.value)
-		assignments = append(assignments, s.name+" = "+before["@@global."+s.name]) // a number, or a word of the server's
+		assignments = append(assignments, s.name+" = "+before["@@global."+s.name]) // a number or a keyword
 	}
 	undo, run := strings.Join(assignments, "\n"), e.known().ID
 	if was := e.readNote(); was.LimitsRun == run {

@@ -13,25 +13,25 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// partnerLook asks the mirror how far it has come. The primary does not know: it keeps no place for those who confirm.
+// partnerLook polls the mirror's replication position, which the primary does not track.
 type partnerLook struct {
 	mu       sync.Mutex
 	session  *session
 	address  string
-	underway chan struct{} // closed when the question that is asked has its answer; nil if none is
+	underway chan struct{} // closed when the query in flight returns; nil if there is none
 	last     replica
 
-	confirming time.Time // belongs to ask; see pollReplica
+	confirming time.Time // used only by queryMirror; see pollReplica
 }
 
 const (
-	// partnerQuick is how long a look waits for the mirror's answer; one that takes longer is for the next look.
+	// partnerQuick is how long a health check waits for the mirror. The next check picks up a later response.
 	partnerQuick = 100 * time.Millisecond
-	// partnerSlow bounds the question itself.
+	// partnerSlow bounds the query itself.
 	partnerSlow = 2 * time.Second
 )
 
-// look returns what the mirror has said last, asked just now if it answers quickly.
+// look starts a query and returns its result if it arrives quickly, or else the previous result.
 func (p *partnerLook) look(ctx context.Context, e *Engine, r *process.Run, address string) replica {
 	p.mu.Lock()
 	underway, waited := p.underway, p.underway != nil
@@ -72,7 +72,7 @@ func (p *partnerLook) look(ctx context.Context, e *Engine, r *process.Run, addre
 	return p.last
 }
 
-// ask asks the mirror's server. It is called by one goroutine at a time.
+// ask reads the mirror's replication status. Calls must not overlap.
 func (p *partnerLook) ask(ctx context.Context, e *Engine, address string) (replica, error) {
 	p.mu.Lock()
 	s := p.session
@@ -94,19 +94,18 @@ func (p *partnerLook) ask(ctx context.Context, e *Engine, address string) (repli
 		p.mu.Unlock()
 	}
 	answer, err := s.pollReplica(ctx, &p.confirming)
-	answer.trouble = "" // It is for the mirror's own agent to tell.
+	answer.trouble = "" // The mirror's own agent reports replication errors.
 	return answer, err
 }
 
-// mirrorAddress is where the mirror's server is reached: as the witness's record says, or else as the mirror says
-// itself.
+// mirrorAddress returns the mirror's address from the witness's record, or else from SHOW SLAVE HOSTS.
 func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
 	if known := e.partner().Address; known != "" {
 		return known, nil
 	}
 	hosts, err := e.looking.query(ctx, "show slave hosts")
 	if err != nil {
-		return "", fmt.Errorf("ask where the mirror is: %w", err)
+		return "", fmt.Errorf("query the mirror's address: %w", err)
 	}
 	for _, found := range hosts {
 		if found["host"] != "" {

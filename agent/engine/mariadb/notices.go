@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// notices are warnings that cost more to find than a poll may, and do not change quickly.
+// notices caches warnings that change slowly and are too expensive to check in every poll.
 type notices struct {
 	mu       sync.Mutex
 	subject  string
@@ -43,7 +43,7 @@ func (n *notices) latest(ctx context.Context, e *Engine, r *process.Run, state *
 	if n.subject != subject {
 		n.subject, n.found, n.looked = subject, nil, time.Time{}
 	}
-	// Where nobody is there to confirm it, a commit would only wait.
+	// Without a mirror, a commit would only wait.
 	writes := primary && (state.Commits == engine.CommitsAlone || state.Mirror.Attached)
 	if !n.underway && now().Sub(n.looked) >= noticeEvery {
 		n.underway = e.background(ctx, r, func(ctx context.Context) {
@@ -68,7 +68,7 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	}
 	err := e.withSession(ctx, func(ctx context.Context, s *session) error {
 		cutOff, err := e.cutOffReplicas(ctx, s)
-		add("replica_cut_off", cutOff, "point them at a position that this server has, or copy their data anew")
+		add("replica_cut_off", cutOff, "point them at a position that this server has, or clone them again")
 		if !primary {
 			return err
 		}
@@ -174,7 +174,7 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *session) (string, error)
 // ownSchemas are the server's and the agent's, as a list for a statement.
 const ownSchemas = "('mysql', 'information_schema', 'performance_schema', 'sys', '" + schema + "')"
 
-// tableWarnings names tables whose rows are not taken back with a transaction that was never acknowledged.
+// tableWarnings reports non-transactional tables, in which unacknowledged changes cannot be rolled back.
 func (s *session) tableWarnings(ctx context.Context) ([]engine.Warning, error) {
 	rows, err := s.query(ctx, `set statement max_statement_time = 20 for
 		select concat(table_schema, '.', table_name) as name, engine from information_schema.tables
@@ -197,7 +197,7 @@ func (s *session) tableWarnings(ctx context.Context) ([]engine.Warning, error) {
 	}}, nil
 }
 
-// killedWaits tells of commits that were acknowledged without the mirror though they were held.
+// killedWaits describes commits that completed without the mirror although they should have waited.
 func (e *Engine) killedWaits(ctx context.Context, s *session) (string, error) {
 	status, err := s.semiSync(ctx)
 	// After the counters: a release clears the proof first, and its commits were not killed.
@@ -207,14 +207,14 @@ func (e *Engine) killedWaits(ctx context.Context, s *session) (string, error) {
 	if err != nil || proved.run == "" || status.alone.transactions <= proved.alone.transactions {
 		return "", err
 	}
-	return fmt.Sprintf("%d commits were acknowledged before the mirror had them, because somebody killed their wait",
+	return fmt.Sprintf("%d commits were acknowledged before the mirror had them, because their wait was killed",
 		status.alone.transactions-proved.alone.transactions), nil
 }
 
 // keptShown is how many kept directories a notice names.
 const keptShown = 3
 
-// keptNotice names the kept directories that a person has to decide about, for as long as they are there.
+// keptNotice lists the saved directories that an administrator must review and delete.
 func (e *Engine) keptNotice() (string, error) {
 	all, err := e.kept()
 	if err != nil {

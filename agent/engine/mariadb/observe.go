@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// Observe looks at the instance without changing it.
+// Observe returns the instance's state without changing it.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) { return e.looks.Look(ctx, e.look) }
 
 func (e *Engine) look(ctx context.Context) (engine.State, error) {
@@ -35,12 +35,12 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	}
 	if r != nil {
 		err = e.lookAtServer(ctx, r, &state)
-		if e.watcher.Over(r, serves(r.PID, e.cfg.DataDir)) { // While it was looked at.
+		if e.watcher.Over(r, serves(r.PID, e.cfg.DataDir)) { // It exited during the check.
 			r, err, state = nil, nil, engine.State{Data: state.Data, Shown: state.Shown}
 		}
 	}
 	if err != nil {
-		return engine.State{}, fmt.Errorf("look at the instance: %w", err)
+		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if r == nil {
 		e.lookAtFiles(&state)
@@ -50,7 +50,7 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 		state.NotPromotable = e.mayLack()
 	}
 	if state.NotPromotable == "" && state.Step != "" {
-		state.NotPromotable = "it is being made a mirror: " + state.Step
+		state.NotPromotable = "it is rejoining as a mirror: " + state.Step
 	}
 	state.Promotable = state.NotPromotable == "" && state.Refused == ""
 	return state, nil
@@ -64,7 +64,7 @@ func (e *Engine) disconnect() {
 	e.mirror.close()
 }
 
-// lookAtFiles fills in what a stopped instance's files tell.
+// lookAtFiles fills in the state of a stopped instance from its files.
 func (e *Engine) lookAtFiles(state *engine.State) {
 	if state.Data != engine.DataPresent {
 		return
@@ -74,7 +74,7 @@ func (e *Engine) lookAtFiles(state *engine.State) {
 	state.Position = e.ended.position(was.Binlog)
 }
 
-// endedLog remembers where the log of a stopped server ends: to find that out, its last file is read.
+// endedLog caches the end position of a stopped server's binlog, because finding it reads the last file.
 type endedLog struct {
 	stamp string
 	last  position
@@ -105,7 +105,7 @@ const lookSQL = `select ` + closedColumn + `, ` + localColumns + `, version() as
 	@@global.rpl_semi_sync_master_enabled as held, @@global.rpl_semi_sync_master_timeout as timeout,
 	@@global.rpl_semi_sync_master_wait_point as wait_point, @@global.rpl_semi_sync_master_wait_no_slave as wait_alone`
 
-// lookAtServer fills in what the server tells.
+// lookAtServer fills in the state of a running server.
 func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine.State) error {
 	state.Running, state.Run = true, r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
@@ -114,7 +114,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	found, err := e.looking.one(ctx, lookSQL+", "+filterColumns())
 	switch {
 	case errors.Is(err, errRefused):
-		state.Refused = fmt.Sprintf("%v; let %s in over the socket %s", err, e.cfg.User, e.cfg.Socket)
+		state.Refused = fmt.Sprintf("%v; allow %s to log in over the socket %s", err, e.cfg.User, e.cfg.Socket)
 		warn(state, engine.Warning{
 			Code: "agent_login_refused", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text: "the readiness checks cannot run: " + err.Error(), Remedy: "let " + e.cfg.User + " in over " + e.cfg.Socket,
@@ -166,8 +166,7 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	return nil
 }
 
-// mirrorPatience is how long a look waits for what a mirror says of its replication: it says nothing while its disk is
-// full.
+// mirrorPatience bounds SHOW SLAVE STATUS, which blocks while the mirror's disk is full.
 const mirrorPatience = 500 * time.Millisecond
 
 func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, state *engine.State) error {
@@ -184,21 +183,21 @@ func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, st
 		if asking.Err() == nil {
 			return err
 		}
-		state.NotPromotable = "it does not say how it replicates; the disk of its relay log may be full"
+		state.NotPromotable = "SHOW SLAVE STATUS timed out; the disk of the relay log may be full"
 		return nil
 	}
 	if !at.configured || e.unpaired.Load() {
 		return nil
 	}
-	// The number of a transaction counts through all terms; the term is the primary's id.
+	// Sequence numbers continue across terms. The primary's server ID identifies the term.
 	term := uint64(at.master)
 	state.Position.Offset = max(state.Position.Offset, at.received.shown().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
-	// One that receives and applies nothing helps nobody: it has to be made to follow again.
+	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
 	state.Following = at.follows(found) && e.readNote().Role == wasMirror
 	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (forgetLocal).
 	if at.diverged() && at.applyCode != codeOutOfOrder {
-		state.NotPromotable = "it applies nothing any more: " + at.applyTrouble
+		state.NotPromotable = "its applier has stopped: " + at.applyTrouble
 	}
 	e.lookAtFilters(append(filtersIn(found), at.filters...), state)
 	return e.lookAtBacklog(ctx, r, at, state)
@@ -250,7 +249,7 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 	at := e.mirror.look(ctx, e, r, address)
 	flushed := engine.Position{Timeline: term, Offset: at.received.shown().Offset}
 	state.Mirror = engine.MirrorSeen{
-		// One that receives and confirms nothing would let commits wait for ever.
+		// A mirror that receives but does not acknowledge would block commits forever.
 		Attached: at.receiving && at.confirming && (found["held"] != "1" || status.clients > 0), Flushed: flushed,
 	}
 	if e.dumpStuck(ctx, r, at, status, all) {
@@ -261,8 +260,8 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 		})
 	}
 	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, row.lacksRoom) {
-		// The server counts what it cannot write. All that was acknowledged is on the mirror, which must not seem to be
-		// behind.
+		// The position includes transactions that the server cannot write. The mirror has every acknowledged
+		// commit, so it must not appear to lag.
 		state.Position.Offset = min(state.Position.Offset, flushed.Offset)
 	}
 	if at.trouble != "" {
@@ -276,7 +275,7 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 
 func warn(state *engine.State, w engine.Warning) { state.Warnings = append(state.Warnings, w) }
 
-// commits is how the primary treats a commit.
+// commits returns whether the primary's commits wait for the mirror.
 func (e *Engine) commits(r *process.Run, found row, status semiSync) engine.Commits {
 	e.mu.Lock()
 	proved := e.proof

@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// optionCache keeps what MariaDB's programs have said about the option files until one of the files changes, so that
-// neither the readiness checks nor a promotion has to start a program.
+// optionCache caches the parsed and validated option files until one changes, so that neither the readiness checks nor
+// a promotion has to start a program.
 type optionCache struct {
 	mu     sync.Mutex
 	stamp  string
@@ -45,7 +45,7 @@ var errPluginsUnknown = errors.New("the installed plugins could not be listed")
 // optionMaxAge bounds the cache's life, because the server may read files that optionStamp does not know.
 const optionMaxAge = time.Minute
 
-// optionStamp changes whenever an option file does, or a file that it includes.
+// optionStamp returns a fingerprint of the option files and their includes.
 func (e *Engine) optionStamp() string {
 	queue := []string{e.cfg.ConfigFile}
 	if e.cfg.ConfigFile == "" {
@@ -75,7 +75,7 @@ func (e *Engine) optionStamp() string {
 	return stamp.String()
 }
 
-// optionFiles is the option with which every program reads the administrator's settings.
+// optionFiles returns the arguments that make a MariaDB program read the administrator's option file.
 func (e *Engine) optionFiles() []string {
 	if e.cfg.ConfigFile == "" {
 		return nil
@@ -83,7 +83,7 @@ func (e *Engine) optionFiles() []string {
 	return []string{"--defaults-file=" + e.cfg.ConfigFile}
 }
 
-// adminOptions are the settings in the option files, one in a line.
+// adminOptions returns the server's options as my_print_defaults prints them, one per line.
 func (e *Engine) adminOptions(ctx context.Context) (string, error) {
 	c, stamp := &e.options, e.optionStamp()
 	c.mu.Lock()
@@ -98,7 +98,7 @@ func (e *Engine) adminOptions(ctx context.Context) (string, error) {
 	text, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("read the server's option files: %w", toolError(err))
-		// The program does not say why it cannot open a file.
+		// The program does not report why it cannot open a file.
 		if _, cause := os.ReadFile(e.cfg.ConfigFile); cause != nil && e.cfg.ConfigFile != "" {
 			err = fmt.Errorf("read the server's option files: %w", cause)
 		}
@@ -109,7 +109,7 @@ func (e *Engine) adminOptions(ctx context.Context) (string, error) {
 	return string(text), err
 }
 
-// adminSettings are what the option files say.
+// adminSettings returns the settings in the option files, by name.
 func (e *Engine) adminSettings(ctx context.Context) (map[string]string, error) {
 	text, err := e.adminOptions(ctx)
 	return settingsOf(text), err

@@ -18,15 +18,15 @@ import (
 
 var _ engine.Keyholder = (*Engine)(nil)
 
-// errNoPassword says that nobody has chosen the replication account's password yet.
+// errNoPassword means that no replication password has been set yet.
 var errNoPassword = errors.New("this host has no password for the replication account")
 
-// passwordFile is where the replication account's password is: the administrator's file, or the agent's own.
+// passwordFile returns the path of the replication password: the configured file, or the agent's own.
 func (e *Engine) passwordFile() string {
 	return cmp.Or(e.cfg.ReplicationPasswordFile, e.stateFile(".replication"))
 }
 
-// Password is that of the replication account, which is the same on both hosts.
+// Password returns the replication password, which is the same on both hosts.
 func (e *Engine) Password(string) string {
 	password, err := e.ownPassword()
 	if err != nil {
@@ -46,10 +46,10 @@ func (e *Engine) ownPassword() (string, error) {
 	return password, nil
 }
 
-// newPassword is one that nobody has. Servers may ask for letters of both kinds, a digit and a sign.
+// newPassword returns a random password. The suffix satisfies policies that require mixed case, a digit and a symbol.
 func newPassword() string { return rand.Text() + "-w7" }
 
-// makePassword makes one up.
+// makePassword generates and saves a replication password.
 func (e *Engine) makePassword() (string, error) {
 	password := newPassword()
 	return password, e.keepPassword(password)
@@ -57,20 +57,20 @@ func (e *Engine) makePassword() (string, error) {
 
 func (e *Engine) keepPassword(password string) error {
 	name := e.passwordFile()
-	// Only the agent reads it, and the agent's own state may be nobody else's.
+	// Only the agent reads the file, and no other user may own the agent's state.
 	files, err := owner.Open(filepath.Dir(name), owner.User{UID: os.Geteuid(), GID: os.Getegid()})
 	if err != nil {
-		return fmt.Errorf("keep the replication account's password: %w", err)
+		return fmt.Errorf("save the replication password: %w", err)
 	}
 	defer files.Close()
 	if err := files.Replace(filepath.Base(name), []byte(password+"\n"), 0o600, true); err != nil {
-		return fmt.Errorf("keep the replication account's password in %s: %w", name, err)
+		return fmt.Errorf("save the replication password in %s: %w", name, err)
 	}
 	return nil
 }
 
-// meet connects to the partner's server and sees that it lets this host in: with the password that this host has, or
-// with the one that the partner's agent tells.
+// meet logs in to the partner's server. If the local password is missing or rejected, it fetches the password from
+// the partner's agent and saves it.
 func (e *Engine) meet(ctx context.Context, peer engine.Peer) (*session, error) {
 	password, err := e.ownPassword()
 	if err != nil && !errors.Is(err, errNoPassword) {
@@ -90,8 +90,8 @@ func (e *Engine) meet(ctx context.Context, peer engine.Peer) (*session, error) {
 		return nil, fmt.Errorf("ask the agent at %s for the replication account's password: %w", peer.Host, err)
 	}
 	if theirs == "" {
-		return nil, fmt.Errorf("the agent at %s has no password for the replication account yet; it makes one when its "+
-			"database is the pair's primary", peer.Host)
+		return nil, fmt.Errorf("the agent on %s has no replication password yet; it generates one when its database "+
+			"becomes the primary", peer.Host)
 	}
 	s, err := e.logIn(ctx, peer.Address, theirs)
 	if err != nil {
@@ -112,7 +112,7 @@ func (e *Engine) logIn(ctx context.Context, address, password string) (*session,
 	}
 	if _, err := s.one(ctx, "select 1"); err != nil {
 		s.close()
-		// 10.11 answers so for a connection without TLS, too.
+		// 10.11 also returns "access denied" when TLS is required.
 		if hasCode(err, codeDenied, codeInsecure) && e.cfg.ReplicationTLS.CA == "" {
 			err = fmt.Errorf("%w; if the server has require_secure_transport = ON, set replication_tls", err)
 		}

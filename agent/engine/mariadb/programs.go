@@ -43,7 +43,7 @@ func (e *Engine) program(name string) (string, error) {
 	return "", fmt.Errorf("%s is not in %s: %s", name, strings.Join(places, ", "), do)
 }
 
-// tool prepares one of MariaDB's programs, to run as the instance's owner and to end with ctx.
+// tool prepares a MariaDB program that runs as the instance's OS user and is killed when ctx is done.
 func (e *Engine) tool(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
 	file, err := e.program(name)
 	if err != nil {
@@ -56,15 +56,15 @@ func (e *Engine) tool(ctx context.Context, name string, args ...string) (*exec.C
 	return cmd, nil
 }
 
-// bound has a program end with the agent: one that went on would write beside the next agent's. The kernel counts the
-// thread that starts it, so its caller stays on that until release is called.
+// bound makes the kernel kill cmd when the agent exits, so that it cannot keep writing under the next agent. The
+// signal is tied to the starting thread, so the caller is locked to its thread until release is called.
 func bound(cmd *exec.Cmd) (release func()) {
 	runtime.LockOSThread()
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	return runtime.UnlockOSThread
 }
 
-// toolError adds what a program said to how it ended.
+// toolError adds a program's last error output to its exit error.
 func toolError(err error) error {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
 		return fmt.Errorf("%w: %s", err, lastLines(string(exit.Stderr)))
@@ -75,7 +75,7 @@ func toolError(err error) error {
 // unknownValue matches the value of an option that a program rejects. It may be a secret, and errors reach the witness.
 var unknownValue = regexp.MustCompile(`(unknown variable '[^=\n]*)=.*`)
 
-// lastLines is the end of what a program said, on one line.
+// lastLines joins the last lines of a program's output into one, with rejected option values removed.
 func lastLines(text string) string {
 	const most = 4
 	lines := strings.Split(strings.TrimSpace(unknownValue.ReplaceAllString(text, "$1'")), "\n")

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// promotion is what the steps of one promotion share.
+// promotion is the state shared by the steps of one promotion.
 type promotion struct {
 	run *process.Run
 	// serving is true if the server took writes already: it is adopted without disturbing its clients.
@@ -30,8 +30,8 @@ func (p *promotion) endEviction() {
 	}
 }
 
-// newPromotePlan lists the way from every state to a primary: everything that was received is applied, a commit is seen
-// to be held, and only then clients may write.
+// newPromotePlan returns the steps that make a primary from any state: apply the relay log, verify that commits wait
+// for the mirror, and only then allow writes.
 func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 	type step = emergency.Func[*promotion]
 	plain := func(f func(context.Context) error) step {
@@ -50,7 +50,7 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Required("record_role", func(context.Context, *promotion) error { return e.checkNote() }, e.recordRole),
 		emergency.Required("hold_commits", e.checkHold, e.holdOrWarn),
 		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
-		// The commit by which holding was seen has brought everything before it to disk.
+		// The probe commit has synced all earlier transactions.
 		emergency.Deferred("record_durable", plain(func(context.Context) error {
 			return e.writeNote(func(n *note) { n.Boot = "" })
 		})),
@@ -120,15 +120,15 @@ func (e *Engine) findOrStart(ctx context.Context, p *promotion) (err error) {
 	}
 	found, err := e.acting.one(ctx, "select "+closedColumn)
 	p.serving = found["closed"] == "0"
-	// A primary that somebody has set to read_only keeps its sessions.
+	// A primary that was manually set to read_only keeps its sessions.
 	if err == nil && !p.serving && e.readNote().Role != wasPrimary {
 		p.stopEvicting = e.evictClients(ctx, p.run)
 	}
 	return err
 }
 
-// prepareServing makes what a pair needs in a server that serves and has never been in one, before that is restarted:
-// if it cannot be made, clients must not be the ones who find out.
+// prepareServing creates the agent's tables and account in a writable server that has never been paired. It runs before
+// any restart, so that a failure does not affect clients.
 func (e *Engine) prepareServing(ctx context.Context) error {
 	r, err := e.server()
 	if err != nil || r == nil {
@@ -198,7 +198,7 @@ func (e *Engine) checkTermSettings(ctx context.Context, _ *promotion) error {
 
 func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 	if !p.serving {
-		// The id tells a commit of this term from one of any other. Open sessions keep the id that they began with.
+		// The server ID distinguishes this term's commits. Open sessions keep the ID that they started with.
 		id := newServerID()
 		if err := e.acting.do(ctx, "set global server_id = "+id+", session server_id = "+id,
 			"set global rpl_semi_sync_slave_enabled = off"); err != nil {
@@ -211,7 +211,7 @@ func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 			}
 		}
 	}
-	// This also ends relax: the next commit brings to disk what the mirror has not.
+	// This also undoes relaxDurability: the next commit syncs everything that the mirror applied.
 	return e.govern(ctx, p.run)
 }
 
@@ -273,9 +273,9 @@ func (s *session) checkCommitDelay(ctx context.Context) error {
 	return err
 }
 
-// holdOrWarn holds commits. A pair is not left without its primary because another replica could confirm them, a backup
-// locks a serving primary, or a filter drops the agent's own commit: commits then do not count as held, and State
-// says why.
+// holdOrWarn makes commits wait for the mirror. The promotion still succeeds if another replica could acknowledge them,
+// a backup locks a writable primary, or a filter drops the probe commit. Commits then do not count as held, and State
+// reports why.
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	err := e.hold(ctx, p.run, p.stopEvicting == nil)
 	if errors.Is(err, errStranger) || errors.Is(err, errLocked) || errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
@@ -302,22 +302,22 @@ func (e *Engine) allowWrites(ctx context.Context, p *promotion) error {
 	return e.acting.do(ctx, "set global read_only = off")
 }
 
-// mayLack says why the copy may lack what was acknowledged; "" if it has everything.
+// mayLack returns why this instance may lack acknowledged commits, or "" if it has them all.
 func (e *Engine) mayLack() string {
 	n := e.readNote()
-	accept := "; if the primary never comes back, delete " + e.path(noteFile) + " to go on with what is here"
+	accept := "; if the primary is permanently lost, delete " + e.path(noteFile) + " to continue with the local data"
 	if n.Behind {
-		return "this copy has not caught up with its primary since it was made or taken back; what it lacks may have been " +
-			"acknowledged" + accept
+		return "this copy has not caught up with its primary since it was cloned or rolled back, so it may lack " +
+			"acknowledged commits" + accept
 	}
 	if e.forgot(n) {
-		return "this host has started anew since the mirror followed last, and mirror_sync is memory: the last commits may " +
-			"have been in its memory only" + accept
+		return "this host has rebooted since the mirror last replicated, and mirror_sync is memory: the last commits " +
+			"may not have reached its disk" + accept
 	}
 	return ""
 }
 
-// forgot says whether the machine has started anew since a mirror had commits in its memory only (relax).
+// forgot reports whether the host has rebooted since the mirror ran with relaxed durability.
 func (e *Engine) forgot(n note) bool {
 	boot, err := process.Boot()
 	return err == nil && n.Boot != "" && boot != n.Boot

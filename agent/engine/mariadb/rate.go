@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// parseRate reads an amount of bytes in a second ("100M", "800k", "1G"); "" is 0, no limit.
+// parseRate parses a rate in bytes per second ("100M", "800k", "1G"). Empty yields 0, which means no limit.
 func parseRate(text string) (int64, error) {
 	if text == "" {
 		return 0, nil
@@ -18,8 +18,8 @@ func parseRate(text string) (int64, error) {
 		}
 	}
 	n, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || n <= 0 || factor == 0 { // nobody means 100 bytes a second
-		return 0, errors.New("must be a whole number with k, M or G behind it, as 100M for 100 MB a second")
+	if err != nil || n <= 0 || factor == 0 { // a number without a unit is almost certainly a mistake
+		return 0, errors.New("must be an integer followed by k, M or G, such as 100M for 100 MB/s")
 	}
 	return n * factor, nil
 }

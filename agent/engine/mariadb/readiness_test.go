@@ -40,7 +40,7 @@ func (h *host) warns(code, words string) (found engine.Warning) {
 	return found
 }
 
-// notReady is warns for a warning that must make the pair not ready.
+// notReady is awaitWarning for a warning that must make the pair not ready.
 func (h *host) notReady(code, words string) {
 	h.t.Helper()
 	if w := h.warns(code, words); !w.NotReady {
@@ -202,7 +202,7 @@ func TestChecks(t *testing.T) {
 	}
 	check(t, a.prepareAccount(within(t, ample), a.acting))
 
-	// The trigger keeps the applier busy without using the processor.
+	// The trigger keeps the applier busy without using CPU.
 	a.must("insert into shop.t values (1, 'one')", "create table shop.slow (n int primary key)",
 		"create trigger shop.sleeps before insert on shop.slow for each row set @x = sleep(3600 * @@global.read_only)")
 	a.must("set session binlog_format = statement, tx_isolation = 'REPEATABLE-READ'", "insert into shop.slow values (1)")
@@ -421,7 +421,7 @@ func TestMirrorRepairs(t *testing.T) {
 	defer a.looked()()
 	clones := 0
 	err = b.Follow(within(t, ample), a.peer(), func(p engine.Progress) {
-		if p.Detail == "makes the copy consistent" {
+		if p.Detail == "preparing the backup" {
 			clones++
 			a.must("set session sql_log_bin = 0", "create or replace table shop.unlogged (n int primary key)",
 				"set session sql_log_bin = 1", "insert into shop.unlogged values (1)")
@@ -432,7 +432,8 @@ func TestMirrorRepairs(t *testing.T) {
 	}
 }
 
-// TestResetMaster checks that a mirror which waits at a deleted log does not count, and cannot continue at a reused GTID.
+// TestResetMaster checks that a mirror which waits at a deleted log does not count, and cannot continue at a reused
+// GTID.
 func TestResetMaster(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -447,7 +448,8 @@ func TestResetMaster(t *testing.T) {
 	same(t, a, b)
 }
 
-// TestAdoptedServerKeepsEnvironment checks the restart of a server that listens at another address than the configured one.
+// TestAdoptedServerKeepsEnvironment checks the restart of a server that listens at another address than the configured
+// one.
 func TestAdoptedServerKeepsEnvironment(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t, func(c *Config) { c.Environment = map[string]string{"CONFIGURED": "yes"} })

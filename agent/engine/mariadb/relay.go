@@ -178,8 +178,8 @@ func (e *Engine) applyRun(ctx context.Context, files []string, run []transaction
 	return errors.Join(e.awaitApplied(ctx, wanted), e.acting.do(ctx, "stop slave"))
 }
 
-// takeLogged has a server whose replication is stopped go on behind what it has logged: what a client brings in moves
-// only that.
+// takeLogged advances gtid_slave_pos to the end of the binlog, because client transactions advance only the binlog
+// position. Replication must be stopped.
 func (e *Engine) takeLogged(ctx context.Context) error {
 	found, err := e.acting.one(ctx, "select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied")
 	if err != nil {
@@ -198,14 +198,14 @@ func (e *Engine) takeLogged(ctx context.Context) error {
 	return e.acting.exec(ctx, "set global gtid_slave_pos = ?", logged.String())
 }
 
-// asAgent prepares a program that logs in at this host's server.
+// asAgent prepares a program that logs in to the local server with the agent's account.
 func (e *Engine) asAgent(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
 	cmd, err := e.tool(ctx, name, args...)
 	if err != nil {
 		return nil, err
 	}
 	if e.cfg.User != e.user.Name {
-		cmd.SysProcAttr.Credential = nil // The socket tells who it is.
+		cmd.SysProcAttr.Credential = nil // unix_socket authentication checks the OS user.
 	}
 	if e.cfg.PasswordFile != "" {
 		password, err := firstLine(e.cfg.PasswordFile)
@@ -217,11 +217,11 @@ func (e *Engine) asAgent(ctx context.Context, name string, args ...string) (*exe
 	return cmd, nil
 }
 
-// logFiles are the files of a log, oldest first.
+// logFiles returns the numbered files of a binlog, oldest first.
 func logFiles(base string) ([]string, error) {
 	found, err := filepath.Glob(globEscape(base) + ".[0-9]*")
 	if err != nil {
-		return nil, fmt.Errorf("list the files of a log: %w", err)
+		return nil, fmt.Errorf("list the binlog files: %w", err)
 	}
 	found = slices.DeleteFunc(found, func(name string) bool {
 		return strings.Trim(strings.TrimPrefix(filepath.Ext(name), "."), "0123456789") != ""

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// checksum returns what CHECKSUM TABLE says of tables.
+// checksum returns the result of CHECKSUM TABLE.
 func (h *host) checksum(tables string) string {
 	h.t.Helper()
 	c := h.client("")

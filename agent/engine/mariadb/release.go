@@ -29,7 +29,7 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
 		r, err := e.server()
 		if err != nil || r == nil {
-			return errors.Join(err, errors.New("the server does not run"))
+			return errors.Join(err, errors.New("the server is not running"))
 		}
 		if err := e.releasePlan.Run(ctx, r); err != nil {
 			return err

@@ -14,10 +14,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// replica is what a server says of itself as a mirror.
+// replica is a server's replication status.
 type replica struct {
 	configured bool
-	address    string // of the primary that it was told to follow
+	address    string // of the configured primary
 	receiving  bool
 	applying   bool
 	byGTID     bool     // false while the engine replays the relay log; received is then not known
@@ -39,15 +39,16 @@ func (s *session) replica(ctx context.Context) (replica, error) {
 	return s.pollReplica(ctx, new(time.Time))
 }
 
-// confirmingMaxAge is how long a poll trusts that a receiving mirror still acknowledges commits. The question costs the
-// server more than the rest of the poll, and the primary counts those who acknowledge anyway.
+// confirmingMaxAge is how long a poll assumes that a receiving mirror still acknowledges commits. That query costs more
+// than the rest of the poll, and the primary counts its semi-synchronous replicas anyway.
 const confirmingMaxAge = 3 * time.Second
 
-// pollReplica is replica for repeated calls. confirmed keeps when the mirror was last seen to acknowledge commits.
+// pollReplica is ReplicaStatus for repeated calls. confirmed stores when the mirror was last seen to acknowledge
+// commits.
 func (s *session) pollReplica(ctx context.Context, confirmed *time.Time) (replica, error) {
 	found, err := s.one(ctx, "show slave status")
 	if err != nil {
-		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
+		return replica{}, fmt.Errorf("query the replication status: %w", err)
 	}
 	if found["master_host"] == "" {
 		return replica{}, nil
@@ -55,7 +56,7 @@ func (s *session) pollReplica(ctx context.Context, confirmed *time.Time) (replic
 	if found["slave_io_running"] != "Yes" || since(*confirmed) >= confirmingMaxAge {
 		status, err := s.one(ctx, "show global status like 'Rpl_semi_sync_slave_status'")
 		if err != nil {
-			return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
+			return replica{}, fmt.Errorf("query the replication status: %w", err)
 		}
 		if *confirmed = (time.Time{}); status["value"] == "ON" {
 			*confirmed = now()
@@ -83,7 +84,7 @@ func (s *session) pollReplica(ctx context.Context, confirmed *time.Time) (replic
 		r.pendingBytes = min(r.pendingBytes, number("read_master_log_pos")-number("exec_master_log_pos"))
 	}
 	if r.received, err = parsePosition(found["gtid_io_pos"]); err != nil {
-		return replica{}, fmt.Errorf("ask how the server replicates: %w", err)
+		return replica{}, fmt.Errorf("query the replication status: %w", err)
 	}
 	master, _ := strconv.ParseUint(found["master_server_id"], 10, 32)
 	r.master = uint32(master)
@@ -95,11 +96,11 @@ func (s *session) pollReplica(ctx context.Context, confirmed *time.Time) (replic
 	return r, nil
 }
 
-// applied is the last transaction that replication has brought into the tables.
+// applied returns the last GTIDs that replication has applied.
 func (s *session) applied(ctx context.Context) (position, error) {
 	found, err := s.one(ctx, "select @@global.gtid_slave_pos as applied")
 	if err != nil {
-		return nil, fmt.Errorf("ask what was applied: %w", err)
+		return nil, fmt.Errorf("query the applied position: %w", err)
 	}
 	return parsePosition(found["applied"])
 }
@@ -120,10 +121,10 @@ func (e *Engine) awaitApplied(ctx context.Context, received position) error {
 			if applied, err = e.acting.applied(ctx); err != nil || applied.covers(received) {
 				return err
 			}
-			return fmt.Errorf("%w: at %v, with all up to %v to do: %s", errNotApplying, applied, received, now.applyTrouble)
+			return fmt.Errorf("%w: applied %v of %v: %s", errNotApplying, applied, received, now.applyTrouble)
 		}
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("wait until everything up to %v is applied; it has come to %v: %w", received, applied, err)
+			return fmt.Errorf("wait for the applier to reach %v (now at %v): %w", received, applied, err)
 		}
 	}
 }
@@ -148,10 +149,10 @@ func (r replica) diverged() bool {
 	return !r.applying && r.applyCode != 0 && !slices.Contains(transient, r.applyCode)
 }
 
-// errNotApplying says that a mirror has stopped to apply what it receives.
-var errNotApplying = errors.New("the mirror applies nothing any more")
+// errNotApplying means that the mirror's applier has stopped.
+var errNotApplying = errors.New("the mirror's applier has stopped")
 
-// follow tells the server whom to follow.
+// changeMaster configures replication from peer.
 func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer) error {
 	host, port, err := net.SplitHostPort(peer.Address)
 	if err != nil {
@@ -176,7 +177,7 @@ func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer) error {
 		text += ", master_ssl = 0, master_ssl_verify_server_cert = 0"
 	}
 	if err := e.acting.exec(ctx, text, values...); err != nil {
-		return fmt.Errorf("tell the server to follow %s: %w", peer.Host, err)
+		return fmt.Errorf("configure replication from %s: %w", peer.Host, err)
 	}
 	return nil
 }

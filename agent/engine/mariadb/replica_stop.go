@@ -9,10 +9,10 @@ import (
 	"log/slog"
 )
 
-// endReplica applies everything that a copy has received, and leaves its threads as they may be when it takes writes:
-// one that received can confirm nothing any more, and one that applied has ended. forgetReplica does the rest.
+// endReplica applies everything that the mirror has received and makes it safe to accept writes: the I/O thread can no
+// longer acknowledge, and the applier has exited. forgetReplica removes the configuration later.
 func (e *Engine) endReplica(ctx context.Context) error {
-	// A server that somebody else has started holds commits, and would wait for a mirror with each that it applies.
+	// After a manual start semi-synchronous replication is on, so each applied transaction would wait for a mirror.
 	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
 		return err
 	}
@@ -58,9 +58,9 @@ func (e *Engine) endReplica(ctx context.Context) error {
 	return err
 }
 
-// salvage brings a mirror as far as it comes of which a person has said that it goes on with what it has. After a loss
-// of power its log may have transactions that its tables lack, and would refuse them when they come from the relay
-// log.
+// salvage applies as much of the relay log as possible after an administrator has accepted data loss. It resets the
+// binlog first: after a power loss the binlog may have transactions that the tables lack, and the server would
+// reject them in the relay log.
 func (e *Engine) salvage(ctx context.Context) error {
 	if err := e.resetLog(ctx); err != nil {
 		return err
@@ -69,34 +69,34 @@ func (e *Engine) salvage(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		e.log.WarnContext(ctx, "not all that the mirror had received could be applied; it goes on without the rest, as it "+
-			"was told to", slog.Any("error", err))
+		e.log.WarnContext(ctx, "the relay log was only partly applied; continuing because data loss was accepted",
+			slog.Any("error", err))
 	}
 	return nil
 }
 
-// endReceiver ends the thread that receives, from its primary, and confirms. To stop it in order would take a second
-// or more where that host is silent: the thread first connects there once more. Killed, it has lost its connection
-// when the statement returns, and the rest of its end is nobody's affair.
+// endReceiver kills the replication I/O thread. STOP SLAVE would take a second or more if the primary is unreachable,
+// because the thread connects to it once more. KILL closes the connection before it returns, which is all that
+// matters.
 //
-// Nothing starts it again: that would delete what it has received.
+// The thread must not be restarted, because that would delete the relay log.
 func (e *Engine) endReceiver(ctx context.Context) error {
 	all, err := e.acting.sessions(ctx)
 	if err != nil {
-		return fmt.Errorf("end the thread that receives: %w", err)
+		return fmt.Errorf("kill the replication I/O thread: %w", err)
 	}
 	for _, found := range all {
 		if found["command"] != "Slave_IO" {
 			continue
 		}
 		if err := e.acting.kill(ctx, found["id"]); err != nil {
-			return fmt.Errorf("end the thread that receives: %w", err)
+			return fmt.Errorf("kill the replication I/O thread: %w", err)
 		}
 	}
 	return nil
 }
 
-// forgetReplica takes away what a server knows of the primary that it followed.
+// forgetReplica stops replication and removes its configuration.
 func (s *session) forgetReplica(ctx context.Context) error {
 	return s.do(ctx, "stop slave", "reset slave all")
 }

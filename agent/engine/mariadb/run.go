@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// serves says whether a process is the instance's server: it keeps the data directory as its working directory. Only
-// the kernel's word for that is asked, no file of a disk that may hang.
+// serves reports whether a process is a MariaDB server whose working directory is dataDir. It reads only /proc, never
+// a disk that may hang.
 func serves(pid int, dataDir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	exe, err := os.Readlink(proc + "/exe")
@@ -33,8 +33,8 @@ func serves(pid int, dataDir string) bool {
 	return err == nil && cwd == dataDir
 }
 
-// servers are the living servers of the instance. There is more than one for a moment only: the second cannot lock the
-// data.
+// servers returns the live server processes for dataDir. A second one can exist only briefly, because it cannot lock
+// the data.
 func servers(dataDir string) ([]process.Process, error) {
 	proc, err := os.Open("/proc")
 	if err != nil {
@@ -58,8 +58,7 @@ func servers(dataDir string) ([]process.Process, error) {
 	return found, nil
 }
 
-// server is the running server, or nil. One that the engine did not know of, started by an earlier agent or by somebody
-// else, is watched from now on.
+// server returns the running server, or nil. It starts watching a server that an earlier agent or a user started.
 func (e *Engine) server() (*process.Run, error) {
 	e.finding.Lock()
 	defer e.finding.Unlock()
@@ -72,7 +71,7 @@ func (e *Engine) server() (*process.Run, error) {
 	}
 	r, err := process.NewRun(found[0].PID, nil)
 	if errors.Is(err, unix.ESRCH) || errors.Is(err, os.ErrNotExist) {
-		return nil, nil // It ended meanwhile.
+		return nil, nil // It has exited in the meantime.
 	}
 	if err != nil {
 		return nil, err
@@ -85,7 +84,7 @@ func (e *Engine) server() (*process.Run, error) {
 	return r, nil
 }
 
-// known is the run that the engine knows of, which may have ended.
+// known returns the most recent run, which may have exited.
 func (e *Engine) known() *process.Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -104,7 +103,7 @@ func (e *Engine) register(r *process.Run) {
 		return how + "; see " + e.cfg.LogFile, e.stoppedInOrder()
 	}, func() {
 		if !r.Asked.Load() {
-			e.log.Warn("server ended by itself", slog.String("run", r.ID), slog.String("how", r.Ending),
+			e.log.Warn("server exited unexpectedly", slog.String("run", r.ID), slog.String("how", r.Ending),
 				slog.Bool("stopped", r.Stopped))
 		}
 	})

@@ -28,7 +28,7 @@ func (h *host) exit() engine.Exit {
 	return engine.Exit{}
 }
 
-// byHand starts the server as a person would who knows nothing of an agent.
+// byHand starts the server without the agent.
 func (h *host) byHand(environment ...string) {
 	h.t.Helper()
 	cmd := exec.Command(testbed.base+"/sbin/mariadbd", "--defaults-file="+h.cfg.ConfigFile, "--innodb-buffer-pool-size=16M",
@@ -40,7 +40,7 @@ func (h *host) byHand(environment ...string) {
 	h.until("runs", func(s engine.State) bool { return s.Role != engine.RoleNone })
 }
 
-// TestExits: the end of a server is told at once, whoever started it, and says whether somebody stopped it in order.
+// TestExits: an exit is reported at once, however the server was started, along with whether it was clean.
 func TestExits(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
@@ -71,7 +71,8 @@ func TestExits(t *testing.T) {
 	}
 }
 
-// TestFence: nobody is acknowledged any more when it returns, also by a server that is suspended; it cuts a call short.
+// TestFence: no commit is acknowledged after Fence returns, even by a suspended server, and running calls are
+// interrupted.
 func TestFence(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -114,7 +115,7 @@ func TestFence(t *testing.T) {
 	})
 }
 
-// TestByHand: a server that somebody starts takes no writes, and is the agent's to promote.
+// TestByHand: a manually started server is read-only until the agent promotes it.
 func TestByHand(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

@@ -10,17 +10,17 @@ import (
 	"fmt"
 )
 
-// What the agent keeps in the database itself: the database's name, which goes with every copy, the rows of its proofs,
-// and the account by which the mirror receives.
+// The agent stores three things in the database: the system ID, which every copy shares, the rows for probe
+// commits, and the replication account.
 
-// systemID is the name of the database, "" if no agent has given it one.
+// systemID returns the database's ID, or "" if no agent has assigned one.
 func (s *session) systemID(ctx context.Context) (string, error) {
 	found, err := s.one(ctx, "select system_id from "+schema+".pair where id = 1")
 	if hasCode(err, codeNoTable, codeNoDatabase, codeTableDenied, codeDatabaseDenied) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("ask which database it is: %w", err)
+		return "", fmt.Errorf("query the system ID: %w", err)
 	}
 	return found["system_id"], nil
 }
@@ -75,7 +75,7 @@ func (e *Engine) createTables(ctx context.Context) error {
 		cmp.Or(e.readNote().SystemID, e.bornID(), "mariadb-"+rand.Text()))
 }
 
-// prepareAccount lets the mirror in.
+// prepareAccount creates or updates the replication account.
 func (e *Engine) prepareAccount(ctx context.Context, s *session) error {
 	password, err := e.ownPassword()
 	if errors.Is(err, errNoPassword) {
@@ -84,11 +84,11 @@ func (e *Engine) prepareAccount(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	// An account without a name, as mariadb-install-db makes them, comes before one of any host: whoever connects from its
-	// host would be nobody. One of the same host comes before it.
+	// mariadb-install-db creates anonymous accounts, which take precedence over user@'%' for their host. An
+	// account for that same host overrides them.
 	hosts, err := s.query(ctx, "select host from mysql.global_priv where user = '' union select '%'")
 	if err != nil {
-		return fmt.Errorf("look for accounts that would stand before %s: %w", e.cfg.ReplicationUser, err)
+		return fmt.Errorf("list the anonymous accounts that would shadow %s: %w", e.cfg.ReplicationUser, err)
 	}
 	for _, found := range hosts {
 		if err := e.prepareAccountOf(ctx, s, found["host"], password); err != nil {
@@ -109,8 +109,8 @@ func (e *Engine) prepareAccountOf(ctx context.Context, s *session, host, passwor
 	if found["same"] == "1" {
 		return nil
 	}
-	// The password last: an account that has it has all the rest. Without the right to read the agent's tables a mirror
-	// could not tell which database it follows, and the primary asks its mirror with this account how far it has come.
+	// Set the password last, because a matching password marks the account as complete. The mirror needs SELECT to
+	// read the system ID, and the primary uses this account to poll the mirror's position.
 	for _, one := range []struct {
 		text   string
 		values []any
@@ -121,7 +121,7 @@ func (e *Engine) prepareAccountOf(ctx context.Context, s *session, host, passwor
 		{"alter user ?@? identified by ? password expire never", []any{user, host, password}},
 	} {
 		if err := s.exec(ctx, one.text, one.values...); err != nil {
-			return fmt.Errorf("make the account %s@%s, by which the mirror receives: %w", user, host, err)
+			return fmt.Errorf("create the replication account %s@%s: %w", user, host, err)
 		}
 	}
 	return nil

@@ -21,10 +21,11 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// row is one row of a result, by the names of its columns in lower case. NULL is "".
+// row maps lower-case column names to values. NULL is "".
 type row map[string]string
 
-// session is one connection to a server, which is kept: when it is needed most there may be no other to be had.
+// session is a single persistent connection. It stays open because the server may have no free connection in an
+// emergency.
 type session struct {
 	db        *sql.DB
 	id        atomic.Value // string: the connection's id in the process list
@@ -34,15 +35,15 @@ type session struct {
 // sessionFunc is work that needs a session.
 type sessionFunc func(context.Context, *session) error
 
-// Errors of a connection, which tell apart what a caller can do about them.
+// Connection errors that callers handle differently.
 var (
-	// errRefused: the server is there and does not let the agent in.
-	errRefused = errors.New("the server refuses the agent")
-	// errNotReady: its process runs, and it takes no connections yet, or none any more.
-	errNotReady = errors.New("the server takes no connections")
+	// errRefused means that the server is running but rejected the login.
+	errRefused = errors.New("the server rejected the agent's login")
+	// errNotReady means that the server is starting or stopping and does not accept connections.
+	errNotReady = errors.New("the server does not accept connections")
 )
 
-// Numbers of the server's errors.
+// Server error codes.
 const (
 	codeDenied         = 1045 // ER_ACCESS_DENIED_ERROR
 	codeDeniedPlugin   = 1698 // ER_ACCESS_DENIED_NO_PASSWORD_ERROR
@@ -118,11 +119,11 @@ func (s *session) disconnect() {
 	s.db.SetMaxIdleConns(1)
 }
 
-// closedColumn selects read_only as "1" or "0". From MariaDB 12 on it has words for values.
+// closedColumn selects read_only as "1" or "0". MariaDB 12 turns the variable into an enum.
 const closedColumn = "concat(@@global.read_only) not in ('0', 'OFF') as closed"
 
-// local is a session at this host's server. The kernel tells the server who connects, so an account that is named like
-// the instance's owner is used as that user.
+// local returns a session on the local socket. If the account is named after the instance's OS user, it connects as
+// that user, for unix_socket authentication.
 func (e *Engine) local() (s *session, err error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Net, cfg.Addr = e.cfg.User, "unix", e.cfg.Socket
@@ -157,7 +158,7 @@ func (e *Engine) local() (s *session, err error) {
 func (e *Engine) serverAt(conn net.Conn) (int, error) {
 	plain, ok := conn.(*net.UnixConn)
 	if !ok {
-		return 0, errors.New("the server's socket is none")
+		return 0, errors.New("the connection is not a Unix socket")
 	}
 	raw, err := plain.SyscallConn()
 	if err != nil {
@@ -168,7 +169,7 @@ func (e *Engine) serverAt(conn net.Conn) (int, error) {
 	if err := raw.Control(func(fd uintptr) {
 		who, asked = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	}); err != nil || asked != nil {
-		return 0, fmt.Errorf("ask who listens at %s: %w", e.cfg.Socket, errors.Join(err, asked))
+		return 0, fmt.Errorf("identify the process that listens on %s: %w", e.cfg.Socket, errors.Join(err, asked))
 	}
 	if serves(int(who.Pid), e.cfg.DataDir) {
 		return int(who.Pid), nil
@@ -177,7 +178,7 @@ func (e *Engine) serverAt(conn net.Conn) (int, error) {
 		"of its own", errNotReady, who.Pid, e.cfg.Socket, e.cfg.DataDir)
 }
 
-// remote is a session at the partner's server, as the mirror's account.
+// remote returns a TCP session that uses the replication account.
 func (e *Engine) remote(address, password string) (*session, error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = e.cfg.ReplicationUser, password, "tcp", address
@@ -190,10 +191,10 @@ func (e *Engine) remote(address, password string) (*session, error) {
 	return openSession(cfg)
 }
 
-// partnerPatience is how long a connection to the partner may take to come about.
+// partnerPatience bounds connecting to the partner.
 const partnerPatience = 3 * time.Second
 
-// client is the configuration of a connection to address; nil without TLS.
+// client returns the TLS configuration for a connection to address, or nil if TLS is off.
 func (t TLS) client(address string) (*tls.Config, error) {
 	if t.CA == "" {
 		return nil, nil
@@ -205,7 +206,7 @@ func (t TLS) client(address string) (*tls.Config, error) {
 	host, _, _ := net.SplitHostPort(address) // Validated with the configuration.
 	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: host, MinVersion: tls.VersionTLS12}
 	if !config.RootCAs.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("replication_tls.ca: no certificate is in %s", t.CA)
+		return nil, fmt.Errorf("replication_tls.ca: no certificate found in %s", t.CA)
 	}
 	if t.Cert != "" {
 		own, err := tls.LoadX509KeyPair(t.Cert, t.Key)
@@ -217,7 +218,7 @@ func (t TLS) client(address string) (*tls.Config, error) {
 	return config, nil
 }
 
-// firstLine is the first line of a file that holds a password.
+// firstLine returns the first line of a password file.
 func firstLine(name string) (string, error) {
 	text, err := textfile.ReadRaw(name)
 	if err != nil {
@@ -262,8 +263,8 @@ func (s *session) query(ctx context.Context, text string, args ...any) ([]row, e
 	return all, explain(ctx, rows.Err())
 }
 
-// sessions are all that the server has, each with the beginning of its statement. The table of the same would be made
-// on disk for each question, where it may be full.
+// sessions returns all sessions, with truncated statements. It avoids information_schema.processlist, which needs a
+// temporary table on a disk that may be full.
 func (s *session) sessions(ctx context.Context) ([]row, error) {
 	return s.query(ctx, "show processlist")
 }
@@ -277,7 +278,7 @@ func (s *session) one(ctx context.Context, text string, args ...any) (row, error
 	return rows[0], nil
 }
 
-// do runs statements, one after the other. An error says which of them failed.
+// do runs statements in order. The error includes the statement that failed.
 func (s *session) do(ctx context.Context, statements ...string) error {
 	for _, text := range statements {
 		if _, err := s.db.ExecContext(ctx, text); err != nil {
@@ -295,7 +296,7 @@ func (s *session) exec(ctx context.Context, text string, args ...any) error {
 	return nil
 }
 
-// shortened is a statement as an error shows it.
+// shortened shortens a statement for an error message.
 func shortened(text string) string {
 	const most = 80
 	text = strings.Join(strings.Fields(text), " ")
@@ -305,7 +306,7 @@ func shortened(text string) string {
 	return text
 }
 
-// explain says what an error means for whoever wanted something of the server.
+// explain maps a driver error to errRefused, errNotReady or the context's cause, where one applies.
 func explain(ctx context.Context, err error) error {
 	switch {
 	case err == nil:

@@ -6,22 +6,22 @@ import (
 	"strings"
 )
 
-// setting is one setting of the server, as its command line takes it.
+// setting is a server option and its value.
 type setting struct{ name, value string }
 
 func (s setting) arg() string { return "--" + s.name + "=" + s.value }
 
-// forever is the longest time for which commits can be held, in milliseconds: the server knows no "without end".
+// forever is the largest semi-synchronous timeout, in milliseconds. The server has no value for infinity.
 const forever = "18446744073709551615"
 
-// fixedSettings are the same in every start, and what the pair's safety rests on.
+// fixedSettings returns the settings that apply to every start. The pair's safety depends on them.
 func fixedSettings() []setting {
 	return []setting{
-		// Whatever else comes up, nobody writes before the agent says so (rule R10).
+		// No writes until the agent allows them (rule R10).
 		{"read_only", "ON"},
 		{"skip_slave_start", "ON"},
 		{"event_scheduler", "OFF"},
-		// Each transaction is one that the partner can ask for.
+		// Log every transaction, so that the partner can replicate it.
 		{"log_slave_updates", "ON"},
 		{"binlog_format", "ROW"},
 		{"binlog_row_image", "FULL"},
@@ -30,21 +30,21 @@ func fixedSettings() []setting {
 		// An acknowledged commit is on the primary's own disk too.
 		{"sync_binlog", "1"},
 		{"innodb_flush_log_at_trx_commit", "1"},
-		// A commit waits before it can be seen, and for as long as it takes.
+		// A commit waits for the mirror before it becomes visible, without a timeout.
 		{"rpl_semi_sync_master_wait_point", "AFTER_SYNC"},
 		{"rpl_semi_sync_master_timeout", forever},
 		{"rpl_semi_sync_master_wait_no_slave", "ON"},
 		{"rpl_semi_sync_slave_enabled", "ON"},
-		// What a mirror has received and not applied must outlive a restart.
+		// The relay log must survive a restart.
 		{"relay_log_recovery", "OFF"},
 		{"relay_log_purge", "ON"},
 		{"slave_net_timeout", "4"},
-		// To stop receiving a mirror first connects to its primary once more, whose host may be silent.
+		// Stopping the I/O thread connects to the primary once more, which may be unreachable.
 		{"rpl_semi_sync_slave_kill_conn_timeout", "1"},
 	}
 }
 
-// runSettings are those of a start by the agent, in which commits are held only when it says so.
+// runSettings returns the settings for a start by the agent, which enables semi-synchronous commits later.
 func (c Config) runSettings() []setting {
 	host, port, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
 	if host == "" {
@@ -65,7 +65,7 @@ func (c Config) runSettings() []setting {
 	)
 }
 
-// syncRelayLog is after how many events a mirror syncs what it has received.
+// syncRelayLog returns the value for sync_relay_log: the number of events between syncs.
 func (m MirrorSync) syncRelayLog() string {
 	if m == SyncDisk {
 		return "1"
@@ -73,34 +73,34 @@ func (m MirrorSync) syncRelayLog() string {
 	return "10000" // The server's own default.
 }
 
-// defaultSettings are those that the administrator may choose otherwise.
+// defaultSettings returns the settings that the administrator may override.
 func defaultSettings() []setting {
 	return []setting{
-		// The server's own default is to keep its log for ever.
+		// By default the server never purges its binlog.
 		{"binlog_expire_logs_seconds", "864000"},
 		{"log_bin", "witness-bin"},
 		{"relay_log", "witness-relay"},
 		// One thread falls behind where the primary has many writers.
 		{"slave_parallel_threads", "8"},
-		// Transactions that the primary has committed together run together. To try others too, and take them back where they
-		// want the same row, costs both hosts more than it saves.
+		// Apply in parallel only what the primary group-committed. Optimistic mode rolls back on row conflicts,
+		// which costs both hosts more than it saves.
 		{"slave_parallel_mode", "conservative"},
 	}
 }
 
-// unlessSet are the settings that nobody has set to something else. The agent's own option file is among those that
-// were read, so what has the wanted value is not somebody's choice.
+// unlessSet drops the defaults that the administrator has overridden. set includes the agent's own option file, so an
+// equal value is not an override.
 func unlessSet(wanted []setting, set map[string]string) []setting {
 	return slices.DeleteFunc(wanted, func(s setting) bool {
 		value, found := set[s.name]
 		if _, days := set["expire_logs_days"]; days && s.name == "binlog_expire_logs_seconds" {
-			return true // The same by another name.
+			return true // An alias of this setting.
 		}
 		return found && value != s.value
 	})
 }
 
-// settingsOf reads options as my_print_defaults writes them, one in a line. The last one wins.
+// settingsOf parses the output of my_print_defaults. The last value of an option wins.
 func settingsOf(text string) map[string]string {
 	found := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -115,7 +115,7 @@ func settingsOf(text string) map[string]string {
 	return found
 }
 
-// managedSettings are those that the agent sets, or that the configuration has keys of its own for.
+// managedSettings returns the settings that the agent controls or that have their own configuration keys.
 func managedSettings() []string {
 	return append([]string{
 		"datadir", "socket", "port", "bind_address", "server_id", "log_error", "report_host", "report_port",

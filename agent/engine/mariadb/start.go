@@ -25,12 +25,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// newServerID is an id that no run of any server of the pair has had. Every run and every term as primary has its own:
-// a replica passes over what comes with its own id, and a sequence number that is used twice is noticed by the id.
+// newServerID returns a random server ID. Every run and every term as primary gets its own, because a replica skips
+// events with its own ID, and because the ID exposes a reused sequence number.
 func newServerID() string { return strconv.FormatInt(1+rand.Int64N(1<<32-1), 10) }
 
-// launch starts the server as a copy that lets nobody write. With cut, what the binary log has and the tables have not
-// committed is taken out of the log, as a former primary needs it that is to follow.
+// launch starts the server read-only. With truncate, it removes uncommitted transactions from the binlog, which a
+// former primary needs before it replicates.
 func (e *Engine) launch(ctx context.Context, cut bool) (*process.Run, error) {
 	if err := e.assureGate(ctx); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (e *Engine) launch(ctx context.Context, cut bool) (*process.Run, error) {
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	// The agent's unit is ahead of others on the processor; its database is not. Best effort.
+	// The server must not inherit the agent's raised CPU priority. Best effort.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
 	e.logFrom.Store(began.Size())
 	e.register(r)
@@ -81,8 +81,8 @@ func (e *Engine) launch(ctx context.Context, cut bool) (*process.Run, error) {
 	return r, nil
 }
 
-// serverCommand is the server's. It gets a session of its own and no pipe to the agent, so that it survives the agent,
-// and a signal to the agent's group does not reach it.
+// serverCommand builds the server's command. It runs in its own session without a pipe to the agent, so it survives the
+// agent and signals to the agent's process group.
 func (e *Engine) serverCommand(set map[string]string, cut bool) (*exec.Cmd, error) {
 	file, err := e.program(serverProgram)
 	if err != nil {
@@ -108,7 +108,7 @@ func (e *Engine) serverCommand(set map[string]string, cut bool) (*exec.Cmd, erro
 	return cmd, nil
 }
 
-// awaitReaped waits until no process holds the data any more: a killed server takes a while to leave its memory.
+// awaitReaped waits until no process uses the data directory. A killed server takes a while to free its memory.
 func (e *Engine) awaitReaped(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 20*time.Second, errStillThere)
 	defer cancel()
@@ -122,12 +122,12 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 			return nil
 		}
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("wait for the end of the last server: %w", err)
+			return fmt.Errorf("wait for the previous server to exit: %w", err)
 		}
 	}
 }
 
-// logSince is what the server's log says since the last start, its end if that is long.
+// logSince returns up to the last 64 KiB that the server has logged since its start.
 func (e *Engine) logSince() string {
 	const most = 64 << 10
 	f, err := os.Open(e.cfg.LogFile)
@@ -144,7 +144,7 @@ func (e *Engine) logSince() string {
 	return string(text)
 }
 
-// whyEnded is the errors in the server's log since its start.
+// whyEnded returns the errors that the server has logged since its start.
 func (e *Engine) whyEnded() string { return cmp.Or(errorLines(e.logSince()), "see "+e.cfg.LogFile) }
 
 // errorLines returns the last errors in a server's output, on one line.
@@ -158,7 +158,7 @@ func errorLines(output string) string {
 	return lastLines(found.String())
 }
 
-// awaitReady waits until the server lets the agent in.
+// awaitReady waits until the server accepts the agent's login.
 func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 	for {
 		_, err := e.acting.one(ctx, "select 1")
@@ -167,7 +167,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 		}
 		switch {
 		case !r.Alive():
-			return fmt.Errorf("start the server: it ended at once: %s", e.whyEnded())
+			return fmt.Errorf("start the server: it exited during startup: %s", e.whyEnded())
 		case ctx.Err() != nil:
 			return fmt.Errorf("wait for the server to accept connections: %w", context.Cause(ctx))
 		case errors.Is(err, errRefused):
@@ -179,7 +179,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 	}
 }
 
-// keepPlaces notes where the binary log is, for the time when the server does not run.
+// keepPlaces records the binlog's path for use while the server is stopped.
 func (e *Engine) keepPlaces(ctx context.Context) error {
 	found, err := e.acting.one(ctx, "select @@global.log_bin_basename as base")
 	if err != nil {
@@ -188,8 +188,8 @@ func (e *Engine) keepPlaces(ctx context.Context) error {
 	return e.writeNote(func(n *note) { n.Binlog = found["base"] })
 }
 
-// running returns the current server, started as a copy if none runs, or if the one that runs lacks what only a start
-// can give it.
+// running returns the running server. It starts one read-only if there is none, or if a required setting needs a
+// restart.
 func (e *Engine) running(ctx context.Context, cut bool) (*process.Run, error) {
 	r, err := e.server()
 	if err != nil {
@@ -210,7 +210,7 @@ func (e *Engine) running(ctx context.Context, cut bool) (*process.Run, error) {
 		if err := e.assureGate(ctx); err != nil {
 			return nil, err
 		}
-		e.log.WarnContext(ctx, "server is restarted, because it cannot be one of a pair as it runs",
+		e.log.WarnContext(ctx, "restarting the server to apply settings that a pair requires",
 			slog.String("why", lacks))
 		if err := e.shutDown(ctx, r); err != nil {
 			return nil, err
@@ -230,7 +230,7 @@ func (e *Engine) running(ctx context.Context, cut bool) (*process.Run, error) {
 	return r, err
 }
 
-// lacks says what a running server cannot be given without a restart; "" if nothing.
+// lacks returns why a running server needs a restart to join a pair, or "" if it does not.
 func (e *Engine) lacks(ctx context.Context, s *session) (string, error) {
 	found, err := s.one(ctx, `select @@global.log_bin as log_bin, @@global.log_slave_updates as log_slave_updates,
 		@@global.port as port, @@global.bind_address as bound, @@global.skip_networking as offline,
@@ -245,18 +245,18 @@ func (e *Engine) lacks(ctx context.Context, s *session) (string, error) {
 	case found["log_bin"] != "1":
 		return "it writes no binary log (log_bin)", nil
 	case found["log_slave_updates"] != "1":
-		return "it would not log what it receives (log_slave_updates)", nil
+		return "it does not log replicated transactions (log_slave_updates)", nil
 	case found["offline"] == "1":
 		return "it accepts no TCP connections (skip_networking)", nil
 	case !e.cfg.listensOn(ctx, found["bound"]):
-		return "its bind_address is " + found["bound"] + ", and listen says " + e.cfg.Listen, nil
+		return "its bind_address is " + found["bound"] + ", but listen is " + e.cfg.Listen, nil
 	case found["port"] != e.cfg.port():
-		return "it serves at port " + found["port"] + ", and listen says " + e.cfg.Listen, nil
+		return "its port is " + found["port"] + ", but listen is " + e.cfg.Listen, nil
 	}
 	return "", nil
 }
 
-// listensOn reports whether a server with this bind_address can be reached where the configuration says.
+// listensOn reports whether a server with this bind_address is reachable at the configured address.
 func (c Config) listensOn(ctx context.Context, bound string) bool {
 	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
 	if engine.AnyHost(wanted) {

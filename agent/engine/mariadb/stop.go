@@ -17,21 +17,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-var errStillThere = errors.New("the server's process does not end")
+var errStillThere = errors.New("the server process does not exit")
 
-// fenceBudget is what Fence may take in all; the agent's guard is 300 ms.
+// fenceBudget bounds Fence. It must stay below the lease's safety margin of 300 ms.
 const fenceBudget = 250 * time.Millisecond
 
-// Fence ends service to clients at once. A killed process runs no instruction of its own any more, so that no commit is
-// acknowledged from then on; that the kernel takes a while to do away with its memory changes nothing. Nothing gentler
-// will do: a shutdown makes the commits final that wait for the mirror.
+// Fence kills the server. A killed process runs no further instruction, so it cannot acknowledge a commit while the
+// kernel frees its memory. A clean shutdown is unsafe, because it completes the commits that wait for the mirror.
 func (e *Engine) Fence(ctx context.Context) error {
 	defer e.turn.Fence()()
 	began := now()
 	if r := e.known(); r != nil {
 		r.Asked.Store(true)
 		if err := r.Send(unix.SIGKILL); err != nil {
-			e.log.WarnContext(ctx, "server not killed at first", slog.Any("error", err))
+			e.log.WarnContext(ctx, "first attempt to kill the server failed", slog.Any("error", err))
 		}
 	}
 	err := process.Urgently(func() error { return e.killAll(began.Add(fenceBudget)) })
@@ -42,7 +41,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	return nil
 }
 
-// killAll kills every server of the instance, and waits for their ends until the instant.
+// killAll kills every server process of the instance and waits for their exit until the deadline.
 func (e *Engine) killAll(until time.Time) error {
 	for {
 		left, err := servers(e.cfg.DataDir)
@@ -54,7 +53,7 @@ func (e *Engine) killAll(until time.Time) error {
 				return err
 			}
 		}
-		// All that are left have the signal.
+		// Every remaining process has been sent SIGKILL.
 		wait := until.Sub(now())
 		if len(left) == 0 || wait <= 0 {
 			return nil
@@ -65,10 +64,10 @@ func (e *Engine) killAll(until time.Time) error {
 	}
 }
 
-// stopPatience is how long a clean stop may take before the server is killed: its dirty pages may be many.
+// stopPatience bounds a clean shutdown, which may flush many dirty pages. The server is then killed.
 const stopPatience = 30 * time.Second
 
-// Stop ends the instance, clean if it can be.
+// Stop stops the instance, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.turn.Call(ctx, "stop", func(ctx context.Context) error {
 		e.stopDeferred(ctx)
@@ -85,14 +84,15 @@ func (e *Engine) Stop(ctx context.Context) error {
 	})
 }
 
-// shutDown ends a server: clean, unless commits wait, which would become final without the mirror.
+// shutDown stops a server cleanly, or kills it if commits are waiting, which a shutdown would complete without the
+// mirror.
 func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	r.Asked.Store(true)
 	ctx, cancel := context.WithTimeoutCause(ctx, stopPatience, errStillThere)
 	defer cancel()
 	signal := unix.SIGTERM
 	if waits, err := e.anybodyWaits(ctx); err != nil || waits {
-		e.log.InfoContext(ctx, "server is killed, because commits wait for the mirror or it does not answer",
+		e.log.InfoContext(ctx, "killing the server: commits are waiting for the mirror, or it does not respond",
 			slog.Any("error", err))
 		signal = unix.SIGKILL
 	}
@@ -107,20 +107,20 @@ func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced
 	}
-	e.log.WarnContext(ctx, "server did not stop in time; it is killed", slog.String("run", r.ID))
+	e.log.WarnContext(ctx, "server did not stop in time; killing it", slog.String("run", r.ID))
 	if err := r.Send(unix.SIGKILL); err != nil {
 		return err
 	}
 	return e.awaitReaped(context.WithoutCancel(ctx))
 }
 
-// askPatience bounds a question to a server that is about to be stopped.
+// askPatience bounds a quick query to a server that may hang.
 const askPatience = time.Second
 
-// waitingState begins the state of a commit that waits for the mirror.
+// waitingState is the prefix of the process list state of a commit that waits for the mirror.
 const waitingState = "Waiting for semi-sync ACK"
 
-// anybodyWaits says whether a commit waits for the mirror.
+// anybodyWaits is seenToWait with a timeout.
 func (e *Engine) anybodyWaits(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askPatience)
 	defer cancel()
@@ -128,7 +128,7 @@ func (e *Engine) anybodyWaits(ctx context.Context) (bool, error) {
 	return slices.ContainsFunc(all, row.waits), err
 }
 
-// stoppedInOrder says whether the server's log ends with a shutdown, not with a crash.
+// stoppedInOrder reports whether the server log ends with a clean shutdown.
 func (e *Engine) stoppedInOrder() bool {
 	return strings.Contains(lastLines(e.logSince()), "Shutdown complete")
 }

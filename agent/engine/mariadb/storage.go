@@ -56,7 +56,7 @@ func (e *Engine) lookAtStorage(ctx context.Context, state *engine.State) {
 
 // checkStorage checks the data directory and that of the binary log.
 func (e *Engine) checkStorage() error {
-	// A file system that has failed may still answer questions about its directories.
+	// A failed file system may still serve directory metadata.
 	if err := checkOpens(e.path(noteFile)); err != nil {
 		return err
 	}

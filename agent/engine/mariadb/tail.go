@@ -21,34 +21,33 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
-// Before a rejoin takes away transactions that only this host has, they are counted, and kept if a client may have
-// been told of them: after a forced failover, or one of a primary that was alone, this is the only place where they
-// still are.
+// A rejoin discards transactions that only this host has. They are counted first, and saved if they may have been
+// acknowledged. After a forced failover, or if the primary ran without a mirror, no other copy exists.
 
 const (
 	summaryFile = "summary.json"
-	// statementsFile has the transactions as statements that the client can run, with the rows in words beside them.
+	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
 	statementsFile = "transactions.sql"
 )
 
-// summary is what is known of discarded transactions.
+// summary describes discarded transactions.
 type summary struct {
 	Time    string `json:"time"`
-	Primary string `json:"primary"` // that was followed instead
+	Primary string `json:"primary"` // the new primary
 	From    string `json:"from,omitempty"`
 	To      string `json:"to,omitempty"`
-	// Transactions is how many there are.
+	// Transactions is the number of discarded transactions.
 	Transactions int `json:"transactions"`
-	// Acknowledged says that clients may have been told of them.
+	// Acknowledged is true if clients may have seen these commits succeed.
 	Acknowledged bool `json:"acknowledged"`
-	// Rows are those that were changed, by table.
+	// Rows counts the changed rows by table.
 	Rows       map[string]int `json:"rows,omitempty"`
 	Directory  string         `json:"directory,omitempty"`
 	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
 }
 
-// onlyCopy says that what was kept may be the only place where an acknowledged transaction still is. It is deleted by
-// nobody but a person.
+// onlyCopy reports whether the saved data may be the only copy of an acknowledged transaction. The agent never deletes
+// such data.
 func (s summary) onlyCopy() bool { return s.Acknowledged && (s.Transactions > 0 || s.Incomplete != "") }
 
 func (s summary) sentence() string {
@@ -67,8 +66,8 @@ func (s summary) sentence() string {
 	return text
 }
 
-// missing are the transactions in the files of a log, oldest first, that another log does not have, what was before
-// them, and the files from the one in which they begin.
+// missing finds the transactions in files (oldest first) that other lacks. It returns the position before them, their
+// GTIDs, and the files from the first of them on.
 func missing(files []string, other history) (before position, found []gtid, rest []string, err error) {
 	for i, name := range slices.Backward(files) {
 		here, shared := position{}, true
@@ -94,7 +93,8 @@ func missing(files []string, other history) (before position, found []gtid, rest
 	return before, found, rest, nil
 }
 
-// keepTail counts what the primary does not have, and keeps what was acknowledged. An error says that it would be lost.
+// keepTail counts the transactions that the primary lacks, and saves them if they may have been acknowledged. After an
+// error, a rejoin would lose them.
 func (f *following) keepTail(ctx context.Context) error {
 	was := f.readNote()
 	s := summary{Time: now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: was.Alone}
@@ -110,13 +110,13 @@ func (f *following) keepTail(ctx context.Context) error {
 		s.From, s.To = found[0].String(), found[len(found)-1].String()
 	}
 	if s.onlyCopy() {
-		f.tell(engine.Progress{Step: "keep-aside", Detail: "keeps what only this host has"})
+		f.tell(engine.Progress{Step: "keep-aside", Detail: "saving diverged transactions"})
 		s.Directory = f.beside().AsideName()
 		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
-			return fmt.Errorf("keep %d transactions that only this host has: %w", s.Transactions, err)
+			return fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err)
 		}
 		if err := f.writeStatements(ctx, s.Directory, before, rest, &s); err != nil {
-			return errors.Join(fmt.Errorf("keep %d transactions that only this host has: %w", s.Transactions, err),
+			return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
 				os.RemoveAll(s.Directory))
 		}
 	}
@@ -124,7 +124,7 @@ func (f *following) keepTail(ctx context.Context) error {
 	return f.noteDiscarded(ctx, s)
 }
 
-// summarize says in a replaced directory what in it the primary does not have.
+// summarize writes a summary of the diverged transactions into a replaced data directory.
 func (f *following) summarize(ctx context.Context, dir string) {
 	was := readNoteIn(dir)
 	s := summary{Time: now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Directory: dir,
@@ -143,7 +143,7 @@ func (f *following) summarize(ctx context.Context, dir string) {
 		before, found, files, err = missing(files, f.up.history)
 	}
 	if s.Transactions = len(found); len(found) > 0 {
-		// A mirror holds no commit, so a client that wrote to it was told that the write had succeeded.
+		// Commits on a mirror do not wait, so a client's write there was acknowledged.
 		s.Acknowledged = s.Acknowledged || was.Written
 		s.From, s.To = found[0].String(), found[len(found)-1].String()
 		err = errors.Join(err, f.writeStatements(ctx, dir, before, files, &s))
@@ -153,14 +153,14 @@ func (f *following) summarize(ctx context.Context, dir string) {
 	}
 	err = f.noteDiscarded(ctx, s)
 	if err == nil && s.Incomplete == "" && f.tailDir != "" {
-		err = os.RemoveAll(f.tailDir) // The whole directory has the same.
+		err = os.RemoveAll(f.tailDir) // The replaced directory contains the same transactions.
 	}
 	if err != nil {
-		f.log.WarnContext(ctx, "no summary of what is discarded", slog.Any("error", err))
+		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
 	}
 }
 
-// writeStatements writes the transactions behind one as statements, and counts the rows that they change.
+// writeStatements writes the transactions after the given position as SQL, and counts the rows that they change.
 func (f *following) writeStatements(
 	ctx context.Context, dir string, before position, files []string, s *summary,
 ) error {
@@ -202,7 +202,7 @@ func changedRows(name string) (map[string]int, error) {
 	for {
 		line, err := lines.ReadSlice('\n')
 		if errors.Is(err, bufio.ErrBufferFull) {
-			continue // A value, or a part of a coded one.
+			continue // A long value, or part of an encoded event.
 		}
 		for _, verb := range []string{"### INSERT INTO ", "### UPDATE ", "### DELETE FROM "} {
 			if table, is := strings.CutPrefix(string(line), verb); is {
@@ -215,13 +215,13 @@ func changedRows(name string) (map[string]int, error) {
 	}
 }
 
-// noteDiscarded keeps a record of what is discarded: in the log, in the step that is shown, in the directory that
-// keeps it, and in a file beside the data directory, which outlives it.
+// noteDiscarded records discarded transactions in the agent's log, the progress report, the saved directory, and a file
+// next to the data directory, which outlives the saved directory.
 func (f *following) noteDiscarded(ctx context.Context, s summary) error {
 	if s.Transactions == 0 && s.Incomplete == "" && s.Directory == "" {
 		return nil
 	}
-	f.log.WarnContext(ctx, "transactions that the primary does not have are discarded",
+	f.log.WarnContext(ctx, "discarding transactions that the primary does not have",
 		slog.Int("transactions", s.Transactions), slog.String("from", s.From), slog.String("to", s.To),
 		slog.Bool("may_be_acknowledged", s.Acknowledged), slog.String("directory", s.Directory),
 		slog.String("incomplete", s.Incomplete))
@@ -242,7 +242,7 @@ func (f *following) noteDiscarded(ctx context.Context, s summary) error {
 	return errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true))
 }
 
-// kept is a directory that an earlier rejoin has set aside, with what is known of it.
+// kept is a directory that an earlier rejoin saved, with its summary.
 type kept struct {
 	path string
 	summary
@@ -262,7 +262,7 @@ func (e *Engine) kept() ([]kept, error) {
 	return all, err
 }
 
-// prune deletes kept directories beyond the number to be kept, but none that may hold what is nowhere else.
+// prune deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a commit.
 func (e *Engine) prune() error {
 	all, err := e.kept()
 	if err != nil {
@@ -270,10 +270,10 @@ func (e *Engine) prune() error {
 	}
 	spare := slices.DeleteFunc(all, kept.onlyCopy)
 	for _, dir := range spare[:max(0, len(spare)-e.cfg.Rejoin.KeepDiverged)] {
-		e.log.Info("kept directory deleted: all that it holds is elsewhere, and rejoin.keep_diverged newer ones stay",
+		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
 			slog.String("dir", dir.path))
 		if err := os.RemoveAll(dir.path); err != nil {
-			return fmt.Errorf("delete a kept directory: %w", err)
+			return fmt.Errorf("delete a saved directory: %w", err)
 		}
 	}
 	return nil

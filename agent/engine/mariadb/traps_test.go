@@ -22,7 +22,7 @@ func (h *host) option(line string) {
 		0o644))
 }
 
-// TestSameImage: two hosts of one image, of which one served before its pair, have the same name and not the same rows.
+// TestSameImage: two hosts from one image have the same system ID but different rows if one took writes before pairing.
 func TestSameImage(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -39,7 +39,7 @@ func TestSameImage(t *testing.T) {
 	same(t, a, b)
 }
 
-// TestLogElsewhere: a clone does not go on from the log of what was there before, where that lies outside of the data.
+// TestLogElsewhere: a clone ignores an old binlog outside the data directory.
 func TestLogElsewhere(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -95,7 +95,7 @@ func TestHeldBehind(t *testing.T) {
 	check(t, <-done)
 }
 
-// TestUnconfirming: a mirror that receives and does not confirm is not taken for one, and becomes one.
+// TestUnconfirming: a mirror that receives but does not acknowledge is not counted as attached, and Follow repairs it.
 func TestUnconfirming(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -105,7 +105,7 @@ func TestUnconfirming(t *testing.T) {
 	a.holds(b)
 }
 
-// TestMirrorByHand: a mirror that somebody has started anew holds commits, also those that it has still to apply.
+// TestMirrorByHand: on a manually restarted mirror commits wait, including those from the relay log.
 func TestMirrorByHand(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -120,7 +120,7 @@ func TestMirrorByHand(t *testing.T) {
 	}
 }
 
-// TestOtherSocket: a server of another instance that has taken the socket's place is not spoken to.
+// TestOtherSocket: the engine does not use another instance's server that has taken over the socket.
 func TestOtherSocket(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
@@ -157,7 +157,7 @@ func TestGateUnread(t *testing.T) {
 	_ = b
 }
 
-// TestNobodysAccount: mariadb-install-db makes accounts without a name, which come before the mirror's of any host.
+// TestNobodysAccount: the anonymous accounts from mariadb-install-db must not shadow the replication account.
 func TestNobodysAccount(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

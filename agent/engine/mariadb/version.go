@@ -14,7 +14,7 @@ type version [3]int
 
 func (v version) String() string { return fmt.Sprintf("%d.%d.%d", v[0], v[1], v[2]) }
 
-// parseVersion reads the first number that looks like one: "10.11.19-MariaDB-0+deb12u1".
+// parseVersion parses the first version number in text, such as "10.11.19-MariaDB-0+deb12u1".
 func parseVersion(text string) (version, error) {
 	for word := range strings.FieldsSeq(text) {
 		word, _, _ = strings.Cut(word, "-")
@@ -23,11 +23,11 @@ func parseVersion(text string) (version, error) {
 			return v, nil
 		}
 	}
-	return version{}, fmt.Errorf("%q names no version", text)
+	return version{}, fmt.Errorf("no version number in %q", text)
 }
 
-// fits says whether a version does what the engine relies on: to take what nobody heard of out of a former primary's
-// log when it is told to, and not at every start. That came to each series with another release.
+// fits reports whether the engine supports v. The server must truncate unacknowledged transactions from the binlog
+// on request rather than at every start. Each series gained that in a different release.
 func (v version) fits() bool {
 	switch least := map[[2]int]int{{10, 11}: 11, {11, 4}: 5}; {
 	case v[0] < 10, v[0] == 10 && v[1] < 11:
@@ -35,19 +35,19 @@ func (v version) fits() bool {
 	case v.untested():
 		return false
 	case v[0] == 11 && v[1] < 4:
-		return false // Series that are kept no more.
+		return false // These series are no longer maintained.
 	default:
 		return v[2] >= least[[2]int{v[0], v[1]}]
 	}
 }
 
-// programVersion is the version of one of the programs.
+// programVersion returns the version of a MariaDB program.
 func (e *Engine) programVersion(ctx context.Context, name string) (version, error) {
 	file, err := e.program(name)
 	if err != nil {
 		return version{}, err
 	}
-	// mariadb-backup says it on its standard error.
+	// mariadb-backup prints its version to standard error.
 	out, err := exec.CommandContext(ctx, file, "--version").CombinedOutput()
 	if err != nil {
 		return version{}, fmt.Errorf("%s --version: %w: %s", file, err, lastLines(string(out)))
@@ -55,7 +55,7 @@ func (e *Engine) programVersion(ctx context.Context, name string) (version, erro
 	return parseVersion(string(out))
 }
 
-// unfit is the error of a version that does not fit.
+// unfit returns the error for an unsupported version.
 func (v version) unfit() error {
 	if v.untested() {
 		return fmt.Errorf("MariaDB %v is a major version that this agent has not been tested with; install 10.11 or 11.8", v)
@@ -66,7 +66,7 @@ func (v version) unfit() error {
 // untested reports whether a version is newer than the last series that the tests run on.
 func (v version) untested() bool { return v[0] > 11 || v[0] == 11 && v[1] > 8 }
 
-// checkVersion refuses the version that a running server names, unless it fits.
+// checkVersion fails unless a running server's version string is supported.
 func checkVersion(text string) error {
 	v, err := parseVersion(text)
 	if err == nil && !v.fits() {

@@ -6,19 +6,18 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// CloseAtRest sees to it that nobody else can read or write what the agent keeps: whoever writes an epoch file or a
-// mark decides whether this host's databases serve. Permissions on the agent's own directories and files, which a copy
-// or a umask has left wide, are taken off; closed says which. A key, a password, or what belongs to another user is
-// refused: whether somebody has used it is for a person to say. What is not there yet is made closed.
+// CloseAtRest ensures that other users cannot read or write the agent's files, because its epoch files and marks decide
+// whether this host accepts writes. It tightens permissions that a copy or a umask left open, and returns those
+// paths. An exposed key or password, or a file owned by another user, is an error: an administrator must judge
+// whether it was compromised. Anything missing is created with restricted permissions.
 //
-// It is for the start of an agent. What only ends service, the guard and `fence at-end`, must not be kept from it by
-// a file's mode.
+// Call it only when the agent starts. File modes must never block `fence guard` or `fence at-end`.
 func (c Config) CloseAtRest() (closed []string, err error) { return c.atRest(true) }
 
-// OpenAtRest says what of that is open to others, and changes nothing.
+// OpenAtRest returns the paths that CloseAtRest would restrict, without changing them.
 func (c Config) OpenAtRest() (open []string, err error) { return c.atRest(false) }
 
-// atRest finds what is open to others, and closes what it may if it is told to.
+// atRest finds files that other users can access. With fix, it restricts those that it safely can.
 func (c Config) atRest(mend bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
 		found, bad := safefile.CloseDir(dir[0], dir[1], mend)

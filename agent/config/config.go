@@ -1,5 +1,5 @@
-// Package config is the agent's configuration file: what may stand in it, what is in force where it says nothing, and
-// the engines of the instances that it names.
+// Package config loads and validates the agent's configuration file and supplies its defaults. It delegates
+// everything engine-specific to agent/internal/registry.
 package config
 
 import (
@@ -39,23 +39,23 @@ type Config struct {
 	Log      Log            `yaml:"log"`
 	Fence    Fence          `yaml:"fence"`
 	Hooks    []hook.Hook    `yaml:"hooks"`
-	// Programs are those that the witness may have this host run, by the name that it calls them.
+	// Programs are the scripts that the witness may ask this host to run, by name.
 	Programs  map[string]Program `yaml:"programs"`
 	Instances []Instance         `yaml:"instances"`
 
-	// Insecure leaves out TLS: anybody who reaches a port may pretend to be anybody. Only the command line says so.
+	// Insecure disables TLS, so anyone who can reach a port can impersonate any peer. Only the command line sets it.
 	Insecure bool `yaml:"-"`
-	// File is what it was read from; empty: none.
+	// File is the path that the configuration was loaded from, if any.
 	File string `yaml:"-"`
 }
 
-// Program is a command that an operator can have run on this host by its name, and never in other words.
+// Program is a fixed command that an operator can run on this host by name. The operator cannot change its arguments.
 type Program struct {
 	Command []string      `yaml:"command"` // the program, by its absolute path, and its arguments; no shell
 	Timeout time.Duration `yaml:"timeout"` // after which it and all its children are killed; 0: one hour
 }
 
-// Witness says where the nodes are.
+// Witness lists the addresses of the witness nodes.
 type Witness struct {
 	Endpoints []string `yaml:"endpoints"`
 }
@@ -66,19 +66,19 @@ type Listen struct {
 	Advertise string `yaml:"advertise"`
 }
 
-// HTTP is where load balancers and Prometheus ask; empty turns it off.
+// HTTP configures the endpoint for load balancers and Prometheus. An empty address disables it.
 type HTTP struct {
 	Listen string `yaml:"listen"`
 }
 
-// Log says what is logged, and how.
+// Log configures the agent's log.
 type Log struct {
 	Level  string `yaml:"level"`
 	Format string `yaml:"format"`
 }
 
-// Instance is one database instance on this host. Only the section of its engine is read: sqlserver for the three
-// engines whose names begin so, else the one that is called like the engine.
+// Instance is one database instance on this host. Only its engine's section is used. The three SQL Server engines share
+// the sqlserver section.
 type Instance struct {
 	Name      string           `yaml:"name"`
 	Engine    string           `yaml:"engine"`
@@ -91,7 +91,7 @@ type Instance struct {
 	Demo      demo.Config      `yaml:"demo"`
 }
 
-// Default is what an empty file means.
+// Default returns the default configuration.
 func Default() Config {
 	return Config{
 		StateDir: defaultStateDir,
@@ -135,8 +135,8 @@ func Load(path string) (Config, error) {
 	return c, nil
 }
 
-// Parse decodes strictly on top of the defaults and checks the result. What an editor has made of the text, and how the
-// words of fixed sets are typed, changes nothing.
+// Parse decodes strictly on top of the defaults and validates the result. It tolerates the encodings and line endings
+// of common editors, and ignores the case of enum values.
 func Parse(raw []byte) (Config, error) {
 	c := Default()
 	err := textfile.YAML(raw, &c)
@@ -156,7 +156,7 @@ func Parse(raw []byte) (Config, error) {
 	return c, nil
 }
 
-// Print renders the configuration in force, without the sections of engines that are not used.
+// Print renders the effective configuration, without the sections of unused engines.
 func (c Config) Print() (string, error) {
 	text, err := textfile.Print(c)
 	if err != nil {
@@ -186,7 +186,7 @@ func (i Instance) MarshalYAML() (any, error) {
 	return m, nil
 }
 
-// hideValues keeps the names of environment variables only: their values are often credentials for an archive.
+// hideValues keeps only the names of environment variables, because their values are often archive credentials.
 func hideValues(environment map[string]string) map[string]string {
 	hidden := map[string]string{}
 	for name := range environment {
@@ -195,7 +195,7 @@ func hideValues(environment map[string]string) map[string]string {
 	return hidden
 }
 
-// Validate says in sentences what is wrong; nil means nothing.
+// Validate returns one message per problem, or nil.
 func (c Config) Validate() []string {
 	var bad []string
 	check := func(ok bool, format string, args ...any) {
@@ -203,21 +203,21 @@ func (c Config) Validate() []string {
 			bad = append(bad, fmt.Sprintf(format, args...))
 		}
 	}
-	check(c.Host != "", "host must name this host as pairs name it")
+	check(c.Host != "", "host must be set to this host's name in pairs")
 	if err := place.Check(c.Place.Texts()); err != nil {
 		bad = append(bad, err.Error())
 	}
 	check(filepath.IsAbs(c.StateDir), "state_dir (%q) must be an absolute path", c.StateDir)
 	check(filepath.IsAbs(c.RunDir), "run_dir (%q) must be an absolute path", c.RunDir)
-	check(len(c.Witness.Endpoints) > 0, "witness.endpoints must name the nodes of the witness (host:port each)")
+	check(len(c.Witness.Endpoints) > 0, "witness.endpoints must list the witness nodes (host:port each)")
 	for _, e := range c.Witness.Endpoints {
 		check(hostPort(e), "witness.endpoints: %q must be host:port", e)
 	}
 	for key, file := range map[string]string{"cert": c.TLS.Cert, "key": c.TLS.Key, "ca": c.TLS.CA} {
 		check(file != "", "tls.%s must name a file", key)
 	}
-	check(hostPort(c.Link.Advertise), "link.advertise (%q) must be host:port that the partner host reaches; "+
-		"link.listen without a host cannot stand in for it", c.Link.Advertise)
+	check(hostPort(c.Link.Advertise), "link.advertise (%q) must be a host:port that the partner can reach; it is "+
+		"required if link.listen has no host", c.Link.Advertise)
 	check(slices.Contains(logLevels(), c.Log.Level),
 		"log.level (%q) must be debug, info, warn or error", c.Log.Level)
 	check(slices.Contains(logFormats(), c.Log.Format), "log.format (%q) must be text or json", c.Log.Format)
@@ -235,7 +235,7 @@ func (c Config) Validate() []string {
 	seen, sockets, addresses := map[string]bool{}, map[string]string{}, map[netip.Addr]string{}
 	for i, in := range c.Instances {
 		check(in.Name != "", "instances[%d].name must be set", i)
-		// It names files.
+		// The name is used in file names.
 		check(in.Name == "" || filepath.Base(in.Name) == in.Name && !strings.HasPrefix(in.Name, "."),
 			"instances[%d].name (%q) must not contain a slash or begin with a dot", i, in.Name)
 		check(!seen[in.Name], "instances: name %q is used twice", in.Name)
@@ -261,11 +261,11 @@ func (c Config) Validate() []string {
 	return bad
 }
 
-// IsOf refuses the certificate of another host: a configuration with another name would be refused by every node,
-// heartbeat after heartbeat.
+// IsOf fails if the certificate belongs to another host, in which case the witness would reject every heartbeat.
 func (c Config) IsOf(k *identity.Keeper) error {
 	if name := k.Self().Name; name != c.Host {
-		return fmt.Errorf("the certificate %s is of host %s, and the configuration says host: %s", c.TLS.Cert, name, c.Host)
+		return fmt.Errorf("the certificate %s belongs to host %s, but the configuration has host: %s",
+			c.TLS.Cert, name, c.Host)
 	}
 	return nil
 }

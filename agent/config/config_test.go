@@ -19,8 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/pooler"
 )
 
-// The annotated example is the reference of the defaults: apart from what a site must set, it says what an empty
-// file means.
+// The annotated example documents the defaults, so it must match them except for site-specific keys.
 func TestExampleIsTheDefaults(t *testing.T) {
 	raw, err := os.ReadFile("../../deploy/config/witness-agent.yaml")
 	if err != nil {
@@ -102,7 +101,7 @@ func TestExampleForMariaDB(t *testing.T) {
 	}
 }
 
-// TestExampleForDemo: what stands there commented out is good as well, shows every key, and says the defaults.
+// TestExampleForDemo: the commented-out section is valid, has every key and matches the defaults.
 func TestExampleForDemo(t *testing.T) {
 	raw, err := os.ReadFile("../../deploy/config/witness-agent.yaml")
 	if err != nil {
@@ -129,7 +128,7 @@ func TestExampleForDemo(t *testing.T) {
 	}
 }
 
-// TestTyped: a file from PowerShell, with the words of fixed sets as people type them, means the same.
+// TestTyped: a file saved by PowerShell, with enum values in any case, parses the same.
 func TestTyped(t *testing.T) {
 	const text = `
 host: db1
@@ -207,8 +206,8 @@ instances: [{name: main, engine: demo, demo: {data_dir: /srv/demo}}]
 		"unknown key":             {"host: db1", "host: db1\nhots: db2", "did you mean host?"},
 		"typographic quotes":      {"host: db1", "host: “db1”", "[2:7] the typographic quote “"},
 		"unknown key of engine":   {"data_dir: /srv/demo", "data_dir: /srv/demo, data: x", "[5:"},
-		"no host":                 {"host: db1", "", "host must name this host"},
-		"no witness":              {`["w1:7401"]`, "[]", "witness.endpoints must name the nodes"},
+		"no host":                 {"host: db1", "", "host must be set"},
+		"no witness":              {`["w1:7401"]`, "[]", "witness.endpoints must list the witness nodes"},
 		"endpoint without host":   {"w1:7401", "7401", `"7401" must be host:port`},
 		"link nobody can reach":   {`"db1:7412"`, `":7412"`, "link.advertise"},
 		"engine unknown":          {"engine: demo", "engine: oracle", "must be one of postgres, mariadb, sqlserver-mirroring"},

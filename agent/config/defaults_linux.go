@@ -1,6 +1,6 @@
 package config
 
-// Where the agent keeps its files, if the configuration does not say.
+// Default directories.
 const (
 	defaultTLSDir   = "/etc/witnessd/tls"
 	defaultStateDir = "/var/lib/witness-agent"

@@ -2,8 +2,8 @@ package config
 
 import "github.com/witnessd/witnessd/internal/safefile"
 
-// Where the agent keeps its files, if the configuration does not say. Windows has no directory that is empty after a
-// boot; what lies there from another boot says so.
+// Default directories. Windows has no directory that is cleared at boot, so run files record the boot that they
+// belong to.
 const (
 	defaultTLSDir   = safefile.DataDir + `\tls`
 	defaultStateDir = safefile.DataDir + `\state`

@@ -11,10 +11,10 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 )
 
-// Fence says how a right is made to end by itself.
+// Fence configures how clients are cut off when the write lease expires.
 type Fence struct {
-	// Level is the strongest level to use: auto, kernel, gate or engine. With kernel the agent does not start where
-	// the kernel cannot; with auto it takes what works and says so.
+	// Level is the strongest level to use: auto, kernel, gate or engine. With kernel, the agent refuses to start
+	// without kernel support. With auto, it uses and reports the strongest level that works.
 	Level string `yaml:"level"`
 	// Table is the nftables table of this agent.
 	Table string `yaml:"table"`
@@ -24,7 +24,7 @@ type Fence struct {
 	WatchdogDevice string `yaml:"watchdog_device"`
 }
 
-// What Fence.Level may be.
+// Values of Fence.Level.
 const (
 	FenceAuto   = "auto"
 	FenceKernel = "kernel"
@@ -32,7 +32,7 @@ const (
 	FenceEngine = "engine"
 )
 
-// checker notes a sentence if ok is false.
+// checker records a validation message if ok is false.
 type checker func(ok bool, format string, args ...any)
 
 func (f Fence) validate(check checker) {
@@ -52,7 +52,7 @@ func plainTableName(s string) bool {
 		(s[0] < '0' || s[0] > '9')
 }
 
-// Gate is an instance's own TCP gate: clients that connect to it are always at the primary.
+// Gate configures an instance's built-in TCP proxy, which always routes clients to the primary.
 type Gate struct {
 	// Listen is where clients connect (host:port); empty: no gate.
 	Listen string `yaml:"listen"`
@@ -70,7 +70,7 @@ type Gate struct {
 	Exclusive bool `yaml:"exclusive"`
 }
 
-// DefaultGate is what an instance without the section has: none.
+// DefaultGate returns the default gate settings, in which the gate is disabled.
 func DefaultGate() Gate {
 	return Gate{MaxConnections: 5000, Wait: 15 * time.Second}
 }
@@ -81,8 +81,8 @@ func (g Gate) validate(where string, check checker) {
 		return
 	}
 	check(portOf(g.Listen), "%s.listen (%q) must be host:port", where, g.Listen)
-	check(hostPort(g.Reachable()), "%s.advertise (%q) must be host:port that the partner host reaches; listen without "+
-		"a host cannot stand in for it", where, g.Reachable())
+	check(hostPort(g.Reachable()), "%s.advertise (%q) must be a host:port that the partner can reach; it is required "+
+		"if listen has no host", where, g.Reachable())
 	for _, a := range g.Allow {
 		_, err := parseNetwork(a)
 		check(err == nil, "%s.allow: %q must be an address or a network such as 10.0.0.0/8", where, a)
@@ -91,7 +91,7 @@ func (g Gate) validate(where string, check checker) {
 	check(g.Wait >= 0 && g.Wait <= 10*time.Minute, "%s.wait (%v) must be 0 to 10m", where, g.Wait)
 }
 
-// Reachable is where the partner's gate comes to.
+// Reachable returns the address that the partner's gate connects to.
 func (g Gate) Reachable() string {
 	if g.Advertise != "" {
 		return g.Advertise
@@ -99,7 +99,7 @@ func (g Gate) Reachable() string {
 	return g.Listen
 }
 
-// Networks is Allow as values; it was validated.
+// Networks returns the parsed Allow list, which must have been validated.
 func (g Gate) Networks() []netip.Prefix {
 	var list []netip.Prefix
 	for _, a := range g.Allow {
@@ -110,7 +110,7 @@ func (g Gate) Networks() []netip.Prefix {
 	return list
 }
 
-// parseNetwork takes an address for the network that has only it.
+// parseNetwork parses a CIDR prefix, or a single address as a host prefix.
 func parseNetwork(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()), nil

@@ -8,11 +8,11 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// position is how an error of the decoder says where: line and column.
+// position matches the line and column in a decoder error.
 var position = regexp.MustCompile(`\[\d+:\d+\]`)
 
-// FuzzConfig reads any text as an agent's configuration. What is refused says where or what in words; what is taken
-// can be printed and read again as the same.
+// FuzzConfig parses arbitrary text. An error must give a position or a reason, and a valid configuration must survive
+// printing and parsing.
 func FuzzConfig(f *testing.F) {
 	example, err := os.ReadFile("../../deploy/config/witness-agent.yaml")
 	if err != nil {

@@ -8,16 +8,15 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 )
 
-// TestVIP: virtual addresses that nobody could come to, or that would take a host's own away, are refused with what to
-// do.
+// TestVIP: unreachable virtual addresses, and a host's own address, are rejected with a remedy.
 func TestVIP(t *testing.T) {
 	const both = "{addresses: [10.0.0.9, 'fd00::9/64']}"
 	for name, c := range map[string]struct{ listen, vip, gate, want string }{
 		"several":                 {listen: ":5432", vip: both},
 		"by the gate":             {listen: "10.0.0.1:5432", vip: both, gate: ":6432"},
 		"none":                    {listen: "10.0.0.1:5432", vip: "{}"},
-		"nobody listens there":    {listen: "10.0.0.1:5432", vip: both, want: "nobody would answer"},
-		"nobody listens for IPv6": {listen: "0.0.0.0:5432", vip: both, want: "nobody would answer"},
+		"nobody listens there":    {listen: "10.0.0.1:5432", vip: both, want: "nothing would listen"},
+		"nobody listens for IPv6": {listen: "0.0.0.0:5432", vip: both, want: "nothing would listen"},
 		"no address":              {listen: ":5432", vip: "{addresses: [db.example.org]}", want: "must be an address"},
 		"loopback":                {listen: ":5432", vip: "{addresses: ['127.0.0.1']}", want: "must be an address"},
 		"the host's own":          {listen: ":5432", vip: "{addresses: [10.0.0.1]}", want: "must stay here"},

@@ -6,12 +6,12 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// The words that some keys take.
+// Allowed values of enum keys.
 func logLevels() []string   { return []string{"debug", "info", "warn", "error"} }
 func logFormats() []string  { return []string{"text", "json"} }
 func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate, FenceEngine} }
 
-// takeWords puts the words of fixed sets into the form that the program compares: INFO is info.
+// takeWords converts enum values to their canonical spelling, such as INFO to info.
 func (c *Config) takeWords() {
 	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
 	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)

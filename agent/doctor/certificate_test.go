@@ -11,7 +11,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestCertificate: what keeps the next start of the agent from coming up is bad, and what will is weak.
+// TestCertificate: a problem that blocks the next start is an error, and one that will block a later start is a
+// warning.
 func TestCertificate(t *testing.T) {
 	const valid = 10 * time.Minute // and five minutes before now
 	chmod := func(mode os.FileMode, file func(identity.Files) string) func(*testing.T, identity.Files) {

@@ -1,5 +1,5 @@
-// Package doctor looks whether an agent works on this host: what its configuration says, its files, how strong its
-// fence is, and whether the others answer it. No agent need run.
+// Package doctor checks whether an agent can work on this host: its configuration, files and fence, and its
+// connections to the witness and the partners. It does not need a running agent.
 package doctor
 
 import (
@@ -22,36 +22,35 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Finding is what a check of the doctor found.
+// Finding is the outcome of one check.
 type Finding struct {
 	Check  string `json:"check"`
 	Result Result `json:"result"`
 	Detail string `json:"detail"`
-	Do     string `json:"do,omitempty"` // what mends it
+	Do     string `json:"do,omitempty"` // the remedy
 }
 
-// Result is how a check ended.
+// Result is the severity of a finding.
 type Result string
 
-// How a check can end.
+// The results. JSON output has these values; tables show ok, warning and error.
 const (
 	Good Result = "good"
-	Weak Result = "weak" // works, with less protection than there could be
-	Bad  Result = "bad"  // the agent does not work like this
+	Weak Result = "weak" // works, but with reduced protection
+	Bad  Result = "bad"  // the agent cannot work
 )
 
-// Options say what shall be done beside looking.
+// Options control an examination.
 type Options struct {
-	// Partners are the addresses (host:port) of the partners' instances by the name of the own instance; "" stands for
-	// every instance that is not named. Where it says nothing, the instance's epoch file may know the partner.
+	// Partners maps local instance names to the host:port of the partner's database. The key "" is the default. Without
+	// an entry, the address comes from the instance's epoch file.
 	Partners map[string]string
-	// Fix lets the doctor mend what it may, before it looks; DryRun lets it only say what it would do.
+	// Fix applies safe fixes before the checks. With DryRun, the fixes are only reported.
 	Fix, DryRun bool
 }
 
-// Examine looks whether an agent works on this host with this configuration, how strong its fence is, and what each
-// instance's engine needs. Unless it is told to fix, it changes nothing that an agent or a database uses: the
-// kernel's fence is tried on a spare port with a table of its own.
+// Examine runs all checks of the host and its instances. Without Fix it changes nothing that an agent or a database
+// uses: the kernel fence is tested on a spare port with a separate table.
 func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	h := host{config: c, memory: memory.In(c.StateDir, c.RunDir)}
 	// The instances come first, so that the checks of the host see what was fixed.
@@ -76,7 +75,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	return append(found, instances...)
 }
 
-// host is the one that is looked at.
+// host is the host under examination.
 type host struct {
 	config config.Config
 	memory memory.Memory
@@ -84,14 +83,14 @@ type host struct {
 
 // checkDir writes and syncs a file, because an agent that cannot do that fences its databases.
 func checkDir(what, dir string) Finding {
-	f := Finding{Check: what, Result: Good, Detail: dir + " can be written to"}
+	f := Finding{Check: what, Result: Good, Detail: dir + " is writable"}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return f.bad(err, "make it, for the user that the agent runs as (root)")
+		return f.bad(err, "create it, owned by the agent's user (root)")
 	}
 	path := filepath.Join(dir, fmt.Sprintf(".doctor-%d", os.Getpid()))
 	err := safefile.Replace(path, []byte("doctor\n"), true)
 	if err = errors.Join(err, os.Remove(path)); err != nil {
-		return f.bad(err, "run this as the user that the agent runs as (root), and look at the disk")
+		return f.bad(err, "run this as the agent's user (root), and check the disk")
 	}
 	return f
 }
@@ -109,7 +108,8 @@ func (f Finding) weak(detail, do string) Finding {
 // checkCertificate reads the files as the next start of the agent does.
 func checkCertificate(c config.Config) Finding {
 	f := Finding{Check: "certificate", Result: Good}
-	const do = "witness-agent enroll, or witnessctl certs host: docs/security.md; without one the agent does not start"
+	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/security.md); the agent " +
+		"needs one to start"
 	k, err := identity.Open(c.TLS, identity.Host, nil)
 	if err != nil {
 		return f.bad(err, do)
@@ -128,25 +128,25 @@ func checkCertificate(c config.Config) Finding {
 	case k.CAWarning() != "":
 		return f.weak(text, "replace the CA certificate in "+ca.File)
 	case text != "":
-		return f.weak(text, "mend its files, or replace it: the agent's log says why it was not renewed")
+		return f.weak(text, "fix its files or replace it; the agent's log shows why it was not renewed")
 	}
 	return f
 }
 
-// checkAtRest looks whether others could read or write what the agent keeps.
+// checkAtRest checks that other users cannot read or write the agent's files.
 func checkAtRest(c config.Config) Finding {
-	f := Finding{Check: "files at rest", Result: Good, Detail: "closed to others"}
+	f := Finding{Check: "files at rest", Result: Good, Detail: "not accessible to other users"}
 	open, err := c.OpenAtRest()
 	switch {
 	case err != nil:
-		return f.bad(err, "see the message; the agent cannot start like this")
+		return f.bad(err, "fix this error; until then the agent cannot start")
 	case len(open) > 0:
-		return f.weak("open to others: "+strings.Join(open, ", "), safefile.HowClosed)
+		return f.weak("accessible to other users: "+strings.Join(open, ", "), safefile.HowClosed)
 	}
 	return f
 }
 
-// checkFiles reads what the agent must not forget.
+// checkFiles reads each instance's epoch file.
 func (h host) checkFiles() []Finding {
 	var found []Finding
 	for _, c := range h.config.Instances {
@@ -154,9 +154,9 @@ func (h host) checkFiles() []Finding {
 		file, known, err := h.memory.Epoch(c.Name).Load()
 		switch {
 		case err != nil:
-			f = f.bad(err, "see the message; witnessctl pair show tells what the witness knows")
+			f = f.bad(err, "see the message; witnessctl pair show has the witness's view")
 		case !known:
-			f.Detail = "none: the instance is in no pair yet"
+			f.Detail = "none: the instance is not in a pair yet"
 		default:
 			f.Detail = fmt.Sprintf("pair %s, epoch %d, primary %s", file.Name, file.Epoch, file.Primary)
 		}
@@ -165,9 +165,9 @@ func (h host) checkFiles() []Finding {
 	return found
 }
 
-// checkKernel tries the fence of the kernel itself.
+// checkKernel tests the kernel fence.
 func checkKernel(ctx context.Context, c config.Fence) Finding {
-	f := Finding{Check: "kernel fence", Result: Good, Detail: "nftables cut an open connection when its time ran out"}
+	f := Finding{Check: "kernel fence", Result: Good, Detail: "nftables cut a test connection when its lease expired"}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	err := fence.TryKernel(ctx, c.Table)
@@ -175,15 +175,15 @@ func checkKernel(ctx context.Context, c config.Fence) Finding {
 	case err == nil && (c.Level == config.FenceGate || c.Level == config.FenceEngine):
 		return f.weak(f.Detail+", but fence.level is "+c.Level, "set fence.level to auto")
 	case err != nil && c.Level == config.FenceKernel:
-		return f.bad(err, "the agent cannot start like this: fix it, or set fence.level to auto")
+		return f.bad(err, "the agent cannot start: fix this error, or set fence.level to auto")
 	case err != nil:
 		return f.weak(engine.OneLine(err.Error()),
-			"until then a killed or frozen agent ends service only by a gate or a watchdog")
+			"without it, only a gate or a watchdog fences the database if the agent is killed or frozen")
 	}
 	return f
 }
 
-// checkGate looks whether the gate can listen. Where an agent runs, it listens already.
+// checkGate checks that the gate can bind its address, unless a running agent already has.
 func checkGate(i config.Instance, running bool) Finding {
 	f := Finding{Check: "gate of " + i.Name, Result: Good, Detail: "can listen on " + i.Gate.Listen}
 	listener, err := net.Listen("tcp", i.Gate.Listen)
@@ -191,28 +191,29 @@ func checkGate(i config.Instance, running bool) Finding {
 	case err == nil:
 		_ = listener.Close()
 	case running && errors.Is(err, syscall.EADDRINUSE):
-		f.Detail = "an agent runs and listens on " + i.Gate.Listen
+		f.Detail = "the running agent listens on " + i.Gate.Listen
 	default:
-		return f.bad(err, "choose another gate.listen, or stop what listens there")
+		return f.bad(err, "change gate.listen, or stop the process that uses the port")
 	}
 	return f
 }
 
-// checkWatchdog can only say what the configuration says: systemd tells its own watchdog to the agent alone.
+// checkWatchdog checks only the configured device. systemd's watchdog settings are visible only to the agent process.
 func checkWatchdog(c config.Fence) Finding {
 	f := Finding{Check: "watchdog", Result: Good}
 	if c.WatchdogDevice == "" {
-		f.Detail = "no device (fence.watchdog_device); systemd's watchdog is in the unit, and pair show says if it is on"
+		f.Detail = "no device (fence.watchdog_device); the unit configures systemd's watchdog, and pair show reports if " +
+			"it is on"
 		return f
 	}
 	// Opening the device would start it.
 	info, err := os.Stat(c.WatchdogDevice)
 	if err != nil {
-		return f.bad(err, "load the watchdog's kernel module (softdog for one), or empty fence.watchdog_device")
+		return f.bad(err, "load a watchdog kernel module such as softdog, or clear fence.watchdog_device")
 	}
 	if info.Mode()&os.ModeCharDevice == 0 {
 		return f.weak(c.WatchdogDevice+" is not a device", "set fence.watchdog_device to the watchdog's device")
 	}
-	f.Detail = c.WatchdogDevice + " is there"
+	f.Detail = c.WatchdogDevice + " exists"
 	return f
 }

@@ -14,7 +14,7 @@ import (
 // examinePatience bounds the examination of one instance: a hanging database must not hang the doctor.
 const examinePatience = time.Minute
 
-// examine lets the engine of an instance say what it lacks, after mending it if that is asked for.
+// examine runs the engine's checks for an instance, after its fixes if those are requested.
 func (h host) examine(ctx context.Context, c config.Instance, options Options) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, examinePatience)
 	defer cancel()
@@ -44,7 +44,7 @@ func (h host) examine(ctx context.Context, c config.Instance, options Options) [
 	return found
 }
 
-// Mended tells what was done at an instance, or would be done in a dry run.
+// Mended converts an instance's fixes, applied or planned in a dry run, to findings.
 func Mended(instance string, all []engine.Mended, dry bool) []Finding {
 	word := "fixed"
 	if dry {
@@ -62,8 +62,8 @@ func Mended(instance string, all []engine.Mended, dry bool) []Finding {
 	return found
 }
 
-// partnerOf is what is known of the partner's instance: by the options, by the epoch file, and by what the partner's
-// agent tells. Why that tells nothing is the matter of checkOthers.
+// partnerOf collects information on the partner's instance from the options, the epoch file and the partner's agent.
+// checkPeers reports an unreachable agent.
 func (h host) partnerOf(ctx context.Context, instance string, options Options) engine.Partner {
 	p := engine.Partner{Self: h.config.Host}
 	if file, known, err := h.memory.Epoch(instance).Load(); err == nil && known {

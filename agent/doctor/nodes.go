@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// checkNodes greets the nodes that the agent would call: those of its configuration and those that it has learned.
+// checkNodes contacts the configured witness nodes and those that the agent has learned.
 func (h host) checkNodes(ctx context.Context, who *identity.Keeper) []Finding {
 	path := link.KnownNodesFile(h.config.StateDir)
 	known, err := link.LoadKnownNodes(path)

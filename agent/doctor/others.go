@@ -13,15 +13,15 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// greetTime is how long a node or a partner has for a handshake and an answer.
+// greetTime bounds the handshake and the response of a node or a partner.
 const greetTime = 3 * time.Second
 
-// checkOthers looks whether the witness and the partners answer this host, by the certificate that the next start of
-// the agent would have.
+// checkOthers checks that the witness and the partners accept the certificate that the agent would use at its next
+// start.
 func (h host) checkOthers(ctx context.Context) []Finding {
 	who, err := identity.Open(h.config.TLS, identity.Host, nil)
 	if err != nil {
-		who = nil // checkCertificate says why
+		who = nil // checkCertificate reports the error
 	}
 	found := h.checkNodes(ctx, who)
 	partners := h.partnersOnFile()
@@ -33,7 +33,7 @@ func (h host) checkOthers(ctx context.Context) []Finding {
 	return found
 }
 
-// partnersOnFile are the link addresses of partner hosts as the epoch files know them.
+// partnersOnFile returns the partners' link addresses from the epoch files, by host.
 func (h host) partnersOnFile() map[string]string {
 	partners := map[string]string{}
 	for _, i := range h.config.Instances {
@@ -45,8 +45,8 @@ func (h host) partnersOnFile() map[string]string {
 	return partners
 }
 
-// checkOther greets who is at an address. One that is not reached may be down, which the others make up for; one that
-// does not come to terms with this host is not going to.
+// checkOther contacts one peer. An unreachable peer is a warning, because it may be down temporarily. A failed
+// handshake is an error, because it will not fix itself.
 func checkOther(ctx context.Context, what, address string, who *identity.Keeper, accept identity.Accept) Finding {
 	f := Finding{Check: what, Result: Good}
 	ctx, cancel := context.WithTimeout(ctx, greetTime)
@@ -57,7 +57,7 @@ func checkOther(ctx context.Context, what, address string, who *identity.Keeper,
 			return f.weak(engine.OneLine(err.Error()), startIt)
 		}
 		_ = conn.Close()
-		return f.weak("accepts connections; more cannot be tried without a certificate", "see certificate")
+		return f.weak("accepts connections; further checks need a certificate", "see certificate")
 	}
 	serves, do, err := link.Greet(ctx, address, nil, who, accept)
 	switch {
@@ -70,13 +70,13 @@ func checkOther(ctx context.Context, what, address string, who *identity.Keeper,
 	case !serves && link.IsNoMember(ctx, address, who):
 		return f.weak("answers, but is not a member of the witness: it was removed, or waits for node add", replaceIt)
 	case !serves:
-		return f.weak("answers, and knows of no leader", "bring back nodes until a majority is up: witnessctl status")
+		return f.weak("answers, but has no leader", "bring back nodes until a majority is up: witnessctl status")
 	}
-	f.Detail = "answers, and takes this host's certificate"
+	f.Detail = "answers and accepts this host's certificate"
 	return f
 }
 
 const (
 	startIt   = "start it, or check firewalls and DNS in between"
-	replaceIt = "if it was removed, stop it and take it out of witness.endpoints"
+	replaceIt = "if it was removed, stop it and delete it from witness.endpoints"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// answering is the door of a node or an agent on loopback; with a nil Keeper it was started with --insecure.
+// answering starts a health server on loopback, like a node's or an agent's. A nil Keeper means --insecure.
 func answering(t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
 	services ...string,
 ) string {
@@ -43,7 +43,7 @@ func answering(t *testing.T, who *identity.Keeper, accept identity.Accept, statu
 	return l.Addr().String()
 }
 
-// TestDoctorGreetsOthers: that a port takes connections says nothing of whether this host is answered there.
+// TestDoctorGreetsOthers: an open port does not prove that the peer accepts this host.
 func TestDoctorGreetsOthers(t *testing.T) {
 	const up, leaderless = healthv1.HealthCheckResponse_SERVING, healthv1.HealthCheckResponse_NOT_SERVING
 	house := identitytest.New(t, "house")
@@ -63,7 +63,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		want          Result
 		detail, do    string
 	}{
-		{name: "all well", files: good, node: answering(t, n1, nil, up), want: Good, detail: "takes this host's certificate"},
+		{name: "all well", files: good, node: answering(t, n1, nil, up), want: Good, detail: "accepts this host's certificate"},
 		{
 			name: "no leader", files: good, node: answering(t, n1, nil, leaderless), want: Weak, detail: "no leader",
 			do: "witnessctl status",
@@ -83,7 +83,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		},
 		{
 			name: "the partner", files: good, partner: answering(t, house.Keeper(identity.Host, "db2"), hosts, up), want: Good,
-			detail: "takes this host's certificate",
+			detail: "accepts this host's certificate",
 		},
 		{
 			name: "another host at the partner's address", files: good,

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// CheckAddress says what is wrong with a configured host:port; the host may be empty.
+// CheckAddress validates a configured host:port. The host may be empty.
 func CheckAddress(address string) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -18,7 +18,7 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// AnyHost says whether a host to listen on stands for all addresses, so that nobody can be told to dial it.
+// AnyHost reports whether host is a wildcard, which a server can listen on but a client cannot dial.
 func AnyHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || host == "*" || ip != nil && ip.IsUnspecified()

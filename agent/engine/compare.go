@@ -6,18 +6,17 @@ type Partner struct {
 	Pair    string // the pair's name, for commands that are printed
 	Self    string // this host's name
 	Host    string // the partner's name; "" while there is none
-	// Description is what the partner's instance said of itself; nil: nothing, as an agent of an earlier release.
+	// Description is the partner's [Comparer] description. It is nil if there is none, as with an older agent.
 	Description []byte
 }
 
-// Comparer is what an engine may have to compare its instance with the partner's, beside what is in the database:
-// login rules, settings, libraries, and whatever else decides whether clients are served after a failover. What differs
-// stands in [State].Warnings while it does. No change of roles rests on it. The SQL Server engines also learn from it
-// which certificate the partner's instance has.
+// Comparer is an optional interface for detecting configuration drift between the hosts: pg_hba.conf rules, settings,
+// libraries, and anything else that clients depend on after a failover. Differences appear in [State].Warnings
+// and never decide a role change. The SQL Server engines also use it to learn the partner's certificate.
 type Comparer interface {
-	// Description says what decides whether clients are served here, for the partner's engine to read; nil while it is
-	// not known. Nothing secret is in it. It never waits.
+	// Description returns this instance's configuration for the partner's engine, or nil if it is not known yet. It
+	// contains no secrets and never blocks.
 	Description() []byte
-	// Compare takes what is known of the partner. It never waits, and may be called again with the same.
+	// Compare passes in the latest information on the partner. It is idempotent and never blocks.
 	Compare(partner Partner)
 }

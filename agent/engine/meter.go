@@ -4,14 +4,13 @@ import (
 	"time"
 )
 
-// meterWindow is how far back a rate looks: far enough that a burst is not taken for the pace, near enough
-// that a change of it shows.
+// meterWindow is the averaging window: long enough to smooth bursts, short enough to show a change of rate.
 const meterWindow = 10 * time.Second
 
-// meterStart is the shortest time from which a rate is told.
+// meterStart is the shortest span of samples that yields a rate.
 const meterStart = time.Second
 
-// Meter finds out how fast a step goes on. The zero value is ready.
+// Meter estimates the rate and remaining time of a step. The zero value is ready to use.
 type Meter struct {
 	step    string
 	samples []sample // oldest first
@@ -22,8 +21,8 @@ type sample struct {
 	done, total int64
 }
 
-// Measure adds rate and time left to what is known of a step at a moment. What is left counts, not only what
-// is done: the primary writes on while its mirror catches up.
+// Measure records a sample and returns p with Rate and Left filled in. Left is based on how fast the remaining work
+// shrinks, because the primary keeps writing while the mirror catches up.
 func (m *Meter) Measure(p Progress, at time.Time) Progress {
 	if p.Step != m.step {
 		m.step, m.samples = p.Step, nil
@@ -33,7 +32,7 @@ func (m *Meter) Measure(p Progress, at time.Time) Progress {
 	}
 	now := sample{at: at, done: p.Done, total: p.Total}
 	if n := len(m.samples); n > 0 && (p.Done < m.samples[n-1].done || at.Before(m.samples[n-1].at)) {
-		m.samples = nil // the step began anew, or the clock was set
+		m.samples = nil // the step restarted, or the clock moved back
 	}
 	m.samples = append(m.samples, now)
 	for len(m.samples) > 2 && at.Sub(m.samples[1].at) >= meterWindow {

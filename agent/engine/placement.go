@@ -9,7 +9,7 @@ type Placement struct {
 
 // Placer is an engine that knows its Placement.
 type Placer interface {
-	// Placement returns that of the run that was observed last; ok is false if there is none. It is safe for all
-	// goroutines and does not wait for the instance.
+	// Placement returns the placement of the last observed run; ok is false if there is none. It is safe for concurrent
+	// use and does not wait for the instance.
 	Placement() (p Placement, ok bool)
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// String tells a step in one line: "clone 45 % (1.2 of 2.6 GB, 110 MB/s, 13 s left)", and of a mirror that
-// receives already "catch-up 80 % (320 MB behind, 30 MB/s, 11 s left)".
+// String formats a step as one line: "clone 45 % (1.2 of 2.6 GB, 110 MB/s, 13 s left)", or for a streaming mirror
+// "catch-up 80 % (320 MB behind, 30 MB/s, 11 s left)".
 func (p Progress) String() string {
 	text := p.Step
 	var more []string
@@ -27,7 +27,7 @@ func (p Progress) String() string {
 		case p.Left > 0:
 			more = append(more, roughly(p.Left)+" left")
 		case p.Left < 0:
-			more = append(more, "what is left does not become less")
+			more = append(more, "not catching up")
 		}
 	}
 	if p.Detail != "" {
@@ -39,16 +39,16 @@ func (p Progress) String() string {
 	return text
 }
 
-// Bytes writes an amount for people, in powers of 1000: "2.6 GB".
+// Bytes formats a size in powers of 1000, such as "2.6 GB".
 func Bytes(n int64) string { return bytesIn(n, n) }
 
-// bytesIn writes n in the unit that is right for like.
+// bytesIn formats n in the unit that suits like.
 func bytesIn(n, like int64) string {
 	size, digits, unit := unitOf(like)
 	return fmt.Sprintf("%.*f %s", digits, float64(n)/float64(size), unit)
 }
 
-// unitOf is the unit for an amount, and how many digits behind the point are worth a look.
+// unitOf returns the unit for a size and the number of decimals to show.
 func unitOf(n int64) (size int64, digits int, unit string) {
 	const base = 1000
 	size, unit = 1, "B"
@@ -64,7 +64,7 @@ func unitOf(n int64) (size int64, digits int, unit string) {
 	return size, digits, unit
 }
 
-// roughly writes a time that is only an estimate.
+// roughly formats an estimated duration with low precision.
 func roughly(d time.Duration) string {
 	switch {
 	case d < time.Minute:

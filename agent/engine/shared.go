@@ -2,41 +2,40 @@ package engine
 
 import "context"
 
-// Setting is one setting of a database, in the words of its engine.
+// Setting is a database setting, in its engine's syntax.
 type Setting struct{ Name, Value string }
 
-// Shared is what an operator set for both hosts of a pair.
+// Shared is the configuration that an operator set for both hosts of a pair.
 type Shared struct {
-	// Pair is the pair's id. What another pair, which is gone, has left in the configuration is the administrator's own.
+	// Pair is the pair's ID. Settings left by a removed pair count as the administrator's own.
 	Pair string
-	// Revision differs whenever something was changed, or is to be read anew.
+	// Revision changes with every edit or reload request.
 	Revision uint64
 	Settings []Setting
-	Logins   []string // login rules, in the words of the engine
+	Logins   []string // access rules in the engine's syntax, such as pg_hba.conf lines
 }
 
-// SharedState is how the instance has taken it on.
+// SharedState is the result of applying a Shared configuration.
 type SharedState struct {
-	// Revision is that of what was carried out, or refused; 0: nothing in this start of the agent, which fills it in.
+	// Revision is the revision that was applied or rejected, or 0 if none was since the agent started. The agent sets it.
 	Revision       uint64
-	Refused        []string // what it refuses, a sentence each; then nothing of this revision is in force
-	WithoutEffect  []string // what is in its files while something else counts, a sentence each
-	RestartPending []string // settings that wait for a restart of the instance, whoever changed them
+	Refused        []string // one message per rejected entry; if any, nothing of this revision is applied
+	WithoutEffect  []string // one message per entry that is written but overridden
+	RestartPending []string // settings that need a restart, however they were changed
 }
 
-// Sharer is an engine whose instance takes on what an operator set for both hosts.
+// Sharer is an engine that supports Shared configuration.
 type Sharer interface {
 	Sharing() Sharing
 }
 
-// Sharing is used by one goroutine, also while the engine is at work.
+// Sharing applies Shared configuration. One goroutine uses it, concurrently with the engine's other calls.
 type Sharing interface {
-	// Apply makes the instance's own configuration say what is shared, with what a reload can put in force; nil: it only
-	// looks. It may be called again and again: what is there already is left alone. An error means that nothing can be
-	// said now, because the instance does not run or does not answer.
+	// Apply writes want to the instance's configuration and reloads it. If want is nil, it only reports the state. It
+	// is idempotent. An error means that the state is unknown because the instance is stopped or unresponsive.
 	//
-	// Whoever orders settings gets no power over the host by them: what runs programs, loads code, names files, or is the
-	// agent's own, is refused.
+	// Shared settings must not give an operator control of the host, so Apply rejects settings that run programs,
+	// load code, name files or are managed by the agent.
 	Apply(ctx context.Context, want *Shared) (SharedState, error)
 	Close()
 }

@@ -3,22 +3,21 @@ package engine
 import "time"
 
 const (
-	// StallShown is what does not count as a stall: disks have longer pauses every now and then.
+	// StallShown is the shortest delay that counts as a stall. Healthy disks pause briefly from time to time.
 	StallShown = time.Second
-	// stallStep is what one look adds to a stall at most: an agent that stood still has not waited.
+	// stallStep caps what one health check adds to a stall, so that a paused agent does not blame the database.
 	stallStep = 1200 * time.Millisecond
 )
 
-// Trial is one thing that is tried again and again at a server, to find out whether it gets an end. The zero value is
-// ready.
+// Trial tracks a recurring probe of a server, to detect when it stops completing. The zero value is ready to use.
 type Trial struct {
 	underway bool
-	Ended    time.Time     // the last try
-	Waited   time.Duration // of the one under way
-	Failed   string        // how the last one failed, "" if it did not
+	Ended    time.Time     // when the last attempt finished
+	Waited   time.Duration // how long the current attempt has been pending
+	Failed   string        // the last attempt's error, or ""
 }
 
-// Wait adds a look's time to a try under way, and begins one that is due.
+// Wait adds the elapsed time to a pending attempt, or calls try to start one if it is due.
 func (t *Trial) Wait(passed time.Duration, due bool, try func() bool) {
 	switch {
 	case t.underway:
@@ -28,10 +27,10 @@ func (t *Trial) Wait(passed time.Duration, due bool, try func() bool) {
 	}
 }
 
-// End notes how the try under way has ended.
+// End records the result of the pending attempt.
 func (t *Trial) End(at time.Time, failed string) { *t = Trial{Ended: at, Failed: failed} }
 
-// Stall is how long the try under way has taken, if that is more than a moment.
+// Stall returns how long the current attempt has been pending, or 0 below StallShown.
 func (t *Trial) Stall() time.Duration {
 	if !t.underway || t.Waited < StallShown {
 		return 0

@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// apart gives a process a session of its own.
+// apart starts a process in its own session.
 func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }

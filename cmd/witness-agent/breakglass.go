@@ -25,7 +25,7 @@ func breakGlassCommand() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "break-glass [INSTANCE]",
-		Short: "Make this host accept writes alone, when the witness and the partner are both lost",
+		Short: "make this host accept writes alone, when the witness and the partner are both lost",
 		Long: `Make this host's database accept writes without the witness and without its partner. Run it as root on the
 surviving host, primary or mirror, while its agent runs. It refuses while the witness or the partner's agent answers.
 
@@ -52,13 +52,13 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 			return awaitWritable(cmd.Context(), cmd.OutOrStdout(), c.RunDir, req.Instance, timeout)
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
-	cmd.Flags().StringVar(&req.PartnerOff, "partner-is-off", "", "the partner's name, instead of typing it when asked")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
+	cmd.Flags().StringVar(&req.PartnerOff, "partner-is-off", "", "the partner's `name`, to confirm without a prompt")
 	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the database to accept writes")
 	return cmd
 }
 
-// breakGlass gets the operator's word and passes it on. It returns the instance's name.
+// breakGlass gets the operator's confirmation and sends it to the agent. It returns the instance's name.
 func breakGlass(cmd *cobra.Command, runDir string, req agent.BreakGlassRequest) (string, error) {
 	ask := func(req agent.BreakGlassRequest) (agent.BreakGlassStatus, error) {
 		st, err := agent.BreakGlass(cmd.Context(), runDir, req)
@@ -120,13 +120,13 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 			return err
 		case !st.Broken:
 			return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
-				"the agent was restarted before it began, or somebody answered meanwhile; run this command again"))
+				"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
 		case st.Writable:
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
 				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, st.Partner)
 			return err
 		case clock.Sleep(waiting, writablePollInterval) != nil:
-			return fmt.Errorf("the host may serve alone now, but its database does not accept writes yet: %s; the agent "+
+			return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+
 				"keeps trying, see its log", cmp.Or(st.Problem, "it is still starting"))
 		}
 	}

@@ -15,9 +15,9 @@ type configError struct{ err error }
 func (e *configError) Error() string { return e.err.Error() }
 func (e *configError) Unwrap() error { return e.err }
 
-// configured makes a command work with the host's configuration, which --config names.
+// configured adds --config to cmd and passes the loaded configuration to run.
 func configured(cmd *cobra.Command, run func(*cobra.Command, config.Config) error) *cobra.Command {
-	path := cmd.Flags().String("config", defaultConfig, "configuration file")
+	path := cmd.Flags().String("config", defaultConfig, "configuration `file`")
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(*path)
@@ -30,23 +30,23 @@ func configured(cmd *cobra.Command, run func(*cobra.Command, config.Config) erro
 }
 
 func configCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "config", Short: "Check the configuration, or print an example"}
+	cmd := &cobra.Command{Use: "config", Short: "check the configuration, or print an example"}
 	cmd.AddCommand(configured(&cobra.Command{
 		Use:   "check",
-		Short: "Check the configuration file and print what is in force, defaults included",
+		Short: "validate the configuration and print its effective values",
 	}, func(cmd *cobra.Command, c config.Config) error {
 		text, err := c.Print()
 		if err != nil {
 			return err
 		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-		cmd.PrintErrf("%s is valid; this is in force, defaults included\n", c.File)
+		cmd.PrintErrf("%s is valid; these are the effective values, including defaults\n", c.File)
 		return err
 	}))
 	cmd.AddCommand(
 		exampleCommand(),
 		&cobra.Command{
-			Use: "unit", Short: "Print the systemd unit that runs the agent", Args: cobra.NoArgs,
+			Use: "unit", Short: "print the systemd unit that runs the agent", Args: cobra.NoArgs,
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				_, err := fmt.Fprint(cmd.OutOrStdout(), deploy.AgentUnit)
 				return err
@@ -59,7 +59,7 @@ func configCommand() *cobra.Command {
 func exampleCommand() *cobra.Command {
 	var engine string
 	cmd := &cobra.Command{
-		Use: "example", Short: "Print an annotated configuration, with every key and its default", Args: cobra.NoArgs,
+		Use: "example", Short: "print an annotated configuration, with every key and its default", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, ok := map[string]string{
 				"postgres": deploy.AgentConfig, "mariadb": deploy.MariaDBConfig, "sqlserver": deploy.SQLServerConfig,

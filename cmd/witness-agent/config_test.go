@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 )
 
-// printed is what a command line prints.
+// printed runs a command line and returns its output.
 func printed(t *testing.T, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer

@@ -39,38 +39,39 @@ type conformanceFlags struct {
 func conformanceCommand() *cobra.Command {
 	f := conformanceFlags{options: conformance.Options{Login: sqlserver.Default()}}
 	cmd := &cobra.Command{
-		Use: "conformance", Short: "Test scratch SQL Server instances for what the agent relies on", Long: conformanceHelp,
+		Use: "conformance", Short: "test scratch SQL Server instances for what the agent relies on", Long: conformanceHelp,
 		Args: func(cmd *cobra.Command, args []string) error { return usageError(cobra.NoArgs(cmd, args)) },
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError(err) })
 	flags, o, login := cmd.Flags(), &f.options, &f.options.Login
 	flags.SortFlags = false
-	flags.StringArrayVar(&f.servers, "server", nil, "host:port of a scratch instance; give it two or three times")
+	flags.StringArrayVar(&f.servers, "server", nil, "`host:port` of a scratch instance; give it two or three times")
 	flags.StringArrayVar(&f.endpoints, "endpoint", nil,
-		"per server: host:port of its mirroring endpoint, as the others reach it (default its host, 5022 to 5024)")
+		"per server: `host:port` of its mirroring endpoint, as the others reach it (default its host, 5022 to 5024)")
 	flags.BoolVar(&o.ExistingEndpoints, "existing-endpoints", false, "use the instances' own endpoints; create none")
-	flags.StringVar(&login.User, "user", "sa", `a sysadmin login; on Windows, "" is the current account`)
-	flags.StringVar(&login.PasswordFile, "password-file", "", "file that holds the password")
-	flags.StringVar(&login.PasswordEnv, "password-env", "", "variable that holds the password (default MSSQL_SA_PASSWORD)")
-	flags.StringVar(&login.Encrypt, "encrypt", login.Encrypt, "strict, true, false or disable, as in the configuration")
-	flags.StringVar(&login.Certificate, "certificate", "", "PEM file of the CA that signed the servers' certificates")
-	flags.StringArrayVar(&login.Fingerprints, "fingerprint", nil, "SHA-256 fingerprint of a server certificate to accept")
+	flags.StringVar(&login.User, "user", "sa", "a sysadmin `login`; on Windows, \"\" is the current account")
+	flags.StringVar(&login.PasswordFile, "password-file", "", "`file` that holds the password")
+	flags.StringVar(&login.PasswordEnv, "password-env", "", "`variable` with the password (default MSSQL_SA_PASSWORD)")
+	flags.StringVar(&login.Encrypt, "encrypt", login.Encrypt, "encryption `mode`: strict, true, false or disable")
+	flags.StringVar(&login.Certificate, "certificate", "", "`file` (PEM) of the CA that signed the server certificates")
+	flags.StringArrayVar(&login.Fingerprints, "fingerprint", nil, "accept the server certificate with this SHA-256 "+
+		"`hash`")
 	flags.BoolVar(&login.TrustServerCertificate, "trust-server-certificate", false,
 		"encrypt connections to other hosts without verifying them; an interceptor gets the password")
 	flags.StringArrayVar(&f.backupDirs, "backup-dir", nil,
-		"directory that the first two instances share, for mirroring; give it twice if their names for it differ")
-	flags.StringArrayVar(&f.starts, "start-command", nil, "per server: shell command that starts the instance and returns")
+		"`directory` that the first two instances share, for mirroring; give it twice if their names for it differ")
+	flags.StringArrayVar(&f.starts, "start-command", nil, "per server: shell `command` that starts it and returns")
 	flags.StringArrayVar(&f.kills, "kill-command", nil,
-		"per server: shell command that kills the instance (default SHUTDOWN WITH NOWAIT)")
-	flags.StringVar(&f.cut, "cut-command", "", "shell command that drops all packets between the first two endpoints")
-	flags.StringVar(&f.heal, "heal-command", "", "shell command that undoes --cut-command")
-	flags.StringSliceVar(&o.Only, "only", nil, "run only these: mirroring, groups, link-cut, or names of checks")
-	flags.StringSliceVar(&o.Skip, "skip", nil, "leave these out; the same names as for --only")
+		"per server: shell `command` that kills it (default SHUTDOWN WITH NOWAIT)")
+	flags.StringVar(&f.cut, "cut-command", "", "shell `command` that drops all packets between the first two endpoints")
+	flags.StringVar(&f.heal, "heal-command", "", "shell `command` that undoes --cut-command")
+	flags.StringSliceVar(&o.Only, "only", nil, "run only these `checks`: mirroring, groups, link-cut, or check names")
+	flags.StringSliceVar(&o.Skip, "skip", nil, "skip these `checks`, named as for --only")
 	flags.BoolVar(&f.list, "list", false, "print the checks and exit")
-	flags.IntVar(&o.Databases, "databases", conformance.DefaultDatabases, "how many databases to mirror")
+	flags.IntVar(&o.Databases, "databases", conformance.DefaultDatabases, "`number` of databases to mirror")
 	flags.DurationVar(&o.Timeout, "timeout", conformance.DefaultTimeout, "limit for one step, such as a restart")
-	flags.StringVar(&o.Transcript, "transcript", "transcript.json", "file to write, prefixed with real- or fake-")
+	flags.StringVar(&o.Transcript, "transcript", "transcript.json", "`file` to write, prefixed with real- or fake-")
 	return cmd
 }
 

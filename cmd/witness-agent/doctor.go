@@ -28,37 +28,40 @@ func doctorCommand() *cobra.Command {
 	var flags doctorFlags
 	cmd := configured(&cobra.Command{
 		Use:   "doctor",
-		Short: "Check the agent, its databases and the fence on this host",
-		Long: `Check whether the agent works on this host with this configuration: its directories, certificate and files, the
-kernel's fence (tried for a second on a spare port), gates, the watchdog, and whether the witness's nodes and the
-partners answer and accept this host's certificate. Also check whether each instance of PostgreSQL, MariaDB and SQL
-Server has what a pair needs, on this host and on its partner (--partner, or the one in the epoch file). Nothing that an
-agent or a database uses is changed. You may run it beside a running agent, as the same user.
+		Short: "check the agent, its databases and the fence on this host",
+		Long: `Check whether the agent can work on this host: its directories, certificate and files, the kernel fence
+(tested for a second on a spare port), gates, the watchdog, and its connections to the witness nodes and
+partners. Also check that each PostgreSQL, MariaDB and SQL Server instance meets a pair's requirements, here
+and on the partner (from --partner or the epoch file). The checks change nothing that an agent or a database
+uses. You can run them beside a running agent, as the same user.
 
-With --fix it first repairs what it safely can, and prints each change: the replication role, its rights and its
-password file, lines at the end of pg_hba.conf, settings in a file of its own that the configuration includes, Debian's
-start.conf, missing directories; for MariaDB a condition that keeps its package's unit from starting it beside the
-agent; for SQL Server the password file's mode and, if the agent's login is sysadmin, PARTNER TIMEOUT and the probe
-table. It may reload a server but never restarts one. --fix --dry-run prints what it would do.
+With --fix, doctor first applies safe fixes and prints each change:
+  - PostgreSQL: the replication role, its privileges and password file, rules at the end of pg_hba.conf,
+    settings in an included file, Debian's start.conf, missing directories
+  - MariaDB: a condition that keeps the packaged systemd unit from starting a paired server
+  - SQL Server: the password file's mode and, if the agent's login is sysadmin, PARTNER TIMEOUT and the
+    probe table
 
-Exit codes: 0 all good or weak, 1 something is bad, 2 wrong usage or configuration.`,
+It may reload a server but never restarts one. --fix --dry-run only prints the changes.
+
+Exit codes: 0 no errors (warnings are allowed), 1 a check found an error, 2 wrong usage or configuration.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		return flags.report(hangup.Within(cmd.Context()), cmd.OutOrStdout(), c)
 	})
-	cmd.Flags().StringVarP(&flags.output, "output", "o", "table", "table or json")
-	cmd.Flags().BoolVar(&flags.json, "json", false, "the same as --output json")
+	cmd.Flags().StringVarP(&flags.output, "output", "o", "table", "output `format`: table or json")
+	cmd.Flags().BoolVar(&flags.json, "json", false, "same as --output json")
 	cmd.Flags().StringArrayVar(&flags.partners, "partner", nil,
-		"address of the partner's database, host:port; INSTANCE=host:port where there are several instances")
-	cmd.Flags().BoolVar(&flags.fix, "fix", false, "repair what can be repaired safely, and print each change")
+		"`host:port` of the partner's database; INSTANCE=host:port if there are several instances")
+	cmd.Flags().BoolVar(&flags.fix, "fix", false, "apply safe fixes and print each change")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "with --fix: only print what it would do")
 	return cmd
 }
 
-// options checks what was given on the command line.
+// options validates the flags and converts them to options.
 func (f doctorFlags) options(c config.Config) (doctor.Options, error) {
 	options := doctor.Options{Partners: map[string]string{}, Fix: f.fix, DryRun: f.dryRun}
 	if f.dryRun && !f.fix {
-		return options, errors.New("--dry-run goes with --fix")
+		return options, errors.New("--dry-run requires --fix")
 	}
 	known := map[string]bool{"": true}
 	for _, i := range c.Instances {
@@ -73,7 +76,7 @@ func (f doctorFlags) options(c config.Config) (doctor.Options, error) {
 			return options, fmt.Errorf("--partner %s: there is no instance %q", p, instance)
 		}
 		if !named && len(c.Instances) > 1 {
-			return options, fmt.Errorf("--partner %s: there are several instances; say INSTANCE=host:port", p)
+			return options, fmt.Errorf("--partner %s: there are several instances; use INSTANCE=host:port", p)
 		}
 		if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" {
 			return options, fmt.Errorf("--partner %s: %q must be host:port", p, address)
@@ -104,7 +107,7 @@ func (f doctorFlags) report(ctx context.Context, w io.Writer, c config.Config) e
 	}
 	for _, f := range found {
 		if f.Result == doctor.Bad {
-			return errors.New("the agent cannot work like this; see what is marked BAD")
+			return errors.New("the agent cannot work on this host; fix the checks marked \"error\"")
 		}
 	}
 	return nil

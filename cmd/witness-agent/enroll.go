@@ -18,11 +18,11 @@ func enrollCommand() *cobra.Command {
 	var tokenFile string
 	cmd := configured(&cobra.Command{
 		Use:   "enroll",
-		Short: "Get this host's certificate from the witness, with a one-time token",
-		Long: `Get this host's certificate from the witness with a token that "witnessctl token create" made for it. The token
-is read from standard input, or from a file: others could read it on a command line. It identifies the witness's
-authority, so it is sent to nobody else. Certificate, key and the authority's certificate are written where the
-configuration's tls section says; the agent renews the certificate when two thirds of its time are over.`,
+		Short: "get this host's certificate from the witness, with a one-time token",
+		Long: `Get this host's certificate from the witness, using a token from "witnessctl token create". The token is
+read from standard input or a file, because other users can see a command line. It identifies the witness's
+CA, so it is never sent to another server. The certificate, key and CA certificate are written to the paths
+in the configuration's tls section. The agent renews the certificate after two thirds of its lifetime.`,
 		Example: `  witness-agent enroll < token`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		token, err := readToken(cmd.InOrStdin(), tokenFile)

@@ -20,7 +20,7 @@ import (
 )
 
 func fenceCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "fence", Short: "Show or remove this host's fence"}
+	cmd := &cobra.Command{Use: "fence", Short: "show or remove this host's fence"}
 	cmd.AddCommand(fenceShowCommand(), fenceRemoveCommand(), fenceAtEndCommand(), fenceGuardCommand())
 	return cmd
 }
@@ -28,7 +28,7 @@ func fenceCommand() *cobra.Command {
 func fenceShowCommand() *cobra.Command {
 	return configured(&cobra.Command{
 		Use:   "show",
-		Short: "Print what the kernel lets through now",
+		Short: "show which clients the kernel fence admits",
 	}, func(cmd *cobra.Command, c config.Config) error {
 		services, err := fence.ShowTable(c.Fence.Table)
 		if err != nil {
@@ -50,7 +50,7 @@ func fenceShowCommand() *cobra.Command {
 			}
 			switch {
 			case s.Open && s.Endless:
-				left = "no end (sole)"
+				left = "unlimited (standalone)"
 			case s.Open:
 				left = s.Left.Round(10 * time.Millisecond).String()
 			}
@@ -64,28 +64,28 @@ func fenceRemoveCommand() *cobra.Command {
 	var yes bool
 	cmd := configured(&cobra.Command{
 		Use:   "remove",
-		Short: "Remove the kernel's fence (uninstall)",
-		Long: `Remove the nftables table of this host's agent, so that its databases' ports are open to everybody again. First
-remove the host's pairs (witnessctl pair remove) and stop the agent, which would restore the fence. A database that is
-still in a pair without a right to serve would be opened: this is refused unless you say --yes.`,
+		Short: "remove the kernel fence before uninstalling",
+		Long: `Remove the agent's nftables table, which opens the database ports to all clients. First remove the host's
+pairs (witnessctl pair remove) and stop the agent, which would restore the fence. If an instance is still in
+a pair, clients could reach it without a write lease, so the command refuses unless you pass --yes.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		if err := removeFence(c, yes); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "table %s is gone\n", c.Fence.Table)
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed table %s\n", c.Fence.Table)
 		return err
 	})
-	cmd.Flags().BoolVar(&yes, "yes", false, "even if a pair's database is opened without a right to serve")
+	cmd.Flags().BoolVar(&yes, "yes", false, "remove it even if an instance is still in a pair")
 	return cmd
 }
 
-// removeFence refuses while an agent runs, which would put its fence back, and while an instance is in a pair, whose
-// database would be opened without a right; opened says that this is meant.
+// removeFence refuses while an agent is running, because it would restore the fence. Without force, it also refuses
+// while an instance is in a pair, because clients could then reach it without a write lease.
 func removeFence(c config.Config, opened bool) error {
 	remembered := memory.In(c.StateDir, c.RunDir)
 	lock, err := remembered.Lock()
 	if err != nil {
-		return fmt.Errorf("stop the agent first; it would put its fence back: %w", err)
+		return fmt.Errorf("stop the agent first, or it would restore the fence: %w", err)
 	}
 	defer lock.Close()
 	for _, i := range c.Instances {
@@ -97,8 +97,8 @@ func removeFence(c config.Config, opened bool) error {
 			err = fmt.Errorf("instance %s is in pair %s", i.Name, file.Name)
 		}
 		if !opened {
-			return errors.Join(err, errors.New("without its fence a database that has no right to serve may be opened: "+
-				"remove the pair first (witnessctl pair remove), or say --yes"))
+			return errors.Join(err, errors.New("without the fence, clients could reach a database that has no write lease: "+
+				"remove the pair first (witnessctl pair remove), or pass --yes"))
 		}
 	}
 	return fence.RemoveTable(c.Fence.Table)
@@ -108,29 +108,29 @@ func fenceAtEndCommand() *cobra.Command {
 	var wait bool
 	cmd := configured(&cobra.Command{
 		Use:   "at-end",
-		Short: "End service when the right of a dead agent runs out (run by systemd)",
-		Long: `End the service of this host's databases when the right that an agent has left behind runs out, unless an agent
-runs again by then. The unit runs this after each end of the agent (ExecStopPost). It leaves a process behind that
-waits, and returns at once; with --wait it waits itself.`,
+		Short: "fence the databases when a dead agent's lease expires (run by systemd)",
+		Long: `Fence this host's databases when the write lease of an exited agent expires, unless an agent is running
+again by then. The systemd unit runs this after every exit of the agent (ExecStopPost). It starts a
+background process and returns immediately; with --wait it stays in the foreground.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		if !wait {
-			return leaveBehind(c.File, "fence", "at-end", "--wait") // which has no other directory than the root
+			return leaveBehind(c.File, "fence", "at-end", "--wait") // runs in the root directory
 		}
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
 		hangup.Outlive()
 		return deadman.AtEnd(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence at-end"))})
 	})
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait here")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait in the foreground")
 	return cmd
 }
 
 func fenceGuardCommand() *cobra.Command {
 	return configured(&cobra.Command{
 		Use:   "guard",
-		Short: "End service whenever a right runs out without being renewed (run by the agent on Windows)",
-		Long: `End the service of this host's databases whenever their right has run out and the agent has not ended it
-itself: because it was killed, or is frozen. On Windows the agent starts this by itself, beside it; elsewhere the
-kernel's fence, or systemd with fence at-end, does better. It ends when for a minute no agent was there.`,
+		Short: "fence the databases whenever a lease expires (run by the agent on Windows)",
+		Long: `Fence this host's databases whenever their write lease expires while the agent is dead or frozen. On Windows
+the agent starts this watchdog process itself. Elsewhere the kernel fence, or systemd with "fence at-end",
+is stronger. It exits after a minute without an agent.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
 		hangup.Outlive()
@@ -138,8 +138,8 @@ kernel's fence, or systemd with fence at-end, does better. It ends when for a mi
 	})
 }
 
-// leaveBehind starts this program with other words, in a group of its own, so that what ends the unit's main process
-// and what is sent to a terminal's group does not end it too.
+// leaveBehind runs this program with args in its own process group, so that it survives the unit's main process and
+// signals to the terminal's group.
 func leaveBehind(config string, words ...string) error {
 	config, err := filepath.Abs(config)
 	if err != nil {
@@ -154,7 +154,7 @@ func leaveBehind(config string, words ...string) error {
 	cmd.Dir, cmd.Stderr = filepath.VolumeName(self)+string(filepath.Separator), os.Stderr
 	cmd.SysProcAttr = apart()
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start a process that ends service when this one cannot: %w", err)
+		return fmt.Errorf("start the watchdog process: %w", err)
 	}
 	return cmd.Process.Release()
 }

@@ -19,16 +19,16 @@ func freeCommand() *cobra.Command {
 	var path, configFile string
 	cmd := &cobra.Command{
 		Use:   "free DATA-DIRECTORY",
-		Short: "Turn a restored copy or a former mirror (PostgreSQL) into an ordinary database",
-		Long: `Turn a copy of a pair's PostgreSQL database, restored from a base backup, into an ordinary database that starts
-as a primary and acknowledges commits. Until then it starts as a copy, and if it is promoted its commits wait for ever,
-because a base backup contains what keeps a pair from having two primaries.
+		Short: "turn a restored copy or a former mirror (PostgreSQL) into an ordinary database",
+		Long: `Turn a restored base backup of a pair's PostgreSQL database into a standalone database that starts as a
+primary. A base backup contains the agent's split-brain protection, so without this command it starts as a
+standby, and after a promotion its commits wait forever.
 
-It changes files in that directory and in its configuration, prints each change, and makes a running server reload. It
-needs neither a witness nor an agent, runs as root or as the database's user, and refuses a directory that this host's
-agent manages. You may repeat it.
+The command edits files in the data directory and its configuration, prints each change, and reloads a
+running server. It needs no witness or agent, runs as root or as the database's user, and refuses a
+directory that this host's agent manages. It is safe to repeat.
 
-It does the same for a former mirror on this host, which the agent keeps stopped once it has left its pair.`,
+It also frees a former mirror on this host, which the agent keeps stopped after it has left its pair.`,
 		Example: `  witness-agent free /var/lib/postgresql/restored
   witness-agent free /var/lib/postgresql/15/test --config-file /etc/postgresql/15/test/postgresql.conf`,
 		Args: cobra.ExactArgs(1),
@@ -38,14 +38,14 @@ It does the same for a former mirror on this host, which the agent keeps stopped
 			})
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file of this host's agent, if it has one")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file` of this host's agent, if it has one")
 	cmd.Flags().StringVar(&configFile, "config-file", "",
-		"the database's postgresql.conf (default: the one in the data directory)")
+		"`path` of the database's postgresql.conf (default: in the data directory)")
 	return cmd
 }
 
-// freeCopy refuses a database that the agent of the configuration at path manages; a host may have no agent, or no
-// right to read that.
+// freeCopy makes the copy in dir a standalone database, unless the agent configured at path manages it. A missing or
+// unreadable configuration is not an error.
 func freeCopy(ctx context.Context, path, dir, configFile string, say func(string)) error {
 	c, err := config.Load(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
@@ -57,8 +57,8 @@ func freeCopy(ctx context.Context, path, dir, configFile string, say func(string
 			if _, paired, err := state.Epoch(i.Name).Load(); err == nil && !paired && state.Retired(i.Name).Exists() {
 				return postgres.FreeFormerMirror(ctx, i.Postgres, say)
 			}
-			return fmt.Errorf("%s is the database of instance %s, which this host's agent manages (%s); to take a pair apart "+
-				"use witnessctl pair remove", dir, i.Name, path)
+			return fmt.Errorf("%s belongs to instance %s, which this host's agent manages (%s); to dissolve a pair, use "+
+				"witnessctl pair remove", dir, i.Name, path)
 		}
 	}
 	return postgres.FreeCopy(filepath.Clean(dir), configFile, say)

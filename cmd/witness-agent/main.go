@@ -21,7 +21,7 @@ const (
 	exitConfig = 2
 	// exitIncomplete: conformance found no failure, but could not run every selected check.
 	exitIncomplete = 3
-	// exitUnsafe: the agent could no longer keep a promise over a restart (its disk failed) and has fenced.
+	// exitUnsafe: the agent could not persist its state (its disk failed) and has fenced its databases.
 	exitUnsafe = 70
 )
 
@@ -54,11 +54,11 @@ func exitCode(err error) int {
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "witness-agent",
-		Short: "Keeps the right to serve of this host's databases, and acts on it",
-		Long: `witness-agent runs on every database host. It asks the witness for leases, makes the database follow,
-take over or stop, and cuts clients off when the right to serve ends.
+		Short: "manage this host's databases for automatic failover",
+		Long: `witness-agent runs on every database host. It renews write leases with the witness, sets up replication,
+promotes or stops the database, and cuts clients off (fences) when a write lease expires.
 
-Exit codes: 0 done, 1 failed, 2 wrong usage or configuration,
+Exit codes: 0 success, 1 failure, 2 wrong usage or configuration,
 70 the agent's own disk failed and its databases were fenced.`,
 		Version:       version.Line("witness-agent"),
 		SilenceUsage:  true,

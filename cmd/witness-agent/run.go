@@ -21,22 +21,22 @@ func runCommand() *cobra.Command {
 	var insecure bool
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Run the agent until it is told to stop",
-		Long: `Run the agent until SIGTERM or SIGINT. Databases are then left as they are, for the next start to take
-over: start it again within one lease, or pause the pair before. It goes on when the session ends that has started it
-(SIGHUP): certificates and passwords are read anew by themselves, the configuration at a start.
+		Short: "run the agent in the foreground",
+		Long: `Run the agent until SIGTERM or SIGINT. The databases keep running and the next agent adopts them: restart
+the agent within one lease, or pause the pair first. SIGHUP is ignored. Certificates and passwords are
+reloaded automatically; a configuration change needs a restart.
 
-When the host shuts down, the agent first hands its primaries over and stops its databases, within 90 s. Under systemd
-it detects a shutdown by itself; elsewhere send it SIGUSR1 and wait until it exits.`,
+When the host shuts down, the agent first switches its primaries over and stops its databases, within 90 s.
+Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait until it exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Outlive()
 			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.Flags().BoolVar(&insecure, "insecure", false,
-		"no TLS: whoever reaches a port can be anybody (for tests only)")
+		"disable TLS, so that anyone can impersonate any peer (for tests only)")
 	return cmd
 }
 
@@ -50,7 +50,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	c.Insecure = insecure
 	closed, err := c.CloseAtRest()
 	for _, what := range closed {
-		log.WarnContext(ctx, "it was open to others, and is closed now", "what", what)
+		log.WarnContext(ctx, "removed other users' access", "what", what)
 	}
 	if err != nil {
 		return &configError{err}
@@ -65,8 +65,8 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	return runUntilStopped(ctx, a)
 }
 
-// giveGatesRoom lets the scheduler run more than there are processors, unless the administrator has set GOMAXPROCS: a
-// gate's thread that waits for bytes holds one of them, and neither leases nor other gates shall wait for it.
+// giveGatesRoom doubles GOMAXPROCS if a gate is configured, unless the administrator has set it. A gate thread that
+// waits for data occupies a scheduler slot, which must not delay leases or other gates.
 func giveGatesRoom(c config.Config) {
 	gated := slices.ContainsFunc(c.Instances, func(i config.Instance) bool { return i.Gate.Listen != "" })
 	if gated && os.Getenv("GOMAXPROCS") == "" {
@@ -74,7 +74,7 @@ func giveGatesRoom(c config.Config) {
 	}
 }
 
-// newLogger is for a configuration that was checked.
+// newLogger returns a logger for a validated configuration.
 func newLogger(w io.Writer, c config.Log) *slog.Logger {
 	opts := &slog.HandlerOptions{}
 	var level slog.Level

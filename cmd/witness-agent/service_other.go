@@ -7,8 +7,8 @@ import "github.com/spf13/cobra"
 // defaultConfig is where packages install the configuration.
 const defaultConfig = "/etc/witnessd/witness-agent.yaml"
 
-// serviceCommands are for Windows.
+// serviceCommands returns nothing: services exist only on Windows.
 func serviceCommands() []*cobra.Command { return nil }
 
-// guardian is for Windows: elsewhere the kernel, or the supervisor, does better.
+// guardian returns nil: only Windows needs a watchdog process. Elsewhere the kernel or the supervisor fences.
 func guardian(string) func() error { return nil }

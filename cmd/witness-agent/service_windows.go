@@ -27,25 +27,25 @@ const defaultConfig = `C:\ProgramData\witnessd\witness-agent.yaml`
 const serviceName = "witness-agent"
 
 const (
-	// restartAfter is when Windows starts an agent again that has failed: within the shortest lease.
+	// restartAfter is how long Windows waits before it restarts a failed agent. It is within the shortest lease.
 	restartAfter = time.Second
-	// stopPatience bounds the wait for a service that was told to stop.
+	// stopPatience bounds the wait for the service to stop.
 	stopPatience = 20 * time.Second
 )
 
-// guardian starts the guard of this agent's host.
+// guardian returns a function that starts the watchdog process, `fence guard`.
 func guardian(config string) func() error {
 	return func() error { return leaveBehind(config, "fence", "guard") }
 }
 
 func serviceCommands() []*cobra.Command {
-	cmd := &cobra.Command{Use: "service", Short: "Install the agent as a Windows service, start it, stop it, remove it"}
+	cmd := &cobra.Command{Use: "service", Short: "manage the agent's Windows service"}
 	cmd.AddCommand(serviceInstall(), serviceRun(),
-		serviceVerb("uninstall", "Remove the service; the databases stay as they are", uninstall),
-		serviceVerb("start", "Start the service", func(s *mgr.Service) error { return s.Start() }),
-		serviceVerb("stop", "Stop the service; databases are left as they are, for the next start within the lease",
+		serviceVerb("uninstall", "remove the service and leave the databases running", uninstall),
+		serviceVerb("start", "start the service", func(s *mgr.Service) error { return s.Start() }),
+		serviceVerb("stop", "stop the service and leave the databases running; restart it within the lease",
 			stopService),
-		serviceVerb("status", "Say whether the service runs", printStatus))
+		serviceVerb("status", "show whether the service is running", printStatus))
 	return []*cobra.Command{cmd}
 }
 
@@ -53,7 +53,7 @@ func serviceInstall() *cobra.Command {
 	var path, account, passwordFile string
 	cmd := &cobra.Command{
 		Use:   "install",
-		Short: "Install the agent as a Windows service that starts at boot and is restarted when it fails",
+		Short: "install the agent as a Windows service that starts at boot and is restarted when it fails",
 		Long: `Install the agent as a Windows service. It starts at boot, not delayed, and Windows restarts it one second
 after a failure. Without --account it runs as LocalSystem, which may stop and end SQL Server's process; another account
 needs these rights on SQL Server's service, and "Log on as a service".`,
@@ -71,13 +71,13 @@ needs these rights on SQL Server's service, and "Log on as a service".`,
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file` that the service reads")
-	cmd.Flags().StringVar(&account, "account", "", `account that it runs as, such as DOMAIN\name (default LocalSystem)`)
+	cmd.Flags().StringVar(&account, "account", "", "`account` to run as, such as DOMAIN\\name (default LocalSystem)")
 	cmd.Flags().StringVar(&passwordFile, "password-file", "",
 		"`file` with the account's password, to be removed afterwards; none for a managed service account")
 	return cmd
 }
 
-// readPassword takes a password from a file: one on a command line is in every list of processes.
+// readPassword reads a password from a file, because a command line is visible in the process list.
 func readPassword(path string) (string, error) {
 	if path == "" {
 		return "", nil
@@ -104,7 +104,7 @@ func install(config, account, password string) error {
 	defer manager.Disconnect()
 	s, err := manager.CreateService(serviceName, self, mgr.Config{
 		DisplayName: "Witness agent", StartType: mgr.StartAutomatic, ServiceStartName: account, Password: password,
-		Description: "Keeps the right to serve of this host's databases, and ends their service when it ends.",
+		Description: "Renews the write leases of this host's databases, and fences them when a lease expires.",
 	}, "service", "run", "--config", config)
 	if err != nil {
 		return fmt.Errorf("create service %s: %w", serviceName, err)
@@ -113,16 +113,16 @@ func install(config, account, password string) error {
 	again := mgr.RecoveryAction{Type: mgr.ServiceRestart, Delay: restartAfter}
 	const forgetAfter = 24 * 60 * 60 // seconds
 	if err := s.SetRecoveryActions([]mgr.RecoveryAction{again, again, again}, forgetAfter); err != nil {
-		return errors.Join(fmt.Errorf("have Windows restart a failed agent: %w", err), s.Delete())
+		return errors.Join(fmt.Errorf("configure the service's recovery actions: %w", err), s.Delete())
 	}
-	// Also after an end with an exit code, which is how an agent ends that cannot keep its promises.
+	// Also restart after a non-zero exit code, which the agent returns when it cannot persist its state.
 	if err := s.SetRecoveryActionsOnNonCrashFailures(true); err != nil {
-		fmt.Fprintln(os.Stderr, "witness-agent: it will be restarted after a crash, but not after it ended with an error; "+
-			"set that in the service's recovery settings:", err)
+		fmt.Fprintln(os.Stderr, "witness-agent: the service restarts after a crash, but not after an error exit; enable "+
+			"that in its recovery settings:", err)
 	}
 	if err := eventlog.InstallAsEventCreate(serviceName, eventlog.Error|eventlog.Warning|eventlog.Info); err != nil {
-		// It is there already after an uninstall that could not remove it; the service works without it.
-		fmt.Fprintln(os.Stderr, "witness-agent: the event log has no source of ours:", err)
+		// The source may be left from an earlier installation. The service works without it.
+		fmt.Fprintln(os.Stderr, "witness-agent: cannot register the event log source:", err)
 	}
 	fmt.Printf("service %s is installed; witness-agent service start starts it\n", serviceName)
 	return nil
@@ -137,7 +137,7 @@ func serviceVerb(use, short string, do func(*mgr.Service) error) *cobra.Command 
 		defer manager.Disconnect()
 		s, err := manager.OpenService(serviceName)
 		if err != nil {
-			return fmt.Errorf("open service %s (witness-agent service install makes it): %w", serviceName, err)
+			return fmt.Errorf("open service %s (create it with witness-agent service install): %w", serviceName, err)
 		}
 		defer s.Close()
 		if err := do(s); err != nil {
@@ -188,12 +188,12 @@ func printStatus(s *mgr.Service) error {
 	return nil
 }
 
-// serviceRun is what the service control manager starts. It is told so instead of finding out: what a process can see
-// of its parent differs between versions of Windows.
+// serviceRun returns the command that the service control manager runs. It is explicit because detecting a service by
+// its parent process is unreliable across Windows versions.
 func serviceRun() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
-		Use: "run", Short: "Run under the service control manager", Args: cobra.NoArgs, Hidden: true,
+		Use: "run", Short: "run under the service control manager", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(*cobra.Command, []string) error {
 			log, err := eventlog.Open(serviceName)
 			if err != nil {
@@ -215,7 +215,7 @@ type service struct {
 	err    error
 }
 
-// eventID is the id of every entry; the text says what it is about.
+// eventID is the ID of every event log entry.
 const eventID = 1
 
 // Execute runs the agent until it is told to stop. Databases are then left as they are: the next start, after an
@@ -248,7 +248,7 @@ func (s *service) Execute(_ []string, requests <-chan svc.ChangeRequest, changes
 	}
 }
 
-// eventWriter puts the agent's log into the event log, a line an entry, each with the level that the line names.
+// eventWriter writes each log line as an event log entry of the same level.
 type eventWriter struct{ log *eventlog.Log }
 
 func (w eventWriter) Write(line []byte) (int, error) {

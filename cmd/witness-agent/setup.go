@@ -43,25 +43,27 @@ func setupCommands() []*cobra.Command {
 	s := setup{find: findDatabases}
 	cmd := &cobra.Command{
 		Use:   "setup",
-		Short: "Prepare this host for a pair: configuration, certificate, and what the database needs",
+		Short: "prepare this host for a pair: configuration, certificate and database",
 		Long: `Prepare this host and its PostgreSQL, MariaDB or SQL Server instance for a pair. The command
-  - finds the server, and writes the agent's annotated configuration for it;
-  - gets this host's certificate with a token ("witnessctl token create"), read from standard input;
-  - repairs what "doctor --fix" can repair, which may reload the server but never restarts it;
+
+  - finds the server and writes the agent's annotated configuration;
+  - gets this host's certificate with a token ("witnessctl token create") from standard input;
+  - applies the fixes of "doctor --fix", which may reload the server but never restart it;
   - enables and starts the agent, with systemd or as a Windows service;
-  - says what it did, and what is left for you.
+  - prints the changes and the remaining steps.
 
-With --mirror this host becomes the copy of its partner. A PostgreSQL server that is here already, such as the one that
-Debian's package makes, is stopped and its data directory set aside (DATA_DIR.before-setup-TIME), if nobody has ever
-kept anything in it. One with databases, tables or roles of somebody's is refused, unless --set-aside says that it
-may go there too. Any of MariaDB is refused: you are told how to set it aside.
+With --mirror this host becomes its partner's mirror (synchronous standby). An unused PostgreSQL cluster,
+such as the one that Debian's package creates, is stopped and moved to DATA_DIR.before-setup-TIME. If the
+cluster has user databases, tables or roles, setup stops unless you pass --set-aside. Setup never moves
+MariaDB data; it prints the commands to do so.
 
-For SQL Server it creates the agent's login with an administrator's, which it needs only once and does not store. It
-chooses the engine from the groups or mirroring sessions that exist. Where none do, it prints the T-SQL that creates
-them, and the commands for the other hosts. There --mirror only marks the second host, and touches no data.
+For SQL Server, setup creates the agent's login. It needs an administrator's login once and does not store
+it. It chooses the engine from the existing availability groups or mirroring sessions. If there are none, it
+prints the T-SQL to create them and the commands for the other hosts. --mirror only marks the second host
+and touches no data.
 
-It asks for what it does not know, but only on a terminal. Repeat it as often as you like: a configuration or a
-certificate that is there already stays as it is, and so does the database of a pair.`,
+On a terminal, setup prompts for missing values. It is safe to repeat: it keeps an existing configuration,
+certificate and paired database.`,
 		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2
   witnessctl token create --host db2 | ssh root@db2 witness-agent setup --witness w1,w2,w3 --partner db1 --mirror
   witness-agent setup --witness w1,w2,w3 --partner sql2 --token-file token \
@@ -78,14 +80,14 @@ certificate that is there already stays as it is, and so does the database of a 
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&s.path, "config", defaultConfig, "configuration `file` to write")
-	flags.StringSliceVar(&s.witness, "witness", nil, "the witness's `nodes`, separated by commas (port 7401 unless named)")
+	flags.StringSliceVar(&s.witness, "witness", nil, "comma-separated witness `nodes` (default port 7401)")
 	flags.StringVar(&s.partner, "partner", "", "the other `host` of the pair (or host:port of its database)")
 	flags.StringVar(&s.host, "host", "", "this host's `name` in pairs (default: its host name)")
 	flags.StringVar(&s.address, "address", "", "`name` or address by which the partner reaches this host "+
 		"(default: as --host)")
-	flags.StringVar(&s.dataDir, "data-dir", "", "the database's `directory`, where there are several")
-	flags.BoolVar(&s.mirror, "mirror", false, "this host becomes the copy of its partner")
-	flags.BoolVar(&s.setAside, "set-aside", false, "with --mirror: also set aside data that somebody has kept here")
+	flags.StringVar(&s.dataDir, "data-dir", "", "data `directory`, if this host has several databases")
+	flags.BoolVar(&s.mirror, "mirror", false, "make this host the mirror of its partner")
+	flags.BoolVar(&s.setAside, "set-aside", false, "with --mirror: move the cluster away even if it has user data")
 	flags.BoolVar(&s.start, "start", true, "enable and start the agent when the host is ready")
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
@@ -126,7 +128,7 @@ func (s *setup) nameHost() error {
 	}
 	name, err := os.Hostname()
 	if err != nil {
-		return fmt.Errorf("ask for this host's name: %w", err)
+		return fmt.Errorf("get the host name: %w", err)
 	}
 	s.host, _, _ = strings.Cut(name, ".")
 	return nil
@@ -167,18 +169,19 @@ func (s *setup) write(text string) error {
 	return nil
 }
 
-// keep reports that an existing configuration stays. ignored are further flags that it contradicts.
+// keep reports that an existing configuration is kept. ignored lists further flags that conflict with it.
 func (s *setup) keep(c config.Config, ignored ...string) {
 	note := ""
 	if flags := append(s.unheeded(c), ignored...); len(flags) > 0 {
-		note = ", though " + strings.Join(flags, " and ") + " would have it otherwise: edit it, or delete it and repeat this"
+		note = "; " +
+			"ignoring " + strings.Join(flags, " and ") + ": edit the file, or delete it and repeat this command"
 	}
-	s.say("configuration: %s is there, and stays as it is%s", s.path, note)
+	s.say("configuration: keeping the existing %s%s", s.path, note)
 }
 
 func (s *setup) say(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format+"\n", args...) }
 
-// ask fills in what a flag has not said.
+// ask prompts for value if it is empty. Without a terminal, it returns an error that names the flag.
 func (s *setup) ask(what, flag string, value *string) error {
 	if *value != "" {
 		return nil
@@ -192,25 +195,25 @@ func (s *setup) ask(what, flag string, value *string) error {
 		*value = strings.TrimSpace(line)
 	}
 	if *value == "" {
-		return &configError{fmt.Errorf("not known: %s; say it with %s", what, flag)}
+		return &configError{fmt.Errorf("missing %s; pass it with %s", what, flag)}
 	}
 	return nil
 }
 
-// takeBack removes a configuration with which the witness was not reached or gave no certificate: a wrong name in it
-// would stay when the command is repeated with the right one.
+// takeBack removes a newly written configuration after enrollment has failed. Otherwise a mistyped name would survive a
+// corrected rerun.
 func (s *setup) takeBack() error {
 	if !s.wrote {
 		return nil
 	}
 	if err := safefile.Remove(s.path); err != nil {
-		return fmt.Errorf("take the configuration back: %w", err)
+		return fmt.Errorf("remove the new configuration: %w", err)
 	}
-	s.say("configuration: removed again, because this host got no certificate: correct the command and repeat it")
+	s.say("configuration: removed again because enrollment failed; correct the command and repeat it")
 	return nil
 }
 
-// unheeded are the flags that a configuration which is there contradicts.
+// unheeded returns the flags that conflict with an existing configuration.
 func (s *setup) unheeded(c config.Config) []string {
 	var flags []string
 	if s.host != "" && s.host != c.Host {
@@ -227,7 +230,7 @@ func (s *setup) unheeded(c config.Config) []string {
 	return flags
 }
 
-// endpoints are the addresses of the witness's nodes.
+// endpoints adds the default port to witness node addresses that have none.
 func endpoints(nodes []string) []string {
 	var all []string
 	for _, node := range nodes {
@@ -247,7 +250,7 @@ func dataDir(i config.Instance) string {
 // enroll gets a certificate, unless there is one.
 func (s *setup) enroll(ctx context.Context, c config.Config) error {
 	if _, err := os.Stat(c.TLS.Cert); err == nil {
-		s.say("certificate: %s is there, and stays as it is", c.TLS.Cert)
+		s.say("certificate: keeping the existing %s", c.TLS.Cert)
 		return nil
 	}
 	if err := s.certify(ctx, c); err != nil {

@@ -27,7 +27,7 @@ import (
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
-// runDatabase is the command for PostgreSQL and MariaDB.
+// runDatabase sets up an engine that the registry can discover: PostgreSQL or MariaDB.
 func (s *setup) runDatabase(ctx context.Context) error {
 	c, err := s.configure()
 	if err != nil {
@@ -55,7 +55,7 @@ func (s *setup) runDatabase(ctx context.Context) error {
 	return s.begin(ctx)
 }
 
-// configure writes the configuration, or takes the one that is there.
+// configure loads the existing configuration, or writes a new one.
 func (s *setup) configure() (config.Config, error) {
 	c, err := config.Load(s.path)
 	if err == nil {
@@ -74,7 +74,7 @@ func (s *setup) configure() (config.Config, error) {
 		return c, err
 	}
 	if c, err = config.Parse([]byte(text)); err != nil {
-		return c, &configError{fmt.Errorf("what was said makes no configuration: %w", err)}
+		return c, &configError{fmt.Errorf("the flags do not produce a valid configuration: %w", err)}
 	}
 	if err := s.write(text); err != nil {
 		return c, err
@@ -104,13 +104,14 @@ func findDatabases() ([]config.Instance, error) {
 	return found, err
 }
 
-// database is the one that is meant.
+// database chooses among the discovered databases, prompting if necessary.
 func (s *setup) database() (config.Instance, error) {
 	found, err := s.find()
 	if err != nil {
 		return config.Instance{}, err
 	}
-	// A MariaDB beside PostgreSQL, such as that of some other program, is meant only by who names it.
+	// Without --data-dir, consider only the first engine: a MariaDB beside PostgreSQL often belongs to other
+	// software.
 	if s.dataDir == "" && len(found) > 0 && found[0].Engine == config.EnginePostgres {
 		found = slices.DeleteFunc(found, func(i config.Instance) bool { return i.Engine != config.EnginePostgres })
 	}
@@ -123,13 +124,13 @@ func (s *setup) database() (config.Instance, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return config.Instance{}, errors.New("no database of PostgreSQL or MariaDB was found on this host: install the " +
-			"server and make a database (Debian's packages do both), also on the host that becomes the mirror")
+		return config.Instance{}, errors.New("no PostgreSQL or MariaDB database was found on this host: install the " +
+			"server and initialize a database (Debian's packages do both), also on the future mirror")
 	case s.dataDir != "":
-		return config.Instance{}, &configError{fmt.Errorf("no database is in %s; there are %s", s.dataDir,
+		return config.Instance{}, &configError{fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
 			strings.Join(dirs, ", "))}
 	case len(found) > 1:
-		if err := s.ask("which database, of "+strings.Join(dirs, ", "), "--data-dir", &s.dataDir); err != nil {
+		if err := s.ask("the data directory, one of "+strings.Join(dirs, ", "), "--data-dir", &s.dataDir); err != nil {
 			return config.Instance{}, err
 		}
 		return s.database()
@@ -137,7 +138,7 @@ func (s *setup) database() (config.Instance, error) {
 	return found[0], nil
 }
 
-// text is the annotated configuration, filled in.
+// text fills in the annotated configuration for a database.
 func (s *setup) text(database config.Instance) (string, error) {
 	values, err := s.hostValues()
 	if err != nil {
@@ -161,8 +162,8 @@ func (s *setup) text(database config.Instance) (string, error) {
 	return deploy.Fill(example, values)
 }
 
-// copied is the instance that becomes the copy: the one whose data were named, or the only one there is. To take the
-// data of another would end a service that nobody spoke of.
+// copied returns the instance that --mirror applies to: the one that --data-dir selects, or the only one. It never
+// guesses, because that could stop an unrelated database.
 func (s *setup) copied(c config.Config) (config.Instance, error) {
 	if s.dataDir == "" && len(c.Instances) == 1 {
 		return c.Instances[0], nil
@@ -174,11 +175,11 @@ func (s *setup) copied(c config.Config) (config.Instance, error) {
 		}
 		dirs = append(dirs, dataDir(i))
 	}
-	return config.Instance{}, &configError{fmt.Errorf("%s has instances in %s; say with --data-dir which of them "+
-		"becomes the copy", s.path, strings.Join(dirs, ", "))}
+	return config.Instance{}, &configError{fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
+		s.path, strings.Join(dirs, ", "))}
 }
 
-// vacate makes room for the copy of the partner, unless the instance is in a pair already.
+// vacate clears the data directory for a clone of the partner, unless the instance is already in a pair.
 func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]engine.Mended, error) {
 	if !s.mirror {
 		return nil, nil
@@ -190,7 +191,7 @@ func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]
 	if file, known, err := memory.In(c.StateDir, c.RunDir).Epoch(i.Name).Load(); err != nil {
 		return nil, err
 	} else if known {
-		s.say("database: it belongs to pair %s already, and stays as it is", file.Name)
+		s.say("database: already in pair %s; left unchanged", file.Name)
 		return nil, nil
 	}
 	switch i.Engine {
@@ -207,8 +208,8 @@ func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]
 // prepareTimeout bounds the changes to one instance, so that a database which hangs does not hang the command.
 const prepareTimeout = time.Minute
 
-// prepare gives each instance what a pair needs and returns the changes. What fails is left to examine, which tries
-// it again and reports it with a remedy.
+// prepare applies each instance's fixes and returns those that succeeded. runDoctor retries the others and reports them
+// with a remedy.
 func prepare(ctx context.Context, c config.Config, partner string) (done []engine.Mended) {
 	for _, i := range c.Instances {
 		examiner, err := i.Examiner()
@@ -231,7 +232,7 @@ func (s *setup) examine(ctx context.Context, c config.Config, partner string) er
 	for _, f := range doctor.Examine(ctx, c, doctor.Options{Fix: true, Partners: map[string]string{"": partner}}) {
 		switch {
 		case strings.HasSuffix(f.Check, ": partner") && f.Result != doctor.Good && !s.mirror:
-			alone = true // As long as that host is not prepared.
+			alone = true // Expected until the partner is set up.
 		case f.Result != doctor.Good:
 			left = append(left, f)
 			bad = bad || f.Result == doctor.Bad
@@ -243,7 +244,7 @@ func (s *setup) examine(ctx context.Context, c config.Config, partner string) er
 		return err
 	}
 	if bad {
-		return errors.New("this host is not ready: fix what is marked BAD, then repeat this command")
+		return errors.New("this host is not ready: fix the checks marked \"error\", then repeat this command")
 	}
 	s.say("this host is ready")
 	if alone {
@@ -252,21 +253,21 @@ func (s *setup) examine(ctx context.Context, c config.Config, partner string) er
 	return nil
 }
 
-// begin has systemd start the agent, now and at boot, where systemd runs.
+// begin enables and starts the agent if systemd is running.
 func (s *setup) begin(ctx context.Context) error {
 	const command = "systemctl enable --now witness-agent"
 	if _, err := os.Stat("/run/systemd/system"); !s.start || err != nil {
 		s.say("next: start the agent (%s)", command)
-		return nil //nolint:nilerr // Another one starts it.
+		return nil //nolint:nilerr // The administrator starts it.
 	}
-	// Debian's units go by start.conf, which may have changed.
+	// Debian generates its units from start.conf, which may have changed.
 	for _, line := range []string{"systemctl daemon-reload", command} {
 		words := strings.Fields(line)
 		if out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("start the agent: %s: %w: %s", line, err, engine.OneLine(string(out)))
 		}
 	}
-	s.say("the agent is started, now and at each boot")
+	s.say("started the agent and enabled it at boot")
 	return nil
 }
 

@@ -31,7 +31,7 @@ func newSetup(t *testing.T, answers string, dirs ...string) (*setup, *bytes.Buff
 	return s, &out
 }
 
-// TestSetupConfigures: what is written is the annotated file, and stays when the command is repeated.
+// TestSetupConfigures: setup writes the annotated file, and keeps it on a rerun.
 func TestSetupConfigures(t *testing.T) {
 	s, out := newSetup(t, "", "/pg/main")
 	s.witness, s.address = []string{"w1", "w2:7501", "fd00::3"}, "10.0.0.1"
@@ -57,12 +57,12 @@ func TestSetupConfigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	out.Reset()
-	if _, err = s.configure(); err != nil || strings.Contains(out.String(), "otherwise") {
+	if _, err = s.configure(); err != nil || strings.Contains(out.String(), "ignoring") {
 		t.Errorf("repeated with the same flags: %v\n%s", err, out)
 	}
 	s.host, s.witness = "other", []string{"w9"}
 	c, err = s.configure()
-	if err != nil || c.Host != "db1" || !strings.Contains(out.String(), "as it is, though --host and --witness would") {
+	if err != nil || c.Host != "db1" || !strings.Contains(out.String(), "; ignoring --host and --witness:") {
 		t.Errorf("repeated: %v, host %s\n%s", err, c.Host, out)
 	}
 	if now, err := os.ReadFile(s.path); err != nil || !bytes.Equal(now, edited) {
@@ -81,7 +81,7 @@ func besideMariaDB(s *setup) {
 	}
 }
 
-// TestSetupConfiguresMariaDB: what is written is the annotated file of its engine.
+// TestSetupConfiguresMariaDB: setup writes the annotated file of the discovered engine.
 func TestSetupConfiguresMariaDB(t *testing.T) {
 	s, _ := newSetup(t, "")
 	s.witness = []string{"w1"}
@@ -112,7 +112,7 @@ func TestSetupMeansPostgres(t *testing.T) {
 	}
 }
 
-// TestSetupAsks: on a terminal for what it does not know, elsewhere it names the flag.
+// TestSetupAsks: a missing value is prompted for on a terminal; otherwise the error names its flag.
 func TestSetupAsks(t *testing.T) {
 	s, out := newSetup(t, "/pg/hr\nw1, w2, w3\n", "/pg/main", "/pg/hr")
 	c, err := s.configure()
@@ -129,7 +129,7 @@ func TestSetupAsks(t *testing.T) {
 		}
 	}
 	s, _ = newSetup(t, "")
-	if _, err := s.configure(); err == nil || !strings.Contains(err.Error(), "no database of PostgreSQL or MariaDB was found") {
+	if _, err := s.configure(); err == nil || !strings.Contains(err.Error(), "no PostgreSQL or MariaDB database was found") {
 		t.Errorf("without a database: %v", err)
 	}
 }
@@ -157,7 +157,7 @@ func TestSetupCopiesTheInstanceThatIsMeant(t *testing.T) {
 	}
 }
 
-// TestSetupTakesBack: who has mistyped something and repeats the command is not held to the first attempt.
+// TestSetupTakesBack: a failed enrollment removes a new configuration, so that a rerun can correct it.
 func TestSetupTakesBack(t *testing.T) {
 	for _, before := range []bool{false, true} {
 		s, out := newSetup(t, "", "/pg/main")

@@ -36,7 +36,7 @@ func (s *setup) meansSQLServer() bool {
 	return len(found) > 0 || err != nil
 }
 
-// runSQLServer is the command for SQL Server. Everything that can refuse comes before the first change.
+// runSQLServer sets up SQL Server. All validation precedes the first change.
 func (s *setup) runSQLServer(ctx context.Context) error {
 	c, existing, err := s.loadSQLServer()
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 	return nil
 }
 
-// loadSQLServer returns the host's configuration and the instance that is meant; nil if there is no configuration.
+// loadSQLServer returns the host's configuration and the selected instance, which is nil if there is no configuration.
 func (s *setup) loadSQLServer() (config.Config, *config.Instance, error) {
 	s.sql.Windows = runtime.GOOS == "windows"
 	if err := s.sql.validate(); err != nil {
@@ -176,7 +176,7 @@ func (s *setup) configureSQLServer(plan *sqlsetup.Plan) (config.Config, error) {
 	}
 	parsed, err := config.Parse([]byte(text))
 	if err != nil {
-		return parsed, &configError{fmt.Errorf("the flags make no valid configuration: %w", err)}
+		return parsed, &configError{fmt.Errorf("the flags do not produce a valid configuration: %w", err)}
 	}
 	parsed.File = s.path
 	members := strings.Join(append(c.GroupNames(), c.Databases...), ", ")
@@ -238,11 +238,11 @@ func (s *setup) examineSQLServer(ctx context.Context, c config.Config, plan *sql
 			s.say("prepare the other hosts first:")
 			s.printOtherHosts(c, plan, 1)
 		}
-		return false, errors.New("this host is not ready: fix what is marked BAD, then repeat this command")
+		return false, errors.New("this host is not ready: fix the checks marked \"error\", then repeat this command")
 	case len(plan.Missing) > 0:
 		s.say("this host is prepared, but replication is still to be set up for %s", strings.Join(plan.Missing, ", "))
 	case othersPending:
-		s.say("this host is prepared; the other hosts are not known to be")
+		s.say("this host is prepared; the other hosts could not be verified")
 	default:
 		s.say("this host is ready")
 	}

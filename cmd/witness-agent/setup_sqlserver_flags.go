@@ -55,7 +55,7 @@ func (f *sqlServerFlags) register(to *pflag.FlagSet) {
 	flags.BoolVar(&f.ResetPassword, "reset-password", false, "give an existing login the password from the file")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print what would be done, and change nothing")
 	flags.VisitAll(func(flag *pflag.Flag) {
-		flag.Usage = "SQL Server: " + flag.Usage
+		flag.Usage = "for SQL Server: " + flag.Usage
 		f.names = append(f.names, flag.Name)
 	})
 	to.AddFlagSet(flags)

@@ -61,7 +61,8 @@ func (s *setup) printOtherHosts(c config.Config, plan *sqlsetup.Plan, step int) 
 	login = appendFlags(login, "--windows-login", s.sql.WindowsLogins)
 	prepare := func(host string, words []string) {
 		if sql.PasswordFile != "" {
-			s.say("  %d. Copy %s to the same place on %s, closed to other users, and run there:", step, sql.PasswordFile, host)
+			s.say("  %d. Copy %s to the same path on %s, readable by its owner only, and run there:",
+				step, sql.PasswordFile, host)
 		} else {
 			s.say("  %d. On %s, with the accounts of the agents that connect to it, run:", step, host)
 		}

@@ -45,7 +45,7 @@ func (s *setup) begin(context.Context) error {
 	if err := agent.Start(); err != nil && !errors.Is(err, windows.ERROR_SERVICE_ALREADY_RUNNING) {
 		return fmt.Errorf("start service %s: %w; the application event log has its messages", serviceName, err)
 	}
-	s.say("the agent is started, now and at each boot")
+	s.say("started the agent and enabled it at boot")
 	return nil
 }
 

@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -19,10 +20,10 @@ const (
 	assumedRate = 500
 	// assumedThroughput is in bytes of relay log per second.
 	assumedThroughput = 5 << 20
-	// applierStallLimit is how long one transaction may run before its end counts as unknown.
-	applierStallLimit = 3 * time.Second
-	// switchoverDelayLimit is the longest write downtime for which a healthy primary is stopped.
-	switchoverDelayLimit = 10 * time.Second
+	// applierStallTimeout is how long one transaction may run before its end counts as unknown.
+	applierStallTimeout = 3 * time.Second
+	// maxSwitchoverDelay is the longest write downtime for which a healthy primary is stopped.
+	maxSwitchoverDelay = 10 * time.Second
 )
 
 // backlog estimates how long a mirror needs to apply what it has received.
@@ -55,8 +56,8 @@ func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) 
 	b.start, b.startApplied, b.startLeft = at, applied, left
 }
 
-// stalled returns how long the applier has worked without committing.
-func (b *backlog) stalled(at time.Time) time.Duration { return at.Sub(b.progress) }
+// stalledFor returns how long the applier has worked without committing.
+func (b *backlog) stalledFor(at time.Time) time.Duration { return at.Sub(b.progress) }
 
 // estimate returns the time needed for left transactions of so many bytes; 0 if it is less than a second.
 func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
@@ -67,16 +68,18 @@ func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
 	if rate == 0 {
 		rate = assumedRate
 	}
-	seconds := max(float64(left)/rate, float64(bytes)/assumedThroughput, b.stalled(at).Seconds())
+	seconds := max(float64(left)/rate, float64(bytes)/assumedThroughput, b.stalledFor(at).Seconds())
 	if seconds < 1 {
 		return 0
 	}
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// lookAtBacklog estimates how long a promotion would take, and warns if that is long or unknown.
-func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, state *engine.State) error {
-	b, t := &e.backlog, now()
+// observeBacklog estimates how long a promotion would take, and warns if that is long or unknown.
+func (e *Engine) observeBacklog(
+	ctx context.Context, r *process.Run, at sqlconn.ReplicaStatus, state *engine.State,
+) error {
+	b, t := &e.backlog, clock.Now()
 	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset
 	locked := false
 	if left > 0 && applied == b.applied {
@@ -86,19 +89,19 @@ func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, 
 		}
 	}
 	// A promotion terminates the session that holds the lock, and restarts an applier that has stopped.
-	b.update(left, applied, locked || !at.applying, t)
-	state.ServeIn = b.estimate(left, at.pendingBytes, t)
+	b.update(left, applied, locked || !at.Applying, t)
+	state.ServeIn = b.estimate(left, at.PendingBytes, t)
 	switch {
-	case b.stalled(t) > applierStallLimit:
+	case b.stalledFor(t) > applierStallTimeout:
 		warn(state, engine.Warning{
 			Code: "applier_stalled", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text:   "the mirror is applying one long transaction; a promotion would wait for its end, which cannot be estimated",
 			Remedy: "wait for it; if it changes a table without a primary key, add one",
 		})
-	case state.ServeIn > switchoverDelayLimit:
+	case state.ServeIn > maxSwitchoverDelay:
 		warn(state, engine.Warning{
 			Code: "mirror_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true,
-			Text: fmt.Sprintf("the mirror needs more than %v to apply what it has received", switchoverDelayLimit),
+			Text: fmt.Sprintf("the mirror needs more than %v to apply what it has received", maxSwitchoverDelay),
 		})
 	}
 	return nil
@@ -106,34 +109,11 @@ func (e *Engine) lookAtBacklog(ctx context.Context, r *process.Run, at replica, 
 
 // applierLocked reports whether the applier waits for a lock that a client holds.
 func (e *Engine) applierLocked(ctx context.Context, r *process.Run) (bool, error) {
-	all, err := e.looking.sessions(ctx)
-	if err != nil || !slices.ContainsFunc(all, func(s row) bool { return s.isClient() && !e.isAgent(r, s) }) {
+	all, err := e.pollConn.ProcessList(ctx)
+	if err != nil || !slices.ContainsFunc(all, func(s sqlconn.Row) bool { return s.IsClient() && !e.isAgent(r, s) }) {
 		return false, err
 	}
-	found, err := e.looking.one(ctx, "show global status like 'Innodb_row_lock_current_waits'")
+	found, err := e.pollConn.QueryRow(ctx, "show global status like 'Innodb_row_lock_current_waits'")
 	rowWaits, _ := strconv.Atoi(found["value"]) // The server lists a number.
-	return err == nil && allAppliersLocked(all, rowWaits), err
-}
-
-// allAppliersLocked reports whether every applier thread that has work waits for a lock. If one is running, the others
-// may be waiting for its locks, and terminating clients would not help.
-func allAppliersLocked(sessions []row, rowWaits int) bool {
-	busy, tableWaits := 0, 0
-	for _, s := range sessions {
-		switch state := s["state"]; {
-		case s["user"] != "system user" || s["command"] == "Daemon" || s["command"] == "Slave_IO":
-		case s.waitsForLock():
-			tableWaits++
-		case !strings.HasPrefix(state, "Waiting") && !strings.HasPrefix(state, "Slave has read all"):
-			busy++ // or waiting for a row lock, which has no state of its own
-		}
-	}
-	return busy+tableWaits > 0 && busy <= rowWaits
-}
-
-// waitsForLock reports whether a session waits for a table's lock or a backup's.
-func (r row) waitsForLock() bool {
-	state := r["state"]
-	return strings.HasPrefix(state, "Waiting") &&
-		(strings.HasSuffix(state, " lock") || strings.HasSuffix(state, "table flush"))
+	return err == nil && sqlconn.AllAppliersLocked(all, rowWaits), err
 }

@@ -15,27 +15,29 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
 // why explains why a clone is unavoidable.
-func (f *following) clone(ctx context.Context, why string) error {
+func (f *rejoin) clone(ctx context.Context, why string) error {
 	set, err := f.checkClone(ctx, why)
 	if err != nil {
 		return err
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
-	began := now()
-	f.tell(engine.Progress{Step: "clone", Detail: "waiting for the primary's agent"})
+	began := clock.Now()
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for the primary's agent"})
 	// Stop the server to free its port. The backup arrives there because the partner can always reach that port.
-	if r, err := f.server(); err != nil {
+	if r, err := f.findServer(); err != nil {
 		return err
 	} else if r != nil {
 		if err := f.shutDown(ctx, r); err != nil {
 			return err
 		}
 	}
-	dir, whole := f.cfg.DataDir+cloningSuffix, f.cfg.DataDir+clonedSuffix
+	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
 	for _, left := range []string{dir, whole} {
 		if err := os.RemoveAll(left); err != nil {
 			return fmt.Errorf("remove an earlier clone: %w", err)
@@ -44,43 +46,43 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, f.user.UID, f.user.GID)); err != nil {
 		return fmt.Errorf("create the clone directory: %w", err)
 	}
-	ended := f.clones().Begin(why)
-	err = f.borrow(ctx, dir)
+	ended := f.cloneHistory().Begin(why)
+	err = f.receiveBackup(ctx, dir)
 	ended(err)
 	if err != nil {
 		return errors.Join(fmt.Errorf("clone %s: %w", f.peer.Host, err), os.RemoveAll(dir))
 	}
-	if err := f.prepareCopy(ctx, dir); err != nil {
+	if err := f.prepareBackup(ctx, dir); err != nil {
 		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
-	if err := f.keepHostFiles(dir, set); err != nil {
+	if err := f.inst.KeepHostFiles(dir, set); err != nil {
 		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
 	if err := copies.Rename(dir, whole); err != nil {
 		return err
 	}
-	if err := f.swap(ctx); err != nil {
+	if err := f.swapDataDir(ctx); err != nil {
 		return err
 	}
-	f.clones().Installed()
-	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", since(began)))
-	r, err := f.running(ctx, false)
+	f.cloneHistory().Installed()
+	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began)))
+	r, err := f.ensureRunning(ctx, false)
 	if err == nil {
-		err = f.attach(ctx, r)
+		err = f.startReplication(ctx, r)
 	}
 	if err != nil && ctx.Err() == nil {
-		f.clones().Trouble(err) // Another clone would not fix this error.
+		f.cloneHistory().Trouble(err) // Another clone would not fix this error.
 	}
 	return err
 }
 
 // checkClone rejects a clone that is not allowed or cannot succeed. It returns the settings from the option files.
-func (f *following) checkClone(ctx context.Context, why string) (map[string]string, error) {
-	if data, _ := f.data(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
+func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string, error) {
+	if data, _ := f.inst.DataState(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
 		return nil, fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
-	for _, name := range []string{backupProgram, unpackProgram} { // Check before stopping the server.
-		if _, err := f.program(name); err != nil {
+	for _, name := range []string{instance.BackupProgram, instance.UnpackProgram} { // Check before stopping the server.
+		if _, err := instance.FindProgram(f.cfg.BinDir, name); err != nil {
 			return nil, err
 		}
 	}
@@ -90,66 +92,51 @@ func (f *following) checkClone(ctx context.Context, why string) (map[string]stri
 		return nil, fmt.Errorf("clone %s: data_dir (%s) is a mount point, so a clone cannot replace it; set data_dir to "+
 			"a subdirectory", f.peer.Host, f.cfg.DataDir)
 	}
-	set, err := f.adminSettings(ctx)
+	set, err := f.inst.ReadOptions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if outside := f.outside(set); len(outside) > 0 {
+	if outside := f.inst.ExternalDataDirs(set); len(outside) > 0 {
 		return nil, fmt.Errorf("clone %s: a clone replaces only data_dir, so the server would keep using the old files "+
 			"of %s; move them into data_dir", f.peer.Host, strings.Join(outside, ", "))
 	}
 	// The clone brings the list of plugins with it.
-	if err := f.checkStartable(ctx); err != nil && !errors.Is(err, errPluginsUnknown) {
+	if err := f.inst.CheckStartable(ctx, f.checkConn); err != nil && !errors.Is(err, instance.ErrPluginsUnknown) {
 		return nil, fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
-	return set, f.clones().May(why)
+	return set, f.cloneHistory().May(why)
 }
 
-// outside returns the settings that place table data outside the data directory.
-func (e *Engine) outside(set map[string]string) (found []string) {
-	for _, name := range []string{
-		"innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path",
-	} {
-		dir := set[name]
-		if value, own := e.cfg.Settings[name]; own {
-			dir = value
-		}
-		if filepath.IsAbs(dir) && !liesIn(e.cfg.DataDir, dir) {
-			found = append(found, name+" = "+dir)
-		}
-	}
-	return found
+func (e *Engine) siblingDirs() copies.Place { return copies.Place{Dir: e.cfg.DataDir, User: e.user} }
+
+// cloneHistory returns the record of clone attempts from this primary.
+func (f *rejoin) cloneHistory() copies.Clones {
+	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log}
 }
 
-func (e *Engine) beside() copies.Place { return copies.Place{Dir: e.cfg.DataDir, User: e.user} }
-
-// clones returns the record of clone attempts from this primary.
-func (f *following) clones() copies.Clones {
-	return copies.Clones{Place: f.beside(), Primary: f.peer.Host, Log: f.log}
-}
-
-// prepareCopy makes a backup consistent and records the position from which it will replicate.
-func (f *following) prepareCopy(ctx context.Context, dir string) error {
-	f.tell(engine.Progress{Step: "clone", Detail: "preparing the backup"})
-	cmd, err := f.tool(ctx, backupProgram, "--prepare", "--target-dir="+dir)
+// prepareBackup makes a backup consistent and records the position from which it will replicate.
+func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "preparing the backup"})
+	cmd, err := f.inst.Command(ctx, instance.BackupProgram, "--prepare", "--target-dir="+dir)
 	if err != nil {
 		return err
 	}
-	defer bound(cmd)()
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("prepare the backup: %w: %s", err, lastLines(string(said)))
+	defer instance.KillWithAgent(cmd)()
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("prepare the backup: %w: %s", err, instance.LastLines(string(output)))
 	}
 	begin, err := f.backupPosition(ctx, dir)
 	if err != nil {
 		return err
 	}
-	return f.writeNoteIn(dir, note{SystemID: f.up.systemID, Role: wasMirror, Behind: true, Begin: begin,
+	return f.inst.WriteMetaIn(dir, instance.Meta{SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true,
+		Begin: begin,
 		Fresh: true})
 }
 
 // backupPosition returns the last GTIDs in a backup. The primary derives them from file and offset, because
 // mariadb-backup records gtid_current_pos, which may include transactions that are not in the primary's binlog.
-func (f *following) backupPosition(ctx context.Context, dir string) (string, error) {
+func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error) {
 	var text []byte
 	var err error
 	for _, name := range []string{"mariadb_backup_binlog_info", "xtrabackup_binlog_info"} {
@@ -165,12 +152,12 @@ func (f *following) backupPosition(ctx context.Context, dir string) (string, err
 	if err != nil {
 		return "", fmt.Errorf("determine the backup's binlog position: cannot parse %q", text)
 	}
-	s, err := f.meet(ctx, f.peer)
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return "", err
 	}
-	defer s.close()
-	found, err := s.one(ctx, "select binlog_gtid_pos(?, ?) as position", filepath.Base(fields[0]), offset)
+	defer s.Close()
+	found, err := s.QueryRow(ctx, "select binlog_gtid_pos(?, ?) as position", filepath.Base(fields[0]), offset)
 	if err == nil && found["position"] == "" {
 		err = fmt.Errorf("the primary no longer has %s; keep binary logs for longer (binlog_expire_logs_seconds)", fields[0])
 	}
@@ -180,36 +167,36 @@ func (f *following) backupPosition(ctx context.Context, dir string) (string, err
 	return found["position"], nil
 }
 
-// swap replaces the data directory with the completed clone.
-func (f *following) swap(ctx context.Context) error {
-	if others, err := servers(f.cfg.DataDir); err != nil {
+// swapDataDir replaces the data directory with the completed clone.
+func (f *rejoin) swapDataDir(ctx context.Context) error {
+	if others, err := instance.FindServers(f.cfg.DataDir); err != nil {
 		return err
 	} else if len(others) > 0 {
 		return fmt.Errorf("cannot replace the data directory: a server was started on it (process %d); stop it",
 			others[0].PID)
 	}
-	if empty, err := emptyDir(f.cfg.DataDir); err != nil {
+	if empty, err := instance.IsEmptyDir(f.cfg.DataDir); err != nil {
 		return err
 	} else if !empty {
-		aside := f.beside().AsideName()
-		f.tell(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
+		aside := f.siblingDirs().AsideName()
+		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
 		if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
 			return err
 		}
-		f.summarize(ctx, aside)
+		f.summarizeReplaced(ctx, aside)
 	}
-	if err := copies.Rename(f.cfg.DataDir+clonedSuffix, f.cfg.DataDir); err != nil {
+	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {
 		return err
 	}
-	return f.prune()
+	return f.pruneSavedDirs()
 }
 
 // finishSwap completes a swap that a crash interrupted after the old data directory was moved away.
 func (e *Engine) finishSwap() error {
-	empty, err := emptyDir(e.cfg.DataDir)
-	if err != nil || !empty || !exists(e.cfg.DataDir+clonedSuffix) {
+	empty, err := instance.IsEmptyDir(e.cfg.DataDir)
+	if err != nil || !empty || !instance.Exists(e.cfg.DataDir+instance.ClonedSuffix) {
 		return err
 	}
 	e.log.Info("completing an interrupted swap of the data directory")
-	return copies.Rename(e.cfg.DataDir+clonedSuffix, e.cfg.DataDir)
+	return copies.Rename(e.cfg.DataDir+instance.ClonedSuffix, e.cfg.DataDir)
 }

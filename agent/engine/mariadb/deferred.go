@@ -24,7 +24,7 @@ func (d *deferredWork) start(ctx context.Context, e *Engine, r *process.Run, wor
 	stopped, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	d.cancel, d.done = cancel, done
-	if !e.background(ctx, r, func(ctx context.Context) {
+	if !e.runInBackground(ctx, r, func(ctx context.Context) {
 		defer close(done)
 		defer context.AfterFunc(ctx, cancel)()
 		work(stopped)

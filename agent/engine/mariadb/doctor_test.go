@@ -21,7 +21,7 @@ func TestExamine(t *testing.T) {
 		check(t, err)
 		defer x.Close()
 		var text strings.Builder
-		for _, c := range x.Examine(within(t, ample), engine.Partner{Address: partner.Address(), Host: partner.name}) {
+		for _, c := range x.Examine(timeoutContext(t, ample), engine.Partner{Address: partner.Address(), Host: partner.name}) {
 			if c.Grade != engine.Good {
 				text.WriteString(c.Name + ": " + c.Detail + "; " + c.Do + "\n")
 			}
@@ -33,7 +33,7 @@ func TestExamine(t *testing.T) {
 			t.Errorf("of a pair in order:\n%s", found)
 		}
 	}
-	a.must("create table shop.old (n int) engine=MyISAM", "create user clerk", "grant super on *.* to clerk")
+	a.mustExec("create table shop.old (n int) engine=MyISAM", "create user clerk", "grant super on *.* to clerk")
 	text, err := os.ReadFile(a.cfg.ConfigFile)
 	check(t, err)
 	check(t, os.WriteFile(a.cfg.ConfigFile, []byte(strings.Replace(string(text), "[mariadbd]\n",
@@ -45,21 +45,8 @@ func TestExamine(t *testing.T) {
 			t.Errorf("%q is not in:\n%s", want, found)
 		}
 	}
-	check(t, a.Fence(within(t, ample)))
+	check(t, a.Fence(timeoutContext(t, ample)))
 	if found := examine(a, b); strings.Contains(found, "server:") {
 		t.Errorf("of a stopped server:\n%s", found)
-	}
-}
-
-func TestVersions(t *testing.T) {
-	for text, want := range map[string]bool{
-		"mariadbd  Ver 10.11.19-MariaDB-0+deb12u1 for debian-linux-gnu": true, "10.11.10-MariaDB": false,
-		"mariadb-backup based on MariaDB server 11.8.2-MariaDB Linux": true, "11.4.4-MariaDB": false, "11.2.5-MariaDB": false,
-		"10.6.20-MariaDB": false, "8.0.36": false, "12.0.1-MariaDB": false,
-	} {
-		v, err := parseVersion(text)
-		if err != nil || v.fits() != want {
-			t.Errorf("%s: %v fits: %v (%v)", text, v, v.fits(), err)
-		}
 	}
 }

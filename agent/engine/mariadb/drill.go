@@ -12,6 +12,8 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 var _ engine.Driller = (*Engine)(nil)
@@ -20,21 +22,21 @@ var _ engine.Driller = (*Engine)(nil)
 // whichever host ends up as primary.
 const drillSchema = "witness_drill"
 
-func drillTable(drill string) string { return drillSchema + "." + quoteName(drill) }
+func drillTable(drill string) string { return drillSchema + "." + sqlconn.QuoteName(drill) }
 
 // OpenDrill creates the drill's table.
 func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
-	s, err := e.local()
+	s, err := e.inst.OpenLocal()
 	if err != nil {
 		return err
 	}
-	defer s.close()
-	if err := s.do(ctx, "drop database if exists "+drillSchema, "create database "+drillSchema,
+	defer s.Close()
+	if err := s.ExecAll(ctx, "drop database if exists "+drillSchema, "create database "+drillSchema,
 		// No key, so that duplicate rows stay visible.
 		"create table "+drillTable(drill)+" (n bigint not null) engine=InnoDB"); err != nil {
 		return err
 	}
-	return s.exec(ctx, "grant all on "+drillSchema+".* to ?@'%'", e.cfg.ReplicationUser)
+	return s.Exec(ctx, "grant all on "+drillSchema+".* to ?@'%'", e.cfg.ReplicationUser)
 }
 
 // DrillAt returns a client for the drill's table at address.
@@ -48,24 +50,24 @@ type drillClient struct {
 	engine  *Engine
 	address string
 	table   string
-	session *session
+	session *sqlconn.Session
 }
 
 func (c *drillClient) connect() error {
 	if c.session != nil {
 		return nil
 	}
-	password, err := c.engine.ownPassword()
+	password, err := c.engine.inst.ReplicationPassword()
 	if err != nil {
 		return err
 	}
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = c.engine.cfg.ReplicationUser, password, "tcp", c.address
 	cfg.DialFunc = (&net.Dialer{}).DialContext
-	if cfg.TLS, err = c.engine.cfg.ReplicationTLS.client(c.address); err != nil {
+	if cfg.TLS, err = conf.ClientTLS(c.engine.cfg.ReplicationTLS, c.address); err != nil {
 		return err
 	}
-	c.session, err = openSession(cfg)
+	c.session, err = sqlconn.Open(cfg)
 	return err
 }
 
@@ -74,8 +76,8 @@ func (c *drillClient) Write(ctx context.Context, row int64) error {
 	if err := c.connect(); err != nil {
 		return err
 	}
-	err := c.session.exec(ctx, "insert into "+c.table+" values (?)", row)
-	if hasCode(err, codeReadOnly) {
+	err := c.session.Exec(ctx, "insert into "+c.table+" values (?)", row)
+	if sqlconn.HasCode(err, sqlconn.CodeReadOnly) {
 		return errors.Join(engine.ErrNoPrimary, err)
 	}
 	return err
@@ -86,7 +88,7 @@ func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	if err := c.connect(); err != nil {
 		return nil, err
 	}
-	rows, err := c.session.query(ctx, "select n from "+c.table)
+	rows, err := c.session.Query(ctx, "select n from "+c.table)
 	if err != nil {
 		return nil, err
 	}
@@ -104,13 +106,13 @@ func (c *drillClient) Drop(ctx context.Context) error {
 	if err := c.connect(); err != nil {
 		return err
 	}
-	return c.session.do(ctx, "drop database "+drillSchema)
+	return c.session.ExecAll(ctx, "drop database "+drillSchema)
 }
 
 // Close closes the connection.
 func (c *drillClient) Close(context.Context) {
 	if c.session != nil {
-		c.session.close()
+		c.session.Close()
 		c.session = nil
 	}
 }

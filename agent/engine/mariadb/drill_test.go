@@ -15,26 +15,26 @@ func TestDrill(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	const name = "drill `1`"
-	check(t, a.OpenDrill(within(t, ample), name))
+	check(t, a.OpenDrill(timeoutContext(t, ample), name))
 	here, there := a.DrillAt(a.Address(), name), a.DrillAt(b.Address(), name)
 	defer here.Close(t.Context())
 	defer there.Close(t.Context())
 	for n := range int64(3) {
-		check(t, here.Write(within(t, ample), n))
+		check(t, here.Write(timeoutContext(t, ample), n))
 	}
 	eventually(t, "refused by the mirror", func() error {
-		if err := there.Write(within(t, ample), 7); !errors.Is(err, engine.ErrNoPrimary) {
+		if err := there.Write(timeoutContext(t, ample), 7); !errors.Is(err, engine.ErrNoPrimary) {
 			return errors.Join(errors.New("it was not"), err)
 		}
 		return nil
 	})
 	a.crash()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
-	check(t, there.Write(within(t, ample), 3))
-	rows, err := there.Rows(within(t, ample))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, there.Write(timeoutContext(t, ample), 3))
+	rows, err := there.Rows(timeoutContext(t, ample))
 	if slices.Sort(rows); err != nil || !slices.Equal(rows, []int64{0, 1, 2, 3}) {
 		t.Errorf("rows %v (%v)", rows, err)
 	}
-	check(t, there.Drop(within(t, ample)))
+	check(t, there.Drop(timeoutContext(t, ample)))
 }

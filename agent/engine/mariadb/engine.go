@@ -5,18 +5,18 @@ package mariadb
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -25,20 +25,24 @@ var (
 	_ engine.PairAware = (*Engine)(nil)
 )
 
+// pollInterval is the delay between two checks of a condition that no event signals.
+const pollInterval = 2 * time.Millisecond
+
 // Engine manages one MariaDB instance.
 type Engine struct {
 	cfg     Config
 	log     *slog.Logger
 	user    owner.User
+	inst    *instance.Instance
 	watcher *process.Watcher
 	turn    *turn.Turn // held by the one call that may change the instance
 
-	acting   *session // used by the call that holds the turn
-	looking  *session // used by Observe
-	proving  *session // for probe commits, which may wait for the mirror
-	writing  *session // for health check commits
-	checking *session // for readiness checks
-	killing  *session // terminates clients that block adminConn
+	adminConn  *sqlconn.Session // used by the call that holds the turn
+	pollConn   *sqlconn.Session // used by Observe
+	probeConn  *sqlconn.Session // for probe commits, which may wait for the mirror
+	healthConn *sqlconn.Session // for health check commits
+	checkConn  *sqlconn.Session // for readiness checks
+	killConn   *sqlconn.Session // terminates clients that block adminConn
 
 	promotePlan  *emergency.Plan[*promotion]
 	releasePlan  *emergency.Plan[*process.Run]
@@ -48,16 +52,12 @@ type Engine struct {
 	monitor      emergency.Monitor
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
-	options      optionCache
 	unpaired     atomic.Bool
-	letGo        atomic.Bool // the gate and the note were removed, and checks must not bring them back
 
-	gating  sync.Mutex    // held while the restart gate changes
-	noting  sync.Mutex    // held while the note in the data directory changes
-	finding sync.Mutex    // held while a server becomes the current run
-	looks   turn.Looks    // serializes Observe
+	runMu   sync.Mutex    // held while a server becomes the current run
+	polls   turn.Looks    // serializes Observe
 	closing chan struct{} // closed by Close
-	errands sync.WaitGroup
+	workers sync.WaitGroup
 	logFrom atomic.Int64 // offset in the server log at the last start
 
 	mu      sync.Mutex // guards what follows; never held while waiting
@@ -68,57 +68,44 @@ type Engine struct {
 	probe   probe
 	step    string // what a long Follow is doing
 
-	mirror     partnerLook
-	ended      endedLog  // used only by Observe
-	backlog    backlog   // used only by Observe
-	confirming time.Time // used only by Observe; see pollReplica
-	dump       dumpWatch
-	health     health
-	storage    storageWatch
-	lending    lending
-	notices    notices
+	mirror            mirrorPoller
+	binlogEnd         binlog.EndCache // used only by Observe
+	backlog           backlog         // used only by Observe
+	lastAcknowledging time.Time       // used only by Observe; see PollReplica
+	dump              dumpWatch
+	health            health
+	storage           storageWatch
+	backups           backupRequests
+	notices           notices
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
-	e, err := build(cfg, logger)
+	e, err := newEngine(cfg, logger)
 	if err != nil {
 		return nil, err
 	}
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
-	if _, err := e.server(); err != nil {
+	if _, err := e.findServer(); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
 	return e, nil
 }
 
-// build returns an engine that has not yet searched for a running server.
-func build(cfg Config, logger *slog.Logger) (*Engine, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("configuration of the mariadb engine: %w", err)
-	}
-	user, err := owner.Lookup(cfg.OSUser, "MariaDB")
+// newEngine returns an engine that has not yet searched for a running server.
+func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
+	inst, err := instance.New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if cfg.DataDir, err = copies.Resolve(cfg.DataDir); err != nil {
-		return nil, fmt.Errorf("data_dir: %w", err)
-	}
-	if cfg.Advertise == "" {
-		cfg.Advertise = cfg.Listen
-	}
-	if cfg.LogFile == "" {
-		cfg.LogFile = cfg.DataDir + ".log"
-	}
 	e := &Engine{
-		cfg: cfg, log: logger, user: user, turn: turn.New(),
-		looks: turn.NewLooks(), closing: make(chan struct{}),
+		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
+		polls: turn.NewLooks(), closing: make(chan struct{}),
 	}
-	if _, err := e.program(serverProgram); err != nil {
-		return nil, err
-	}
-	for _, s := range []**session{&e.acting, &e.looking, &e.proving, &e.writing, &e.checking, &e.killing} {
-		if *s, err = e.local(); err != nil {
+	for _, s := range []**sqlconn.Session{
+		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
+	} {
+		if *s, err = e.inst.OpenLocal(); err != nil {
 			return nil, err
 		}
 	}
@@ -127,8 +114,8 @@ func build(cfg Config, logger *slog.Logger) (*Engine, error) {
 }
 
 // keptSessions returns the local sessions that stay open.
-func (e *Engine) keptSessions() []*session {
-	return []*session{e.acting, e.looking, e.proving, e.writing, e.checking, e.killing}
+func (e *Engine) keptSessions() []*sqlconn.Session {
+	return []*sqlconn.Session{e.adminConn, e.pollConn, e.probeConn, e.healthConn, e.checkConn, e.killConn}
 }
 
 // SetPaired records whether the instance belongs to a pair. Outside a pair, each poll closes its connections.
@@ -149,13 +136,8 @@ func (e *Engine) Address() string { return e.cfg.Advertise }
 // Exits delivers server exits that the agent did not request.
 func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
-func (c Config) port() string {
-	_, port, _ := net.SplitHostPort(c.Listen) // Validate has split it before.
-	return port
-}
-
-// closePatience bounds the wait for background work, which a hung disk may block forever.
-const closePatience = time.Second
+// closeTimeout bounds the wait for background work, which a hung disk may block forever.
+const closeTimeout = time.Second
 
 // Close releases the engine's resources and leaves the server running. No other call may be in progress.
 func (e *Engine) Close() error {
@@ -169,22 +151,22 @@ func (e *Engine) Close() error {
 	e.turn.Close()
 	close(e.closing)
 	for _, s := range e.keptSessions() {
-		s.close()
+		s.Close()
 	}
 	e.mirror.close()
 	ended := make(chan struct{})
-	go func() { e.errands.Wait(); close(ended) }()
+	go func() { e.workers.Wait(); close(ended) }()
 	select {
 	case <-ended:
-	case <-time.After(closePatience):
+	case <-time.After(closeTimeout):
 		e.log.Warn("background work has not finished; a disk may be hung")
 	}
 	return e.watcher.Close()
 }
 
-// background runs work in a goroutine, or returns false if the engine is closed. The work outlives ctx. It is canceled
-// when the engine closes or r, if not nil, exits.
-func (e *Engine) background(ctx context.Context, r *process.Run, work func(context.Context)) bool {
+// runInBackground runs work in a goroutine, or returns false if the engine is closed. The work outlives ctx. It is
+// canceled when the engine closes or r, if not nil, exits.
+func (e *Engine) runInBackground(ctx context.Context, r *process.Run, work func(context.Context)) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -192,7 +174,7 @@ func (e *Engine) background(ctx context.Context, r *process.Run, work func(conte
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
-	e.errands.Go(func() {
+	e.workers.Go(func() {
 		defer cancel()
 		defer close(done)
 		work(ctx)
@@ -212,14 +194,14 @@ func (e *Engine) background(ctx context.Context, r *process.Run, work func(conte
 	return true
 }
 
-// named records the peer, whose replication position Observe polls.
-func (e *Engine) named(peer engine.Peer) {
+// setPeer records the peer, whose replication position Observe polls.
+func (e *Engine) setPeer(peer engine.Peer) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.peer = peer
 }
 
-func (e *Engine) partner() engine.Peer {
+func (e *Engine) currentPeer() engine.Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.peer

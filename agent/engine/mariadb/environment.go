@@ -7,25 +7,16 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
-
-// environmentFile returns the file that stores the environment of an adopted server.
-func (e *Engine) environmentFile() string { return e.stateFile(".environment") }
-
-// environment returns the environment for the server and its tools. An unreadable environment file is skipped, because
-// a missing variable is better than no server. The engine warns about it separately.
-func (e *Engine) environment() []string {
-	saved, _ := owner.LoadEnvironment(e.environmentFile())
-	return e.user.EnvironmentWith(saved, e.cfg.Environment)
-}
 
 // saveEnvironment records the environment of a server that is being adopted. A later manual start does not overwrite it
 // with a user's shell variables.
 func (e *Engine) saveEnvironment(r *process.Run) {
-	if e.readNote().Role != "" && exists(e.environmentFile()) {
+	if e.inst.ReadMeta().Role != "" && instance.Exists(e.inst.EnvironmentFile()) {
 		return
 	}
-	if err := owner.SaveEnvironment(e.environmentFile(), r.PID); err != nil {
+	if err := owner.SaveEnvironment(e.inst.EnvironmentFile(), r.PID); err != nil {
 		e.log.Warn("the agent's next start of the server will lack its environment variables", slog.Any("error", err))
 	}
 }

@@ -20,43 +20,43 @@ func TestEvents(t *testing.T) {
 		check(t, os.WriteFile(h.cfg.ConfigFile, []byte(strings.Replace(string(text), "[mariadbd]\n",
 			"[mariadbd]\nevent_scheduler=on\n", 1)), 0o644))
 	}
-	a.must("set global event_scheduler = on",
+	a.mustExec("set global event_scheduler = on",
 		"create event shop.tick on schedule every 1 second do insert into shop.t values (rand() * 1e15, 'tick')",
 		"create event shop.off on schedule every 1 second disable do insert into shop.t values (rand() * 1e15, 'off')")
 	// As after a clone: the event is enabled on the mirror, and has since run once at the primary.
-	const once = "create event shop.once on schedule at now() on completion preserve %s do insert into shop.t values (1, 'off')"
-	a.must("set session sql_log_bin = 0", fmt.Sprintf(once, "disable"))
-	same(t, a, b)
-	b.must("set session sql_log_bin = 0", "set names latin1", fmt.Sprintf(once, "enable"))
+	const once = "create event shop.once on schedule at clock.Now() on completion preserve %s do insert into shop.t values (1, 'off')"
+	a.mustExec("set session sql_log_bin = 0", fmt.Sprintf(once, "disable"))
+	awaitSameRows(t, a, b)
+	b.mustExec("set session sql_log_bin = 0", "set names latin1", fmt.Sprintf(once, "enable"))
 	ticks := func(h *host, what string) {
 		t.Helper()
-		before := h.one("select count(*) from shop.t where who = 'tick'")
+		before := h.queryValue("select count(*) from shop.t where who = 'tick'")
 		eventually(t, "an event "+what, func() error {
-			if h.one("select count(*) from shop.t where who = 'tick'") == before {
-				return errors.New("none: " + h.one("select group_concat(event_name, ' ', status, ' ', definer) from information_schema.events"))
+			if h.queryValue("select count(*) from shop.t where who = 'tick'") == before {
+				return errors.New("none: " + h.queryValue("select group_concat(event_name, ' ', status, ' ', definer) from information_schema.events"))
 			}
 			return nil
 		})
 	}
 	ticks(a, "at the primary")
-	c := a.client("")
-	check(t, c.noteEvents(within(t, ample))) // Else it takes a while.
+	c := a.openClient("")
+	check(t, c.RecordEvents(timeoutContext(t, ample))) // Else it takes a while.
 	a.crash()
-	b.serve(a)
-	a.follows(b)
-	b.holds(a)
+	b.becomePrimary(a)
+	a.becomeMirror(b)
+	b.holdFor(a)
 	ticks(b, "after a failover")
-	if got := b.one("select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
+	if got := b.queryValue("select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
 		t.Errorf("the event's character set has become %s", got)
 	}
-	if _, err := b.HandOver(within(t, ample), a.peer()); err != nil {
+	if _, err := b.HandOver(timeoutContext(t, ample), a.asPeer()); err != nil {
 		t.Fatal(err)
 	}
-	a.serve(b)
-	b.follows(a)
-	a.holds(b)
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	a.holdFor(b)
 	ticks(a, "after a switchover")
-	if got := a.one("select count(*) from shop.t where who = 'off'"); got != "0" {
+	if got := a.queryValue("select count(*) from shop.t where who = 'off'"); got != "0" {
 		t.Errorf("%s rows of an event that is disabled", got)
 	}
 }

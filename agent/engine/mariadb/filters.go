@@ -6,15 +6,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -22,88 +22,36 @@ import (
 // ready while one is in force. Removing a filter does not bring the skipped rows back, so the mirror records that it
 // has run with one, and is cloned when none is left.
 
-// filterVariables returns the variables that filter what a replica applies, each with its harmless values.
-func filterVariables() map[string][]string {
-	return map[string][]string{
-		"replicate_do_db": {""}, "replicate_ignore_db": {""}, "replicate_do_table": {""}, "replicate_ignore_table": {""},
-		"replicate_wild_do_table": {""}, "replicate_wild_ignore_table": {""}, "replicate_rewrite_db": {""},
-		"replicate_events_marked_for_skip": {"REPLICATE"}, "slave_skip_errors": {"", "OFF"},
-		"slave_run_triggers_for_rbr": {"NO", "YES", "LOGGING"}, "sql_slave_skip_counter": {"0"},
-	}
-}
-
-// filterColumns selects the filter variables. Aliases would make the poll's statement longer than the smallest
-// max_allowed_packet.
-func filterColumns() string {
-	var columns []string
-	for name := range filterVariables() {
-		columns = append(columns, "@@global."+name)
-	}
-	slices.Sort(columns)
-	return strings.Join(columns, ", ")
-}
-
-// filtersIn returns the filters in a row of filterColumns, as "name = value".
-func filtersIn(found row) (filters []string) {
-	for name, harmless := range filterVariables() {
-		if value := found["@@global."+name]; !slices.Contains(harmless, value) {
-			filters = append(filters, name+" = "+value)
-		}
-	}
-	slices.Sort(filters)
-	return filters
-}
-
-// nonEmpty returns those of the columns that have a value, as "name = value".
-func nonEmpty(found row, columns ...string) (set []string) {
-	for _, name := range columns {
-		if found[name] != "" {
-			set = append(set, name+" = "+found[name])
-		}
-	}
-	return set
-}
-
-// logFilters returns what keeps transactions out of the server's binary log; "" if nothing does. It waits while
-// commits queue for the mirror or for disk space.
-func (s *session) logFilters(ctx context.Context) (string, error) {
-	found, err := s.one(ctx, "show master status")
-	if err != nil {
-		return "", fmt.Errorf("look for binary log filters: %w", err)
-	}
-	return strings.Join(nonEmpty(found, "binlog_do_db", "binlog_ignore_db"), ", "), nil
-}
-
 // recordSourceFilter records the filters of the primary's binary log.
-func (f *following) recordSourceFilter(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, partnerPatience, errors.New("the primary does not answer"))
+func (f *rejoin) recordSourceFilter(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("the primary does not answer"))
 	defer cancel()
-	s, err := f.meet(ctx, f.peer)
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return err
 	}
-	defer s.close()
-	filters, err := s.logFilters(ctx)
+	defer s.Close()
+	filters, err := s.BinlogFilters(ctx)
 	if err != nil {
 		return err
 	}
-	return f.writeNote(func(n *note) { n.SourceFilter = filters })
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.SourceFilter = filters })
 }
 
 // recordFilters records a mirror's filters, and reports whether it needs a clone because they have gone.
 func (e *Engine) recordFilters(filters []string) (needsClone bool, err error) {
-	was := e.readNote()
+	was := e.inst.ReadMeta()
 	if was.SourceFilter != "" {
 		filters = append(filters, was.SourceFilter+" on the primary")
 	}
 	if len(filters) == 0 {
 		return was.Filtered != "", nil
 	}
-	return false, e.writeNote(func(n *note) { n.Filtered = strings.Join(filters, ", ") })
+	return false, e.inst.UpdateMeta(func(n *instance.Meta) { n.Filtered = strings.Join(filters, ", ") })
 }
 
-// lookAtFilters reports a mirror's filters with every poll, since rows are skipped from the first moment.
-func (e *Engine) lookAtFilters(filters []string, state *engine.State) {
+// observeFilters reports a mirror's filters with every poll, since rows are skipped from the first moment.
+func (e *Engine) observeFilters(filters []string, state *engine.State) {
 	needsClone, err := e.recordFilters(filters)
 	w := engine.Warning{
 		Code: "replication_filter", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
@@ -112,7 +60,7 @@ func (e *Engine) lookAtFilters(filters []string, state *engine.State) {
 	if err != nil {
 		warn(state, checkFailed("filter_record_failed", "whether the mirror has skipped rows", err))
 	}
-	switch was := e.readNote(); {
+	switch was := e.inst.ReadMeta(); {
 	case needsClone:
 		state.Following = false
 		w.Text, w.Remedy = "the mirror has run with "+was.Filtered+" and may lack acknowledged rows", "let it be cloned"
@@ -129,7 +77,7 @@ func (e *Engine) lookAtFilters(filters []string, state *engine.State) {
 // skippedRowsWarning reports that this host was promoted although it had skipped rows. Both hosts have the same GTIDs,
 // so nothing else shows the difference. The record is a file of its own, which the operator deletes.
 func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
-	name, filters := e.stateFile(".filtered"), e.readNote().PromotedWith
+	name, filters := e.inst.StateFile(".filtered"), e.inst.ReadMeta().PromotedWith
 	var err error
 	if filters == "" {
 		text, err := os.ReadFile(name)
@@ -140,7 +88,7 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 		}
 		filters = strings.TrimSpace(string(text))
 	} else if err = safefile.Replace(name, []byte(filters+"\n"), true); err == nil {
-		err = e.writeNote(func(n *note) { n.PromotedWith = "" })
+		err = e.inst.UpdateMeta(func(n *instance.Meta) { n.PromotedWith = "" })
 	}
 	return []engine.Warning{{
 		Code: "promoted_with_filter", Severity: engine.SeverityCritical,
@@ -162,21 +110,21 @@ type runSettingsSeen struct {
 
 var errLogBusy = errors.New("commits are queued in the binary log")
 
-// askLogFilters starts the query and returns a function that fetches its answer. The query has no timeout, because
+// queryBinlogFilters starts the query and returns a function that fetches its answer. The query has no timeout, because
 // each abandoned one would leave a thread blocked in the server.
-func (e *Engine) askLogFilters(ctx context.Context, r *process.Run) func(context.Context) (string, error) {
+func (e *Engine) queryBinlogFilters(ctx context.Context, r *process.Run) func(context.Context) (string, error) {
 	var filters string
 	var err error
 	done := make(chan struct{})
-	e.background(ctx, r, func(ctx context.Context) {
+	e.runInBackground(ctx, r, func(ctx context.Context) {
 		defer close(done)
-		err = e.withSession(ctx, func(ctx context.Context, s *session) (err error) {
-			filters, err = s.logFilters(ctx)
+		err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) (err error) {
+			filters, err = s.BinlogFilters(ctx)
 			return err
 		})
 	})
 	return func(ctx context.Context) (string, error) {
-		ctx, cancel := context.WithTimeout(ctx, askPatience)
+		ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
 		select {
 		case <-done:
@@ -194,7 +142,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		*seen = runSettingsSeen{run: r.ID}
 	}
 	if seen.logFilters == nil {
-		seen.logFilters = e.askLogFilters(ctx, r)
+		seen.logFilters = e.queryBinlogFilters(ctx, r)
 	}
 	logFilters, err := seen.logFilters(ctx)
 	if err != nil {
@@ -203,9 +151,9 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		}
 		list = append(list, checkFailed("settings_unknown", "the binary log's filters", err))
 	}
-	found, err := e.checking.one(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
+	found, err := e.checkConn.QueryRow(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
 		"@@global.gtid_strict_mode as strict, @@global.sql_select_limit as select_limit, "+
-		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+filterColumns())
+		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+sqlconn.FilterColumns())
 	if err != nil {
 		return append(list, checkFailed("settings_unknown", "the server's settings", err))
 	}
@@ -247,7 +195,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		return list
 	}
 	list = append(list, e.driftWarnings(ctx)...)
-	if filters := filtersIn(found); len(filters) > 0 {
+	if filters := sqlconn.FiltersIn(found); len(filters) > 0 {
 		list = append(list, engine.Warning{
 			Code: "replication_filter", Severity: engine.SeverityWarning, BlocksSwitchover: true,
 			Text:   "as a mirror, this server would skip rows: " + strings.Join(filters, ", "),
@@ -259,8 +207,8 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 
 // formatWarnings reports statement logging on a primary: in force, or kept by sessions that began while it was.
 func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format string) []engine.Warning {
-	forced, errForced := e.checking.forcesStatements(ctx)
-	all, err := e.checking.sessions(ctx)
+	forced, errForced := e.checkConn.ForcesStatements(ctx)
+	all, err := e.checkConn.ProcessList(ctx)
 	if err = cmp.Or(err, errForced); err != nil {
 		return []engine.Warning{checkFailed("settings_unknown", "the sessions' binlog_format", err)}
 	}
@@ -272,7 +220,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	for _, found := range all {
 		id, _ := strconv.ParseUint(found["id"], 10, 64) // The server lists numbers.
 		newest = max(newest, id)
-		if id > seen.statementFrom && (wasStatement || id <= seen.statementTo) && found.isClient() && !e.isAgent(r, found) {
+		if id > seen.statementFrom && (wasStatement || id <= seen.statementTo) && found.IsClient() && !e.isAgent(r, found) {
 			affected = append(affected, found["id"])
 		}
 	}
@@ -288,7 +236,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 		w.Text = "binlog_format = STATEMENT lets the mirror compute different values than the primary"
 		w.Command = "SET GLOBAL binlog_format = ROW"
 	case len(affected) > 0:
-		w.Text = "sessions " + firstFew(affected) + " still have binlog_format = STATEMENT, " +
+		w.Text = "sessions " + sqlconn.FirstFew(affected) + " still have binlog_format = STATEMENT, " +
 			"so the mirror may compute other values"
 		w.Remedy = "reconnect those clients"
 	default:
@@ -300,6 +248,6 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 
 // filtersLog reports whether the option files keep some databases out of the binary log.
 func (e *Engine) filtersLog(ctx context.Context) bool {
-	set, err := e.adminSettings(ctx)
-	return err == nil && len(nonEmpty(set, "binlog_do_db", "binlog_ignore_db")) > 0
+	set, err := e.inst.ReadOptions(ctx)
+	return err == nil && len(sqlconn.NonEmpty(set, "binlog_do_db", "binlog_ignore_db")) > 0
 }

@@ -17,18 +17,23 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Follow makes the instance a running mirror of its peer: it attaches if it can, and is cloned if it cannot.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
-	e.named(peer)
-	f := &following{Engine: e, peer: peer, progress: progress}
-	defer f.shown("")
+	e.setPeer(peer)
+	f := &rejoin{Engine: e, peer: peer, progress: progress}
+	defer f.setStep("")
 	return e.turn.Call(ctx, "follow "+peer.Host, f.follow)
 }
 
-// following holds the state of one Follow call.
-type following struct {
+// rejoin holds the state of one Follow call.
+type rejoin struct {
 	*Engine
 	peer     engine.Peer
 	progress func(engine.Progress)
@@ -42,46 +47,46 @@ type following struct {
 // upstream is the state that the primary reported.
 type upstream struct {
 	systemID string
-	position position
-	history  history
-	closed   bool // read_only is on
+	position binlog.Position
+	history  binlog.History
+	readOnly bool // read_only is on
 }
 
-// tell reports a step, and shows it in State.
-func (f *following) tell(p engine.Progress) {
-	f.shown(p.String())
+// reportProgress reports a step, and shows it in State.
+func (f *rejoin) reportProgress(p engine.Progress) {
+	f.setStep(p.String())
 	if f.progress != nil {
 		f.progress(p)
 	}
 }
 
-func (e *Engine) shown(step string) {
+func (e *Engine) setStep(step string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.step = step
 }
 
-func (f *following) follow(ctx context.Context) error {
+func (f *rejoin) follow(ctx context.Context) error {
 	f.stopDeferred(ctx)
-	r, err := f.server()
+	r, err := f.findServer()
 	if err != nil {
 		return err
 	}
 	if r != nil {
-		if done, err := f.already(ctx); err != nil || done {
+		if done, err := f.isReplicating(ctx); err != nil || done {
 			return err
 		}
-		if r, err = f.wake(ctx, r); err != nil {
+		if r, err = f.killIfSpaceFreed(ctx, r); err != nil {
 			return err
 		}
 	}
-	if err := f.ask(ctx); err != nil {
+	if err := f.queryPrimary(ctx); err != nil {
 		return err
 	}
 	if err := f.finishSwap(); err != nil {
 		return err
 	}
-	switch data, why := f.data(); data {
+	switch data, why := f.inst.DataState(); data {
 	case engine.DataEmpty:
 		return f.clone(ctx, "the data directory is empty")
 	case engine.DataIncomplete:
@@ -90,33 +95,33 @@ func (f *following) follow(ctx context.Context) error {
 	default:
 		return fmt.Errorf("%w: %s", engine.ErrForeign, why)
 	}
-	if err := f.related(ctx, r); err != nil {
+	if err := f.checkSystemID(ctx, r); err != nil {
 		return err
 	}
-	r, err = f.asCopy(ctx, r)
-	if errors.Is(err, errTorn) {
+	r, err = f.startReadOnly(ctx, r)
+	if errors.Is(err, errInconsistent) {
 		return f.clone(ctx, err.Error())
 	}
 	if err != nil {
 		return err
 	}
-	return f.attach(ctx, r)
+	return f.startReplication(ctx, r)
 }
 
-// room is the free space, in bytes, that a mirror needs to resume after its disk was full.
-const room = 64 << 20
+// resumeFreeSpace is the free space, in bytes, that a mirror needs to resume after its disk was full.
+const resumeFreeSpace = 64 << 20
 
-// wake kills a mirror that is waiting for disk space once space is available. The server would retry only after a
-// minute, leaving the pair without a mirror. Everything that it received is in its files.
-func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, error) {
-	if f.readNote().Role != wasMirror {
+// killIfSpaceFreed kills a mirror that is waiting for disk space once space is available. The server would retry only
+// after a minute, leaving the pair without a mirror. Everything that it received is in its files.
+func (f *rejoin) killIfSpaceFreed(ctx context.Context, r *process.Run) (*process.Run, error) {
+	if f.inst.ReadMeta().Role != instance.WasMirror {
 		return r, nil
 	}
-	all, err := f.acting.sessions(ctx)
-	if err != nil || !slices.ContainsFunc(all, row.lacksRoom) {
+	all, err := f.adminConn.ProcessList(ctx)
+	if err != nil || !slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
 		return r, err
 	}
-	if err := f.checkRoom(room); err != nil {
+	if err := f.checkFreeSpace(resumeFreeSpace); err != nil {
 		return nil, fmt.Errorf("%w; free some space", err)
 	}
 	f.log.InfoContext(ctx, "disk space is available again; restarting the mirror")
@@ -127,83 +132,84 @@ func (f *following) wake(ctx context.Context, r *process.Run) (*process.Run, err
 	return nil, f.awaitReaped(ctx)
 }
 
-// already reports whether the running server already replicates from this peer.
-func (f *following) already(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, askPatience)
+// isReplicating reports whether the running server already replicates from this peer.
+func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	now, err := f.acting.replica(ctx)
-	if errors.Is(err, errNotReady) || errors.Is(err, context.DeadlineExceeded) {
+	now, err := f.adminConn.ReplicaStatus(ctx)
+	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
 		return false, nil
 	}
-	if err != nil || now.address != f.peer.Address {
+	if err != nil || now.Address != f.peer.Address {
 		return false, err
 	}
-	found, err := f.acting.one(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+localColumns)
+	found, err := f.adminConn.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
 	// Whether a filter is gone is decided with the primary's answer.
-	was := f.readNote()
-	return err == nil && now.follows(found) && was.Role == wasMirror && !was.Behind && was.Filtered == "", err
+	was := f.inst.ReadMeta()
+	return err == nil && now.IsReplicating(found) && was.Role == instance.WasMirror && !was.Behind &&
+		was.Filtered == "", err
 }
 
-// ask reads the primary's system ID and GTID state.
-func (f *following) ask(ctx context.Context) error {
-	f.tell(engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"})
-	ctx, cancel := context.WithTimeoutCause(ctx, partnerPatience, errors.New("timed out"))
+// queryPrimary reads the primary's system ID and GTID state.
+func (f *rejoin) queryPrimary(ctx context.Context) error {
+	f.reportProgress(engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"})
+	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
 	defer cancel()
-	s, err := f.meet(ctx, f.peer)
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return err
 	}
-	defer s.close()
-	f.up.systemID, err = s.systemID(ctx)
+	defer s.Close()
+	f.up.systemID, err = s.SystemID(ctx)
 	if err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
-	found, err := s.one(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
-		`+closedColumn)
+	found, err := s.QueryRow(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
+		`+sqlconn.ReadOnlyColumn)
 	if err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
-	f.up.closed = found["closed"] == "1"
-	if f.up.position, err = parsePosition(found["position"]); err != nil {
+	f.up.readOnly = found["closed"] == "1"
+	if f.up.position, err = binlog.ParsePosition(found["position"]); err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
-	if f.up.history, err = parseHistory(found["history"]); err != nil {
+	if f.up.history, err = binlog.ParseHistory(found["history"]); err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	switch {
 	case f.up.systemID == "":
 		return fmt.Errorf("the database on %s is not initialized for a pair yet", f.peer.Host)
-	case f.up.closed:
+	case f.up.readOnly:
 		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
 	}
 	return nil
 }
 
-// related returns engine.ErrForeign unless the local data has the primary's system ID.
-func (f *following) related(ctx context.Context, r *process.Run) error {
-	if err := checkOpens(f.path(noteFile)); err != nil {
+// checkSystemID returns engine.ErrForeign unless the local data has the primary's system ID.
+func (f *rejoin) checkSystemID(ctx context.Context, r *process.Run) error {
+	if err := checkOpens(f.inst.Path(instance.MetaFile)); err != nil {
 		return fmt.Errorf("identify the local database: %w", err)
 	}
-	own := f.readNote().SystemID
+	own := f.inst.ReadMeta().SystemID
 	if own == "" && r != nil {
 		var err error
-		if own, err = f.acting.systemID(ctx); err != nil {
+		if own, err = f.adminConn.SystemID(ctx); err != nil {
 			return err
 		}
 	}
-	if own = cmp.Or(own, f.bornID()); own == f.up.systemID {
+	if own = cmp.Or(own, f.inst.InitialSystemID()); own == f.up.systemID {
 		return nil
 	}
 	return fmt.Errorf("%w: this host has %s, but %s has %s; if the data in %s is not needed, stop its server and "+
 		"empty the directory", engine.ErrForeign, own, f.peer.Host, f.up.systemID, f.cfg.DataDir)
 }
 
-// asCopy runs the server read-only, with only committed transactions in its binlog. A former primary must discard its
-// unacknowledged transactions before it replicates. That is safe because the peer is now the primary.
-func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, error) {
-	was := f.readNote()
+// startReadOnly runs the server read-only, with only committed transactions in its binlog. A former primary must
+// discard its unacknowledged transactions before it replicates. That is safe because the peer is now the primary.
+func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Run, error) {
+	was := f.inst.ReadMeta()
 	if r != nil {
-		found, err := f.acting.one(ctx, "select "+closedColumn)
+		found, err := f.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
 		if err != nil {
 			return nil, err
 		}
@@ -219,37 +225,37 @@ func (f *following) asCopy(ctx context.Context, r *process.Run) (*process.Run, e
 			r = nil
 		}
 	}
-	if r != nil || was.Role != wasPrimary {
-		r, err := f.running(ctx, false)
-		if err != nil && ctx.Err() == nil && f.forgot(was) {
-			err = fmt.Errorf("%w: %w", errTorn, err)
+	if r != nil || was.Role != instance.WasPrimary {
+		r, err := f.ensureRunning(ctx, false)
+		if err != nil && ctx.Err() == nil && f.rebootedUnsynced(was) {
+			err = fmt.Errorf("%w: %w", errInconsistent, err)
 		}
 		return r, err
 	}
-	f.tell(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
-	if err := f.keepTail(ctx); err != nil {
+	f.reportProgress(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
+	if err := f.saveDiverged(ctx); err != nil {
 		return nil, err
 	}
 	// Truncation may also remove acknowledged commits, which the peer has.
-	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
 		return nil, err
 	}
-	r, err := f.running(ctx, true)
+	r, err := f.ensureRunning(ctx, true)
 	if err != nil && ctx.Err() == nil && strings.Contains(f.logSince(), "Cannot truncate the binary log") {
 		// The transactions include DDL or changes to a non-transactional table.
 		f.log.WarnContext(ctx, "cannot roll back unacknowledged transactions; starting the server without truncation",
 			slog.Any("error", err))
-		r, err = f.running(ctx, false)
+		r, err = f.ensureRunning(ctx, false)
 	}
 	return r, err
 }
 
-// errTorn means that a mirror's files are inconsistent after a power loss.
-var errTorn = errors.New("the mirror's files are inconsistent after a reboot")
+// errInconsistent means that a mirror's files are inconsistent after a power loss.
+var errInconsistent = errors.New("the mirror's files are inconsistent after a reboot")
 
-// relax stops syncing each applied transaction, so that a mirror can keep up with many writers. A promotion restores
-// syncing before the first commit.
-func (f *following) relax(ctx context.Context) error {
+// relaxDurability stops syncing each applied transaction, so that a mirror can keep up with many writers. A promotion
+// restores syncing before the first commit.
+func (f *rejoin) relaxDurability(ctx context.Context) error {
 	if f.cfg.MirrorSync == SyncDisk {
 		return nil
 	}
@@ -258,74 +264,74 @@ func (f *following) relax(ctx context.Context) error {
 		return err
 	}
 	// Record the boot first: after a power loss, the logs may not match the tables.
-	if err := f.writeNote(func(n *note) { n.Boot = boot }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = boot }); err != nil {
 		return err
 	}
-	return f.acting.do(ctx, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
+	return f.adminConn.ExecAll(ctx, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
 }
 
-// forgetLogs resets a mirror's binlog and relay log, which may be ahead of or behind its tables after a power loss.
-func (f *following) forgetLogs(ctx context.Context) error {
+// resetLogs resets a mirror's binlog and relay log, which may be ahead of or behind its tables after a power loss.
+func (f *rejoin) resetLogs(ctx context.Context) error {
 	f.log.WarnContext(ctx, "the host has rebooted; the mirror resumes from the position in its tables")
-	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
 		return err
 	}
-	return errors.Join(f.acting.forgetReplica(ctx), f.resetLog(ctx))
+	return errors.Join(f.adminConn.ResetReplica(ctx), f.resetBinlog(ctx))
 }
 
-// beginCopy sets a clone's replication position. It resets the logs first, because logs outside the data directory
-// belong to the replaced data.
-func (f *following) beginCopy(ctx context.Context) error {
-	if err := f.acting.forgetReplica(ctx); err != nil {
+// setClonePosition sets a clone's replication position. It resets the logs first, because logs outside the data
+// directory belong to the replaced data.
+func (f *rejoin) setClonePosition(ctx context.Context) error {
+	if err := f.adminConn.ResetReplica(ctx); err != nil {
 		return err
 	}
-	if err := f.resetLog(ctx); err != nil {
+	if err := f.resetBinlog(ctx); err != nil {
 		return err
 	}
-	if err := f.acting.exec(ctx, "set global gtid_slave_pos = ?", f.readNote().Begin); err != nil {
+	if err := f.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", f.inst.ReadMeta().Begin); err != nil {
 		return err
 	}
-	return f.writeNote(func(n *note) { n.Begin = "" })
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Begin = "" })
 }
 
-// attach starts replication from the current position, or clones if this host has diverged from the primary.
-func (f *following) attach(ctx context.Context, r *process.Run) error {
+// startReplication starts replication from the current position, or clones if this host has diverged from the primary.
+func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	keep := f.keepReceived
-	switch was := f.readNote(); {
+	switch was := f.inst.ReadMeta(); {
 	case was.Begin != "":
-		keep = f.beginCopy
-	case f.forgot(was):
-		keep = f.forgetLogs
+		keep = f.setClonePosition
+	case f.rebootedUnsynced(was):
+		keep = f.resetLogs
 	}
 	if err := keep(ctx); err != nil {
 		return err
 	}
 	// Query again, because this host may have received or cloned newer transactions.
-	if err := f.ask(ctx); err != nil {
+	if err := f.queryPrimary(ctx); err != nil {
 		return err
 	}
-	why, err := f.whyClone(ctx)
+	why, err := f.cloneReason(ctx)
 	if err != nil {
 		return err
 	}
 	if why != "" {
 		return f.clone(ctx, why)
 	}
-	if err := errors.Join(f.govern(ctx, r), f.restoreLimits(ctx, f.acting)); err != nil {
+	if err := errors.Join(f.enforceSettings(ctx, r), f.restoreLimits(ctx, f.adminConn)); err != nil {
 		return err
 	}
-	if err := f.acting.do(ctx,
+	if err := f.adminConn.ExecAll(ctx,
 		"set global read_only = on",
 		// With an id that no term has had, whatever is written here is recognized as local.
-		"set global server_id = "+newServerID(),
+		"set global server_id = "+conf.NewServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = on",
-		"set global sync_relay_log = "+f.cfg.MirrorSync.syncRelayLog(),
+		"set global sync_relay_log = "+conf.SyncRelayLog(f.cfg.MirrorSync),
 		applierSettings,
 	); err != nil {
 		return err
 	}
-	if err := f.relax(ctx); err != nil {
+	if err := f.relaxDurability(ctx); err != nil {
 		return err
 	}
 	if err := f.changeMaster(ctx, f.peer); err != nil {
@@ -333,33 +339,37 @@ func (f *following) attach(ctx context.Context, r *process.Run) error {
 	}
 	// The mirror acknowledges commits from here on, but a promotion would not apply them until its role is
 	// recorded.
-	if err := f.writeNote(func(n *note) { n.Behind = n.Behind || n.Role != wasMirror }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Behind = n.Behind ||
+			n.Role != instance.WasMirror
+	}); err != nil {
 		return err
 	}
-	if err := f.acting.do(ctx, "start slave"); err != nil {
+	if err := f.adminConn.ExecAll(ctx, "start slave"); err != nil {
 		return err
 	}
-	return f.stream(ctx)
+	return f.awaitCatchUp(ctx)
 }
 
-// whyClone sets the replication start position and returns why a clone is needed, or "" if it is not.
-func (f *following) whyClone(ctx context.Context) (string, error) {
-	found, err := f.acting.one(ctx, "select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied, "+
-		filterColumns())
+// cloneReason sets the replication start position and returns why a clone is needed, or "" if it is not.
+func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
+	found, err := f.adminConn.QueryRow(ctx,
+		"select @@global.gtid_binlog_pos as logged, @@global.gtid_slave_pos as applied, "+
+			sqlconn.FilterColumns())
 	if err != nil {
 		return "", err
 	}
-	logged, errLogged := parsePosition(found["logged"])
-	applied, errApplied := parsePosition(found["applied"])
+	logged, errLogged := binlog.ParsePosition(found["logged"])
+	applied, errApplied := binlog.ParsePosition(found["applied"])
 	if err := errors.Join(errLogged, errApplied); err != nil {
 		return "", err
 	}
-	was := f.readNote()
-	if was.Role == wasPrimary || was.Role == handedOver {
+	was := f.inst.ReadMeta()
+	if was.Role == instance.WasPrimary || was.Role == instance.HandedOver {
 		// Its own transactions are in its log only, and gtid_slave_pos may be left from a time before the pair.
-		maps.DeleteFunc(applied, func(domain uint32, _ gtid) bool { return f.up.position[domain] == gtid{} })
+		maps.DeleteFunc(applied, func(domain uint32, _ binlog.GTID) bool { return f.up.position[domain] == binlog.GTID{} })
 		maps.Copy(applied, logged)
-		if err := f.acting.exec(ctx, "set global gtid_slave_pos = ?", applied.String()); err != nil {
+		if err := f.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", applied.String()); err != nil {
 			return "", err
 		}
 	}
@@ -368,7 +378,7 @@ func (f *following) whyClone(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	filtered, err := f.recordFilters(filtersIn(found))
+	filtered, err := f.recordFilters(sqlconn.FiltersIn(found))
 	switch {
 	case err != nil:
 		return "", err
@@ -378,9 +388,9 @@ func (f *following) whyClone(ctx context.Context) (string, error) {
 		return "this copy has run with " + was.Filtered + " and may lack rows", nil
 	case len(applied) == 0:
 		return "this copy has no GTID position, so its missing transactions cannot be determined", nil
-	case !f.up.history.hasAll(logged):
+	case !f.up.history.HasAll(logged):
 		return fmt.Sprintf("this host has transactions up to %v, which %s does not have", logged, f.peer.Host), nil
-	case !f.up.history.hasAll(applied):
+	case !f.up.history.HasAll(applied):
 		return fmt.Sprintf("this host has applied transactions up to %v, which %s does not have", applied, f.peer.Host), nil
 	}
 	return "", nil
@@ -388,17 +398,17 @@ func (f *following) whyClone(ctx context.Context) (string, error) {
 
 // keepReceived applies the relay log before START SLAVE deletes it. The current primary has those transactions too, but
 // may fail before it has resent them.
-func (f *following) keepReceived(ctx context.Context) error {
-	was, err := f.acting.replica(ctx)
-	if err != nil || !was.configured {
+func (f *rejoin) keepReceived(ctx context.Context) error {
+	was, err := f.adminConn.ReplicaStatus(ctx)
+	if err != nil || !was.Configured {
 		return err
 	}
-	err = f.endReplica(ctx)
-	if err == nil && f.readNote().Role == wasMirror {
-		err = f.forgetLocal(ctx, relayLog{}) // The applier may not have run into them yet.
+	err = f.finishReplication(ctx)
+	if err == nil && f.inst.ReadMeta().Role == instance.WasMirror {
+		err = f.discardErrant(ctx, binlog.Relay{}) // The applier may not have run into them yet.
 	}
 	if err == nil {
-		return f.acting.forgetReplica(ctx)
+		return f.adminConn.ResetReplica(ctx)
 	}
 	if ctx.Err() != nil {
 		return err
@@ -406,66 +416,66 @@ func (f *following) keepReceived(ctx context.Context) error {
 	f.log.WarnContext(ctx, "cannot apply the relay log; the primary will resend its transactions",
 		slog.Any("error", err))
 	f.retrying = true
-	if err := f.writeNote(func(n *note) { n.Behind = true }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
 		return err
 	}
-	return f.acting.forgetReplica(ctx)
+	return f.adminConn.ResetReplica(ctx)
 }
 
 const (
-	// streamPatience bounds the mirror's attempt to connect to the primary.
-	streamPatience = 15 * time.Second
+	// replicaConnectTimeout bounds the mirror's attempt to connect to the primary.
+	replicaConnectTimeout = 15 * time.Second
 	// codeNotInLog is the I/O thread's error when the primary's binlog lacks the start position
 	// (ER_MASTER_FATAL_ERROR_READING_BINLOG).
 	codeNotInLog = 1236
 )
 
-// stream waits until the mirror has received everything up to the primary's last queried position. If the applier has
-// failed before or has never run, it also waits until that is applied.
-func (f *following) stream(ctx context.Context) error {
-	proven := !f.retrying && !f.readNote().Fresh
-	letIn, before := now().Add(streamPatience), int64(0)
+// awaitCatchUp waits until the mirror has received everything up to the primary's last queried position. If the applier
+// has failed before or has never run, it also waits until that is applied.
+func (f *rejoin) awaitCatchUp(ctx context.Context) error {
+	proven := !f.retrying && !f.inst.ReadMeta().Fresh
+	deadline, before := clock.Now().Add(replicaConnectTimeout), int64(0)
 	for {
-		at, err := f.acting.replica(ctx)
+		at, err := f.adminConn.ReplicaStatus(ctx)
 		if err != nil {
 			return err
 		}
 		if !proven {
-			applied, err := f.acting.applied(ctx)
+			applied, err := f.adminConn.AppliedPosition(ctx)
 			if err != nil {
 				return err
 			}
-			proven = applied.covers(f.up.position)
+			proven = applied.Covers(f.up.position)
 		}
 		switch {
-		case at.code == codeNotInLog:
-			return f.clone(ctx, at.trouble)
-		case at.diverged():
-			return f.clone(ctx, "the mirror cannot apply the primary's transactions: "+at.applyTrouble)
-		case !at.applying:
-			return fmt.Errorf("%w: %s", errNotApplying, at.applyTrouble)
-		case proven && at.receiving && at.received.covers(f.up.position):
-			return f.arrived(ctx)
-		case !at.receiving && now().After(letIn):
-			return fmt.Errorf("the mirror cannot connect to the primary at %s: %s", f.peer.Address, at.trouble)
+		case at.Code == codeNotInLog:
+			return f.clone(ctx, at.LastError)
+		case at.HasDiverged():
+			return f.clone(ctx, "the mirror cannot apply the primary's transactions: "+at.ApplyError)
+		case !at.Applying:
+			return fmt.Errorf("%w: %s", errNotApplying, at.ApplyError)
+		case proven && at.Receiving && at.Received.Covers(f.up.position):
+			return f.recordCaughtUp(ctx)
+		case !at.Receiving && clock.Now().After(deadline):
+			return fmt.Errorf("the mirror cannot connect to the primary at %s: %s", f.peer.Address, at.LastError)
 		}
-		if left := f.up.position.beyond(at.received); left != before {
+		if left := f.up.position.AheadOf(at.Received); left != before {
 			before = left
-			f.tell(engine.Progress{Step: "catch-up", Detail: fmt.Sprintf("%d transactions behind", left)})
+			f.reportProgress(engine.Progress{Step: "catch-up", Detail: fmt.Sprintf("%d transactions behind", left)})
 		}
-		if err := pause(ctx); err != nil {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return fmt.Errorf("wait for changes from %s: %w", f.peer.Host, err)
 		}
 	}
 }
 
-// arrived records that the mirror has every acknowledged commit and acknowledges new ones.
-func (f *following) arrived(ctx context.Context) error {
+// recordCaughtUp records that the mirror has every acknowledged commit and acknowledges new ones.
+func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 	if err := f.recordSourceFilter(ctx); err != nil {
 		return err
 	}
-	f.clones().Forget()
-	return f.writeNote(func(n *note) {
-		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = wasMirror, false, false, false, f.up.systemID
+	f.cloneHistory().Forget()
+	return f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
 	})
 }

@@ -14,56 +14,60 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
-	// closePause bounds setting read_only, which waits for commits in progress.
-	closePause = 2 * time.Second
-	// confirmPatience bounds the wait for the mirror to receive the last transaction, while writes are blocked.
-	confirmPatience = 3 * time.Second
+	// readOnlyTimeout bounds setting read_only, which waits for commits in progress.
+	readOnlyTimeout = 2 * time.Second
+	// confirmTimeout bounds the wait for the mirror to receive the last transaction, while writes are blocked.
+	confirmTimeout = 3 * time.Second
 	// Write downtime includes the time to apply the mirror's backlog. The backlog fluctuates under load, so a
-	// handover waits for a low point. The accepted size grows from leastBacklog to mostBacklog transactions over
-	// backlogPatience.
-	leastBacklog    = 20
-	mostBacklog     = 500
-	backlogPatience = 10 * time.Second
+	// handover waits for a low point. The accepted size grows from minBacklog to maxBacklog transactions over
+	// backlogTimeout.
+	minBacklog     = 20
+	maxBacklog     = 500
+	backlogTimeout = 10 * time.Second
 )
 
 // handover is the state shared by the steps of one handover.
 type handover struct {
 	run    *process.Run
 	peer   engine.Peer
-	mirror *session
+	mirror *sqlconn.Session
 	began  time.Time // when clients were first refused; zero before that
-	last   position
+	last   binlog.Position
 }
 
 func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 	// A primary that could not come back as the mirror is not stopped.
 	startable := func(ctx context.Context, _ *handover) error {
-		return emergency.WithRemedy(e.checkStartable(ctx), fixOptions)
+		return emergency.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
 	}
 	return emergency.NewPlan(emergency.HandOver,
 		emergency.Required("startable", startable, startable),
-		emergency.Required("restart_gate", func(ctx context.Context, _ *handover) error { return e.checkGate(ctx) },
-			func(ctx context.Context, _ *handover) error { return e.closeGate(ctx) }),
+		emergency.Required("restart_gate", func(ctx context.Context, _ *handover) error { return e.inst.CheckGate(ctx) },
+			func(ctx context.Context, _ *handover) error { return e.inst.CloseGate(ctx) }),
 		emergency.Required("mirror", func(context.Context, *handover) error { return e.mirror.checkFollows() },
 			func(ctx context.Context, h *handover) (err error) {
-				if h.mirror, err = e.meet(ctx, h.peer); err != nil {
+				if h.mirror, err = e.inst.ConnectPartner(ctx, h.peer); err != nil {
 					return err
 				}
 				return e.awaitBacklog(ctx, h.mirror)
 			}),
 		emergency.Required("drain", func(ctx context.Context, _ *handover) error {
-			return errors.Join(e.checkAllowed(ctx, tryReadOnly, tryKill), checkConnected(ctx, e.killing))
+			return errors.Join(e.checkAllowed(ctx, tryReadOnly, tryKill), sqlconn.CheckConnected(ctx, e.killConn))
 		}, e.drain),
 		emergency.Required("stop", func(ctx context.Context, h *handover) error {
 			return errors.Join(e.checkAllowed(ctx, tryInnoDB), unix.Kill(h.run.PID, 0))
-		}, func(ctx context.Context, h *handover) error { return e.end(ctx, h.run) }),
+		}, func(ctx context.Context, h *handover) error { return e.stopDrained(ctx, h.run) }),
 		// Everything is on disk, so nothing has to be undone. Without the record, the rejoin is that of a crashed primary.
 		emergency.Deferred("record_role", func(context.Context, *handover) error {
-			return e.writeNote(func(n *note) { n.Role, n.Boot = handedOver, "" })
+			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Role, n.Boot = instance.HandedOver, "" })
 		}),
 	)
 }
@@ -74,26 +78,27 @@ const recordTimeout = 100 * time.Millisecond
 // HandOver drains and stops a primary so that its mirror has every commit. If it fails before the shutdown begins, the
 // primary accepts writes again.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
-	e.named(peer)
+	e.setPeer(peer)
 	var result engine.Handover
 	err := e.turn.Call(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
-		r, err := e.server()
+		r, err := e.findServer()
 		if err != nil || r == nil {
 			return errors.Join(err, errors.New("the server is not running"))
 		}
 		h := &handover{run: r, peer: peer}
 		err = e.handoverPlan.Run(ctx, h)
 		if h.mirror != nil {
-			h.mirror.close()
+			h.mirror.Close()
 		}
 		if err != nil {
 			if !h.began.IsZero() && !r.Asked.Load() {
-				err = errors.Join(err, e.reopen(ctx, r))
+				err = errors.Join(err, e.undoDrain(ctx, r))
 			}
 			return err
 		}
-		result = engine.Handover{Final: h.last.shown(), MirrorHasEverything: true}
-		e.log.InfoContext(ctx, "handed over", slog.String("last", h.last.String()), slog.Duration("took", since(h.began)))
+		result = engine.Handover{Final: h.last.ToEngine(), MirrorHasEverything: true}
+		e.log.InfoContext(ctx, "handed over", slog.String("last", h.last.String()),
+			slog.Duration("took", clock.Since(h.began)))
 		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 		defer cancel()
 		e.handoverPlan.RunDeferred(ctx, h)
@@ -104,35 +109,35 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 
 // enoughApplied reports whether a backlog of left transactions is acceptable after waiting for the given time.
 func enoughApplied(left int64, waited time.Duration) bool {
-	return left <= leastBacklog+int64(float64(mostBacklog-leastBacklog)*waited.Seconds()/backlogPatience.Seconds())
+	return left <= minBacklog+int64(float64(maxBacklog-minBacklog)*waited.Seconds()/backlogTimeout.Seconds())
 }
 
 // awaitBacklog waits until the mirror has little left to apply, while clients are served.
-func (e *Engine) awaitBacklog(ctx context.Context, mirror *session) error {
-	began := now()
-	ctx, cancel := context.WithTimeoutCause(ctx, backlogPatience, errors.New("timed out waiting for it to catch up"))
+func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) error {
+	began := clock.Now()
+	ctx, cancel := context.WithTimeoutCause(ctx, backlogTimeout, errors.New("timed out waiting for it to catch up"))
 	defer cancel()
-	var first position // A count misses one long transaction, so everything received by now must be applied.
+	var first binlog.Position // A count misses one long transaction, so everything received by now must be applied.
 	for {
-		at, err := mirror.replica(ctx)
+		at, err := mirror.ReplicaStatus(ctx)
 		if err != nil {
 			return fmt.Errorf("query the mirror: %w", err)
 		}
 		if first == nil {
-			first = at.received
+			first = at.Received
 		}
-		if !at.receiving || !at.applying {
-			return fmt.Errorf("the mirror is not replicating: %s", at.trouble)
+		if !at.Receiving || !at.Applying {
+			return fmt.Errorf("the mirror is not replicating: %s", at.LastError)
 		}
-		applied, err := mirror.applied(ctx)
+		applied, err := mirror.AppliedPosition(ctx)
 		if err != nil {
 			return fmt.Errorf("query the mirror: %w", err)
 		}
-		left := at.received.beyond(applied)
-		if applied.covers(first) && enoughApplied(left, now().Sub(began)) {
+		left := at.Received.AheadOf(applied)
+		if applied.Covers(first) && enoughApplied(left, clock.Since(began)) {
 			return nil
 		}
-		if err := pause(ctx); err != nil {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return fmt.Errorf("the mirror has %d transactions to apply, and clients would wait for that: %w", left, err)
 		}
 	}
@@ -145,51 +150,53 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 			return err
 		}
 	}
-	h.began = now()
+	h.began = clock.Now()
 	e.stopDeferred(ctx)
 	if err := e.closeClients(ctx, h.run); err != nil {
 		return err
 	}
-	found, err := e.acting.one(ctx, "select @@global.gtid_binlog_pos as position")
+	found, err := e.adminConn.QueryRow(ctx, "select @@global.gtid_binlog_pos as position")
 	if err != nil {
 		return err
 	}
-	if h.last, err = parsePosition(found["position"]); err != nil {
+	if h.last, err = binlog.ParsePosition(found["position"]); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("timed out"))
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("timed out"))
 	defer cancel()
 	for {
-		at, err := h.mirror.replica(ctx)
+		at, err := h.mirror.ReplicaStatus(ctx)
 		if err != nil {
 			return fmt.Errorf("query the mirror: %w", err)
 		}
-		if at.received.covers(h.last) {
+		if at.Received.Covers(h.last) {
 			return nil
 		}
-		if err := pause(ctx); err != nil {
-			return fmt.Errorf("wait until the mirror has everything up to %v; it has %v: %w", h.last, at.received, err)
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("wait until the mirror has everything up to %v; it has %v: %w", h.last, at.Received, err)
 		}
 	}
 }
 
-// againEvery is how often client sessions are terminated until read_only takes effect.
-const againEvery = 10 * time.Millisecond
+// terminateInterval is how often client sessions are terminated until read_only takes effect.
+const terminateInterval = 10 * time.Millisecond
 
 // closeClients sets read_only and terminates client sessions concurrently. Setting read_only waits for running
 // statements, and one of those may wait for a row lock whose holder is blocked by the pending read_only. Sessions that
 // can bypass read_only must be terminated too.
 func (e *Engine) closeClients(ctx context.Context, r *process.Run) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, closePause, errors.New("timed out waiting for running statements"))
+	ctx, cancel := context.WithTimeoutCause(ctx, readOnlyTimeout, errors.New("timed out waiting for running statements"))
 	defer cancel()
 	// The agent's own sessions that commit are terminated too.
-	mayWrite := func(found row) bool { return !found.isOneOf(r, e.acting, e.killing, e.looking, e.checking) }
-	if err := e.acting.do(ctx, "set global event_scheduler = off"); err != nil {
+	mayWrite := func(found sqlconn.Row) bool {
+		return !found.IsOneOf(r, e.adminConn, e.killConn, e.pollConn, e.checkConn)
+	}
+	if err := e.adminConn.ExecAll(ctx, "set global event_scheduler = off"); err != nil {
 		return err
 	}
 	refused := make(chan error, 1)
-	go func() { refused <- e.acting.do(ctx, "set global read_only = on") }()
-	ticker := time.NewTicker(againEvery)
+	go func() { refused <- e.adminConn.ExecAll(ctx, "set global read_only = on") }()
+	ticker := time.NewTicker(terminateInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -206,31 +213,31 @@ func (e *Engine) closeClients(ctx context.Context, r *process.Run) error {
 	}
 }
 
-// reopen enables writes again after a failed handover.
-func (e *Engine) reopen(ctx context.Context, r *process.Run) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePause)
+// undoDrain enables writes again after a failed handover.
+func (e *Engine) undoDrain(ctx context.Context, r *process.Run) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readOnlyTimeout)
 	defer cancel()
 	if e.turn.Fencing() {
 		return nil
 	}
-	if err := e.acting.do(ctx, "set global read_only = off"); err != nil {
+	if err := e.adminConn.ExecAll(ctx, "set global read_only = off"); err != nil {
 		return fmt.Errorf("let clients write again: %w", err)
 	}
 	defer e.finishPromotion(ctx, r)
-	return e.writeNote(func(n *note) { n.Events = cmp.Or(n.Events, eventsScheduler) })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Events = cmp.Or(n.Events, eventsScheduler) })
 }
 
-// end stops a drained server without flushing dirty pages. Their changes are in the redo log, so the next start
+// stopDrained stops a drained server without flushing dirty pages. Their changes are in the redo log, so the next start
 // recovers them, and flushing now would add to the write downtime.
-func (e *Engine) end(ctx context.Context, r *process.Run) error {
-	if err := e.acting.do(ctx, "set global innodb_fast_shutdown = 2"); err != nil {
+func (e *Engine) stopDrained(ctx context.Context, r *process.Run) error {
+	if err := e.adminConn.ExecAll(ctx, "set global innodb_fast_shutdown = 2"); err != nil {
 		return err
 	}
 	r.Asked.Store(true)
 	if err := r.Send(unix.SIGTERM); err != nil {
 		return err
 	}
-	timer := time.NewTimer(endPatience)
+	timer := time.NewTimer(drainedStopTimeout)
 	defer timer.Stop()
 	select {
 	case <-r.Gone:
@@ -248,5 +255,5 @@ func (e *Engine) end(ctx context.Context, r *process.Run) error {
 	return e.awaitReaped(context.WithoutCancel(ctx))
 }
 
-// endPatience bounds the shutdown of a drained server.
-const endPatience = time.Second
+// drainedStopTimeout bounds the shutdown of a drained server.
+const drainedStopTimeout = time.Second

@@ -19,6 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/scratch"
@@ -82,11 +84,11 @@ func copyDir(t testing.TB, from, to string) {
 func newPair(t testing.TB, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
-	b.follows(a)
-	a.holds(b)
-	a.must("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	b.becomeMirror(a)
+	a.holdFor(b)
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
 	return a, b
 }
 
@@ -112,10 +114,10 @@ func newHost(t testing.TB, base, name string, change ...func(*Config)) *host {
 		f(&cfg)
 	}
 	// What a person who starts the server by hand would need.
-	text := "[mariadbd]\nbasedir=" + testbed.base + "\ndatadir=" + cfg.DataDir + "\nsocket=" + cfg.Socket + "\nport=" + cfg.port() + "\nbind_address=127.0.0.1\n"
+	text := "[mariadbd]\nbasedir=" + testbed.base + "\ndatadir=" + cfg.DataDir + "\nsocket=" + cfg.Socket + "\nport=" + conf.Port(cfg) + "\nbind_address=127.0.0.1\n"
 	check(t, os.WriteFile(cfg.ConfigFile, []byte(text), 0o644))
 	h := &host{t: t, cfg: cfg, name: name}
-	h.open()
+	h.openEngine()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("log of %s ends with:\n%s", name, tailOf(h.cfg.DataDir+".log"))
@@ -137,24 +139,24 @@ func tailOf(name string) string {
 	return strings.Join(lines[max(0, len(lines)-25):], "\n")
 }
 
-// open makes the host's engine, as a new start of the agent would.
-func (h *host) open() {
+// openEngine makes the host's engine, as a new start of the agent would.
+func (h *host) openEngine() {
 	h.t.Helper()
 	e, err := New(h.cfg, slog.New(slog.NewTextHandler(h.t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.name))
 	check(h.t, err)
 	h.Engine = e
 }
 
-// peer is this host as its partner knows it.
-func (h *host) peer() engine.Peer {
+// asPeer is this host as its partner knows it.
+func (h *host) asPeer() engine.Peer {
 	return engine.Peer{
 		Pair: "Sales-DB", Mirror: "mirror", Host: h.name, Address: h.Address(),
 		Password: func(context.Context) (string, error) { return h.Engine.Password(""), nil },
 	}
 }
 
-// within bounds a step of a test.
-func within(t testing.TB, limit time.Duration) context.Context {
+// timeoutContext bounds a step of a test.
+func timeoutContext(t testing.TB, limit time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	return ctx
@@ -163,18 +165,18 @@ func within(t testing.TB, limit time.Duration) context.Context {
 // ample is long enough for any expected event, even on a busy machine.
 const ample = time.Minute
 
-// serve makes the host the primary.
-func (h *host) serve(partner *host) {
+// becomePrimary makes the host the primary.
+func (h *host) becomePrimary(partner *host) {
 	h.t.Helper()
-	check(h.t, h.Promote(within(h.t, ample), partner.peer()))
+	check(h.t, h.Promote(timeoutContext(h.t, ample), partner.asPeer()))
 }
 
-// follows makes the host the partner's mirror and returns the steps that it took.
-func (h *host) follows(partner *host) string {
+// becomeMirror makes the host the partner's mirror and returns the steps that it took.
+func (h *host) becomeMirror(partner *host) string {
 	h.t.Helper()
-	defer partner.looked()()
+	defer partner.startPolling()()
 	var steps []string
-	check(h.t, h.Follow(within(h.t, ample), partner.peer(), func(p engine.Progress) {
+	check(h.t, h.Follow(timeoutContext(h.t, ample), partner.asPeer(), func(p engine.Progress) {
 		if len(steps) == 0 || steps[len(steps)-1] != p.Step {
 			steps = append(steps, p.Step)
 		}
@@ -182,8 +184,8 @@ func (h *host) follows(partner *host) string {
 	return strings.Join(steps, " ")
 }
 
-// looked polls the host as its agent would, until the returned function is called.
-func (h *host) looked() (stop func()) {
+// startPolling polls the host as its agent would, until the returned function is called.
+func (h *host) startPolling() (stop func()) {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	var looks sync.WaitGroup
 	looks.Go(func() {
@@ -195,30 +197,30 @@ func (h *host) looked() (stop func()) {
 	return func() { cancel(); looks.Wait() }
 }
 
-// holds makes commits wait for the mirror, and waits until the mirror has caught up.
-func (h *host) holds(partner *host) {
+// holdFor makes commits wait for the mirror, and waits until the mirror has caught up.
+func (h *host) holdFor(partner *host) {
 	h.t.Helper()
 	// The primary notices only with its next heartbeat that the connection of a killed mirror has gone.
-	eventually(h.t, "commits held", func() error { return h.HoldCommits(within(h.t, ample), partner.peer()) })
-	position := h.see().Position
-	h.until("the mirror has everything", func(s engine.State) bool {
+	eventually(h.t, "commits held", func() error { return h.HoldCommits(timeoutContext(h.t, ample), partner.asPeer()) })
+	position := h.mustObserve().Position
+	h.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Commits == engine.CommitsHeld && s.Mirror.Attached && s.Mirror.Flushed.Offset >= position.Offset
 	})
 }
 
-func (h *host) see() engine.State {
+func (h *host) mustObserve() engine.State {
 	h.t.Helper()
-	state, err := h.Observe(within(h.t, ample))
+	state, err := h.Observe(timeoutContext(h.t, ample))
 	check(h.t, err)
 	return state
 }
 
-// until waits for a state.
-func (h *host) until(what string, right func(engine.State) bool) engine.State {
+// awaitState waits for a state.
+func (h *host) awaitState(what string, right func(engine.State) bool) engine.State {
 	h.t.Helper()
 	var last engine.State
 	eventually(h.t, h.name+": "+what, func() error {
-		state, err := h.Observe(within(h.t, ample))
+		state, err := h.Observe(timeoutContext(h.t, ample))
 		last = state
 		if err == nil && !right(state) {
 			err = fmt.Errorf("%+v", state)
@@ -239,32 +241,32 @@ func eventually(t testing.TB, what string, done func() error) {
 	t.Fatalf("%s: not within %v: %v", what, ample, err)
 }
 
-// client is a program that uses the database, as root over the socket or as an account of its own over TCP.
-func (h *host) client(user string) *session {
+// openClient is a program that uses the database, as root over the socket or as an account of its own over TCP.
+func (h *host) openClient(user string) *sqlconn.Session {
 	h.t.Helper()
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Net, cfg.Addr = h.cfg.User, "unix", h.cfg.Socket
 	if user != "" {
 		cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, user, "tcp", h.cfg.Listen
 	}
-	s, err := openSession(cfg)
+	s, err := sqlconn.Open(cfg)
 	check(h.t, err)
-	h.t.Cleanup(s.close)
+	h.t.Cleanup(s.Close)
 	return s
 }
 
-func (h *host) must(statements ...string) {
+func (h *host) mustExec(statements ...string) {
 	h.t.Helper()
-	c := h.client("")
-	defer c.close()
-	check(h.t, c.do(within(h.t, ample), statements...))
+	c := h.openClient("")
+	defer c.Close()
+	check(h.t, c.ExecAll(timeoutContext(h.t, ample), statements...))
 }
 
-func (h *host) one(text string) string {
+func (h *host) queryValue(text string) string {
 	h.t.Helper()
-	c := h.client("")
-	defer c.close()
-	found, err := c.one(within(h.t, ample), text)
+	c := h.openClient("")
+	defer c.Close()
+	found, err := c.QueryRow(timeoutContext(h.t, ample), text)
 	check(h.t, err)
 	for _, value := range found {
 		return value
@@ -275,7 +277,7 @@ func (h *host) one(text string) string {
 // crash kills the host's server, as a lost machine would.
 func (h *host) crash() {
 	h.t.Helper()
-	r, err := h.server()
+	r, err := h.findServer()
 	check(h.t, err)
 	if r == nil {
 		h.t.Fatal("no server runs")
@@ -296,17 +298,17 @@ type writer struct {
 	done sync.WaitGroup
 }
 
-// write begins so many writers on the host, whose rows begin at from.
-func (h *host) write(writers int, from int64) *writer {
+// startWriters begins so many writers on the host, whose rows begin at from.
+func (h *host) startWriters(writers int, from int64) *writer {
 	h.t.Helper()
 	ctx, stop := context.WithCancel(h.t.Context())
 	w := &writer{stop: stop}
 	for i := range int64(writers) {
-		c := h.client("")
+		c := h.openClient("")
 		w.done.Go(func() {
 			for n := from + i; ctx.Err() == nil; n += int64(writers) {
-				if err := c.exec(ctx, "insert into shop.t values (?, ?)", n, h.name); err != nil {
-					if errors.Is(err, errNotReady) {
+				if err := c.Exec(ctx, "insert into shop.t values (?, ?)", n, h.name); err != nil {
+					if errors.Is(err, sqlconn.ErrNotReady) {
 						return
 					}
 					continue
@@ -326,17 +328,17 @@ func (w *writer) count() int {
 	return len(w.rows)
 }
 
-// end stops the writers and returns the acknowledged rows.
-func (w *writer) end() []int64 {
+// stopWriters stops the writers and returns the acknowledged rows.
+func (w *writer) stopWriters() []int64 {
 	w.stop()
 	w.done.Wait()
 	return w.rows
 }
 
-// lost returns the rows that the host lacks.
-func (h *host) lost(rows []int64) (missing []int64) {
+// missingRows returns the rows that the host lacks.
+func (h *host) missingRows(rows []int64) (missing []int64) {
 	h.t.Helper()
-	found, err := h.client("").query(within(h.t, ample), "select n from shop.t")
+	found, err := h.openClient("").Query(timeoutContext(h.t, ample), "select n from shop.t")
 	check(h.t, err)
 	there := map[string]bool{}
 	for _, one := range found {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -16,6 +15,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A successful query proves little, because it is served from memory over an established connection. Two probes
@@ -26,28 +28,28 @@ import (
 // is one: while the binlog's disk is full, the server blocks commits but still answers queries.
 
 const (
-	// writeEvery is how long the binlog may be idle before the engine makes a test commit.
-	writeEvery = time.Second
-	// knockEvery is the time between two test connections.
-	knockEvery = 3 * time.Second
+	// testCommitInterval is how long the binlog may be idle before the engine makes a test commit.
+	testCommitInterval = time.Second
+	// testConnectInterval is the time between two test connections.
+	testConnectInterval = 3 * time.Second
 )
 
 // health is the state of the probes for one run of the server.
 type health struct {
-	mu           sync.Mutex
-	run          string
-	looked       time.Time
-	end          uint64 // last observed end of the binlog
-	moved        time.Time
-	locked       time.Time     // since when a lock blocks the commit; zero if none does
-	unserved     time.Duration // for how long no new client has been served
-	servesNobody bool
-	large        largeCommit
-	write, knock engine.Trial
+	mu             sync.Mutex
+	run            string
+	checked        time.Time
+	end            uint64 // last observed end of the binlog
+	moved          time.Time
+	locked         time.Time     // since when a lock blocks the commit; zero if none does
+	unserved       time.Duration // for how long no new client has been served
+	rejectsAll     bool
+	large          largeCommit
+	write, connect engine.Trial
 }
 
-// warnOf reports a trial that hangs or has failed.
-func warnOf(t *engine.Trial, state *engine.State, code, what string) {
+// warnAboutTrial reports a trial that hangs or has failed.
+func warnAboutTrial(t *engine.Trial, state *engine.State, code, what string) {
 	if t.Stall() > 0 {
 		warn(state, engine.Warning{
 			Code: code + "_slow", Severity: engine.SeverityWarning,
@@ -64,52 +66,53 @@ func warnOf(t *engine.Trial, state *engine.State, code, what string) {
 const healthMark = "/* witness: does the disk take commits */ " +
 	"set statement lock_wait_timeout = 0, innodb_lock_wait_timeout = 0 for "
 
-// lockShown is how long a lock must have blocked commits to be worth a warning.
-const lockShown = 3 * time.Second
+// lockWarningDelay is how long a lock must have blocked commits to be worth a warning.
+const lockWarningDelay = 3 * time.Second
 
 // tryCommit commits a row of the agent's own, and records whether a lock is in the way.
 func (e *Engine) tryCommit(ctx context.Context) error {
-	err := e.writing.touch(ctx, rowHealth, healthMark)
+	err := e.healthConn.TouchRow(ctx, sqlconn.RowHealth, healthMark)
 	h := &e.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if hasCode(err, codeLockTimeout) {
-		h.locked = cmp.Or(h.locked, now())
+	if sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
+		h.locked = cmp.Or(h.locked, clock.Now())
 		return nil
 	}
 	h.locked = time.Time{}
-	if hasCode(err, codeNoTable, codeNoDatabase) {
+	if sqlconn.HasCode(err, sqlconn.CodeNoTable, sqlconn.CodeNoDatabase) {
 		return nil // It has not been in a pair yet.
 	}
 	return err
 }
 
-// lookAtHealth starts the probes that are due and reports stalls and failures.
-func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine.State) {
+// observeHealth starts the probes that are due and reports stalls and failures.
+func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engine.State) {
 	h := &e.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at := now()
+	at := clock.Now()
 	if h.run != r.ID {
-		h.run, h.end, h.moved, h.looked = r.ID, state.Position.Offset, at, at
-		h.write, h.knock = engine.Trial{}, engine.Trial{}
-		h.locked, h.unserved, h.servesNobody, h.large = time.Time{}, 0, false, largeCommit{}
+		h.run, h.end, h.moved, h.checked = r.ID, state.Position.Offset, at, at
+		h.write, h.connect = engine.Trial{}, engine.Trial{}
+		h.locked, h.unserved, h.rejectsAll, h.large = time.Time{}, 0, false, largeCommit{}
 	}
-	passed := at.Sub(h.looked)
-	h.looked = at
+	passed := at.Sub(h.checked)
+	h.checked = at
 	if state.Position.Offset != h.end {
 		h.end, h.moved = state.Position.Offset, at
 		h.large.bytes, h.large.deadline = 0, time.Time{}
 	}
 	// Without a mirror the commit would only wait, and this host may be about to lose its write lease.
-	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= writeEvery &&
-		(at.Sub(h.moved) >= writeEvery || h.write.Failed != "" || !h.locked.IsZero()) &&
+	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= testCommitInterval &&
+		(at.Sub(h.moved) >= testCommitInterval || h.write.Failed != "" || !h.locked.IsZero()) &&
 		(state.Commits == engine.CommitsAlone || state.Mirror.Attached)
-	h.write.Wait(passed, due, func() bool { return e.try(ctx, r, &h.write, e.tryCommit) })
-	due = at.Sub(h.knock.Ended) >= knockEvery || h.knock.Failed != "" && at.Sub(h.knock.Ended) >= writeEvery
-	h.knock.Wait(passed, due, func() bool { return e.try(ctx, r, &h.knock, e.greet) })
+	h.write.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.write, e.tryCommit) })
+	due = at.Sub(h.connect.Ended) >= testConnectInterval || h.connect.Failed != "" &&
+		at.Sub(h.connect.Ended) >= testCommitInterval
+	h.connect.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.connect, e.tryConnect) })
 	if h.write.Stall() > 0 {
-		switch full, waits := e.whyWaits(ctx); {
+		switch full, waits := e.commitWaitCause(ctx); {
 		case !full && (waits || e.writesLargeCommitLocked(ctx, r, at)):
 			h.write.Waited = 0
 		case full:
@@ -119,35 +122,37 @@ func (e *Engine) lookAtHealth(ctx context.Context, r *process.Run, state *engine
 			})
 		}
 	}
-	if h.unserved += min(passed, time.Second); !h.servesNobody {
+	if h.unserved += min(passed, time.Second); !h.rejectsAll {
 		h.unserved = 0
 	}
-	state.Stalled = max(h.write.Stall(), h.knock.Stall(), h.unserved.Truncate(engine.StallShown))
+	state.Stalled = max(h.write.Stall(), h.connect.Stall(), h.unserved.Truncate(engine.StallShown))
 	if state.Role == engine.RolePrimary {
-		warnOf(&h.write, state, "commit", "the agent's test commit")
-		if !h.locked.IsZero() && at.Sub(h.locked) >= lockShown {
+		warnAboutTrial(&h.write, state, "commit", "the agent's test commit")
+		if !h.locked.IsZero() && at.Sub(h.locked) >= lockWarningDelay {
 			warn(state, engine.Warning{
 				Code: "commits_locked", Severity: engine.SeverityWarning, Text: errLocked.Error(),
 				Remedy: "wait for the backup, or terminate its session",
 			})
 		}
 	}
-	warnOf(&h.knock, state, "connection", "a new connection to the server")
+	warnAboutTrial(&h.connect, state, "connection", "a new connection to the server")
 }
 
-// whyWaits reports whether commits are waiting for disk space or for the mirror.
-func (e *Engine) whyWaits(ctx context.Context) (full, mirror bool) {
-	all, err := e.looking.sessions(ctx)
+// commitWaitCause reports whether commits are waiting for disk space or for the mirror.
+func (e *Engine) commitWaitCause(ctx context.Context) (full, mirror bool) {
+	all, err := e.pollConn.ProcessList(ctx)
 	for _, found := range all {
-		full = full || found.lacksRoom()
-		mirror = mirror || found.waits() // The others queue behind that one.
+		full = full || found.WaitsForSpace()
+		mirror = mirror || found.WaitsForMirror() // The others queue behind that one.
 	}
 	return full, mirror && err == nil
 }
 
-// try runs one probe in the background. It has no timeout, because its duration is the measurement.
-func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what func(context.Context) error) bool {
-	return e.background(ctx, r, func(ctx context.Context) {
+// startTrial runs one probe in the background. It has no timeout, because its duration is the measurement.
+func (e *Engine) startTrial(
+	ctx context.Context, r *process.Run, t *engine.Trial, what func(context.Context,
+	) error) bool {
+	return e.runInBackground(ctx, r, func(ctx context.Context) {
 		err := what(ctx)
 		h := &e.health
 		h.mu.Lock()
@@ -156,39 +161,31 @@ func (e *Engine) try(ctx context.Context, r *process.Run, t *engine.Trial, what 
 			return // The server has restarted, and t now belongs to the new run.
 		}
 		failed := ""
-		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errRefused) {
+		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, sqlconn.ErrRefused) {
 			failed = err.Error()
 		}
-		t.End(now(), failed)
+		t.End(clock.Now(), failed)
 	})
 }
 
-// greet opens a new connection and records whether the server rejects all clients.
-func (e *Engine) greet(ctx context.Context) error {
-	err := e.withSession(ctx, func(ctx context.Context, s *session) error { return s.do(ctx, "do 1") })
-	nobody := false
-	if err != nil && !errors.Is(err, errRefused) && ctx.Err() == nil {
+// tryConnect opens a new connection and records whether the server rejects all clients.
+func (e *Engine) tryConnect(ctx context.Context) error {
+	err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error { return s.ExecAll(ctx, "do 1") })
+	rejectsAll := false
+	if err != nil && !errors.Is(err, sqlconn.ErrRefused) && ctx.Err() == nil {
 		// Only the socket may be gone, or only this account at fault. Without a password the server still answers.
-		password, _ := e.ownPassword()
-		s, errTCP := e.logIn(ctx, e.cfg.ownAddress(), password)
+		password, _ := e.inst.ReplicationPassword()
+		s, errTCP := e.inst.LogIn(ctx, conf.LocalAddress(e.cfg), password)
 		if errTCP == nil {
-			s.close()
+			s.Close()
 		}
 		_, answered := errors.AsType[*mysql.MySQLError](errTCP)
 		// Not reaching a server from its own host proves nothing about its clients, unless nothing listens.
-		nobody = !errors.Is(errTCP, errRefused) && !refusesLogin(errTCP) &&
+		rejectsAll = !errors.Is(errTCP, sqlconn.ErrRefused) && !sqlconn.IsLoginError(errTCP) &&
 			(answered || errors.Is(errTCP, mysql.ErrInvalidConn) || errors.Is(errTCP, syscall.ECONNREFUSED))
 	}
 	e.health.mu.Lock()
 	defer e.health.mu.Unlock()
-	e.health.servesNobody = nobody
+	e.health.rejectsAll = rejectsAll
 	return err
-}
-
-// ownAddress returns the TCP address at which this host reaches its own server.
-func (c Config) ownAddress() string {
-	if host, _, _ := net.SplitHostPort(c.Listen); engine.AnyHost(host) { // Validate has split it before.
-		return c.Advertise
-	}
-	return c.Listen
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A bulk load is copied to the binary log and synced while all other commits queue behind it, the agent's too. That is
@@ -31,7 +33,7 @@ type largeCommit struct {
 func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at time.Time) bool {
 	h := &e.health
 	if !h.large.measuring {
-		h.large.measuring = e.background(ctx, r, func(ctx context.Context) {
+		h.large.measuring = e.runInBackground(ctx, r, func(ctx context.Context) {
 			bytes := e.uncommittedBytes(ctx)
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -39,7 +41,7 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 				return
 			}
 			if h.large.measuring = false; bytes > h.large.bytes {
-				h.large.bytes, h.large.deadline = bytes, now().Add(time.Duration(bytes/slowDiskThroughput)*time.Second)
+				h.large.bytes, h.large.deadline = bytes, clock.Now().Add(time.Duration(bytes/slowDiskThroughput)*time.Second)
 			}
 		})
 	}
@@ -49,16 +51,16 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 // uncommittedBytes returns the size of the binlog after its last commit, or 0 if that is unknown.
 func (e *Engine) uncommittedBytes(ctx context.Context) int64 {
 	// SHOW MASTER STATUS would wait for the commit.
-	rows, err := e.checking.query(ctx, "show global status like 'Binlog_snapshot_%'")
+	rows, err := e.checkConn.Query(ctx, "show global status like 'Binlog_snapshot_%'")
 	if err != nil {
 		return 0
 	}
-	status := row{}
+	status := sqlconn.Row{}
 	for _, found := range rows {
 		status[strings.ToLower(found["variable_name"])] = found["value"]
 	}
 	committed, errPosition := strconv.ParseInt(status["binlog_snapshot_position"], 10, 64)
-	file, err := os.Stat(filepath.Join(filepath.Dir(e.readNote().Binlog), status["binlog_snapshot_file"]))
+	file, err := os.Stat(filepath.Join(filepath.Dir(e.inst.ReadMeta().Binlog), status["binlog_snapshot_file"]))
 	if err != nil || errPosition != nil {
 		return 0
 	}

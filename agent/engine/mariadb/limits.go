@@ -7,6 +7,10 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 // applierSettings lift the limits at which a mirror would fail on a transaction that the primary has committed, or
@@ -18,36 +22,40 @@ const applierSettings = "set global slave_max_statement_time = 0, global slave_m
 // their values for restoreLimits, in case restore fails or the agent dies first.
 func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 	const unlimited = "9223372036854771712"
-	lifted := []setting{
-		{"max_binlog_cache_size", unlimited}, {"max_binlog_stmt_cache_size", unlimited}, {"max_session_mem_used", unlimited},
-		{"lock_wait_timeout", "86400"}, {"innodb_lock_wait_timeout", "86400"}, {"tx_read_only", "0"},
+	lifted := []conf.Setting{
+		{Name: "max_binlog_cache_size", Value: unlimited},
+		{Name: "max_binlog_stmt_cache_size", Value: unlimited},
+		{Name: "max_session_mem_used", Value: unlimited},
+		{Name: "lock_wait_timeout", Value: "86400"},
+		{Name: "innodb_lock_wait_timeout", Value: "86400"},
+		{Name: "tx_read_only", Value: "0"},
 		// Parallel workers drop their queue when the reader meets the torn end of a file.
-		{"slave_parallel_mode", "none"},
+		{Name: "slave_parallel_mode", Value: "none"},
 	}
-	before, err := e.acting.one(ctx, "select @@global."+strings.Join(names(lifted), ", @@global."))
+	before, err := e.adminConn.QueryRow(ctx, "select @@global."+strings.Join(conf.Names(lifted), ", @@global."))
 	if err != nil {
 		return nil, err
 	}
 	var lift, assignments []string
 	for _, s := range lifted {
-		lift = append(lift, "global "+s.name+" = "+s.value)
-		assignments = append(assignments, s.name+" = "+before["@@global."+s.name]) // a number or a keyword
+		lift = append(lift, "global "+s.Name+" = "+s.Value)
+		assignments = append(assignments, s.Name+" = "+before["@@global."+s.Name]) // a number or a keyword
 	}
-	undo, run := strings.Join(assignments, "\n"), e.known().ID
-	if was := e.readNote(); was.LimitsRun == run {
+	undo, run := strings.Join(assignments, "\n"), e.lastRun().ID
+	if was := e.inst.ReadMeta(); was.LimitsRun == run {
 		undo = was.Limits // They are still lifted.
 	}
-	if err := e.writeNote(func(n *note) { n.Limits, n.LimitsRun = undo, run }); err != nil {
+	if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.Limits, n.LimitsRun = undo, run }); err != nil {
 		e.log.WarnContext(ctx, "the limits that are lifted for the replay are not recorded", slog.Any("error", err))
 	}
 	restore = func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askPatience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quickQueryTimeout)
 		defer cancel()
-		if err := e.setLimits(ctx, e.acting, undo); err != nil {
+		if err := e.setLimits(ctx, e.adminConn, undo); err != nil {
 			e.log.WarnContext(ctx, "the limits that were lifted for the replay are not restored yet", slog.Any("error", err))
 		}
 	}
-	if err := e.acting.do(ctx, applierSettings, "set "+strings.Join(lift, ", ")); err != nil {
+	if err := e.adminConn.ExecAll(ctx, applierSettings, "set "+strings.Join(lift, ", ")); err != nil {
 		restore()
 		return nil, err
 	}
@@ -55,22 +63,22 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 }
 
 // restoreLimits restores what an interrupted replay has left lifted. A restart of the server has done that already.
-func (e *Engine) restoreLimits(ctx context.Context, s *session) error {
-	was := e.readNote()
-	if was.LimitsRun != e.known().ID {
+func (e *Engine) restoreLimits(ctx context.Context, s *sqlconn.Session) error {
+	was := e.inst.ReadMeta()
+	if was.LimitsRun != e.lastRun().ID {
 		was.Limits = ""
 	}
 	return e.setLimits(ctx, s, was.Limits)
 }
 
 // setLimits runs the assignments and deletes their record.
-func (e *Engine) setLimits(ctx context.Context, s *session, assignments string) (err error) {
+func (e *Engine) setLimits(ctx context.Context, s *sqlconn.Session, assignments string) (err error) {
 	// One by one: slave_parallel_mode cannot change while an interrupted replay is running.
 	for one := range strings.Lines(assignments) {
-		err = errors.Join(err, s.do(ctx, "set global "+one))
+		err = errors.Join(err, s.ExecAll(ctx, "set global "+one))
 	}
 	if err != nil {
 		return err
 	}
-	return e.writeNote(func(n *note) { n.Limits, n.LimitsRun = "", "" })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Limits, n.LimitsRun = "", "" })
 }

@@ -11,55 +11,58 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
-// partnerLook polls the mirror's replication position, which the primary does not track.
-type partnerLook struct {
+// mirrorPoller polls the mirror's replication position, which the primary does not track.
+type mirrorPoller struct {
 	mu       sync.Mutex
-	session  *session
+	session  *sqlconn.Session
 	address  string
 	underway chan struct{} // closed when the query in flight returns; nil if there is none
-	last     replica
+	last     sqlconn.ReplicaStatus
 
-	confirming time.Time // used only by queryMirror; see pollReplica
+	confirming time.Time // used only by queryMirror; see PollReplica
 }
 
 const (
-	// partnerQuick is how long a health check waits for the mirror. The next check picks up a later response.
-	partnerQuick = 100 * time.Millisecond
-	// partnerSlow bounds the query itself.
-	partnerSlow = 2 * time.Second
+	// mirrorWaitTimeout is how long a health check waits for the mirror. The next check picks up a later response.
+	mirrorWaitTimeout = 100 * time.Millisecond
+	// mirrorQueryTimeout bounds the query itself.
+	mirrorQueryTimeout = 2 * time.Second
 )
 
-// look starts a query and returns its result if it arrives quickly, or else the previous result.
-func (p *partnerLook) look(ctx context.Context, e *Engine, r *process.Run, address string) replica {
+// pollStatus starts a query and returns its result if it arrives quickly, or else the previous result.
+func (p *mirrorPoller) pollStatus(
+	ctx context.Context, e *Engine, r *process.Run, address string,
+) sqlconn.ReplicaStatus {
 	p.mu.Lock()
 	underway, waited := p.underway, p.underway != nil
 	if !waited {
 		underway = make(chan struct{})
 		p.underway = underway
 	}
-	silent := p.last.trouble != ""
+	unreachable := p.last.LastError != ""
 	p.mu.Unlock()
-	if !waited && !e.background(ctx, r, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, partnerSlow)
+	if !waited && !e.runInBackground(ctx, r, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, mirrorQueryTimeout)
 		defer cancel()
-		answer, err := p.ask(ctx, e, address)
+		answer, err := p.queryMirror(ctx, e, address)
 		if err != nil {
-			answer = replica{trouble: err.Error()}
+			answer = sqlconn.ReplicaStatus{LastError: err.Error()}
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if err != nil {
-			answer.received = p.last.received
+			answer.Received = p.last.Received
 		}
 		p.last, p.underway = answer, nil
 		close(underway)
 	}) {
-		return replica{}
+		return sqlconn.ReplicaStatus{}
 	}
-	if !silent {
-		timer := time.NewTimer(partnerQuick)
+	if !unreachable {
+		timer := time.NewTimer(mirrorWaitTimeout)
 		defer timer.Stop()
 		select {
 		case <-underway:
@@ -72,38 +75,38 @@ func (p *partnerLook) look(ctx context.Context, e *Engine, r *process.Run, addre
 	return p.last
 }
 
-// ask reads the mirror's replication status. Calls must not overlap.
-func (p *partnerLook) ask(ctx context.Context, e *Engine, address string) (replica, error) {
+// queryMirror reads the mirror's replication status. Calls must not overlap.
+func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address string) (sqlconn.ReplicaStatus, error) {
 	p.mu.Lock()
 	s := p.session
 	if s != nil && p.address != address {
-		s.close()
+		s.Close()
 		s = nil
 	}
 	p.mu.Unlock()
 	if s == nil {
-		password, err := e.ownPassword()
+		password, err := e.inst.ReplicationPassword()
 		if err != nil {
-			return replica{}, err
+			return sqlconn.ReplicaStatus{}, err
 		}
-		if s, err = e.remote(address, password); err != nil {
-			return replica{}, err
+		if s, err = e.inst.OpenRemote(address, password); err != nil {
+			return sqlconn.ReplicaStatus{}, err
 		}
 		p.mu.Lock()
 		p.session, p.address = s, address
 		p.mu.Unlock()
 	}
-	answer, err := s.pollReplica(ctx, &p.confirming)
-	answer.trouble = "" // The mirror's own agent reports replication errors.
+	answer, err := s.PollReplica(ctx, &p.confirming)
+	answer.LastError = "" // The mirror's own agent reports replication errors.
 	return answer, err
 }
 
 // mirrorAddress returns the mirror's address from the witness's record, or else from SHOW SLAVE HOSTS.
 func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
-	if known := e.partner().Address; known != "" {
+	if known := e.currentPeer().Address; known != "" {
 		return known, nil
 	}
-	hosts, err := e.looking.query(ctx, "show slave hosts")
+	hosts, err := e.pollConn.Query(ctx, "show slave hosts")
 	if err != nil {
 		return "", fmt.Errorf("query the mirror's address: %w", err)
 	}
@@ -116,20 +119,20 @@ func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
 }
 
 // checkFollows fails unless the mirror was receiving and applying when it was last asked.
-func (p *partnerLook) checkFollows() error {
+func (p *mirrorPoller) checkFollows() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.last.receiving || !p.last.applying {
-		return fmt.Errorf("the mirror does not replicate: %s", cmp.Or(p.last.trouble, p.last.applyTrouble, "it was stopped"))
+	if !p.last.Receiving || !p.last.Applying {
+		return fmt.Errorf("the mirror does not replicate: %s", cmp.Or(p.last.LastError, p.last.ApplyError, "it was stopped"))
 	}
 	return nil
 }
 
-func (p *partnerLook) close() {
+func (p *mirrorPoller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.session != nil {
-		p.session.close()
+		p.session.Close()
 		p.session = nil
 	}
 }

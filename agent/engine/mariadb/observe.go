@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,12 +14,19 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 // Observe returns the instance's state without changing it.
-func (e *Engine) Observe(ctx context.Context) (engine.State, error) { return e.looks.Look(ctx, e.look) }
+func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
+	return e.polls.Look(ctx, e.observeOnce)
+}
 
-func (e *Engine) look(ctx context.Context) (engine.State, error) {
+func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	if e.unpaired.Load() {
 		defer e.disconnect()
 	}
@@ -28,14 +34,14 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
-	state.Data, state.NotPromotable = e.data()
-	r, err := e.server()
+	state.Data, state.NotPromotable = e.inst.DataState()
+	r, err := e.findServer()
 	if err != nil {
 		return engine.State{}, err
 	}
 	if r != nil {
-		err = e.lookAtServer(ctx, r, &state)
-		if e.watcher.Over(r, serves(r.PID, e.cfg.DataDir)) { // It exited during the check.
+		err = e.observeServer(ctx, r, &state)
+		if e.watcher.Over(r, instance.IsServer(r.PID, e.cfg.DataDir)) { // It exited during the check.
 			r, err, state = nil, nil, engine.State{Data: state.Data, Shown: state.Shown}
 		}
 	}
@@ -43,11 +49,11 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if r == nil {
-		e.lookAtFiles(&state)
+		e.observeFiles(&state)
 	}
-	e.lookAtStorage(ctx, &state)
+	e.observeStorage(ctx, &state)
 	if state.NotPromotable == "" {
-		state.NotPromotable = e.mayLack()
+		state.NotPromotable = e.dataLossRisk()
 	}
 	if state.NotPromotable == "" && state.Step != "" {
 		state.NotPromotable = "it is rejoining as a mirror: " + state.Step
@@ -59,98 +65,72 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 // disconnect closes all idle connections.
 func (e *Engine) disconnect() {
 	for _, s := range e.keptSessions() {
-		s.disconnect()
+		s.Disconnect()
 	}
 	e.mirror.close()
 }
 
-// lookAtFiles fills in the state of a stopped instance from its files.
-func (e *Engine) lookAtFiles(state *engine.State) {
+// observeFiles fills in the state of a stopped instance from its files.
+func (e *Engine) observeFiles(state *engine.State) {
 	if state.Data != engine.DataPresent {
 		return
 	}
-	was := e.readNote()
-	state.SystemID = cmp.Or(was.SystemID, e.bornID())
-	state.Position = e.ended.position(was.Binlog)
+	was := e.inst.ReadMeta()
+	state.SystemID = cmp.Or(was.SystemID, e.inst.InitialSystemID())
+	state.Position = e.binlogEnd.EndOf(was.Binlog)
 }
 
-// endedLog caches the end position of a stopped server's binlog, because finding it reads the last file.
-type endedLog struct {
-	stamp string
-	last  position
-}
-
-func (l *endedLog) position(base string) engine.Position {
-	if base == "" {
-		return engine.Position{}
-	}
-	files, err := logFiles(base)
-	if err != nil || len(files) == 0 {
-		return engine.Position{}
-	}
-	info, err := os.Stat(files[len(files)-1])
-	if err != nil {
-		return engine.Position{}
-	}
-	stamp := fmt.Sprint(info.Name(), info.Size(), info.ModTime())
-	if stamp != l.stamp {
-		l.stamp = stamp
-		l.last, _ = lastIn(files)
-	}
-	return l.last.shown()
-}
-
-const lookSQL = `select ` + closedColumn + `, ` + localColumns + `, version() as version,
+const observeSQL = `select ` + sqlconn.ReadOnlyColumn + `, ` + sqlconn.ErrantColumns + `, version() as version,
 	@@global.gtid_binlog_pos as position, @@global.gtid_slave_pos as applied,
 	@@global.rpl_semi_sync_master_enabled as held, @@global.rpl_semi_sync_master_timeout as timeout,
 	@@global.rpl_semi_sync_master_wait_point as wait_point, @@global.rpl_semi_sync_master_wait_no_slave as wait_alone`
 
-// lookAtServer fills in the state of a running server.
-func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine.State) error {
+// observeServer fills in the state of a running server.
+func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engine.State) error {
 	state.Running, state.Run = true, r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
-	found, err := e.looking.one(ctx, lookSQL+", "+filterColumns())
+	found, err := e.pollConn.QueryRow(ctx, observeSQL+", "+sqlconn.FilterColumns())
 	switch {
-	case errors.Is(err, errRefused):
+	case errors.Is(err, sqlconn.ErrRefused):
 		state.Refused = fmt.Sprintf("%v; allow %s to log in over the socket %s", err, e.cfg.User, e.cfg.Socket)
 		warn(state, engine.Warning{
 			Code: "agent_login_refused", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text: "the readiness checks cannot run: " + err.Error(), Remedy: "let " + e.cfg.User + " in over " + e.cfg.Socket,
 		})
-		e.lookAtFiles(state)
-		switch e.readNote().Role {
-		case wasPrimary:
+		e.observeFiles(state)
+		switch e.inst.ReadMeta().Role {
+		case instance.WasPrimary:
 			state.Role = engine.RolePrimary
-		case wasMirror:
+		case instance.WasMirror:
 			state.Role = engine.RoleMirror
 		}
 		return nil
-	case errors.Is(err, errNotReady), err != nil && r.Asked.Load() && ctx.Err() == nil:
+	case errors.Is(err, sqlconn.ErrNotReady), err != nil && r.Asked.Load() && ctx.Err() == nil:
 		if state.NotPromotable == "" {
 			state.NotPromotable = err.Error()
 		}
-		e.lookAtFiles(state)
+		e.observeFiles(state)
 		return nil
 	case err != nil:
 		return err
 	}
-	if state.SystemID = e.readNote().SystemID; state.SystemID == "" {
-		if state.SystemID, err = e.looking.systemID(ctx); err != nil {
+	if state.SystemID = e.inst.ReadMeta().SystemID; state.SystemID == "" {
+		if state.SystemID, err = e.pollConn.SystemID(ctx); err != nil {
 			return err
 		}
-		state.SystemID = cmp.Or(state.SystemID, e.bornID())
+		state.SystemID = cmp.Or(state.SystemID, e.inst.InitialSystemID())
 	}
 	if found["closed"] == "1" {
-		err = e.lookAtMirror(ctx, r, found, state)
+		err = e.observeMirror(ctx, r, found, state)
 	} else {
-		err = e.lookAtPrimary(ctx, r, found, state)
+		err = e.observePrimary(ctx, r, found, state)
 	}
 	if err != nil {
 		return err
 	}
-	if err := checkVersion(found["version"]); err != nil {
+	if err := instance.CheckVersion(found["version"]); err != nil {
 		state.NotPromotable = err.Error()
 		warn(state, engine.Warning{
 			Code: "version_unsupported", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
@@ -160,25 +140,25 @@ func (e *Engine) lookAtServer(ctx context.Context, r *process.Run, state *engine
 	if e.unpaired.Load() {
 		return nil
 	}
-	e.lookAtHealth(ctx, r, state)
-	state.Warnings = slices.Concat(state.Warnings, e.readiness(ctx, r, state), e.promotePlan.DeferredWarnings(),
-		e.releasePlan.DeferredWarnings(), e.notices.latest(ctx, e, r, state))
+	e.observeHealth(ctx, r, state)
+	state.Warnings = slices.Concat(state.Warnings, e.readinessWarnings(ctx, r, state), e.promotePlan.DeferredWarnings(),
+		e.releasePlan.DeferredWarnings(), e.notices.latestWarnings(ctx, e, r, state))
 	return nil
 }
 
-// mirrorPatience bounds SHOW SLAVE STATUS, which blocks while the mirror's disk is full.
-const mirrorPatience = 500 * time.Millisecond
+// replicaStatusTimeout bounds SHOW SLAVE STATUS, which blocks while the mirror's disk is full.
+const replicaStatusTimeout = 500 * time.Millisecond
 
-func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, state *engine.State) error {
+func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlconn.Row, state *engine.State) error {
 	state.Role = engine.RoleMirror
-	applied, err := parsePosition(found["position"] + "," + found["applied"])
+	applied, err := binlog.ParsePosition(found["position"] + "," + found["applied"])
 	if err != nil {
 		return err
 	}
-	state.Position, state.Replayed = applied.shown(), applied.shown()
-	asking, cancel := context.WithTimeout(ctx, mirrorPatience)
+	state.Position, state.Replayed = applied.ToEngine(), applied.ToEngine()
+	asking, cancel := context.WithTimeout(ctx, replicaStatusTimeout)
 	defer cancel()
-	at, err := e.looking.pollReplica(asking, &e.confirming)
+	at, err := e.pollConn.PollReplica(asking, &e.lastAcknowledging)
 	if err != nil {
 		if asking.Err() == nil {
 			return err
@@ -186,52 +166,52 @@ func (e *Engine) lookAtMirror(ctx context.Context, r *process.Run, found row, st
 		state.NotPromotable = "SHOW SLAVE STATUS timed out; the disk of the relay log may be full"
 		return nil
 	}
-	if !at.configured || e.unpaired.Load() {
+	if !at.Configured || e.unpaired.Load() {
 		return nil
 	}
 	// Sequence numbers continue across terms. The primary's server ID identifies the term.
-	term := uint64(at.master)
-	state.Position.Offset = max(state.Position.Offset, at.received.shown().Offset)
+	term := uint64(at.PrimaryID)
+	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
-	state.Following = at.follows(found) && e.readNote().Role == wasMirror
-	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (forgetLocal).
-	if at.diverged() && at.applyCode != codeOutOfOrder {
-		state.NotPromotable = "its applier has stopped: " + at.applyTrouble
+	state.Following = at.IsReplicating(found) && e.inst.ReadMeta().Role == instance.WasMirror
+	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (discardErrant).
+	if at.HasDiverged() && at.ApplyCode != sqlconn.CodeOutOfOrder {
+		state.NotPromotable = "its applier has stopped: " + at.ApplyError
 	}
-	e.lookAtFilters(append(filtersIn(found), at.filters...), state)
-	return e.lookAtBacklog(ctx, r, at, state)
+	e.observeFilters(append(sqlconn.FiltersIn(found), at.Filters...), state)
+	return e.observeBacklog(ctx, r, at, state)
 }
 
-func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, state *engine.State) error {
+func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlconn.Row, state *engine.State) error {
 	state.Role = engine.RolePrimary
-	last, err := parsePosition(found["position"])
+	last, err := binlog.ParsePosition(found["position"])
 	if err != nil {
 		return err
 	}
 	term, _ := strconv.ParseUint(found["server_id"], 10, 32)
-	state.Position = engine.Position{Timeline: term, Offset: last.shown().Offset}
-	all, err := e.looking.sessions(ctx)
+	state.Position = engine.Position{Timeline: term, Offset: last.ToEngine().Offset}
+	all, err := e.pollConn.ProcessList(ctx)
 	if err != nil {
 		return err
 	}
 	if e.unpaired.Load() {
-		state.Commits = e.commits(r, found, semiSync{})
+		state.Commits = e.commitMode(r, found, sqlconn.SemiSyncStatus{})
 		return nil
 	}
-	e.watchLog(ctx, r, last, all)
-	who := receiversOf(all, e.cfg.ReplicationUser)
-	if slices.ContainsFunc(all, func(s row) bool { return strings.Contains(s["info"], requestMark) }) {
-		if err := e.lendOnRequest(ctx, r); err != nil {
+	e.detectBinlogReset(ctx, r, last, all)
+	who := sqlconn.BinlogReadersIn(all, e.cfg.ReplicationUser)
+	if slices.ContainsFunc(all, func(s sqlconn.Row) bool { return strings.Contains(s["info"], backup.RequestMark) }) {
+		if err := e.serveBackupRequests(ctx, r); err != nil {
 			return err
 		}
 	}
-	status, err := e.looking.semiSync(ctx)
+	status, err := e.pollConn.SemiSyncStatus(ctx)
 	if err != nil {
 		return err
 	}
-	state.Commits = e.commits(r, found, status)
-	if why := who.strange(status.clients); why != "" {
+	state.Commits = e.commitMode(r, found, status)
+	if why := who.DescribeForeign(status.Clients); why != "" {
 		state.Commits = engine.CommitsUnknown
 		warn(state, engine.Warning{
 			Code: "foreign_semi_sync_replica", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
@@ -239,18 +219,18 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 		})
 		return nil
 	}
-	if len(who.own) == 0 {
+	if len(who.Own) == 0 {
 		return nil
 	}
 	address, err := e.mirrorAddress(ctx)
 	if err != nil || address == "" {
 		return err
 	}
-	at := e.mirror.look(ctx, e, r, address)
-	flushed := engine.Position{Timeline: term, Offset: at.received.shown().Offset}
+	at := e.mirror.pollStatus(ctx, e, r, address)
+	flushed := engine.Position{Timeline: term, Offset: at.Received.ToEngine().Offset}
 	state.Mirror = engine.MirrorSeen{
 		// A mirror that receives but does not acknowledge would block commits forever.
-		Attached: at.receiving && at.confirming && (found["held"] != "1" || status.clients > 0), Flushed: flushed,
+		Attached: at.Receiving && at.Acknowledging && (found["held"] != "1" || status.Clients > 0), Flushed: flushed,
 	}
 	if e.dumpStuck(ctx, r, at, status, all) {
 		state.Mirror.Attached = false
@@ -259,15 +239,15 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 			Text: "commits wait for a mirror that is connected but receives nothing, as after RESET MASTER",
 		})
 	}
-	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, row.lacksRoom) {
+	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
 		// The position includes transactions that the server cannot write. The mirror has every acknowledged
 		// commit, so it must not appear to lag.
 		state.Position.Offset = min(state.Position.Offset, flushed.Offset)
 	}
-	if at.trouble != "" {
+	if at.LastError != "" {
 		warn(state, engine.Warning{
 			Code: "mirror_position_unknown", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-			Text: "the mirror's position could not be read: " + at.trouble,
+			Text: "the mirror's position could not be read: " + at.LastError,
 		})
 	}
 	return nil
@@ -275,17 +255,17 @@ func (e *Engine) lookAtPrimary(ctx context.Context, r *process.Run, found row, s
 
 func warn(state *engine.State, w engine.Warning) { state.Warnings = append(state.Warnings, w) }
 
-// commits returns whether the primary's commits wait for the mirror.
-func (e *Engine) commits(r *process.Run, found row, status semiSync) engine.Commits {
+// commitMode returns whether the primary's commits wait for the mirror.
+func (e *Engine) commitMode(r *process.Run, found sqlconn.Row, status sqlconn.SemiSyncStatus) engine.Commits {
 	e.mu.Lock()
 	proved := e.proof
 	e.mu.Unlock()
 	switch {
 	case found["held"] != "1":
 		return engine.CommitsAlone
-	case found["timeout"] != forever, found["wait_point"] != "AFTER_SYNC", found["wait_alone"] != "1":
+	case found["timeout"] != conf.MaxSemiSyncTimeout, found["wait_point"] != "AFTER_SYNC", found["wait_alone"] != "1":
 		return engine.CommitsUnknown
-	case proved.run != r.ID, proved.alone != status.alone:
+	case proved.run != r.ID, proved.alone != status.Async:
 		return engine.CommitsUnknown
 	}
 	return engine.CommitsHeld

@@ -6,7 +6,7 @@ import "github.com/witnessd/witnessd/agent/engine"
 
 // Placement implements [engine.Placer].
 func (e *Engine) Placement() (engine.Placement, bool) {
-	r := e.known()
+	r := e.lastRun()
 	if r == nil {
 		return engine.Placement{}, false
 	}

@@ -15,23 +15,27 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// ready waits until no warning keeps the pair from being ready.
-func (h *host) ready() {
+// awaitPairReady waits until no warning keeps the pair from being ready.
+func (h *host) awaitPairReady() {
 	h.t.Helper()
-	h.until("ready", func(s engine.State) bool {
+	h.awaitState("ready", func(s engine.State) bool {
 		return !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.NotReady })
 	})
 }
 
-// warns waits for a warning with the code whose text or remedy has the words.
-func (h *host) warns(code, words string) (found engine.Warning) {
+// awaitWarning waits for a warning with the code whose text or remedy has the words.
+func (h *host) awaitWarning(code, words string) (found engine.Warning) {
 	h.t.Helper()
-	h.until("warns of "+code+" with "+words, func(s engine.State) bool {
+	h.awaitState("warns of "+code+" with "+words, func(s engine.State) bool {
 		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
 			found = w
 			return w.Code == code && strings.Contains(w.Text+w.Remedy, words)
@@ -43,22 +47,22 @@ func (h *host) warns(code, words string) (found engine.Warning) {
 // notReady is awaitWarning for a warning that must make the pair not ready.
 func (h *host) notReady(code, words string) {
 	h.t.Helper()
-	if w := h.warns(code, words); !w.NotReady {
+	if w := h.awaitWarning(code, words); !w.NotReady {
 		h.t.Errorf("the pair stays ready with %+v", w)
 	}
 }
 
-// reopen restarts the host's agent.
-func (h *host) reopen() {
+// restartAgent restarts the host's agent.
+func (h *host) restartAgent() {
 	h.t.Helper()
 	check(h.t, h.Engine.Close())
-	h.open()
+	h.openEngine()
 }
 
-// release lets the host commit without a mirror.
-func (h *host) release() {
+// mustRelease lets the host commit without a mirror.
+func (h *host) mustRelease() {
 	h.t.Helper()
-	check(h.t, h.ReleaseCommits(within(h.t, ample)))
+	check(h.t, h.ReleaseCommits(timeoutContext(h.t, ample)))
 }
 
 // TestSessionsInheritNothing runs a pair's whole life on servers whose defaults would break an ordinary session.
@@ -77,24 +81,24 @@ func TestSessionsInheritNothing(t *testing.T) {
 	// mariadb-backup's own session would inherit these.
 	const limits = "set global sql_select_limit = 0, global max_join_size = 1, global max_statement_time = 0.000001, " +
 		"global tmp_disk_table_size = 1024"
-	a.must(limits, "insert into shop.t values (1, 'one')")
-	b.must(limits, "set global max_session_mem_used = 65536")
-	b.reopen()
-	a.reopen()
-	a.serve(b)
-	a.holds(b)
+	a.mustExec(limits, "insert into shop.t values (1, 'one')")
+	b.mustExec(limits, "set global max_session_mem_used = 65536")
+	b.restartAgent()
+	a.restartAgent()
+	a.becomePrimary(b)
+	a.holdFor(b)
 	b.notReady("replication_impossible", "sql_select_limit")
-	if got := a.inheritedLimits(within(t, ample)); !strings.Contains(got, "max_join_size = 1") {
+	if got := a.inheritedLimits(timeoutContext(t, ample)); !strings.Contains(got, "max_join_size = 1") {
 		t.Errorf("limits of a backup: %q", got)
 	}
 	for _, h := range []*host{a, b} {
-		h.must("set global sql_select_limit = 1")
-		h.ready()
+		h.mustExec("set global sql_select_limit = 1")
+		h.awaitPairReady()
 	}
-	check(t, a.ProbePartner(within(t, ample), b.peer()))
+	check(t, a.ProbePartner(timeoutContext(t, ample), b.asPeer()))
 	a.crash()
-	b.serve(a)
-	if got := b.one("select count(*) from shop.t"); got != "1" {
+	b.becomePrimary(a)
+	if got := b.queryValue("select count(*) from shop.t"); got != "1" {
 		t.Errorf("%s rows", got)
 	}
 }
@@ -103,45 +107,45 @@ func TestSessionsInheritNothing(t *testing.T) {
 func TestBackupLock(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	backup := a.client("")
-	check(t, backup.do(within(t, ample), "flush tables with read lock"))
-	a.warns("commits_locked", "backup")
-	a.ready()
-	if got := a.see(); got.Stalled > lockShown {
+	backup := a.openClient("")
+	check(t, backup.ExecAll(timeoutContext(t, ample), "flush tables with read lock"))
+	a.awaitWarning("commits_locked", "backup")
+	a.awaitPairReady()
+	if got := a.mustObserve(); got.Stalled > lockWarningDelay {
 		t.Errorf("a lock counts as a hung disk: %+v", got)
 	}
-	a.reopen()
-	a.serve(b)
-	a.release()
-	check(t, backup.do(within(t, ample), "unlock tables"))
-	a.holds(b)
+	a.restartAgent()
+	a.becomePrimary(b)
+	a.mustRelease()
+	check(t, backup.ExecAll(timeoutContext(t, ample), "unlock tables"))
+	a.holdFor(b)
 
-	backup = b.client("")
-	check(t, backup.do(within(t, ample), "flush tables with read lock"))
-	a.must("insert into shop.t values (1, 'during')")
-	began := now()
-	b.until("outlasts the limit for a stall", func(s engine.State) bool {
+	backup = b.openClient("")
+	check(t, backup.ExecAll(timeoutContext(t, ample), "flush tables with read lock"))
+	a.mustExec("insert into shop.t values (1, 'during')")
+	began := clock.Now()
+	b.awaitState("outlasts the limit for a stall", func(s engine.State) bool {
 		if strings.Contains(hold.JoinWarnings(s.Warnings), "long transaction") {
 			t.Fatalf("a lock counts as a long transaction: %+v", s)
 		}
-		return since(began) > applierStallLimit+applierStallLimit/4
+		return clock.Since(began) > applierStallTimeout+applierStallTimeout/4
 	})
-	b.ready()
+	b.awaitPairReady()
 
 	// A report's row lock is no long transaction either.
-	check(t, backup.do(within(t, ample), "unlock tables"))
-	same(t, a, b)
-	check(t, backup.do(within(t, ample), "begin", "select * from shop.t lock in share mode"))
-	a.must("update shop.t set who = 'locked'")
+	check(t, backup.ExecAll(timeoutContext(t, ample), "unlock tables"))
+	awaitSameRows(t, a, b)
+	check(t, backup.ExecAll(timeoutContext(t, ample), "begin", "select * from shop.t lock in share mode"))
+	a.mustExec("update shop.t set who = 'locked'")
 	eventually(t, "the applier waits for the row", func() error {
-		if locked, err := b.applierLocked(within(t, ample), b.known()); err != nil || !locked {
+		if locked, err := b.applierLocked(timeoutContext(t, ample), b.lastRun()); err != nil || !locked {
 			return errors.Join(err, errors.New("it does not count as locked"))
 		}
 		return nil
 	})
 	a.crash()
-	b.serve(a)
-	if got := b.one("select count(*) from shop.t"); got != "1" {
+	b.becomePrimary(a)
+	if got := b.queryValue("select count(*) from shop.t"); got != "1" {
 		t.Errorf("%s rows", got)
 	}
 }
@@ -150,79 +154,79 @@ func TestBackupLock(t *testing.T) {
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.ready()
-	b.ready()
+	a.awaitPairReady()
+	b.awaitPairReady()
 
-	b.must("set global tx_read_only = on, global binlog_commit_wait_count = 9, global binlog_commit_wait_usec = 1000000")
+	b.mustExec("set global tx_read_only = on, global binlog_commit_wait_count = 9, global binlog_commit_wait_usec = 1000000")
 	check(t, os.Chmod(b.cfg.Settings["tmpdir"], 0o555))
-	a.must("set global binlog_format = statement", "set global replicate_ignore_db = 'shop'")
+	a.mustExec("set global binlog_format = statement", "set global replicate_ignore_db = 'shop'")
 	b.notReady("promote_allow_writes", "tx_read_only")
 	b.notReady("promote_hold_commits", "tmpdir")
 	a.notReady("binlog_format", "binlog_format = STATEMENT")
-	if w := a.warns("replication_filter", "replicate_ignore_db = shop"); !w.BlocksSwitchover {
+	if w := a.awaitWarning("replication_filter", "replicate_ignore_db = shop"); !w.BlocksSwitchover {
 		t.Errorf("%+v", w)
 	}
 	b.notReady("promote_hold_commits", "binlog_commit_wait_usec")
-	a.warns("settings_changed", "binlog_format = STATEMENT")
-	b.must("set global tx_read_only = off, global binlog_commit_wait_count = 0")
+	a.awaitWarning("settings_changed", "binlog_format = STATEMENT")
+	b.mustExec("set global tx_read_only = off, global binlog_commit_wait_count = 0")
 	check(t, os.Chmod(b.cfg.Settings["tmpdir"], 0o755))
 
 	// A session that logs statements is terminated when the agent restores the format.
-	old := a.client("")
-	before, err := old.one(within(t, ample), "select connection_id() as id")
+	old := a.openClient("")
+	before, err := old.QueryRow(timeoutContext(t, ample), "select connection_id() as id")
 	check(t, err)
-	a.must("set global replicate_ignore_db = ''")
-	a.holds(b)
+	a.mustExec("set global replicate_ignore_db = ''")
+	a.holdFor(b)
 	eventually(t, "the session is terminated", func() error {
-		if a.session(func(s row) bool { return s["id"] == before["id"] }) != "" {
+		if a.findSession(func(s sqlconn.Row) bool { return s["id"] == before["id"] }) != "" {
 			return errors.New("it is still there")
 		}
 		return nil
 	})
 
-	a.must("set global wsrep_forced_binlog_format = statement")
+	a.mustExec("set global wsrep_forced_binlog_format = statement")
 	a.notReady("binlog_format", "wsrep_forced_binlog_format")
-	a.holds(b)
+	a.holdFor(b)
 
-	a.must("create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
+	a.mustExec("create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
 		"grant inner_role to outer_role", "create user webshop", "grant outer_role to webshop",
 		"create table shop.ledger (n int primary key) engine = aria with system versioning")
-	a.reopen()
-	a.serve(b)
-	if w := a.warns("read_only_bypass", "'webshop'@'%'"); strings.Contains(w.Text, "'app'") || w.NotReady {
+	a.restartAgent()
+	a.becomePrimary(b)
+	if w := a.awaitWarning("read_only_bypass", "'webshop'@'%'"); strings.Contains(w.Text, "'app'") || w.NotReady {
 		t.Errorf("%+v", w)
 	}
-	a.warns("non_transactional_tables", "shop.ledger")
+	a.awaitWarning("non_transactional_tables", "shop.ledger")
 
-	check(t, b.ProbePartner(within(t, ample), a.peer()))
-	a.must("alter user " + a.cfg.ReplicationUser + " identified by 'changed'")
-	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) ||
+	check(t, b.ProbePartner(timeoutContext(t, ample), a.asPeer()))
+	a.mustExec("alter user " + a.cfg.ReplicationUser + " identified by 'changed'")
+	if err := b.ProbePartner(timeoutContext(t, ample), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) ||
 		!strings.Contains(err.Error(), "replication_tls") {
 		t.Errorf("with a wrong password: %v", err)
 	}
-	check(t, a.prepareAccount(within(t, ample), a.acting))
+	check(t, a.prepareAccount(timeoutContext(t, ample), a.adminConn))
 
 	// The trigger keeps the applier busy without using CPU.
-	a.must("insert into shop.t values (1, 'one')", "create table shop.slow (n int primary key)",
+	a.mustExec("insert into shop.t values (1, 'one')", "create table shop.slow (n int primary key)",
 		"create trigger shop.sleeps before insert on shop.slow for each row set @x = sleep(3600 * @@global.read_only)")
-	a.must("set session binlog_format = statement, tx_isolation = 'REPEATABLE-READ'", "insert into shop.slow values (1)")
+	a.mustExec("set session binlog_format = statement, tx_isolation = 'REPEATABLE-READ'", "insert into shop.slow values (1)")
 	b.notReady("applier_stalled", "primary key")
-	if got := b.see(); got.ServeIn < applierStallLimit || !got.Promotable {
+	if got := b.mustObserve(); got.ServeIn < applierStallTimeout || !got.Promotable {
 		t.Errorf("%+v", got)
 	}
 
-	check(t, b.Fence(within(t, ample)))
-	if err := a.ProbePartner(within(t, ample), b.peer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	check(t, b.Fence(timeoutContext(t, ample)))
+	if err := a.ProbePartner(timeoutContext(t, ample), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("without a server: %v", err)
 	}
 
-	a.release()
+	a.mustRelease()
 	a.SetPaired(false)
-	c := a.client("")
+	c := a.openClient("")
 	eventually(t, "no connection outside a pair", func() error {
-		a.see()
-		all, err := c.sessions(within(t, ample))
-		if left := slices.DeleteFunc(all, func(s row) bool { return !s.isClient() }); len(left) > 1 {
+		a.mustObserve()
+		all, err := c.ProcessList(timeoutContext(t, ample))
+		if left := slices.DeleteFunc(all, func(s sqlconn.Row) bool { return !s.IsClient() }); len(left) > 1 {
 			return fmt.Errorf("%v", left)
 		}
 		return err
@@ -233,35 +237,35 @@ func TestChecks(t *testing.T) {
 func TestBrokenOptionFiles(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.option("inodb_buffer_pool_size = secret")
-	b.option("[unclosed")
-	if w := a.warns("handover_startable", "inodb_buffer_pool_size"); w.NotReady || !w.BlocksSwitchover ||
+	a.addOption("inodb_buffer_pool_size = secret")
+	b.addOption("[unclosed")
+	if w := a.awaitWarning("handover_startable", "inodb_buffer_pool_size"); w.NotReady || !w.BlocksSwitchover ||
 		!w.BlocksRestart || strings.Contains(w.Text, "secret") {
 		t.Errorf("%+v", w)
 	}
-	if _, err := a.HandOver(within(t, ample), b.peer()); err == nil || a.see().Role != engine.RolePrimary {
+	if _, err := a.HandOver(timeoutContext(t, ample), b.asPeer()); err == nil || a.mustObserve().Role != engine.RolePrimary {
 		t.Errorf("a server that could not start again was handed over: %v", err)
 	}
-	if w := b.warns("option_files_invalid", "could not start"); !w.BlocksRestart {
+	if w := b.awaitWarning("option_files_invalid", "could not start"); !w.BlocksRestart {
 		t.Errorf("%+v", w)
 	}
-	b.ready()
+	b.awaitPairReady()
 	a.crash()
-	b.serve(a)
-	b.release()
-	b.must("insert into shop.t values (1, 'served')")
-	b.warns("promote_option_file", "option files")
+	b.becomePrimary(a)
+	b.mustRelease()
+	b.mustExec("insert into shop.t values (1, 'served')")
+	b.awaitWarning("promote_option_file", "option files")
 }
 
 // TestPluginOption checks that a host without a server is cloned although only a plugin knows one of its options.
 func TestPluginOption(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	b.option("server_audit_logging = OFF")
-	if _, err := (&following{Engine: b.Engine, peer: a.peer()}).checkClone(within(t, ample), "a test"); err != nil {
+	b.addOption("server_audit_logging = OFF")
+	if _, err := (&rejoin{Engine: b.Engine, peer: a.asPeer()}).checkClone(timeoutContext(t, ample), "a test"); err != nil {
 		t.Error(err)
 	}
-	if err := b.checkStartable(within(t, ample)); !errors.Is(err, errPluginsUnknown) {
+	if err := b.inst.CheckStartable(timeoutContext(t, ample), b.checkConn); !errors.Is(err, instance.ErrPluginsUnknown) {
 		t.Errorf("without a server: %v", err)
 	}
 }
@@ -270,37 +274,37 @@ func TestPluginOption(t *testing.T) {
 func TestImperfectMirrorIsPromoted(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	b.must("stop slave", "set global replicate_ignore_db = 'shop', global lock_wait_timeout = 77", "start slave")
+	b.mustExec("stop slave", "set global replicate_ignore_db = 'shop', global lock_wait_timeout = 77", "start slave")
 	b.notReady("replication_filter", "replicate_ignore_db")
 	a.crash()
 
 	// Two agents have died during a replay.
-	b.must("stop slave")
+	b.mustExec("stop slave")
 	for range 2 {
-		_, err := b.liftLimits(within(t, ample))
+		_, err := b.liftLimits(timeoutContext(t, ample))
 		check(t, err)
-		b.reopen()
+		b.restartAgent()
 	}
 	// A setting that is read after the agent's own.
-	gate, _, err := b.restFile()
+	gate, _, err := b.inst.GateFile()
 	check(t, err)
 	text, err := os.ReadFile(gate)
 	check(t, err)
 	later := strings.Replace(string(text), "slave_net_timeout = 4", "slave_net_timeout = 60", 1)
 	check(t, os.WriteFile(gate, []byte(later), 0o644))
-	check(t, b.checkGate(within(t, ample)))
+	check(t, b.inst.CheckGate(timeoutContext(t, ample)))
 
-	b.serve(a)
+	b.becomePrimary(a)
 	eventually(t, "the limits are restored", func() error {
-		if got := b.one("select @@global.lock_wait_timeout"); got != "77" {
+		if got := b.queryValue("select @@global.lock_wait_timeout"); got != "77" {
 			return errors.New(got)
 		}
 		return nil
 	})
-	b.warns("promoted_with_filter", "replicate_ignore_db = shop")
-	b.reopen()
-	b.warns("promoted_with_filter", b.stateFile(".filtered"))
-	check(t, os.Remove(b.stateFile(".filtered")))
+	b.awaitWarning("promoted_with_filter", "replicate_ignore_db = shop")
+	b.restartAgent()
+	b.awaitWarning("promoted_with_filter", b.inst.StateFile(".filtered"))
+	check(t, os.Remove(b.inst.StateFile(".filtered")))
 	if left, err := b.skippedRowsWarning(); err != nil || len(left) > 0 {
 		t.Errorf("after the record was deleted: %v, %v", left, err)
 	}
@@ -310,31 +314,31 @@ func TestImperfectMirrorIsPromoted(t *testing.T) {
 func TestStalls(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.serve(b)
-	a.release()
+	a.becomePrimary(b)
+	a.mustRelease()
 
 	// The agent's commit waits for others to join it. Then the log looks as it does while a bulk load is synced.
-	a.must("set global binlog_commit_wait_count = 100, global binlog_commit_wait_usec = 600000000")
-	a.until("a commit that hangs is a stall", func(s engine.State) bool { return s.Stalled > 0 })
-	files, err := logFiles(a.readNote().Binlog)
+	a.mustExec("set global binlog_commit_wait_count = 100, global binlog_commit_wait_usec = 600000000")
+	a.awaitState("a commit that hangs is a stall", func(s engine.State) bool { return s.Stalled > 0 })
+	files, err := binlog.Files(a.inst.ReadMeta().Binlog)
 	check(t, err)
 	info, err := os.Stat(files[len(files)-1])
 	check(t, err)
 	check(t, os.Truncate(files[len(files)-1], 4<<30))
-	a.until("a large commit is no stall", func(s engine.State) bool { return s.Stalled == 0 })
+	a.awaitState("a large commit is no stall", func(s engine.State) bool { return s.Stalled == 0 })
 	check(t, os.Truncate(files[len(files)-1], info.Size()))
 	a.crash()
-	a.serve(b)
-	a.release()
+	a.becomePrimary(b)
+	a.mustRelease()
 
 	// The established sessions go on. For this agent nothing listens at the clients' address, and then at no socket.
 	a.cfg.Listen = ports.For(t)
-	a.reopen()
-	a.until("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
-	check(t, a.greet(within(t, ample)))
+	a.restartAgent()
+	a.awaitState("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	check(t, a.tryConnect(timeoutContext(t, ample)))
 	check(t, os.Remove(a.cfg.Socket))
 	a.notReady("connection_failed", "")
-	a.until("can serve nobody", func(s engine.State) bool { return s.Stalled > 0 })
+	a.awaitState("can serve nobody", func(s engine.State) bool { return s.Stalled > 0 })
 }
 
 // TestNoteOnFullDisk checks that the role can be recorded without a free block.
@@ -346,24 +350,24 @@ func TestNoteOnFullDisk(t *testing.T) {
 	_, h := newHosts(t)
 	check(t, unix.Mount("tmpfs", h.cfg.DataDir, "tmpfs", 0, "size=64k"))
 	t.Cleanup(func() { check(t, unix.Unmount(h.cfg.DataDir, unix.MNT_DETACH)) })
-	check(t, h.writeNote(func(n *note) { n.Role = wasMirror }))
-	check(t, h.reserveNote())
-	if err := os.WriteFile(h.path("filler"), make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.Role = instance.WasMirror }))
+	check(t, h.inst.ReserveMeta())
+	if err := os.WriteFile(h.inst.Path("filler"), make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("the disk is not full: %v", err)
 	}
-	check(t, h.checkNote())
+	check(t, h.inst.CheckMeta())
 	check(t, h.recordRole(t.Context(), &promotion{}))
 	check(t, h.recordAlone())
-	if got := h.readNote(); got.Role != wasPrimary || !got.Alone {
+	if got := h.inst.ReadMeta(); got.Role != instance.WasPrimary || !got.Alone {
 		t.Errorf("%+v", got)
 	}
 	if err := h.checkDirectory("the data directory", h.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "full") {
 		t.Errorf("a full disk: %v", err)
 	}
-	check(t, h.writeNote(func(n *note) { n.Binlog = h.path("bin") }))
+	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog = h.inst.Path("bin") }))
 	h.notReady("storage_unusable", "full")
-	check(t, os.Rename(h.path(noteFile+safefile.SpareSuffix), h.path("taken")))
-	if h.checkNote() == nil {
+	check(t, os.Rename(h.inst.Path(instance.MetaFile+safefile.SpareSuffix), h.inst.Path("taken")))
+	if h.inst.CheckMeta() == nil {
 		t.Error("the check passes without a spare")
 	}
 }
@@ -374,56 +378,56 @@ func TestMirrorRepairs(t *testing.T) {
 	a, b := newPair(t)
 	rejoin := func(what string, wantClone bool) {
 		t.Helper()
-		b.until("stops following after "+what, func(s engine.State) bool { return !s.Following })
-		a.release()
-		if steps := b.follows(a); strings.Contains(steps, "clone") != wantClone {
+		b.awaitState("stops following after "+what, func(s engine.State) bool { return !s.Following })
+		a.mustRelease()
+		if steps := b.becomeMirror(a); strings.Contains(steps, "clone") != wantClone {
 			t.Fatalf("after %s it came back by %q", what, steps)
 		}
-		a.holds(b)
-		same(t, a, b)
+		a.holdFor(b)
+		awaitSameRows(t, a, b)
 	}
 	own := filepath.Join(b.cfg.DataDir, "tls", "host", "server.pem")
 	check(t, os.MkdirAll(filepath.Dir(own), 0o755))
 	check(t, os.WriteFile(own, []byte("b's own"), 0o600))
 	// What a server keeps that was once a replica of another.
-	a.must("create table shop.rate (n int primary key) engine = memory",
+	a.mustExec("create table shop.rate (n int primary key) engine = memory",
 		"set global gtid_slave_pos = concat(@@gtid_binlog_pos, ',5-77-123456')")
 
-	b.must("stop slave", "set global replicate_wild_ignore_table = 'shop.t'", "start slave")
+	b.mustExec("stop slave", "set global replicate_wild_ignore_table = 'shop.t'", "start slave")
 	b.notReady("replication_filter", "replicate_wild_ignore_table = shop.t")
-	a.must("insert into shop.t values (1, 'skipped')")
-	b.must("stop slave", "set global replicate_wild_ignore_table = ''", "start slave")
+	a.mustExec("insert into shop.t values (1, 'skipped')")
+	b.mustExec("stop slave", "set global replicate_wild_ignore_table = ''", "start slave")
 	b.notReady("replication_filter", "may lack")
 	rejoin("a filter", true)
 	if text, err := os.ReadFile(own); err != nil || string(text) != "b's own" {
 		t.Errorf("the host's certificate after a clone: %q, %v", text, err)
 	}
 
-	reader, err := b.tool(t.Context(), binlogProgram, "--no-defaults", "--read-from-remote-server", "--stop-never",
+	reader, err := b.inst.Command(t.Context(), instance.BinlogProgram, "--no-defaults", "--read-from-remote-server", "--stop-never",
 		"--socket="+b.cfg.Socket, "--user=reporting", "witness-bin.000001")
 	check(t, err)
-	b.must("set session sql_log_bin = 0", "create user reporting@localhost", "grant replication slave on *.* to reporting@localhost")
+	b.mustExec("set session sql_log_bin = 0", "create user reporting@localhost", "grant replication slave on *.* to reporting@localhost")
 	check(t, reader.Start())
 	t.Cleanup(func() { _ = reader.Wait() })
-	eventually(t, "a replica of the mirror", func() error { return atLeast(len(b.session(row.dumps)), 1) })
-	b.must("select * from shop.rate")
+	eventually(t, "a replica of the mirror", func() error { return atLeast(len(b.findSession(sqlconn.Row.IsBinlogDump)), 1) })
+	b.mustExec("select * from shop.rate")
 	rejoin("the first read of a MEMORY table", false)
-	b.warns("replica_cut_off", "reporting")
+	b.awaitWarning("replica_cut_off", "reporting")
 
-	b.must("insert into shop.t values (2, 'on the mirror')")
+	b.mustExec("insert into shop.t values (2, 'on the mirror')")
 	rejoin("a write", true)
-	b.warns("diverged_data_kept", "1 in shop.t")
+	b.awaitWarning("diverged_data_kept", "1 in shop.t")
 
 	// No clone can follow a primary that logs rows of a table which the backup does not contain.
-	a.release()
-	check(t, b.Stop(within(t, ample)))
+	a.mustRelease()
+	check(t, b.Stop(timeoutContext(t, ample)))
 	check(t, os.RemoveAll(b.cfg.DataDir))
-	defer a.looked()()
+	defer a.startPolling()()
 	clones := 0
-	err = b.Follow(within(t, ample), a.peer(), func(p engine.Progress) {
+	err = b.Follow(timeoutContext(t, ample), a.asPeer(), func(p engine.Progress) {
 		if p.Detail == "preparing the backup" {
 			clones++
-			a.must("set session sql_log_bin = 0", "create or replace table shop.unlogged (n int primary key)",
+			a.mustExec("set session sql_log_bin = 0", "create or replace table shop.unlogged (n int primary key)",
 				"set session sql_log_bin = 1", "insert into shop.unlogged values (1)")
 		}
 	})
@@ -437,15 +441,15 @@ func TestMirrorRepairs(t *testing.T) {
 func TestResetMaster(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	before := a.see().Position.Offset
-	a.must("reset master")
-	a.until("the mirror is not attached", func(s engine.State) bool { return !s.Mirror.Attached })
-	a.release()
-	a.until("skips the old numbers", func(s engine.State) bool { return s.Position.Offset > before })
-	a.must("insert into shop.t values (1, 'after')")
-	b.follows(a)
-	a.holds(b)
-	same(t, a, b)
+	before := a.mustObserve().Position.Offset
+	a.mustExec("reset master")
+	a.awaitState("the mirror is not attached", func(s engine.State) bool { return !s.Mirror.Attached })
+	a.mustRelease()
+	a.awaitState("skips the old numbers", func(s engine.State) bool { return s.Position.Offset > before })
+	a.mustExec("insert into shop.t values (1, 'after')")
+	b.becomeMirror(a)
+	a.holdFor(b)
+	awaitSameRows(t, a, b)
 }
 
 // TestAdoptedServerKeepsEnvironment checks the restart of a server that listens at another address than the configured
@@ -457,9 +461,9 @@ func TestAdoptedServerKeepsEnvironment(t *testing.T) {
 	check(t, err)
 	text = append(text, "bind_address=127.0.0.2\nlog_bin=own\nlog_slave_updates=ON\n"...)
 	check(t, os.WriteFile(a.cfg.ConfigFile, text, 0o644))
-	a.byHand("TZ=Asia/Tokyo")
-	a.serve(b)
-	r, err := a.server()
+	a.startManually("TZ=Asia/Tokyo")
+	a.becomePrimary(b)
+	r, err := a.findServer()
 	check(t, err)
 	variables, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", r.PID))
 	check(t, err)

@@ -8,14 +8,17 @@ import (
 	"log/slog"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
 	return emergency.NewPlan(emergency.Release,
 		emergency.Required("semi_sync_off",
 			func(ctx context.Context, _ *process.Run) error {
-				if err := checkConnected(ctx, e.acting); err != nil {
+				if err := sqlconn.CheckConnected(ctx, e.adminConn); err != nil {
 					return err
 				}
 				return e.checkAllowed(ctx, trySemiSync)
@@ -27,14 +30,14 @@ func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
 // ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
-		r, err := e.server()
+		r, err := e.findServer()
 		if err != nil || r == nil {
 			return errors.Join(err, errors.New("the server is not running"))
 		}
 		if err := e.releasePlan.Run(ctx, r); err != nil {
 			return err
 		}
-		if !e.readNote().Alone {
+		if !e.inst.ReadMeta().Alone {
 			e.afterRelease.start(ctx, e, r, func(ctx context.Context) { e.releasePlan.RunDeferred(ctx, r) })
 		}
 		return nil
@@ -42,7 +45,9 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 }
 
 // recordAlone makes a later rejoin keep the transactions that only this host has.
-func (e *Engine) recordAlone() error { return e.writeNote(func(n *note) { n.Alone = true }) }
+func (e *Engine) recordAlone() error {
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Alone = true })
+}
 
 // stopHolding returns when no commit waits for the mirror any more. It commits nothing itself, so neither a backup's
 // lock nor a full disk delays it.
@@ -55,14 +60,14 @@ func (e *Engine) stopHolding(ctx context.Context, _ *process.Run) error {
 		e.log.WarnContext(ctx, "not recorded yet that commits are acknowledged alone", slog.Any("error", err))
 	}
 	// Nothing else releases the commits that wait already.
-	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
+	if err := e.adminConn.ExecAll(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
 		return err
 	}
 	for {
-		if waits, err := e.seenToWait(ctx); err != nil || !waits {
+		if waits, err := e.hasWaitingCommit(ctx); err != nil || !waits {
 			return err
 		}
-		if err := pause(ctx); err != nil {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

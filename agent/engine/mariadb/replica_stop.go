@@ -7,62 +7,64 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
 
-// endReplica applies everything that the mirror has received and makes it safe to accept writes: the I/O thread can no
-// longer acknowledge, and the applier has exited. forgetReplica removes the configuration later.
-func (e *Engine) endReplica(ctx context.Context) error {
+// finishReplication applies everything that the mirror has received and makes it safe to accept writes: the I/O thread
+// can no longer acknowledge, and the applier has exited. ResetReplica removes the configuration later.
+func (e *Engine) finishReplication(ctx context.Context) error {
 	// After a manual start semi-synchronous replication is on, so each applied transaction would wait for a mirror.
-	if err := e.acting.do(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
+	if err := e.adminConn.ExecAll(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {
 		return err
 	}
-	was, err := e.acting.replica(ctx)
-	if err != nil || !was.configured {
+	was, err := e.adminConn.ReplicaStatus(ctx)
+	if err != nil || !was.Configured {
 		return err
 	}
-	if role := e.readNote().Role; !was.applying && (role == wasPrimary || role == handedOver) {
-		return nil // Only forgetReplica was cut short, after its promotion.
+	if role := e.inst.ReadMeta().Role; !was.Applying && (role == instance.WasPrimary || role == instance.HandedOver) {
+		return nil // Only ResetReplica was cut short, after its promotion.
 	}
-	if was.applying && was.byGTID && !was.delayed {
-		if err := e.endReceiver(ctx); err != nil {
+	if was.Applying && was.ByGTID && !was.Delayed {
+		if err := e.killIOThread(ctx); err != nil {
 			return err
 		}
-		if was, err = e.acting.replica(ctx); err != nil {
+		if was, err = e.adminConn.ReplicaStatus(ctx); err != nil {
 			return err
 		}
-		err = e.awaitApplied(ctx, was.received)
+		err = e.awaitApplied(ctx, was.Received)
 		if err == nil {
-			return e.acting.do(ctx, "stop slave sql_thread")
+			return e.adminConn.ExecAll(ctx, "stop slave sql_thread")
 		}
 		if !errors.Is(err, errNotApplying) {
 			return err
 		}
 	}
-	if err := e.acting.do(ctx, "stop slave"); err != nil {
+	if err := e.adminConn.ExecAll(ctx, "stop slave"); err != nil {
 		return err
 	}
-	if e.readNote().Role == "" {
-		return e.salvage(ctx)
+	if e.inst.ReadMeta().Role == "" {
+		return e.salvageRelayLog(ctx)
 	}
-	if was, err = e.acting.replica(ctx); err != nil {
+	if was, err = e.adminConn.ReplicaStatus(ctx); err != nil {
 		return err
 	}
 	if err := e.applyRelay(ctx); err != nil {
 		return err
 	}
-	applied, err := e.acting.applied(ctx)
-	if err == nil && !applied.covers(was.received) {
-		err = fmt.Errorf("the mirror has acknowledged transactions up to %v, but its relay log ends at %v", was.received,
+	applied, err := e.adminConn.AppliedPosition(ctx)
+	if err == nil && !applied.Covers(was.Received) {
+		err = fmt.Errorf("the mirror has acknowledged transactions up to %v, but its relay log ends at %v", was.Received,
 			applied)
 	}
 	return err
 }
 
-// salvage applies as much of the relay log as possible after an administrator has accepted data loss. It resets the
-// binlog first: after a power loss the binlog may have transactions that the tables lack, and the server would
+// salvageRelayLog applies as much of the relay log as possible after an administrator has accepted data loss. It resets
+// the binlog first: after a power loss the binlog may have transactions that the tables lack, and the server would
 // reject them in the relay log.
-func (e *Engine) salvage(ctx context.Context) error {
-	if err := e.resetLog(ctx); err != nil {
+func (e *Engine) salvageRelayLog(ctx context.Context) error {
+	if err := e.resetBinlog(ctx); err != nil {
 		return err
 	}
 	if err := e.applyRelay(ctx); err != nil {
@@ -75,13 +77,13 @@ func (e *Engine) salvage(ctx context.Context) error {
 	return nil
 }
 
-// endReceiver kills the replication I/O thread. STOP SLAVE would take a second or more if the primary is unreachable,
+// killIOThread kills the replication I/O thread. STOP SLAVE would take a second or more if the primary is unreachable,
 // because the thread connects to it once more. KILL closes the connection before it returns, which is all that
 // matters.
 //
 // The thread must not be restarted, because that would delete the relay log.
-func (e *Engine) endReceiver(ctx context.Context) error {
-	all, err := e.acting.sessions(ctx)
+func (e *Engine) killIOThread(ctx context.Context) error {
+	all, err := e.adminConn.ProcessList(ctx)
 	if err != nil {
 		return fmt.Errorf("kill the replication I/O thread: %w", err)
 	}
@@ -89,14 +91,9 @@ func (e *Engine) endReceiver(ctx context.Context) error {
 		if found["command"] != "Slave_IO" {
 			continue
 		}
-		if err := e.acting.kill(ctx, found["id"]); err != nil {
+		if err := e.adminConn.Kill(ctx, found["id"]); err != nil {
 			return fmt.Errorf("kill the replication I/O thread: %w", err)
 		}
 	}
 	return nil
-}
-
-// forgetReplica stops replication and removes its configuration.
-func (s *session) forgetReplica(ctx context.Context) error {
-	return s.do(ctx, "stop slave", "reset slave all")
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/unit"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 var (
@@ -18,14 +21,14 @@ var (
 // nothing for it.
 func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err error) {
 	err = e.turn.Call(ctx, "stop the former mirror", func(ctx context.Context) error {
-		r, err := e.server()
-		role := e.readNote().Role
+		r, err := e.findServer()
+		role := e.inst.ReadMeta().Role
 		if err != nil || r == nil || role == "" {
 			return err
 		}
 		// A server that was a mirror until now is stopped even if it refuses the login.
-		found, err := e.acting.one(ctx, "select "+closedColumn)
-		if err == nil && found["closed"] == "0" || err != nil && role != wasMirror {
+		found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
+		if err == nil && found["closed"] == "0" || err != nil && role != instance.WasMirror {
 			return err
 		}
 		e.stopDeferred(ctx)
@@ -37,11 +40,8 @@ func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err e
 
 // OverrideUnits adapts the packages' unit, whose condition would skip the start in "systemctl restart mariadb".
 func (e *Engine) OverrideUnits(ctx context.Context, paired bool) error {
-	if e.cfg.DataDir != packagedDataDir {
+	if e.cfg.DataDir != conf.PackagedDataDir {
 		return nil
 	}
 	return unit.SetOverrides(ctx, []unit.Override{unit.RefuseStart("mariadb.service", "MariaDB")}, paired)
 }
-
-// packagedDataDir is the data directory of the server that mariadb.service starts.
-const packagedDataDir = "/var/lib/mysql"

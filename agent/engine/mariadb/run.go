@@ -4,68 +4,23 @@ package mariadb
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
 
-// serves reports whether a process is a MariaDB server whose working directory is dataDir. It reads only /proc, never
-// a disk that may hang.
-func serves(pid int, dataDir string) bool {
-	proc := "/proc/" + strconv.Itoa(pid)
-	exe, err := os.Readlink(proc + "/exe")
-	if err != nil {
-		return false
-	}
-	switch filepath.Base(strings.TrimSuffix(exe, " (deleted)")) {
-	case serverProgram, "mysqld":
-	default:
-		return false
-	}
-	cwd, err := os.Readlink(proc + "/cwd")
-	return err == nil && cwd == dataDir
-}
-
-// servers returns the live server processes for dataDir. A second one can exist only briefly, because it cannot lock
-// the data.
-func servers(dataDir string) ([]process.Process, error) {
-	proc, err := os.Open("/proc")
-	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
-	}
-	defer proc.Close()
-	names, err := proc.Readdirnames(-1)
-	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
-	}
-	var found []process.Process
-	for _, name := range names {
-		pid, err := strconv.Atoi(name)
-		if err != nil || !serves(pid, dataDir) {
-			continue
-		}
-		if p, err := process.Read(pid); err == nil && !p.Dead() {
-			found = append(found, p)
-		}
-	}
-	return found, nil
-}
-
-// server returns the running server, or nil. It starts watching a server that an earlier agent or a user started.
-func (e *Engine) server() (*process.Run, error) {
-	e.finding.Lock()
-	defer e.finding.Unlock()
-	if r := e.known(); r != nil && !e.watcher.Over(r, serves(r.PID, e.cfg.DataDir)) {
+// findServer returns the running server, or nil. It starts watching a server that an earlier agent or a user started.
+func (e *Engine) findServer() (*process.Run, error) {
+	e.runMu.Lock()
+	defer e.runMu.Unlock()
+	if r := e.lastRun(); r != nil && !e.watcher.Over(r, instance.IsServer(r.PID, e.cfg.DataDir)) {
 		return r, nil
 	}
-	found, err := servers(e.cfg.DataDir)
+	found, err := instance.FindServers(e.cfg.DataDir)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
@@ -76,23 +31,23 @@ func (e *Engine) server() (*process.Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !serves(r.PID, e.cfg.DataDir) {
+	if !instance.IsServer(r.PID, e.cfg.DataDir) {
 		return nil, r.Release()
 	}
 	e.log.Info("running server found", slog.String("run", r.ID))
-	e.register(r)
+	e.watchRun(r)
 	return r, nil
 }
 
-// known returns the most recent run, which may have exited.
-func (e *Engine) known() *process.Run {
+// lastRun returns the most recent run, which may have exited.
+func (e *Engine) lastRun() *process.Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.current
 }
 
-// register makes r the current run and watches it.
-func (e *Engine) register(r *process.Run) {
+// watchRun makes r the current run and watches it.
+func (e *Engine) watchRun(r *process.Run) {
 	e.mu.Lock()
 	e.current = r
 	e.mu.Unlock()
@@ -100,7 +55,7 @@ func (e *Engine) register(r *process.Run) {
 		r.Asked.Store(true) // Fence finds it among the processes.
 	}
 	e.watcher.Watch(r, func(how string) (string, bool) {
-		return how + "; see " + e.cfg.LogFile, e.stoppedInOrder()
+		return how + "; see " + e.cfg.LogFile, e.stoppedCleanly()
 	}, func() {
 		if !r.Asked.Load() {
 			e.log.Warn("server exited unexpectedly", slog.String("run", r.ID), slog.String("how", r.Ending),

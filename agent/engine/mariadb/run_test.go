@@ -14,10 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
-func (h *host) exit() engine.Exit {
+func (h *host) awaitExit() engine.Exit {
 	h.t.Helper()
 	select {
 	case exit := <-h.Exits():
@@ -28,8 +29,8 @@ func (h *host) exit() engine.Exit {
 	return engine.Exit{}
 }
 
-// byHand starts the server without the agent.
-func (h *host) byHand(environment ...string) {
+// startManually starts the server without the agent.
+func (h *host) startManually(environment ...string) {
 	h.t.Helper()
 	cmd := exec.Command(testbed.base+"/sbin/mariadbd", "--defaults-file="+h.cfg.ConfigFile, "--innodb-buffer-pool-size=16M",
 		"--innodb-log-file-size=8M")
@@ -37,33 +38,33 @@ func (h *host) byHand(environment ...string) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.user.Credential, Setsid: true}
 	check(h.t, cmd.Start())
 	go func() { _ = cmd.Wait() }()
-	h.until("runs", func(s engine.State) bool { return s.Role != engine.RoleNone })
+	h.awaitState("runs", func(s engine.State) bool { return s.Role != engine.RoleNone })
 }
 
 // TestExits: an exit is reported at once, however the server was started, along with whether it was clean.
 func TestExits(t *testing.T) {
 	t.Parallel()
-	a, b := alone(t)
-	run := a.see().Run
+	a, b := newLonePrimary(t)
+	run := a.mustObserve().Run
 	began := time.Now()
 	a.crash()
-	if exit := a.exit(); exit.Run != run || exit.Stopped {
+	if exit := a.awaitExit(); exit.Run != run || exit.Stopped {
 		t.Errorf("run %s was killed, and told was %+v", run, exit)
 	}
 	t.Logf("told after %v", time.Since(began))
-	if got := a.see(); got.Running || got.SystemID == "" || got.Position.Offset == 0 {
+	if got := a.mustObserve(); got.Running || got.SystemID == "" || got.Position.Offset == 0 {
 		t.Errorf("after the end: %+v", got)
 	}
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
 	check(t, a.Engine.Close())
-	a.open()
-	a.must("shutdown")
-	if exit := a.exit(); !exit.Stopped {
+	a.openEngine()
+	a.mustExec("shutdown")
+	if exit := a.awaitExit(); !exit.Stopped {
 		t.Errorf("somebody stopped it, and told was %+v", exit)
 	}
-	a.serve(b)
-	check(t, a.Stop(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.Stop(timeoutContext(t, ample)))
 	select {
 	case exit := <-a.Exits():
 		t.Errorf("a stop that the agent asked for was told: %+v", exit)
@@ -76,33 +77,33 @@ func TestExits(t *testing.T) {
 func TestFence(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	w := a.write(8, 0)
+	w := a.startWriters(8, 0)
 	eventually(t, "rows", func() error { return atLeast(w.count(), 50) })
 	began := time.Now()
-	check(t, a.Fence(within(t, ample)))
+	check(t, a.Fence(timeoutContext(t, ample)))
 	took := time.Since(began)
 	count := w.count()
 	if took > 300*time.Millisecond {
 		t.Errorf("it took %v", took)
 	}
-	if acknowledged := w.end(); len(acknowledged) > count+8 { // Each may have had its answer and not noted it.
+	if acknowledged := w.stopWriters(); len(acknowledged) > count+8 { // Each may have had its answer and not noted it.
 		t.Errorf("%d rows were acknowledged afterwards", len(acknowledged)-count)
 	}
 	t.Logf("fenced in %v", took)
-	r, err := b.server()
+	r, err := b.findServer()
 	check(t, err)
 	check(t, unix.Kill(r.PID, unix.SIGSTOP))
 	eventually(t, "seen to be suspended", func() error {
-		if _, err := b.Observe(within(t, time.Second)); !errors.Is(err, engine.ErrHung) {
+		if _, err := b.Observe(timeoutContext(t, time.Second)); !errors.Is(err, engine.ErrHung) {
 			return fmt.Errorf("seen was %w", err)
 		}
 		return nil
 	})
-	check(t, b.Fence(within(t, ample)))
+	check(t, b.Fence(timeoutContext(t, ample)))
 	ended := make(chan error, 1)
-	go func() { ended <- b.Follow(within(t, ample), a.peer(), nil) }()
+	go func() { ended <- b.Follow(timeoutContext(t, ample), a.asPeer(), nil) }()
 	eventually(t, "fenced in a call", func() error {
-		check(t, b.Fence(within(t, ample)))
+		check(t, b.Fence(timeoutContext(t, ample)))
 		select {
 		case err := <-ended:
 			if err == nil {
@@ -119,61 +120,61 @@ func TestFence(t *testing.T) {
 func TestByHand(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.must("create or replace user app identified by 'app'", "grant select, insert on shop.* to app")
-	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("insert into shop.t values (1, 'app')")
-	check(t, a.Stop(within(t, ample)))
-	a.byHand()
-	if got := a.see(); got.Role != engine.RoleMirror || got.Following {
+	a.mustExec("create or replace user app identified by 'app'", "grant select, insert on shop.* to app")
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	a.mustExec("insert into shop.t values (1, 'app')")
+	check(t, a.Stop(timeoutContext(t, ample)))
+	a.startManually()
+	if got := a.mustObserve(); got.Role != engine.RoleMirror || got.Following {
 		t.Errorf("started by hand: %+v", got)
 	}
-	if err := a.client("app").do(within(t, ample), "insert into shop.t values (2, 'app')"); !hasCode(err, 1290) {
+	if err := a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
 		t.Errorf("a client wrote: %v", err)
 	}
-	b.must("stop slave") // It would confirm that.
-	a.waits("insert into shop.t values (3, 'root')")
+	b.mustExec("stop slave") // It would confirm that.
+	a.startWaitingCommit("insert into shop.t values (3, 'root')")
 	a.crash()
-	a.byHand()
-	run := a.see().Run
-	a.serve(b)
-	if got := a.see(); got.Run != run || got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
+	a.startManually()
+	run := a.mustObserve().Run
+	a.becomePrimary(b)
+	if got := a.mustObserve(); got.Run != run || got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted: %+v", got)
 	}
-	b.must("start slave")
-	a.until("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
-	check(t, a.client("app").do(within(t, ample), "insert into shop.t values (4, 'app')"))
+	b.mustExec("start slave")
+	a.awaitState("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (4, 'app')"))
 
 	// Without the pair, it comes up as its administrator's primary.
-	check(t, a.LetGo(within(t, ample)))
-	check(t, a.client("app").do(within(t, ample), "insert into shop.t values (5, 'app')"))
-	a.must("shutdown")
-	a.exit()
-	a.byHand()
-	if got := a.see(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone {
+	check(t, a.LetGo(timeoutContext(t, ample)))
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (5, 'app')"))
+	a.mustExec("shutdown")
+	a.awaitExit()
+	a.startManually()
+	if got := a.mustObserve(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone {
 		t.Errorf("let go: %+v", got)
 	}
-	check(t, a.client("app").do(within(t, ample), "insert into shop.t values (6, 'app')"))
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (6, 'app')"))
 }
 
 // TestAdopt: a server as a package leaves it, without a binary log, is restarted once, and goes on as a primary.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.byHand()
-	a.must("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB",
+	a.startManually()
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB",
 		"insert into shop.t values (1, 'before')")
-	if got := a.see(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone || got.SystemID == "" {
+	if got := a.mustObserve(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone || got.SystemID == "" {
 		t.Errorf("before its pair: %+v", got)
 	}
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
-	b.follows(a)
-	a.holds(b)
-	same(t, a, b)
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	b.becomeMirror(a)
+	a.holdFor(b)
+	awaitSameRows(t, a, b)
 	// Data of another database are not touched.
 	_, c := newHosts(t)
 	check(t, mariadbtest.Init(t.Context(), testbed.base, c.cfg.DataDir))
-	if err := c.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, engine.ErrForeign) ||
+	if err := c.Follow(timeoutContext(t, ample), a.asPeer(), nil); !errors.Is(err, engine.ErrForeign) ||
 		!strings.Contains(err.Error(), "empty the directory") {
 		t.Errorf("unknown data: %v", err)
 	}

@@ -15,36 +15,39 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 var errStillThere = errors.New("the server process does not exit")
 
-// fenceBudget bounds Fence. It must stay below the lease's safety margin of 300 ms.
-const fenceBudget = 250 * time.Millisecond
+// fenceTimeout bounds Fence. It must stay below the lease's safety margin of 300 ms.
+const fenceTimeout = 250 * time.Millisecond
 
 // Fence kills the server. A killed process runs no further instruction, so it cannot acknowledge a commit while the
 // kernel frees its memory. A clean shutdown is unsafe, because it completes the commits that wait for the mirror.
 func (e *Engine) Fence(ctx context.Context) error {
 	defer e.turn.Fence()()
-	began := now()
-	if r := e.known(); r != nil {
+	began := clock.Now()
+	if r := e.lastRun(); r != nil {
 		r.Asked.Store(true)
 		if err := r.Send(unix.SIGKILL); err != nil {
 			e.log.WarnContext(ctx, "first attempt to kill the server failed", slog.Any("error", err))
 		}
 	}
-	err := process.Urgently(func() error { return e.killAll(began.Add(fenceBudget)) })
+	err := process.Urgently(func() error { return e.killAll(began.Add(fenceTimeout)) })
 	if err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
-	e.log.InfoContext(ctx, "fenced", slog.Duration("took", since(began)))
+	e.log.InfoContext(ctx, "fenced", slog.Duration("took", clock.Since(began)))
 	return nil
 }
 
 // killAll kills every server process of the instance and waits for their exit until the deadline.
 func (e *Engine) killAll(until time.Time) error {
 	for {
-		left, err := servers(e.cfg.DataDir)
+		left, err := instance.FindServers(e.cfg.DataDir)
 		if err != nil {
 			return err
 		}
@@ -54,7 +57,7 @@ func (e *Engine) killAll(until time.Time) error {
 			}
 		}
 		// Every remaining process has been sent SIGKILL.
-		wait := until.Sub(now())
+		wait := until.Sub(clock.Now())
 		if len(left) == 0 || wait <= 0 {
 			return nil
 		}
@@ -64,19 +67,19 @@ func (e *Engine) killAll(until time.Time) error {
 	}
 }
 
-// stopPatience bounds a clean shutdown, which may flush many dirty pages. The server is then killed.
-const stopPatience = 30 * time.Second
+// stopTimeout bounds a clean shutdown, which may flush many dirty pages. The server is then killed.
+const stopTimeout = 30 * time.Second
 
 // Stop stops the instance, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.turn.Call(ctx, "stop", func(ctx context.Context) error {
 		e.stopDeferred(ctx)
-		r, err := e.server()
+		r, err := e.findServer()
 		if err != nil || r == nil {
 			return err
 		}
-		if data, _ := e.data(); data == engine.DataPresent {
-			if err := e.assureGate(ctx); err != nil {
+		if data, _ := e.inst.DataState(); data == engine.DataPresent {
+			if err := e.inst.EnsureGate(ctx); err != nil {
 				return err
 			}
 		}
@@ -88,10 +91,10 @@ func (e *Engine) Stop(ctx context.Context) error {
 // mirror.
 func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	r.Asked.Store(true)
-	ctx, cancel := context.WithTimeoutCause(ctx, stopPatience, errStillThere)
+	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, errStillThere)
 	defer cancel()
 	signal := unix.SIGTERM
-	if waits, err := e.anybodyWaits(ctx); err != nil || waits {
+	if waits, err := e.checkWaitingCommits(ctx); err != nil || waits {
 		e.log.InfoContext(ctx, "killing the server: commits are waiting for the mirror, or it does not respond",
 			slog.Any("error", err))
 		signal = unix.SIGKILL
@@ -114,21 +117,18 @@ func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	return e.awaitReaped(context.WithoutCancel(ctx))
 }
 
-// askPatience bounds a quick query to a server that may hang.
-const askPatience = time.Second
+// quickQueryTimeout bounds a quick query to a server that may hang.
+const quickQueryTimeout = time.Second
 
-// waitingState is the prefix of the process list state of a commit that waits for the mirror.
-const waitingState = "Waiting for semi-sync ACK"
-
-// anybodyWaits is seenToWait with a timeout.
-func (e *Engine) anybodyWaits(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, askPatience)
+// checkWaitingCommits is hasWaitingCommit with a timeout.
+func (e *Engine) checkWaitingCommits(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	all, err := e.acting.sessions(ctx)
-	return slices.ContainsFunc(all, row.waits), err
+	all, err := e.adminConn.ProcessList(ctx)
+	return slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror), err
 }
 
-// stoppedInOrder reports whether the server log ends with a clean shutdown.
-func (e *Engine) stoppedInOrder() bool {
-	return strings.Contains(lastLines(e.logSince()), "Shutdown complete")
+// stoppedCleanly reports whether the server log ends with a clean shutdown.
+func (e *Engine) stoppedCleanly() bool {
+	return strings.Contains(instance.LastLines(e.logSince()), "Shutdown complete")
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent
@@ -28,8 +30,8 @@ type storageWatch struct {
 	err      error
 }
 
-// lookAtStorage reports a directory in which the server cannot write.
-func (e *Engine) lookAtStorage(ctx context.Context, state *engine.State) {
+// observeStorage reports a directory in which the server cannot write.
+func (e *Engine) observeStorage(ctx context.Context, state *engine.State) {
 	w := &e.storage
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -37,12 +39,12 @@ func (e *Engine) lookAtStorage(ctx context.Context, state *engine.State) {
 		w.err = nil
 		return
 	}
-	if !w.underway && since(w.checked) >= storageCheckInterval {
-		w.underway = e.background(ctx, nil, func(context.Context) {
+	if !w.underway && clock.Since(w.checked) >= storageCheckInterval {
+		w.underway = e.runInBackground(ctx, nil, func(context.Context) {
 			err := e.checkStorage()
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.underway, w.checked, w.err = false, now(), err
+			w.underway, w.checked, w.err = false, clock.Now(), err
 		})
 	}
 	if w.err != nil {
@@ -57,25 +59,25 @@ func (e *Engine) lookAtStorage(ctx context.Context, state *engine.State) {
 // checkStorage checks the data directory and that of the binary log.
 func (e *Engine) checkStorage() error {
 	// A failed file system may still serve directory metadata.
-	if err := checkOpens(e.path(noteFile)); err != nil {
+	if err := checkOpens(e.inst.Path(instance.MetaFile)); err != nil {
 		return err
 	}
-	binlog := e.readNote().Binlog
+	binlog := e.inst.ReadMeta().Binlog
 	if binlog == "" {
 		return nil // No server of a pair has run here yet.
 	}
 	if err := checkOpens(binlog + ".index"); err != nil {
 		return err
 	}
-	return e.checkRoom(minFreeSpace)
+	return e.checkFreeSpace(minFreeSpace)
 }
 
-// checkRoom fails unless the data directory and that of the binary log have so many bytes free.
-func (e *Engine) checkRoom(bytes uint64) error {
+// checkFreeSpace fails unless the data directory and that of the binary log have so many bytes free.
+func (e *Engine) checkFreeSpace(bytes uint64) error {
 	if err := owner.CheckRoom(e.cfg.DataDir, bytes); err != nil {
 		return err
 	}
-	return owner.CheckRoom(filepath.Dir(e.resolve(e.readNote().Binlog+".index")), bytes)
+	return owner.CheckRoom(filepath.Dir(e.inst.Resolve(e.inst.ReadMeta().Binlog+".index")), bytes)
 }
 
 // checkOpens fails if a file exists and cannot be opened for writing. It writes nothing.

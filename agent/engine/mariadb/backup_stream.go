@@ -1,0 +1,295 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// mariadb-backup must run on the primary's host, but the backup is needed on the mirror's. The two engines
+// communicate only through their databases, so the mirror requests a backup with a sleeping statement, which the
+// primary's engine finds in the process list. The backup is sent to the mirror's database port, so no additional
+// port has to be open.
+//
+// The request carries the fingerprint of a single-use certificate and a secret, so only the mirror can read the
+// stream and only the primary can send it. A request requires the pair's replication account.
+
+// backupStartTimeout is how long the primary's engine may take to start sending.
+const backupStartTimeout = 30 * time.Second
+
+// receiveBackup requests a backup from the primary's engine and extracts it into dir.
+func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
+	certificate, fingerprint, err := backup.NewCertificate()
+	if err != nil {
+		return err
+	}
+	var listening net.ListenConfig
+	listener, err := listening.Listen(ctx, "tcp", f.cfg.Listen)
+	if err != nil {
+		return fmt.Errorf("wait for the backup stream: %w", err)
+	}
+	defer listener.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
+	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has read it before.
+	wanted := backup.Request{Address: f.cfg.Advertise, Certificate: fingerprint, Secret: rand.Text(), Rate: rate}
+	asking, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return err
+	}
+	defer asking.Close()
+	text, err := json.Marshal(wanted)
+	if err != nil {
+		return err
+	}
+	go func() {
+		const day = "86400"
+		_, err := asking.Query(ctx, "select /* "+backup.RequestMark+string(text)+" */ sleep("+day+")")
+		cancel(fmt.Errorf("the connection to the primary ended: %w", errors.Join(err, errors.New("the backup request is "+
+			"no longer active"))))
+	}()
+	timeout := time.AfterFunc(backupStartTimeout, func() {
+		cancel(fmt.Errorf("the agent on %s has not started to send the backup; see its log", f.peer.Host))
+	})
+	defer timeout.Stop()
+	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return fmt.Errorf("wait for the backup stream: %w", errors.Join(context.Cause(ctx), err))
+		}
+		secure := tls.Server(conn, config)
+		header, err := backup.ReadHeader(ctx, secure, wanted.Secret)
+		if err != nil { // Probably a database client.
+			_ = conn.Close()
+			continue
+		}
+		timeout.Stop()
+		defer secure.Close()
+		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		return f.extractBackup(ctx, secure, header.Size, dir)
+	}
+}
+
+// extractBackup extracts a backup stream into dir.
+func (f *rejoin) extractBackup(ctx context.Context, conn io.Reader, size int64, dir string) error {
+	cmd, err := f.inst.Command(ctx, instance.UnpackProgram, "-x", "-C", dir)
+	if err != nil {
+		return err
+	}
+	defer instance.KillWithAgent(cmd)()
+	var output strings.Builder
+	cmd.Stderr = &output
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	var meter engine.Meter
+	var done int64
+	var reported time.Time
+	buffer := make([]byte, backup.MaxFrameSize)
+	for {
+		frame, errRead := backup.ReadFrame(conn, buffer)
+		if errRead == nil && len(frame) == 0 {
+			break
+		}
+		if errRead == nil {
+			_, errRead = in.Write(frame)
+		}
+		if errRead != nil {
+			err = errRead
+			break
+		}
+		done += int64(len(frame))
+		if at := clock.Now(); at.Sub(reported) >= progressInterval {
+			reported = at
+			f.reportProgress(meter.Measure(engine.Progress{Step: "clone", Done: done, Total: max(size, done)}, at))
+		}
+	}
+	if err == nil {
+		// The final frame carries the sender's error, and is empty on success.
+		var text []byte
+		if text, err = backup.ReadFrame(conn, buffer); err == nil && len(text) > 0 {
+			err = errors.New(string(text))
+		}
+	}
+	err = errors.Join(err, in.Close(), cmd.Wait())
+	if err != nil && output.Len() > 0 {
+		err = fmt.Errorf("%w: %s", err, instance.LastLines(output.String()))
+	}
+	return err
+}
+
+// progressInterval is the time between progress reports.
+const progressInterval = time.Second
+
+// backupRequests ensures that a primary serves each request once, and one at a time.
+type backupRequests struct {
+	mu       sync.Mutex
+	underway bool
+	seen     map[string]bool // secrets of served requests, which linger in the process list
+}
+
+// tryClaim claims a request. It returns false if the request was already served or another is in progress.
+func (l *backupRequests) tryClaim(secret string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.underway || l.seen[secret] {
+		return false
+	}
+	if l.seen == nil {
+		l.seen = map[string]bool{}
+	}
+	l.underway, l.seen[secret] = true, true
+	return true
+}
+
+func (l *backupRequests) releaseClaim() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.underway = false
+}
+
+// serveBackupRequests starts sending a backup if the mirror has requested one. It does not wait for the transfer.
+func (e *Engine) serveBackupRequests(ctx context.Context, r *process.Run) error {
+	all, err := e.pollConn.Query(ctx, "show full processlist")
+	for _, found := range all {
+		if wanted, ok := backup.ParseRequest(found["info"]); ok && found["user"] == e.cfg.ReplicationUser &&
+			e.backups.tryClaim(wanted.Secret) && !e.startBackup(ctx, r, wanted) {
+			e.backups.releaseClaim()
+		}
+	}
+	return err
+}
+
+// startBackup starts a transfer, unless the request comes from a host other than the mirror.
+func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.Request) bool {
+	if known := e.currentPeer().Address; known != "" && known != wanted.Address {
+		e.log.WarnContext(ctx, "ignoring a backup request from a host that is not the mirror",
+			slog.String("address", wanted.Address), slog.String("mirror", known))
+		return false
+	}
+	return e.runInBackground(ctx, r, func(ctx context.Context) {
+		defer e.backups.releaseClaim()
+		began := clock.Now()
+		e.log.InfoContext(ctx, "sending a backup to the mirror", slog.String("address", wanted.Address))
+		if err := e.streamBackup(ctx, wanted); err != nil {
+			e.log.WarnContext(ctx, "failed to send a backup to the mirror", slog.Any("error", err))
+			return
+		}
+		e.log.InfoContext(ctx, "sent a backup to the mirror", slog.Duration("took", clock.Since(began)))
+	})
+}
+
+// streamBackup sends a backup of the running server.
+func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request) error {
+	plain, err := dial.Context(ctx, "tcp", wanted.Address)
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	defer context.AfterFunc(ctx, func() { _ = plain.Close() })()
+	conn := tls.Client(plain, &tls.Config{
+		MinVersion: tls.VersionTLS13,
+		//nolint:gosec // The single-use certificate has no CA; the request pins its fingerprint.
+		InsecureSkipVerify: true,
+		VerifyPeerCertificate: func(chain [][]byte, _ [][]*x509.Certificate) error {
+			if sum := sha256.Sum256(chain[0]); hex.EncodeToString(sum[:]) != wanted.Certificate {
+				return errors.New("the receiver's certificate does not match the request")
+			}
+			return nil
+		},
+	})
+	text, err := json.Marshal(backup.Header{Secret: wanted.Secret, Size: backup.EstimateSize(e.cfg.DataDir)})
+	if err != nil {
+		return err
+	}
+	if err := backup.WriteFrame(conn, text); err != nil {
+		return err
+	}
+	cmd, err := e.inst.ClientCommand(ctx, instance.BackupProgram,
+		append(e.inst.OptionArgs(), "--backup", "--stream=mbstream",
+			"--datadir="+e.cfg.DataDir, "--socket="+e.cfg.Socket, "--user="+e.cfg.User)...)
+	if err != nil {
+		return errors.Join(err, backup.WriteFrame(conn, nil), backup.WriteFrame(conn, []byte(err.Error())))
+	}
+	defer instance.KillWithAgent(cmd)()
+	var output tailBuffer
+	cmd.Stderr = &output
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	sent := backup.Send(ctx, conn, out, wanted.Rate)
+	if sent != nil {
+		_ = cmd.Cancel() // Otherwise it would block on the pipe.
+	}
+	if err = errors.Join(sent, cmd.Wait()); err != nil {
+		err = fmt.Errorf("%s: %w: %s%s", instance.BackupProgram, err, instance.LastLines(string(output)),
+			e.inheritedLimits(ctx))
+	}
+	failure := ""
+	if err != nil {
+		failure = err.Error()
+	}
+	return errors.Join(err, backup.WriteFrame(conn, nil), backup.WriteFrame(conn, []byte(failure)), conn.Close())
+}
+
+// inheritedLimits names the server's limits that may have ended mariadb-backup, whose session the agent cannot set up.
+func (e *Engine) inheritedLimits(ctx context.Context) string {
+	var limits sqlconn.Row
+	err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) (err error) {
+		limits, err = s.QueryRow(ctx, `select group_concat(lower(variable_name), ' = ', global_value separator ', ') as text
+			from information_schema.system_variables where global_value + 0 <> default_value + 0 and variable_name in
+			('max_statement_time', 'max_join_size', 'sql_select_limit', 'tmp_disk_table_size', 'max_session_mem_used',
+			'lock_wait_timeout', 'idle_transaction_timeout', 'idle_readonly_transaction_timeout', 'max_allowed_packet')`)
+		return err
+	})
+	if err != nil {
+		return "; the server's limits could not be read: " + err.Error()
+	}
+	if limits["text"] == "" {
+		return ""
+	}
+	return "; its session inherits " + limits["text"]
+}
+
+// tailBuffer keeps the last 4 KiB of a program's output.
+type tailBuffer []byte
+
+func (t *tailBuffer) Write(text []byte) (int, error) {
+	const most = 4 << 10
+	*t = append(*t, text...)
+	*t = (*t)[max(0, len(*t)-most):]
+	return len(text), nil
+}

@@ -1,0 +1,230 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// A rejoin discards transactions that only this host has. They are counted first, and saved if they may have been
+// acknowledged. After a forced failover, or if the primary ran without a mirror, no other copy exists.
+
+const (
+	summaryFile = "summary.json"
+	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
+	statementsFile = "transactions.sql"
+)
+
+// summary describes discarded transactions.
+type summary struct {
+	Time    string `json:"time"`
+	Primary string `json:"primary"` // the new primary
+	From    string `json:"from,omitempty"`
+	To      string `json:"to,omitempty"`
+	// Transactions is the number of discarded transactions.
+	Transactions int `json:"transactions"`
+	// Acknowledged is true if clients may have seen these commits succeed.
+	Acknowledged bool `json:"acknowledged"`
+	// Rows counts the changed rows by table.
+	Rows       map[string]int `json:"rows,omitempty"`
+	Directory  string         `json:"directory,omitempty"`
+	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
+}
+
+// onlyCopy reports whether the saved data may be the only copy of an acknowledged transaction. The agent never deletes
+// such data.
+func (s summary) onlyCopy() bool { return s.Acknowledged && (s.Transactions > 0 || s.Incomplete != "") }
+
+func (s summary) describe() string {
+	text := fmt.Sprintf("%d transactions that %s does not have", s.Transactions, s.Primary)
+	var tables []string
+	for table, rows := range s.Rows {
+		tables = append(tables, fmt.Sprintf("%d in %s", rows, table))
+	}
+	slices.Sort(tables)
+	if len(tables) > 0 {
+		text += " (rows: " + strings.Join(tables[:min(len(tables), 5)], ", ") + ")"
+	}
+	if !s.Acknowledged {
+		text += ", none of them acknowledged"
+	}
+	return text
+}
+
+// saveDiverged counts the transactions that the primary lacks, and saves them if they may have been acknowledged. After
+// an error, a rejoin would lose them.
+func (f *rejoin) saveDiverged(ctx context.Context) error {
+	was := f.inst.ReadMeta()
+	s := summary{Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: was.Alone}
+	files, err := binlog.Files(was.Binlog)
+	if was.Binlog == "" || err != nil {
+		return err
+	}
+	before, found, rest, err := binlog.FindMissing(files, f.up.history)
+	if err != nil {
+		s.Incomplete, rest = err.Error(), files
+	}
+	if s.Transactions = len(found); len(found) > 0 {
+		s.From, s.To = found[0].String(), found[len(found)-1].String()
+	}
+	if s.onlyCopy() {
+		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving diverged transactions"})
+		s.Directory = f.siblingDirs().AsideName()
+		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
+			return fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err)
+		}
+		if err := f.writeStatements(ctx, s.Directory, before, rest, &s); err != nil {
+			return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
+				os.RemoveAll(s.Directory))
+		}
+	}
+	f.tailDir = s.Directory
+	return f.recordDiscarded(ctx, s)
+}
+
+// summarizeReplaced writes a summary of the diverged transactions into a replaced data directory.
+func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
+	was := instance.ReadMetaIn(dir)
+	s := summary{Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Directory: dir,
+		Acknowledged: was.Alone || was.Role != instance.WasMirror && was.Role != instance.WasPrimary}
+	base := was.Binlog
+	if filepath.Dir(base) == f.cfg.DataDir {
+		base = filepath.Join(dir, filepath.Base(base))
+	}
+	files, err := binlog.Files(base)
+	if err == nil && (base == "" || len(files) == 0) {
+		err = errors.New("its binary log was not found")
+	}
+	var before binlog.Position
+	var found []binlog.GTID
+	if err == nil {
+		before, found, files, err = binlog.FindMissing(files, f.up.history)
+	}
+	if s.Transactions = len(found); len(found) > 0 {
+		// Commits on a mirror do not wait, so a client's write there was acknowledged.
+		s.Acknowledged = s.Acknowledged || was.Written
+		s.From, s.To = found[0].String(), found[len(found)-1].String()
+		err = errors.Join(err, f.writeStatements(ctx, dir, before, files, &s))
+	}
+	if err != nil {
+		s.Incomplete = err.Error()
+	}
+	err = f.recordDiscarded(ctx, s)
+	if err == nil && s.Incomplete == "" && f.tailDir != "" {
+		err = os.RemoveAll(f.tailDir) // The replaced directory contains the same transactions.
+	}
+	if err != nil {
+		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
+	}
+}
+
+// writeStatements writes the transactions after the given position as SQL, and counts the rows that they change.
+func (f *rejoin) writeStatements(
+	ctx context.Context, dir string, before binlog.Position, files []string, s *summary,
+) error {
+	args := []string{"--no-defaults", "--verbose"}
+	if len(before) > 0 {
+		args = append(args, "--start-position="+before.String())
+	}
+	cmd, err := f.inst.Command(ctx, instance.BinlogProgram, append(args, files...)...)
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(dir, statementsFile)
+	out, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = out, &output
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s: %w: %s", instance.BinlogProgram, err, instance.LastLines(output.String()))
+	}
+	if err := errors.Join(out.Chown(f.user.UID, f.user.GID), out.Sync()); err != nil {
+		return err
+	}
+	s.Rows, err = binlog.CountChangedRows(name)
+	return err
+}
+
+// recordDiscarded records discarded transactions in the agent's log, the progress report, the saved directory, and a
+// file next to the data directory, which outlives the saved directory.
+func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
+	if s.Transactions == 0 && s.Incomplete == "" && s.Directory == "" {
+		return nil
+	}
+	f.log.WarnContext(ctx, "discarding transactions that the primary does not have",
+		slog.Int("transactions", s.Transactions), slog.String("from", s.From), slog.String("to", s.To),
+		slog.Bool("may_be_acknowledged", s.Acknowledged), slog.String("directory", s.Directory),
+		slog.String("incomplete", s.Incomplete))
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.describe()})
+	line, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	err = f.siblingDirs().AppendBeside(".discarded", string(line))
+	if s.Directory == "" {
+		return err
+	}
+	files, open := owner.Open(s.Directory, f.user)
+	if open != nil {
+		return errors.Join(err, open)
+	}
+	defer files.Close()
+	return errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true))
+}
+
+// savedDir is a directory that an earlier rejoin saved, with its summary.
+type savedDir struct {
+	path string
+	summary
+	known bool
+}
+
+func (k savedDir) onlyCopy() bool { return !k.known || k.summary.onlyCopy() }
+
+func (e *Engine) listSavedDirs() ([]savedDir, error) {
+	found, err := e.siblingDirs().Kept()
+	all := make([]savedDir, len(found))
+	for i, dir := range found {
+		all[i].path = dir
+		text, err := os.ReadFile(filepath.Join(dir, summaryFile))
+		all[i].known = err == nil && json.Unmarshal(text, &all[i].summary) == nil
+	}
+	return all, err
+}
+
+// pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a
+// commit.
+func (e *Engine) pruneSavedDirs() error {
+	all, err := e.listSavedDirs()
+	if err != nil {
+		return err
+	}
+	spare := slices.DeleteFunc(all, savedDir.onlyCopy)
+	for _, dir := range spare[:max(0, len(spare)-e.cfg.Rejoin.KeepDiverged)] {
+		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
+			slog.String("dir", dir.path))
+		if err := os.RemoveAll(dir.path); err != nil {
+			return fmt.Errorf("delete a saved directory: %w", err)
+		}
+	}
+	return nil
+}

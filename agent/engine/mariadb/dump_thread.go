@@ -1,0 +1,93 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// The thread that sends the binary log can be alive and useless. After RESET MASTER it stays at the deleted file and
+// sends heartbeats only, while the mirror seems to be ahead of its primary.
+
+// dumpStallTimeout is how long commits may wait while the mirror receives nothing and still counts as attached.
+const dumpStallTimeout = 2 * time.Second
+
+// dumpWatch tracks the binlog dump thread. Only the health check uses it, and those never overlap.
+type dumpWatch struct {
+	run      string
+	logged   binlog.Position // the end of the primary's log at the last poll
+	progress string
+	since    time.Time // when progress last changed, or no commit waited
+}
+
+// detectBinlogReset notices that the primary's log was reset, and keeps the mirror from continuing at a reused number.
+func (e *Engine) detectBinlogReset(ctx context.Context, r *process.Run, logged binlog.Position, all []sqlconn.Row) {
+	w := &e.dump
+	before := w.logged
+	if w.run != r.ID {
+		*w, before = dumpWatch{run: r.ID}, nil
+	}
+	// Check only the agent's GTID domain, because an administrator may delete others.
+	if w.logged = logged; logged[0].Sequence >= before[0].Sequence {
+		return
+	}
+	e.log.WarnContext(ctx, "the primary's binary log was reset; the mirror will be cloned",
+		slog.String("before", before.String()), slog.String("now", logged.String()))
+	// The mirror's position then lies in a gap of the log, which the server refuses in gtid_strict_mode.
+	const gap = 1_000_000
+	e.inNewSession(ctx, r, "skip the numbers of the deleted log", func(ctx context.Context, s *sqlconn.Session) error {
+		return errors.Join(e.killDumps(ctx, s, all), s.Exec(ctx, "set session gtid_seq_no = ?", before[0].Sequence+gap),
+			s.TouchRow(ctx, sqlconn.RowReset, ""))
+	})
+}
+
+// dumpStuck reports whether commits have waited too long for a mirror that is reachable but receives nothing. If so, it
+// closes the replication connection, so that the mirror reconnects and gets the actual error.
+func (e *Engine) dumpStuck(
+	ctx context.Context, r *process.Run, mirror sqlconn.ReplicaStatus, status sqlconn.SemiSyncStatus, all []sqlconn.Row,
+) bool {
+	// A new connection starts with the full limit.
+	w, progress := &e.dump,
+		fmt.Sprint(mirror.ReadTo, status.Acknowledged, sqlconn.BinlogReadersIn(all, e.cfg.ReplicationUser).Own)
+	if progress != w.progress || !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) || !mirror.Receiving {
+		w.progress, w.since = progress, clock.Now()
+	}
+	// One large event shows no progress until it has arrived.
+	if clock.Since(w.since) < dumpStallTimeout || slices.ContainsFunc(all, func(s sqlconn.Row) bool {
+		return s.IsBinlogDump() && s["user"] == e.cfg.ReplicationUser && s["state"] == "Writing to net"
+	}) {
+		return false
+	}
+	e.inNewSession(ctx, r, "close the mirror's connection", func(ctx context.Context, s *sqlconn.Session) error {
+		return e.killDumps(ctx, s, all)
+	})
+	return true
+}
+
+func (e *Engine) killDumps(ctx context.Context, s *sqlconn.Session, all []sqlconn.Row) (err error) {
+	for _, found := range all {
+		if found.IsBinlogDump() && found["user"] == e.cfg.ReplicationUser {
+			err = errors.Join(err, s.Kill(ctx, found["id"]))
+		}
+	}
+	return err
+}
+
+// inNewSession runs work in the background and logs its failure.
+func (e *Engine) inNewSession(ctx context.Context, r *process.Run, doing string, work sqlconn.Func) {
+	e.runInBackground(ctx, r, func(ctx context.Context) {
+		if err := e.inst.WithSession(ctx, work); err != nil && ctx.Err() == nil {
+			e.log.WarnContext(ctx, "background work failed", slog.String("doing", doing), slog.Any("error", err))
+		}
+	})
+}

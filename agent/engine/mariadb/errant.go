@@ -1,0 +1,137 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// ANALYZE, OPTIMIZE or FLUSH on a mirror creates an errant transaction, which takes the sequence number of the
+// primary's next one. The mirror then stops applying but keeps acknowledging. Its rows are unchanged, so the
+// engine resets its binlog and resumes from the same position.
+
+// errWritten means that a client has changed data on a mirror.
+var errWritten = errors.New("a client has written to this mirror")
+
+// discardErrant removes errant transactions from the binlog. Replication must be stopped.
+func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
+	found, err := e.adminConn.QueryRow(ctx, `select @@global.server_id as id, @@global.gtid_binlog_state as history,
+		@@global.gtid_slave_pos as applied, @@global.log_bin_basename as base`)
+	if err != nil {
+		return err
+	}
+	logged, errLogged := binlog.ParseHistory(found["history"])
+	applied, errApplied := binlog.ParsePosition(found["applied"])
+	if err := errors.Join(errLogged, errApplied); err != nil {
+		return err
+	}
+	replicated := binlog.History{}
+	for from, number := range logged {
+		switch last := applied[from.Domain].Sequence; {
+		case fmt.Sprint(from.Server) == found["id"]:
+		case number <= last || relay.Has(binlog.GTID{Domain: from.Domain, Server: from.Server, Sequence: number}):
+			replicated[from] = number
+		default: // Written here under the id of an earlier run.
+			replicated[from] = last
+		}
+	}
+	if maps.Equal(logged, replicated) {
+		return nil
+	}
+	files, err := binlog.Files(found["base"])
+	if err != nil {
+		return err
+	}
+	before, own, files, err := binlog.FindMissing(files, replicated)
+	if err != nil || len(own) == 0 {
+		return err
+	}
+	text, err := e.decodeBinlog(ctx, before, files)
+	if err != nil {
+		return err
+	}
+	if what := binlog.FirstWrite(text); what != "" {
+		return errors.Join(fmt.Errorf("%w: %s", errWritten, what),
+			e.inst.UpdateMeta(func(n *instance.Meta) { n.Written = true }))
+	}
+	e.log.WarnContext(ctx, "statements that change no rows were run on this mirror; its binary log is reset",
+		slog.Int("transactions", len(own)), slog.String("first", own[0].String()))
+	if err := e.resetBinlog(ctx); err != nil {
+		return err
+	}
+	return e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", found["applied"])
+}
+
+// resetBinlog deletes a mirror's binlog and records which downstream replicas lose their position.
+func (e *Engine) resetBinlog(ctx context.Context) error {
+	all, err := e.adminConn.ProcessList(ctx)
+	if err != nil {
+		return err
+	}
+	var readers []string
+	for _, found := range all {
+		if !found.IsBinlogDump() {
+			continue
+		}
+		// Its thread would stay at the deleted file and send nothing, without an error.
+		if err := e.adminConn.Kill(ctx, found["id"]); err != nil {
+			return err
+		}
+		if found["user"] != e.cfg.ReplicationUser {
+			readers = append(readers, found.ClientName())
+		}
+	}
+	if len(readers) > 0 {
+		cutOff := strings.Join(readers, "\n")
+		e.log.WarnContext(ctx, "replicas of this mirror lose their position", slog.Any("replicas", readers))
+		if err := e.inst.UpdateMeta(func(n *instance.Meta) {
+			n.CutOff, n.CutOffAt = cutOff,
+				clock.Now().Unix()
+		}); err != nil {
+			e.log.WarnContext(ctx, "the replicas that were cut off are not recorded", slog.Any("error", err))
+		}
+	}
+	// The statement waits for InnoDB's next flush of its log, which innodb_flush_log_at_timeout may put off for long.
+	reset := make(chan error, 1)
+	go func() { reset <- e.adminConn.ExecAll(ctx, "reset master") }()
+	ticker := time.NewTicker(flushInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case err := <-reset:
+			return err
+		case <-ticker.C:
+			_ = e.killConn.ExecAll(ctx, "flush local engine logs") // Without it the reset only takes longer.
+		}
+	}
+}
+
+// flushInterval is how often InnoDB's log is flushed while RESET MASTER waits.
+const flushInterval = 100 * time.Millisecond
+
+// decodeBinlog returns mariadb-binlog's output for the transactions after the given position.
+func (e *Engine) decodeBinlog(ctx context.Context, before binlog.Position, files []string) (string, error) {
+	args := []string{"--no-defaults", "--verbose"}
+	if len(before) > 0 {
+		args = append(args, "--start-position="+before.String())
+	}
+	cmd, err := e.inst.Command(ctx, instance.BinlogProgram, append(args, files...)...)
+	if err != nil {
+		return "", err
+	}
+	text, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", instance.BinlogProgram, instance.ToolError(err))
+	}
+	return string(text), nil
+}

@@ -1,0 +1,275 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// TestFailover: the primary is killed under load, the mirror takes over with every acknowledged row, and the old
+// primary comes back as the new mirror without a clone.
+func TestFailover(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	var acknowledged []int64
+	for round := range 2 {
+		w := a.startWriters(8, int64(round)*1_000_000)
+		eventually(t, "rows", func() error { return atLeast(w.count(), 100) })
+		a.crash()
+		b.becomePrimary(a)
+		acknowledged = append(acknowledged, w.stopWriters()...)
+		if lost := b.missingRows(acknowledged); len(lost) > 0 {
+			t.Fatalf("round %d: of %d acknowledged rows %d are lost: %v", round, len(acknowledged), len(lost), lost)
+		}
+		if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
+			t.Errorf("came back by %q", steps)
+		}
+		b.holdFor(a)
+		a.awaitState("follows", func(s engine.State) bool { return s.Promotable && s.Following })
+		a, b = b, a
+	}
+	t.Logf("%d acknowledged rows, none lost", len(acknowledged))
+}
+
+// TestBothKilled: primary and mirror die at once, and only the mirror comes back. What it had received and not applied
+// is in its relay log, which the server itself would delete.
+func TestBothKilled(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.mustExec("stop slave sql_thread") // So that there is something to apply, on a quick machine too.
+	w := a.startWriters(8, 0)
+	eventually(t, "rows", func() error { return atLeast(w.count(), 100) })
+	a.crash()
+	b.crash()
+	acknowledged := w.stopWriters()
+	b.becomePrimary(a)
+	if lost := b.missingRows(acknowledged); len(lost) > 0 {
+		t.Fatalf("of %d acknowledged rows %d are lost: %v", len(acknowledged), len(lost), lost)
+	}
+	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	awaitSameRows(t, a, b)
+}
+
+// awaitSameRows waits until both hosts have the same rows.
+func awaitSameRows(t testing.TB, a, b *host) {
+	t.Helper()
+	const sum = "select concat(count(*), ' ', coalesce(sum(crc32(concat(n, who))), 0)) from shop.t"
+	eventually(t, "the same rows", func() error {
+		if b.queryValue("select count(*) from information_schema.tables where table_schema = 'shop' and table_name = 't'") == "0" {
+			return errors.New("the table has not arrived")
+		}
+		if x, y := a.queryValue(sum), b.queryValue(sum); x != y {
+			return errors.New(x + " and " + y)
+		}
+		return nil
+	})
+}
+
+// TestSwitchover hands over under load, there and back.
+func TestSwitchover(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	for round := range 2 {
+		w := a.startWriters(4, int64(round)*1_000_000)
+		eventually(t, "rows", func() error { return atLeast(w.count(), 50) })
+		began := time.Now()
+		done, err := a.HandOver(timeoutContext(t, ample), b.asPeer())
+		check(t, err)
+		handed := time.Since(began)
+		b.becomePrimary(a)
+		t.Logf("handed over in %v, served in %v", handed, time.Since(began))
+		if acknowledged := w.stopWriters(); !done.MirrorHasEverything || len(b.missingRows(acknowledged)) > 0 {
+			t.Errorf("%+v: lost %v", done, b.missingRows(acknowledged))
+		}
+		if steps := a.becomeMirror(b); strings.Contains(steps, "clone") || strings.Contains(steps, "keep") {
+			t.Errorf("came back by %q", steps)
+		}
+		b.holdFor(a)
+		awaitSameRows(t, a, b)
+		a, b = b, a
+	}
+
+	// An agent that died before it recorded its new role has left a mirror that acknowledges commits.
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = instance.HandedOver }))
+	if b.mustObserve().Following {
+		t.Error("a mirror counts as following before its role is recorded")
+	}
+	b.becomeMirror(a)
+	if got := b.inst.ReadMeta(); got.Role != instance.WasMirror || got.Behind {
+		t.Errorf("after following again: %+v", got)
+	}
+	a.holdFor(b)
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = instance.HandedOver }))
+	check(t, b.openClient("").ExecAll(timeoutContext(t, ample), "lock tables shop.t read"))
+	a.mustExec("insert into shop.t values (-1, 'in the relay log')")
+	a.crash()
+	b.becomePrimary(a)
+	if len(b.missingRows([]int64{-1})) > 0 {
+		t.Error("the promotion has discarded the relay log")
+	}
+}
+
+// TestSwitchoverLocked hands over while one session waits for a row of another, which goes on only when writes are
+// allowed.
+func TestSwitchoverLocked(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (1, 'one'), (2, 'two')")
+	holder, waiter := a.openClient(""), a.openClient("")
+	check(t, holder.ExecAll(timeoutContext(t, ample), "start transaction", "update shop.t set who = 'held' where n = 1"))
+	go func() { _ = waiter.ExecAll(t.Context(), "update shop.t set who = 'waits' where n = 1") }()
+	eventually(t, "a statement that waits", func() error {
+		if a.findSession(func(s sqlconn.Row) bool { return strings.Contains(s["info"], "'waits'") }) == "" {
+			return errors.New("there is none")
+		}
+		return nil
+	})
+	began := time.Now()
+	_, err := a.HandOver(timeoutContext(t, ample), b.asPeer())
+	check(t, err)
+	t.Logf("handed over in %v", time.Since(began))
+	b.becomePrimary(a)
+	// The one that waited may have had its turn when the other was ended; that was never committed.
+	if got := b.queryValue("select who from shop.t where n = 1"); got == "held" {
+		t.Errorf("the row says %q", got)
+	}
+}
+
+// TestForced: what a primary acknowledged alone is kept when another host has taken over without it.
+func TestForced(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	b.mustExec("stop slave")
+	a.mustExec("insert into shop.t values (1, 'alone'), (2, 'alone')", "insert into shop.t values (3, 'alone')")
+	a.crash()
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, ample))) // As the agent does where no mirror can come.
+	if steps := a.becomeMirror(b); !strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	kept, err := a.listSavedDirs()
+	check(t, err)
+	// The engine may have committed something itself.
+	if len(kept) != 1 || kept[0].Transactions < 2 || !kept[0].onlyCopy() || kept[0].Rows["shop.t"] != 3 {
+		t.Errorf("kept: %+v", kept)
+	}
+	a.awaitState("names what is kept", func(s engine.State) bool { return strings.Contains(hold.JoinWarnings(s.Warnings), "3 in shop.t") })
+	awaitSameRows(t, a, b)
+}
+
+// TestPowerLost: a rebooted mirror is not promoted until it has caught up. It resumes from its tables, which its logs
+// may not match.
+func TestPowerLost(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.crash()
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
+	if got := b.mustObserve(); got.Promotable || !strings.Contains(got.NotPromotable, "started anew") {
+		t.Errorf("after a loss of power: %+v", got)
+	}
+	if err := b.Promote(timeoutContext(t, ample), a.asPeer()); err == nil {
+		t.Error("promoted")
+	}
+	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	a.mustExec("insert into shop.t values (1, 'meanwhile')")
+	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	a.holdFor(b)
+	awaitSameRows(t, a, b)
+	if got := b.mustObserve(); !got.Promotable {
+		t.Errorf("caught up: %+v", got)
+	}
+}
+
+// TestLocalStatements: an administrator's ANALYZE on a mirror stops it, and costs no clone; what it has confirmed
+// meanwhile is there when it is promoted.
+func TestLocalStatements(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	stopped := func() {
+		t.Helper()
+		b.mustExec("analyze table shop.t")
+		a.mustExec("insert into shop.t select 1 + coalesce(max(n), 0), 'next' from shop.t")
+		b.awaitState("has stopped", func(s engine.State) bool { return !s.Following })
+	}
+	stopped()
+	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	a.holdFor(b)
+	stopped()
+	a.mustExec("insert into shop.t values (77, 'confirmed')")
+	a.crash()
+	b.becomePrimary(a)
+	if got := b.queryValue("select count(*) from shop.t"); got != "3" {
+		t.Errorf("%s rows", got)
+	}
+}
+
+// TestSilentPrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that primary
+// resumes.
+func TestSilentPrimary(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (1, 'before')")
+	r, err := a.findServer()
+	check(t, err)
+	check(t, r.Signal(unix.SIGSTOP))
+	began := time.Now()
+	b.becomePrimary(a)
+	t.Logf("served in %v", time.Since(began))
+	check(t, r.Signal(unix.SIGCONT))
+	a.startWaitingCommit("insert into shop.t values (2, 'never')")
+	check(t, a.Fence(timeoutContext(t, ample)))
+	eventually(t, "the new primary has forgotten the old one", func() error {
+		c := b.openClient("")
+		defer c.Close()
+		if at, err := c.ReplicaStatus(timeoutContext(t, ample)); err != nil || at.Configured {
+			return fmt.Errorf("%+v, %w", at, err)
+		}
+		return nil
+	})
+	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
+		t.Errorf("came back by %q", steps)
+	}
+	awaitSameRows(t, a, b)
+}
+
+// TestAcceptLoss: if the primary is lost for good, an administrator can promote a mirror that lost power, with the data
+// that it has.
+func TestAcceptLoss(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("insert into shop.t values (1, 'received')")
+	a.crash()
+	b.crash()
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
+	if err := b.Promote(timeoutContext(t, ample), a.asPeer()); err == nil || !strings.Contains(err.Error(), "delete "+b.inst.Path(instance.MetaFile)) {
+		t.Errorf("after a loss of power: %v", err)
+	}
+	check(t, os.Remove(b.inst.Path(instance.MetaFile)))
+	if got := b.mustObserve(); !got.Promotable || got.SystemID != a.mustObserve().SystemID {
+		t.Errorf("accepted: %+v", got)
+	}
+	b.becomePrimary(a)
+	if got := b.queryValue("select count(*) from shop.t"); got != "1" {
+		t.Errorf("%s rows", got)
+	}
+}

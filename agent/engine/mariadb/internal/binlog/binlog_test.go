@@ -1,0 +1,104 @@
+package binlog
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func TestGTID(t *testing.T) {
+	parse := func(text string) Position {
+		p, err := ParsePosition(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	if got := parse("0-7-12,0-9-15, 3-1-99").String(); got != "0-9-15,3-1-99" {
+		t.Errorf("position: %v", got)
+	}
+	for _, test := range []struct {
+		here, there string
+		covers      bool
+		beyond      int64
+	}{
+		{"0-1-5", "", true, 5}, {"", "0-1-5", false, 0}, {"0-1-5,3-1-2", "0-2-4,3-1-2", true, 1}, {"0-1-5", "0-1-1,3-1-1", false, 4},
+	} {
+		here, there := parse(test.here), parse(test.there)
+		if here.Covers(there) != test.covers || here.AheadOf(there) != test.beyond {
+			t.Errorf("%v and %v: %v, %d", here, there, here.Covers(there), here.AheadOf(there))
+		}
+	}
+	for _, text := range []string{"0-1", "a-1-1", "0-1-x"} {
+		if _, err := parseGTIDs(text); err == nil {
+			t.Errorf("%q is taken", text)
+		}
+	}
+	h, err := ParseHistory("0-7-12,0-9-15")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for g, want := range map[GTID]bool{{0, 7, 12}: true, {0, 7, 13}: false, {0, 9, 15}: true, {0, 8, 1}: false, {1, 7, 1}: false} {
+		if h.Has(g) != want {
+			t.Errorf("has %v: %v", g, !want)
+		}
+	}
+}
+
+func TestFirstWrite(t *testing.T) {
+	const frame = "/*!50530 SET @@SESSION.PSEUDO_SLAVE_MODE=1*/;\nDELIMITER /*!*/;\n# at 4\nBINLOG '\nabc\n'/*!*/;\n" +
+		"use `shop`/*!*/;\nSET TIMESTAMP=1/*!*/;\n"
+	for statement, harmless := range map[string]bool{
+		"ANALYZE TABLE t": true, "optimize table t": true, "FLUSH PRIVILEGES": true, "DROP TABLE t": false,
+		"### INSERT INTO `shop`.`t`": false, "ALTER TABLE t ADD c INT": false,
+	} {
+		if got := FirstWrite(frame + statement + "\n/*!*/;\nDELIMITER ;\n# End of log file\n"); (got == "") != harmless {
+			t.Errorf("%s: %q", statement, got)
+		}
+	}
+}
+
+// writeLog writes a log that begins with a list of earlier GTIDs, and then has the transactions.
+func writeLog(t *testing.T, before []GTID, logged ...GTID) string {
+	t.Helper()
+	le, text := binary.LittleEndian, []byte("\xfebin")
+	add := func(kind byte, server uint32, body []byte) {
+		text = le.AppendUint32(le.AppendUint32(append(text, 0, 0, 0, 0, kind), server), uint32(eventHeader+len(body)))
+		text = append(append(text, make([]byte, 6)...), body...)
+	}
+	list := le.AppendUint32(nil, uint32(len(before)))
+	for _, g := range before {
+		list = le.AppendUint64(le.AppendUint32(le.AppendUint32(list, g.Domain), g.Server), g.Sequence)
+	}
+	add(eventGTIDList, 1, list)
+	for _, g := range logged {
+		add(eventGTID, g.Server, append(le.AppendUint32(le.AppendUint64(nil, g.Sequence), g.Domain), 0))
+		add(eventXID, g.Server, nil)
+	}
+	name := filepath.Join(t.TempDir(), "log")
+	if err := os.WriteFile(name, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+// TestPurgedDomain checks that a replay notices a domain whose last transaction was purged before it was applied.
+func TestPurgedDomain(t *testing.T) {
+	files := []string{writeLog(t, []GTID{{0, 1, 10}, {1, 1, 5}}, GTID{0, 1, 11}), writeLog(t, []GTID{{0, 1, 11}, {1, 1, 5}})}
+	if l, err := ReadRelay(files, Position{0: {0, 1, 10}, 1: {1, 1, 5}}); err != nil || len(l.Pending) != 1 {
+		t.Errorf("a complete log: %+v, %v", l, err)
+	}
+	if _, err := ReadRelay(files, Position{0: {0, 1, 10}, 1: {1, 1, 4}}); err == nil {
+		t.Error("the loss of 1-1-5 is not noticed")
+	}
+}
+
+func TestMissingSkipsSharedFiles(t *testing.T) {
+	files := []string{writeLog(t, nil, GTID{0, 1, 1}), writeLog(t, []GTID{{0, 1, 1}}, GTID{0, 1, 2}, GTID{0, 2, 3})}
+	_, found, rest, err := FindMissing(files, History{{0, 1}: 2})
+	if err != nil || len(found) != 1 || !slices.Equal(rest, files[1:]) {
+		t.Errorf("%v in %v: %v", found, rest, err)
+	}
+}

@@ -1,0 +1,61 @@
+package binlog
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Relay is what a relay log holds beyond the applied position.
+type Relay struct {
+	Files   []string
+	Pending []Transaction
+	// Runs are the pending transactions, split wherever something lies between two of them that must not be applied:
+	// an applied transaction of another domain, or a fragment.
+	Runs [][]Transaction
+}
+
+// Has reports whether g is pending.
+func (l Relay) Has(g GTID) bool {
+	return slices.ContainsFunc(l.Pending, func(t Transaction) bool { return t.GTID == g })
+}
+
+// ReadRelay finds the transactions after applied in the relay log files. It fails if there is a gap.
+func ReadRelay(paths []string, applied Position) (Relay, error) {
+	l := Relay{Files: paths}
+	var gap error
+	var starts []int
+	seen, contiguous := map[uint32]bool{}, false
+	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
+	reached := maps.Clone(applied)
+	err := scanTransactions(paths, func(before Position) {
+		if !reached.Covers(before) {
+			gap = fmt.Errorf("the mirror has received transactions up to %v, but has only those up to %v", before, reached)
+		}
+	}, func(t Transaction) {
+		reached.Advance(t.GTID)
+		last, first := applied[t.Domain], !seen[t.Domain]
+		seen[t.Domain] = true
+		if t.Sequence <= last.Sequence {
+			contiguous = false
+			return
+		}
+		// The server may purge a file while another domain's transaction in it is still being applied.
+		if first && t.Sequence != last.Sequence+1 {
+			gap = fmt.Errorf("the relay log continues with %v, but only transactions up to %v are applied", t.GTID, last)
+		}
+		if !contiguous || t.afterFragment {
+			starts = append(starts, len(l.Pending))
+		}
+		l.Pending, contiguous = append(l.Pending, t), true
+	})
+	for i, start := range starts {
+		end := len(l.Pending)
+		if i+1 < len(starts) {
+			end = starts[i+1]
+		}
+		l.Runs = append(l.Runs, l.Pending[start:end])
+	}
+	return l, errors.Join(err, gap)
+}

@@ -1,0 +1,215 @@
+package binlog
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+)
+
+// This file scans binlogs and relay logs without a running server. It decodes only GTIDs and transaction
+// boundaries.
+
+// Types of events (enum Log_event_type).
+const (
+	eventQuery     = 2
+	eventXID       = 16
+	eventGTID      = 162
+	eventGTIDList  = 163
+	eventEncrypted = 164
+	eventXAPrepare = 38
+	// eventCompressedQuery replaces eventQuery for longer statements if log_bin_compress is on.
+	eventCompressedQuery = 165
+)
+
+const (
+	eventHeader = 19 // timestamp 4, type 1, server id 4, length 4, next position 4, flags 2
+	// Flags of a transaction that ends with its first query: DDL, and the second phase of an XA transaction.
+	flagStandalone  = 1
+	flagCompletedXA = 128
+	// maxCommitQuerySize is an upper bound, in bytes, for a query event that contains COMMIT or ROLLBACK.
+	maxCommitQuerySize = 4 << 10
+)
+
+// ErrEncrypted means that a log cannot be scanned because encrypt_binlog is on.
+var ErrEncrypted = errors.New("the log is encrypted")
+
+// endPosition returns the end position of a binlog. files are oldest first. Each file begins with a list of earlier
+// GTIDs and no transaction spans two files, so the last file is usually enough. Neither holds for a relay log.
+func endPosition(files []string) (Position, error) {
+	end := Position{}
+	for _, name := range slices.Backward(files) {
+		err := scanTransactions([]string{name}, func(before Position) { maps.Copy(end, before) },
+			func(t Transaction) { end.Advance(t.GTID) })
+		if err != nil || len(end) > 0 {
+			return end, err
+		}
+	}
+	return end, nil
+}
+
+// Location is a byte offset in one of a log's files.
+type Location struct {
+	File   int // index in the list of files that was read
+	Offset int64
+}
+
+// Transaction is a complete transaction in a log.
+type Transaction struct {
+	GTID
+	Start, End Location
+	// afterFragment is true if an incomplete transaction precedes it.
+	afterFragment bool
+}
+
+// scanTransactions reads files in order. It calls begin with each list of earlier GTIDs, and each with every complete
+// transaction. A relay log rotates by size, so a transaction may span files. An incomplete one was never acknowledged.
+func scanTransactions(files []string, begin func(Position), each func(Transaction)) error {
+	s := logScanner{begin: begin, each: each}
+	for i, name := range files {
+		if err := s.scanFile(i, name); err != nil {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// logScanner carries the open transaction from file to file.
+type logScanner struct {
+	begin func(Position)
+	each  func(Transaction)
+
+	open     *Transaction
+	flags    byte // of the open transaction
+	fragment bool // something incomplete was skipped since the last complete transaction
+}
+
+func (s *logScanner) scanFile(index int, name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	err = s.scanEvents(index, bufio.NewReaderSize(f, 1<<20))
+	if errors.Is(err, io.ErrUnexpectedEOF) { // A crash has torn the last event.
+		s.open, s.fragment = nil, true
+		return nil
+	}
+	return err
+}
+
+func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
+	const magic = "\xfebin"
+	var head [eventHeader]byte
+	if _, err := io.ReadFull(in, head[:len(magic)]); err != nil {
+		return ignoreEOF(err)
+	}
+	if string(head[:len(magic)]) != magic {
+		return errors.New("it is not a binary log")
+	}
+	at := Location{File: index, Offset: int64(len(magic))}
+	for {
+		if _, err := io.ReadFull(in, head[:]); err != nil {
+			return ignoreEOF(err)
+		}
+		kind, length := head[4], int(binary.LittleEndian.Uint32(head[9:]))-eventHeader
+		if kind == eventEncrypted {
+			return ErrEncrypted
+		}
+		body, err := readBody(in, kind, length)
+		if err != nil {
+			return err
+		}
+		start := at
+		at.Offset += int64(eventHeader + length)
+		switch {
+		case kind == eventGTIDList:
+			s.begin(parseGTIDList(body))
+		case kind == eventGTID && length < 13:
+			return errors.New("a transaction has no GTID")
+		case kind == eventGTID:
+			s.fragment = s.fragment || s.open != nil
+			s.open = &Transaction{Start: start, afterFragment: s.fragment, GTID: GTID{
+				Domain: binary.LittleEndian.Uint32(body[8:]), Server: binary.LittleEndian.Uint32(head[5:]),
+				Sequence: binary.LittleEndian.Uint64(body),
+			}}
+			s.flags = body[12]
+		case s.open != nil && s.isLastEvent(kind, body):
+			s.open.End = at
+			s.each(*s.open)
+			s.open, s.fragment = nil, false
+		}
+	}
+}
+
+// isLastEvent reports whether an event is the last one of the open transaction.
+func (s *logScanner) isLastEvent(kind byte, body []byte) bool {
+	switch kind {
+	case eventXID, eventXAPrepare:
+		return true
+	case eventQuery, eventCompressedQuery:
+		return s.flags&(flagStandalone|flagCompletedXA) != 0 || kind == eventQuery && endsTransaction(body)
+	}
+	return false
+}
+
+// readBody returns the body of an event that the scanner interprets, and skips that of any other.
+func readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) {
+	switch {
+	case length < 0:
+		err = io.EOF
+	case kind == eventGTID || kind == eventGTIDList || kind == eventQuery && length <= maxCommitQuerySize:
+		body = make([]byte, length)
+		_, err = io.ReadFull(in, body)
+	default:
+		_, err = in.Discard(length)
+	}
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return body, err
+}
+
+func ignoreEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// endsTransaction reports whether a query event is a COMMIT or ROLLBACK. A checksum may follow the statement.
+func endsTransaction(body []byte) bool {
+	const checksum = 4
+	for _, text := range [][]byte{body, body[:max(0, len(body)-checksum)]} {
+		if bytes.HasSuffix(text, []byte("\x00COMMIT")) || bytes.HasSuffix(text, []byte("\x00ROLLBACK")) {
+			return true
+		}
+	}
+	return false
+}
+
+// parseGTIDList decodes a GTID list event, which holds the position at the start of a file.
+func parseGTIDList(body []byte) Position {
+	before := Position{}
+	if len(body) < 4 {
+		return before
+	}
+	n := int(binary.LittleEndian.Uint32(body) & (1<<28 - 1))
+	for i := range n {
+		at := 4 + 16*i
+		if len(body) < at+16 {
+			return before
+		}
+		entry := body[at:]
+		before.Advance(GTID{
+			Domain: binary.LittleEndian.Uint32(entry), Server: binary.LittleEndian.Uint32(entry[4:]),
+			Sequence: binary.LittleEndian.Uint64(entry[8:]),
+		})
+	}
+	return before
+}

@@ -1,0 +1,74 @@
+package conf
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/textfile"
+)
+
+// Port returns the port of the listen address.
+func Port(c Config) string {
+	_, port, _ := net.SplitHostPort(c.Listen) // Validate has split it before.
+	return port
+}
+
+// LocalAddress returns the TCP address at which this host reaches its own server.
+func LocalAddress(c Config) string {
+	if host, _, _ := net.SplitHostPort(c.Listen); engine.AnyHost(host) { // Validate has split it before.
+		return c.Advertise
+	}
+	return c.Listen
+}
+
+// ListensOn reports whether a server with this bind_address is reachable at the configured address.
+func ListensOn(ctx context.Context, c Config, bound string) bool {
+	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
+	if engine.AnyHost(wanted) {
+		wanted, _, _ = net.SplitHostPort(c.Advertise)
+	}
+	hosts := strings.Split(bound, ",")
+	if slices.Contains(hosts, "*") || slices.Contains(hosts, wanted) || slices.ContainsFunc(hosts, engine.AnyHost) {
+		return true
+	}
+	addresses, err := net.DefaultResolver.LookupHost(ctx, wanted)
+	for _, host := range hosts {
+		own, errOwn := net.DefaultResolver.LookupHost(ctx, host)
+		// A name that does not resolve just now is no reason to restart a server.
+		if err != nil || errOwn != nil ||
+			slices.ContainsFunc(own, func(a string) bool { return slices.Contains(addresses, a) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// ClientTLS returns the TLS configuration for a connection to address, or nil if TLS is off.
+func ClientTLS(t TLS, address string) (*tls.Config, error) {
+	if t.CA == "" {
+		return nil, nil
+	}
+	text, err := textfile.ReadRaw(t.CA)
+	if err != nil {
+		return nil, fmt.Errorf("replication_tls.ca: %w", err)
+	}
+	host, _, _ := net.SplitHostPort(address) // Validated with the configuration.
+	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: host, MinVersion: tls.VersionTLS12}
+	if !config.RootCAs.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("replication_tls.ca: no certificate found in %s", t.CA)
+	}
+	if t.Cert != "" {
+		own, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		if err != nil {
+			return nil, fmt.Errorf("replication_tls: %w", err)
+		}
+		config.Certificates = []tls.Certificate{own}
+	}
+	return config, nil
+}

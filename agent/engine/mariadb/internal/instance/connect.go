@@ -1,0 +1,152 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+)
+
+// PartnerTimeout bounds connecting to the partner.
+const PartnerTimeout = 3 * time.Second
+
+// OpenLocal returns a session on the local socket. If the account is named after the instance's OS user, it connects as
+// that user, for unix_socket authentication.
+func (in *Instance) OpenLocal() (s *sqlconn.Session, err error) {
+	cfg := mysql.NewConfig()
+	cfg.User, cfg.Net, cfg.Addr = in.cfg.User, "unix", in.cfg.Socket
+	connect := dial.Context
+	if in.cfg.User == in.user.Name {
+		connect = in.user.Dial
+	}
+	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := connect(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		pid, err := in.serverAt(conn)
+		if err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+		s.SetServerPID(pid)
+		return conn, nil
+	}
+	if in.cfg.PasswordFile != "" {
+		password, err := firstLine(in.cfg.PasswordFile)
+		if err != nil {
+			return nil, fmt.Errorf("password_file: %w", err)
+		}
+		cfg.Passwd = password
+	}
+	return sqlconn.Open(cfg, sqlconn.AdminSettings)
+}
+
+// WithSession runs work on a local session of its own.
+func (in *Instance) WithSession(ctx context.Context, work sqlconn.Func) error {
+	s, err := in.OpenLocal()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return work(ctx, s)
+}
+
+// serverAt returns the process that listens at the socket, and fails if another server has taken this one's place.
+func (in *Instance) serverAt(conn net.Conn) (int, error) {
+	plain, ok := conn.(*net.UnixConn)
+	if !ok {
+		return 0, errors.New("the connection is not a Unix socket")
+	}
+	raw, err := plain.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var who *unix.Ucred
+	var asked error
+	if err := raw.Control(func(fd uintptr) {
+		who, asked = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	}); err != nil || asked != nil {
+		return 0, fmt.Errorf("identify the process that listens on %s: %w", in.cfg.Socket, errors.Join(err, asked))
+	}
+	if IsServer(int(who.Pid), in.cfg.DataDir) {
+		return int(who.Pid), nil
+	}
+	return 0, fmt.Errorf("%w: process %d listens at %s, and it is not the server of %s; give each instance a socket "+
+		"of its own", sqlconn.ErrNotReady, who.Pid, in.cfg.Socket, in.cfg.DataDir)
+}
+
+// OpenRemote returns a TCP session that uses the replication account.
+func (in *Instance) OpenRemote(address, password string) (*sqlconn.Session, error) {
+	cfg := mysql.NewConfig()
+	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = in.cfg.ReplicationUser, password, "tcp", address
+	cfg.DialFunc = dial.Context
+	cfg.Timeout = PartnerTimeout
+	var err error
+	if cfg.TLS, err = conf.ClientTLS(in.cfg.ReplicationTLS, address); err != nil {
+		return nil, err
+	}
+	return sqlconn.Open(cfg)
+}
+
+// LogIn connects to a server as the replication account.
+func (in *Instance) LogIn(ctx context.Context, address, password string) (*sqlconn.Session, error) {
+	s, err := in.OpenRemote(address, password)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.QueryRow(ctx, "select 1"); err != nil {
+		s.Close()
+		// 10.11 also returns "access denied" when TLS is required.
+		if sqlconn.HasCode(err, sqlconn.CodeDenied, sqlconn.CodeInsecure) && in.cfg.ReplicationTLS.CA == "" {
+			err = fmt.Errorf("%w; if the server has require_secure_transport = ON, set replication_tls", err)
+		}
+		return nil, fmt.Errorf("connect to %s as %s: %w", address, in.cfg.ReplicationUser, err)
+	}
+	return s, nil
+}
+
+// ConnectPartner logs in to the partner's server. If the local password is missing or rejected, it fetches the password
+// from the partner's agent and saves it.
+func (in *Instance) ConnectPartner(ctx context.Context, peer engine.Peer) (*sqlconn.Session, error) {
+	password, err := in.ReplicationPassword()
+	if err != nil && !errors.Is(err, ErrNoPassword) {
+		return nil, err
+	}
+	if err == nil {
+		s, err := in.LogIn(ctx, peer.Address, password)
+		if !errors.Is(err, sqlconn.ErrRefused) || peer.Password == nil {
+			return s, err
+		}
+	}
+	if peer.Password == nil {
+		return nil, err
+	}
+	theirs, err := peer.Password(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("ask the agent at %s for the replication account's password: %w", peer.Host, err)
+	}
+	if theirs == "" {
+		return nil, fmt.Errorf("the agent on %s has no replication password yet; it generates one when its database "+
+			"becomes the primary", peer.Host)
+	}
+	s, err := in.LogIn(ctx, peer.Address, theirs)
+	if err != nil {
+		return nil, err
+	}
+	if err := in.savePassword(theirs); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}

@@ -1,0 +1,134 @@
+//go:build linux
+
+package instance
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+)
+
+// Path returns the path of a file in the data directory.
+func (in *Instance) Path(name string) string { return filepath.Join(in.cfg.DataDir, name) }
+
+// Resolve returns the path of a file as the server would find it.
+func (in *Instance) Resolve(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return in.Path(name)
+}
+
+// StateFile returns the path of a per-instance file that survives a clone.
+func (in *Instance) StateFile(extension string) string {
+	if in.cfg.StateFile == "" {
+		return in.cfg.DataDir + extension
+	}
+	return strings.TrimSuffix(in.cfg.StateFile, filepath.Ext(in.cfg.StateFile)) + extension
+}
+
+// Suffixes of the data directory's siblings. After a crash, the name shows how far a clone got.
+const (
+	CloningSuffix = ".cloning"   // a clone is being written
+	ClonedSuffix  = ".cloned"    // complete, about to replace the data directory
+	DivergedInfix = ".diverged-" // replaced, kept for its transactions
+)
+
+// Exists reports whether a path exists, without following a symbolic link.
+func Exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+// DataState classifies the data directory. If it holds no usable database, the string explains why.
+func (in *Instance) DataState() (engine.Data, string) {
+	empty, err := IsEmptyDir(in.cfg.DataDir)
+	switch {
+	case err != nil:
+		return engine.DataUnknown, err.Error()
+	case empty && (Exists(in.cfg.DataDir+CloningSuffix) || Exists(in.cfg.DataDir+ClonedSuffix)):
+		return engine.DataIncomplete, "a clone did not finish; it restarts when the primary is available"
+	case empty:
+		return engine.DataEmpty, "the data directory is empty"
+	case !Exists(in.Path("ibdata1")) || !Exists(in.Path("mysql")):
+		return engine.DataUnknown, in.cfg.DataDir + " is neither empty nor a MariaDB data directory; empty it, or change " +
+			"data_dir"
+	default:
+		return engine.DataPresent, ""
+	}
+}
+
+// CheckData returns engine.ErrNoData unless the server can be started on the data directory.
+func (in *Instance) CheckData() error {
+	data, why := in.DataState()
+	if data == engine.DataPresent {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", engine.ErrNoData, why)
+}
+
+// IsEmptyDir reports whether a directory is empty or missing. It ignores lost+found.
+func IsEmptyDir(name string) (bool, error) {
+	dir, err := os.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("read the data directory: %w", err)
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(2)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false, fmt.Errorf("read the data directory: %w", err)
+	}
+	return len(names) == 0 || len(names) == 1 && names[0] == "lost+found", nil
+}
+
+// InitialSystemID identifies data that no agent has assigned an ID yet. It uses the UUID in Aria's control file, which
+// is generated at initialization and shared by every copy of the files.
+func (in *Instance) InitialSystemID() string {
+	const from, to = 4, 20
+	head, err := os.ReadFile(in.Path("aria_log_control"))
+	if err != nil || len(head) < to {
+		return ""
+	}
+	return "mariadb-" + hex.EncodeToString(head[from:to])
+}
+
+// ExternalDataDirs returns the settings that place table data outside the data directory.
+func (in *Instance) ExternalDataDirs(set map[string]string) (found []string) {
+	for _, name := range []string{
+		"innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path",
+	} {
+		dir := set[name]
+		if value, own := in.cfg.Settings[name]; own {
+			dir = value
+		}
+		if filepath.IsAbs(dir) && !conf.IsInside(in.cfg.DataDir, dir) {
+			found = append(found, name+" = "+dir)
+		}
+	}
+	return found
+}
+
+// RelayFiles returns the files that the relay log's index lists, oldest first.
+func (in *Instance) RelayFiles(index string) (paths []string, err error) {
+	text, err := os.ReadFile(in.Resolve(index))
+	if err != nil {
+		return nil, fmt.Errorf("read the index of the relay log: %w", err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if name := strings.TrimRight(line, "\n"); name != "" {
+			paths = append(paths, in.Resolve(name))
+		}
+	}
+	return paths, nil
+}

@@ -1,0 +1,57 @@
+//go:build linux
+
+package instance
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+)
+
+// Instance is a MariaDB installation on this host. Its methods are safe for concurrent use.
+type Instance struct {
+	cfg       conf.Config
+	user      owner.User
+	options   optionCache
+	unmanaged atomic.Bool // the gate was removed, and background checks must not restore it
+
+	gateMu sync.Mutex // held while the restart gate changes
+	metaMu sync.Mutex // held while the metadata file changes
+}
+
+// New validates cfg and checks that the server is installed. It changes nothing.
+func New(cfg conf.Config) (*Instance, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, fmt.Errorf("configuration of the mariadb engine: %w", err)
+	}
+	user, err := owner.Lookup(cfg.OSUser, "MariaDB")
+	if err != nil {
+		return nil, err
+	}
+	if cfg.DataDir, err = copies.Resolve(cfg.DataDir); err != nil {
+		return nil, fmt.Errorf("data_dir: %w", err)
+	}
+	if cfg.Advertise == "" {
+		cfg.Advertise = cfg.Listen
+	}
+	if cfg.LogFile == "" {
+		cfg.LogFile = cfg.DataDir + ".log"
+	}
+	if _, err := FindProgram(cfg.BinDir, ServerProgram); err != nil {
+		return nil, err
+	}
+	return &Instance{cfg: cfg, user: user}, nil
+}
+
+// Config returns the configuration, with the data directory resolved and derived defaults filled in.
+func (in *Instance) Config() conf.Config { return in.cfg }
+
+// User returns the OS user that runs the server.
+func (in *Instance) User() owner.User { return in.user }
+
+// Manage allows the restart gate to be written again after RemoveGate.
+func (in *Instance) Manage() { in.unmanaged.Store(false) }

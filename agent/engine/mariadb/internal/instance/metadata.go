@@ -1,0 +1,144 @@
+//go:build linux
+
+package instance
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// MetaFile is the engine's file in the data directory. MariaDB would treat a subdirectory as a database.
+const MetaFile = "witness-agent.json"
+
+// Meta is the state that the engine needs while the server is stopped. It belongs to the data, so a clone gets its
+// own.
+type Meta struct {
+	SystemID string `json:"system_id,omitempty"`
+	// Role is the instance's last role. It is written before a primary's first commit, and when a mirror starts
+	// replicating.
+	Role string `json:"role,omitempty"`
+	// Binlog is the path of the binary log's files, without their numbers.
+	Binlog string `json:"binlog,omitempty"`
+	// Boot is the ID of the host boot during which a mirror last replicated.
+	Boot string `json:"boot,omitempty"`
+	// Alone is true of a primary that has acknowledged commits which its mirror may not have.
+	Alone bool `json:"alone,omitempty"`
+	// Behind is true if acknowledged commits may be missing: on a clone, or on a former primary whose binlog was
+	// truncated.
+	Behind bool `json:"behind,omitempty"`
+	// Begin is a clone's GTID position, until it has been set in the server.
+	Begin string `json:"begin,omitempty"`
+	// Written is true of a mirror on which a client has changed data.
+	Written bool `json:"written,omitempty"`
+	// CutOff has a line "user at host" for each replica that was reading this mirror's binary log when it was reset.
+	CutOff   string `json:"cut_off,omitempty"`
+	CutOffAt int64  `json:"cut_off_at,omitempty"` // in Unix seconds
+	// SourceFilter is the binary log filter that the mirror's primary had when it was last asked.
+	SourceFilter string `json:"source_filter,omitempty"`
+	// Filtered names the filters with which a mirror has run: it may lack rows until it is cloned.
+	Filtered string `json:"filtered,omitempty"`
+	// PromotedWith is what Filtered was at a promotion, until skippedRowsWarning has moved it to a file.
+	PromotedWith string `json:"promoted_with,omitempty"`
+	// Limits are the assignments that undo liftLimits in the run LimitsRun, one in a line.
+	Limits    string `json:"limits,omitempty"`
+	LimitsRun string `json:"limits_run,omitempty"`
+	// Fresh is true for a clone that has not replicated yet.
+	Fresh bool `json:"fresh,omitempty"`
+	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
+	Events string `json:"events,omitempty"`
+}
+
+// Values of Meta.Role.
+const (
+	WasPrimary = "primary"
+	WasMirror  = "mirror"
+	HandedOver = "handed over" // a primary whose mirror has everything
+)
+
+// ReadMeta returns the metadata, or the zero value if there is none.
+func (in *Instance) ReadMeta() Meta { return ReadMetaIn(in.cfg.DataDir) }
+
+// ReadMetaIn returns the metadata of the data directory dir.
+func ReadMetaIn(dir string) (n Meta) {
+	if text, err := os.ReadFile(filepath.Join(dir, MetaFile)); err == nil {
+		_ = json.Unmarshal(text, &n) // A corrupt file counts as missing.
+	}
+	return n
+}
+
+// UpdateMeta applies change to the metadata and writes it durably if it differs.
+func (in *Instance) UpdateMeta(change func(*Meta)) error {
+	in.metaMu.Lock()
+	defer in.metaMu.Unlock()
+	before := in.ReadMeta()
+	after := before
+	change(&after)
+	if after == before {
+		return nil
+	}
+	return in.WriteMetaIn(in.cfg.DataDir, after)
+}
+
+// WriteMetaIn durably writes the metadata of the data directory dir.
+func (in *Instance) WriteMetaIn(dir string, n Meta) error {
+	text, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	files, err := owner.Open(dir, in.user)
+	if err != nil {
+		return fmt.Errorf("write the agent's metadata file: %w", err)
+	}
+	defer files.Close()
+	return files.Write(MetaFile, append(text, '\n'), 0o600, true)
+}
+
+// metaSpareSize is larger than the metadata and smaller than a file system block.
+const metaSpareSize = 2048
+
+// ReserveMeta preallocates space so that the metadata can be updated on a full disk.
+func (in *Instance) ReserveMeta() error {
+	in.metaMu.Lock()
+	defer in.metaMu.Unlock()
+	files, err := owner.Open(in.cfg.DataDir, in.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if !files.Has(MetaFile) {
+		return nil
+	}
+	return files.Reserve(MetaFile, metaSpareSize)
+}
+
+// CheckMeta fails if the metadata file cannot be read or replaced.
+func (in *Instance) CheckMeta() error {
+	if _, err := os.ReadFile(in.Path(MetaFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	files, err := owner.Open(in.cfg.DataDir, in.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	return files.CheckWrite(MetaFile, metaSpareSize)
+}
+
+// RemoveMeta deletes the metadata file, which marks the data directory as unmanaged.
+func (in *Instance) RemoveMeta() error {
+	in.metaMu.Lock()
+	defer in.metaMu.Unlock()
+	for _, name := range []string{MetaFile + safefile.SpareSuffix, MetaFile} {
+		if err := os.Remove(in.Path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,2 @@
+// Package setup discovers a MariaDB server for `witness-agent setup`.
+package setup

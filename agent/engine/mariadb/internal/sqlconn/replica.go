@@ -1,0 +1,142 @@
+//go:build linux
+
+package sqlconn
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// ReplicaStatus is a server's replication status.
+type ReplicaStatus struct {
+	Configured    bool
+	Address       string // of the configured primary
+	Receiving     bool
+	Applying      bool
+	ByGTID        bool            // false while the engine replays the relay log; received is then not known
+	Acknowledging bool            // the primary's commits may wait for it
+	Received      binlog.Position // what it has acknowledged
+	PrimaryID     uint32          // the primary's server id
+	LastError     string          // the last error, of either thread
+	Code          int             // its number
+	// ApplyCode and ApplyError are the applier's last error.
+	ApplyCode    int
+	ApplyError   string
+	Delayed      bool     // by MASTER_DELAY
+	ReadTo       string   // file and offset in the primary's log
+	PendingBytes int64    // received and not applied; an upper bound
+	Filters      []string // those that CHANGE MASTER has set
+}
+
+// ReplicaStatus returns the server's replication status.
+func (s *Session) ReplicaStatus(ctx context.Context) (ReplicaStatus, error) {
+	return s.PollReplica(ctx, new(time.Time))
+}
+
+// confirmingMaxAge is how long a poll assumes that a receiving mirror still acknowledges commits. That query costs more
+// than the rest of the poll, and the primary counts its semi-synchronous replicas anyway.
+const confirmingMaxAge = 3 * time.Second
+
+// PollReplica is ReplicaStatus for repeated calls. confirmed stores when the mirror was last seen to acknowledge
+// commits.
+func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (ReplicaStatus, error) {
+	found, err := s.QueryRow(ctx, "show slave status")
+	if err != nil {
+		return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
+	}
+	if found["master_host"] == "" {
+		return ReplicaStatus{}, nil
+	}
+	if found["slave_io_running"] != "Yes" || clock.Since(*confirmed) >= confirmingMaxAge {
+		status, err := s.QueryRow(ctx, "show global status like 'Rpl_semi_sync_slave_status'")
+		if err != nil {
+			return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
+		}
+		if *confirmed = (time.Time{}); status["value"] == "ON" {
+			*confirmed = clock.Now()
+		}
+	}
+	r := ReplicaStatus{
+		Acknowledging: !confirmed.IsZero(),
+		Configured:    true,
+		ByGTID:        found["using_gtid"] != "No",
+		Address:       net.JoinHostPort(found["master_host"], found["master_port"]),
+		Receiving:     found["slave_io_running"] == "Yes",
+		Applying:      found["slave_sql_running"] == "Yes",
+		ApplyError:    found["last_sql_error"],
+		Delayed:       found["sql_delay"] != "0",
+		ReadTo:        found["master_log_file"] + ":" + found["read_master_log_pos"],
+		Filters: NonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids",
+			"replicate_ignore_domain_ids"),
+	}
+	number := func(column string) int64 {
+		n, _ := strconv.ParseInt(found[column], 10, 64) // The server lists numbers.
+		return n
+	}
+	r.ApplyCode, r.PendingBytes = int(number("last_sql_errno")), number("relay_log_space")-number("relay_log_pos")
+	if found["master_log_file"] == found["relay_master_log_file"] {
+		r.PendingBytes = min(r.PendingBytes, number("read_master_log_pos")-number("exec_master_log_pos"))
+	}
+	if r.Received, err = binlog.ParsePosition(found["gtid_io_pos"]); err != nil {
+		return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
+	}
+	master, _ := strconv.ParseUint(found["master_server_id"], 10, 32)
+	r.PrimaryID = uint32(master)
+	for _, thread := range []string{"io", "sql"} {
+		if code, _ := strconv.Atoi(found["last_"+thread+"_errno"]); code != 0 && r.Code == 0 {
+			r.Code, r.LastError = code, found["last_"+thread+"_error"]
+		}
+	}
+	return r, nil
+}
+
+// AppliedPosition returns the last GTIDs that replication has applied.
+func (s *Session) AppliedPosition(ctx context.Context) (binlog.Position, error) {
+	found, err := s.QueryRow(ctx, "select @@global.gtid_slave_pos as applied")
+	if err != nil {
+		return nil, fmt.Errorf("query the applied position: %w", err)
+	}
+	return binlog.ParsePosition(found["applied"])
+}
+
+// IsReplicating reports whether the mirror receives, acknowledges and applies. variables has ErrantColumns and held: an
+// applier that holds commits waits forever for a mirror of its own.
+func (r ReplicaStatus) IsReplicating(variables Row) bool {
+	return r.Receiving && r.Applying && r.Acknowledging && variables["held"] == "0" && !HasErrantTransactions(variables)
+}
+
+// HasDiverged reports whether the applier has stopped on an error that neither another attempt nor another setting
+// cures.
+func (r ReplicaStatus) HasDiverged() bool {
+	transient := []int{
+		CodeLockTimeout, CodeStatementTimeout, 1213, 1317, 1927, 1964, // deadlock, killed, an earlier commit failed
+		1, 3, 1004, 1021, 1026, 1030, 1114, // a file cannot be created or written
+		1037, 1038, 1041, 1135, // out of memory or threads
+		1153, 1197, 1301, 1705, CodeReadOnly, 1792, // limits and read-only modes
+	}
+	if !r.ByGTID && r.ApplyCode == CodeRelayLogRead {
+		return false // A replay has run into the torn end of the relay log. It verifies its own result.
+	}
+	return !r.Applying && r.ApplyCode != 0 && !slices.Contains(transient, r.ApplyCode)
+}
+
+// ResetReplica stops replication and removes its configuration.
+func (s *Session) ResetReplica(ctx context.Context) error {
+	return s.ExecAll(ctx, "stop slave", "reset slave all")
+}
+
+// ErrantColumns selects what HasErrantTransactions needs.
+const ErrantColumns = "@@global.server_id as server_id, @@global.gtid_binlog_state as history"
+
+// HasErrantTransactions reports whether a mirror has logged anything under its own server id.
+func HasErrantTransactions(found Row) bool {
+	return strings.Contains(found["history"], "-"+found["server_id"]+"-")
+}

@@ -1,0 +1,48 @@
+//go:build linux
+
+package sqlconn
+
+import (
+	"context"
+	"fmt"
+)
+
+// Schema is the agent's database. It is replicated like any other.
+const Schema = "witness_agent"
+
+// Rows of the table for proofs: each use has its own, because a commit that waits keeps its row locked.
+const (
+	RowHeld   = 1
+	RowReset  = 2
+	RowHealth = 3
+)
+
+// TouchRow commits a change of one row. prefix may set variables for the statement.
+func (s *Session) TouchRow(ctx context.Context, id int, prefix string) error {
+	return s.Exec(ctx, prefix+"update "+Schema+".proof set n = n + 1 where id = ?", id)
+}
+
+// SystemID returns the database's ID, or "" if no agent has assigned one.
+func (s *Session) SystemID(ctx context.Context) (string, error) {
+	found, err := s.QueryRow(ctx, "select system_id from "+Schema+".pair where id = 1")
+	if HasCode(err, CodeNoTable, CodeNoDatabase, CodeTableDenied, CodeDatabaseDenied) {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("query the system ID: %w", err)
+	}
+	return found["system_id"], nil
+}
+
+// HasTables reports whether the agent's tables are complete.
+func (s *Session) HasTables(ctx context.Context) (bool, error) {
+	id, err := s.SystemID(ctx)
+	if err != nil || id == "" {
+		return false, err
+	}
+	found, err := s.QueryRow(ctx, "select count(*) as n from "+Schema+".proof where id = ?", RowHeld)
+	if HasCode(err, CodeNoTable) {
+		return false, nil
+	}
+	return found["n"] == "1", err
+}

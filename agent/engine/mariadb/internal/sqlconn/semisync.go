@@ -1,0 +1,83 @@
+//go:build linux
+
+package sqlconn
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// AsyncCounters are the server's counts of commits that completed without the mirror.
+type AsyncCounters struct{ Transactions, Times uint64 }
+
+// SemiSyncStatus is the server's semi-synchronous replication status.
+type SemiSyncStatus struct {
+	Clients      uint64 // replicas that may acknowledge commits
+	Acknowledged uint64 // commits that a replica acknowledged
+	Async        AsyncCounters
+}
+
+// SemiSyncStatus returns the primary's semi-synchronous replication counters.
+func (s *Session) SemiSyncStatus(ctx context.Context) (SemiSyncStatus, error) {
+	rows, err := s.Query(ctx, "show global status like 'Rpl_semi_sync_master%'")
+	if err != nil {
+		return SemiSyncStatus{}, fmt.Errorf("query the semi-synchronous replication status: %w", err)
+	}
+	number := func(name string) uint64 {
+		for _, found := range rows {
+			if strings.EqualFold(found["variable_name"], "Rpl_semi_sync_master_"+name) {
+				n, _ := strconv.ParseUint(found["value"], 10, 64)
+				return n
+			}
+		}
+		return 0
+	}
+	return SemiSyncStatus{
+		Clients: number("clients"), Acknowledged: number("yes_tx"),
+		Async: AsyncCounters{Transactions: number("no_tx"), Times: number("no_times")},
+	}, nil
+}
+
+// BinlogReaders lists the clients that stream the primary's binlog.
+type BinlogReaders struct {
+	Own    []string // host:port, with the pair's account
+	Others []string // user at host:port
+}
+
+// BinlogReaders lists the connected replicas. user is the replication account.
+func (s *Session) BinlogReaders(ctx context.Context, user string) (BinlogReaders, error) {
+	all, err := s.ProcessList(ctx)
+	if err != nil {
+		return BinlogReaders{}, fmt.Errorf("list the binlog readers: %w", err)
+	}
+	return BinlogReadersIn(all, user), nil
+}
+
+// BinlogReadersIn splits the binlog readers into those with the pair's replication account and all others.
+func BinlogReadersIn(sessions []Row, user string) (r BinlogReaders) {
+	for _, found := range sessions {
+		switch {
+		case !strings.HasPrefix(found["command"], "Binlog Dump"):
+		case found["user"] == user:
+			r.Own = append(r.Own, found["host"])
+		default:
+			r.Others = append(r.Others, found["user"]+" at "+found["host"])
+		}
+	}
+	return r
+}
+
+// DescribeForeign describes replicas other than the mirror that may acknowledge commits, or returns "". clients is the
+// server's count of semi-synchronous replicas.
+func (r BinlogReaders) DescribeForeign(clients uint64) string {
+	const do = "; set rpl_semi_sync_slave_enabled = OFF there and restart its I/O thread, or replicate it from the mirror"
+	switch {
+	case len(r.Own) > 1:
+		return "the replication account reads the binlog from " + strings.Join(r.Own, " and ") + "; only the mirror may"
+	case clients > uint64(len(r.Own)) && len(r.Others) > 0: // Without others, the count includes a closing connection.
+		return strings.Join(r.Others, " and ") + " could acknowledge commits instead of the mirror" + do
+	}
+	return ""
+}

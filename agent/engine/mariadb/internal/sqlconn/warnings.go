@@ -1,0 +1,66 @@
+//go:build linux
+
+package sqlconn
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// AccountWarnings names the accounts that can commit rows which only one host has.
+func (s *Session) AccountWarnings(ctx context.Context, agent string) (list []engine.Warning, err error) {
+	accounts, err := s.privilegedAccounts(ctx, agent)
+	if who := accounts.writeOnMirror; len(who) > 0 {
+		list = append(list, engine.Warning{
+			Code: "read_only_bypass", Severity: engine.SeverityWarning,
+			Text:   FirstFew(who) + " may write on the mirror despite read_only, and the primary would lack those rows",
+			Remedy: "revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles",
+		})
+	}
+	if who := accounts.skipBinlog; len(who) > 0 {
+		list = append(list, engine.Warning{
+			Code: "binlog_bypass", Severity: engine.SeverityWarning,
+			Text:   FirstFew(who) + " may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
+			Remedy: "revoke BINLOG ADMIN and SUPER from applications and their roles",
+		})
+	}
+	return list, err
+}
+
+// systemSchemas are the server's and the agent's, as a list for a statement.
+const systemSchemas = "('mysql', 'information_schema', 'performance_schema', 'sys', '" + Schema + "')"
+
+// TableWarnings reports non-transactional tables, in which unacknowledged changes cannot be rolled back.
+func (s *Session) TableWarnings(ctx context.Context) ([]engine.Warning, error) {
+	rows, err := s.Query(ctx, `set statement max_statement_time = 20 for
+		select concat(table_schema, '.', table_name) as name, engine from information_schema.tables
+		where table_type in ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') and engine is not null and engine <> 'InnoDB'
+		and table_schema not in `+systemSchemas+` order by 1`)
+	if err != nil {
+		return nil, fmt.Errorf("list the tables: %w", err)
+	}
+	if len(rows) == 0 {
+		return nil, nil
+	}
+	var names []string
+	for _, found := range rows {
+		names = append(names, found["name"]+" ("+found["engine"]+")")
+	}
+	return []engine.Warning{{
+		Code: "non_transactional_tables", Severity: engine.SeverityWarning,
+		Text:   "tables without transactions may lose or keep rows in a failover: " + FirstFew(names),
+		Remedy: "convert them with ALTER TABLE ... ENGINE=InnoDB",
+	}}, nil
+}
+
+// FirstFew joins the first names of a list that may be long.
+func FirstFew(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}

@@ -1,0 +1,146 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+)
+
+// readinessWarnings returns the latest result of the dry runs that the instance's role may need, and starts the next
+// round.
+func (e *Engine) readinessWarnings(ctx context.Context, r *process.Run, state *engine.State) []engine.Warning {
+	primary, attached := state.Role == engine.RolePrimary, state.Mirror.Attached
+	// A result is void once the instance has made a step towards being ready.
+	subject := fmt.Sprint(r.ID, primary, attached, state.Following, e.dataLossRisk() == "")
+	var lifetime context.Context
+	spawn := func(work func()) bool {
+		return e.runInBackground(ctx, r, func(ctx context.Context) {
+			lifetime = ctx //nolint:fatcontext // The round below runs inside work.
+			work()
+		})
+	}
+	return e.monitor.Warnings(ctx, subject, spawn, func(ctx context.Context) []engine.Warning {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(lifetime, cancel)()
+		e.prepareForEmergency(ctx)
+		if !primary {
+			return slices.Concat(e.promotePlan.Check(ctx, &promotion{run: r}), e.startWarnings(ctx),
+				e.settingWarnings(ctx, r, false))
+		}
+		list := slices.Concat(e.releasePlan.Check(ctx, r), e.settingWarnings(ctx, r, true))
+		if !attached { // There is no mirror to hand over to, which the pair's status already shows.
+			return append(list, e.startWarnings(ctx)...)
+		}
+		return append(list, e.handoverPlan.Check(ctx, &handover{run: r})...)
+	})
+}
+
+// prepareForEmergency does in advance what an emergency might be unable to do. The checks report what is still missing.
+func (e *Engine) prepareForEmergency(ctx context.Context) {
+	if e.inst.ReadMeta().Role == "" {
+		return // The instance has not been a primary or a mirror yet.
+	}
+	if err := errors.Join(e.inst.ReserveMeta(), e.inst.CloseGate(ctx)); err != nil {
+		e.log.DebugContext(ctx, "preparing for emergencies failed", slog.Any("error", err))
+	}
+}
+
+// startWarnings reports option files with which the server could not start. A running server can still be promoted.
+func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
+	if err := e.inst.CheckStartable(ctx, e.checkConn); err != nil {
+		return []engine.Warning{{
+			Code: "option_files_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: instance.FixOptions,
+			BlocksRestart: errors.Is(err, emergency.ErrCannotStart),
+		}}
+	}
+	return nil
+}
+
+// checkFailed returns the warning for a failed query that readiness depends on.
+func checkFailed(code, what string, err error) engine.Warning {
+	return engine.Warning{
+		Code: code, Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+		Text: fmt.Sprintf("%s could not be checked: %v", what, err),
+	}
+}
+
+// Statements that prove a privilege and change nothing: the server checks the privilege first, and then rejects the
+// argument. Setting a variable to its own value instead could undo a concurrent change.
+const (
+	trySemiSync = "set global rpl_semi_sync_master_enabled = 'dry run'"
+	tryReadOnly = "set global read_only = 'dry run'"
+	tryServerID = "set global server_id = 'dry run'"
+	trySyncLog  = "set global sync_binlog = 'dry run'"
+	tryInnoDB   = "set global innodb_flush_log_at_trx_commit = 'dry run'"
+	tryApplier  = "stop slave 'witness dry run'"
+	tryKill     = "set global max_connections = 'dry run'" // CONNECTION ADMIN, as KILL needs it
+)
+
+// checkAllowed fails unless the session that acts in an emergency has the privileges for the statements. A connection
+// keeps its global privileges, so each statement is tried once per connection. An earlier check of the
+// round must have called CheckConnected for the session.
+func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
+	connection := e.adminConn.ConnectionKey()
+	for _, text := range statements {
+		if tried, _ := e.allowed.Load(text); tried == connection {
+			continue
+		}
+		err := e.adminConn.ExecAll(ctx, text)
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil && !sqlconn.HasCode(err, sqlconn.CodeWrongValue, sqlconn.CodeWrongType, sqlconn.CodeNoConnectionName) {
+			return emergency.WithRemedy(err, "grant ALL PRIVILEGES to the agent's account, "+e.cfg.User)
+		}
+		e.allowed.Store(text, connection)
+	}
+	return nil
+}
+
+// minFreeSpace is the free space, in bytes, that the server needs to keep writing to a directory.
+const minFreeSpace = 1 << 20
+
+// checkDirectory fails unless the server could create and extend files in dir. what names the directory's use.
+func (e *Engine) checkDirectory(what, dir string) error {
+	if err := e.user.CheckWritable(dir); err != nil {
+		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "correct its permissions, or remount it")
+	}
+	if err := owner.CheckRoom(dir, minFreeSpace); err != nil {
+		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "free some space")
+	}
+	return nil
+}
+
+// checkDirectories checks every directory in which a commit may have to write.
+func (e *Engine) checkDirectories(ctx context.Context) error {
+	found, err := e.checkConn.QueryRow(ctx, "select @@global.log_bin_basename as log, @@global.tmpdir as tmp")
+	if err != nil {
+		return err
+	}
+	if err := e.checkDirectory("the data directory", e.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := e.checkDirectory("the binary log", filepath.Dir(e.inst.Resolve(found["log"]))); err != nil {
+		return err
+	}
+	for dir := range strings.SplitSeq(found["tmp"], ":") {
+		if err := e.checkDirectory("tmpdir", e.inst.Resolve(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

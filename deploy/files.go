@@ -30,22 +30,22 @@ func Fill(text string, values map[string]string) (string, error) {
 	lines := strings.Split(text, "\n")
 	for path, value := range values {
 		var err error
-		if lines, err = fill(lines, path, value); err != nil {
+		if lines, err = fillKey(lines, path, value); err != nil {
 			return "", err
 		}
 	}
 	return strings.Join(lines, "\n"), nil
 }
 
-func fill(lines []string, path, value string) ([]string, error) {
+func fillKey(lines []string, path, value string) ([]string, error) {
 	from, to := 0, len(lines)
 	for rest := path; ; {
 		key, below, section := strings.Cut(rest, ".")
-		at := find(lines, from, to, key)
+		at := findKey(lines, from, to, key)
 		if at < 0 {
 			return nil, fmt.Errorf("the annotated configuration has no %s", path)
 		}
-		from, to = at+1, end(lines, at, to)
+		from, to = at+1, endOfKey(lines, at, to)
 		if section {
 			rest = below
 			continue
@@ -62,8 +62,8 @@ func fill(lines []string, path, value string) ([]string, error) {
 	}
 }
 
-// indent returns the column of a line's key, after any list dash, or -1 if the line has no key.
-func indent(line string) int {
+// keyColumn returns the column of a line's key, after any list dash, or -1 if the line has no key.
+func keyColumn(line string) int {
 	key := strings.TrimLeft(line, " ")
 	if key == "" || key[0] == '#' {
 		return -1
@@ -71,11 +71,11 @@ func indent(line string) int {
 	return len(line) - len(strings.TrimPrefix(key, "- "))
 }
 
-// find returns the line of a top-level key within lines[from:to], or -1.
-func find(lines []string, from, to int, key string) int {
+// findKey returns the line of a top-level key within lines[from:to], or -1.
+func findKey(lines []string, from, to int, key string) int {
 	outermost := -1
 	for n := from; n < to; n++ {
-		column := indent(lines[n])
+		column := keyColumn(lines[n])
 		if outermost < 0 {
 			outermost = column
 		}
@@ -86,12 +86,12 @@ func find(lines []string, from, to int, key string) int {
 	return -1
 }
 
-// end returns the index after the last line that belongs to the key at line at.
-func end(lines []string, at, limit int) int {
+// endOfKey returns the index after the last line that belongs to the key at line at.
+func endOfKey(lines []string, at, limit int) int {
 	last := at
 	for n := at + 1; n < limit; n++ {
-		switch column := indent(lines[n]); {
-		case column > indent(lines[at]):
+		switch column := keyColumn(lines[n]); {
+		case column > keyColumn(lines[at]):
 			last = n
 		case column >= 0:
 			return last + 1

@@ -143,7 +143,7 @@ func Parse(raw []byte) (Config, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
-	c.takeWords()
+	c.normalizeEnums()
 	for n, endpoint := range c.Witness.Endpoints {
 		c.Witness.Endpoints[n] = withDefaultPort(endpoint)
 	}
@@ -211,12 +211,12 @@ func (c Config) Validate() []string {
 	check(filepath.IsAbs(c.RunDir), "run_dir (%q) must be an absolute path", c.RunDir)
 	check(len(c.Witness.Endpoints) > 0, "witness.endpoints must list the witness nodes (host:port each)")
 	for _, e := range c.Witness.Endpoints {
-		check(hostPort(e), "witness.endpoints: %q must be host:port", e)
+		check(isHostPort(e), "witness.endpoints: %q must be host:port", e)
 	}
 	for key, file := range map[string]string{"cert": c.TLS.Cert, "key": c.TLS.Key, "ca": c.TLS.CA} {
 		check(file != "", "tls.%s must name a file", key)
 	}
-	check(hostPort(c.Link.Advertise), "link.advertise (%q) must be a host:port that the partner can reach; it is "+
+	check(isHostPort(c.Link.Advertise), "link.advertise (%q) must be a host:port that the partner can reach; it is "+
 		"required if link.listen has no host", c.Link.Advertise)
 	check(slices.Contains(logLevels(), c.Log.Level),
 		"log.level (%q) must be debug, info, warn or error", c.Log.Level)
@@ -270,7 +270,7 @@ func (c Config) IsOf(k *identity.Keeper) error {
 	return nil
 }
 
-func hostPort(s string) bool {
+func isHostPort(s string) bool {
 	host, port, err := net.SplitHostPort(s)
 	return err == nil && host != "" && port != ""
 }

@@ -47,7 +47,7 @@ func TestExampleIsTheDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if normal(gotText) != normal(wantText) {
+	if normalizeMaps(gotText) != normalizeMaps(wantText) {
 		t.Errorf("example means\n%s\ndefaults are\n%s", gotText, wantText)
 	}
 }
@@ -71,7 +71,7 @@ func TestExampleForSQLServer(t *testing.T) {
 	if gotText != wantText {
 		t.Errorf("example means\n%s\ndefaults are\n%s", gotText, wantText)
 	}
-	for key := range keys(reflect.TypeFor[sqlserver.Config]()) {
+	for key := range yamlKeys(reflect.TypeFor[sqlserver.Config]()) {
 		if !strings.Contains(string(raw), key+":") {
 			t.Errorf("the example does not show %s", key)
 		}
@@ -94,7 +94,7 @@ func TestExampleForMariaDB(t *testing.T) {
 	if gotText != wantText {
 		t.Errorf("example means\n%s\ndefaults are\n%s", gotText, wantText)
 	}
-	for key := range keys(reflect.TypeFor[mariadb.Config]()) {
+	for key := range yamlKeys(reflect.TypeFor[mariadb.Config]()) {
 		if !strings.Contains(string(raw), key+":") {
 			t.Errorf("the example does not show %s", key)
 		}
@@ -121,7 +121,7 @@ func TestExampleForDemo(t *testing.T) {
 	if got.Instances[1].Demo != want {
 		t.Errorf("example means\n%+v\ndefaults are\n%+v", got.Instances[1].Demo, want)
 	}
-	for key := range keys(reflect.TypeFor[demo.Config]()) {
+	for key := range yamlKeys(reflect.TypeFor[demo.Config]()) {
 		if !strings.Contains(section, key+":") {
 			t.Errorf("the example does not show %s", key)
 		}
@@ -167,8 +167,8 @@ instances:
 	}
 }
 
-// keys are the names of a section's keys, those of its parts included.
-func keys(of reflect.Type) iter.Seq[string] {
+// yamlKeys are the names of a section's keys, those of its parts included.
+func yamlKeys(of reflect.Type) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for field := range of.Fields() {
 			key, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
@@ -179,7 +179,7 @@ func keys(of reflect.Type) iter.Seq[string] {
 				return
 			}
 			if field.Type.Kind() == reflect.Struct {
-				for inner := range keys(field.Type) {
+				for inner := range yamlKeys(field.Type) {
 					if !yield(inner) {
 						return
 					}
@@ -189,8 +189,8 @@ func keys(of reflect.Type) iter.Seq[string] {
 	}
 }
 
-// normal folds the two ways of writing an empty map.
-func normal(s string) string { return strings.ReplaceAll(s, ": null", ": {}") }
+// normalizeMaps folds the two ways of writing an empty map.
+func normalizeMaps(s string) string { return strings.ReplaceAll(s, ": null", ": {}") }
 
 func TestBadConfigurations(t *testing.T) {
 	const good = `

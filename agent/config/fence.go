@@ -80,8 +80,8 @@ func (g Gate) validate(where string, check checker) {
 		check(!g.Exclusive, "%s.exclusive needs gate.listen", where)
 		return
 	}
-	check(portOf(g.Listen), "%s.listen (%q) must be host:port", where, g.Listen)
-	check(hostPort(g.Reachable()), "%s.advertise (%q) must be a host:port that the partner can reach; it is required "+
+	check(isListenAddress(g.Listen), "%s.listen (%q) must be host:port", where, g.Listen)
+	check(isHostPort(g.Reachable()), "%s.advertise (%q) must be a host:port that the partner can reach; it is required "+
 		"if listen has no host", where, g.Reachable())
 	for _, a := range g.Allow {
 		_, err := parseNetwork(a)
@@ -129,6 +129,6 @@ func validateHook(h hook.Hook, i int, check checker) {
 	check(h.Timeout >= 0 && h.Timeout <= time.Hour, "%s.timeout (%v) must be 0 to 1h", where, h.Timeout)
 }
 
-func portOf(s string) bool {
-	return hostPort(s) || strings.HasPrefix(s, ":") && hostPort("any"+s)
+func isListenAddress(s string) bool {
+	return isHostPort(s) || strings.HasPrefix(s, ":") && isHostPort("any"+s)
 }

@@ -61,14 +61,14 @@ func (c Config) validateVIP(i Instance, where string, taken map[netip.Addr]strin
 				"here: choose an unused address", where, ip, key)
 		}
 	}
-	check(i.answersAnywhere(v.Prefixes()), "%s: nothing would listen on these addresses: make the database listen on "+
+	check(i.listensOnAll(v.Prefixes()), "%s: nothing would listen on these addresses: make the database listen on "+
 		"all addresses (listen: \":PORT\", with advertise set for the partner), or add a gate (gate.listen: \":PORT\")",
 		where)
 }
 
-// answersAnywhere reports whether the database or the gate listens on a wildcard address that covers the given
+// listensOnAll reports whether the database or the gate listens on a wildcard address that covers the given
 // addresses.
-func (i Instance) answersAnywhere(addresses []netip.Prefix) bool {
+func (i Instance) listensOnAll(addresses []netip.Prefix) bool {
 	return slices.ContainsFunc([]string{i.Listen(), i.Gate.Listen}, func(listen string) bool {
 		host, _, err := net.SplitHostPort(listen)
 		if err != nil {

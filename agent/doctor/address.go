@@ -17,15 +17,15 @@ func (h host) checkAddresses(i config.Instance) []Finding {
 		where, err := vip.Look(a, i.VIP.Interface)
 		switch {
 		case err != nil:
-			f = f.bad(err, "fix this error; until then the agent cannot use the address")
+			f = f.withError(err, "fix this error; until then the agent cannot use the address")
 		case where.Here && mirror:
-			f = f.weak("on "+where.Interface+", though this host is the mirror", "start the agent, which removes the address")
+			f = f.withWarning("on "+where.Interface+", though this host is the mirror", "start the agent, which removes the address")
 		case where.Here:
 			f.Detail = "on " + where.Interface
 		case where.Other != nil && mirror:
 			f.Detail = fmt.Sprintf("in use by %v, presumably the primary; here it would be on %s", where.Other, where.Interface)
 		case where.Other != nil:
-			f = f.weak(fmt.Sprintf("in use by another machine (%v), so this host will not take it", where.Other),
+			f = f.withWarning(fmt.Sprintf("in use by another machine (%v), so this host will not take it", where.Other),
 				"nothing, if that is the pair's primary; otherwise choose an unused address")
 		default:
 			f.Detail = "not in use; here it would be on " + where.Interface

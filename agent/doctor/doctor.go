@@ -56,11 +56,11 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	// The instances come first, so that the checks of the host see what was fixed.
 	var instances []Finding
 	for _, i := range c.Instances {
-		instances = append(instances, h.examine(ctx, i, options)...)
+		instances = append(instances, h.examineInstance(ctx, i, options)...)
 	}
 	found := []Finding{checkDir("state directory", c.StateDir), checkDir("run directory", c.RunDir)}
-	found = append(found, checkCertificate(c), checkAtRest(c))
-	found = append(found, h.checkFiles()...)
+	found = append(found, checkCertificate(c), checkPermissions(c))
+	found = append(found, h.checkEpochFiles()...)
 	running := h.memory.InUse()
 	found = append(found, checkKernel(ctx, c.Fence))
 	for _, i := range c.Instances {
@@ -71,7 +71,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 		found = append(found, checkPoolers(ctx, i)...)
 	}
 	found = append(found, checkWatchdog(c.Fence))
-	found = append(found, h.checkOthers(ctx)...)
+	found = append(found, h.checkPeers(ctx)...)
 	return append(found, instances...)
 }
 
@@ -85,22 +85,22 @@ type host struct {
 func checkDir(what, dir string) Finding {
 	f := Finding{Check: what, Result: Good, Detail: dir + " is writable"}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return f.bad(err, "create it, owned by the agent's user (root)")
+		return f.withError(err, "create it, owned by the agent's user (root)")
 	}
 	path := filepath.Join(dir, fmt.Sprintf(".doctor-%d", os.Getpid()))
 	err := safefile.Replace(path, []byte("doctor\n"), true)
 	if err = errors.Join(err, os.Remove(path)); err != nil {
-		return f.bad(err, "run this as the agent's user (root), and check the disk")
+		return f.withError(err, "run this as the agent's user (root), and check the disk")
 	}
 	return f
 }
 
-func (f Finding) bad(err error, do string) Finding {
+func (f Finding) withError(err error, do string) Finding {
 	f.Result, f.Detail, f.Do = Bad, engine.OneLine(err.Error()), do
 	return f
 }
 
-func (f Finding) weak(detail, do string) Finding {
+func (f Finding) withWarning(detail, do string) Finding {
 	f.Result, f.Detail, f.Do = Weak, detail, do
 	return f
 }
@@ -112,49 +112,49 @@ func checkCertificate(c config.Config) Finding {
 		"needs one to start"
 	k, err := identity.Open(c.TLS, identity.Host, nil)
 	if err != nil {
-		return f.bad(err, do)
+		return f.withError(err, do)
 	}
 	if err := c.IsOf(k); err != nil {
-		return f.bad(err, do)
+		return f.withError(err, do)
 	}
 	end := k.Expires()
 	f.Detail = k.Self().URI().String() + ", until " + end.UTC().Format(certificate.DateFormat)
 	ca, _ := k.CAExpiry()
 	switch text := certificate.Warning(k); {
 	case k.CAWarning() != "" && identity.Due(ca.Expires):
-		return f.bad(errors.New(text), "replace the CA certificate in "+ca.File)
+		return f.withError(errors.New(text), "replace the CA certificate in "+ca.File)
 	case identity.Due(end):
-		return f.bad(errors.New(text), do)
+		return f.withError(errors.New(text), do)
 	case k.CAWarning() != "":
-		return f.weak(text, "replace the CA certificate in "+ca.File)
+		return f.withWarning(text, "replace the CA certificate in "+ca.File)
 	case text != "":
-		return f.weak(text, "fix its files or replace it; the agent's log shows why it was not renewed")
+		return f.withWarning(text, "fix its files or replace it; the agent's log shows why it was not renewed")
 	}
 	return f
 }
 
-// checkAtRest checks that other users cannot read or write the agent's files.
-func checkAtRest(c config.Config) Finding {
+// checkPermissions checks that other users cannot read or write the agent's files.
+func checkPermissions(c config.Config) Finding {
 	f := Finding{Check: "files at rest", Result: Good, Detail: "not accessible to other users"}
 	open, err := c.OpenAtRest()
 	switch {
 	case err != nil:
-		return f.bad(err, "fix this error; until then the agent cannot start")
+		return f.withError(err, "fix this error; until then the agent cannot start")
 	case len(open) > 0:
-		return f.weak("accessible to other users: "+strings.Join(open, ", "), safefile.HowClosed)
+		return f.withWarning("accessible to other users: "+strings.Join(open, ", "), safefile.HowClosed)
 	}
 	return f
 }
 
-// checkFiles reads each instance's epoch file.
-func (h host) checkFiles() []Finding {
+// checkEpochFiles reads each instance's epoch file.
+func (h host) checkEpochFiles() []Finding {
 	var found []Finding
 	for _, c := range h.config.Instances {
 		f := Finding{Check: "epoch file of " + c.Name, Result: Good}
 		file, known, err := h.memory.Epoch(c.Name).Load()
 		switch {
 		case err != nil:
-			f = f.bad(err, "see the message; witnessctl pair show has the witness's view")
+			f = f.withError(err, "see the message; witnessctl pair show has the witness's view")
 		case !known:
 			f.Detail = "none: the instance is not in a pair yet"
 		default:
@@ -173,11 +173,11 @@ func checkKernel(ctx context.Context, c config.Fence) Finding {
 	err := fence.TryKernel(ctx, c.Table)
 	switch {
 	case err == nil && (c.Level == config.FenceGate || c.Level == config.FenceEngine):
-		return f.weak(f.Detail+", but fence.level is "+c.Level, "set fence.level to auto")
+		return f.withWarning(f.Detail+", but fence.level is "+c.Level, "set fence.level to auto")
 	case err != nil && c.Level == config.FenceKernel:
-		return f.bad(err, "the agent cannot start: fix this error, or set fence.level to auto")
+		return f.withError(err, "the agent cannot start: fix this error, or set fence.level to auto")
 	case err != nil:
-		return f.weak(engine.OneLine(err.Error()),
+		return f.withWarning(engine.OneLine(err.Error()),
 			"without it, only a gate or a watchdog fences the database if the agent is killed or frozen")
 	}
 	return f
@@ -193,7 +193,7 @@ func checkGate(i config.Instance, running bool) Finding {
 	case running && errors.Is(err, syscall.EADDRINUSE):
 		f.Detail = "the running agent listens on " + i.Gate.Listen
 	default:
-		return f.bad(err, "change gate.listen, or stop the process that uses the port")
+		return f.withError(err, "change gate.listen, or stop the process that uses the port")
 	}
 	return f
 }
@@ -209,10 +209,10 @@ func checkWatchdog(c config.Fence) Finding {
 	// Opening the device would start it.
 	info, err := os.Stat(c.WatchdogDevice)
 	if err != nil {
-		return f.bad(err, "load a watchdog kernel module such as softdog, or clear fence.watchdog_device")
+		return f.withError(err, "load a watchdog kernel module such as softdog, or clear fence.watchdog_device")
 	}
 	if info.Mode()&os.ModeCharDevice == 0 {
-		return f.weak(c.WatchdogDevice+" is not a device", "set fence.watchdog_device to the watchdog's device")
+		return f.withWarning(c.WatchdogDevice+" is not a device", "set fence.watchdog_device to the watchdog's device")
 	}
 	f.Detail = c.WatchdogDevice + " exists"
 	return f

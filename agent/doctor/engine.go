@@ -11,16 +11,16 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// examinePatience bounds the examination of one instance: a hanging database must not hang the doctor.
-const examinePatience = time.Minute
+// examineTimeout bounds the examination of one instance: a hanging database must not hang the doctor.
+const examineTimeout = time.Minute
 
-// examine runs the engine's checks for an instance, after its fixes if those are requested.
-func (h host) examine(ctx context.Context, c config.Instance, options Options) []Finding {
-	ctx, cancel := context.WithTimeout(ctx, examinePatience)
+// examineInstance runs the engine's checks for an instance, after its fixes if those are requested.
+func (h host) examineInstance(ctx context.Context, c config.Instance, options Options) []Finding {
+	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	examiner, err := c.Examiner()
 	if err != nil {
-		return []Finding{Finding{Check: c.Name}.bad(err, "see the message")}
+		return []Finding{Finding{Check: c.Name}.withError(err, "see the message")}
 	}
 	if examiner == nil {
 		return nil
@@ -55,7 +55,7 @@ func Mended(instance string, all []engine.Mended, dry bool) []Finding {
 		f := Finding{Check: instance + ": " + word, Result: Good, Detail: m.What + ": " + m.How}
 		if m.Err != nil {
 			f.Check = instance + ": not fixed"
-			f = f.bad(m.Err, strings.TrimSuffix(m.What+" by hand: "+m.How, ": "))
+			f = f.withError(m.Err, strings.TrimSuffix(m.What+" by hand: "+m.How, ": "))
 		}
 		found = append(found, f)
 	}
@@ -70,8 +70,8 @@ func (h host) partnerOf(ctx context.Context, instance string, options Options) e
 		p.Pair, p.Host, p.Address = file.Name, file.Peer.Host, file.Peer.ServiceAddress
 		who, err := identity.Open(h.config.TLS, identity.Host, nil)
 		if err == nil && p.Host != "" && file.Peer.LinkAddress != "" {
-			says, _ := link.Describe(ctx, file.Peer.LinkAddress, nil, who, identity.Named(identity.Host, p.Host), file.Pair)
-			p.Description = says.Text
+			reply, _ := link.Describe(ctx, file.Peer.LinkAddress, nil, who, identity.Named(identity.Host, p.Host), file.Pair)
+			p.Description = reply.Text
 		}
 	}
 	if address, ok := options.Partners[instance]; ok {

@@ -16,7 +16,7 @@ import (
 
 func TestDoctorUsesLearnedNodes(t *testing.T) {
 	house := identitytest.New(t, "house")
-	current := answering(t, house.Keeper(identity.Node, "n4"), identity.Only(identity.Host),
+	current := startHealthServer(t, house.Keeper(identity.Node, "n4"), identity.Only(identity.Host),
 		healthv1.HealthCheckResponse_SERVING)
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,11 +36,11 @@ func TestDoctorUsesLearnedNodes(t *testing.T) {
 
 func TestDoctorNamesARemovedNode(t *testing.T) {
 	house := identitytest.New(t, "house")
-	removed := answering(t, house.Keeper(identity.Node, "n1"), identity.Only(identity.Host),
+	removed := startHealthServer(t, house.Keeper(identity.Node, "n1"), identity.Only(identity.Host),
 		healthv1.HealthCheckResponse_NOT_SERVING, "witness.member")
 	h := host{config: config.Config{StateDir: t.TempDir(), Witness: config.Witness{Endpoints: []string{removed}}}}
 	found := h.checkNodes(t.Context(), house.Keeper(identity.Host, "db1"))
-	if len(found) != 1 || !strings.Contains(found[0].Detail, "not a member") || found[0].Do != replaceIt {
+	if len(found) != 1 || !strings.Contains(found[0].Detail, "not a member") || found[0].Do != remedyRemove {
 		t.Errorf("found %+v", found)
 	}
 }

@@ -7,8 +7,8 @@ import (
 // meterWindow is the averaging window: long enough to smooth bursts, short enough to show a change of rate.
 const meterWindow = 10 * time.Second
 
-// meterStart is the shortest span of samples that yields a rate.
-const meterStart = time.Second
+// minMeterSpan is the shortest span of samples that yields a rate.
+const minMeterSpan = time.Second
 
 // Meter estimates the rate and remaining time of a step. The zero value is ready to use.
 type Meter struct {
@@ -40,7 +40,7 @@ func (m *Meter) Measure(p Progress, at time.Time) Progress {
 	}
 	first := m.samples[0]
 	took := at.Sub(first.at)
-	if took < meterStart {
+	if took < minMeterSpan {
 		return p
 	}
 	p.Rate = int64(float64(now.done-first.done) / took.Seconds())

@@ -18,14 +18,14 @@ func (p Progress) String() string {
 			more = append(more, Bytes(p.Total-done)+" behind")
 		} else {
 			_, _, unit := unitOf(p.Total)
-			more = append(more, strings.TrimSuffix(bytesIn(done, p.Total), " "+unit)+" of "+Bytes(p.Total))
+			more = append(more, strings.TrimSuffix(formatBytesLike(done, p.Total), " "+unit)+" of "+Bytes(p.Total))
 		}
 		if p.Rate > 0 {
 			more = append(more, Bytes(p.Rate)+"/s")
 		}
 		switch {
 		case p.Left > 0:
-			more = append(more, roughly(p.Left)+" left")
+			more = append(more, formatEstimate(p.Left)+" left")
 		case p.Left < 0:
 			more = append(more, "not catching up")
 		}
@@ -40,10 +40,10 @@ func (p Progress) String() string {
 }
 
 // Bytes formats a size in powers of 1000, such as "2.6 GB".
-func Bytes(n int64) string { return bytesIn(n, n) }
+func Bytes(n int64) string { return formatBytesLike(n, n) }
 
-// bytesIn formats n in the unit that suits like.
-func bytesIn(n, like int64) string {
+// formatBytesLike formats n in the unit that suits like.
+func formatBytesLike(n, like int64) string {
 	size, digits, unit := unitOf(like)
 	return fmt.Sprintf("%.*f %s", digits, float64(n)/float64(size), unit)
 }
@@ -64,8 +64,8 @@ func unitOf(n int64) (size int64, digits int, unit string) {
 	return size, digits, unit
 }
 
-// roughly formats an estimated duration with low precision.
-func roughly(d time.Duration) string {
+// formatEstimate formats an estimated duration with low precision.
+func formatEstimate(d time.Duration) string {
 	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%d s", max(1, int(d.Round(time.Second)/time.Second)))

@@ -15,8 +15,8 @@ type configError struct{ err error }
 func (e *configError) Error() string { return e.err.Error() }
 func (e *configError) Unwrap() error { return e.err }
 
-// configured adds --config to cmd and passes the loaded configuration to run.
-func configured(cmd *cobra.Command, run func(*cobra.Command, config.Config) error) *cobra.Command {
+// withConfig adds --config to cmd and passes the loaded configuration to run.
+func withConfig(cmd *cobra.Command, run func(*cobra.Command, config.Config) error) *cobra.Command {
 	path := cmd.Flags().String("config", defaultConfig, "configuration `file`")
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -31,7 +31,7 @@ func configured(cmd *cobra.Command, run func(*cobra.Command, config.Config) erro
 
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "check the configuration, or print an example"}
-	cmd.AddCommand(configured(&cobra.Command{
+	cmd.AddCommand(withConfig(&cobra.Command{
 		Use:   "check",
 		Short: "validate the configuration and print its effective values",
 	}, func(cmd *cobra.Command, c config.Config) error {

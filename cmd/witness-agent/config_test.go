@@ -8,11 +8,11 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 )
 
-// printed runs a command line and returns its output.
-func printed(t *testing.T, args ...string) string {
+// commandOutput runs a command line and returns its output.
+func commandOutput(t *testing.T, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer
-	cmd := root()
+	cmd := rootCommand()
 	cmd.SetArgs(args)
 	cmd.SetOut(&out)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {
@@ -26,12 +26,12 @@ func TestFilesPrinted(t *testing.T) {
 	for engine, want := range map[string]string{
 		"postgres": config.EnginePostgres, "mariadb": config.EngineMariaDB, "sqlserver": config.EngineMirroring,
 	} {
-		c, err := config.Parse([]byte(printed(t, "config", "example", "--engine", engine)))
+		c, err := config.Parse([]byte(commandOutput(t, "config", "example", "--engine", engine)))
 		if err != nil || c.Instances[0].Engine != want {
 			t.Errorf("%s: %v, %+v", engine, err, c.Instances)
 		}
 	}
-	if text := printed(t, "config", "unit"); !strings.Contains(text, "ExecStart=/usr/bin/witness-agent run") {
+	if text := commandOutput(t, "config", "unit"); !strings.Contains(text, "ExecStart=/usr/bin/witness-agent run") {
 		t.Errorf("the unit is\n%s", text)
 	}
 }

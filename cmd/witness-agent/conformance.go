@@ -86,7 +86,7 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	if f.list {
 		return conformance.List(cmd.OutOrStdout())
 	}
-	o, err := f.resolve()
+	o, err := f.toOptions()
 	if err != nil {
 		return usageError(err)
 	}
@@ -107,8 +107,8 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	return nil
 }
 
-// resolve turns the flags into options.
-func (f conformanceFlags) resolve() (conformance.Options, error) {
+// toOptions turns the flags into options.
+func (f conformanceFlags) toOptions() (conformance.Options, error) {
 	o := f.options
 	if max(len(f.endpoints), len(f.backupDirs), len(f.starts), len(f.kills)) > len(f.servers) {
 		return o, errors.New("--endpoint, --backup-dir, --start-command or --kill-command is given more often than --server")

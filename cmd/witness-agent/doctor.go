@@ -26,7 +26,7 @@ type doctorFlags struct {
 
 func doctorCommand() *cobra.Command {
 	var flags doctorFlags
-	cmd := configured(&cobra.Command{
+	cmd := withConfig(&cobra.Command{
 		Use:   "doctor",
 		Short: "check the agent, its databases and the fence on this host",
 		Long: `Check whether the agent can work on this host: its directories, certificate and files, the kernel fence
@@ -46,7 +46,7 @@ It may reload a server but never restarts one. --fix --dry-run only prints the c
 
 Exit codes: 0 no errors (warnings are allowed), 1 a check found an error, 2 wrong usage or configuration.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
-		return flags.report(hangup.Within(cmd.Context()), cmd.OutOrStdout(), c)
+		return flags.runChecks(hangup.Within(cmd.Context()), cmd.OutOrStdout(), c)
 	})
 	cmd.Flags().StringVarP(&flags.output, "output", "o", "table", "output `format`: table or json")
 	cmd.Flags().BoolVar(&flags.json, "json", false, "same as --output json")
@@ -57,8 +57,8 @@ Exit codes: 0 no errors (warnings are allowed), 1 a check found an error, 2 wron
 	return cmd
 }
 
-// options validates the flags and converts them to options.
-func (f doctorFlags) options(c config.Config) (doctor.Options, error) {
+// toOptions validates the flags and converts them to options.
+func (f doctorFlags) toOptions(c config.Config) (doctor.Options, error) {
 	options := doctor.Options{Partners: map[string]string{}, Fix: f.fix, DryRun: f.dryRun}
 	if f.dryRun && !f.fix {
 		return options, errors.New("--dry-run requires --fix")
@@ -86,14 +86,14 @@ func (f doctorFlags) options(c config.Config) (doctor.Options, error) {
 	return options, nil
 }
 
-func (f doctorFlags) report(ctx context.Context, w io.Writer, c config.Config) error {
+func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config) error {
 	if f.json {
 		f.output = "json"
 	}
 	if f.output != "table" && f.output != "json" {
 		return &configError{fmt.Errorf("--output (%q) must be table or json", f.output)}
 	}
-	options, err := f.options(c)
+	options, err := f.toOptions(c)
 	if err != nil {
 		return &configError{err}
 	}

@@ -16,7 +16,7 @@ import (
 
 func enrollCommand() *cobra.Command {
 	var tokenFile string
-	cmd := configured(&cobra.Command{
+	cmd := withConfig(&cobra.Command{
 		Use:   "enroll",
 		Short: "get this host's certificate from the witness, with a one-time token",
 		Long: `Get this host's certificate from the witness, using a token from "witnessctl token create". The token is

@@ -26,7 +26,7 @@ func fenceCommand() *cobra.Command {
 }
 
 func fenceShowCommand() *cobra.Command {
-	return configured(&cobra.Command{
+	return withConfig(&cobra.Command{
 		Use:   "show",
 		Short: "show which clients the kernel fence admits",
 	}, func(cmd *cobra.Command, c config.Config) error {
@@ -62,7 +62,7 @@ func fenceShowCommand() *cobra.Command {
 
 func fenceRemoveCommand() *cobra.Command {
 	var yes bool
-	cmd := configured(&cobra.Command{
+	cmd := withConfig(&cobra.Command{
 		Use:   "remove",
 		Short: "remove the kernel fence before uninstalling",
 		Long: `Remove the agent's nftables table, which opens the database ports to all clients. First remove the host's
@@ -81,22 +81,22 @@ a pair, clients could reach it without a write lease, so the command refuses unl
 
 // removeFence refuses while an agent is running, because it would restore the fence. Without force, it also refuses
 // while an instance is in a pair, because clients could then reach it without a write lease.
-func removeFence(c config.Config, opened bool) error {
-	remembered := memory.In(c.StateDir, c.RunDir)
-	lock, err := remembered.Lock()
+func removeFence(c config.Config, force bool) error {
+	state := memory.In(c.StateDir, c.RunDir)
+	lock, err := state.Lock()
 	if err != nil {
 		return fmt.Errorf("stop the agent first, or it would restore the fence: %w", err)
 	}
 	defer lock.Close()
 	for _, i := range c.Instances {
-		file, known, err := remembered.Epoch(i.Name).Load()
+		file, known, err := state.Epoch(i.Name).Load()
 		if err == nil && !known {
 			continue
 		}
 		if err == nil {
 			err = fmt.Errorf("instance %s is in pair %s", i.Name, file.Name)
 		}
-		if !opened {
+		if !force {
 			return errors.Join(err, errors.New("without the fence, clients could reach a database that has no write lease: "+
 				"remove the pair first (witnessctl pair remove), or pass --yes"))
 		}
@@ -106,7 +106,7 @@ func removeFence(c config.Config, opened bool) error {
 
 func fenceAtEndCommand() *cobra.Command {
 	var wait bool
-	cmd := configured(&cobra.Command{
+	cmd := withConfig(&cobra.Command{
 		Use:   "at-end",
 		Short: "fence the databases when a dead agent's lease expires (run by systemd)",
 		Long: `Fence this host's databases when the write lease of an exited agent expires, unless an agent is running
@@ -114,7 +114,7 @@ again by then. The systemd unit runs this after every exit of the agent (ExecSto
 background process and returns immediately; with --wait it stays in the foreground.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		if !wait {
-			return leaveBehind(c.File, "fence", "at-end", "--wait") // runs in the root directory
+			return startDetached(c.File, "fence", "at-end", "--wait") // runs in the root directory
 		}
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
 		hangup.Outlive()
@@ -125,7 +125,7 @@ background process and returns immediately; with --wait it stays in the foregrou
 }
 
 func fenceGuardCommand() *cobra.Command {
-	return configured(&cobra.Command{
+	return withConfig(&cobra.Command{
 		Use:   "guard",
 		Short: "fence the databases whenever a lease expires (run by the agent on Windows)",
 		Long: `Fence this host's databases whenever their write lease expires while the agent is dead or frozen. On Windows
@@ -138,9 +138,9 @@ is stronger. It exits after a minute without an agent.`,
 	})
 }
 
-// leaveBehind runs this program with args in its own process group, so that it survives the unit's main process and
+// startDetached runs this program with args in its own process group, so that it survives the unit's main process and
 // signals to the terminal's group.
-func leaveBehind(config string, words ...string) error {
+func startDetached(config string, words ...string) error {
 	config, err := filepath.Abs(config)
 	if err != nil {
 		return fmt.Errorf("find the configuration: %w", err)
@@ -152,7 +152,7 @@ func leaveBehind(config string, words ...string) error {
 	//nolint:noctx // It outlives this process.
 	cmd := exec.Command(self, append(words, "--config", config)...)
 	cmd.Dir, cmd.Stderr = filepath.VolumeName(self)+string(filepath.Separator), os.Stderr
-	cmd.SysProcAttr = apart()
+	cmd.SysProcAttr = detachedProcess()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the watchdog process: %w", err)
 	}

@@ -46,7 +46,7 @@ It also frees a former mirror on this host, which the agent keeps stopped after 
 
 // freeCopy makes the copy in dir a standalone database, unless the agent configured at path manages it. A missing or
 // unreadable configuration is not an error.
-func freeCopy(ctx context.Context, path, dir, configFile string, say func(string)) error {
+func freeCopy(ctx context.Context, path, dir, configFile string, report func(string)) error {
 	c, err := config.Load(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -55,13 +55,13 @@ func freeCopy(ctx context.Context, path, dir, configFile string, say func(string
 		if i.Engine == config.EnginePostgres && sameDir(i.Postgres.DataDir, dir) {
 			state := memory.In(c.StateDir, c.RunDir)
 			if _, paired, err := state.Epoch(i.Name).Load(); err == nil && !paired && state.Retired(i.Name).Exists() {
-				return postgres.FreeFormerMirror(ctx, i.Postgres, say)
+				return postgres.FreeFormerMirror(ctx, i.Postgres, report)
 			}
 			return fmt.Errorf("%s belongs to instance %s, which this host's agent manages (%s); to dissolve a pair, use "+
 				"witnessctl pair remove", dir, i.Name, path)
 		}
 	}
-	return postgres.FreeCopy(filepath.Clean(dir), configFile, say)
+	return postgres.FreeCopy(filepath.Clean(dir), configFile, report)
 }
 
 func sameDir(a, b string) bool {

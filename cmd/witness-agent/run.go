@@ -55,9 +55,9 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	if err != nil {
 		return &configError{err}
 	}
-	giveGatesRoom(c)
+	raiseProcsForGates(c)
 	a, err := agent.New(c, agent.Options{
-		Logger: log, Version: version.This().String(), StartGuard: guardian(path), Control: true,
+		Logger: log, Version: version.This().String(), StartGuard: guardStarter(path), Control: true,
 	})
 	if err != nil {
 		return err
@@ -65,9 +65,9 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	return runUntilStopped(ctx, a)
 }
 
-// giveGatesRoom doubles GOMAXPROCS if a gate is configured, unless the administrator has set it. A gate thread that
-// waits for data occupies a scheduler slot, which must not delay leases or other gates.
-func giveGatesRoom(c config.Config) {
+// raiseProcsForGates doubles GOMAXPROCS if a gate is configured, unless the administrator has set it. A gate thread
+// that waits for data occupies a scheduler slot, which must not delay leases or other gates.
+func raiseProcsForGates(c config.Config) {
 	gated := slices.ContainsFunc(c.Instances, func(i config.Instance) bool { return i.Gate.Listen != "" })
 	if gated && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(2 * runtime.GOMAXPROCS(0))

@@ -10,5 +10,5 @@ const defaultConfig = "/etc/witnessd/witness-agent.yaml"
 // serviceCommands returns nothing: services exist only on Windows.
 func serviceCommands() []*cobra.Command { return nil }
 
-// guardian returns nil: only Windows needs a watchdog process. Elsewhere the kernel or the supervisor fences.
-func guardian(string) func() error { return nil }
+// guardStarter returns nil: only Windows needs a watchdog process. Elsewhere the kernel or the supervisor fences.
+func guardStarter(string) func() error { return nil }

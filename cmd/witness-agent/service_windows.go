@@ -27,21 +27,21 @@ const defaultConfig = `C:\ProgramData\witnessd\witness-agent.yaml`
 const serviceName = "witness-agent"
 
 const (
-	// restartAfter is how long Windows waits before it restarts a failed agent. It is within the shortest lease.
-	restartAfter = time.Second
-	// stopPatience bounds the wait for the service to stop.
-	stopPatience = 20 * time.Second
+	// restartDelay is how long Windows waits before it restarts a failed agent. It is within the shortest lease.
+	restartDelay = time.Second
+	// stopTimeout bounds the wait for the service to stop.
+	stopTimeout = 20 * time.Second
 )
 
-// guardian returns a function that starts the watchdog process, `fence guard`.
-func guardian(config string) func() error {
-	return func() error { return leaveBehind(config, "fence", "guard") }
+// guardStarter returns a function that starts the watchdog process, `fence guard`.
+func guardStarter(config string) func() error {
+	return func() error { return startDetached(config, "fence", "guard") }
 }
 
 func serviceCommands() []*cobra.Command {
 	cmd := &cobra.Command{Use: "service", Short: "manage the agent's Windows service"}
 	cmd.AddCommand(serviceInstall(), serviceRun(),
-		serviceVerb("uninstall", "remove the service and leave the databases running", uninstall),
+		serviceVerb("uninstall", "remove the service and leave the databases running", uninstallService),
 		serviceVerb("start", "start the service", func(s *mgr.Service) error { return s.Start() }),
 		serviceVerb("stop", "stop the service and leave the databases running; restart it within the lease",
 			stopService),
@@ -67,7 +67,7 @@ needs these rights on SQL Server's service, and "Log on as a service".`,
 			if err != nil {
 				return err
 			}
-			return install(config, account, password)
+			return installService(config, account, password)
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file` that the service reads")
@@ -89,7 +89,7 @@ func readPassword(path string) (string, error) {
 	return password, nil
 }
 
-func install(config, account, password string) error {
+func installService(config, account, password string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
@@ -110,7 +110,7 @@ func install(config, account, password string) error {
 		return fmt.Errorf("create service %s: %w", serviceName, err)
 	}
 	defer s.Close()
-	again := mgr.RecoveryAction{Type: mgr.ServiceRestart, Delay: restartAfter}
+	again := mgr.RecoveryAction{Type: mgr.ServiceRestart, Delay: restartDelay}
 	const forgetAfter = 24 * 60 * 60 // seconds
 	if err := s.SetRecoveryActions([]mgr.RecoveryAction{again, again, again}, forgetAfter); err != nil {
 		return errors.Join(fmt.Errorf("configure the service's recovery actions: %w", err), s.Delete())
@@ -147,7 +147,7 @@ func serviceVerb(use, short string, do func(*mgr.Service) error) *cobra.Command 
 	}}
 }
 
-func uninstall(s *mgr.Service) error {
+func uninstallService(s *mgr.Service) error {
 	if err := stopService(s); err != nil {
 		return err
 	}
@@ -159,13 +159,13 @@ func stopService(s *mgr.Service) error {
 	if err != nil && !errors.Is(err, windows.ERROR_SERVICE_NOT_ACTIVE) {
 		return err
 	}
-	for until := time.Now().Add(stopPatience); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
+	for until := time.Now().Add(stopTimeout); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		st, err := s.Query()
 		if err != nil || st.State == svc.Stopped {
 			return err
 		}
 	}
-	return fmt.Errorf("it has not stopped within %v", stopPatience)
+	return fmt.Errorf("it has not stopped within %v", stopTimeout)
 }
 
 func printStatus(s *mgr.Service) error {

@@ -33,10 +33,10 @@ type setup struct {
 
 	sql sqlServerFlags
 
-	find func() ([]config.Instance, error)
-	in   *bufio.Reader
-	out  io.Writer
-	asks bool // somebody is there to answer
+	find        func() ([]config.Instance, error)
+	in          *bufio.Reader
+	out         io.Writer
+	interactive bool // somebody is there to answer
 }
 
 func setupCommands() []*cobra.Command {
@@ -72,7 +72,7 @@ certificate and paired database.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s.in, s.out = bufio.NewReader(cmd.InOrStdin()), cmd.OutOrStdout()
 			if f, ok := cmd.InOrStdin().(*os.File); ok && isTerminal(f) {
-				s.asks, s.sql.AskPassword = true, s.askPassword(f)
+				s.interactive, s.sql.AskPassword = true, s.askPassword(f)
 			}
 			s.sql.noteGiven(cmd.Flags())
 			return s.run(hangup.Within(cmd.Context()))
@@ -91,7 +91,7 @@ certificate and paired database.`,
 	flags.BoolVar(&s.start, "start", true, "enable and start the agent when the host is ready")
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
-	s.sql.register(flags)
+	s.sql.registerFlags(flags)
 	return []*cobra.Command{cmd}
 }
 
@@ -116,7 +116,7 @@ func (s *setup) askPassword(terminal *os.File) func(string) (string, error) {
 			return "", err
 		}
 		line, err := s.in.ReadString('\n')
-		s.say("")
+		s.printLine("")
 		return strings.TrimRight(line, "\r\n"), errors.Join(err, restore())
 	}
 }
@@ -140,11 +140,11 @@ func (s *setup) hostValues() (map[string]string, error) {
 		return nil, err
 	}
 	nodes := strings.Join(s.witness, ",")
-	if err := s.ask("the witness's nodes, separated by commas", "--witness", &nodes); err != nil {
+	if err := s.promptIfEmpty("the witness's nodes, separated by commas", "--witness", &nodes); err != nil {
 		return nil, err
 	}
 	return map[string]string{
-		"host": strconv.Quote(s.host), "witness.endpoints": yamlList(endpoints(strings.Split(nodes, ","))),
+		"host": strconv.Quote(s.host), "witness.endpoints": yamlList(witnessEndpoints(strings.Split(nodes, ","))),
 		"link.advertise": strconv.Quote(net.JoinHostPort(cmp.Or(s.address, s.host), "7412")),
 	}, nil
 }
@@ -157,8 +157,8 @@ func yamlList(values []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// write saves a new configuration.
-func (s *setup) write(text string) error {
+// writeConfig saves a new configuration.
+func (s *setup) writeConfig(text string) error {
 	if err := safefile.MakeDir(filepath.Dir(s.path)); err != nil {
 		return fmt.Errorf("write the configuration: %w", err)
 	}
@@ -169,24 +169,26 @@ func (s *setup) write(text string) error {
 	return nil
 }
 
-// keep reports that an existing configuration is kept. ignored lists further flags that conflict with it.
-func (s *setup) keep(c config.Config, ignored ...string) {
+// reportKeptConfig reports that an existing configuration is kept. ignored lists further flags that conflict with it.
+func (s *setup) reportKeptConfig(c config.Config, ignored ...string) {
 	note := ""
-	if flags := append(s.unheeded(c), ignored...); len(flags) > 0 {
+	if flags := append(s.conflictingFlags(c), ignored...); len(flags) > 0 {
 		note = "; " +
 			"ignoring " + strings.Join(flags, " and ") + ": edit the file, or delete it and repeat this command"
 	}
-	s.say("configuration: keeping the existing %s%s", s.path, note)
+	s.printLine("configuration: keeping the existing %s%s", s.path, note)
 }
 
-func (s *setup) say(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format+"\n", args...) }
+func (s *setup) printLine(format string, args ...any) {
+	_, _ = fmt.Fprintf(s.out, format+"\n", args...)
+}
 
-// ask prompts for value if it is empty. Without a terminal, it returns an error that names the flag.
-func (s *setup) ask(what, flag string, value *string) error {
+// promptIfEmpty prompts for value if it is empty. Without a terminal, it returns an error that names the flag.
+func (s *setup) promptIfEmpty(what, flag string, value *string) error {
 	if *value != "" {
 		return nil
 	}
-	if s.asks {
+	if s.interactive {
 		_, _ = fmt.Fprintf(s.out, "%s: ", what)
 		line, err := s.in.ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -200,26 +202,26 @@ func (s *setup) ask(what, flag string, value *string) error {
 	return nil
 }
 
-// takeBack removes a newly written configuration after enrollment has failed. Otherwise a mistyped name would survive a
-// corrected rerun.
-func (s *setup) takeBack() error {
+// removeNewConfig removes a newly written configuration after enrollment has failed. Otherwise a mistyped name would
+// survive a corrected rerun.
+func (s *setup) removeNewConfig() error {
 	if !s.wrote {
 		return nil
 	}
 	if err := safefile.Remove(s.path); err != nil {
 		return fmt.Errorf("remove the new configuration: %w", err)
 	}
-	s.say("configuration: removed again because enrollment failed; correct the command and repeat it")
+	s.printLine("configuration: removed again because enrollment failed; correct the command and repeat it")
 	return nil
 }
 
-// unheeded returns the flags that conflict with an existing configuration.
-func (s *setup) unheeded(c config.Config) []string {
+// conflictingFlags returns the flags that conflict with an existing configuration.
+func (s *setup) conflictingFlags(c config.Config) []string {
 	var flags []string
 	if s.host != "" && s.host != c.Host {
 		flags = append(flags, "--host")
 	}
-	if len(s.witness) > 0 && !slices.Equal(endpoints(s.witness), c.Witness.Endpoints) {
+	if len(s.witness) > 0 && !slices.Equal(witnessEndpoints(s.witness), c.Witness.Endpoints) {
 		flags = append(flags, "--witness")
 	}
 	if dir := s.dataDir; dir != "" && !slices.ContainsFunc(c.Instances, func(i config.Instance) bool {
@@ -230,8 +232,8 @@ func (s *setup) unheeded(c config.Config) []string {
 	return flags
 }
 
-// endpoints adds the default port to witness node addresses that have none.
-func endpoints(nodes []string) []string {
+// witnessEndpoints adds the default port to witness node addresses that have none.
+func witnessEndpoints(nodes []string) []string {
 	var all []string
 	for _, node := range nodes {
 		all = append(all, sqlsetup.WithPort(strings.TrimSpace(node), "7401"))
@@ -250,28 +252,28 @@ func dataDir(i config.Instance) string {
 // enroll gets a certificate, unless there is one.
 func (s *setup) enroll(ctx context.Context, c config.Config) error {
 	if _, err := os.Stat(c.TLS.Cert); err == nil {
-		s.say("certificate: keeping the existing %s", c.TLS.Cert)
+		s.printLine("certificate: keeping the existing %s", c.TLS.Cert)
 		return nil
 	}
-	if err := s.certify(ctx, c); err != nil {
-		return errors.Join(err, s.takeBack())
+	if err := s.requestCertificate(ctx, c); err != nil {
+		return errors.Join(err, s.removeNewConfig())
 	}
 	return nil
 }
 
-func (s *setup) certify(ctx context.Context, c config.Config) error {
+func (s *setup) requestCertificate(ctx context.Context, c config.Config) error {
 	var token string
-	if s.tokenFile != "" || !s.asks {
+	if s.tokenFile != "" || !s.interactive {
 		var err error
 		if token, err = readToken(s.in, s.tokenFile); err != nil {
 			return err
 		}
 	}
-	if token == "" && !s.asks {
+	if token == "" && !s.interactive {
 		return &configError{fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
 			"--host %s\", or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host)}
 	}
-	if err := s.ask("a token, as witnessctl token create --host "+c.Host+" prints it", "standard input or --token-file",
+	if err := s.promptIfEmpty("a token, as witnessctl token create --host "+c.Host+" prints it", "standard input or --token-file",
 		&token); err != nil {
 		return err
 	}
@@ -279,7 +281,7 @@ func (s *setup) certify(ctx context.Context, c config.Config) error {
 	if err != nil {
 		return err
 	}
-	s.say("certificate: enrolled as %s", who.URI())
+	s.printLine("certificate: enrolled as %s", who.URI())
 	return nil
 }
 
@@ -297,6 +299,6 @@ func (s *setup) printChanges(done []engine.Mended) {
 		}
 	}
 	if len(lines) > 0 {
-		s.say("database: made these changes:\n  - %s", strings.Join(slices.Compact(lines), "\n  - "))
+		s.printLine("database: made these changes:\n  - %s", strings.Join(slices.Compact(lines), "\n  - "))
 	}
 }

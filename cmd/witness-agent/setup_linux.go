@@ -29,57 +29,57 @@ import (
 
 // runDatabase sets up an engine that the registry can discover: PostgreSQL or MariaDB.
 func (s *setup) runDatabase(ctx context.Context) error {
-	c, err := s.configure()
+	c, err := s.ensureConfig()
 	if err != nil {
 		return err
 	}
 	if err := s.enroll(ctx, c); err != nil {
 		return err
 	}
-	if err := s.ask("the other host of the pair", "--partner", &s.partner); err != nil {
+	if err := s.promptIfEmpty("the other host of the pair", "--partner", &s.partner); err != nil {
 		return err
 	}
 	_, port, _ := net.SplitHostPort(c.Instances[0].Listen())
 	partner := sqlsetup.WithPort(s.partner, port)
-	done, err := s.vacate(ctx, c, partner)
+	done, err := s.vacateMirror(ctx, c, partner)
 	if err == nil {
-		done = append(done, prepare(ctx, c, partner)...)
+		done = append(done, applyFixes(ctx, c, partner)...)
 	}
 	s.printChanges(done)
 	if err != nil {
 		return err
 	}
-	if err := s.examine(ctx, c, partner); err != nil {
+	if err := s.runDoctor(ctx, c, partner); err != nil {
 		return err
 	}
 	return s.begin(ctx)
 }
 
-// configure loads the existing configuration, or writes a new one.
-func (s *setup) configure() (config.Config, error) {
+// ensureConfig loads the existing configuration, or writes a new one.
+func (s *setup) ensureConfig() (config.Config, error) {
 	c, err := config.Load(s.path)
 	if err == nil {
-		s.keep(c)
+		s.reportKeptConfig(c)
 		return c, nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return c, &configError{err}
 	}
-	database, err := s.database()
+	database, err := s.selectDatabase()
 	if err != nil {
 		return c, err
 	}
-	text, err := s.text(database)
+	text, err := s.renderConfig(database)
 	if err != nil {
 		return c, err
 	}
 	if c, err = config.Parse([]byte(text)); err != nil {
 		return c, &configError{fmt.Errorf("the flags do not produce a valid configuration: %w", err)}
 	}
-	if err := s.write(text); err != nil {
+	if err := s.writeConfig(text); err != nil {
 		return c, err
 	}
-	s.say("configuration: wrote %s, for the database in %s", s.path, dataDir(database))
+	s.printLine("configuration: wrote %s, for the database in %s", s.path, dataDir(database))
 	c.File = s.path
 	return c, nil
 }
@@ -104,8 +104,8 @@ func findDatabases() ([]config.Instance, error) {
 	return found, err
 }
 
-// database chooses among the discovered databases, prompting if necessary.
-func (s *setup) database() (config.Instance, error) {
+// selectDatabase chooses among the discovered databases, prompting if necessary.
+func (s *setup) selectDatabase() (config.Instance, error) {
 	found, err := s.find()
 	if err != nil {
 		return config.Instance{}, err
@@ -130,16 +130,16 @@ func (s *setup) database() (config.Instance, error) {
 		return config.Instance{}, &configError{fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
 			strings.Join(dirs, ", "))}
 	case len(found) > 1:
-		if err := s.ask("the data directory, one of "+strings.Join(dirs, ", "), "--data-dir", &s.dataDir); err != nil {
+		if err := s.promptIfEmpty("the data directory, one of "+strings.Join(dirs, ", "), "--data-dir", &s.dataDir); err != nil {
 			return config.Instance{}, err
 		}
-		return s.database()
+		return s.selectDatabase()
 	}
 	return found[0], nil
 }
 
-// text fills in the annotated configuration for a database.
-func (s *setup) text(database config.Instance) (string, error) {
+// renderConfig fills in the annotated configuration for a database.
+func (s *setup) renderConfig(database config.Instance) (string, error) {
 	values, err := s.hostValues()
 	if err != nil {
 		return "", err
@@ -162,9 +162,9 @@ func (s *setup) text(database config.Instance) (string, error) {
 	return deploy.Fill(example, values)
 }
 
-// copied returns the instance that --mirror applies to: the one that --data-dir selects, or the only one. It never
-// guesses, because that could stop an unrelated database.
-func (s *setup) copied(c config.Config) (config.Instance, error) {
+// selectMirror returns the instance that --mirror applies to: the one that --data-dir selects, or the only one. It
+// never guesses, because that could stop an unrelated database.
+func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 	if s.dataDir == "" && len(c.Instances) == 1 {
 		return c.Instances[0], nil
 	}
@@ -179,19 +179,19 @@ func (s *setup) copied(c config.Config) (config.Instance, error) {
 		s.path, strings.Join(dirs, ", "))}
 }
 
-// vacate clears the data directory for a clone of the partner, unless the instance is already in a pair.
-func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]engine.Mended, error) {
+// vacateMirror clears the data directory for a clone of the partner, unless the instance is already in a pair.
+func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner string) ([]engine.Mended, error) {
 	if !s.mirror {
 		return nil, nil
 	}
-	i, err := s.copied(c)
+	i, err := s.selectMirror(c)
 	if err != nil {
 		return nil, err
 	}
 	if file, known, err := memory.In(c.StateDir, c.RunDir).Epoch(i.Name).Load(); err != nil {
 		return nil, err
 	} else if known {
-		s.say("database: already in pair %s; left unchanged", file.Name)
+		s.printLine("database: already in pair %s; left unchanged", file.Name)
 		return nil, nil
 	}
 	switch i.Engine {
@@ -208,9 +208,9 @@ func (s *setup) vacate(ctx context.Context, c config.Config, partner string) ([]
 // prepareTimeout bounds the changes to one instance, so that a database which hangs does not hang the command.
 const prepareTimeout = time.Minute
 
-// prepare applies each instance's fixes and returns those that succeeded. runDoctor retries the others and reports them
-// with a remedy.
-func prepare(ctx context.Context, c config.Config, partner string) (done []engine.Mended) {
+// applyFixes applies each instance's fixes and returns those that succeeded. runDoctor retries the others and reports
+// them with a remedy.
+func applyFixes(ctx context.Context, c config.Config, partner string) (done []engine.Mended) {
 	for _, i := range c.Instances {
 		examiner, err := i.Examiner()
 		if err != nil || examiner == nil {
@@ -225,8 +225,8 @@ func prepare(ctx context.Context, c config.Config, partner string) (done []engin
 	return done
 }
 
-// examine runs the doctor, and prints what is left for the administrator.
-func (s *setup) examine(ctx context.Context, c config.Config, partner string) error {
+// runDoctor runs the doctor, and prints what is left for the administrator.
+func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) error {
 	var left []doctor.Finding
 	bad, alone := false, false
 	for _, f := range doctor.Examine(ctx, c, doctor.Options{Fix: true, Partners: map[string]string{"": partner}}) {
@@ -246,9 +246,9 @@ func (s *setup) examine(ctx context.Context, c config.Config, partner string) er
 	if bad {
 		return errors.New("this host is not ready: fix the checks marked \"error\", then repeat this command")
 	}
-	s.say("this host is ready")
+	s.printLine("this host is ready")
 	if alone {
-		s.say("next: prepare %s with this command, --mirror and a token of its own", s.partner)
+		s.printLine("next: prepare %s with this command, --mirror and a token of its own", s.partner)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (s *setup) examine(ctx context.Context, c config.Config, partner string) er
 func (s *setup) begin(ctx context.Context) error {
 	const command = "systemctl enable --now witness-agent"
 	if _, err := os.Stat("/run/systemd/system"); !s.start || err != nil {
-		s.say("next: start the agent (%s)", command)
+		s.printLine("next: start the agent (%s)", command)
 		return nil //nolint:nilerr // The administrator starts it.
 	}
 	// Debian generates its units from start.conf, which may have changed.
@@ -267,7 +267,7 @@ func (s *setup) begin(ctx context.Context) error {
 			return fmt.Errorf("start the agent: %s: %w: %s", line, err, engine.OneLine(string(out)))
 		}
 	}
-	s.say("started the agent and enabled it at boot")
+	s.printLine("started the agent and enabled it at boot")
 	return nil
 }
 

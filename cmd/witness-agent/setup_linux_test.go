@@ -18,7 +18,7 @@ import (
 func newSetup(t *testing.T, answers string, dirs ...string) (*setup, *bytes.Buffer) {
 	var out bytes.Buffer
 	s := &setup{path: filepath.Join(t.TempDir(), "etc", "witness-agent.yaml"), host: "db1", out: &out,
-		in: bufio.NewReader(strings.NewReader(answers)), asks: answers != ""}
+		in: bufio.NewReader(strings.NewReader(answers)), interactive: answers != ""}
 	s.find = func() ([]config.Instance, error) {
 		var found []config.Instance
 		for _, dir := range dirs {
@@ -35,7 +35,7 @@ func newSetup(t *testing.T, answers string, dirs ...string) (*setup, *bytes.Buff
 func TestSetupConfigures(t *testing.T) {
 	s, out := newSetup(t, "", "/pg/main")
 	s.witness, s.address = []string{"w1", "w2:7501", "fd00::3"}, "10.0.0.1"
-	if _, err := s.configure(); err != nil {
+	if _, err := s.ensureConfig(); err != nil {
 		t.Fatal(err)
 	}
 	c, err := config.Load(s.path)
@@ -57,11 +57,11 @@ func TestSetupConfigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	out.Reset()
-	if _, err = s.configure(); err != nil || strings.Contains(out.String(), "ignoring") {
+	if _, err = s.ensureConfig(); err != nil || strings.Contains(out.String(), "ignoring") {
 		t.Errorf("repeated with the same flags: %v\n%s", err, out)
 	}
 	s.host, s.witness = "other", []string{"w9"}
-	c, err = s.configure()
+	c, err = s.ensureConfig()
 	if err != nil || c.Host != "db1" || !strings.Contains(out.String(), "; ignoring --host and --witness:") {
 		t.Errorf("repeated: %v, host %s\n%s", err, c.Host, out)
 	}
@@ -86,7 +86,7 @@ func TestSetupConfiguresMariaDB(t *testing.T) {
 	s, _ := newSetup(t, "")
 	s.witness = []string{"w1"}
 	besideMariaDB(s)
-	if _, err := s.configure(); err != nil {
+	if _, err := s.ensureConfig(); err != nil {
 		t.Fatal(err)
 	}
 	c, err := config.Load(s.path)
@@ -106,7 +106,7 @@ func TestSetupMeansPostgres(t *testing.T) {
 		s, _ := newSetup(t, "", "/pg/main")
 		besideMariaDB(s)
 		s.dataDir = dir
-		if i, err := s.database(); err != nil || dataDir(i) != want {
+		if i, err := s.selectDatabase(); err != nil || dataDir(i) != want {
 			t.Errorf("--data-dir=%s: got %s, %v; want %s", dir, dataDir(i), err, want)
 		}
 	}
@@ -115,13 +115,13 @@ func TestSetupMeansPostgres(t *testing.T) {
 // TestSetupAsks: a missing value is prompted for on a terminal; otherwise the error names its flag.
 func TestSetupAsks(t *testing.T) {
 	s, out := newSetup(t, "/pg/hr\nw1, w2, w3\n", "/pg/main", "/pg/hr")
-	c, err := s.configure()
+	c, err := s.ensureConfig()
 	if err != nil || c.Instances[0].Postgres.DataDir != "/pg/hr" || c.Witness.Endpoints[2] != "w3:7401" {
 		t.Errorf("%v: %+v\n%s", err, c, out)
 	}
 	for flag, dirs := range map[string][]string{"--data-dir": {"/pg/main", "/pg/hr"}, "--witness": {"/pg/main"}} {
 		s, _ := newSetup(t, "", dirs...)
-		if _, err := s.configure(); err == nil || exitCode(err) != exitConfig || !strings.Contains(err.Error(), flag) {
+		if _, err := s.ensureConfig(); err == nil || exitCode(err) != exitConfig || !strings.Contains(err.Error(), flag) {
 			t.Errorf("want %s in %v", flag, err)
 		}
 		if _, err := os.Stat(s.path); err == nil {
@@ -129,7 +129,7 @@ func TestSetupAsks(t *testing.T) {
 		}
 	}
 	s, _ = newSetup(t, "")
-	if _, err := s.configure(); err == nil || !strings.Contains(err.Error(), "no PostgreSQL or MariaDB database was found") {
+	if _, err := s.ensureConfig(); err == nil || !strings.Contains(err.Error(), "no PostgreSQL or MariaDB database was found") {
 		t.Errorf("without a database: %v", err)
 	}
 }
@@ -146,13 +146,13 @@ func TestSetupCopiesTheInstanceThatIsMeant(t *testing.T) {
 	for dir, want := range map[string]string{"/pg/hr/": "hr", "/pg/main": "main", "/pg/other": "", "": ""} {
 		s, _ := newSetup(t, "")
 		s.dataDir = dir
-		i, err := s.copied(c)
+		i, err := s.selectMirror(c)
 		if i.Name != want || (err == nil) != (want != "") || err != nil && !strings.Contains(err.Error(), "--data-dir") {
 			t.Errorf("--data-dir=%s: got instance %q, %v; want %q", dir, i.Name, err, want)
 		}
 	}
 	s, _ := newSetup(t, "")
-	if i, err := s.copied(config.Config{Instances: c.Instances[1:]}); err != nil || i.Name != "hr" {
+	if i, err := s.selectMirror(config.Config{Instances: c.Instances[1:]}); err != nil || i.Name != "hr" {
 		t.Errorf("the only one: got %q, %v", i.Name, err)
 	}
 }
@@ -162,7 +162,7 @@ func TestSetupTakesBack(t *testing.T) {
 	for _, before := range []bool{false, true} {
 		s, out := newSetup(t, "", "/pg/main")
 		s.witness = []string{"wrong"}
-		c, err := s.configure()
+		c, err := s.ensureConfig()
 		if err != nil {
 			t.Fatal(err)
 		}

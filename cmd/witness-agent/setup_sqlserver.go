@@ -46,13 +46,13 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("SQL Server: %s, version %s, %s; engine %s", plan.Server.Name, plan.Server.Version, plan.Server.Edition,
+	s.printLine("SQL Server: %s, version %s, %s; engine %s", plan.Server.Name, plan.Server.Version, plan.Server.Edition,
 		sqldoctor.EngineName(plan.Mode))
 	if s.sql.LoginOnly {
 		return s.applySQLServer(ctx, plan)
 	}
 	if existing != nil {
-		s.keep(c, s.sql.contradicted(*existing)...)
+		s.reportKeptConfig(c, s.sql.conflictsWith(*existing)...)
 	} else if c, err = s.configureSQLServer(plan); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 		return err
 	}
 	if s.sql.dryRun {
-		s.say("would enroll this host unless it has a certificate, run doctor, and start the agent")
+		s.printLine("would enroll this host unless it has a certificate, run doctor, and start the agent")
 		s.printNextSteps(c, plan, !s.mirror)
 		return nil
 	}
@@ -124,7 +124,7 @@ func namesInstance(flag string, i config.Instance) bool {
 
 func (s *setup) planSQLServer(ctx context.Context, c config.Config, i *config.Instance) (*sqlsetup.Plan, error) {
 	if !s.sql.LoginOnly {
-		if err := s.ask("the other host of the pair", "--partner", &s.partner); err != nil {
+		if err := s.promptIfEmpty("the other host of the pair", "--partner", &s.partner); err != nil {
 			return nil, err
 		}
 	}
@@ -181,24 +181,24 @@ func (s *setup) configureSQLServer(plan *sqlsetup.Plan) (config.Config, error) {
 	parsed.File = s.path
 	members := strings.Join(append(c.GroupNames(), c.Databases...), ", ")
 	if s.sql.dryRun {
-		s.say("configuration: would write %s, for %s on %s", s.path, members, c.Listen)
+		s.printLine("configuration: would write %s, for %s on %s", s.path, members, c.Listen)
 		return parsed, nil
 	}
-	if err := s.write(text); err != nil {
+	if err := s.writeConfig(text); err != nil {
 		return parsed, err
 	}
-	s.say("configuration: wrote %s, for %s on %s", s.path, members, c.Listen)
+	s.printLine("configuration: wrote %s, for %s on %s", s.path, members, c.Listen)
 	return parsed, nil
 }
 
 func (s *setup) applySQLServer(ctx context.Context, plan *sqlsetup.Plan) error {
 	switch {
 	case len(plan.Changes) == 0:
-		s.say("database: nothing to change for the agent's login")
+		s.printLine("database: nothing to change for the agent's login")
 	case s.sql.dryRun:
-		s.say("database: would make these changes:")
+		s.printLine("database: would make these changes:")
 		for _, c := range plan.Changes {
-			s.say("  - %s: %s", c.What, c.How())
+			s.printLine("  - %s: %s", c.What, c.How())
 		}
 	default:
 		done, err := plan.Apply(ctx)
@@ -235,16 +235,16 @@ func (s *setup) examineSQLServer(ctx context.Context, c config.Config, plan *sql
 	case bad:
 		if othersPending && len(plan.Missing) == 0 && !s.mirror {
 			// An existing group fails its checks until the configuration-only instance has the login.
-			s.say("prepare the other hosts first:")
+			s.printLine("prepare the other hosts first:")
 			s.printOtherHosts(c, plan, 1)
 		}
 		return false, errors.New("this host is not ready: fix the checks marked \"error\", then repeat this command")
 	case len(plan.Missing) > 0:
-		s.say("this host is prepared, but replication is still to be set up for %s", strings.Join(plan.Missing, ", "))
+		s.printLine("this host is prepared, but replication is still to be set up for %s", strings.Join(plan.Missing, ", "))
 	case othersPending:
-		s.say("this host is prepared; the other hosts could not be verified")
+		s.printLine("this host is prepared; the other hosts could not be verified")
 	default:
-		s.say("this host is ready")
+		s.printLine("this host is ready")
 	}
 	return othersPending, nil
 }

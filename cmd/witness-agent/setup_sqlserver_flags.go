@@ -24,7 +24,7 @@ type sqlServerFlags struct {
 	given []string // those on the command line, with their dashes
 }
 
-func (f *sqlServerFlags) register(to *pflag.FlagSet) {
+func (f *sqlServerFlags) registerFlags(to *pflag.FlagSet) {
 	f.Find = installed.Find
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.StringVar(&f.engine, "engine", "", "sqlserver to detect the `engine`, or sqlserver-ag, sqlserver-mirroring, "+
@@ -96,8 +96,8 @@ func (f *sqlServerFlags) validate() error {
 	return nil
 }
 
-// contradicted returns the flags that an existing instance's configuration contradicts.
-func (f *sqlServerFlags) contradicted(i config.Instance) []string {
+// conflictsWith returns the flags that an existing instance's configuration contradicts.
+func (f *sqlServerFlags) conflictsWith(i config.Instance) []string {
 	c := i.SQLServer
 	differs := func(flag, configured []string) bool { return len(flag) > 0 && !slices.Equal(flag, configured) }
 	var flags []string

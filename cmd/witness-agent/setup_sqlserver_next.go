@@ -16,7 +16,7 @@ import (
 
 // printNextSteps ends the command for SQL Server with what the administrator does next, in order.
 func (s *setup) printNextSteps(c config.Config, plan *sqlsetup.Plan, othersPending bool) {
-	s.say("remaining steps:")
+	s.printLine("remaining steps:")
 	step := 1
 	if othersPending {
 		step = s.printOtherHosts(c, plan, step)
@@ -26,22 +26,22 @@ func (s *setup) printNextSteps(c config.Config, plan *sqlsetup.Plan, othersPendi
 		if s.mirror {
 			where = "that setup printed on " + hostOnly(s.partner)
 		}
-		s.say("  %d. Run the T-SQL %s.", step, where)
+		s.printLine("  %d. Run the T-SQL %s.", step, where)
 		if plan.Config.WriteLease > 0 {
-			s.say("     The primary's agent must be running by then: it renews the group's write lease, and without it\n"+
+			s.printLine("     The primary's agent must be running by then: it renews the group's write lease, and without it\n"+
 				"     writes stop %v after the group is created.", plan.Config.WriteLease)
 		}
 		step++
 	}
 	_, port, _ := net.SplitHostPort(plan.Config.Address())
-	s.say("  %d. witness-agent doctor --partner %s", step, s.quote(sqlsetup.WithPort(s.partner, port)))
-	primary, mirror := c.Host, s.quote(hostName(s.partner))
+	s.printLine("  %d. witness-agent doctor --partner %s", step, s.shellQuote(sqlsetup.WithPort(s.partner, port)))
+	primary, mirror := c.Host, s.shellQuote(hostName(s.partner))
 	if s.mirror || plan.Secondary {
 		primary, mirror = mirror, primary // the first host becomes the primary
 	}
-	s.say("  %d. witnessctl pair create NAME --host %s --host %s --wait", step+1, primary, mirror)
+	s.printLine("  %d. witnessctl pair create NAME --host %s --host %s --wait", step+1, primary, mirror)
 	if len(plan.Recipe) > 0 {
-		s.say("\n%s", recipe.Script(plan.Recipe))
+		s.printLine("\n%s", recipe.Script(plan.Recipe))
 	}
 }
 
@@ -61,15 +61,15 @@ func (s *setup) printOtherHosts(c config.Config, plan *sqlsetup.Plan, step int) 
 	login = appendFlags(login, "--windows-login", s.sql.WindowsLogins)
 	prepare := func(host string, words []string) {
 		if sql.PasswordFile != "" {
-			s.say("  %d. Copy %s to the same path on %s, readable by its owner only, and run there:",
+			s.printLine("  %d. Copy %s to the same path on %s, readable by its owner only, and run there:",
 				step, sql.PasswordFile, host)
 		} else {
-			s.say("  %d. On %s, with the accounts of the agents that connect to it, run:", step, host)
+			s.printLine("  %d. On %s, with the accounts of the agents that connect to it, run:", step, host)
 		}
 		for i, word := range words {
-			words[i] = s.quote(word)
+			words[i] = s.shellQuote(word)
 		}
-		s.say("       %s", strings.Join(words, " "))
+		s.printLine("       %s", strings.Join(words, " "))
 		step++
 	}
 	prepare(hostOnly(s.partner), append(append([]string(nil), login...), s.partnerFlags(c, sql)...))
@@ -110,8 +110,8 @@ func appendFlags(words []string, flag string, values []string) []string {
 	return words
 }
 
-// quote quotes a word for this system's shell, unless that is not needed.
-func (s *setup) quote(word string) string {
+// shellQuote quotes a word for this system's shell, unless that is not needed.
+func (s *setup) shellQuote(word string) string {
 	quoted := sqldoctor.ShellQuote(word)
 	// PowerShell makes a list of a word with commas.
 	if s.sql.Windows && (quoted != word || strings.Contains(word, ",")) {

@@ -18,7 +18,7 @@ import (
 func runSetup(t *testing.T, i *sqlservertest.Instance, dir string, args ...string) (string, error) {
 	t.Setenv(sqlsetup.AdminPasswordEnv, "fake")
 	var out bytes.Buffer
-	cmd := root()
+	cmd := rootCommand()
 	cmd.SetOut(&out)
 	cmd.SetIn(strings.NewReader(""))
 	cmd.SetArgs(append([]string{"setup", "--config", filepath.Join(dir, "agent.yaml"), "--instance", i.Address()}, args...))
@@ -93,7 +93,7 @@ func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 		t.Errorf("written was %+v", existing)
 	}
 	s.sql.Databases = []string{"other"}
-	if flags := s.sql.contradicted(*existing); !slices.Equal(flags, []string{"--database"}) {
+	if flags := s.sql.conflictsWith(*existing); !slices.Equal(flags, []string{"--database"}) {
 		t.Errorf("contradicted: %q", flags)
 	}
 }

@@ -23,7 +23,7 @@ func (s *setup) runDatabase(context.Context) error {
 // begin installs the agent as a Windows service, unless it is one, and starts it.
 func (s *setup) begin(context.Context) error {
 	if !s.start {
-		s.say("next: start the agent (witness-agent service install, then witness-agent service start)")
+		s.printLine("next: start the agent (witness-agent service install, then witness-agent service start)")
 		return nil
 	}
 	manager, err := mgr.Connect()
@@ -45,7 +45,7 @@ func (s *setup) begin(context.Context) error {
 	if err := agent.Start(); err != nil && !errors.Is(err, windows.ERROR_SERVICE_ALREADY_RUNNING) {
 		return fmt.Errorf("start service %s: %w; the application event log has its messages", serviceName, err)
 	}
-	s.say("started the agent and enabled it at boot")
+	s.printLine("started the agent and enabled it at boot")
 	return nil
 }
 
@@ -54,7 +54,7 @@ func (s *setup) installService() error {
 	if err != nil {
 		return fmt.Errorf("find the configuration: %w", err)
 	}
-	return install(path, "", "")
+	return installService(path, "", "")
 }
 
 func isTerminal(f *os.File) bool {

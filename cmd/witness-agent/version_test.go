@@ -10,7 +10,7 @@ import (
 func TestVersion(t *testing.T) {
 	for _, arg := range []string{"version", "--version"} {
 		var out bytes.Buffer
-		cmd := root()
+		cmd := rootCommand()
 		cmd.SetArgs([]string{arg})
 		cmd.SetOut(&out)
 		if err := cmd.ExecuteContext(t.Context()); err != nil || out.String() != version.Line("witness-agent")+"\n" {

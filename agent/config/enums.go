@@ -11,8 +11,8 @@ func logLevels() []string   { return []string{"debug", "info", "warn", "error"} 
 func logFormats() []string  { return []string{"text", "json"} }
 func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate, FenceEngine} }
 
-// takeWords converts enum values to their canonical spelling, such as INFO to info.
-func (c *Config) takeWords() {
+// normalizeEnums converts enum values to their canonical spelling, such as INFO to info.
+func (c *Config) normalizeEnums() {
 	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
 	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)
 	c.Fence.Level = textfile.Word(c.Fence.Level, fenceLevels()...)

@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// answering starts a health server on loopback, like a node's or an agent's. A nil Keeper means --insecure.
-func answering(t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
+// startHealthServer starts a health server on loopback, like a node's or an agent's. A nil Keeper means --insecure.
+func startHealthServer(t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
 	services ...string,
 ) string {
 	t.Helper()
@@ -63,31 +63,31 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		want          Result
 		detail, do    string
 	}{
-		{name: "all well", files: good, node: answering(t, n1, nil, up), want: Good, detail: "accepts this host's certificate"},
+		{name: "all well", files: good, node: startHealthServer(t, n1, nil, up), want: Good, detail: "accepts this host's certificate"},
 		{
-			name: "no leader", files: good, node: answering(t, n1, nil, leaderless), want: Weak, detail: "no leader",
+			name: "no leader", files: good, node: startHealthServer(t, n1, nil, leaderless), want: Weak, detail: "no leader",
 			do: "witnessctl status",
 		},
 		{
-			name: "a certificate of an old authority", files: former, node: answering(t, n1, nil, up), want: Bad,
+			name: "a certificate of an old authority", files: former, node: startHealthServer(t, n1, nil, up), want: Bad,
 			detail: "does not take this host's certificate", do: "witness-agent enroll",
 		},
 		{
-			name: "a node with --insecure", files: good, node: answering(t, nil, nil, up), want: Bad, detail: "speaks no TLS",
+			name: "a node with --insecure", files: good, node: startHealthServer(t, nil, nil, up), want: Bad, detail: "speaks no TLS",
 			do: "without --insecure",
 		},
 		{name: "a node that is down", files: good, node: down.Addr().String(), want: Weak, detail: "dial tcp", do: "start it"},
 		{
-			name: "no certificate", files: identity.Files{Cert: "none"}, node: answering(t, n1, nil, up), want: Weak,
+			name: "no certificate", files: identity.Files{Cert: "none"}, node: startHealthServer(t, n1, nil, up), want: Weak,
 			detail: "without a certificate", do: "certificate",
 		},
 		{
-			name: "the partner", files: good, partner: answering(t, house.Keeper(identity.Host, "db2"), hosts, up), want: Good,
+			name: "the partner", files: good, partner: startHealthServer(t, house.Keeper(identity.Host, "db2"), hosts, up), want: Good,
 			detail: "accepts this host's certificate",
 		},
 		{
 			name: "another host at the partner's address", files: good,
-			partner: answering(t, house.Keeper(identity.Host, "db3"), hosts, up), want: Bad, detail: "host db3 is there",
+			partner: startHealthServer(t, house.Keeper(identity.Host, "db3"), hosts, up), want: Bad, detail: "host db3 is there",
 			do: "address",
 		},
 	} {
@@ -103,7 +103,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			found := h.checkOthers(t.Context())
+			found := h.checkPeers(t.Context())
 			if len(found) != 1 || found[0].Result != tt.want || !strings.Contains(found[0].Detail, tt.detail) ||
 				!strings.Contains(found[0].Do, tt.do) {
 				t.Errorf("found %+v, want %s with %q, then %q", found, tt.want, tt.detail, tt.do)

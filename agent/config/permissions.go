@@ -12,15 +12,15 @@ import (
 // whether it was compromised. Anything missing is created with restricted permissions.
 //
 // Call it only when the agent starts. File modes must never block `fence guard` or `fence at-end`.
-func (c Config) CloseAtRest() (closed []string, err error) { return c.atRest(true) }
+func (c Config) CloseAtRest() (closed []string, err error) { return c.checkPermissions(true) }
 
 // OpenAtRest returns the paths that CloseAtRest would restrict, without changing them.
-func (c Config) OpenAtRest() (open []string, err error) { return c.atRest(false) }
+func (c Config) OpenAtRest() (open []string, err error) { return c.checkPermissions(false) }
 
-// atRest finds files that other users can access. With fix, it restricts those that it safely can.
-func (c Config) atRest(mend bool) (open []string, err error) {
+// checkPermissions finds files that other users can access. With fix, it restricts those that it safely can.
+func (c Config) checkPermissions(fix bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
-		found, bad := safefile.CloseDir(dir[0], dir[1], mend)
+		found, bad := safefile.CloseDir(dir[0], dir[1], fix)
 		open, err = append(open, found...), errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {

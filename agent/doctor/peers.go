@@ -13,12 +13,12 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// greetTime bounds the handshake and the response of a node or a partner.
-const greetTime = 3 * time.Second
+// peerTimeout bounds the handshake and the response of a node or a partner.
+const peerTimeout = 3 * time.Second
 
-// checkOthers checks that the witness and the partners accept the certificate that the agent would use at its next
+// checkPeers checks that the witness and the partners accept the certificate that the agent would use at its next
 // start.
-func (h host) checkOthers(ctx context.Context) []Finding {
+func (h host) checkPeers(ctx context.Context) []Finding {
 	who, err := identity.Open(h.config.TLS, identity.Host, nil)
 	if err != nil {
 		who = nil // checkCertificate reports the error
@@ -28,7 +28,7 @@ func (h host) checkOthers(ctx context.Context) []Finding {
 	for _, host := range slices.Sorted(maps.Keys(partners)) {
 		address := partners[host]
 		found = append(found,
-			checkOther(ctx, "partner "+host+", "+address, address, who, identity.Named(identity.Host, host)))
+			checkPeer(ctx, "partner "+host+", "+address, address, who, identity.Named(identity.Host, host)))
 	}
 	return found
 }
@@ -45,38 +45,38 @@ func (h host) partnersOnFile() map[string]string {
 	return partners
 }
 
-// checkOther contacts one peer. An unreachable peer is a warning, because it may be down temporarily. A failed
+// checkPeer contacts one peer. An unreachable peer is a warning, because it may be down temporarily. A failed
 // handshake is an error, because it will not fix itself.
-func checkOther(ctx context.Context, what, address string, who *identity.Keeper, accept identity.Accept) Finding {
+func checkPeer(ctx context.Context, what, address string, who *identity.Keeper, accept identity.Accept) Finding {
 	f := Finding{Check: what, Result: Good}
-	ctx, cancel := context.WithTimeout(ctx, greetTime)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if who == nil {
 		conn, err := dial.Context(ctx, "tcp", address)
 		if err != nil {
-			return f.weak(engine.OneLine(err.Error()), startIt)
+			return f.withWarning(engine.OneLine(err.Error()), remedyStart)
 		}
 		_ = conn.Close()
-		return f.weak("accepts connections; further checks need a certificate", "see certificate")
+		return f.withWarning("accepts connections; further checks need a certificate", "see certificate")
 	}
 	serves, do, err := link.Greet(ctx, address, nil, who, accept)
 	switch {
 	case do != "":
-		return f.bad(err, do)
+		return f.withError(err, do)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return f.weak("no answer within "+greetTime.String(), startIt)
+		return f.withWarning("no answer within "+peerTimeout.String(), remedyStart)
 	case err != nil:
-		return f.weak(engine.OneLine(err.Error()), startIt)
+		return f.withWarning(engine.OneLine(err.Error()), remedyStart)
 	case !serves && link.IsNoMember(ctx, address, who):
-		return f.weak("answers, but is not a member of the witness: it was removed, or waits for node add", replaceIt)
+		return f.withWarning("answers, but is not a member of the witness: it was removed, or waits for node add", remedyRemove)
 	case !serves:
-		return f.weak("answers, but has no leader", "bring back nodes until a majority is up: witnessctl status")
+		return f.withWarning("answers, but has no leader", "bring back nodes until a majority is up: witnessctl status")
 	}
 	f.Detail = "answers and accepts this host's certificate"
 	return f
 }
 
 const (
-	startIt   = "start it, or check firewalls and DNS in between"
-	replaceIt = "if it was removed, stop it and delete it from witness.endpoints"
+	remedyStart  = "start it, or check firewalls and DNS in between"
+	remedyRemove = "if it was removed, stop it and delete it from witness.endpoints"
 )

@@ -17,3 +17,9 @@ func New(Config, *slog.Logger) (engine.Engine, error) { return nil, errLinuxOnly
 
 // NewExaminer always fails on this platform.
 func NewExaminer(Config, *slog.Logger) (engine.Examiner, error) { return nil, errLinuxOnly }
+
+// Find finds nothing on this platform.
+func Find() ([]Config, error) { return nil, nil }
+
+// Vacant always fails on this platform.
+func Vacant(Config) error { return errLinuxOnly }

@@ -145,7 +145,7 @@ func TestSwitchoverLocked(t *testing.T) {
 	b.becomePrimary(a)
 	// The one that waited may have had its turn when the other was ended; that was never committed.
 	if got := b.queryValue("select who from shop.t where n = 1"); got == "held" {
-		t.Errorf("the row says %q", got)
+		t.Errorf("the row is %q", got)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestPowerLost(t *testing.T) {
 	a, b := newPair(t)
 	b.crash()
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
-	if got := b.mustObserve(); got.Promotable || !strings.Contains(got.NotPromotable, "started anew") {
+	if got := b.mustObserve(); got.Promotable || !strings.Contains(got.NotPromotable, "has rebooted") {
 		t.Errorf("after a loss of power: %+v", got)
 	}
 	if err := b.Promote(timeoutContext(t, ample), a.asPeer()); err == nil {

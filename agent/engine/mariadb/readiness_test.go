@@ -338,7 +338,7 @@ func TestStalls(t *testing.T) {
 	check(t, a.tryConnect(timeoutContext(t, ample)))
 	check(t, os.Remove(a.cfg.Socket))
 	a.notReady("connection_failed", "")
-	a.awaitState("can serve nobody", func(s engine.State) bool { return s.Stalled > 0 })
+	a.awaitState("rejects all clients", func(s engine.State) bool { return s.Stalled > 0 })
 }
 
 // TestNoteOnFullDisk checks that the role can be recorded without a free block.

@@ -24,7 +24,7 @@ func (h *host) awaitExit() engine.Exit {
 	case exit := <-h.Exits():
 		return exit
 	case <-time.After(ample):
-		h.t.Fatal("the end of the server was not told")
+		h.t.Fatal("the exit was not reported")
 	}
 	return engine.Exit{}
 }
@@ -49,9 +49,9 @@ func TestExits(t *testing.T) {
 	began := time.Now()
 	a.crash()
 	if exit := a.awaitExit(); exit.Run != run || exit.Stopped {
-		t.Errorf("run %s was killed, and told was %+v", run, exit)
+		t.Errorf("run %s was killed, got %+v", run, exit)
 	}
-	t.Logf("told after %v", time.Since(began))
+	t.Logf("reported after %v", time.Since(began))
 	if got := a.mustObserve(); got.Running || got.SystemID == "" || got.Position.Offset == 0 {
 		t.Errorf("after the end: %+v", got)
 	}
@@ -61,13 +61,13 @@ func TestExits(t *testing.T) {
 	a.openEngine()
 	a.mustExec("shutdown")
 	if exit := a.awaitExit(); !exit.Stopped {
-		t.Errorf("somebody stopped it, and told was %+v", exit)
+		t.Errorf("clean shutdown, got %+v", exit)
 	}
 	a.becomePrimary(b)
 	check(t, a.Stop(timeoutContext(t, ample)))
 	select {
 	case exit := <-a.Exits():
-		t.Errorf("a stop that the agent asked for was told: %+v", exit)
+		t.Errorf("a stop that the agent requested was reported: %+v", exit)
 	default:
 	}
 }

@@ -109,7 +109,7 @@ func TestHoldLost(t *testing.T) {
 	lost("a switch off and on")
 	a.mustExec("set global rpl_semi_sync_master_timeout = 1000")
 	if got := a.mustObserve(); got.Commits == engine.CommitsHeld {
-		t.Errorf("with a time-out: %+v", got)
+		t.Errorf("with a timeout: %+v", got)
 	}
 	check(t, a.Promote(timeoutContext(t, ample), b.asPeer()))
 	a.holdFor(b)

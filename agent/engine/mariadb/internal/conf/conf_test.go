@@ -63,7 +63,7 @@ func TestParseOptions(t *testing.T) {
 	left := UnlessSet([]Setting{{"log_bin", "witness-bin"}, {"relay_log", "witness-relay"}},
 		map[string]string{"log_bin": "mine", "relay_log": "witness-relay"})
 	if len(left) != 1 || left[0].Name != "relay_log" {
-		t.Errorf("the agent's own value counts as somebody's: %v", left)
+		t.Errorf("the agent's own value counts as an override: %v", left)
 	}
 }
 

@@ -3,7 +3,7 @@
 package deploy
 
 import (
-	_ "embed" // The files below.
+	"embed" // The files below.
 	"fmt"
 	"strings"
 )
@@ -22,7 +22,16 @@ var (
 	NodeUnit string
 	//go:embed systemd/witness-agent.service
 	AgentUnit string
+
+	//go:embed config/witness-agent-*.yaml
+	agentExamples embed.FS
 )
+
+// AgentExample returns config/witness-agent-SECTION.yaml, or "" if that engine section has no file of its own.
+func AgentExample(section string) string {
+	text, _ := agentExamples.ReadFile("config/witness-agent-" + section + ".yaml") // It fails only for a missing file.
+	return string(text)
+}
 
 // Fill replaces values in an annotated configuration and preserves its comments. Keys are dotted paths such as
 // "tls.cert", and values are YAML. In a list, the first item that has the key is changed.

@@ -1,5 +1,5 @@
 // Package config loads and validates the agent's configuration file and supplies its defaults. It delegates
-// everything engine-specific to agent/internal/registry.
+// everything engine-specific to internal/engines.
 package config
 
 import (
@@ -13,14 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
-
-	"github.com/witnessd/witnessd/agent/engine/demo"
-	"github.com/witnessd/witnessd/agent/engine/mariadb"
-	"github.com/witnessd/witnessd/agent/engine/postgres"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -77,20 +70,6 @@ type Log struct {
 	Format string `yaml:"format"`
 }
 
-// Instance is one database instance on this host. Only its engine's section is used. The three SQL Server engines share
-// the sqlserver section.
-type Instance struct {
-	Name      string           `yaml:"name"`
-	Engine    string           `yaml:"engine"`
-	Gate      Gate             `yaml:"gate"`
-	VIP       VIP              `yaml:"vip"`
-	PgBouncer pooler.Config    `yaml:"pgbouncer"`
-	Postgres  postgres.Config  `yaml:"postgres"`
-	MariaDB   mariadb.Config   `yaml:"mariadb"`
-	SQLServer sqlserver.Config `yaml:"sqlserver"`
-	Demo      demo.Config      `yaml:"demo"`
-}
-
 // Default returns the default configuration.
 func Default() Config {
 	return Config{
@@ -105,20 +84,6 @@ func Default() Config {
 		Log:   Log{Level: "info", Format: "text"},
 		Fence: Fence{Level: FenceAuto, Table: "witness_agent", MirrorReads: true},
 	}
-}
-
-// UnmarshalYAML fills in the engines' defaults before the file's own values.
-func (i *Instance) UnmarshalYAML(decode func(any) error) error {
-	type plain Instance
-	v := plain{
-		Gate: DefaultGate(), PgBouncer: pooler.Default(), Postgres: postgres.Default(), MariaDB: mariadb.Default(),
-		SQLServer: sqlserver.Default(), Demo: demo.Default(),
-	}
-	if err := decode(&v); err != nil {
-		return err
-	}
-	*i = Instance(v)
-	return nil
 }
 
 // Load reads and checks a configuration file. An unknown key is an error that names it.
@@ -165,36 +130,6 @@ func (c Config) Print() (string, error) {
 	return text, nil
 }
 
-// MarshalYAML prints only the section of the engine in use.
-func (i Instance) MarshalYAML() (any, error) {
-	m := yaml.MapSlice{
-		{Key: "name", Value: i.Name}, {Key: "engine", Value: i.Engine}, {Key: "gate", Value: i.Gate},
-		{Key: "vip", Value: i.VIP}, {Key: "pgbouncer", Value: i.PgBouncer},
-	}
-	switch i.Engine {
-	case EnginePostgres:
-		i.Postgres.Environment = hideValues(i.Postgres.Environment)
-		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.Postgres})
-	case EngineMariaDB:
-		i.MariaDB.Environment = hideValues(i.MariaDB.Environment)
-		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.MariaDB})
-	case EngineMirroring, EngineGroup, EngineRescue:
-		m = append(m, yaml.MapItem{Key: "sqlserver", Value: i.SQLServer})
-	case EngineDemo:
-		m = append(m, yaml.MapItem{Key: i.Engine, Value: i.Demo})
-	}
-	return m, nil
-}
-
-// hideValues keeps only the names of environment variables, because their values are often archive credentials.
-func hideValues(environment map[string]string) map[string]string {
-	hidden := map[string]string{}
-	for name := range environment {
-		hidden[name] = "(hidden)"
-	}
-	return hidden
-}
-
 // Validate returns one message per problem, or nil.
 func (c Config) Validate() []string {
 	var bad []string
@@ -232,7 +167,7 @@ func (c Config) Validate() []string {
 			"programs.%s.command must name a program by its absolute path, and timeout must not be negative", name)
 	}
 	check(len(c.Instances) > 0, "instances must name at least one database instance")
-	seen, sockets, addresses := map[string]bool{}, map[string]string{}, map[netip.Addr]string{}
+	seen, addresses := map[string]bool{}, map[netip.Addr]string{}
 	for i, in := range c.Instances {
 		check(in.Name != "", "instances[%d].name must be set", i)
 		// The name is used in file names.
@@ -240,17 +175,8 @@ func (c Config) Validate() []string {
 			"instances[%d].name (%q) must not contain a slash or begin with a dot", i, in.Name)
 		check(!seen[in.Name], "instances: name %q is used twice", in.Name)
 		seen[in.Name] = true
-		if in.Engine == EngineMariaDB {
-			// A second server takes the first one's socket away, and the agent would drive the wrong one.
-			other, taken := sockets[in.MariaDB.Socket]
-			check(!taken, "instances[%d] (%s): mariadb.socket (%s) is that of instance %s: each server needs its own", i,
-				in.Name, in.MariaDB.Socket, other)
-			sockets[in.MariaDB.Socket] = in.Name
-		}
-		if other := slices.IndexFunc(c.Instances[:i], in.sharesSQLServer); other >= 0 {
-			check(false, "instances[%d] (%s) has the same SQL Server as instance %s, and the fence of one would end both: "+
-				"make them one instance, with all names in groups or databases", i, in.Name, c.Instances[other].Name)
-		}
+		conflict := in.checkConflicts(c.Instances[:i])
+		check(conflict == nil, "instances[%d] (%s): %v", i, in.Name, conflict)
 		in.Gate.validate(fmt.Sprintf("instances[%d] (%s): gate", i, in.Name), check)
 		c.validateVIP(in, fmt.Sprintf("instances[%d] (%s): vip", i, in.Name), addresses, check)
 		if err := in.validate(); err != nil {

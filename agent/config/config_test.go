@@ -209,7 +209,7 @@ instances: [{name: main, engine: demo, demo: {data_dir: /srv/demo}}]
 		"no host":                 {"host: db1", "", "host must be set"},
 		"no witness":              {`["w1:7401"]`, "[]", "witness.endpoints must list the witness nodes"},
 		"endpoint without host":   {"w1:7401", "7401", `"7401" must be host:port`},
-		"link nobody can reach":   {`"db1:7412"`, `":7412"`, "link.advertise"},
+		"unreachable link":        {`"db1:7412"`, `":7412"`, "link.advertise"},
 		"engine unknown":          {"engine: demo", "engine: oracle", "must be one of postgres, mariadb, sqlserver-mirroring"},
 		"relative data directory": {"/srv/demo", "srv/demo", "data_dir"},
 		"two servers at one socket": {

@@ -1,8 +1,8 @@
 package config
 
 import (
-	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/internal/engines"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
@@ -24,9 +24,11 @@ func (c *Config) normalizeEnums() {
 	}
 	for n := range c.Instances {
 		i := &c.Instances[n]
-		i.Engine = textfile.Word(i.Engine, engines()...)
-		i.MariaDB.MirrorSync = mariadb.MirrorSync(textfile.Word(string(i.MariaDB.MirrorSync), string(mariadb.SyncDisk),
-			string(mariadb.SyncMemory)))
-		i.SQLServer.TakeWords()
+		i.Engine = textfile.Word(i.Engine, engines.Names()...)
+		for _, spec := range engines.All(i.engineSections()) {
+			if spec.Normalize != nil {
+				spec.Normalize()
+			}
+		}
 	}
 }

@@ -24,14 +24,8 @@ func (c Config) checkPermissions(fix bool) (open []string, err error) {
 		open, err = append(open, found...), errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {
-		switch i.Engine {
-		case EnginePostgres:
-			err = errors.Join(err, safefile.CheckClosed("replication_passfile of instance "+i.Name, i.Postgres.ReplicationPassfile))
-		case EngineMariaDB:
-			err = errors.Join(err, safefile.CheckClosed("password_file of instance "+i.Name, i.MariaDB.PasswordFile),
-				safefile.CheckClosed("replication_password_file of instance "+i.Name, i.MariaDB.ReplicationPasswordFile))
-		case EngineMirroring, EngineGroup, EngineRescue:
-			err = errors.Join(err, safefile.CheckOwn("password_file of instance "+i.Name, i.SQLServer.PasswordFile))
+		if check := i.Spec().CheckSecrets; check != nil {
+			err = errors.Join(err, check(i.Name))
 		}
 	}
 	return open, err

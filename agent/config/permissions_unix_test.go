@@ -26,7 +26,7 @@ func TestCloseAtRest(t *testing.T) {
 	}{
 		{"as the agent makes it", func(string) error { return nil }, false, nil},
 		{"not there yet", func(base string) error { return os.RemoveAll(base) }, false, nil},
-		{"directory of somebody else's below", func(base string) error {
+		{"subdirectory of another user", func(base string) error {
 			return os.Mkdir(filepath.Join(base, "run", "other"), 0o755)
 		}, false, nil},
 		{"link", func(base string) error { return os.Symlink("/none", filepath.Join(base, "run", "link")) }, false, nil},

@@ -55,7 +55,7 @@ func (c Config) validateVIP(i Instance, where string, taken map[netip.Addr]strin
 		}
 		check(taken[ip] == "", "%s.addresses: %v is in %s already", where, ip, taken[ip])
 		taken[ip] = where
-		for key, own := range map[string]string{"link.advertise": c.Link.Advertise, "advertise": i.advertised()} {
+		for key, own := range map[string]string{"link.advertise": c.Link.Advertise, "advertise": i.Spec().Advertise} {
 			host, _, _ := net.SplitHostPort(own)
 			check(host != ip.String(), "%s.addresses: %v is where the partner reaches this host (%s), so it must stay "+
 				"here: choose an unused address", where, ip, key)
@@ -77,17 +77,4 @@ func (i Instance) listensOnAll(addresses []netip.Prefix) bool {
 		six := slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
 		return engine.AnyHost(host) && !(six && host == "0.0.0.0")
 	})
-}
-
-func (i Instance) advertised() string {
-	switch i.Engine {
-	case EnginePostgres:
-		return i.Postgres.Advertise
-	case EngineMariaDB:
-		return i.MariaDB.Advertise
-	case EngineDemo:
-		return i.Demo.Advertise
-	default:
-		return i.SQLServer.Advertise
-	}
 }

@@ -19,7 +19,8 @@ func (h host) checkAddresses(i config.Instance) []Finding {
 		case err != nil:
 			f = f.withError(err, "fix this error; until then the agent cannot use the address")
 		case where.Here && mirror:
-			f = f.withWarning("on "+where.Interface+", though this host is the mirror", "start the agent, which removes the address")
+			f = f.withWarning("on "+where.Interface+", though this host is the mirror",
+				"start the agent, which removes the address")
 		case where.Here:
 			f.Detail = "on " + where.Interface
 		case where.Other != nil && mirror:

@@ -57,7 +57,7 @@ func checkPeer(ctx context.Context, what, address string, who *identity.Keeper, 
 			return f.withWarning(engine.OneLine(err.Error()), remedyStart)
 		}
 		_ = conn.Close()
-		return f.withWarning("accepts connections; further checks need a certificate", "see certificate")
+		return f.withWarning("accepts connections; cannot check further without a certificate", "see certificate")
 	}
 	serves, do, err := link.Greet(ctx, address, nil, who, accept)
 	switch {
@@ -68,7 +68,8 @@ func checkPeer(ctx context.Context, what, address string, who *identity.Keeper, 
 	case err != nil:
 		return f.withWarning(engine.OneLine(err.Error()), remedyStart)
 	case !serves && link.IsNoMember(ctx, address, who):
-		return f.withWarning("answers, but is not a member of the witness: it was removed, or waits for node add", remedyRemove)
+		return f.withWarning("answers, but is not a member of the witness: it was removed, or waits for node add",
+			remedyRemove)
 	case !serves:
 		return f.withWarning("answers, but has no leader", "bring back nodes until a majority is up: witnessctl status")
 	}

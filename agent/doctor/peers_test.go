@@ -69,7 +69,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 			do: "witnessctl status",
 		},
 		{
-			name: "a certificate of an old authority", files: former, node: startHealthServer(t, n1, nil, up), want: Bad,
+			name: "a certificate of an old CA", files: former, node: startHealthServer(t, n1, nil, up), want: Bad,
 			detail: "does not take this host's certificate", do: "witness-agent enroll",
 		},
 		{

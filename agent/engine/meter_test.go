@@ -41,7 +41,7 @@ func TestMeter(t *testing.T) {
 		t.Errorf("done: %+v", p)
 	}
 	if p := at(28, "catch-up", 10, 400); p.Rate != 0 {
-		t.Errorf("begun anew: %+v", p)
+		t.Errorf("restarted: %+v", p)
 	}
 	if p := at(29, "catch-up", 10, 0); p.Rate != 0 || p.Total != 0 {
 		t.Errorf("nothing known: %+v", p)

@@ -1,0 +1,173 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/demo"
+	"github.com/witnessd/witnessd/agent/engine/mariadb"
+	"github.com/witnessd/witnessd/agent/engine/postgres"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/internal/engines"
+)
+
+// Values of Instance.Engine.
+const (
+	EnginePostgres  = engines.Postgres
+	EngineMariaDB   = engines.MariaDB
+	EngineMirroring = engines.Mirroring
+	EngineGroup     = engines.Group
+	EngineRescue    = engines.Rescue
+	EngineDemo      = engines.Demo
+)
+
+// Instance is one database instance on this host. Only its engine's section is used. The three SQL Server engines share
+// the sqlserver section.
+type Instance struct {
+	Name      string           `yaml:"name"`
+	Engine    string           `yaml:"engine"`
+	Gate      Gate             `yaml:"gate"`
+	VIP       VIP              `yaml:"vip"`
+	PgBouncer pooler.Config    `yaml:"pgbouncer"`
+	Postgres  postgres.Config  `yaml:"postgres"`
+	MariaDB   mariadb.Config   `yaml:"mariadb"`
+	SQLServer sqlserver.Config `yaml:"sqlserver"`
+	Demo      demo.Config      `yaml:"demo"`
+}
+
+func (i *Instance) engineSections() engines.Sections {
+	return engines.Sections{Postgres: &i.Postgres, MariaDB: &i.MariaDB, SQLServer: &i.SQLServer, Demo: &i.Demo}
+}
+
+// Spec returns the registry entry of the instance's engine, bound to a copy of its configuration. It is zero for an
+// unknown engine.
+func (i Instance) Spec() engines.Spec { return engines.Lookup(i.Engine, i.engineSections()) }
+
+// UnmarshalYAML fills in the engines' defaults before the file's own values.
+func (i *Instance) UnmarshalYAML(decode func(any) error) error {
+	type plain Instance
+	v := Instance{Gate: DefaultGate(), PgBouncer: pooler.Default()}
+	for _, spec := range engines.All(v.engineSections()) {
+		spec.SetDefaults()
+	}
+	if err := decode((*plain)(&v)); err != nil {
+		return err
+	}
+	*i = v
+	return nil
+}
+
+// MarshalYAML prints only the section of the engine in use.
+func (i Instance) MarshalYAML() (any, error) {
+	m := yaml.MapSlice{
+		{Key: "name", Value: i.Name}, {Key: "engine", Value: i.Engine}, {Key: "gate", Value: i.Gate},
+		{Key: "vip", Value: i.VIP}, {Key: "pgbouncer", Value: i.PgBouncer},
+	}
+	if spec := i.Spec(); spec.Name != "" {
+		m = append(m, yaml.MapItem{Key: spec.Section, Value: spec.Config})
+	}
+	return m, nil
+}
+
+func (i Instance) validate() error {
+	spec := i.Spec()
+	if len(i.PgBouncer.Consoles) > 0 && !spec.PgBouncer {
+		return fmt.Errorf("pgbouncer works with engine %s only, not %s", EnginePostgres, i.Engine)
+	}
+	if err := i.PgBouncer.Validate(); err != nil {
+		return fmt.Errorf("pgbouncer: %w", err)
+	}
+	var err error
+	if spec.Name == "" {
+		err = fmt.Errorf("engine (%q) must be one of %s", i.Engine, strings.Join(engines.Names(), ", "))
+	}
+	for _, other := range engines.All(i.engineSections()) {
+		if other.Section == other.Name && other.Listen != "" && spec.Listen == "" {
+			return errors.Join(err,
+				fmt.Errorf("the section is called %s, and the engine %s: both must have the same name", other.Section, i.Engine))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return spec.Validate()
+}
+
+// checkConflicts fails if the instance cannot share this host with one of the others.
+func (i Instance) checkConflicts(others []Instance) error {
+	check := i.Spec().CheckConflict
+	if check == nil {
+		return nil
+	}
+	for _, other := range others {
+		if err := check(other.Spec(), other.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Open returns the engine that manages an instance.
+func (c Config) Open(i Instance, log *slog.Logger) (engine.Engine, error) {
+	spec := i.Spec()
+	if spec.Name == "" {
+		return nil, fmt.Errorf("unknown engine %q", i.Engine)
+	}
+	return spec.Open(filepath.Join(c.StateDir, i.Name), log.With("instance", i.Name, "engine", i.Engine))
+}
+
+// Examiner returns the instance's doctor checks, or nil if its engine has none.
+func (i Instance) Examiner() (engine.Examiner, error) {
+	if spec := i.Spec(); spec.NewExaminer != nil {
+		return spec.NewExaminer(i.Gate.Exclusive)
+	}
+	return nil, nil
+}
+
+// Listen returns the address on which the database accepts clients.
+func (i Instance) Listen() string { return i.Spec().Listen }
+
+// Watched reports whether the agent only monitors the instance. The fence must then leave its port alone.
+func (i Instance) Watched() bool { return i.Spec().WatchOnly }
+
+// UserID returns the OS user that the database runs as. That user's programs may connect to the partner's database.
+func (i Instance) UserID() uint32 {
+	name := i.Spec().OSUser
+	if u, err := user.Lookup(name); name != "" && err == nil {
+		if n, err := strconv.ParseUint(u.Uid, 10, 32); err == nil {
+			return uint32(n)
+		}
+	}
+	return uint32(os.Geteuid())
+}
+
+// Discover returns the databases on this host that setup can configure, in the registry's order. Once a database is
+// found, errors from further engines are ignored, because their servers may belong to other software.
+func Discover() ([]Instance, error) {
+	var found []Instance
+	for _, spec := range engines.All(new(Instance).engineSections()) {
+		if spec.Setup == nil {
+			continue
+		}
+		fills, err := spec.Setup.Find()
+		if err != nil && len(found) == 0 {
+			return nil, err
+		}
+		for _, fill := range fills {
+			i := Instance{Engine: spec.Name}
+			fill(i.engineSections())
+			found = append(found, i)
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,21 @@
+package engines
+
+import (
+	"context"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres"
+)
+
+func postgresSetup(c *postgres.Config) *Setup {
+	return &Setup{
+		Find: findInto(postgres.Find, func(s Sections) *postgres.Config { return s.Postgres }),
+		Values: map[string]string{
+			"data_dir": c.DataDir, "config_file": c.ConfigFile, "log_file": c.LogFile, "socket_dir": c.SocketDir,
+			"os_user": c.OSUser, "replication_passfile": c.ReplicationPassfile,
+		},
+		Vacate: func(ctx context.Context, partner string, force bool) ([]engine.Mended, error) {
+			return postgres.Vacate(ctx, *c, partner, force)
+		},
+	}
+}

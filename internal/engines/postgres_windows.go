@@ -1,0 +1,6 @@
+package engines
+
+import "github.com/witnessd/witnessd/agent/engine/postgres"
+
+// postgresSetup returns nil: the agent manages PostgreSQL only on Linux.
+func postgresSetup(*postgres.Config) *Setup { return nil }

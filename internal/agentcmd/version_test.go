@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"bytes"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestVersion(t *testing.T) {
-	for _, arg := range []string{"version", "--version"} {
+	for _, arg := range []string{"version", "--version", "-v"} {
 		var out bytes.Buffer
 		cmd := rootCommand()
 		cmd.SetArgs([]string{arg})

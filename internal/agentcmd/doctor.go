@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -8,12 +8,12 @@ import (
 	"io"
 	"net"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
@@ -91,14 +91,14 @@ func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config
 		f.output = "json"
 	}
 	if f.output != "table" && f.output != "json" {
-		return &configError{fmt.Errorf("--output (%q) must be table or json", f.output)}
+		return cmdio.UsageError(fmt.Errorf("--output (%q) must be table or json", f.output))
 	}
 	options, err := f.toOptions(c)
 	if err != nil {
-		return &configError{err}
+		return cmdio.UsageError(err)
 	}
 	found := doctor.Examine(ctx, c, options)
-	show := printTable
+	show := cmdio.PrintFindings
 	if f.output == "json" {
 		show = printJSON
 	}
@@ -111,17 +111,6 @@ func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config
 		}
 	}
 	return nil
-}
-
-func printTable(w io.Writer, found []doctor.Finding) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for _, f := range found {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\n", f.Check, strings.ToUpper(string(f.Result)), f.Detail)
-		for line := range strings.Lines(f.Do) {
-			_, _ = fmt.Fprintf(t, "\t\t-> %s\n", strings.TrimSuffix(line, "\n"))
-		}
-	}
-	return t.Flush()
 }
 
 func printJSON(w io.Writer, found []doctor.Finding) error {

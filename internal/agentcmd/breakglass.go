@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -41,7 +42,7 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := config.Load(path)
 			if err != nil {
-				return &configError{err}
+				return cmdio.UsageError(err)
 			}
 			if len(args) > 0 {
 				req.Instance = args[0]

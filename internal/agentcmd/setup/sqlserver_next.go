@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -55,7 +55,7 @@ func (s *setup) printOtherHosts(c config.Config, plan *sqlsetup.Plan, step int) 
 	if sql.User != "" && sql.User != sqlsetup.DefaultLogin {
 		login = append(login, "--login", sql.User)
 	}
-	if sql.PasswordFile != "" && sql.PasswordFile != filepath.Join(filepath.Dir(defaultConfig), "sqlserver.password") {
+	if sql.PasswordFile != "" && sql.PasswordFile != filepath.Join(filepath.Dir(s.defaultConfig), "sqlserver.password") {
 		login = append(login, "--password-file", sql.PasswordFile)
 	}
 	login = appendFlags(login, "--windows-login", s.sql.WindowsLogins)

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/version"
 )
@@ -44,7 +45,7 @@ Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait u
 func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) error {
 	c, err := config.Load(path)
 	if err != nil {
-		return &configError{err}
+		return cmdio.UsageError(err)
 	}
 	log := newLogger(logs, c.Log)
 	c.Insecure = insecure
@@ -53,7 +54,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 		log.WarnContext(ctx, "removed other users' access", "what", what)
 	}
 	if err != nil {
-		return &configError{err}
+		return cmdio.UsageError(err)
 	}
 	raiseProcsForGates(c)
 	a, err := agent.New(c, agent.Options{

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/sqlserver/conformance"
 )
@@ -40,10 +41,10 @@ func conformanceCommand() *cobra.Command {
 	f := conformanceFlags{options: conformance.Options{Login: sqlserver.Default()}}
 	cmd := &cobra.Command{
 		Use: "conformance", Short: "test scratch SQL Server instances for what the agent relies on", Long: conformanceHelp,
-		Args: func(cmd *cobra.Command, args []string) error { return usageError(cobra.NoArgs(cmd, args)) },
+		Args: func(cmd *cobra.Command, args []string) error { return cmdio.UsageError(cobra.NoArgs(cmd, args)) },
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError(err) })
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cmdio.UsageError(err) })
 	flags, o, login := cmd.Flags(), &f.options, &f.options.Login
 	flags.SortFlags = false
 	flags.StringArrayVar(&f.servers, "server", nil, "`host:port` of a scratch instance; give it two or three times")
@@ -75,20 +76,13 @@ func conformanceCommand() *cobra.Command {
 	return cmd
 }
 
-func usageError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &configError{err}
-}
-
 func (f conformanceFlags) run(cmd *cobra.Command) error {
 	if f.list {
 		return conformance.List(cmd.OutOrStdout())
 	}
 	o, err := f.toOptions()
 	if err != nil {
-		return usageError(err)
+		return cmdio.UsageError(err)
 	}
 	o.Output = cmd.OutOrStdout()
 	// The cleanup must run even when the terminal or the reader of a pipe goes away.
@@ -96,7 +90,7 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	report, err := conformance.Run(hangup.Within(cmd.Context()), o)
 	switch failed := report.Count(conformance.Fail); {
 	case errors.Is(err, conformance.ErrRefused):
-		return usageError(err)
+		return cmdio.UsageError(err)
 	case err != nil:
 		return err
 	case failed > 0:

@@ -1,17 +1,14 @@
-package main
+package agentcmd
 
 import (
 	"fmt"
-	"io"
-	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
-	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 func enrollCommand() *cobra.Command {
@@ -25,7 +22,7 @@ CA, so it is never sent to another server. The certificate, key and CA certifica
 in the configuration's tls section. The agent renews the certificate after two thirds of its lifetime.`,
 		Example: `  witness-agent enroll < token`,
 	}, func(cmd *cobra.Command, c config.Config) error {
-		token, err := readToken(cmd.InOrStdin(), tokenFile)
+		token, err := cmdio.ReadToken(cmd.InOrStdin(), tokenFile)
 		if err != nil {
 			return err
 		}
@@ -38,21 +35,4 @@ in the configuration's tls section. The agent renews the certificate after two t
 	})
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the token (default: standard input)")
 	return cmd
-}
-
-// readToken reads a token from a file, or from in if none is named.
-func readToken(in io.Reader, file string) (string, error) {
-	if file != "" {
-		f, err := os.Open(file)
-		if err != nil {
-			return "", fmt.Errorf("read the token: %w", err)
-		}
-		defer f.Close()
-		in = f
-	}
-	raw, err := io.ReadAll(io.LimitReader(in, 4096))
-	if err != nil {
-		return "", fmt.Errorf("read the token: %w", err)
-	}
-	return strings.TrimSpace(string(textfile.Decode(raw))), nil
 }

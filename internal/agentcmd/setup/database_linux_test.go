@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 )
 
 // newSetup is a setup on a host with databases in these directories, whose user types answers.
@@ -106,8 +107,8 @@ func TestSetupMeansPostgres(t *testing.T) {
 		s, _ := newSetup(t, "", "/pg/main")
 		besideMariaDB(s)
 		s.dataDir = dir
-		if i, err := s.selectDatabase(); err != nil || dataDir(i) != want {
-			t.Errorf("--data-dir=%s: got %s, %v; want %s", dir, dataDir(i), err, want)
+		if i, err := s.selectDatabase(); err != nil || i.Spec().DataDir != want {
+			t.Errorf("--data-dir=%s: got %s, %v; want %s", dir, i.Spec().DataDir, err, want)
 		}
 	}
 }
@@ -121,7 +122,7 @@ func TestSetupAsks(t *testing.T) {
 	}
 	for flag, dirs := range map[string][]string{"--data-dir": {"/pg/main", "/pg/hr"}, "--witness": {"/pg/main"}} {
 		s, _ := newSetup(t, "", dirs...)
-		if _, err := s.ensureConfig(); err == nil || exitCode(err) != exitConfig || !strings.Contains(err.Error(), flag) {
+		if _, err := s.ensureConfig(); err == nil || !cmdio.IsUsageError(err) || !strings.Contains(err.Error(), flag) {
 			t.Errorf("want %s in %v", flag, err)
 		}
 		if _, err := os.Stat(s.path); err == nil {

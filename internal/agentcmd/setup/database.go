@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -7,23 +7,18 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb"
-	"github.com/witnessd/witnessd/agent/engine/postgres"
 	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
@@ -52,7 +47,7 @@ func (s *setup) runDatabase(ctx context.Context) error {
 	if err := s.runDoctor(ctx, c, partner); err != nil {
 		return err
 	}
-	return s.begin(ctx)
+	return s.startAgent(ctx, s.out, s.path, s.start)
 }
 
 // ensureConfig loads the existing configuration, or writes a new one.
@@ -63,7 +58,7 @@ func (s *setup) ensureConfig() (config.Config, error) {
 		return c, nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return c, &configError{err}
+		return c, cmdio.UsageError(err)
 	}
 	database, err := s.selectDatabase()
 	if err != nil {
@@ -74,34 +69,14 @@ func (s *setup) ensureConfig() (config.Config, error) {
 		return c, err
 	}
 	if c, err = config.Parse([]byte(text)); err != nil {
-		return c, &configError{fmt.Errorf("the flags do not produce a valid configuration: %w", err)}
+		return c, cmdio.UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
 	if err := s.writeConfig(text); err != nil {
 		return c, err
 	}
-	s.printLine("configuration: wrote %s, for the database in %s", s.path, dataDir(database))
+	s.printLine("configuration: wrote %s, for the database in %s", s.path, database.Spec().DataDir)
 	c.File = s.path
 	return c, nil
-}
-
-// findDatabases looks for the databases on this host that a pair can be made of, PostgreSQL's first.
-func findDatabases() ([]config.Instance, error) {
-	clusters, err := postgres.Find()
-	if err != nil {
-		return nil, err
-	}
-	var found []config.Instance
-	for _, c := range clusters {
-		found = append(found, config.Instance{Engine: config.EnginePostgres, Postgres: c})
-	}
-	servers, err := mariadb.Find()
-	for _, c := range servers {
-		found = append(found, config.Instance{Engine: config.EngineMariaDB, MariaDB: c})
-	}
-	if len(found) > 0 {
-		err = nil // What is wrong with a MariaDB that nobody means is not for this command to say.
-	}
-	return found, err
 }
 
 // selectDatabase chooses among the discovered databases, prompting if necessary.
@@ -112,25 +87,28 @@ func (s *setup) selectDatabase() (config.Instance, error) {
 	}
 	// Without --data-dir, consider only the first engine: a MariaDB beside PostgreSQL often belongs to other
 	// software.
-	if s.dataDir == "" && len(found) > 0 && found[0].Engine == config.EnginePostgres {
-		found = slices.DeleteFunc(found, func(i config.Instance) bool { return i.Engine != config.EnginePostgres })
+	if s.dataDir == "" && len(found) > 0 {
+		preferred := found[0].Engine
+		found = slices.DeleteFunc(found, func(i config.Instance) bool { return i.Engine != preferred })
 	}
 	var dirs []string
 	for _, i := range found {
-		if dataDir(i) == filepath.Clean(s.dataDir) {
+		if i.Spec().DataDir == filepath.Clean(s.dataDir) {
 			return i, nil
 		}
-		dirs = append(dirs, dataDir(i))
+		dirs = append(dirs, i.Spec().DataDir)
 	}
 	switch {
 	case len(found) == 0:
 		return config.Instance{}, errors.New("no PostgreSQL or MariaDB database was found on this host: install the " +
 			"server and initialize a database (Debian's packages do both), also on the future mirror")
 	case s.dataDir != "":
-		return config.Instance{}, &configError{fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
-			strings.Join(dirs, ", "))}
+		return config.Instance{},
+			cmdio.UsageError(fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
+				strings.Join(dirs, ", ")))
 	case len(found) > 1:
-		if err := s.promptIfEmpty("the data directory, one of "+strings.Join(dirs, ", "), "--data-dir", &s.dataDir); err != nil {
+		if err := s.promptIfEmpty("the data directory, one of "+strings.Join(dirs, ", "), "--data-dir",
+			&s.dataDir); err != nil {
 			return config.Instance{}, err
 		}
 		return s.selectDatabase()
@@ -146,20 +124,13 @@ func (s *setup) renderConfig(database config.Instance) (string, error) {
 	}
 	address := cmp.Or(s.address, s.host)
 	_, port, _ := net.SplitHostPort(database.Listen())
-	p, m, example := database.Postgres, database.MariaDB, deploy.AgentConfig
-	keys := map[string]string{
-		"data_dir": p.DataDir, "config_file": p.ConfigFile, "log_file": p.LogFile, "socket_dir": p.SocketDir,
-		"os_user": p.OSUser, "replication_passfile": p.ReplicationPassfile,
-	}
-	if database.Engine == config.EngineMariaDB {
-		example = deploy.MariaDBConfig
-		keys = map[string]string{"data_dir": m.DataDir, "socket": m.Socket, "os_user": m.OSUser}
-	}
+	spec := database.Spec()
+	keys := spec.Setup.Values
 	keys["listen"], keys["advertise"] = database.Listen(), net.JoinHostPort(address, port)
 	for key, value := range keys {
-		values["instances."+database.Engine+"."+key] = strconv.Quote(value)
+		values["instances."+spec.Section+"."+key] = strconv.Quote(value)
 	}
-	return deploy.Fill(example, values)
+	return deploy.Fill(spec.Example, values)
 }
 
 // selectMirror returns the instance that --mirror applies to: the one that --data-dir selects, or the only one. It
@@ -170,13 +141,13 @@ func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 	}
 	var dirs []string
 	for _, i := range c.Instances {
-		if s.dataDir != "" && filepath.Clean(dataDir(i)) == filepath.Clean(s.dataDir) {
+		if s.dataDir != "" && filepath.Clean(i.Spec().DataDir) == filepath.Clean(s.dataDir) {
 			return i, nil
 		}
-		dirs = append(dirs, dataDir(i))
+		dirs = append(dirs, i.Spec().DataDir)
 	}
-	return config.Instance{}, &configError{fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
-		s.path, strings.Join(dirs, ", "))}
+	return config.Instance{}, cmdio.UsageError(fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
+		s.path, strings.Join(dirs, ", ")))
 }
 
 // vacateMirror clears the data directory for a clone of the partner, unless the instance is already in a pair.
@@ -194,15 +165,11 @@ func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner strin
 		s.printLine("database: already in pair %s; left unchanged", file.Name)
 		return nil, nil
 	}
-	switch i.Engine {
-	case config.EnginePostgres:
-		return postgres.Vacate(ctx, i.Postgres, partner, s.setAside)
-	case config.EngineMariaDB:
-		return nil, mariadb.Vacant(i.MariaDB)
-	default:
-		return nil, &configError{fmt.Errorf("--mirror is for PostgreSQL and MariaDB, and instance %s is %s", i.Name,
-			i.Engine)}
+	spec := i.Spec()
+	if spec.Setup == nil {
+		return nil, cmdio.UsageError(fmt.Errorf("--mirror does not support engine %s of instance %s", i.Engine, i.Name))
 	}
+	return spec.Setup.Vacate(ctx, partner, s.setAside)
 }
 
 // prepareTimeout bounds the changes to one instance, so that a database which hangs does not hang the command.
@@ -240,7 +207,7 @@ func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) 
 			left = append(left, f) // It has succeeded at the second attempt.
 		}
 	}
-	if err := printTable(s.out, left); err != nil {
+	if err := cmdio.PrintFindings(s.out, left); err != nil {
 		return err
 	}
 	if bad {
@@ -251,40 +218,4 @@ func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) 
 		s.printLine("next: prepare %s with this command, --mirror and a token of its own", s.partner)
 	}
 	return nil
-}
-
-// begin enables and starts the agent if systemd is running.
-func (s *setup) begin(ctx context.Context) error {
-	const command = "systemctl enable --now witness-agent"
-	if _, err := os.Stat("/run/systemd/system"); !s.start || err != nil {
-		s.printLine("next: start the agent (%s)", command)
-		return nil //nolint:nilerr // The administrator starts it.
-	}
-	// Debian generates its units from start.conf, which may have changed.
-	for _, line := range []string{"systemctl daemon-reload", command} {
-		words := strings.Fields(line)
-		if out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("start the agent: %s: %w: %s", line, err, engine.OneLine(string(out)))
-		}
-	}
-	s.printLine("started the agent and enabled it at boot")
-	return nil
-}
-
-func isTerminal(f *os.File) bool {
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
-}
-
-// hideInput turns a terminal's echo off until restore is called.
-func hideInput(terminal *os.File) (restore func() error, err error) {
-	fd := int(terminal.Fd())
-	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		return nil, err
-	}
-	hidden := *before
-	hidden.Lflag &^= unix.ECHO
-	restore = func() error { return unix.IoctlSetTermios(fd, unix.TCSETS, before) }
-	return restore, unix.IoctlSetTermios(fd, unix.TCSETS, &hidden)
 }

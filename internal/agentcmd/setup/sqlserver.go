@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	sqldoctor "github.com/witnessd/witnessd/internal/sqlserver/doctor"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
@@ -73,7 +74,7 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.begin(ctx); err != nil {
+	if err := s.startAgent(ctx, s.out, s.path, s.start); err != nil {
 		return err
 	}
 	s.printNextSteps(c, plan, othersPending)
@@ -84,17 +85,17 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 func (s *setup) loadSQLServer() (config.Config, *config.Instance, error) {
 	s.sql.Windows = runtime.GOOS == "windows"
 	if err := s.sql.validate(); err != nil {
-		return config.Config{}, nil, &configError{err}
+		return config.Config{}, nil, cmdio.UsageError(err)
 	}
 	if s.dataDir != "" || s.setAside {
-		return config.Config{}, nil, &configError{errors.New("--data-dir and --set-aside are not for SQL Server")}
+		return config.Config{}, nil, cmdio.UsageError(errors.New("--data-dir and --set-aside are not for SQL Server"))
 	}
 	c, err := config.Load(s.path)
 	_, _, notAddress := net.SplitHostPort(s.sql.Instance)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil, nil
 	} else if err != nil {
-		return c, nil, &configError{err}
+		return c, nil, cmdio.UsageError(err)
 	}
 	var meant []config.Instance
 	for _, i := range c.Instances {
@@ -106,12 +107,12 @@ func (s *setup) loadSQLServer() (config.Config, *config.Instance, error) {
 	case len(meant) == 1:
 		return c, &meant[0], nil
 	case len(meant) > 1:
-		return c, nil, &configError{fmt.Errorf("%s has several SQL Server instances: choose one with --instance", s.path)}
+		return c, nil, cmdio.UsageError(fmt.Errorf("%s has several SQL Server instances: choose one with --instance", s.path))
 	case s.sql.LoginOnly && notAddress == nil:
 		return c, nil, nil // another host's instance
 	}
-	return c, nil, &configError{fmt.Errorf("%s has no such SQL Server instance, and setup does not edit it: add the "+
-		"instance (witness-agent config example --engine sqlserver), or delete the file", s.path)}
+	return c, nil, cmdio.UsageError(fmt.Errorf("%s has no such SQL Server instance, and setup does not edit it: add the "+
+		"instance (witness-agent config example --engine sqlserver), or delete the file", s.path))
 }
 
 // namesInstance reports whether the value of --instance fits a configured instance.
@@ -142,7 +143,7 @@ func (s *setup) planSQLServer(ctx context.Context, c config.Config, i *config.In
 		plan, err = sqlsetup.NewPlan(ctx, o, nil)
 	}
 	if _, usage := errors.AsType[sqlsetup.UsageError](err); usage {
-		err = &configError{err}
+		err = cmdio.UsageError(err)
 	}
 	return plan, err
 }
@@ -176,7 +177,7 @@ func (s *setup) configureSQLServer(plan *sqlsetup.Plan) (config.Config, error) {
 	}
 	parsed, err := config.Parse([]byte(text))
 	if err != nil {
-		return parsed, &configError{fmt.Errorf("the flags do not produce a valid configuration: %w", err)}
+		return parsed, cmdio.UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
 	parsed.File = s.path
 	members := strings.Join(append(c.GroupNames(), c.Databases...), ", ")
@@ -228,7 +229,7 @@ func (s *setup) examineSQLServer(ctx context.Context, c config.Config, plan *sql
 			left, bad = append(left, f), bad || f.Result == doctor.Bad
 		}
 	}
-	if err := printTable(s.out, left); err != nil {
+	if err := cmdio.PrintFindings(s.out, left); err != nil {
 		return false, err
 	}
 	switch {

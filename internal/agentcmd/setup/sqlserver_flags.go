@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"fmt"
@@ -75,10 +75,7 @@ func (f *sqlServerFlags) noteGiven(flags *pflag.FlagSet) {
 
 // modeOf returns the mode of a SQL Server engine, and 0 for any other name.
 func modeOf(engine string) sqlserver.Mode {
-	return map[string]sqlserver.Mode{
-		config.EngineGroup: sqlserver.ModeAvailability, config.EngineMirroring: sqlserver.ModeMirroring,
-		config.EngineRescue: sqlserver.ModeRescue,
-	}[engine]
+	return config.Instance{Engine: engine}.Spec().SQLServerMode
 }
 
 func (f *sqlServerFlags) validate() error {

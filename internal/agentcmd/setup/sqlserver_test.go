@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
@@ -18,10 +19,11 @@ import (
 func runSetup(t *testing.T, i *sqlservertest.Instance, dir string, args ...string) (string, error) {
 	t.Setenv(sqlsetup.AdminPasswordEnv, "fake")
 	var out bytes.Buffer
-	cmd := rootCommand()
+	cmd := Command("/etc/witnessd/witness-agent.yaml", nil) // No test gets as far as starting the agent.
+	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	cmd.SetOut(&out)
 	cmd.SetIn(strings.NewReader(""))
-	cmd.SetArgs(append([]string{"setup", "--config", filepath.Join(dir, "agent.yaml"), "--instance", i.Address()}, args...))
+	cmd.SetArgs(append([]string{"--config", filepath.Join(dir, "agent.yaml"), "--instance", i.Address()}, args...))
 	err := cmd.ExecuteContext(t.Context())
 	return out.String(), err
 }
@@ -52,7 +54,7 @@ func TestSetupSQLServerPrintsWorkingCommands(t *testing.T) {
 	second := append(strings.Fields(strings.ReplaceAll(commands[0][1], "'", "")), "--dry-run")
 	third := strings.Fields(strings.ReplaceAll(commands[1][1], "'", ""))
 	two := stockInstance(t, "sql2")
-	if _, err := runSetup(t, two, dir, second...); err == nil || exitCode(err) != exitConfig {
+	if _, err := runSetup(t, two, dir, second...); err == nil || !cmdio.IsUsageError(err) {
 		t.Errorf("without the password file: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "sqlserver.password"), []byte("Copied-password-1\n"), 0o600); err != nil {
@@ -101,7 +103,7 @@ func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 func TestSetupRefusesSQLServerFlagsForOthers(t *testing.T) {
 	s := &setup{path: filepath.Join(t.TempDir(), "agent.yaml"), dataDir: "/pg/main"}
 	s.find, s.sql.given = func() ([]config.Instance, error) { return nil, nil }, []string{"--dry-run"}
-	if err := s.run(t.Context()); err == nil || exitCode(err) != exitConfig {
+	if err := s.run(t.Context()); err == nil || !cmdio.IsUsageError(err) {
 		t.Errorf("a dry run that would not be dry: %v", err)
 	}
 }

@@ -1,19 +1,18 @@
-package main
+package agentcmd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/internal/engines"
 )
-
-// configError marks what the user must mend in the configuration.
-type configError struct{ err error }
-
-func (e *configError) Error() string { return e.err.Error() }
-func (e *configError) Unwrap() error { return e.err }
 
 // withConfig adds --config to cmd and passes the loaded configuration to run.
 func withConfig(cmd *cobra.Command, run func(*cobra.Command, config.Config) error) *cobra.Command {
@@ -22,7 +21,7 @@ func withConfig(cmd *cobra.Command, run func(*cobra.Command, config.Config) erro
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(*path)
 		if err != nil {
-			return &configError{err}
+			return cmdio.UsageError(err)
 		}
 		return run(cmd, c)
 	}
@@ -58,19 +57,19 @@ func configCommand() *cobra.Command {
 
 func exampleCommand() *cobra.Command {
 	var engine string
+	examples := engines.Examples()
+	names := strings.Join(slices.Sorted(maps.Keys(examples)), ", ")
 	cmd := &cobra.Command{
 		Use: "example", Short: "print an annotated configuration, with every key and its default", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			text, ok := map[string]string{
-				"postgres": deploy.AgentConfig, "mariadb": deploy.MariaDBConfig, "sqlserver": deploy.SQLServerConfig,
-			}[engine]
+			text, ok := examples[engine]
 			if !ok {
-				return &configError{fmt.Errorf("--engine (%q) must be postgres, mariadb or sqlserver", engine)}
+				return cmdio.UsageError(fmt.Errorf("--engine (%q) must be one of %s", engine, names))
 			}
 			_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&engine, "engine", "postgres", "the database: postgres, mariadb or sqlserver")
+	cmd.Flags().StringVar(&engine, "engine", engines.Postgres, "`name` of the database engine: "+names)
 	return cmd
 }

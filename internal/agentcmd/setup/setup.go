@@ -1,4 +1,6 @@
-package main
+// Package setup implements `witness-agent setup`: it writes the configuration, enrolls the host, prepares the database
+// and starts the agent. database.go is the flow for engines that the registry can discover; SQL Server has its own.
+package setup
 
 import (
 	"bufio"
@@ -19,6 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/safefile"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
@@ -29,18 +32,26 @@ type setup struct {
 	path, host, address, dataDir, partner, tokenFile string
 	witness                                          []string
 	mirror, setAside, start, verbose                 bool
-	wrote                                            bool // the configuration, just now
+	wrote                                            bool // this run created the configuration
 
 	sql sqlServerFlags
 
 	find        func() ([]config.Instance, error)
 	in          *bufio.Reader
 	out         io.Writer
-	interactive bool // somebody is there to answer
+	interactive bool // standard input is a terminal
+
+	defaultConfig string
+	startAgent    StartFunc
 }
 
-func setupCommands() []*cobra.Command {
-	s := setup{find: findDatabases}
+// StartFunc starts the agent with the configuration at path and enables it at boot. If start is false, it only prints
+// how to do that.
+type StartFunc func(ctx context.Context, out io.Writer, path string, start bool) error
+
+// Command returns the setup command. defaultConfig is the default of --config.
+func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
+	s := setup{find: config.Discover, defaultConfig: defaultConfig, startAgent: startAgent}
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "prepare this host for a pair: configuration, certificate and database",
@@ -79,7 +90,7 @@ certificate and paired database.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.path, "config", defaultConfig, "configuration `file` to write")
+	flags.StringVar(&s.path, "config", s.defaultConfig, "configuration `file` to write")
 	flags.StringSliceVar(&s.witness, "witness", nil, "comma-separated witness `nodes` (default port 7401)")
 	flags.StringVar(&s.partner, "partner", "", "the other `host` of the pair (or host:port of its database)")
 	flags.StringVar(&s.host, "host", "", "this host's `name` in pairs (default: its host name)")
@@ -92,7 +103,7 @@ certificate and paired database.`,
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
 	s.sql.registerFlags(flags)
-	return []*cobra.Command{cmd}
+	return cmd
 }
 
 func (s *setup) run(ctx context.Context) error {
@@ -100,9 +111,9 @@ func (s *setup) run(ctx context.Context) error {
 		return s.runSQLServer(ctx)
 	}
 	if len(s.sql.given) > 0 {
-		return &configError{fmt.Errorf("%s: only for SQL Server, and none was found; add --engine sqlserver, and "+
+		return cmdio.UsageError(fmt.Errorf("%s: only for SQL Server, and none was found; add --engine sqlserver, and "+
 			"--instance HOST:PORT if it is not installed in the usual way",
-			strings.Join(s.sql.given, ", "))}
+			strings.Join(s.sql.given, ", ")))
 	}
 	return s.runDatabase(ctx)
 }
@@ -197,7 +208,7 @@ func (s *setup) promptIfEmpty(what, flag string, value *string) error {
 		*value = strings.TrimSpace(line)
 	}
 	if *value == "" {
-		return &configError{fmt.Errorf("missing %s; pass it with %s", what, flag)}
+		return cmdio.UsageError(fmt.Errorf("missing %s; pass it with %s", what, flag))
 	}
 	return nil
 }
@@ -225,7 +236,7 @@ func (s *setup) conflictingFlags(c config.Config) []string {
 		flags = append(flags, "--witness")
 	}
 	if dir := s.dataDir; dir != "" && !slices.ContainsFunc(c.Instances, func(i config.Instance) bool {
-		return dataDir(i) == filepath.Clean(dir)
+		return i.Spec().DataDir == filepath.Clean(dir)
 	}) {
 		flags = append(flags, "--data-dir")
 	}
@@ -239,14 +250,6 @@ func witnessEndpoints(nodes []string) []string {
 		all = append(all, sqlsetup.WithPort(strings.TrimSpace(node), "7401"))
 	}
 	return all
-}
-
-// dataDir is where an instance has its data.
-func dataDir(i config.Instance) string {
-	if i.Engine == config.EngineMariaDB {
-		return i.MariaDB.DataDir
-	}
-	return i.Postgres.DataDir
 }
 
 // enroll gets a certificate, unless there is one.
@@ -265,15 +268,16 @@ func (s *setup) requestCertificate(ctx context.Context, c config.Config) error {
 	var token string
 	if s.tokenFile != "" || !s.interactive {
 		var err error
-		if token, err = readToken(s.in, s.tokenFile); err != nil {
+		if token, err = cmdio.ReadToken(s.in, s.tokenFile); err != nil {
 			return err
 		}
 	}
 	if token == "" && !s.interactive {
-		return &configError{fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
-			"--host %s\", or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host)}
+		return cmdio.UsageError(fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
+			"--host %s\", or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host))
 	}
-	if err := s.promptIfEmpty("a token, as witnessctl token create --host "+c.Host+" prints it", "standard input or --token-file",
+	if err := s.promptIfEmpty("a token, as witnessctl token create --host "+c.Host+" prints it",
+		"standard input or --token-file",
 		&token); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -267,3 +267,35 @@ func (w eventWriter) Write(line []byte) (int, error) {
 }
 
 var _ io.Writer = eventWriter{}
+
+// startAgent installs the agent as a Windows service, unless it is one, and starts it.
+func startAgent(_ context.Context, w io.Writer, path string, start bool) error {
+	if !start {
+		_, _ = fmt.Fprintln(w, "next: start the agent (witness-agent service install, then witness-agent service start)")
+		return nil
+	}
+	manager, err := mgr.Connect()
+	if err != nil {
+		return fmt.Errorf("connect to the service control manager (run this as administrator): %w", err)
+	}
+	defer manager.Disconnect()
+	agent, err := manager.OpenService(serviceName)
+	if errors.Is(err, windows.ERROR_SERVICE_DOES_NOT_EXIST) {
+		if path, err = filepath.Abs(path); err != nil {
+			return fmt.Errorf("find the configuration: %w", err)
+		}
+		if err := installService(path, "", ""); err != nil {
+			return err
+		}
+		agent, err = manager.OpenService(serviceName)
+	}
+	if err != nil {
+		return fmt.Errorf("open service %s: %w", serviceName, err)
+	}
+	defer agent.Close()
+	if err := agent.Start(); err != nil && !errors.Is(err, windows.ERROR_SERVICE_ALREADY_RUNNING) {
+		return fmt.Errorf("start service %s: %w; the application event log has its messages", serviceName, err)
+	}
+	_, _ = fmt.Fprintln(w, "started the agent and enabled it at boot")
+	return nil
+}

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -52,10 +52,10 @@ func freeCopy(ctx context.Context, path, dir, configFile string, report func(str
 		return err
 	}
 	for _, i := range c.Instances {
-		if i.Engine == config.EnginePostgres && sameDir(i.Postgres.DataDir, dir) {
+		if spec := i.Spec(); spec.FreeFormerMirror != nil && sameDir(spec.DataDir, dir) {
 			state := memory.In(c.StateDir, c.RunDir)
 			if _, paired, err := state.Epoch(i.Name).Load(); err == nil && !paired && state.Retired(i.Name).Exists() {
-				return postgres.FreeFormerMirror(ctx, i.Postgres, report)
+				return spec.FreeFormerMirror(ctx, report)
 			}
 			return fmt.Errorf("%s belongs to instance %s, which this host's agent manages (%s); to dissolve a pair, use "+
 				"witnessctl pair remove", dir, i.Name, path)

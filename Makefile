@@ -46,8 +46,8 @@ generate-check: ## fail unless proto/gen is what `make generate` writes
 breaking: ## compare the schemas with the released ones, or a commit's (AGAINST=.git#branch=main)
 	$(BUF) breaking --against '$(AGAINST)'
 
-go-api: ## compare the exported Go API with the last release's (deploy/ci/check-go-api)
-	deploy/ci/check-go-api
+go-api: ## compare the exported Go API with the last release's
+	go run ./test/goapi
 
 lint: ## gofmt, golangci-lint (go vet included), go mod tidy, buf lint and buf format
 	@out=$$(gofmt -l .) && test -z "$$out" || { echo "not formatted: run make format"; echo "$$out"; exit 1; }

@@ -1,3 +1,5 @@
+//go:build unix
+
 package safefile
 
 import (
@@ -24,20 +26,6 @@ func SyncDir(dir string) error {
 
 // tryLock is for a lock that the kernel drops with the process.
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
-
-// exchange swaps two names in a directory atomically and durably. If to does not exist, or the file system cannot swap,
-// from is renamed to it.
-func exchange(dir *os.File, from, to string) error {
-	fd := int(dir.Fd())
-	err := unix.Renameat2(fd, from, fd, to, unix.RENAME_EXCHANGE)
-	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
-		err = unix.Renameat(fd, from, fd, to)
-	}
-	if err != nil {
-		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
-	}
-	return dir.Sync()
-}
 
 // IsFull says whether an error means that there is no space, or no quota, left.
 func IsFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }

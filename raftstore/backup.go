@@ -11,6 +11,8 @@ import (
 	"log/slog"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Snapshot writes the machine's state to disk now and shortens the log. Raft does it by itself every 8192
@@ -157,7 +159,7 @@ func Restore(r Restoration) (result any, err error) {
 // newGroupTerm is above all terms of the old group, and of any other that was made of the same backup: no group
 // elects more than one leader a second for long. So an old node's entry never passes for one of the new group's because
 // it has the same index and term, which is all that raft compares.
-func newGroupTerm() uint64 { return uint64(max(0, now().Unix())) }
+func newGroupTerm() uint64 { return uint64(max(0, clock.Now().Unix())) }
 
 // writeGroup writes the format last: a directory without it is refused by Open.
 func (r Restoration) writeGroup(meta backupMeta, state snapshot) error {

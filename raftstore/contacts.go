@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // contacts remembers when each peer answered last, for Status, and logs once when a peer is lost and once
@@ -29,7 +31,7 @@ func (c *contacts) note(peer raft.ServerID, asked time.Time, failure error) {
 	before := c.peers[peer]
 	after := contact{heard: before.heard, asked: before.asked, lost: true}
 	if failure == nil {
-		after.heard, after.asked, after.lost = now(), asked, false
+		after.heard, after.asked, after.lost = clock.Now(), asked, false
 	}
 	c.peers[peer] = after
 	c.mu.Unlock()

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // disk watches every call that raft makes to its log and to its vote, and ends the node when it can no
@@ -43,7 +45,7 @@ type disk struct {
 }
 
 func newDisk(limit time.Duration, fault func(error)) *disk {
-	d := &disk{limit: limit, fault: fault, now: now, raising: make(chan uint64, 1)}
+	d := &disk{limit: limit, fault: fault, now: clock.Now, raising: make(chan uint64, 1)}
 	d.raising <- 0
 	return d
 }

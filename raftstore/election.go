@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // noElectionTimeout keeps a node that is catching up from standing for election. Refusing its requests for votes is not
@@ -44,7 +46,7 @@ func (t *transport) watchLeaderContact() {
 		}
 		wait = timeout
 		if r := t.raft.Load(); r != nil && r.State() == raft.Follower && !r.LastContact().IsZero() {
-			if left := timeout - now().Sub(r.LastContact()); left > 0 {
+			if left := timeout - clock.Since(r.LastContact()); left > 0 {
 				wait = left
 			} else {
 				t.checkLeaderContact(r)

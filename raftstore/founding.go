@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // An empty node cannot tell a first start from the loss of its disk, and neither can a majority of empty nodes: the
@@ -53,7 +55,7 @@ func listsAll(founders map[string]string, others []Server) bool {
 func (s *Store) found(ctx context.Context, first []Server) {
 	// Members that were added later are not on the list. If they exist, they call this node within this delay.
 	delay := 2 * s.timing.Election
-	began, logged := now(), ""
+	began, logged := clock.Now(), ""
 	for ; s.identity.get().Empty; delay = s.timing.Commit {
 		select {
 		case <-time.After(delay):
@@ -67,7 +69,7 @@ func (s *Store) found(ctx context.Context, first []Server) {
 			}
 			return
 		}
-		if waiting != logged && now().Sub(began) > 2*s.timing.RPC && s.identity.get().Empty && ctx.Err() == nil {
+		if waiting != logged && clock.Since(began) > 2*s.timing.RPC && s.identity.get().Empty && ctx.Err() == nil {
 			logged = waiting
 			s.peers.log.WarnContext(ctx, "the data directory is empty, so this node has no vote", "waiting_for", waiting)
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Server is a member of the group.
@@ -204,7 +206,7 @@ func (s *Store) withRoom(ctx context.Context) (context.Context, context.CancelFu
 	if !limited {
 		return context.WithCancel(ctx)
 	}
-	room := min(3*s.timing.RPC, deadline.Sub(now())/2)
+	room := min(3*s.timing.RPC, deadline.Sub(clock.Now())/2)
 	return context.WithDeadline(ctx, deadline.Add(-room))
 }
 

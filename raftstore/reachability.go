@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A leader opens Raft's connections itself, so it keeps its quorum behind a firewall that lets nothing in. Followers
@@ -123,8 +125,8 @@ func (s *Store) stepDownIfUnreachable(ctx context.Context, this supervision) tim
 	case this.unreachableSince.IsZero():
 		s.peers.log.WarnContext(ctx, "other nodes cannot reach this leader's Raft or API port: check its firewall and "+
 			"its advertised addresses")
-		return now()
-	case now().Sub(this.unreachableSince) < stepDownRounds*s.timing.RPC:
+		return clock.Now()
+	case clock.Since(this.unreachableSince) < stepDownRounds*s.timing.RPC:
 		return this.unreachableSince
 	}
 	for _, successor := range table.successors(self, voters) {

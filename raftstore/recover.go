@@ -12,6 +12,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Offline is the data directory of a node that does not run. The node cannot start until Close.
@@ -223,5 +225,5 @@ func (s *Offline) copySnapshot(group raft.Configuration) error {
 		return err
 	}
 	old.ID, old.Configuration = sink.ID(), group
-	return syncDir(snapshots)
+	return safefile.SyncDir(snapshots)
 }

@@ -8,6 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A data directory may be a mount point, so its contents are replaced file by file. The new files are complete in a
@@ -98,7 +101,7 @@ func (r Replacement) moveAside(leaving string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := ReplacedPrefix + now().UTC().Format("20060102T150405Z")
+	name := ReplacedPrefix + clock.Now().UTC().Format("20060102T150405Z")
 	for exists(filepath.Join(r.Dir, name)) {
 		name += "+"
 	}
@@ -106,7 +109,7 @@ func (r Replacement) moveAside(leaving string) (string, error) {
 	if err := r.renameFile(leaving, kept); err != nil {
 		return "", err
 	}
-	return kept, syncDir(r.Dir)
+	return kept, safefile.SyncDir(r.Dir)
 }
 
 func (r Replacement) moveIn() error {
@@ -132,7 +135,7 @@ func (r Replacement) move(from, to string, names ...string) error {
 		if err := r.renameFile(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
 			return err
 		}
-		if err := errors.Join(syncDir(to), syncDir(from)); err != nil {
+		if err := errors.Join(safefile.SyncDir(to), safefile.SyncDir(from)); err != nil {
 			return err
 		}
 	}
@@ -157,5 +160,5 @@ func WriteFile(path string, content []byte) error {
 		_ = os.Remove(temp) // it may not exist
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return safefile.SyncDir(filepath.Dir(path))
 }

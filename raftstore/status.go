@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Role is what a node does in its group.
@@ -66,7 +68,7 @@ func (s *Store) CurrentTerm() uint64 { return s.raft.CurrentTerm() }
 // Leader returns the node that this one takes for the leader; a follower that was cut off, for a while
 // after the group has another.
 func (s *Store) Leader() (Server, bool) {
-	if s.identity.get().catchingUp() && now().Sub(s.raft.LastContact()) > s.timing.RPC {
+	if s.identity.get().catchingUp() && clock.Since(s.raft.LastContact()) > s.timing.RPC {
 		return Server{}, false // raft forgets a leader at its election timeout, and this node has none
 	}
 	address, id := s.raft.LeaderWithID()

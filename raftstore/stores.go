@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Stores is where raft keeps what it must not forget. Open makes one in a directory; a test may hand in
@@ -54,7 +56,7 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	}
 	// The first vote must not be lost with the name of the file that it is in; and only once it cannot be may
 	// there be a directory that says that it is there: see isFirstStart.
-	if err := syncDir(dir); err != nil {
+	if err := safefile.SyncDir(dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("write to %s: %w", dir, advise(err)), bolt.Close())
 	}
 	snapshots, err := openSnapshots(dir, log)

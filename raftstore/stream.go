@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A StreamLayer carries the connections between the nodes.
@@ -155,7 +157,7 @@ func (c *stream) SetDeadline(deadline time.Time) error {
 // timeout and sends the same batch again after it, so a node on a slow link would never catch up.
 func (c *stream) Write(p []byte) (int, error) {
 	if extra := transferTime(len(p)); extra > 0 && !c.deadline.IsZero() {
-		room := now().Add(transferTime(maxUnsent)).Sub(c.deadline)
+		room := clock.Now().Add(transferTime(maxUnsent)).Sub(c.deadline)
 		if err := c.SetDeadline(c.deadline.Add(max(0, min(extra, room)))); err != nil {
 			return 0, err
 		}

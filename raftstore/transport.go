@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // transport is raft's own network transport, with some things added: sends are numbered, for confirmations; an answer
@@ -88,7 +90,7 @@ func (t *transport) exchange(
 	// Copied, because raft sends the same heartbeat again, also concurrently.
 	request = new(*request)
 	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader) //nolint:staticcheck // see label
-	began := now()
+	began := clock.Now()
 	number := t.confirm.number()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 	if err == nil {
@@ -116,7 +118,7 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // pause holds a heartbeat back for as long as the node has answered one of late and nobody waits for a confirmation.
 // Raft sends one every tenth to fifth of Timing.Heartbeat, which questions need and idle nodes do not.
 func (t *transport) pause(id raft.ServerID) {
-	left := t.timing.rest() - now().Sub(t.peers.of(id).asked)
+	left := t.timing.rest() - clock.Since(t.peers.of(id).asked)
 	if left <= 0 {
 		return
 	}

@@ -215,3 +215,6 @@ func (a *attendant) dismiss() {
 	<-a.ended
 	_ = a.conn.SetReadDeadline(time.Time{})
 }
+
+// longAgo returns a deadline that interrupts blocked reads.
+func longAgo() time.Time { return time.Unix(1, 0) }

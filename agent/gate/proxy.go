@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // How a gate introduces itself to the partner's gate: a TLV of a type that the PROXY protocol leaves to
@@ -77,7 +79,7 @@ func (n *newcomer) hear() error {
 
 // headerIn is the PROXY header at the beginning of what r reads, or nil if there is none. All stays in r.
 func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
-	_ = c.SetReadDeadline(soon(signatureLimit))
+	_ = c.SetReadDeadline(clock.Now().Add(signatureLimit))
 	// Byte by byte, for a client that says less than a signature is long and then waits for an answer.
 	for have := 0; have < len(proxyproto.SIGV2); {
 		if _, err := r.Peek(have + 1); err != nil {
@@ -88,7 +90,7 @@ func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 			return nil
 		}
 	}
-	_ = c.SetReadDeadline(soon(headerLimit))
+	_ = c.SetReadDeadline(clock.Now().Add(headerLimit))
 	if _, err := r.Peek(fixedLength); err != nil {
 		return nil
 	}

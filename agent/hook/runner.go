@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Hook is one command and when it runs.
@@ -203,9 +205,9 @@ func (r *Runner) workOff(q *queue) {
 			}
 			sequence := j.sequence + uint64(k)
 			r.runs(q, sequence)
-			took := stopwatch()
+			began := clock.Now()
 			result := r.run(h, environment(j.event, sequence, r.options.Environ))
-			result.Sequence, result.Took = sequence, took()
+			result.Sequence, result.Took = sequence, clock.Since(began)
 			r.runs(q, 0)
 			r.ended(j.event, h, result)
 		}

@@ -139,7 +139,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.held, p.unsure = true, true
 	p.mu.Unlock()
 	p.remember(ctx, true)
-	took := stopwatch()
+	began := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, p.config.Wait)
 	defer cancel()
 	var all sync.WaitGroup
@@ -157,7 +157,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.mu.Lock()
 	p.unsure = failed.Load()
 	p.mu.Unlock()
-	p.log.InfoContext(ctx, "clients of PgBouncer wait", "took", took().Round(time.Millisecond))
+	p.log.InfoContext(ctx, "clients of PgBouncer wait", "took", clock.Since(began).Round(time.Millisecond))
 }
 
 // Suspect takes note that the partner's agent may have had clients held, which then is for this one to end as well.
@@ -238,16 +238,16 @@ const (
 // resume tells one pooler until it has obeyed, and for as long as late after that.
 func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 	failed, wait := false, retryAfter
-	var answered func() time.Duration
+	var answered time.Time
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, wait) {
 		try, cancel := context.WithTimeout(ctx, tellTime)
 		err := t.tell(try, "RESUME")
 		cancel()
 		if err == nil || isNotPaused(err) {
-			if answered == nil {
-				answered = stopwatch()
+			if answered.IsZero() {
+				answered = clock.Now()
 			}
-			if answered() >= late {
+			if clock.Since(answered) >= late {
 				return
 			}
 			wait = retryAfter

@@ -13,6 +13,8 @@ import (
 	"github.com/mdlayher/ndp"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // hostNetwork is this host's. name is the interface to use; empty: by subnet.
@@ -139,7 +141,7 @@ func askARP(p place) (net.HardwareAddr, error) {
 		return nil, err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(in(answerTime)); err != nil {
+	if err := c.SetDeadline(clock.Now().Add(answerTime)); err != nil {
 		return nil, err
 	}
 	return c.Resolve(p.address.Addr())
@@ -155,7 +157,7 @@ func askND(p place) (net.HardwareAddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.SetDeadline(in(answerTime)); err != nil {
+	if err := c.SetDeadline(clock.Now().Add(answerTime)); err != nil {
 		return nil, err
 	}
 	question := &ndp.NeighborSolicitation{

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -205,7 +206,7 @@ func (l *Listener) enter(c *connections, e *entry, chance time.Duration, why str
 		_ = e.raw.Close() // Close has not seen it
 		return false
 	}
-	out, ok := c.enter(e, now(), chance)
+	out, ok := c.enter(e, clock.Now(), chance)
 	if !ok {
 		out = append(out, e)
 	}

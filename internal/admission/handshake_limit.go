@@ -4,6 +4,8 @@ import (
 	"errors"
 	"runtime"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // handshakesPerCPU is how many handshakes may be in progress for each CPU, not counting those of silent peers. With
@@ -30,7 +32,7 @@ func (l *Listener) waitForHandshakeSlot() bool {
 func (l *Listener) activeHandshakes(silence time.Duration) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	at := now()
+	at := clock.Now()
 	for _, e := range l.shaking.of[""] {
 		if e.idle(at) < silence {
 			n++
@@ -49,11 +51,11 @@ var errLeft = errors.New("the peer has left before its turn came")
 
 // acquireCPU waits for a slot. It fails if the peer has given up meanwhile, which spares those behind it the work.
 func (c *silenceConn) acquireCPU() error {
-	began := now()
+	began := clock.Now()
 	c.cpus <- struct{}{}
 	c.holdsCPU = true
 	if !c.deadline.IsZero() { // the timeout is for the peer: waiting for this machine does not count
-		if err := c.SetDeadline(c.deadline.Add(now().Sub(began))); err != nil {
+		if err := c.SetDeadline(c.deadline.Add(clock.Since(began))); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // sayAgain is how often the log names somebody who was turned away: anybody could fill it.
@@ -19,7 +21,7 @@ type reporter struct {
 func (t *reporter) away(raw net.Conn, reason string, why error) {
 	t.turned(reason)
 	say := t.log.Debug
-	if at := now(); at.Sub(t.said) >= sayAgain {
+	if at := clock.Now(); at.Sub(t.said) >= sayAgain {
 		t.said, say = at, t.log.Warn
 	}
 	say("connection turned away", "at", raw.LocalAddr().String(), "from", raw.RemoteAddr().String(), "error", why)

@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // silenceConn is a connection below TLS. It knows for how long the other side has been silent: on a busy machine an
@@ -22,7 +24,7 @@ type silenceConn struct {
 }
 
 func newSilenceConn(raw net.Conn, cpus cpuSlots) *silenceConn {
-	return &silenceConn{Conn: raw, begun: now(), cpus: cpus}
+	return &silenceConn{Conn: raw, begun: clock.Now(), cpus: cpus}
 }
 
 // Read implements net.Conn.
@@ -35,7 +37,7 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 		return n, err
 	}
 	c.releaseCPU()
-	c.silent.Store(int64(now().Sub(c.begun)))
+	c.silent.Store(int64(clock.Since(c.begun)))
 	n, err := c.Conn.Read(b)
 	c.silent.Store(-1)
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Web is the reason of those who were turned away by a server of [NewWeb].
@@ -57,7 +59,7 @@ type visitorKey struct{}
 func (v *visitors) comes(ctx context.Context, raw net.Conn) context.Context {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	one := &visitor{since: now()}
+	one := &visitor{since: clock.Now()}
 	one.entry = entry{raw: raw, places: addresses(raw.RemoteAddr(), webOfOne, webOfAll), idle: one.silence}
 	out, _ := v.open.enter(&one.entry, one.since, 0)
 	v.there[raw] = one
@@ -100,5 +102,5 @@ func (v *visitors) answers(h http.Handler) http.Handler {
 func (v *visitors) answering(one *visitor, yes bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	one.answered, one.since = yes, now()
+	one.answered, one.since = yes, clock.Now()
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // caWarningDelay is how long before its expiry a CA certificate is warned of, at most. It is longer than for a leaf,
@@ -55,7 +57,7 @@ func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.first(
 // CAWarning returns what to tell about [Keeper.CAExpiry] now, with its remedy; empty if nothing.
 func (k *Keeper) CAWarning() string {
 	if ca, known := k.CAExpiry(); known && Due(ca.RenewBy) {
-		return ca.Warning(now()) + ": " + ca.Remedy()
+		return ca.Warning(clock.Now()) + ": " + ca.Remedy()
 	}
 	return ""
 }

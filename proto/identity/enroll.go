@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Token lets a host enroll: it names the witness's authority by its fingerprint, so that the host shows its secret to
@@ -199,4 +201,4 @@ func (r Renewal) Check(certificate []byte) error {
 }
 
 // Due says whether an instant has come, by the wall clock.
-func Due(t time.Time) bool { return !now().Before(t) }
+func Due(t time.Time) bool { return !clock.Now().Before(t) }

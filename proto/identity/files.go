@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
@@ -174,7 +175,7 @@ func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, date
 	for _, c := range chain[1:] {
 		o.Intermediates.AddCert(c)
 	}
-	times := []time.Time{now(), now().Add(leeway)}
+	times := []time.Time{clock.Now(), clock.Now().Add(leeway)}
 	if !dated {
 		for _, c := range chain {
 			times = append(times, c.NotAfter, c.NotBefore)
@@ -208,7 +209,7 @@ func (m *material) refusesAt(leaf *x509.Certificate, o x509.VerifyOptions) error
 
 // outOfDate says why a certificate is good for no new connection now; nil: it is.
 func outOfDate(c *x509.Certificate) error {
-	switch at := now(); {
+	switch at := clock.Now(); {
 	case at.After(c.NotAfter):
 		return fmt.Errorf("expired on %s: replace it", c.NotAfter.UTC().Format(minute))
 	case at.Add(leeway).Before(c.NotBefore):

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Keeper holds a party's certificate, and what it trusts, as the files have them now: replaced files are in force
@@ -98,8 +100,8 @@ func renewBy(c *x509.Certificate, before time.Duration) time.Time {
 // OutOfDate says why, by this machine's clock, peers refuse this party's own certificate in new connections: it has run
 // out or has not begun, or a CA certificate of its chain has expired; nil: none of these.
 func (k *Keeper) OutOfDate() error {
-	if ca := k.now.Load().chains.own; ca != nil && now().After(ca.Expires) {
-		return fmt.Errorf("%s: %s", ca.Warning(now()), ca.Remedy())
+	if ca := k.now.Load().chains.own; ca != nil && clock.Now().After(ca.Expires) {
+		return fmt.Errorf("%s: %s", ca.Warning(clock.Now()), ca.Remedy())
 	}
 	if err := outOfDate(k.now.Load().pair.Leaf); err != nil {
 		return fmt.Errorf("the certificate %s of %v %w", k.files.Cert, k.Self(), err)
@@ -311,7 +313,7 @@ func (k *Keeper) Server(raw net.Conn, limit time.Duration, accept Accept, protoc
 func (k *Keeper) within(limit time.Duration, t *tls.Conn, use x509.ExtKeyUsage, protocols []string) (
 	net.Conn, Info, error,
 ) {
-	if err := t.SetDeadline(now().Add(limit)); err != nil {
+	if err := t.SetDeadline(clock.Now().Add(limit)); err != nil {
 		return nil, Info{}, errors.Join(err, t.NetConn().Close())
 	}
 	c, info, err := k.shake(t, use, protocols, t.Handshake)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Refusal is a peer's no to this party's certificate, if that is what an error of a connection says; nil: it says
@@ -96,7 +98,7 @@ const lastWords = 100 * time.Millisecond
 
 func (l *listening) Write(b []byte) (int, error) {
 	n, err := l.Conn.Write(b)
-	if err != nil && l.SetReadDeadline(now().Add(lastWords)) == nil {
+	if err != nil && l.SetReadDeadline(clock.Now().Add(lastWords)) == nil {
 		_, _ = l.Read(make([]byte, 1))
 	}
 	return n, err

@@ -86,7 +86,7 @@ func readBackup(r io.Reader) (meta backupMeta, content []byte, err error) {
 		return meta, nil, errors.New("this is not a backup of this program, or one of a newer program: use another backup")
 	}
 	if err := binary.Read(all, binary.BigEndian, &meta); err != nil || meta.Size > largestBackup {
-		return meta, nil, errors.New("the backup is damaged: its head is not whole: use another backup")
+		return meta, nil, errors.New("the backup is damaged: its header is invalid: use another backup")
 	}
 	var buf bytes.Buffer
 	if _, err := io.CopyN(&buf, all, int64(meta.Size)); err != nil {

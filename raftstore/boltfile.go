@@ -117,7 +117,7 @@ func (b *boltFile) readHeads() error {
 	for i := range uint64(2) {
 		page := make([]byte, pageHead+64)
 		if _, err := b.from.ReadAt(page, int64(i*b.pageSize)); err != nil {
-			return fmt.Errorf("read head %d: %w", i, err)
+			return fmt.Errorf("read meta page %d: %w", i, err)
 		}
 		head := page[pageHead:]
 		sum := fnv.New64a()
@@ -125,7 +125,7 @@ func (b *boltFile) readHeads() error {
 		transactions[i] = order.Uint64(head[48:])
 		if order.Uint32(head) != boltMagic || order.Uint32(head[4:]) != boltVersion ||
 			order.Uint64(head[56:]) != sum.Sum64() || order.Uint64(page) != i || transactions[i]%2 != i {
-			return fmt.Errorf("head %d is not whole", i)
+			return fmt.Errorf("meta page %d is corrupt", i)
 		}
 		b.pageSize = uint64(order.Uint32(head[8:]))
 		if i == 0 || transactions[1] > transactions[0] {
@@ -133,7 +133,7 @@ func (b *boltFile) readHeads() error {
 		}
 	}
 	if transactions[0]+1 != transactions[1] && transactions[1]+1 != transactions[0] {
-		return fmt.Errorf("its heads are of transactions %d and %d", transactions[0], transactions[1])
+		return fmt.Errorf("its meta pages are from transactions %d and %d", transactions[0], transactions[1])
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (b *boltFile) page(id uint64, as pageUse) (page []byte, flags uint16, count
 	order := binary.NativeEndian
 	more := uint64(order.Uint32(head[12:]))
 	if order.Uint64(head) != id || id+more >= b.pages {
-		return nil, 0, 0, fmt.Errorf("page %d has the head of another", id)
+		return nil, 0, 0, fmt.Errorf("page %d has an invalid header", id)
 	}
 	for i := id; i <= id+more; i++ {
 		if b.use[i] != pageUnseen {
@@ -215,7 +215,7 @@ func (b *boltFile) checkBucket(name string, value []byte) error {
 	}
 	page := value[16:]
 	if len(page) < pageHead || order.Uint16(page[8:]) != leafPage {
-		return errors.New("a small bucket is not whole")
+		return errors.New("an inline bucket is corrupt")
 	}
 	elements, err := splitPage(page, true, int(order.Uint16(page[10:])), nil, nil)
 	for _, e := range elements {

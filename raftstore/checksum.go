@@ -65,7 +65,7 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 		return err
 	}
 	if e.Index != index {
-		return fmt.Errorf("entry %d is %w: it says that it is entry %d", index, ErrDamaged, e.Index)
+		return fmt.Errorf("entry %d is %w: its stored index is %d", index, ErrDamaged, e.Index)
 	}
 	content, sum, found := unseal(e.Extensions)
 	if found && sum != entrySum(e, content) || !found && len(e.Extensions) > 0 {

@@ -63,7 +63,7 @@ func mustBeEmpty(dir string) error {
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("look into the data directory: %w", err)
+		return fmt.Errorf("list the data directory: %w", err)
 	}
 	for _, e := range entries {
 		if name := e.Name(); name != "lost+found" && name != formatFile+".tmp" {

@@ -40,7 +40,7 @@ func (r Replacement) Staging() string { return filepath.Join(r.Dir, stagingDir) 
 func (r Replacement) Contents() ([]string, error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look into the data directory: %w", advise(err))
+		return nil, fmt.Errorf("list the data directory: %w", advise(err))
 	}
 	var names []string
 	for _, e := range entries {

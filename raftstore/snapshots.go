@@ -149,7 +149,7 @@ func (s checkedSnapshots) List() ([]*raft.SnapshotMeta, error) {
 			err = content.Close()
 		}
 		if err != nil {
-			s.log.Warn("snapshot passed over", "snapshot", filepath.Join(s.dir, m.ID), "error", err)
+			s.log.Warn("damaged snapshot skipped", "snapshot", filepath.Join(s.dir, m.ID), "error", err)
 			continue
 		}
 		whole = append(whole, m)
@@ -163,7 +163,7 @@ func (s checkedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 		return nil, nil, err
 	}
 	if m.ID != id {
-		err = fmt.Errorf("%s is %w: it says that it is %s", id, ErrDamaged, m.ID)
+		err = fmt.Errorf("%s is %w: its stored ID is %s", id, ErrDamaged, m.ID)
 	} else {
 		err = s.check(m)
 	}
@@ -177,10 +177,10 @@ func (s checkedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 	dir := filepath.Join(s.dir, m.ID)
 	if info, err := os.Stat(filepath.Join(dir, snapshotState)); err != nil || info.Size() != m.Size {
-		return fmt.Errorf("%s is %w: its state has not the size that it says (%d)", snapshotState, ErrDamaged, m.Size)
+		return fmt.Errorf("%s is %w: its size is not the recorded one (%d)", snapshotState, ErrDamaged, m.Size)
 	}
 	if !strings.HasPrefix(m.ID, fmt.Sprintf("%d-%d-", m.Term, m.Index)) {
-		return fmt.Errorf("%s is %w: it says index %d of term %d", snapshotMeta, ErrDamaged, m.Index, m.Term)
+		return fmt.Errorf("%s is %w: it records index %d of term %d", snapshotMeta, ErrDamaged, m.Index, m.Term)
 	}
 	got, err := os.ReadFile(filepath.Join(dir, snapshotSum))
 	if errors.Is(err, fs.ErrNotExist) {

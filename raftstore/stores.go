@@ -102,7 +102,7 @@ func firstWrite() int64 { return 4 * int64(os.Getpagesize()) }
 // mustBeFirstStart: or the first one was cut short, before anything was promised.
 func mustBeFirstStart(dir, path string) error {
 	if _, err := os.Stat(filepath.Join(dir, snapshotDir)); err == nil {
-		return damagedFile(path, errors.New("it is missing or empty, and was not"))
+		return damagedFile(path, errors.New("it is missing or empty, although this node has run before"))
 	}
 	return nil
 }

@@ -53,16 +53,16 @@ func (t Timing) Validate() error {
 	must(t.LeaderLease >= 5*time.Millisecond, "leader lease (%v) must be at least 5ms", t.LeaderLease)
 	must(t.Commit >= time.Millisecond, "commit interval (%v) must be at least 1ms", t.Commit)
 	must(t.LeaderLease <= t.Heartbeat,
-		"leader lease (%v) must not be longer than the heartbeat time-out (%v): "+
-			"a leader should step down before another is elected", t.LeaderLease, t.Heartbeat)
+		"leader lease (%v) must not be longer than the heartbeat timeout (%v): a leader should step down before another "+
+			"is elected", t.LeaderLease, t.Heartbeat)
 	// The leader sends a heartbeat at least every half of the time-out, see rest.
 	must(2*t.LeaderLease >= t.Heartbeat,
-		"leader lease (%v) must be at least half the heartbeat time-out (%v): "+
-			"one late heartbeat should not depose a leader", t.LeaderLease, t.Heartbeat)
+		"leader lease (%v) must be at least half the heartbeat timeout (%v): one late heartbeat should not depose a "+
+			"leader", t.LeaderLease, t.Heartbeat)
 	must(t.Election >= t.Heartbeat,
-		"election time-out (%v) must not be shorter than the heartbeat time-out (%v)", t.Election, t.Heartbeat)
+		"election timeout (%v) must not be shorter than the heartbeat timeout (%v)", t.Election, t.Heartbeat)
 	must(t.RPC >= t.Heartbeat,
-		"rpc time-out (%v) must not be shorter than the heartbeat time-out (%v)", t.RPC, t.Heartbeat)
+		"rpc timeout (%v) must not be shorter than the heartbeat timeout (%v)", t.RPC, t.Heartbeat)
 	return errors.Join(wrong...)
 }
 

@@ -35,9 +35,9 @@ func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, lo
 	if first <= reaches+1 && max(reaches, last) >= promised {
 		return nil
 	}
-	why := errors.New("no snapshot in it is whole")
+	why := errors.New("it has no intact snapshot")
 	if reaches > 0 {
-		why = fmt.Errorf("the newest snapshot that is whole ends with entry %d", reaches)
+		why = fmt.Errorf("the newest intact snapshot ends with entry %d", reaches)
 	}
 	return damagedFile(filepath.Join(dir, snapshotDir),
 		fmt.Errorf("%w, and of entries up to %d the log has those from %d to %d", why, max(promised, last), first, last))

@@ -124,9 +124,9 @@ var (
 	ErrPartnerHere = errors.New("the partner has an address of this same host: the kernel cannot tell it from clients")
 	// ErrTryingOn marks what the kernel has not done yet: the fence knows of it, and goes on until it is done or
 	// something else is wanted.
-	ErrTryingOn = errors.New("not done by the kernel yet, trying on")
+	ErrTryingOn = errors.New("not applied by the kernel yet, retrying")
 	errTokenOut = errors.New("the kernel was too slow: the token ran out, so nothing was opened")
-	errLost     = errors.New("the rules are not there as they were made; somebody changed the ruleset")
+	errLost     = errors.New("another program changed or removed the fence's rules")
 )
 
 const (
@@ -295,7 +295,7 @@ func (k *Kernel) OpenNow(name string, r Right) error {
 	if !ok {
 		return fmt.Errorf("instance %s has no rules in the kernel's fence; nothing was opened or bounded", name)
 	}
-	return k.obeyed(name, number, "its port is not opened as told")
+	return k.obeyed(name, number, "its port is not opened as requested")
 }
 
 // Bounded is whether the kernel surely lets nobody in without end: whatever becomes of this process, the instance's
@@ -368,7 +368,7 @@ func (k *Kernel) Healthy() error {
 	defer k.mu.Unlock()
 	now := k.o.Clock()
 	if k.err == nil && k.busy != 0 && now.Sub(k.busy) >= hold.FenceTime {
-		return fmt.Errorf("the kernel has not answered for %v; somebody else may be changing a large ruleset",
+		return fmt.Errorf("the kernel has not answered for %v; another program may be changing a large ruleset",
 			now.Sub(k.busy).Round(time.Millisecond))
 	}
 	if k.err != nil && now.Sub(k.failing) < hold.FenceTime {
@@ -412,7 +412,7 @@ func (k *Kernel) await(patience time.Duration, unmet string, met func() bool) er
 			}
 			return fmt.Errorf("%s: %w: %w", unmet, ErrTryingOn, err)
 		case <-k.done:
-			return errors.New("the kernel's fence was left by this process")
+			return errors.New("the kernel fence is already closed")
 		}
 	}
 }

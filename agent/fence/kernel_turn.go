@@ -92,14 +92,14 @@ func (k *Kernel) finish(err error) {
 	switch now := k.o.Clock(); {
 	case err == nil:
 		if k.told {
-			k.o.Logger.InfoContext(k.ctx, "fence of the kernel does as told again")
+			k.o.Logger.InfoContext(k.ctx, "kernel fence works again")
 		}
 		k.told = false
 	case k.err == nil:
 		k.failing = now
 	case !k.told && now.Sub(k.failing) >= hold.FenceTime:
 		k.told = true
-		k.o.Logger.ErrorContext(k.ctx, "fence of the kernel does not do as told; trying on", "error", err)
+		k.o.Logger.ErrorContext(k.ctx, "cannot update the kernel fence; retrying", "error", err)
 	}
 	k.err, k.busy = err, 0
 	close(k.turned)

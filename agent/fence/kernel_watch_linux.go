@@ -84,7 +84,7 @@ func (r *netRules) intact() error {
 		return fmt.Errorf("look for the table: %w", err)
 	}
 	if asleep {
-		return fmt.Errorf("%w: the table %s was put to sleep", errLost, r.table.Name)
+		return fmt.Errorf("%w: the table %s is dormant", errLost, r.table.Name)
 	}
 	now, err := r.ruleIDs()
 	if err != nil {

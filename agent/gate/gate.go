@@ -119,7 +119,7 @@ func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 	g.admits.Wait()
 	g.dismiss()
 	if err != nil {
-		return fmt.Errorf("gate of %s: take in clients: %w", g.o.Instance, err)
+		return fmt.Errorf("gate of %s: accept clients: %w", g.o.Instance, err)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (g *Gate) accept(ctx context.Context, l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		}
-		g.say(ctx, "accept", "the gate cannot take in a client; it tries again", "error", err)
+		g.say(ctx, "accept", "the gate cannot accept a client; retrying", "error", err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

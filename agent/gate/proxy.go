@@ -50,7 +50,7 @@ func (g *Gate) introduction(n newcomer, w *way) ([]byte, error) {
 	return append(b, n.first...), nil
 }
 
-var errNoClient = errors.New("the partner's gate does not say for whom it speaks")
+var errNoClient = errors.New("the PROXY header from the partner's gate has no client address")
 
 // hear looks whether the partner's gate speaks. What it reads and is not a gate's header is the client's.
 func (n *newcomer) hear() error {

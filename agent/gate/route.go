@@ -226,7 +226,7 @@ func (g *Gate) expire(ctx context.Context) time.Duration {
 	}
 	g.turn(nil)
 	g.mu.Unlock()
-	g.o.Logger.WarnContext(ctx, "the right to serve has run out: the gate has cut the connections to the database",
+	g.o.Logger.WarnContext(ctx, "write lease expired: the gate has cut the connections to the database",
 		"instance", g.o.Instance)
 	return longestSleep
 }

@@ -148,7 +148,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 		all.Go(func() {
 			if err := t.tell(ctx, "PAUSE"); err != nil {
 				failed.Store(true)
-				p.log.WarnContext(ctx, "not all clients of PgBouncer wait; those in a transaction are cut off",
+				p.log.WarnContext(ctx, "PgBouncer PAUSE incomplete; clients in a transaction will be disconnected",
 					"console", Place(t.console), "database", t.database, "error", err)
 			}
 		})
@@ -157,7 +157,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.mu.Lock()
 	p.unsure = failed.Load()
 	p.mu.Unlock()
-	p.log.InfoContext(ctx, "clients of PgBouncer wait", "took", clock.Since(began).Round(time.Millisecond))
+	p.log.InfoContext(ctx, "PgBouncer paused", "took", clock.Since(began).Round(time.Millisecond))
 }
 
 // Suspect takes note that the partner's agent may have had clients held, which then is for this one to end as well.
@@ -175,7 +175,7 @@ func (p *Poolers) Suspect(ctx context.Context) {
 // remember has the next start of the agent let clients go on.
 func (p *Poolers) remember(ctx context.Context, sync bool) {
 	if err := safefile.Replace(p.note, nil, sync); err != nil {
-		p.log.WarnContext(ctx, "if this agent ends now, its next start will not let the clients of PgBouncer go on",
+		p.log.WarnContext(ctx, "cannot record the PAUSE: if this agent exits now, its next start will not resume PgBouncer",
 			"error", err)
 	}
 }
@@ -220,7 +220,8 @@ func (p *Poolers) resumed(ctx context.Context) {
 	}
 	p.held, p.resuming = false, false
 	if err := safefile.Remove(p.note); err != nil {
-		p.log.WarnContext(ctx, "the next start of this agent may end a PAUSE of PgBouncer that a person has given",
+		p.log.WarnContext(ctx, "cannot remove the PAUSE marker: the next start of this agent may undo a manual PAUSE of "+
+			"PgBouncer",
 			"error", err)
 	}
 }
@@ -254,7 +255,7 @@ func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 			continue
 		}
 		if !failed && ctx.Err() == nil {
-			p.log.WarnContext(ctx, "clients of PgBouncer may still wait; trying on", "console", Place(t.console),
+			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying", "console", Place(t.console),
 				"database", t.database, "error", err)
 		}
 		if failed {
@@ -357,7 +358,7 @@ func (c Config) Check(ctx context.Context, console string) error {
 	// One of its stats_users sees as much, and may not hold clients. What is not there cannot be resumed by this.
 	_, err = ask(ctx, console, `RESUME "no database of witnessd"`)
 	if said, is := errors.AsType[*pgconn.PgError](err); is && strings.Contains(said.Message, "admin access") {
-		return fmt.Errorf("it does not obey this user: %w", err)
+		return fmt.Errorf("this user is not in its admin_users: %w", err)
 	}
 	return nil
 }

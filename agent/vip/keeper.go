@@ -147,7 +147,8 @@ func Open(ctx context.Context, o Options) *Keeper {
 		k.shown = append(k.shown, h.shown)
 	}
 	if err := o.network.watch(k.quit, k.nudge); err != nil {
-		o.Logger.WarnContext(k.ctx, "virtual addresses that somebody takes away are put back after up to a minute",
+		o.Logger.WarnContext(k.ctx, "cannot watch address changes: restoring a removed virtual address may take up to a "+
+			"minute",
 			"error", err)
 	}
 	k.ended.Go(k.run)
@@ -263,9 +264,9 @@ func (k *Keeper) await(number uint64) error {
 		select {
 		case <-turned:
 		case <-patience.C:
-			return fmt.Errorf("virtual addresses: the kernel has not done it within %v, trying on", dropPatience)
+			return fmt.Errorf("virtual addresses: the kernel has not applied the change within %v, retrying", dropPatience)
 		case <-k.quit:
-			return errors.New("virtual addresses: left by this process")
+			return errors.New("virtual addresses: already closed")
 		}
 	}
 }
@@ -406,7 +407,7 @@ func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
 	}
 	other, err := k.o.network.ask(p)
 	if err != nil {
-		k.o.Logger.WarnContext(k.ctx, "could not ask whether another machine has the virtual address; it is taken",
+		k.o.Logger.WarnContext(k.ctx, "duplicate address check failed; adding the virtual address anyway",
 			"address", h.shown.Address, "error", err)
 	}
 	if other != nil {
@@ -444,7 +445,7 @@ func (k *Keeper) leave(h *holding) error {
 	}
 	if p.there {
 		if err := k.o.network.remove(p); err != nil {
-			return fmt.Errorf("take it from %s: %w", p.link.Name, err)
+			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}
 		k.o.Logger.InfoContext(k.ctx, "virtual address given up", "address", h.shown.Address, "interface", p.link.Name)
 	}

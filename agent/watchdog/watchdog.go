@@ -85,7 +85,7 @@ func (w *Watchdog) openSystemd() error {
 		return nil
 	}
 	if w.systemd, err = openNotifier(socket); err != nil {
-		return fmt.Errorf("systemd is not told that the agent is ready, nor its watchdog fed: %w", err)
+		return fmt.Errorf("cannot send readiness and watchdog notifications to systemd: %w", err)
 	}
 	if limit > 0 {
 		w.meals = append(w.meals, &meal{
@@ -169,7 +169,7 @@ func (w *Watchdog) Ready(ctx context.Context) {
 	}
 	if err := w.systemd.send(daemon.SdNotifyReady); err != nil {
 		w.failures.Add(1)
-		w.log.ErrorContext(ctx, "systemd not told that the agent is ready", "error", err)
+		w.log.ErrorContext(ctx, "cannot notify systemd that the agent is ready", "error", err)
 	}
 }
 

@@ -47,7 +47,7 @@ type cpuSlots chan struct{}
 
 func newCPUSlots() cpuSlots { return make(cpuSlots, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-var errLeft = errors.New("the peer has left before its turn came")
+var errLeft = errors.New("the peer disconnected while its handshake was queued")
 
 // acquireCPU waits for a slot. It fails if the peer has given up meanwhile, which spares those behind it the work.
 func (c *silenceConn) acquireCPU() error {

@@ -24,5 +24,5 @@ func (t *reporter) away(raw net.Conn, reason string, why error) {
 	if at := clock.Now(); at.Sub(t.said) >= sayAgain {
 		t.said, say = at, t.log.Warn
 	}
-	say("connection turned away", "at", raw.LocalAddr().String(), "from", raw.RemoteAddr().String(), "error", why)
+	say("connection rejected", "at", raw.LocalAddr().String(), "from", raw.RemoteAddr().String(), "error", why)
 }

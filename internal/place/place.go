@@ -38,7 +38,7 @@ func (p Place) Texts() []string {
 // Check refuses what is no place. The keys host and node are not free: they name the machines themselves.
 func Check(texts []string) error {
 	if len(texts) > Limit {
-		return fmt.Errorf("place has %d keys, at most %d are taken", len(texts), Limit)
+		return fmt.Errorf("place has %d keys, at most %d are allowed", len(texts), Limit)
 	}
 	seen := map[string]bool{}
 	for _, text := range texts {

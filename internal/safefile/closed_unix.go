@@ -12,7 +12,7 @@ import (
 )
 
 // HowClosed mends what others may read.
-const HowClosed = "the next start of the agent closes it"
+const HowClosed = "the agent fixes the permissions at its next start"
 
 // MakeDir makes a directory for keys.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
@@ -30,7 +30,7 @@ func CloseDir(key, dir string, mend bool) (open []string, err error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", key, err)
+		return nil, fmt.Errorf("check %s: %w", key, err)
 	}
 	// The directory first: from then on nobody puts anything else in a file's place.
 	wide, err := closeOwn(key, dir, mend)
@@ -40,7 +40,7 @@ func CloseDir(key, dir string, mend bool) (open []string, err error) {
 	open = append(open, wide...)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return open, fmt.Errorf("look into %s: %w", key, err)
+		return open, fmt.Errorf("list %s: %w", key, err)
 	}
 	for _, e := range entries {
 		if !e.Type().IsRegular() {
@@ -59,7 +59,7 @@ func closeOwn(what, path string, mend bool) (open []string, err error) {
 		return nil, nil // no longer
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", what, err)
+		return nil, fmt.Errorf("check %s: %w", what, err)
 	}
 	if err := checkOwner(path, info); err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
@@ -104,7 +104,7 @@ func look(what, path string) (fs.FileInfo, error) {
 		return nil, nil // none yet, or no longer
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", what, err)
+		return nil, fmt.Errorf("check %s: %w", what, err)
 	}
 	if mode := info.Mode().Perm(); mode&forOthers != 0 {
 		return nil, fmt.Errorf("%s: %s is open to others (mode %04o): chmod 0600 %s", what, path, mode, path)

@@ -68,7 +68,7 @@ func MakeDir(dir string) error {
 func openToUsers(dir string) (bool, error) {
 	sd, err := windows.GetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil {
-		return false, fmt.Errorf("look who may read %s: %w", dir, err)
+		return false, fmt.Errorf("read the ACL of %s: %w", dir, err)
 	}
 	// Built-in users, everybody, whoever has logged in; or there is no list at all.
 	return regexp.MatchString(`\(A;[^)]*;(BU|WD|AU)\)|NO_ACCESS_CONTROL`, sd.String())

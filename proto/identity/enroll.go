@@ -95,7 +95,7 @@ func (e enrolling) check(chain []*x509.Certificate) error {
 		}
 	}
 	if !found {
-		return errors.New("this node has another authority than the one that the token names")
+		return errors.New("this node uses another CA than the one that the token names")
 	}
 	if err := m.refuses(chain, clientUse, true); err != nil {
 		return err

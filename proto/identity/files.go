@@ -70,7 +70,7 @@ func (f Files) read(known *material) (*material, error) {
 	}
 	authorities, err := Certificates(raw[2])
 	if err != nil {
-		return nil, fmt.Errorf("authorities %s: %w", f.CA, err)
+		return nil, fmt.Errorf("CA file %s: %w", f.CA, err)
 	}
 	m.chains = newChains(f, m.pair.Leaf, m.signers, authorities)
 	m.signers = append(m.signers, authorities...)
@@ -131,7 +131,7 @@ func Certificates(raw []byte) ([]*x509.Certificate, error) {
 	list := make([]*x509.Certificate, len(all))
 	for n, b := range all {
 		if b.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("it holds a PEM block %s, and is to be a list of certificates", b.Type)
+			return nil, fmt.Errorf("it holds a PEM block %s, but must contain only certificates", b.Type)
 		}
 		if list[n], err = x509.ParseCertificate(b.Bytes); err != nil {
 			return nil, err
@@ -151,7 +151,7 @@ func blocks(raw []byte) ([]*pem.Block, error) {
 	}
 	switch {
 	case marks != 2*len(all):
-		return all, errors.New("it is not whole: copy it again")
+		return all, errors.New("it is truncated: copy it again")
 	case len(all) == 0:
 		return nil, errors.New("there is nothing in it that begins with -----BEGIN: it is no PEM file")
 	}

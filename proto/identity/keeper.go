@@ -166,7 +166,7 @@ func (k *Keeper) Reload(ctx context.Context) {
 	old := k.now.Load()
 	next, bad := k.successor(old)
 	if bad != nil {
-		bad = fmt.Errorf("%w; the former certificate, key and authorities stay in force", bad)
+		bad = fmt.Errorf("%w; the former certificate, key and CAs stay in force", bad)
 		next = new(*old)
 	}
 	var lost error
@@ -195,7 +195,8 @@ func (k *Keeper) successor(old *material) (*material, error) {
 		return nil, err
 	}
 	if !m.self.Equal(old.self) {
-		return nil, fmt.Errorf("certificate %s is of %v, and this is %v: start anew to become another", k.files.Cert, m.self,
+		return nil, fmt.Errorf("certificate %s is of %v, and this is %v: restart to change the identity",
+			k.files.Cert, m.self,
 			old.self)
 	}
 	if err := outOfDate(m.pair.Leaf); err != nil && outOfDate(old.pair.Leaf) == nil {

@@ -56,8 +56,8 @@ func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, erro
 		maps.Copy(next, former)
 		return next, fmt.Errorf("list of revoked certificates %s: %w; the former one stays in force", path, err)
 	default:
-		return next, fmt.Errorf("list of revoked certificates %s: %w; there is no former one, so those that it should name "+
-			"are LET IN until it is mended", path, err)
+		return next, fmt.Errorf("list of revoked certificates %s: %w; there is no earlier list, so revoked certificates "+
+			"are LET IN until it is fixed", path, err)
 	}
 }
 
@@ -126,8 +126,8 @@ func missing(former, next revoked, signers []*x509.Certificate) error {
 			})
 		}
 		if of(former) && !of(next) {
-			return fmt.Errorf("the list of %q (key %x) is gone from it, and that authority is still trusted: put the lists "+
-				"of all authorities into the file, one after the other", a.Subject, a.SubjectKeyId)
+			return fmt.Errorf("the list of %q (key %x) is gone from it, and that CA is still trusted: concatenate the "+
+				"lists of all CAs in the file", a.Subject, a.SubjectKeyId)
 		}
 	}
 	return nil

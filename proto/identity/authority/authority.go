@@ -50,7 +50,7 @@ func New(witness string, now time.Time, valid time.Duration) (*Authority, error)
 		return nil, err
 	}
 	if valid <= 0 {
-		return nil, fmt.Errorf("make an authority: it would last for %v; give it a time above 0", valid)
+		return nil, fmt.Errorf("create a CA: it would last for %v; give it a time above 0", valid)
 	}
 	key, err := NewKey()
 	if err != nil {
@@ -69,11 +69,11 @@ func New(witness string, now time.Time, valid time.Duration) (*Authority, error)
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("sign the authority's certificate: %w", err)
+		return nil, fmt.Errorf("sign the CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(raw)
 	if err != nil {
-		return nil, fmt.Errorf("make an authority: %q cannot be in certificates, choose another name: %w", witness, err)
+		return nil, fmt.Errorf("create a CA: %q cannot be in certificates, choose another name: %w", witness, err)
 	}
 	return &Authority{witness: witness, cert: cert, key: key}, nil
 }
@@ -82,7 +82,7 @@ func New(witness string, now time.Time, valid time.Duration) (*Authority, error)
 func Read(certPEM, keyPEM []byte) (*Authority, error) {
 	a, err := read(certPEM, keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority: %w", err)
+		return nil, fmt.Errorf("read the CA: %w", err)
 	}
 	return a, nil
 }
@@ -99,7 +99,7 @@ func read(certPEM, keyPEM []byte) (*Authority, error) {
 		}
 		key, ok := pair.PrivateKey.(crypto.Signer)
 		if !ok || !cert.IsCA {
-			return nil, errors.New("it is the certificate of no authority")
+			return nil, errors.New("it is not a CA certificate")
 		}
 		for _, u := range cert.URIs {
 			if u.Scheme == identity.Scheme && u.Path == "/authority" {
@@ -120,7 +120,7 @@ func (a *Authority) Trust(others ...*x509.Certificate) error {
 	var list []*x509.Certificate
 	for _, c := range others {
 		if !c.IsCA {
-			return fmt.Errorf("the certificate of %q is that of no authority", c.Subject)
+			return fmt.Errorf("the certificate of %q is not a CA certificate", c.Subject)
 		}
 		if !c.Equal(a.cert) && !slices.ContainsFunc(list, c.Equal) {
 			list = append(list, c)
@@ -166,7 +166,7 @@ func (a *Authority) SignWithAddresses(
 		return nil, fmt.Errorf("sign the certificate of %v: %w", who, err)
 	}
 	if who.Witness != a.witness {
-		return nil, fmt.Errorf("sign the certificate of %v: the authority is of witness %s, not %s", who, a.witness,
+		return nil, fmt.Errorf("sign the certificate of %v: the CA belongs to witness %s, not %s", who, a.witness,
 			who.Witness)
 	}
 	end, err := a.end(now, valid)
@@ -204,7 +204,7 @@ func (a *Authority) end(now time.Time, valid time.Duration) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("it would last for %v; give it a time above 0", valid)
 	}
 	if !now.Before(a.cert.NotAfter) {
-		return time.Time{}, fmt.Errorf("the authority ran out on %s: make a new one, and have everybody trust both a while",
+		return time.Time{}, fmt.Errorf("the CA expired on %s: create a new one, and trust both during the rotation",
 			a.cert.NotAfter.UTC().Format(time.DateOnly))
 	}
 	if end := now.Add(valid); end.Before(a.cert.NotAfter) {
@@ -276,7 +276,7 @@ func checkKey(key crypto.PublicKey) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("a key of type %T is not taken: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 8192 bits", key)
+	return fmt.Errorf("unsupported key of type %T: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 8192 bits", key)
 }
 
 func newSerial() (*big.Int, error) {

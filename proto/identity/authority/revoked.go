@@ -22,11 +22,11 @@ func (a *Authority) Revoke(list []byte, now time.Time, certs ...*x509.Certificat
 	var serials []*big.Int
 	for _, c := range certs {
 		if c.IsCA {
-			return nil, fmt.Errorf("revoke certificate %x: it is an authority's: take it out of everybody's list of "+
-				"authorities instead", c.SerialNumber)
+			return nil, fmt.Errorf("revoke certificate %x: it is a CA certificate: remove it from every CA file instead",
+				c.SerialNumber)
 		}
 		if err := c.CheckSignatureFrom(a.cert); err != nil {
-			return nil, fmt.Errorf("revoke certificate %x: it is of another authority: %w", c.SerialNumber, err)
+			return nil, fmt.Errorf("revoke certificate %x: it was issued by another CA: %w", c.SerialNumber, err)
 		}
 		serials = append(serials, c.SerialNumber)
 	}
@@ -55,8 +55,7 @@ func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.In
 		case serial.Sign() <= 0 || serial.BitLen() > maxSerial:
 			return nil, fmt.Errorf("revoke certificate %x: no certificate has such a serial number", serial)
 		case serial.Cmp(a.cert.SerialNumber) == 0:
-			return nil, fmt.Errorf("revoke certificate %x: it is this authority's own: take it out of everybody's list of "+
-				"authorities instead", serial)
+			return nil, fmt.Errorf("revoke certificate %x: it is this CA's own: remove it from every CA file instead", serial)
 		case !there[serial.String()]:
 			there[serial.String()] = true
 			next.RevokedCertificateEntries = append(next.RevokedCertificateEntries,
@@ -77,14 +76,14 @@ func (a *Authority) readRevoked(list []byte) (*x509.RevocationList, error) {
 		return nil, errors.New("it is no PEM block " + blockRevoked)
 	}
 	if len(bytes.TrimSpace(rest)) > 0 {
-		return nil, errors.New("something follows the list: keep this authority's list in a file of its own")
+		return nil, errors.New("something follows the list: keep this CA's list in a separate file")
 	}
 	old, err := x509.ParseRevocationList(block.Bytes)
 	if err != nil {
 		return nil, err
 	}
 	if err := old.CheckSignatureFrom(a.cert); err != nil {
-		return nil, fmt.Errorf("it is of another authority: %w", err)
+		return nil, fmt.Errorf("it was issued by another CA: %w", err)
 	}
 	return old, nil
 }

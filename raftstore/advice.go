@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// replace ends every error about files that a node cannot go on with. Files that were repaired by hand could lack a
-// vote or an entry that the node has promised.
+// replaceNodeAdvice ends every error about unusable files. Files repaired by hand could lack a vote or an entry
+// that the node has acknowledged.
 const replace = "this node must not start on it. If a quorum of the other nodes runs, replace this one: " +
 	"move its data directory away and start it again, and it rejoins without a vote until it has caught up; " +
 	"if not, recover from another node or restore from a backup. See docs/nodes.md"
@@ -22,8 +22,8 @@ func damagedFile(path string, err error) error {
 	return fmt.Errorf("%s is %w (%w): %s", path, ErrDamaged, err, replace)
 }
 
-// advise adds to an error of the file system what can be done about it. Nothing is lost in these cases: what
-// could not be written was not promised.
+// withRemedy adds a remedy to a file system error. No data is lost in these cases, because a failed write was
+// never acknowledged.
 func advise(err error) error {
 	switch {
 	case err == nil:

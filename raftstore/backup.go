@@ -27,8 +27,8 @@ func (s *Store) Snapshot(ctx context.Context) error {
 	})
 }
 
-// A backup is one line that says what it is, index and term of the snapshot and its length, the snapshot,
-// and a checksum of all that: half a backup must not be taken for a whole one.
+// A backup consists of a header line, the snapshot's index, term and length, the snapshot, and a checksum over
+// all of these, which detects truncation.
 const (
 	backupHead = "witnessd-backup 1\n"
 
@@ -100,7 +100,7 @@ func readBackup(r io.Reader) (meta backupMeta, content []byte, err error) {
 	return meta, buf.Bytes(), nil
 }
 
-// A Restoration says what Restore makes of a backup.
+// A Restoration holds the parameters of Restore.
 type Restoration struct {
 	Dir    string    // must be empty or missing
 	Self   Server    // becomes the only member of the new group
@@ -136,7 +136,7 @@ func Restore(r Restoration) (result any, err error) {
 	if state.applied, err = restore(r.Machine, bytes.NewReader(content)); err != nil {
 		return nil, err
 	}
-	// The new group goes on above the old one's numbers: they may have been given to others.
+	// The new group continues above the old index and term, which clients may have seen.
 	meta.Index++
 	meta.Term = max(meta.Term+1, newGroupTerm())
 	if r.Entry != nil {

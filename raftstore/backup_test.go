@@ -143,7 +143,7 @@ func TestRestoreRefuses(t *testing.T) {
 			{"nothing", t.TempDir(), nil, "not a backup"},
 			{"another file", t.TempDir(), bytes.Repeat([]byte("x"), 1000), "not a backup"},
 			{"half a backup", t.TempDir(), text[:len(text)-10], "ends too early"},
-			{"a head", t.TempDir(), text[:20], "head is not whole"},
+			{"a head", t.TempDir(), text[:20], "header is invalid"},
 			{"a backup without its end", t.TempDir(), text[:len(text)-1], "checksum"},
 			{"a damaged backup", t.TempDir(), damaged, "checksum"},
 		}

@@ -2,14 +2,14 @@ package raftstore
 
 import "sync"
 
-// A bell wakes everybody who waits, by one close of a channel, however many they are. It tells only that
-// something changed; the woken look for themselves, so a ring that nobody waits for need not be kept.
+// A broadcast wakes all waiters by closing one channel. It carries no value: waiters recheck their condition, so
+// a signal without waiters can be dropped.
 type bell struct {
 	mu   sync.Mutex
-	next chan struct{} // nil while nobody has asked
+	next chan struct{} // nil while there is no waiter
 }
 
-// rung returns a channel that the next ring closes. Take it before looking at what may have changed.
+// nextSignal returns a channel that the next wakeAll closes. Call it before checking the condition.
 func (b *bell) rung() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -28,7 +28,7 @@ func (b *bell) ring() {
 	}
 }
 
-// awaited says whether somebody has asked since the last ring.
+// hasWaiters reports whether nextSignal was called since the last wakeAll.
 func (b *bell) awaited() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -10,17 +10,15 @@ import (
 	"slices"
 )
 
-// checkBolt reads all of bbolt's file and compares it with how bbolt writes one, before bbolt maps it into
-// memory and believes it. Without this, a file that was cut short ends the process with a fault in a page that
-// is not there; a page that is not the one it should be, with a panic, or by walking in circles; a number that
-// has lost a bit hides entries that this node has promised to keep; and of two heads the one that is well is
-// taken, also if the damaged one was the newer: then the last entry or vote is forgotten.
+// checkBolt validates a bbolt file before bbolt maps and trusts it. Otherwise a truncated file causes a memory
+// fault, a wrong page causes a panic or an endless loop, and a flipped bit hides acknowledged entries. bbolt also
+// falls back to the older meta page if the newer is damaged, which loses the last entry or vote.
 //
-// The format is that of version 2, which bbolt has had since it was forked. What it leaves open, bbolt has
-// always written in one way (dense pages, every page either in use or in the free list); a new release that
-// does not shows in every test that opens a store twice.
+// The format is version 2, unchanged since bbolt was forked. The check also relies on how bbolt has always
+// written it (dense pages, every page either in use or in the free list); a release that differs fails every test
+// that reopens a store.
 //
-// It says whether anything was ever put into the file.
+// used reports whether the file has ever held data.
 func checkBolt(path string) (used bool, err error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -97,7 +95,7 @@ const (
 	pageFree
 )
 
-// boltFile is what its newest head says of a file, and which of its pages have been met.
+// boltFile holds the values of the newest meta page, and tracks the visited pages.
 type boltFile struct {
 	from     *os.File
 	pageSize uint64
@@ -108,8 +106,8 @@ type boltFile struct {
 	used     bool // there is a bucket
 }
 
-// readHeads reads both heads, which are the first two pages. Transactions write them in turn, and each with one
-// write that is smaller than a sector: one that is not whole was whole once.
+// readMetaPages reads the first two pages. Transactions write them alternately, with a write smaller than a
+// sector, so an invalid one means corruption and not a torn write.
 func (b *boltFile) readHeads() error {
 	b.pageSize = 4096 // so much of the first one is there with any size
 	var transactions [2]uint64
@@ -138,7 +136,7 @@ func (b *boltFile) readHeads() error {
 	return nil
 }
 
-// page reads a page and those that continue it, which must not have been met before.
+// readPage reads a page and its overflow pages. None may have been visited before.
 func (b *boltFile) page(id uint64, as pageUse) (page []byte, flags uint16, count int, err error) {
 	if id < 2 || id >= b.pages {
 		return nil, 0, 0, fmt.Errorf("page %d does not exist", id)

@@ -27,9 +27,8 @@ type claim struct {
 	asked time.Time
 }
 
-// TestChaos cuts and stops nodes at random for minutes, and then holds what was claimed against what was
-// true: one leader for each term; nobody answered a question on the strength of a term when a later term
-// had begun before the question arrived; whatever was accepted is there once, on every node.
+// TestChaos partitions and stops nodes at random, then checks that each term had one leader, that no request was
+// confirmed in a term already superseded when it arrived, and that every node has each accepted entry once.
 func TestChaos(t *testing.T) {
 	for _, latency := range []time.Duration{0, 15 * time.Millisecond} {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {

@@ -9,12 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What bbolt keeps, it keeps without a checksum: only the two heads of its file have one. A bit that a disk
-// has lost would come back as another entry, and with it this node as another state than its peers, or as a
-// vote that was never given. So entries, the term and the vote carry a checksum each.
+// bbolt checksums only its two meta pages. A flipped bit elsewhere would make this node diverge from its peers,
+// or invent a vote. So each entry, the term and the vote get their own checksum.
 //
-// It is this node's own affair: it is taken off when an entry is read, and never travels. What an earlier
-// release wrote has none, and is taken as it is.
+// Checksums are local: they are stripped on reading and never sent. Values from earlier releases have none and
+// are accepted unchecked.
 
 // seal begins every checksum. No entry, and no term or candidate, ends like this by itself.
 const seal = "\x00c1"
@@ -102,7 +101,7 @@ func (s checkedStable) Get(key []byte) ([]byte, error) {
 	if found && sum != valueSum(key, content) {
 		return nil, fmt.Errorf("%s is %w: its checksum is wrong", key, ErrDamaged)
 	}
-	// Where the seal itself was hit, it is left: a number is then too long, and a candidate nobody's name.
+	// A corrupt mark stays in the value: a number is then too long, and a candidate matches no node.
 	return content, nil
 }
 

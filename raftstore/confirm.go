@@ -30,7 +30,7 @@ type confirmations struct {
 	peers map[raft.ServerID]acceptance // in that term; empty for a new one, so no answer outlives its term
 
 	changed bell
-	asked   bell // rings when somebody begins to wait for changed
+	asked   bell // signals a new waiter for changed
 }
 
 // acceptance is what a peer has accepted in the present term.
@@ -64,9 +64,9 @@ func (c *confirmations) wait() <-chan struct{} {
 	return changed
 }
 
-// awaited returns a channel that is closed once somebody waits for a change.
+// nextWaiter returns a channel that is closed once a caller waits for a change.
 func (c *confirmations) awaited() <-chan struct{} {
-	asked := c.asked.rung() // before the look, so that nobody is missed in between
+	asked := c.asked.rung() // before the check, so that no waiter is missed
 	if c.changed.awaited() {
 		c.asked.ring()
 	}
@@ -112,7 +112,7 @@ func (s *Store) Mark() uint64 {
 }
 
 // Confirmed returns the highest mark whose questions may be answered: a quorum of the voters has accepted
-// this node as the leader of term by a message begun after the mark. leading is false, for ever, once this
+// this node as the leader of term by a message begun after the mark. leading is false, forever, once this
 // node does not lead that term any more; before a barrier of the term is applied it is false as well.
 //
 // The answer is true of marks taken before the call. It may be kept and compared with them later: that
@@ -135,8 +135,8 @@ func (s *Store) Confirmed(term uint64) (mark uint64, leading bool) {
 // before calling Confirmed, or a change in between is missed. One such channel serves all that wait.
 func (s *Store) ConfirmChanged() <-chan struct{} { return s.confirm.wait() }
 
-// Hurry has messages to all peers begin now instead of with the next heartbeat. Nobody waits for raft's own answer, see
-// above.
+// Hurry sends messages to all peers now instead of with the next heartbeat. Raft's own result is ignored, see
+// confirmations.
 func (s *Store) Hurry() { go s.raft.VerifyLeader() }
 
 // WaitConfirmed waits until mark is confirmed in term. It returns ErrNotLeader as soon as it cannot be.

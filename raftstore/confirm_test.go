@@ -73,7 +73,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 		term := l.CurrentTerm()
 		for range 20 {
 			for _, f := range g.followers(l) {
-				g.network.Cut(f.id, l.id) // they hear, and are not heard
+				g.network.Cut(f.id, l.id) // requests arrive, responses do not
 			}
 			time.Sleep(120 * time.Millisecond) // the leader has asked again
 			before, mark := confirmed(t, l, term), l.Mark()
@@ -168,7 +168,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	})
 }
 
-// Two nodes of three are cut from each other in the worst way: the leader is heard and does not hear.
+// An asymmetric partition: the leader can send but not receive.
 func TestLeaderThatHearsNobodyStepsDown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

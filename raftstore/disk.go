@@ -15,7 +15,7 @@ import (
 
 // disk watches every call that raft makes to its log and to its vote, and ends the node when it can no
 // longer be trusted to keep what it says it has. What raft does by itself is not enough: a leader whose
-// disk hangs stays leader for ever, since heartbeats do not touch the disk, and nothing is committed.
+// disk hangs stays leader forever, since heartbeats do not touch the disk, and nothing is committed.
 //
 //   - A call that does not return within the limit is a fault.
 //   - A log entry that cannot be written is refused by raft, and tried again: the node has then promised
@@ -39,8 +39,8 @@ type disk struct {
 	truncated bool        // entries were cut off the end, and none written since
 	closed    bool
 
-	// raising holds the highest term that was written; whoever takes it may write. A channel and not a
-	// mutex, because it is held while the disk is busy.
+	// raising holds the highest term written; receiving from it grants the right to write. It is not a mutex,
+	// because it is held during disk I/O.
 	raising chan uint64
 }
 
@@ -63,8 +63,9 @@ func (d *disk) call(what string, f func() error) error {
 	return err
 }
 
-// count waits for the rest of a call's limit. A step that ends late does not count: the process was stopped, or has no
-// processor, and neither is the disk's fault. A node that ended itself for that would leave more to do to the others.
+// scheduleStallCheck counts down the remaining steps of a call's timeout. A step that fires late does not count:
+// the process was paused or starved of CPU, which is no disk fault. Exiting then would only add load to the other
+// nodes.
 func (d *disk) count(what string, returned *atomic.Bool, left int) *time.Timer {
 	step := d.limit / steps
 	due := d.now().Add(step)
@@ -90,7 +91,7 @@ func (d *disk) report(err error) {
 	}
 }
 
-// read is a call that does not change anything. That an entry or a key is not there is an answer.
+// read runs a read-only call. A missing entry or key is not a fault.
 func (d *disk) read(what string, f func() error) error {
 	err := d.call(what, f)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !absent(err) {

@@ -174,7 +174,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A process that is stopped, or gets no processor, is late for its own timers: that is no fault of the disk, which is found
+// A process that is stopped, or gets no CPU, is late for its own timers: that is no fault of the disk, which is found
 // when the process goes on.
 func TestStarvedProcessIsNoFault(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

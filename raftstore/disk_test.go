@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// A leader whose disk hangs would stay leader for ever, and so would a follower whose disk hangs vote for
+// A leader whose disk hangs would stay leader forever, and so would a follower whose disk hangs vote for
 // nobody. Each ends itself, at the limit and not before.
 func TestDiskHangs(t *testing.T) {
 	victims := map[string]func(g *group, l *node) *node{

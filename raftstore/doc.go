@@ -3,7 +3,7 @@
 //
 // # What it promises
 //
-//   - An entry that [Store.Propose] reports as applied is in the log of a quorum, on disk, for ever, and
+//   - An entry that [Store.Propose] reports as applied is in the log of a quorum, on disk, forever, and
 //     every node's [Machine] applies it at the same place.
 //   - [Store.Lead] calls you for each term that this node leads: never two at a time, and only after a
 //     barrier of that term has been applied, so that you read what its predecessors wrote.

@@ -8,8 +8,8 @@ var (
 	// not proposed.
 	ErrNotLeader = errors.New("this node does not lead")
 
-	// ErrOutcomeUnknown means that the entry was proposed and may or may not be, or come to be, in the
-	// log. Whoever proposed it must look, or propose something that does no harm twice.
+	// ErrOutcomeUnknown means that the entry was proposed and may or may not be committed, now or later. The
+	// caller must check, or retry with an idempotent entry.
 	ErrOutcomeUnknown = errors.New("it is not known whether the entry was accepted")
 
 	// ErrTooBusy means that the node could not take the entry in time. The entry was not proposed.

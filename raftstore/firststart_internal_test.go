@@ -13,7 +13,7 @@ import (
 )
 
 // TestFirstStartOnAFullDisk: what a first start left of its log before it was full has never held anything, and the
-// next start, with room, begins it anew.
+// next start, with room, begins it again.
 func TestFirstStartOnAFullDisk(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), "whole")
 	if err := os.MkdirAll(whole, 0o700); err != nil {

@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// A file in the directory says how the rest of it is written, so that a program never guesses: an older one
-// that meets a newer directory after a downgrade says so and touches nothing.
+// The format file records the directory's format version, so that after a downgrade the older program refuses a
+// newer directory without changing it.
 const (
 	formatFile   = "format"
 	formatName   = "witnessd-raft"
 	formatNumber = 1
 
-	// formatInsecure follows the number in the directory of a node on whose port nobody proves anything. A stranger may
-	// have written to its log, and once such a node is elected its log counts for the whole group. So a directory is of
-	// one kind from its first start to its end. A program that does not know the word refuses the directory.
+	// formatInsecure follows the version if the node's port is unauthenticated. Anyone may have written to its
+	// log, which becomes the group's log if the node is elected. So a directory can never switch between the two
+	// modes. Releases that do not know this word refuse the directory.
 	formatInsecure = "insecure"
 )
 
@@ -74,7 +74,7 @@ func mustBeEmpty(dir string) error {
 	return nil
 }
 
-// writeFormat leaves either no format file or a whole one, whenever the machine stops.
+// writeFormat writes the format file atomically.
 func writeFormat(dir string, insecure bool) error {
 	path := filepath.Join(dir, formatFile)
 	text := fmt.Sprintf("%s %d", formatName, formatNumber)

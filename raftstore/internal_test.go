@@ -111,12 +111,12 @@ func TestTimingValidate(t *testing.T) {
 		t.Error(err)
 	}
 	tests := map[string]func(*Timing){
-		"at least 5ms":                  func(t *Timing) { t.LeaderLease = time.Millisecond },
-		"at least 1ms":                  func(t *Timing) { t.Commit = 0 },
-		"should step down before":       func(t *Timing) { t.LeaderLease = 600 * time.Millisecond },
-		"at least half the heartbeat":   func(t *Timing) { t.LeaderLease = 100 * time.Millisecond },
-		"election time-out (100ms)":     func(t *Timing) { t.Election = 100 * time.Millisecond },
-		"rpc time-out (200ms) must not": func(t *Timing) { t.RPC = 200 * time.Millisecond },
+		"at least 5ms":                 func(t *Timing) { t.LeaderLease = time.Millisecond },
+		"at least 1ms":                 func(t *Timing) { t.Commit = 0 },
+		"should step down before":      func(t *Timing) { t.LeaderLease = 600 * time.Millisecond },
+		"at least half the heartbeat":  func(t *Timing) { t.LeaderLease = 100 * time.Millisecond },
+		"election timeout (100ms)":     func(t *Timing) { t.Election = 100 * time.Millisecond },
+		"rpc timeout (200ms) must not": func(t *Timing) { t.RPC = 200 * time.Millisecond },
 	}
 	for want, change := range tests {
 		timing := DefaultTiming()

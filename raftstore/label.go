@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// label is what a request says about its sender's group and its recipient. Raft's messages have no field for it, so it
-// is appended to an address that raft v1.8.0 does not use in that message. Older releases therefore ignore it.
+// label names a request's group and recipient. Raft's messages have no field for it, so it is appended to an
+// address that raft v1.8.0 does not use in that message. Older releases therefore ignore it.
 type label struct {
 	group string // of the sender; empty: it has no identity yet
 	admit string // the recipient's empty directory, if the sender leads and counts the recipient as a nonvoter
@@ -71,7 +71,7 @@ func (t *transport) labelFor(to raft.ServerID, term uint64) label {
 	return label{group: t.identity.get().Group, admit: t.admitted.directory(to, term), to: string(to)}
 }
 
-// incoming is what decides whether a request is accepted.
+// incoming holds the fields that decide whether a request is accepted.
 type incoming struct {
 	label
 	term     uint64

@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leadership is a time during which this node leads. It begins when raft says so; it counts, for Lead,
-// Confirmed and ReadIndex, only once a barrier of its term has been applied here.
+// A leadership is one period in which this node leads. It begins when raft announces it, but counts for Lead,
+// Confirmed and ReadIndex only after a barrier of its term has been applied.
 type leadership struct {
-	over chan struct{} // closed when raft says that it is over, or that another has begun
+	over chan struct{} // closed when raft announces its end, or the next one
 	term uint64        // zero until the barrier is applied. Guarded by Store.mu
 }
 
@@ -90,14 +90,12 @@ func (s *Store) leadingTerm() uint64 {
 	return s.leadership.term
 }
 
-// Lead runs work for each term that this node leads, until ctx ends or the store is closed; it returns
-// the reason. Work is started after a barrier of its term has been applied on this node: the machine's
-// state then includes all that former leaders were told is accepted. Its context is cancelled when the
-// leadership is lost, which this node may notice late: before anything is said to others on the strength of
-// leading, see Confirmed.
+// Lead runs work for each term that this node leads, until ctx ends or the store is closed, and returns the
+// reason. work starts after a barrier of its term is applied, so the machine includes all entries acknowledged by
+// former leaders. Its context is canceled when leadership is lost. This node may notice that late: use Confirmed
+// before responding as the leader.
 //
-// Two terms never overlap: the next waits until this one has returned, however long it takes. One
-// that returns while its term lasts is not started again. Call Lead once.
+// Calls of work never overlap, however long one takes, and work is not restarted within a term. Call Lead once.
 func (s *Store) Lead(ctx context.Context, work func(ctx context.Context, term uint64)) error {
 	var last *leadership
 	for {

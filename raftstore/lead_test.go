@@ -73,8 +73,7 @@ func (o *served) held() []uint64 {
 	return slices.Clone(o.terms)
 }
 
-// Whoever begins its term sees all that its predecessors were told is accepted, and is confirmed in its own
-// term.
+// A new leader sees every acknowledged entry, and is confirmed in its own term.
 func TestLeadBeginsAfterBarrier(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -114,7 +113,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 	})
 }
 
-// Whoever serves a term is told that it is over, and waited for, although its node leads again long before.
+// A term's work is canceled and awaited, even if its node is reelected first.
 func TestLeadWaitsForOffice(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

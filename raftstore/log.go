@@ -19,8 +19,8 @@ func newRaftLog(to *slog.Logger) hclog.Logger {
 	return l
 }
 
-// chatter is what raft repeats several times a second while a node is away. That a node is away is said
-// once, by contacts; who leads, by raft's own lines on elections.
+// isRepetitive reports whether raft logs a message several times a second while a node is down. contacts logs the
+// outage once, and raft's election messages still show the leader.
 func chatter(message string) bool {
 	switch message {
 	case "failed to appendEntries to",

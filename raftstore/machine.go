@@ -13,7 +13,7 @@ import (
 
 // A Machine is the state that the log builds. Every node has one; from the same entries each must come to
 // the same state. An entry that it does not know, it must not skip: it panics, and with it the process, for
-// a node that goes on would differ from the others for ever.
+// a node that goes on would differ from the others forever.
 //
 // The types are plain ones, so that a machine need not know this package.
 type Machine interface {
@@ -69,8 +69,8 @@ func (f *fsm) Restore(from io.ReadCloser) error {
 	return nil
 }
 
-// A snapshot begins with a line that says what it is and the index of the last entry in it. That may be
-// lower than the index raft knows it by, which counts entries that are not the machine's.
+// A snapshot starts with this header line and the index of its last entry. That may be lower than raft's index,
+// which also counts raft's own entries.
 const snapshotHead = "witnessd-snapshot 1\n"
 
 type snapshot struct {

@@ -60,7 +60,7 @@ func (s *Store) server(id string) (Server, error) {
 
 // What keeps the group from being changed as asked, for errors.Is.
 var (
-	// ErrBehind means that a node lacks entries, or that nobody knows whether it does. It ends the sentence.
+	// ErrBehind means that a node lacks entries, or that its position is unknown. Its text goes last in a message.
 	ErrBehind = errors.New("behind")
 
 	// ErrUnreachable means that a node that was to be added, or to lead, does not answer; nothing was changed.
@@ -72,7 +72,7 @@ var (
 	// ErrTransferring means that this node is handing over its leadership already.
 	ErrTransferring = errors.New("the leadership is being handed over already")
 
-	// ErrRemoved means that somebody removed the node while it was being added.
+	// ErrRemoved means that the node was removed while it was being added.
 	ErrRemoved = errors.New("it was removed while it was being added")
 )
 
@@ -129,11 +129,12 @@ func (s *Store) otherGroup(r report, member bool) bool {
 	}
 }
 
-// AddServer adds a node that was started with an empty directory, or gives a member another address. A new node
-// first receives all entries without having a vote: as a voter that knows nothing it would count toward the quorum
-// and could not fill it. If it does not catch up some time before ctx ends, it is taken out again.
-// Only the leader can do it. ErrNotLeader means that nothing was changed, also when the leader is lost
-// meanwhile: whoever repeats the call on it must not bring back what somebody has removed since.
+// AddServer adds a node that was started with an empty directory, or changes a member's address. A new node
+// catches up as a nonvoter first, because an empty voter would raise the quorum without helping to reach it. If
+// it has not caught up shortly before ctx ends, it is removed again.
+//
+// Only the leader can add a node. ErrNotLeader always means that nothing was changed, even if leadership is lost
+// during the call, so a retry cannot bring back a node that was removed since.
 func (s *Store) AddServer(ctx context.Context, add Server) error {
 	if s.raft.State() != raft.Leader {
 		return ErrNotLeader
@@ -200,7 +201,7 @@ func (s *Store) isBeingAdded(id raft.ServerID) bool {
 	return s.adding[id] > 0
 }
 
-// withRoom ends a while before ctx does, for there must be time left to undo what came to nothing and to say so.
+// reserveUndoTime returns a context that expires before ctx, leaving time to undo a failed addition and report it.
 func (s *Store) withRoom(ctx context.Context) (context.Context, context.CancelFunc) {
 	deadline, limited := ctx.Deadline()
 	if !limited {
@@ -261,16 +262,16 @@ func (s *Store) addVoter(ctx context.Context, id string) (index uint64, err erro
 	})
 }
 
-// heard is an error after something was changed: it must not read as if nothing was.
+// asOutcomeUnknown converts errors that promise "nothing was changed", for use after a change.
 func heard(err error) error {
 	if errors.Is(err, ErrNotLeader) || errors.Is(err, ErrTooBusy) {
-		return fmt.Errorf("%w: %s", ErrOutcomeUnknown, err.Error()) // its text, without what it is
+		return fmt.Errorf("%w: %s", ErrOutcomeUnknown, err.Error()) // keep the text, but do not wrap
 	}
 	return err
 }
 
-// takeOut removes a node that could not be added, unless it was a member before, and returns why it could not. It also
-// runs when the caller has gone away: only now does anybody know that this has to be done.
+// undoAddition removes a node that could not be added, unless it was already a member, and returns the cause of
+// the failure. It runs even if ctx is canceled, because nothing else would clean up.
 func (s *Store) takeOut(ctx context.Context, id string, wasMember bool, why error) error {
 	known, err := s.server(id)
 	if wasMember || err != nil || !known.Nonvoter || s.raft.State() != raft.Leader {
@@ -287,9 +288,9 @@ func (s *Store) takeOut(ctx context.Context, id string, wasMember bool, why erro
 	return fmt.Errorf("%w; it was taken out again", why)
 }
 
-// tellAll waits until every member has the entry at index, for as long as it takes one that can be reached.
-// In raft v1.8.0, a member that has not heard that another has a vote refuses it its own; of three nodes, if
-// the leader were lost now, the two others would elect nobody until it is back (TestAddServer met it).
+// awaitAllMembers waits up to one RPC timeout until every member has the entry at index. In raft v1.8.0 a member
+// refuses to vote for a node that it does not yet know as a voter. If the leader of three nodes failed now, the
+// other two could not elect a new one (seen in TestAddServer).
 func (s *Store) tellAll(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RPC)
 	defer cancel()

@@ -84,7 +84,7 @@ func (s *Store) do(ctx context.Context, request func() error) error {
 	return gaveUp(ctx, err)
 }
 
-// gaveUp adds why nobody waited for the answer.
+// withCancelCause adds the context's cause to the error of an abandoned request.
 func gaveUp(ctx context.Context, err error) error {
 	if err == ErrOutcomeUnknown { //nolint:errorlint // the bare value is that of ask
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))

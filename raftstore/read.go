@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ReadIndex returns an index such that a node whose state includes it (WaitApplied) shows the effect of
-// everything that anybody was told is accepted before this call. It needs no entry in the log, only that
-// this node leads: it notes what is committed, and then has its leadership confirmed.
+// ReadIndex returns an index for a linearizable read: a node that has applied it (WaitApplied) reflects every
+// entry acknowledged before this call. It writes no log entry; it reads the commit index and then confirms
+// leadership.
 func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 	// Before a barrier of its term is applied, a leader does not know all that is committed: no leadership yet.
 	term := s.leadingTerm()
@@ -27,8 +27,8 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 	return index, nil
 }
 
-// Read waits until the state on this node may be read: it includes everything that anybody was told is
-// accepted before this call. Only the leader can say so.
+// Read waits until the local state includes every entry acknowledged before this call. It works only on the
+// leader.
 func (s *Store) Read(ctx context.Context) error {
 	index, err := s.ReadIndex(ctx)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *Store) Read(ctx context.Context) error {
 }
 
 // lastOfMachine returns the last index up to the one given whose entry is the machine's. The others, the
-// barriers and changes of the group, never reach the machine; to wait for one would be to wait for ever.
+// barriers and changes of the group, never reach the machine; to wait for one would be to wait forever.
 func (s *Store) lastOfMachine(committed uint64) (uint64, error) {
 	applied := s.fsm.applied.Load()
 	for index := committed; index > applied; index-- {

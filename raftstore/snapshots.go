@@ -25,13 +25,11 @@ const (
 	snapshotSumTag = "witnessd-snapshot-meta 1 %08x\n"
 )
 
-// checkedSnapshots are raft's snapshots in files. Raft has a checksum for the state in a snapshot and none for
-// what it says of it: an index that has lost a bit would let entries be left out, a member that has another
-// name let the group count wrongly. So that has a checksum too, in a file beside it. A snapshot that is
-// damaged is passed over, like one that raft cannot read; whether the log reaches back to the one before it is
-// for checkWhole to say.
+// checkedSnapshots adds a metadata checksum, in a separate file, to raft's file snapshots. Raft checksums only
+// the state, but a corrupt index would skip entries and a corrupt member name would miscount the quorum. Damaged
+// snapshots are skipped; checkIntegrity verifies that the log reaches back to the previous one.
 //
-// A snapshot that comes to nothing, for lack of room say, is removed: raft leaves it behind, and the next too.
+// A failed snapshot (a full disk, for example) is removed, because raft would let them pile up.
 type checkedSnapshots struct {
 	*raft.FileSnapshotStore
 	dir string
@@ -50,7 +48,7 @@ func openSnapshots(dir string, log hclog.Logger) (checkedSnapshots, error) {
 	return s, closeToOthers(s.dir) // earlier releases left them open
 }
 
-// closeToOthers takes back what raft gives to others: it makes its files and directories as the umask has it.
+// restrictModes removes group and world permissions. Raft creates its files according to the umask.
 func closeToOthers(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		switch {
@@ -173,7 +171,7 @@ func (s checkedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	return m, content, nil
 }
 
-// check compares what a snapshot says of itself with its checksum, its name and its state.
+// check compares a snapshot's metadata with its checksum, directory name and state size.
 func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 	dir := filepath.Join(s.dir, m.ID)
 	if info, err := os.Stat(filepath.Join(dir, snapshotState)); err != nil || info.Size() != m.Size {

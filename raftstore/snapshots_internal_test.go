@@ -122,7 +122,7 @@ func TestTornSnapshots(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := readAll(dir)
-			if err == nil || !strings.Contains(err.Error(), "no snapshot in it is whole") {
+			if err == nil || !strings.Contains(err.Error(), "it has no intact snapshot") {
 				t.Fatalf("without a snapshot: %v", err)
 			}
 			if problem := sentence(err, old); problem != "" {

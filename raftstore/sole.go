@@ -7,14 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errStarting answers whoever asks before raft runs; it asks again.
+// errStarting is the response until raft runs. The sender retries.
 var errStarting = errors.New("this node is being started")
 
-// stranger says why a request is not for this node. The only member with a vote takes none: nothing can be decided
-// without it, so whoever asks for its vote, or has entries for it, is of another group that was given this node's
-// address. That is so after a restore, if the old nodes are started once more, on their old directories or on emptied
-// ones: by their log this node is a member, and they would put theirs in the place of what was restored.
-// Identities keep such nodes apart too, but nodes of older releases have none.
+// refuseIfSoleVoter refuses all requests if this node is the only voter. Its group decides nothing without it, so
+// the sender must belong to another group. That happens after a restore if the old nodes are restarted, with old
+// or emptied directories: they still list this node and would overwrite the restored log. Identities prevent this
+// too, but older releases have none.
 func (t *transport) stranger(r *raft.Raft, rpc raft.RPC) error {
 	future := r.GetConfiguration() // resolved when it is returned
 	if err := future.Error(); err != nil {

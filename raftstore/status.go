@@ -29,8 +29,8 @@ type Status struct {
 	Applied   uint64 // the last entry in the machine's state; barriers and the like do not count
 	Last      uint64 // the last entry in this node's log
 
-	// LastContact is when a follower last heard its leader, on this node's clock. Zero for a leader, and for
-	// a node that has heard none.
+	// LastContact is when a follower last received a message from its leader, on this node's clock. It is zero on
+	// a leader and before the first message.
 	LastContact time.Time
 
 	Peers []Peer
@@ -41,7 +41,7 @@ type Status struct {
 	Empty, CatchingUp bool
 }
 
-// Peer is what a node knows of another. Only a leader hears of the others.
+// Peer is the replication status of another node. Only a leader tracks it.
 type Peer struct {
 	Server
 	Heard time.Time // when it last answered, on this node's clock; zero if never, or if this node never led

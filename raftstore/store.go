@@ -21,7 +21,8 @@ type Options struct {
 	Stream  StreamLayer // belongs to the store from here on: closed with it, and when Open fails
 	Machine Machine     // is empty; Open brings it to the newest snapshot
 
-	// Insecure says that whoever reaches Stream is believed. The directory remembers it, and is never opened otherwise.
+	// Insecure means that Stream is unauthenticated. The directory records the mode and cannot be opened in the
+	// other.
 	Insecure bool
 
 	Logger *slog.Logger

@@ -54,8 +54,8 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The first vote must not be lost with the name of the file that it is in; and only once it cannot be may
-	// there be a directory that says that it is there: see isFirstStart.
+	// Sync the log's directory entry, so that the first vote cannot be lost. This must precede creating the
+	// snapshot directory, which marks that a log exists: see isFirstStart.
 	if err := safefile.SyncDir(dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("write to %s: %w", dir, advise(err)), bolt.Close())
 	}
@@ -86,7 +86,7 @@ func isFirstStart(dir, path string) (bool, error) {
 	return true, nil
 }
 
-// begun says that a file begins as bbolt begins one, or with nothing but zeros.
+// hasBoltPrefix reports whether a file starts with bbolt's magic number or holds only zeros.
 func begun(path string) bool {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -99,7 +99,7 @@ func begun(path string) bool {
 // firstWrite is how much bbolt writes when it makes a file; what is shorter has never held anything.
 func firstWrite() int64 { return 4 * int64(os.Getpagesize()) }
 
-// mustBeFirstStart: or the first one was cut short, before anything was promised.
+// mustBeFirstStart fails if an earlier start got far enough to acknowledge anything.
 func mustBeFirstStart(dir, path string) error {
 	if _, err := os.Stat(filepath.Join(dir, snapshotDir)); err == nil {
 		return damagedFile(path, errors.New("it is missing or empty, although this node has run before"))
@@ -133,8 +133,8 @@ func checkStores(dir, path string, log hclog.Logger) error {
 	return errors.Join(err, bolt.Close())
 }
 
-// ofMachine tells an error of the operating system, say too many open files, from what a file holds. A node must not be
-// given up for it.
+// isSystemError distinguishes OS errors, such as too many open files, from corruption. They are no reason to
+// replace a node.
 func ofMachine(err error) bool {
 	var path *fs.PathError
 	var errno syscall.Errno

@@ -14,10 +14,10 @@ import (
 
 // A StreamLayer carries the connections between the nodes.
 //
-// Addr is the address that the other nodes dial: it goes into votes and into what Leader returns.
+// Addr is the advertised address. It appears in votes and in the result of Leader.
 //
-// A layer that shakes hands first, such as TLS, does so beside Accept: a silent client must hold up nobody. It should
-// bound what strangers can open: each connection that Accept returns costs a quarter of a megabyte.
+// Handshakes, as for TLS, must run outside Accept, so that an idle client blocks no other. The layer should limit
+// unauthenticated peers: each accepted connection costs a quarter of a megabyte.
 type StreamLayer interface {
 	net.Listener
 	Dial(address string, timeout time.Duration) (net.Conn, error)

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Timing is how fast the nodes notice that a leader is gone, and how long they are patient with each other.
+// Timing holds the Raft timeouts.
 type Timing struct {
-	Heartbeat   time.Duration // a follower that heard nothing for so long looks for a new leader
+	Heartbeat   time.Duration // a follower without leader contact for this long starts an election
 	Election    time.Duration // an election that is not won within one to two of these starts again
 	LeaderLease time.Duration // a leader that reached no quorum for so long steps down by itself
-	Commit      time.Duration // followers hear of a commit after one to two of these, if not by the next entry
+	Commit      time.Duration // followers learn of a commit within twice this, or with the next entry
 	RPC         time.Duration // a node that does not answer for so long is taken for unreachable
-	Repeat      time.Duration // a leader does not wait longer for an answer before it asks on behalf of others; 0: it does
+	Repeat      time.Duration // interval for resending an unanswered heartbeat while callers wait; 0: never
 }
 
 // DefaultTiming finds a new leader in about 0.6 s, among nodes whose round trip is below 20 ms. With shorter
@@ -42,7 +42,7 @@ func WideTiming() Timing {
 	}
 }
 
-// Validate says, in sentences, which relations do not hold.
+// Validate returns an error for each violated constraint.
 func (t Timing) Validate() error {
 	var wrong []error
 	must := func(ok bool, format string, args ...any) {
@@ -55,7 +55,7 @@ func (t Timing) Validate() error {
 	must(t.LeaderLease <= t.Heartbeat,
 		"leader lease (%v) must not be longer than the heartbeat timeout (%v): a leader should step down before another "+
 			"is elected", t.LeaderLease, t.Heartbeat)
-	// The leader sends a heartbeat at least every half of the time-out, see rest.
+	// The leader sends a heartbeat at least every half timeout, see idleHeartbeatInterval.
 	must(2*t.LeaderLease >= t.Heartbeat,
 		"leader lease (%v) must be at least half the heartbeat timeout (%v): one late heartbeat should not depose a "+
 			"leader", t.LeaderLease, t.Heartbeat)
@@ -66,6 +66,6 @@ func (t Timing) Validate() error {
 	return errors.Join(wrong...)
 }
 
-// rest is how long a leader leaves a node alone when nobody waits for a confirmation: with what raft adds, less than
-// half of the time after which the node looks for another leader.
+// idleHeartbeatInterval applies while no confirmation is pending. With raft's own delay it stays below half the
+// heartbeat timeout.
 func (t Timing) rest() time.Duration { return t.Heartbeat / 5 }

@@ -86,9 +86,9 @@ func (s *Store) candidates(to string) ([]raft.Server, error) {
 	return []raft.Server{target.raft()}, nil
 }
 
-// furthest returns the candidate that has most, among those that have all that this node has now and answer
-// a message that is begun after this call. That takes a moment at most while replication works; after an
-// election timeout, or at once if all lack too much, it says how far they are behind.
+// mostCurrent returns the candidate with the longest log among those that have all current entries and answer a
+// message sent after this call. It returns their lag as an error after an election timeout, or at once if all are
+// far behind.
 func (s *Store) furthest(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
 	term, last, mark := s.raft.CurrentTerm(), s.raft.LastIndex(), s.Mark()
 	patience, cancel := context.WithTimeout(ctx, s.timing.Election)
@@ -134,7 +134,7 @@ func (s *Store) allBehind(candidates []raft.Server, term, last uint64) error {
 	return err
 }
 
-// lag says how far a node is behind the entry at last.
+// lagError describes how far a node is behind the entry at last.
 func (s *Store) lag(id raft.ServerID, term, last uint64) error {
 	match := s.confirm.of(id, term).match
 	switch {

@@ -13,10 +13,9 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// transport is raft's own network transport, with some things added: sends are numbered, for confirmations; an answer
-// counts only if it comes from the node that was asked; heartbeats do not meet an election that is under way, and are
-// fewer while nobody waits for one; requests say which group they are from (label.go); nodes may be far
-// apart (far.go).
+// transport extends raft's network transport. It numbers sends for confirmations, verifies which node responded,
+// keeps heartbeats from racing with elections, slows idle heartbeats, labels requests with their group
+// (label.go), and supports high-latency links (wan.go).
 type transport struct {
 	*raft.NetworkTransport
 	id      raft.ServerID
@@ -115,8 +114,8 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-// pause holds a heartbeat back for as long as the node has answered one of late and nobody waits for a confirmation.
-// Raft sends one every tenth to fifth of Timing.Heartbeat, which questions need and idle nodes do not.
+// delayIdleHeartbeat delays a heartbeat while the peer has answered recently and no confirmation is pending. Raft
+// sends one every tenth to fifth of Timing.Heartbeat, a rate that only confirmations need.
 func (t *transport) pause(id raft.ServerID) {
 	left := t.timing.rest() - clock.Since(t.peers.of(id).asked)
 	if left <= 0 {
@@ -133,7 +132,7 @@ func (t *transport) pause(id raft.ServerID) {
 }
 
 // AppendEntriesPipeline is refused for good. A pipeline would send past the numbering above, and it leaves
-// a follower whose disk failed for a moment without entries for ever (hashicorp/raft issue 612).
+// a follower whose disk failed for a moment without entries forever (hashicorp/raft issue 612).
 func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

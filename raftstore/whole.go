@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// checkWhole reads the log from end to end, the term, the vote and the snapshots, and says what is missing or
-// is not what was written. Raft would panic over most of it, some time later.
+// checkIntegrity reads the whole log, the term, the vote and the snapshots, and reports missing or corrupt data.
+// Raft would panic over most of it later.
 func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, log hclog.Logger) error {
 	snapshots, err := openSnapshots(dir, log)
 	if err != nil {
@@ -26,8 +26,7 @@ func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, lo
 	if err != nil {
 		return damagedFile(filepath.Join(dir, logFile), err)
 	}
-	// A snapshot that is not whole had all up to its end: the node has said that it has that, and must have it in
-	// its log.
+	// The node has acknowledged every entry in a damaged snapshot, so the log must still have them.
 	promised, err := snapshots.promised()
 	if err != nil {
 		return fmt.Errorf("look for snapshots in %s: %w", dir, err)
@@ -101,8 +100,7 @@ func newestWhole(s raft.SnapshotStore) (uint64, error) {
 	return all[0].Index, nil
 }
 
-// protect makes an error of what bbolt does with a file that fails under it: a panic, or a fault in one of the
-// pages that it has mapped.
+// recoverDamage converts a bbolt panic, or a fault in a mapped page, into ErrDamaged.
 func protect(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

@@ -1,7 +1,7 @@
-// Package dial makes the connections of the agent's own: to its database, its partner and the witness. The kernel's
-// fence of this host closes ports to everybody else; what is made here carries a mark that it lets pass.
+// Package dial opens the agent's own connections to its database, its partner and the witness. They carry a
+// socket mark that exempts them from this host's kernel fence.
 //
-// What a gate passes on for clients is not the agent's own and must not come from here: it has to end with the right.
+// The gate must not use this package: client connections have to end with the write lease.
 package dial
 
 import (

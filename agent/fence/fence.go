@@ -1,10 +1,9 @@
-// Package fence makes a right end by itself (docs/fencing.md). The agent says until when clients may be
-// let in; when that moment passes without a renewal, the fence ends service, whatever the rest of the
-// agent does.
+// Package fence cuts clients off when the write lease expires (docs/fencing.md). The agent sets a deadline; if it
+// passes without a renewal, the fence stops service regardless of the rest of the agent.
 //
-// The level here is "engine": a goroutine of its own with its own timer stops the database. It is independent of
-// the agent's decisions and of its disk, but not of the agent's process: a killed or frozen agent does not
-// fence. [Kernel] is independent of the process; gate and watchdog are packages of their own.
+// [Fence] is the level "engine": a goroutine with its own timer stops the database. It does not depend on the
+// agent's loop or disk, but fails if the agent is killed or frozen. [Kernel] works even then. The gate and the
+// watchdog are separate packages.
 package fence
 
 import (
@@ -31,10 +30,10 @@ const (
 	LevelEngine Level = "engine"
 )
 
-// ErrEnded says that clients may not be in.
+// ErrEnded means that there is no valid write lease.
 var ErrEnded = errors.New("there is no right to serve")
 
-// Fence ends service when the right ends: the level "engine".
+// Fence ends service when the lease ends: the level "engine".
 type Fence struct {
 	ctx    context.Context           // the process's; an end of it must not keep the fence from stopping the database
 	clock  func() hold.Instant       // of the host's boot time
@@ -48,7 +47,7 @@ type Fence struct {
 	endless bool
 	armed   bool                    // clients may be in
 	owed    bool                    // service was to be ended and stop has failed
-	sleeps  hold.Instant            // until when this fence's goroutine does, unless it is woken
+	sleeps  hold.Instant            // when the goroutine next wakes by itself
 	cut     context.CancelCauseFunc // of the work that Within runs
 	stops   chan struct{}           // one token for each call of stop that runs
 	wake    chan struct{}
@@ -57,7 +56,7 @@ type Fence struct {
 }
 
 // New starts a fence that calls stop, which must end service within budget. The alarm is by the clock, and the fence
-// stops it. onEnd is called from the fence's goroutine each time a right ran out, after stop returned; it must not
+// stops it. onEnd is called from the fence's goroutine each time a lease ran out, after stop returned; it must not
 // block.
 func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.Instant], budget time.Duration,
 	stop func(context.Context) error, onEnd func(why string, err error),
@@ -94,9 +93,9 @@ func (f *Fence) Shut(ctx context.Context) error {
 	return f.end(ctx)
 }
 
-// Within runs work that opens the database, or needs it open, only while clients may be in, and ends its context with
-// [ErrEnded] before service is ended. Work that was put off until after the end, by a stopped process or a disk, would
-// open what nobody closes any more. There is one such work at a time.
+// Within runs work, which opens the database or needs it open, only while the lease is valid. It cancels work's
+// context with [ErrEnded] before stopping service. Otherwise work delayed by a paused process or slow disk could
+// reopen a fenced database. Calls must not overlap.
 func (f *Fence) Within(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -129,8 +128,7 @@ func (f *Fence) disarm() {
 // notice the end of a right together; more only pile up where stop does not return.
 const maxStops = 4
 
-// end calls stop and waits for it, but not for ever: an agent that waits for one hanging database would let the
-// rights of all others run out.
+// stopService calls stop with a timeout, so that one hung database cannot make the leases of all others expire.
 func (f *Fence) end(ctx context.Context) error {
 	select {
 	case f.stops <- struct{}{}:
@@ -182,7 +180,7 @@ func (f *Fence) Close() {
 // stopAgain is the pause between two attempts to end service where stop fails.
 const stopAgain = 100 * time.Millisecond
 
-// watch is the fence's goroutine: it sleeps until the right ends and then ends service.
+// watch is the fence's goroutine: it sleeps until the lease ends and then ends service.
 func (f *Fence) watch() {
 	defer f.alarm.Stop()
 	for {
@@ -204,14 +202,14 @@ func (f *Fence) watch() {
 	}
 }
 
-// over says whether the right has run out.
+// over reports whether the lease has run out.
 func (f *Fence) over() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.armed && !f.endless && f.clock() >= f.until
 }
 
-// next is when there is something to do if nobody asks. A renewal need not wake who sleeps until the former end.
+// nextWakeup returns when the goroutine must next run. A renewal that extends the lease need not wake it.
 func (f *Fence) next() hold.Instant {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -86,7 +86,7 @@ func TestWithin(t *testing.T) {
 	})
 }
 
-// A right may have ended on the clock a moment before the timer says so, above all after the process was stopped.
+// A lease may have ended on the clock a moment before the timer says so, above all after the process was stopped.
 func TestWithinLooksAtTheClock(t *testing.T) {
 	now := hold.Instant(100)
 	f := &Fence{clock: func() hold.Instant { return now }, armed: true, until: 100}

@@ -16,19 +16,19 @@ import (
 
 // LevelKernel closes the database's port in the kernel's packet filter.
 //
-// What passes is an element of a set with a time-out, so the port closes, open connections included, whatever
+// What passes is an element of a set with a timeout, so the port closes, open connections included, whatever
 // becomes of the agent. What it cannot do:
 //
 //   - Unix sockets are no packets: a client that connects over one is not fenced.
 //   - A database in a network namespace of its own (a container) is not seen.
-//   - The kernel's time-outs stand still while the host sleeps, the clock of a right does not: after a resume
+//   - The kernel's timeouts stand still while the host sleeps, the clock of a lease does not: after a resume
 //     the agent closes within 100 ms, and nothing is claimed for that gap.
-//   - Whoever changes the ruleset keeps others waiting in the kernel. A change that takes longer than a lease (some
-//     hundred thousand elements) lets the right run out.
+//   - A ruleset change blocks other changes in the kernel. A change that takes longer than a lease (some
+//     hundred thousand elements) lets the lease run out.
 //   - Where the partner has an address of this same host, it cannot be told from clients: see [Kernel.Guard].
 const LevelKernel Level = "kernel"
 
-// Service is what one instance's rules are made of.
+// Service holds the parameters of one instance's rules.
 type Service struct {
 	Name        string       // the instance
 	Addresses   []netip.Addr // where the database listens; none: every address of the host
@@ -38,13 +38,13 @@ type Service struct {
 	User        uint32       // the uid that the database runs as
 }
 
-// Right says until when clients may be let in. The zero Right is none.
+// Right is a write lease: clients are admitted until it expires. The zero value admits none.
 type Right struct {
 	Until   hold.Instant
 	Endless bool
 }
 
-// StartService is an instance that is fenced from the start on, with what is known of its right. An instance whose
+// StartService is an instance that is fenced from the start on, with what is known of its lease. An instance whose
 // rules are in the table already keeps what the former start left: a closed one stays closed, and what is open
 // for a time runs to its end, but if Right has an end, not beyond that. What is open without end stays so only if
 // Right is endless too; else Right takes its place. An instance without rules gets Right.
@@ -59,8 +59,8 @@ type KernelOptions struct {
 	Clock  func() hold.Instant       // of the host's boot time
 	Alarm  clock.Alarm[hold.Instant] // by the clock, and stopped by the Kernel; nil: one that polls
 	Logger *slog.Logger
-	// Services are the instances to fence. What the table has of others stays: whoever cannot say what an
-	// instance is must not open its port. It is closed, or will be when its time is over; LetGo takes it away.
+	// Services are the instances to fence. Rules of unknown instances stay, because opening their ports would be
+	// unsafe. Those ports are closed or close on expiry; LetGo removes the rules.
 	Services []StartService
 
 	seams
@@ -84,29 +84,29 @@ type ruleset interface {
 	renew(states func() []state) error
 	// left lists whose rules are in the table, open or not. A table that is not there has none.
 	left() ([]Shown, error)
-	// arrange makes the rules those of the plan, in one transaction. Sets that are there keep their elements, but
-	// for what [state.replaces] says; new ones get what the plan says, guarded by a token as in renew. Rules of
-	// instances that the plan does not name stay, but what they have open without end is closed.
+	// installRules applies the plan in one transaction. Existing sets keep their elements unless [state.replaces]
+	// is true; new sets are filled from the plan, guarded by a token as in renew. Rules of other instances stay,
+	// but their elements without expiry are removed.
 	arrange(plan func() plan) error
 	// intact fails with errLost if the rules are not those that arrange made.
 	intact() error
-	// changes is woken when somebody has changed the rules, the fence itself included.
+	// changes signals any change of the rules, including the fence's own.
 	changes() <-chan struct{}
 	close() error
 }
 
-// state is what the kernel is to be told of a service. With neither endless nor a time left it is closed.
+// state is the kernel state to set for a service. Without endless or time left, the port is closed.
 type state struct {
 	service Service
 	left    time.Duration
 	endless bool
 	readers bool // only a mirror's readers are let in
-	// fresh is a service that this process has not arranged yet: what the kernel has open for it was left by
-	// another, and timed says that the right known here has an end.
+	// fresh means that this process has not installed the rules yet, so open elements are from an earlier one.
+	// timed means that the known lease expires.
 	fresh, timed bool
 }
 
-// plan is what arrange makes true.
+// plan is the input of installRules.
 type plan struct {
 	states []state
 	letGo  []string // instances whose rules go away
@@ -122,8 +122,8 @@ var (
 		"nft_reject_inet and nf_tables_inet, or use a newer kernel")
 	ErrDoesNotCut  = errors.New("the kernel takes the rules but they do not cut; use another fence and report this")
 	ErrPartnerHere = errors.New("the partner has an address of this same host: the kernel cannot tell it from clients")
-	// ErrTryingOn marks what the kernel has not done yet: the fence knows of it, and goes on until it is done or
-	// something else is wanted.
+	// ErrTryingOn means that the kernel has not applied a change yet. The fence retries until the change is
+	// applied or superseded.
 	ErrTryingOn = errors.New("not applied by the kernel yet, retrying")
 	errTokenOut = errors.New("the kernel was too slow: the token ran out, so nothing was opened")
 	errLost     = errors.New("another program changed or removed the fence's rules")
@@ -131,11 +131,11 @@ var (
 
 const (
 	// tokenLife bounds how late an opening may take effect after its clock was read, whatever stops the process
-	// or delays the kernel. An element may outlive its right by as much, so it must fit into hold.FenceTime
+	// or delays the kernel. An element may outlive its lease by as much, so it must fit into hold.FenceTime
 	// with room for the kernel's own work.
 	tokenLife = 100 * time.Millisecond
-	// shortestOpening is what is not worth opening for. The kernel rounds a time-out down to its ticks (10 ms
-	// at most), and takes one of no ticks for one without end.
+	// shortestOpening is the minimum element timeout. The kernel rounds down to ticks (10 ms at most), and treats
+	// zero ticks as no expiry.
 	shortestOpening = 20 * time.Millisecond
 	// shutPatience and guardPatience bound how long a caller waits for the kernel.
 	shutPatience  = 50 * time.Millisecond
@@ -149,21 +149,21 @@ const (
 	checkEvery = 5 * time.Second
 )
 
-// wish is what the agent wants of one service, and how far the kernel has been told.
+// target is the desired state of one service, and how much of it the kernel has applied.
 type wish struct {
 	service Service
 	right   Right
 	readers bool
 	number  uint64 // of the latest Open, OpenForReads or Shut
 	done    uint64 // the latest number that the kernel knows
-	owed    bool   // the kernel may still have an element that no right stands behind
+	owed    bool   // the kernel may still have an element that no lease stands behind
 	endless bool   // the kernel may have an element without end
 	fresh   bool   // not arranged yet
 }
 
 func (w *wish) live(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
 
-// state reads the wish at an instant. A right that is almost over is none: see shortestOpening.
+// state reads the wish at an instant. A lease that is almost over is none: see shortestOpening.
 func (w *wish) state(now hold.Instant) state {
 	s := state{
 		service: w.service, readers: w.readers, endless: w.right.Endless, fresh: w.fresh,
@@ -182,10 +182,10 @@ type KernelStats struct {
 	LongestDelay time.Duration // of a renewal, from reading the clock to the kernel's answer
 }
 
-// Kernel keeps the rules of all fenced instances of this host, in one table. Its methods may be called from anywhere.
+// Kernel manages the rules of all fenced instances of this host in one table. It is safe for concurrent use.
 //
-// One goroutine talks to the kernel. It does what is wanted at the moment it looks, so renewals coalesce, and
-// an Open from before a Shut is never applied after it.
+// One goroutine applies the latest desired state, so renewals coalesce and an Open is never applied after a later
+// Shut.
 type Kernel struct {
 	ctx   context.Context // for logging; the fence ends by Close alone
 	o     KernelOptions
@@ -212,7 +212,7 @@ type Kernel struct {
 	told    bool         // the goroutine's own: it was logged that a failure lasts
 }
 
-// Shown is what the kernel itself says of one instance.
+// Shown is the state of one instance, read from the kernel.
 type Shown struct {
 	Instance string
 	Port     uint16
@@ -242,13 +242,13 @@ func same(a, b Service) bool {
 		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Partners, b.Partners)
 }
 
-// Guard puts the instance's rules in force: from its return on the port is closed to clients but for what Open lets
-// in. An instance that has no rules yet is opened for r with them, in one step, so that rules behind a right that lasts
-// cut nobody; what an earlier start left of it counts as in [StartService]. For any other r is ignored, and what is
-// open stays open. If the service has changed, its rules are replaced; if it has not, nothing happens.
+// Guard installs the instance's rules. After it returns, the port is closed except as Open allows. An instance
+// without rules is opened for r in the same transaction, so clients under a valid lease are not cut; leftovers of
+// an earlier run are handled as in [StartService]. Otherwise r is ignored and an open port stays open. Rules are
+// replaced only if the service has changed.
 //
-// After [ErrTryingOn] it goes on trying. After any other error, [ErrPartnerHere] for one, nothing was changed: rules
-// that were in force are so, and obey Open, Shut and LetGo as before.
+// After [ErrTryingOn] it keeps retrying. After any other error, such as [ErrPartnerHere], nothing has changed:
+// existing rules still follow Open, Shut and LetGo.
 func (k *Kernel) Guard(s Service, r Right) error {
 	own, err := k.o.addresses()
 	if err != nil {
@@ -279,8 +279,8 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	return nil
 }
 
-// Open lets clients in until the right ends, from whoever they come. It does not block; it takes effect at most
-// 100 ms after the clock was read for it, or not at all. It is ignored for an instance without rules.
+// Open admits all clients until the lease expires. It does not block, and takes effect within 100 ms of reading
+// the clock or not at all. It is ignored for an instance without rules.
 func (k *Kernel) Open(name string, r Right) { _, _ = k.order(name, r, false) }
 
 // OpenForReads lets the readers of a mirror in until the instant, in place of what Open allowed. It does not block.
@@ -298,9 +298,9 @@ func (k *Kernel) OpenNow(name string, r Right) error {
 	return k.obeyed(name, number, "its port is not opened as requested")
 }
 
-// Bounded is whether the kernel surely lets nobody in without end: whatever becomes of this process, the instance's
-// port closes by itself. It is so too for an instance without rules. From an order without end on it is not,
-// until the kernel has confirmed one with an end, or a Shut, that came later.
+// Bounded reports whether the instance's port is certain to close by itself, even if this process dies. It is
+// also true without rules. After a request without expiry it is false until the kernel confirms a later one with
+// expiry, or a Shut.
 func (k *Kernel) Bounded(name string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -308,7 +308,8 @@ func (k *Kernel) Bounded(name string) bool {
 	return w == nil || !w.endless
 }
 
-// order notes what is wanted and returns its number. It is not ok for an instance without rules.
+// requestState records the desired state and returns its sequence number. ok is false for an instance without
+// rules.
 func (k *Kernel) order(name string, r Right, readers bool) (number uint64, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -323,7 +324,7 @@ func (k *Kernel) order(name string, r Right, readers bool) (number uint64, ok bo
 	return w.number, true
 }
 
-// obeyed waits until the kernel has done the order of the number, or a later one.
+// awaitApplied waits until the kernel has applied the given request or a later one.
 func (k *Kernel) obeyed(name string, number uint64, unmet string) error {
 	err := k.await(shutPatience, unmet, func() bool {
 		w := k.wishes[name]
@@ -346,8 +347,8 @@ func (k *Kernel) Shut(name string) error {
 	return k.obeyed(name, number, "its port is not closed")
 }
 
-// LetGo takes the instance's rules away, those that an earlier start left too: everybody passes. It is for a pair
-// that was removed, and nothing else takes rules away. After [ErrTryingOn] it goes on trying.
+// LetGo removes the instance's rules, including those of an earlier run, so all clients pass. It is for a removed
+// pair; nothing else removes rules. After [ErrTryingOn] it keeps retrying.
 func (k *Kernel) LetGo(name string) error {
 	k.mu.Lock()
 	delete(k.wishes, name)
@@ -362,7 +363,8 @@ func (k *Kernel) LetGo(name string) error {
 	return nil
 }
 
-// Healthy says why the rules may not be in force as wanted, or nil. A failure that the next attempt mends is none.
+// Healthy returns an error if the rules may differ from the desired state. It ignores failures shorter than
+// hold.FenceTime.
 func (k *Kernel) Healthy() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -11,12 +11,11 @@ import (
 	"github.com/witnessd/witnessd/agent/dial"
 )
 
-// An agent that reaches a database over TCP, its own or the partner's, must do so also while nobody else may. It marks
-// its sockets ([dial.Mark]), which needs the right to change these rules anyway. What comes over the loopback interface
-// with that mark passes, and what leaves for the partner; so do the answers, which have no mark: who is spoken to is
-// remembered from what was sent, in one set. A client of the own database is in it by its address and port, the partner
-// by its address and the agent's own port; neither can be taken for the other, as the partner's address is never one of
-// the host's.
+// The agent must reach its own and the partner's database over TCP even while they are fenced. It marks its
+// sockets ([dial.Mark]), which needs the same privilege as changing these rules. Marked packets pass on loopback
+// and toward the partner. Replies have no mark, so one set tracks the connections: local ones by the client's
+// address and port, remote ones by the partner's address and the agent's port. The two cannot collide, because
+// the partner's address is never local.
 const (
 	agentInChain, agentOutChain = "agent_in", "agent_out"
 	askChain, heardChain        = "agent_ask", "agent_heard"
@@ -25,8 +24,7 @@ const (
 	agentLife = time.Minute
 )
 
-// agentChains let the agent's own connections pass: in and out are for what comes to a database of this host and its
-// answers, ask and heard for what goes to the partner's.
+// agentChains pass the agent's own connections: in and out for a local database, ask and reply for the partner's.
 type agentChains struct{ in, out, ask, heard *nftables.Chain }
 
 func (w *writer) agents(in content) (agentChains, error) {

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	// They mostly wait for the end of a right: one for each processor would leave the processors idle.
+	// They mostly wait for the end of a lease: one for each CPU would leave the CPUs idle.
 	if err := flag.Set("test.parallel", "12"); err != nil { // -parallel still has its way: flags are read later
 		panic(err)
 	}
@@ -63,7 +63,7 @@ func child(what string) error {
 			default:
 				return
 			}
-			// After it has gone on it is stopped once more, before it can mend what it may have done.
+			// After resuming it is paused again, before it can fix what it may have done.
 			here := strings.ReplaceAll(at, " ", "_") == step
 			if here && stops.CompareAndSwap(0, 1) || at == "sent" && stops.CompareAndSwap(1, 2) {
 				// To this very thread: a signal to the process lets the caller go on for a moment.
@@ -103,7 +103,7 @@ func (w *world) agentOfTest(life time.Duration, step string) *exec.Cmd {
 	return c
 }
 
-// An agent that is stopped at any point of a renewal and goes on when the right is over opens nothing.
+// An agent that is stopped at any point of a renewal and goes on when the lease is over opens nothing.
 func TestKernelStoppedInRenewal(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"before token", "token", "clock read", "ready", "sent"} {

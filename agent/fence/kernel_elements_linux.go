@@ -67,7 +67,7 @@ func (r *netRules) batch(list []element) ([]byte, error) {
 		all = binary.NativeEndian.AppendUint32(all, uint32(length))
 		all = binary.NativeEndian.AppendUint16(all, uint16(kind))
 		all = binary.NativeEndian.AppendUint16(all, uint16(netlink.Request|flags))
-		all = append(all, make([]byte, 8)...) // nobody tells the answers apart by sequence and sender
+		all = append(all, make([]byte, 8)...) // sequence number and port ID, both unused
 		all = append(all, family, unix.NFNETLINK_V0)
 		all = binary.BigEndian.AppendUint16(all, resource)
 		all = append(all, attributes...)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A right of an instance that the next start does not name ends by its time; the start says so, and how to get rid of
+// A lease of an instance that the next start does not name ends by its time; the start says so, and how to get rid of
 // the rules. They survive changes of the others' rules.
 func TestKernelLeftRunsOut(t *testing.T) {
 	w := newWorld(t)
@@ -45,7 +45,7 @@ func TestKernelLeftRunsOut(t *testing.T) {
 	healthy(t, k)
 }
 
-// What is open for a longer time than the right that the start knows of is cut with that right.
+// What is open for a longer time than the lease that the start knows of is cut with that right.
 func TestKernelStartShortens(t *testing.T) {
 	w := newWorld(t)
 	w.host.serve(servicePort)
@@ -69,7 +69,7 @@ func TestKernelStartShortens(t *testing.T) {
 	untilCut(t, c, until)
 }
 
-// Rules that come into force behind a right that lasts cut nobody.
+// Rules that come into force behind a lease that lasts cut nobody.
 func TestKernelGuardBehindARight(t *testing.T) {
 	w := newWorld(t)
 	w.host.serve(servicePort)

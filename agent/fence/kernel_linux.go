@@ -24,8 +24,8 @@ const (
 	tokenSet = "token"
 	// buffer has room for the answers to a transaction of some hundred instances. Answers that find no room are lost.
 	buffer = 4 << 20
-	// patience is for an answer that was lost. The kernel does the work while the message is sent, so the answer
-	// is there or never comes.
+	// netlinkTimeout covers lost responses. The kernel works during the send, so a response is either ready or
+	// never comes.
 	patience = time.Second
 )
 
@@ -133,7 +133,7 @@ func (r *netRules) with(work func() error) error {
 	return nil
 }
 
-// classify says what to do about errors that an administrator can do something about.
+// classifyError adds a remedy to errors that an administrator can fix.
 func classify(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
@@ -144,7 +144,7 @@ func classify(err error) error {
 	return err
 }
 
-// gone is whether an error says that something named in the transaction is not there.
+// gone reports whether an error says that something named in the transaction is not there.
 func gone(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, os.ErrNotExist) }
 
 func (r *netRules) shut(services []Service) error {
@@ -188,7 +188,7 @@ func (r *netRules) renew(states func() []state) error {
 	return err
 }
 
-// hasToken is whether the token of a transaction that failed is still there: then the failure was not its.
+// hasToken reports whether the token of a transaction that failed is still there: then the failure was not its.
 func (r *netRules) hasToken() bool {
 	found := false
 	err := r.with(func() error {
@@ -240,7 +240,7 @@ func (p timedPort) element() []nftables.SetElement {
 	return []nftables.SetElement{{Key: portBytes(p.port), Timeout: p.left}}
 }
 
-// elements is what must be in the sets for the state.
+// elements returns the set elements for the state.
 func (s state) elements() []timedPort {
 	if !s.endless && s.left < shortestOpening {
 		return nil
@@ -307,8 +307,8 @@ type content struct {
 	rules        map[string]int       // how many there are in a chain
 }
 
-// content reads the table; ours is false if there is none of this layout. A list may lack something if the
-// ruleset was changed meanwhile. Then something stays that nobody uses.
+// readContent reads the table; ours is false if there is none with this layout. A concurrent change may hide an
+// item, which then stays behind unused.
 func (r *netRules) content() (in content, ours bool, err error) {
 	err = r.with(func() error {
 		_, err := r.ask(unix.NFT_MSG_GETCHAIN, 0, unix.NFTA_CHAIN_TABLE, r.table.Name, unix.NFTA_CHAIN_NAME, layout)
@@ -340,7 +340,7 @@ func (r *netRules) content() (in content, ours bool, err error) {
 	return in, ours, err
 }
 
-// exists is whether there is a table of the name, whoever made it.
+// tableExists reports whether any table has this name, including a foreign one.
 func (r *netRules) exists() (bool, error) {
 	err := r.with(func() error {
 		_, err := r.conn.ListTableOfFamily(r.table.Name, r.table.Family)
@@ -464,7 +464,7 @@ func (r *netRules) arrange(makePlan func() plan) error {
 	return err
 }
 
-// changedSince is whether others took something of the table away since it was read. The transaction relied on it.
+// changedSince reports whether others took something of the table away since it was read. The transaction relied on it.
 func (r *netRules) changedSince(in content) bool {
 	now, _, err := r.content()
 	return err != nil || !slices.Equal(now.chains, in.chains) || !slices.Equal(now.sets, in.sets)

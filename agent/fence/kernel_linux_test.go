@@ -111,7 +111,7 @@ func healthy(t testing.TB, k *Kernel) {
 // slack is what a cut may be late by. It is a promise, not a measurement: [tokenLife] and the kernel's ticks.
 const slack = leftLate
 
-// connect opens main, connects a client, and only then gives main a right that ends soon.
+// connect opens main, connects a client, and only then gives main a lease that ends soon.
 func (w *world) connect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
 	w.t.Helper()
 	openFor(w.t, k, enough)
@@ -123,7 +123,7 @@ func (w *world) connect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Inst
 	return c, openFor(w.t, k, right)
 }
 
-// openFor opens main and returns when the kernel has done so, with the end of the right.
+// openFor opens main and returns when the kernel has done so, with the end of the lease.
 func openFor(t testing.TB, k *Kernel, d time.Duration) hold.Instant {
 	t.Helper()
 	until := now().Add(d)
@@ -146,7 +146,7 @@ func settle(t testing.TB, k *Kernel, name string) {
 
 func sleepUntil(at hold.Instant) { time.Sleep(at.Sub(now())) }
 
-// At the end of a right the kernel cuts what is open by itself, to the tick: the agent is gone as soon as it
+// At the end of a lease the kernel cuts what is open by itself, to the tick: the agent is gone as soon as it
 // has opened.
 func TestKernelCutsByItself(t *testing.T) {
 	t.Parallel()
@@ -192,14 +192,14 @@ func TestKernelCutsByItself(t *testing.T) {
 	}
 }
 
-// untilCut talks until it cannot, which must be when the right ends.
+// untilCut talks until it cannot, which must be when the lease ends.
 func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
 	if d := lastWord(t, c, until); d < -slack {
 		t.Errorf("cut %v before the end", -d)
 	}
 }
 
-// lastWord talks until it cannot, which must not be later than when the right ends, and returns how late it saw that.
+// lastWord talks until it cannot, which must not be later than when the lease ends, and returns how late it saw that.
 func lastWord(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
 	for {
 		sent := now()
@@ -261,7 +261,7 @@ func lateAnswer(t *testing.T, srv, c net.Conn) {
 	})
 }
 
-// Renewals and closings under traffic: nothing is cut that has a right, and everything once it has none.
+// Renewals and closings under traffic: nothing is cut that has a lease, and everything once it has none.
 func TestKernelUnderTraffic(t *testing.T) {
 	w := newWorld(t)
 	w.host.serve(servicePort)
@@ -389,7 +389,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 	see("shut", true)
 }
 
-// What is changed in the service takes effect at once, and nothing of it cuts who has a right.
+// What is changed in the service takes effect at once, and nothing of it cuts who has a lease.
 func TestKernelGuardsAnew(t *testing.T) {
 	w := newWorld(t)
 	w.host.serve(servicePort)
@@ -504,7 +504,7 @@ func (w *world) others(act func(c *nftables.Conn)) {
 	}
 }
 
-// A table that another release has left is replaced: without a moment in which a right is cut, and without one
+// A table that another release has left is replaced: without a moment in which a lease is cut, and without one
 // in which a closed port is open.
 func TestKernelReplacesAnotherLayout(t *testing.T) {
 	const foreign = "table inet " + table + ` {

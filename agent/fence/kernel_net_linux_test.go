@@ -250,7 +250,7 @@ func (k *Kernel) close() error {
 // at is the service's address on a host.
 func (s *space) at(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
 
-// enough is how long tests wait for what must happen, and how long a right lasts whose end they do not wait for. No
+// enough is how long tests wait for what must happen, and how long a lease lasts whose end they do not wait for. No
 // machine is so busy that it takes longer.
 const enough = time.Minute
 
@@ -264,7 +264,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// passes is whether a client of the space can talk to the address.
+// passes reports whether a client of the space can talk to the address.
 func (s *space) passes(address netip.AddrPort) bool {
 	c, err := s.dial(address)
 	if err != nil {

@@ -34,9 +34,9 @@ type bases struct {
 	input, output, forward *nftables.Chain
 }
 
-// write makes the table in the transaction what the plan says, given what is in it. Rules are replaced within
-// their chains, so that each packet meets either all of the old ones or all of the new ones; sets that stay
-// keep their elements. It returns the number of rules.
+// writeTable adds the changes from in to the plan to the transaction, and returns the number of rules. Rules are
+// replaced within their chains, so a packet sees either all old or all new rules. Remaining sets keep their
+// elements.
 func (r *netRules) write(c *nftables.Conn, in content, p plan) (int, error) {
 	w := &writer{Conn: c, table: r.table}
 	c.AddTable(r.table)
@@ -100,13 +100,12 @@ func (w *writer) elements(in content, s state) error {
 	return nil
 }
 
-// leftLate is how much later than the right known here an element may end that an earlier process left for the same
+// leftLate is how much later than the lease known here an element may end that an earlier process left for the same
 // right: it had [tokenLife] for it, and the kernel its ticks.
 const leftLate = tokenLife + 50*time.Millisecond
 
-// replaces is whether what another has left open must give way to what is known of the right: it has no end and the
-// right has, or it ends too late for the right. What ends by itself in time is left alone: an element that is
-// put in anew ends a bit later each time.
+// replaces reports whether an element left by an earlier process would outlast the known lease. Elements that
+// expire in time are kept, because each reinsertion extends them slightly.
 func (s state) replaces(in content) bool {
 	for _, name := range setNames(s.service) {
 		e, open := in.open[name]
@@ -120,7 +119,7 @@ func (s state) replaces(in content) bool {
 }
 
 // keep leaves the rules of instances that are not known as they are, and has the new base chains go through them.
-// What they have open without end is closed: no right stands behind it, and nothing would ever end it.
+// What they have open without end is closed: no lease stands behind it, and nothing would ever end it.
 func (w *writer) keep(b bases, in content, known []string) (sets, chains []string) {
 	for _, name := range in.sets {
 		instance, _, ok := parseSet(name)
@@ -228,11 +227,10 @@ func (w *writer) service(b bases, tell *nftables.Chain, own agentChains, s Servi
 		w.rule(output, from(address), tcpPort(fromPort, s.Port), jump(out))
 	}
 	if s.PartnerPort != 0 {
-		// The partner's fence lets this host's address in, for replication. Clients that run on this host must
-		// not come in with it once this host serves, nor hear late answers from there. What comes in is known
-		// by its socket's owner only where the kernel finds the socket early, as it does unless it was told not
-		// to. What this host forwards (containers, virtual machines) may leave it with this host's address
-		// too; no database of this host is behind it.
+		// The partner's fence admits this host's address for replication. Once this host is primary, local clients
+		// must not use that exemption or receive late responses. Inbound packets have a socket owner only with
+		// early demux, the kernel's default. Forwarded traffic (containers, virtual machines) may also use this
+		// host's address, and never comes from its database.
 		for _, p := range s.Partners {
 			w.rule(input, from(p), tcp(), jump(own.heard))
 			w.rule(output, to(p), tcp(), marked(), jump(own.ask))
@@ -252,7 +250,7 @@ func (w *writer) service(b bases, tell *nftables.Chain, own agentChains, s Servi
 }
 
 // verdicts writes what lets a packet between a client and the database pass. What leaves is looked at too,
-// because of the answer that a stopped and resumed database gives after its right has ended.
+// because of the answer that a stopped and resumed database gives after its lease has ended.
 func (w *writer) verdicts(c *nftables.Chain, s Service, port uint32, peer func(netip.Addr) []expr.Any) {
 	for _, set := range []string{openSet(s), readsSet(s)} {
 		for range lookups {
@@ -266,8 +264,7 @@ func (w *writer) verdicts(c *nftables.Chain, s Service, port uint32, peer func(n
 	w.rule(c, resetFlag(), accept())
 }
 
-// The chain that tells a client, and then the database, that their connection is over, and the sets of clients
-// that have been told.
+// The chain that resets a client and then the database, and the sets of clients already reset.
 const (
 	tellChain    = "tell"
 	told4, told6 = "told4", "told6"
@@ -275,10 +272,10 @@ const (
 	toldLife = 5 * time.Second
 )
 
-// tell writes the chain for what a closed database sends. A client that waits for an answer sends nothing, so
-// it would wait for ever were the packet only rejected, which tells the database. The first packet is therefore
-// made into a reset, in which receivers ignore what it carries, and goes to the client; when the database sends
-// again, it gets a reset itself.
+// writeResetChain writes the chain for packets from a fenced database. A plain reject would notify only the
+// database, and a client waiting for a response would hang forever. So the first packet is rewritten into a TCP
+// reset for the client, which ignores the payload. The retransmission is rejected, which resets the database's
+// side.
 func (w *writer) tell(in content) (*nftables.Chain, error) {
 	c := w.empty(tellChain)
 	for _, f := range families(told4, told6) {

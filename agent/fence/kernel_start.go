@@ -13,11 +13,10 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// OpenKernel puts the rules of the services in force, atomically: what is in the table of the former start stays
-// open as [StartService] says, and nothing else opens. A service that cannot be fenced is left out, as is said
-// in the log; what the table has of it stays, closed. Yet one whose partner is here ([ErrPartnerHere]) and that has
-// rules keeps rules that obey: those of the service without the partner's addresses that are of this host.
-// Guard says what is wrong again.
+// OpenKernel installs the services' rules atomically. Ports left open by the previous run are handled as
+// described at [StartService], and no others open. A service that cannot be fenced is logged and skipped; its old
+// rules stay, closed. The exception is a service with rules whose partner is local ([ErrPartnerHere]): it stays
+// managed, without the local partner addresses. Guard returns the error again.
 func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 	o = o.whole()
 	defer func() {
@@ -73,8 +72,8 @@ func (o KernelOptions) whole() KernelOptions {
 	return o
 }
 
-// wishAtStart notes what is wanted of the services, and warns of rules whose instance is not among them: they
-// keep a port closed, and nobody but the administrator can know whether they should.
+// initTargets records the desired state of the services. It warns about rules of unknown instances: they keep a
+// port closed, and only the administrator knows whether they should.
 func (k *Kernel) wishAtStart(own []netip.Addr, left []Shown) {
 	for _, s := range k.o.Services {
 		service := plain(s.Service)
@@ -106,7 +105,7 @@ func (k *Kernel) wishAtStart(own []netip.Addr, left []Shown) {
 // longestName leaves room for a prefix in what the kernel allows for the name of a set.
 const longestName = 200
 
-// check says why the kernel cannot fence a service. The addresses of the service and of the host are plain.
+// checkService fails if the kernel cannot fence a service. All addresses must be normalized.
 func check(s Service, own []netip.Addr) error {
 	switch {
 	case s.Name == "" || len(s.Name) > longestName || strings.ContainsRune(s.Name, 0):

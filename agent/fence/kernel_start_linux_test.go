@@ -32,7 +32,7 @@ func leaveEndless(t *testing.T) *world {
 	return w
 }
 
-// What was open without end is so no longer than the right that the new start knows of.
+// What was open without end is so no longer than the lease that the new start knows of.
 func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -67,7 +67,7 @@ func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
 	}
 }
 
-// openUntil sees that the port is open, unless this machine was so busy that the right is over by now.
+// openUntil sees that the port is open, unless this machine was so busy that the lease is over by now.
 func (w *world) openUntil(end hold.Instant) {
 	w.t.Helper()
 	if !w.client.passes(w.host.at(servicePort)) && now() < end {
@@ -86,7 +86,7 @@ func TestKernelStartKeepsASoleRight(t *testing.T) {
 	}
 }
 
-// A start that was not told of an instance opens nothing of it, and leaves nothing of it open for ever.
+// A start that was not told of an instance opens nothing of it, and leaves nothing of it open forever.
 func TestKernelStartWithoutAnInstance(t *testing.T) {
 	w := leaveEndless(t)
 	w.open(w.options())
@@ -95,7 +95,7 @@ func TestKernelStartWithoutAnInstance(t *testing.T) {
 	}
 }
 
-// A right without end that gets one: the kernel is asked to confirm it before a pair is armed.
+// A lease without end that gets one: the kernel is asked to confirm it before a pair is armed.
 func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 	w := newWorld(t)
 	w.host.serve(servicePort)

@@ -156,7 +156,7 @@ func (b *kernelBench) now() hold.Instant {
 	return hold.Instant(int64(time.Since(b.start))+b.slept.Load()) + 1
 }
 
-// What an element may outlive its right by is part of what a fence may need.
+// What an element may outlive its lease by is part of what a fence may need.
 func TestKernelTokenFits(t *testing.T) {
 	const ticks = 2 * 10 * time.Millisecond
 	if work := hold.FenceTime - tokenLife - ticks; work < 50*time.Millisecond {
@@ -303,7 +303,7 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 // longestLate is how late a fence that polls notices that the host has slept.
 const longestLate = 100 * time.Millisecond
 
-// The host sleeps: the kernel's time-outs do not notice.
+// The host sleeps: the kernel's timeouts do not notice.
 func TestKernelAfterSleep(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.Open("main", Right{Until: b.now().Add(10 * time.Second)})

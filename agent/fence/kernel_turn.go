@@ -22,7 +22,7 @@ func (k *Kernel) run() {
 		case <-k.o.Alarm.Rings():
 		case <-k.wake:
 			if err != nil {
-				// A caller that waits wakes this goroutine in a circle.
+				// A waiting caller would otherwise make this loop spin.
 				time.Sleep(retryAfter)
 			}
 		case <-k.rules.changes():
@@ -33,7 +33,7 @@ func (k *Kernel) run() {
 	}
 }
 
-// turn makes true what is wanted now: what must be closed first.
+// reconcile applies the desired state, closing ports first.
 func (k *Kernel) turn() error {
 	err := k.shutDue()
 	now := k.o.Clock()
@@ -57,7 +57,7 @@ func (k *Kernel) turn() error {
 	return err
 }
 
-// next is when a right ends, so that it is closed then and not only by the kernel, or the rules are to be looked at.
+// next is when a lease ends, so that it is closed then and not only by the kernel, or the rules are to be looked at.
 func (k *Kernel) next(err error) hold.Instant {
 	now := k.o.Clock()
 	soon := now.Add(retryAfter)
@@ -85,7 +85,7 @@ func (k *Kernel) begin() {
 	k.busy = k.o.Clock()
 }
 
-// finish notes how a turn went, and tells of a failure that lasts.
+// finishPass records the result of reconcile and logs persistent failures.
 func (k *Kernel) finish(err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -127,7 +127,7 @@ func (k *Kernel) tellLost(lost, err error) {
 		"cause", lost, "error", err)
 }
 
-// shutDue closes what no right stands behind any more. Services that were not arranged yet come last and by themselves:
+// shutDue closes what no lease stands behind any more. Services that were not arranged yet come last and by themselves:
 // they may have no sets, and then their transaction fails.
 func (k *Kernel) shutDue() error {
 	if err := k.shutSome(false); err != nil {
@@ -163,7 +163,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 		if w.number == n {
 			w.done, w.owed, w.endless = n, false, false
 		} else {
-			// It was opened since, and closed before that: whoever waits for the closing has it.
+			// A later request has arrived, but callers waiting for this close are satisfied.
 			w.done = max(w.done, n)
 		}
 	}
@@ -217,7 +217,7 @@ func (k *Kernel) openDue() error {
 		defer k.mu.Unlock()
 		var list []state
 		for _, w := range k.wishes {
-			// The wish of now, not that of before the token: a Shut may have come between.
+			// Use the current target: a Shut may have arrived since the token was added.
 			if w.done != w.number && w.live(read) {
 				list = append(list, w.state(read))
 				numbers[w] = w.number
@@ -235,7 +235,7 @@ func (k *Kernel) openDue() error {
 	k.stats.LongestDelay = max(k.stats.LongestDelay, delay)
 	if delay > tokenLife {
 		// The token kept the opening in time by the kernel's clock. Yet the host may have slept in between, so
-		// look again: by now the right may be over.
+		// look again: by now the lease may be over.
 		k.stats.Late++
 		return nil
 	}

@@ -96,7 +96,7 @@ func (r *netRules) intact() error {
 	return nil
 }
 
-// watch hears what is changed in the ruleset by anybody, and wakes who keeps the rules.
+// watch receives ruleset change notifications and wakes the fence's goroutine.
 type watch struct {
 	table  string
 	socket *netlink.Conn
@@ -124,7 +124,7 @@ func (w *watch) close() {
 	w.ended.Wait()
 }
 
-// breath bounds how often somebody who changes the ruleset all the time has it looked at.
+// debounceInterval limits rule checks while another program keeps changing the ruleset.
 const breath = 20 * time.Millisecond
 
 // run is the watch's goroutine.
@@ -152,7 +152,7 @@ func (w *watch) run() {
 	}
 }
 
-// matters is whether a message tells of a change of the table, its chains or rules. Renewals change elements.
+// matters reports whether a message tells of a change of the table, its chains or rules. Renewals change elements.
 func (w *watch) matters(m netlink.Message) bool {
 	switch m.Header.Type {
 	case message(unix.NFT_MSG_DELTABLE), message(unix.NFT_MSG_NEWTABLE), message(unix.NFT_MSG_DELCHAIN),

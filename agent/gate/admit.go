@@ -11,7 +11,7 @@ import (
 // newcomer is a client that has no connection to a database yet.
 type newcomer struct {
 	conn     net.Conn
-	client   net.Addr // whom the gate serves: the peer, or whom the partner's gate speaks for
+	client   net.Addr // the peer, or the client named by the partner's gate
 	to       net.Addr // where the client connected to
 	fromGate bool     // the peer is the partner's gate
 	first    []byte   // what was read from the client while looking for a header
@@ -22,7 +22,7 @@ const (
 	refusedFull    = "full"
 	refusedAddress = "address"
 	refusedHeader  = "header"
-	refusedNoRoute = "no_route" // nobody served within Options.Wait
+	refusedNoRoute = "no_route" // no primary within Options.Wait
 	clientGone     = "gone"     // the client went away while it waited
 )
 
@@ -34,8 +34,8 @@ const (
 	lastBackOff  = 250 * time.Millisecond
 )
 
-// admit is a new client's goroutine: who is it, where may it go, connect it. It ends when the client's connection
-// is in the hands of a carrier.
+// admitClient identifies, routes and connects a new client, and hands it to a carrier. It runs on its own
+// goroutine.
 func (g *Gate) admit(ctx context.Context, c net.Conn) {
 	g.waiting.Add(1)
 	defer g.waiting.Add(-1)
@@ -57,7 +57,7 @@ func (g *Gate) admit(ctx context.Context, c net.Conn) {
 	abort(c)
 }
 
-// meet finds out who the client is and whether it may come in.
+// identifyClient determines the client's address and checks it against Options.Allow.
 func (g *Gate) meet(c net.Conn) (n newcomer, refused string) {
 	tune(c)
 	n = newcomer{conn: c, client: c.RemoteAddr(), to: c.LocalAddr()}
@@ -88,7 +88,7 @@ func ipOf(a net.Addr) netip.Addr {
 	return ip.Unmap()
 }
 
-// connect waits until somebody serves and connects the client to them.
+// connectClient waits for a primary and connects the client to it.
 func (g *Gate) connect(ctx context.Context, n newcomer) (p *passage, refused string) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -127,7 +127,7 @@ func (g *Gate) connect(ctx context.Context, n newcomer) (p *passage, refused str
 // errLeft ends all that is done for a client when it goes away.
 var errLeft = errors.New("the client went away")
 
-// dial makes one attempt to connect a client, which ends with the way.
+// dial makes one connection attempt, which is canceled if the route ends.
 func (g *Gate) dial(ctx context.Context, n newcomer, w *way) (*passage, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialLimit)
 	defer cancel()

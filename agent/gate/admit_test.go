@@ -43,7 +43,7 @@ func TestWaits(t *testing.T) {
 		c = waits()
 		h.follow(other)
 		served(c)
-		// A right that is over before it is heard of lets nobody in.
+		// A lease that is over before it is heard of lets nobody in.
 		h.Route(Route{})
 		c = waits()
 		h.serve(-time.Millisecond)
@@ -128,7 +128,7 @@ func TestDatabaseComesLater(t *testing.T) {
 	ask(t, c, "hello")
 }
 
-// TestRightEndsWhileDialing: an attempt to connect to a database that does not answer ends with the right, not at its own
+// TestRightEndsWhileDialing: an attempt to connect to a database that does not answer ends with the lease, not at its own
 // time limit, and the client goes to the next primary.
 func TestRightEndsWhileDialing(t *testing.T) {
 	other := newHouse(t, false, nil)

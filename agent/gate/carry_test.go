@@ -292,7 +292,7 @@ func TestNothingIsLeft(t *testing.T) {
 			h.Route(Route{})
 			h.follow(other)
 			mine = append(mine, h.dial())
-			// More than one, if the right ended while a connection to the database was being made.
+			// More than one, if the lease ended while a connection to the database was being made.
 			eventually(t, "one waits at the other", func() bool { return other.Stats().Waiting >= 1 })
 			h.stop()
 			other.stop()

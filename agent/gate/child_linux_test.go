@@ -36,10 +36,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// rightEnds is when the right of a gate in a process of its own is over.
+// rightEnds is when the lease of a gate in a process of its own is over.
 const rightEnds = 1000
 
-// serveAlone is a gate that has a right once, and says where it listens. The test moves its clock, which is in a file.
+// serveAlone is a gate that has a lease once, and says where it listens. The test moves its clock, which is in a file.
 func serveAlone(database, clockFile string) error {
 	now, err := sharedClock(clockFile)
 	if err != nil {
@@ -125,7 +125,7 @@ func (c *child) freeze(t *testing.T) (thaw func()) {
 }
 
 // TestFrozenStream: a process that was stopped in the middle of a stream passes no more than one call can, once it
-// goes on after the end of the right.
+// goes on after the end of the lease.
 func TestFrozenStream(t *testing.T) {
 	var most int64
 	for range 5 {
@@ -170,7 +170,7 @@ func readSent(t *testing.T, c *net.TCPConn) {
 	_ = c.SetReadDeadline(time.Time{})
 }
 
-// buffered is whether the kernel has bytes that were sent to an end of a connection on this host and not read.
+// buffered reports whether the kernel has bytes that were sent to an end of a connection on this host and not read.
 func buffered(t *testing.T, c *net.TCPConn) bool {
 	t.Helper()
 	list, err := os.ReadFile("/proc/net/tcp")

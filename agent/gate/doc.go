@@ -1,17 +1,16 @@
-// Package gate is the TCP gate of an instance: clients that connect to it are always at the primary, whichever
-// of the two hosts they came to. It passes their bytes to the database of this host while this host serves, and
-// to the gate of the partner's host while that one does; between the two, new connections wait.
+// Package gate is the built-in TCP proxy, which connects clients on either host to the primary. It forwards to
+// the local database while this host accepts writes, and to the partner's gate while the partner does. In
+// between, new connections wait.
 //
-// A connection belongs to the route that it was made under and ends with it. Toward the local database that is
-// the right to serve, with its end on the host's boot-time clock: the gate has a timer of its own, and it looks at
-// the clock before every single transfer, so that a process that was stopped and goes on does not deliver what it
-// found in its buffers. A gate is a fence for those who come through it, not for others, and only while the
-// process lives or is dead: package fence has what does not depend on that.
+// A connection ends with the route under which it was opened. A local route expires with the write lease, on the
+// boot-time clock. The gate has its own timer and checks the clock before every transfer, so a paused and resumed
+// process does not deliver stale buffers. It fences only its own clients, and only while the process runs or is
+// dead; package fence has no such limit.
 //
-// Gates do not form loops. A gate introduces itself to the partner's gate with a PROXY protocol header that
-// carries the client's address, and a connection that begins so is served by the local database or not at all.
+// Gates cannot loop: a connection to the partner's gate starts with a PROXY protocol header with the client's
+// address, and is forwarded only to that gate's local database.
 //
-// On Linux the bytes are moved by a few threads with an epoll set each: small messages through one buffer per
-// thread, streams by splice. An idle connection costs two descriptors and a few hundred bytes. On other systems,
-// and for connections that are not TCP, two goroutines copy.
+// On Linux a few threads with one epoll set each move the data: small messages through a per-thread buffer,
+// streams by splice. An idle connection costs two descriptors and a few hundred bytes. Other systems and non-TCP
+// connections use two goroutines.
 package gate

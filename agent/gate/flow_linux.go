@@ -30,13 +30,13 @@ const (
 	serverEnd
 )
 
-// socket is one end of a line, with what the kernel has said of it.
+// socket is one end of a line, with its epoll state.
 type socket struct {
 	fd       int // -1: closed
 	line     *line
 	readable bool
 	writable bool
-	lastRead bool // the peer has said all: read on to the end, no event will come for it
+	lastRead bool // the peer has shut down: read until EOF, no further event will come
 	broken   bool
 }
 
@@ -61,7 +61,7 @@ func newLine(p *passage, client, server int) *line {
 	return n
 }
 
-// note remembers what an event says.
+// recordEvents updates the state from an epoll event mask.
 func (s *socket) note(events uint32) {
 	s.broken = s.broken || events&unix.EPOLLERR != 0
 	s.lastRead = s.lastRead || events&(unix.EPOLLRDHUP|unix.EPOLLHUP) != 0
@@ -237,7 +237,7 @@ func (l *loop) drop(f *flow) {
 		return
 	}
 	if f.piped > 0 {
-		f.pipe.close() // what is in it belongs to nobody now
+		f.pipe.close() // discard its contents
 	} else {
 		l.givePipe(f.pipe)
 	}

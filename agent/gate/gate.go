@@ -34,26 +34,26 @@ type Options struct {
 	Database string
 	// Clock reads the host's boot-time clock. It is called before every transfer, from several goroutines.
 	Clock func() hold.Instant
-	// Logger is where refusals and ended rights are told; nil: nowhere.
+	// Logger receives refusals and lease expiries. It may be nil.
 	Logger *slog.Logger
 	// Registerer takes the gate's metrics while Serve runs; nil: none.
 	Registerer prometheus.Registerer
 	// Dial makes a TCP connection; nil: the system's. Shut waits for it, so it must end when ctx does.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Threads move the bytes on Linux; 0: half of GOMAXPROCS, at most four. GOMAXPROCS should be twice the number of
-	// processors: see mostThreads.
+	// CPUs: see mostThreads.
 	Threads int
 }
 
-// mostThreads is what a gate takes by itself: an agent may have several gates, and one thread passes 50,000 small
-// messages or a gigabyte a second.
+// maxThreads caps the default thread count. An agent may have several gates, and one thread forwards 50,000 small
+// messages or a gigabyte per second.
 //
-// A thread that waits for events holds one of the Go scheduler's processors. If none is idle, the scheduler takes
-// that one away each time, which costs more than to pass a message, and the rest of the agent waits for those that
-// are busy, its heartbeats too. Therefore there should be more of them than threads: they are only a number.
+// A thread waiting for events holds a P of the Go scheduler. If no P is idle, the scheduler retakes it each time,
+// which costs more than forwarding a message, and the rest of the agent, including heartbeats, has to wait. So
+// GOMAXPROCS should exceed the thread count; spare Ps are cheap.
 const mostThreads = 4
 
-// Gate passes connections to the primary. It does nothing until Serve, and lets nobody in until Route.
+// Gate forwards connections to the primary, once Serve and Route have been called.
 type Gate struct {
 	o     Options
 	limit limiter
@@ -65,8 +65,8 @@ type Gate struct {
 	changed chan struct{} // closed when way changes
 	crew    []carrier     // while Serve runs
 
-	wake    chan struct{}   // tells watch that a right may end earlier than it knows
-	next    atomic.Uint64   // spreads passages over the crew
+	wake    chan struct{}   // tells watch that a lease may end earlier than it knows
+	next    atomic.Uint64   // round-robin counter for carriers
 	clients atomic.Int64    // taken in and not yet ended, waiting ones included
 	waiting atomic.Int64    // clients that have no connection to a database yet
 	passing [2]atomic.Int64 // passages by destination
@@ -124,7 +124,6 @@ func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-// muster starts those who carry bytes.
 func (g *Gate) muster() error {
 	crew, err := newCrew(g)
 	if err != nil {
@@ -140,7 +139,7 @@ func (g *Gate) muster() error {
 	return nil
 }
 
-// dismiss cuts everything and ends those who carry bytes.
+// stopCarriers resets all connections and stops the carriers.
 func (g *Gate) dismiss() {
 	g.mu.Lock()
 	crew := g.crew
@@ -155,7 +154,7 @@ const (
 	longestPause  = time.Second
 )
 
-// accept ends with ctx, or with an error when somebody else has closed the listener.
+// acceptLoop runs until ctx ends. It fails if the listener is closed externally.
 func (g *Gate) accept(ctx context.Context, l net.Listener) error {
 	pause := shortestPause
 	for {
@@ -193,20 +192,20 @@ func (g *Gate) take(ctx context.Context, c net.Conn) {
 	g.admits.Go(func() { g.admit(ctx, c) })
 }
 
-// carry hands a made connection to one who moves its bytes.
+// startRelay hands a connected client to a carrier.
 func (g *Gate) carry(p *passage) {
 	g.passing[p.way.destination()].Add(1)
 	g.mu.Lock()
 	crew := g.crew
 	g.mu.Unlock()
-	// The last of the crew takes what the others cannot.
+	// The last carrier is the fallback.
 	first := int(g.next.Add(1) % uint64(max(len(crew)-1, 1)))
 	if !crew[first].carry(p) {
 		crew[len(crew)-1].carry(p)
 	}
 }
 
-// ended is called once for each passage, by whoever carried it, when both its sockets are closed.
+// relayEnded is called once per relay by its carrier, after both sockets are closed.
 func (g *Gate) ended(p *passage, cut bool) {
 	g.passing[p.way.destination()].Add(-1)
 	g.clients.Add(-1)
@@ -215,7 +214,7 @@ func (g *Gate) ended(p *passage, cut bool) {
 	}
 }
 
-// abort closes a connection so that its peer hears a reset: "refused" or "broken", never "all has been said".
+// resetConn closes a connection with a TCP reset, so that the peer never sees a clean EOF.
 func abort(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0)

@@ -25,11 +25,11 @@ func newCrew(g *Gate) ([]carrier, error) {
 	return append(crew, newPlain(g)), nil
 }
 
-// loop is one thread that moves the bytes of many passages: it waits for events of all their sockets at once, and
-// nothing that it does for one of them blocks. Only its own goroutine touches what is not marked otherwise.
+// loop is an epoll thread that relays many connections without blocking on any. Unless noted, only its goroutine
+// uses the fields.
 //
-// Events are edge-triggered: the kernel says once that a socket became readable or writable, and the loop
-// remembers it until a call says otherwise. So a message costs one wait, one read and one write.
+// Events are edge-triggered: the loop remembers readiness until a call shows that it has ended. So a message
+// costs one wait, one read and one write.
 type loop struct {
 	gate  *Gate
 	epoll int
@@ -52,7 +52,7 @@ type loop struct {
 	ended  sync.WaitGroup
 }
 
-// order is what others ask of a loop: carry a line, cut a way, stop.
+// order is a command for a loop: add a line, cut a route, or stop.
 type order struct {
 	line *line
 	way  *way
@@ -106,7 +106,7 @@ func (l *loop) stop() {
 
 func (l *loop) carried() (toServers, toClients uint64) { return l.up.Load(), l.down.Load() }
 
-// order may be called by anybody.
+// sendCommand may be called from any goroutine.
 func (l *loop) order(o order) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,7 +133,7 @@ func (l *loop) run() {
 			n, err = unix.EpollWait(l.epoll, events[:], -1)
 		}
 		if err != nil && !errors.Is(err, unix.EINTR) {
-			// Only a descriptor that somebody else closed can do this; going on would be a busy loop.
+			// The epoll descriptor was closed elsewhere. Continuing would spin.
 			panic("gate: wait for events: " + err.Error())
 		}
 		rung := false
@@ -154,7 +154,7 @@ func (l *loop) run() {
 	}
 }
 
-// work gives one more turn to those who did not get to the end of theirs.
+// serveReady continues the lines that reached turnSize.
 func (l *loop) work() {
 	l.ready, l.unready = l.unready[:0], l.ready
 	for _, n := range l.unready {
@@ -166,7 +166,7 @@ func (l *loop) work() {
 	clear(l.unready)
 }
 
-// obey does what was ordered, in that order. It returns false when the loop has ended.
+// runCommands runs the queued commands in order. It returns false once the loop has stopped.
 func (l *loop) obey() bool {
 	var bell [8]byte
 	_, _ = unix.Read(l.bell, bell[:])
@@ -189,7 +189,7 @@ func (l *loop) obey() bool {
 		return true
 	}
 	l.mu.Lock()
-	l.closed = true // nobody gives orders to a gate that has stopped, apart from cuts
+	l.closed = true // only cuts can still arrive
 	rest := l.orders
 	l.orders = nil
 	l.mu.Unlock()
@@ -260,9 +260,9 @@ type ending int
 
 const (
 	goOn     ending = iota // not at all
-	finished               // both sides have said all
-	broken                 // one side is broken: the other hears a reset
-	cutOff                 // its way is over
+	finished               // both sides reached EOF
+	broken                 // one side failed: the other is reset
+	cutOff                 // its route ended
 )
 
 // close ends a line.

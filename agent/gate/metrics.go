@@ -8,8 +8,8 @@ import (
 
 // Stats is what a status screen shows of a gate.
 type Stats struct {
-	// Waiting, Local and Partner are clients that are connected now: to nobody yet, to the database of this host,
-	// to the partner's gate.
+	// Waiting, Local and Partner count the current clients: not yet routed, at the local database, and at the
+	// partner's gate.
 	Waiting, Local, Partner int
 	// Cuts are the connections that the gate has ended because their route was over.
 	Cuts uint64

@@ -13,7 +13,7 @@ type passage struct {
 
 // carrier moves the bytes of passages.
 type carrier interface {
-	// carry takes a passage over, with its sockets, or says that it cannot.
+	// startRelay takes ownership of a relay and its sockets, or returns false.
 	carry(p *passage) bool
 	// cut resets all passages of a way. It does not wait.
 	cut(w *way)

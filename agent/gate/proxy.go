@@ -21,17 +21,16 @@ const (
 	gateGreet = "witness-gate 1 "
 )
 
-// How long a connection from the partner's host may take to say that it is the gate. A gate sends its header with
-// the first packet, but a busy host may be late to read it, and a header that is not recognized would reach the
-// database as the client's words. Whoever is silent for so long is a client of a protocol in which the server speaks
-// first, and has waited for its greeting; in PostgreSQL's and SQL Server's the client does.
+// Limits for the PROXY header on connections from the partner's host. A gate sends it in the first packet, but a
+// busy host may read it late, and a missed header would reach the database as client data. A peer that sends
+// nothing for this long is a client waiting for a server greeting; PostgreSQL and SQL Server clients send first.
 const (
 	signatureLimit = time.Second
 	headerLimit    = 2 * time.Second
 	longestHeader  = 1024
 )
 
-// introduction is what a server hears before the client's own bytes.
+// buildPreamble returns the bytes to send to the server before relaying.
 func (g *Gate) introduction(n newcomer, w *way) ([]byte, error) {
 	if w.local && !g.o.ProxyProtocol {
 		return n.first, nil
@@ -52,7 +51,8 @@ func (g *Gate) introduction(n newcomer, w *way) ([]byte, error) {
 
 var errNoClient = errors.New("the PROXY header from the partner's gate has no client address")
 
-// hear looks whether the partner's gate speaks. What it reads and is not a gate's header is the client's.
+// readGateHeader consumes the header of the partner's gate, if any. Other bytes that it reads are kept as client
+// data.
 func (n *newcomer) hear() error {
 	defer n.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // a broken connection is found by its reader
 	r := bufio.NewReaderSize(n.conn, longestHeader)
@@ -80,7 +80,7 @@ func (n *newcomer) hear() error {
 // headerIn is the PROXY header at the beginning of what r reads, or nil if there is none. All stays in r.
 func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 	_ = c.SetReadDeadline(clock.Now().Add(signatureLimit))
-	// Byte by byte, for a client that says less than a signature is long and then waits for an answer.
+	// Byte by byte, because a client may send less than a signature and then wait.
 	for have := 0; have < len(proxyproto.SIGV2); {
 		if _, err := r.Peek(have + 1); err != nil {
 			return nil

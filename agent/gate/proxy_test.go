@@ -13,7 +13,7 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// TestProxyProtocol: the database hears who the client is, directly or by way of the partner's gate.
+// TestProxyProtocol: the database receives the client's address, directly or through the partner's gate.
 func TestProxyProtocol(t *testing.T) {
 	each(t, func(t *testing.T, plain bool) {
 		for _, host := range []string{"127.0.0.1", "::1"} {
@@ -121,8 +121,8 @@ func gateHello(t testing.TB, greet string, command proxyproto.ProtocolVersionAnd
 	return b
 }
 
-// TestHear: what a connection from the partner's host, or from another, says first, and what the database gets.
-func TestHear(t *testing.T) {
+// TestHeaderDetection checks which first bytes reach the database, from the partner's host and from others.
+func TestHeaderDetection(t *testing.T) {
 	const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 	gateSays := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
 	otherSays := string(gateHello(t, "", proxyproto.PROXY))
@@ -178,9 +178,8 @@ func TestHear(t *testing.T) {
 	}
 }
 
-// TestHearsEnough: who has said what a gate would not, or all of a gate's header, is not kept waiting for a time to run
-// out. Here none does.
-func TestHearsEnough(t *testing.T) {
+// TestHeaderDetectionDoesNotWait: a complete header, or bytes that cannot be one, need no timeout.
+func TestHeaderDetectionDoesNotWait(t *testing.T) {
 	const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 	gateSays := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
 	for _, parts := range [][]string{
@@ -230,7 +229,7 @@ func TestSilentClient(t *testing.T) {
 	}
 }
 
-// TestGateWithoutClient: a gate that does not say for whom it speaks is not let in, whatever the list says.
+// TestGateWithoutClient: a gate header without a client address is refused, regardless of the allow list.
 func TestGateWithoutClient(t *testing.T) {
 	h := newHouse(t, false, nil)
 	h.serve(time.Minute)

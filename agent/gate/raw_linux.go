@@ -6,9 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The calls below never block, so they are made without telling the Go scheduler of them. Told of a call, it takes
-// the processor away from a thread that the kernel has interrupted in it, and looks fifty times a millisecond
-// whether it should; under load that costs as much as some of the calls.
+// These calls never block, so they bypass the Go scheduler. For ordinary system calls it retakes the P of a
+// preempted thread and polls for that every 20 µs, which under load costs as much as some of the calls.
 
 func readNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
@@ -26,7 +25,7 @@ func spliceNow(from, to, size int) (int, error) {
 	return result(n, errno)
 }
 
-// eventsNow is what has happened, without waiting for more.
+// eventsNow polls for events without blocking.
 func eventsNow(epoll int, events []unix.EpollEvent) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&events[0])),
 		uintptr(len(events)), 0, 0, 0)

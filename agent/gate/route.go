@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// Route says where clients go.
+// Route is the destination of clients.
 type Route struct {
 	// Local: this host serves, until Until on the boot-time clock, or without end if Endless.
 	Local   bool
@@ -41,7 +41,7 @@ func (r Route) end() int64 {
 	switch {
 	case !r.Local || r.Endless:
 		return endless
-	case r.Until == endless: // never meant, and must not mean more than it says
+	case r.Until == endless: // an instant must not be mistaken for the sentinel
 		return endless - 1
 	}
 	return int64(r.Until)
@@ -53,8 +53,8 @@ const (
 	over    = math.MinInt64
 )
 
-// way is a route in force: every connection is made under one and ends with it. Renewals move its end; once it
-// is over it stays over, and the next right is a new way.
+// activeRoute is a route in use. Every connection belongs to one and ends with it. Renewals extend it, but once
+// expired it stays expired, and the next lease gets a new activeRoute.
 type way struct {
 	goal
 
@@ -68,14 +68,14 @@ func newWay(r Route) *way {
 	return w
 }
 
-// open says whether bytes may pass now.
+// open reports whether bytes may pass now.
 func (w *way) open(clock func() hold.Instant) bool {
 	until := w.until.Load()
 	return until == endless || int64(clock()) < until
 }
 
-// renew moves the end, unless the way is over: then what was made under it must not come to life again. earlier
-// says that the new end comes before the old one.
+// renew changes the expiry, unless the route has expired: its connections must not revive. earlier reports that
+// the expiry moved back.
 func (w *way) renew(until int64, clock func() hold.Instant) (ok, earlier bool) {
 	for {
 		old := w.until.Load()
@@ -152,7 +152,7 @@ func (g *Gate) Route(r Route) {
 	g.turn(w)
 }
 
-// turn puts a way in the place of another, with mu held. It does not wait until the other's connections are cut.
+// switchRouteLocked replaces the active route. It does not wait until the old connections are cut.
 func (g *Gate) turn(w *way) {
 	old := g.way
 	if old == nil && w == nil {
@@ -182,7 +182,7 @@ func (g *Gate) current(fromGate bool) (*way, <-chan struct{}) {
 	return w, g.changed
 }
 
-// isPartner says whether the partner's gate may come from an address.
+// isPartner reports whether the partner's gate may come from an address.
 func (g *Gate) isPartner(a netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -192,7 +192,7 @@ func (g *Gate) isPartner(a netip.Addr) bool {
 // longestSleep bounds a sleep, because Go's timers do not count suspend and the boot-time clock does.
 const longestSleep = 100 * time.Millisecond
 
-// watch is the gate's own timer: it cuts the connections to the local database when the right ends without a
+// watch is the gate's own timer: it cuts the connections to the local database when the lease ends without a
 // renewal, whatever the rest of the agent does.
 func (g *Gate) watch(ctx context.Context) {
 	timer := time.NewTimer(longestSleep)
@@ -208,7 +208,7 @@ func (g *Gate) watch(ctx context.Context) {
 	}
 }
 
-// expire ends the right if its end has come, and says when to look again.
+// expireRoute closes an expired route and returns the delay until the next check.
 func (g *Gate) expire(ctx context.Context) time.Duration {
 	g.mu.Lock()
 	w := g.way

@@ -82,7 +82,7 @@ func TestPartner(t *testing.T) {
 		if s := mirror.Stats(); s.Partner != 1 || s.Local != 0 {
 			t.Errorf("at the mirror's gate: %+v", s)
 		}
-		// A right of its own, and the partner is not primary any more.
+		// A lease of its own, and the partner is not primary any more.
 		mirror.serve(time.Minute)
 		mustReset(t, c)
 		ask(t, mirror.dial(), "here")

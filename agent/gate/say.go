@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// sayEvery bounds the lines of one kind: whoever can connect could fill the disk with them.
+// warnInterval limits log lines of one kind, with which any client could fill the disk.
 const sayEvery = 10 * time.Second
 
 // limiter lets a line of each kind through every [sayEvery] and counts the others.
@@ -23,7 +23,7 @@ type saying struct {
 	unsaid int
 }
 
-// pass says whether a line may be written, and how many of its kind were not since the last one.
+// pass reports whether a line may be written, and how many of its kind were not since the last one.
 func (l *limiter) pass(kind string) (unsaid int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -68,7 +68,7 @@ func takeOver(c net.Conn) int {
 	return own
 }
 
-// reset closes a socket so that its peer hears a reset.
+// resetSocket closes a socket with a TCP reset.
 func reset(fd int) {
 	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 	_ = unix.Close(fd)

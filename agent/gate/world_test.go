@@ -105,7 +105,7 @@ func (w tester) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// serve gives the gate a right for a while.
+// serve gives the gate a lease for a while.
 func (h *house) serve(d time.Duration) {
 	h.Route(Route{Local: true, Until: h.clock().Add(d), PartnerHosts: loopback()})
 }
@@ -115,7 +115,7 @@ func (h *house) follow(partner *house) {
 }
 
 // gateHost is the address that gates connect from here, so that they can be told from clients; ::1 has no such
-// neighbour.
+// neighbor.
 const gateHost = "127.0.0.2"
 
 func loopback() []netip.Addr {

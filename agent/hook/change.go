@@ -20,7 +20,7 @@ type Seen struct {
 	Following bool // as a mirror
 }
 
-// State is what was told of an instance. The zero value is an instance of which nothing is known.
+// State records the events already emitted for an instance. The zero value means none.
 type State struct {
 	Role     string // primary, mirror, none: what the last event left behind
 	Followed uint64 // the last epoch in which it was seen to follow
@@ -42,8 +42,8 @@ type Change struct {
 	Role, OldRole string
 }
 
-// Begin is the state at a start of the agent. epoch and primary are from the epoch file; serving says that a former
-// start left behind a right to serve this epoch, in this boot of the host. What was so before is no change.
+// Begin returns the state at agent startup, so that an unchanged role emits no event. epoch and primary come from
+// the epoch file; serving means that an earlier run since this boot left a write lease for the epoch.
 func Begin(epoch uint64, primary, serving bool) State {
 	s := State{Role: RoleNone}
 	switch {
@@ -55,7 +55,7 @@ func Begin(epoch uint64, primary, serving bool) State {
 	return s
 }
 
-// Changes compares what was told with what is seen now, and returns what there is to tell, in order.
+// Changes compares the emitted state with the observed one, and returns the events to emit, in order.
 func Changes(told State, now Seen) (State, []Change) {
 	s := told
 	if s.Role == "" {

@@ -12,7 +12,7 @@ import (
 
 // Times of a command's end.
 const (
-	// grace is between the request to end and the end by force.
+	// grace is the delay between SIGTERM and SIGKILL.
 	grace = 2 * time.Second
 	// closeGrace is the same where the agent itself is about to end, and its unit waits for it.
 	closeGrace = time.Second
@@ -26,7 +26,7 @@ const keptOutput = 500
 // defaultPath is what commands find where the agent itself has no PATH.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// environment is all that a command finds. It is a promise to those who write hooks.
+// buildEnv returns a command's complete environment, which is a stable interface for hook authors.
 func environment(e Event, sequence uint64, inherited func(string) (string, bool)) []string {
 	env := []string{
 		"WITNESS_EVENT=" + string(e.Name),
@@ -105,7 +105,7 @@ type tail struct {
 	more bool // than is kept
 }
 
-// Write implements io.Writer and never fails: a command must not end because nobody wants to read all of it.
+// Write implements io.Writer. It never fails, so that long output cannot kill a command.
 func (t *tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

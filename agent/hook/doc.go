@@ -1,10 +1,10 @@
 // Package hook runs an administrator's commands when the role of an instance changes.
 //
-// Nothing that a right rests on waits for a hook. Commands of one instance run one after the other, in the order
-// of the events; those of several instances side by side. Each has a time limit, at which it is killed with all
-// that it has started. No shell is involved, and nothing of the agent's is inherited but PATH, LANG and TZ.
+// Leases never wait for a hook. Commands of one instance run in event order; those of different instances run
+// concurrently. At its timeout a command is killed with its children. There is no shell, and only PATH, LANG and
+// TZ are inherited.
 //
-// An event is told at most once for each start of the agent, and is lost if the agent is killed before its command
-// has ended: a hook reacts to a change, and must not be the only thing that keeps something right. A command
-// outlives an agent that is killed, without a time limit from then on.
+// An event is delivered at most once per agent run, and is lost if the agent is killed before its command
+// finishes, so correctness must not depend on a hook alone. A command survives a killed agent, and then has no
+// timeout.
 package hook

@@ -25,14 +25,13 @@ func command(words []string) *exec.Cmd {
 // all that it opens; this is for what the agent has inherited itself. An old kernel refuses, and then it is left.
 func keepFilesFromCommands() {
 	const (
-		closeRange = 436 // the system call's number, the same on all processors
+		closeRange = 436 // the system call's number, the same on all CPUs
 		markThem   = 0x4 // CLOSE_RANGE_CLOEXEC
 	)
 	_, _, _ = syscall.Syscall(closeRange, 3, 1<<32-1, markThem)
 }
 
-// await waits for the end of a command and brings it about at its limit. cut says why it was cut short; "": it was
-// not.
+// waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) await(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	pid := cmd.Process.Pid
 	beLikeOthers(pid)
@@ -50,8 +49,7 @@ func (r *Runner) await(cmd *exec.Cmd, limit time.Duration) (cut string, err erro
 	case <-r.closing.Done():
 		cut, wait = "ended because the agent stops", closeGrace
 	}
-	// Until it is waited for, the first process keeps the group's number from being given to others: its end is seen
-	// and left, and what is signalled is the hook and nothing else.
+	// The leader is not reaped yet, so its process group ID cannot be reused and the signals reach only the hook.
 	_ = syscall.Kill(-pid, syscall.SIGTERM)
 	select {
 	case <-over:
@@ -85,8 +83,8 @@ func waitExited(pid int) {
 	}
 }
 
-// beLikeOthers takes back what the agent's unit gives to the agent: to be ahead of others on the processor, and to be
-// spared when memory runs out. Best effort: what it has started in its first moment may keep the latter.
+// resetPriority undoes the CPU priority and OOM protection inherited from the agent's unit. Best effort: children
+// that were started immediately may keep the OOM protection.
 func beLikeOthers(pid int) {
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, pid, 0)
 	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)

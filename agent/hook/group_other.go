@@ -16,8 +16,7 @@ func command(words []string) *exec.Cmd {
 
 func keepFilesFromCommands() {}
 
-// await waits for the end of a command and brings it about at its limit. cut says why it was cut short; "": it was
-// not.
+// waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) await(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()

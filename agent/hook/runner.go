@@ -23,11 +23,11 @@ type Hook struct {
 // DefaultTimeout is the time limit of a hook that names none.
 const DefaultTimeout = 30 * time.Second
 
-// queueLimit bounds the events of one instance that wait. A role that changes faster than its hooks run is not told
-// in full; how it ended is.
+// queueLimit bounds the queued events of one instance. If roles change faster than hooks run, the oldest events
+// are dropped.
 const queueLimit = 16
 
-// keptLimit bounds the results of one instance that nobody has confirmed.
+// keptLimit bounds the unconfirmed results of one instance.
 const keptLimit = 64
 
 // Event is a change of an instance's role. Its texts become the command's environment.
@@ -59,8 +59,8 @@ type Options struct {
 	// Environ looks up what commands inherit; production gives os.LookupEnv.
 	Environ func(name string) (string, bool)
 	Logger  *slog.Logger
-	// OnDone is told of each command that has ended or was dropped, from the runner's goroutines or from the caller of
-	// Run. It must not block. May be nil.
+	// OnDone is called for each finished or dropped command, on a runner goroutine or by Run. It must not block,
+	// and may be nil.
 	OnDone func(Result)
 }
 
@@ -93,7 +93,7 @@ type job struct {
 	event    Event
 	hooks    []Hook
 	sequence uint64
-	ended    chan struct{} // nil: nobody waits
+	ended    chan struct{} // nil without a waiter
 }
 
 func (j job) tell() {
@@ -130,7 +130,8 @@ func (r *Runner) Await(ctx context.Context, event Event) {
 	}
 }
 
-// order says whether there is a hook for the event. ended is closed when the last of them has ended; nil: nobody waits.
+// submitEvent queues the matching hooks and reports whether there are any. ended, if not nil, is closed after the
+// last one.
 func (r *Runner) order(event Event, ended chan struct{}) bool {
 	var hooks []Hook
 	for _, h := range r.options.Hooks {
@@ -163,7 +164,7 @@ func (r *Runner) enqueue(next job) (dropped job, gone bool) {
 	q.waiting = append(q.waiting, next)
 	r.sequence += uint64(len(next.hooks))
 	if len(q.waiting) > queueLimit {
-		// Whatever waits was superseded by what came after it; the newest says how things are.
+		// Drop the oldest event: later ones supersede it.
 		dropped, gone = q.waiting[0], true
 		q.waiting = slices.Delete(q.waiting, 0, 1)
 		r.dropped++
@@ -252,8 +253,8 @@ func (r *Runner) keep(result Result) {
 	}
 }
 
-// Record keeps what was done for an instance without a command, as if it had been one, for whoever asks for
-// unconfirmed results. Only Event, Epoch, Instance, PairID, Command, OK, Detail and Took of the result are taken.
+// Record stores the result of an action without a command, so that Unconfirmed returns it. result.Sequence is
+// ignored.
 func (r *Runner) Record(result Result) {
 	r.mu.Lock()
 	r.queueOf(result.Instance, result.PairID)
@@ -278,13 +279,13 @@ func (r *Runner) queueOf(instance, pair string) *queue {
 		r.instances[instance] = q
 	}
 	if q.pair != pair {
-		q.pair, q.kept = pair, nil // nobody confirms what concerns a pair that is no more
+		q.pair, q.kept = pair, nil // results of a removed pair are never confirmed
 	}
 	return q
 }
 
-// Unconfirmed returns the oldest results of an instance that nobody has confirmed, at most so many. Who confirms one
-// confirms all before it, so what was dropped is not returned before what ran meanwhile has ended.
+// Unconfirmed returns up to most of an instance's oldest unconfirmed results. Confirmation is cumulative, so
+// results of dropped events are withheld until the running command has finished.
 func (r *Runner) Unconfirmed(instance string, most int) []Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -310,7 +311,7 @@ func (r *Runner) Confirm(instance string, sequence uint64) {
 	}
 }
 
-// Dropped is how many events were not told because too many waited.
+// Dropped returns how many events were dropped from full queues.
 func (r *Runner) Dropped() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -249,8 +249,8 @@ func TestWhichHooksRun(t *testing.T) {
 	}
 }
 
-// TestNeverBlocks: whoever tells of events does not wait, whatever the hooks do, and the newest event is told. The first
-// hook ends only when all events were told.
+// TestNeverBlocks: Run never waits for hooks, and the newest event is delivered. The first hook exits only after
+// all events are queued.
 func TestNeverBlocks(t *testing.T) {
 	b := newBench(t, "echo $WITNESS_EPOCH >> $0/log; touch $0/began; "+until("go"), "true")
 	b.Run(event("main", Primary, 1))

@@ -1,8 +1,7 @@
-// Package pooler has PgBouncers that stand in front of a pair hold their clients while the primary changes: a client
-// between two transactions waits for the next one instead of losing its connection.
+// Package pooler pauses the PgBouncers in front of a pair during a switchover, so that clients between
+// transactions wait instead of being disconnected.
 //
-// Nothing that a right rests on waits for a pooler. One that cannot be told costs its clients what a switchover costs
-// without it.
+// Leases never wait for a pooler. If one is unreachable, its clients see an ordinary switchover.
 package pooler
 
 import (
@@ -36,10 +35,10 @@ type Config struct {
 	Wait time.Duration `yaml:"wait"`
 }
 
-// Default is what an instance without the section has: none.
+// Default returns the configuration without poolers.
 func Default() Config { return Config{Wait: 500 * time.Millisecond} }
 
-// Validate says what is wrong, or nil.
+// Validate returns all errors in the configuration.
 func (c Config) Validate() error {
 	var wrong []error
 	for _, console := range c.Consoles {
@@ -67,7 +66,7 @@ func (c Config) Validate() error {
 // passwordKey is a password among keywords and values, which may have space between them.
 var passwordKey = regexp.MustCompile(`password\s*=`)
 
-// hasPassword says whether a connection string has a password in itself. What the parser returns does not tell: there
+// hasPassword reports whether a connection string has a password in itself. What the parser returns does not tell: there
 // it may be from a file or the environment, where it belongs.
 func hasPassword(console string) bool {
 	if !strings.HasPrefix(console, "postgres://") && !strings.HasPrefix(console, "postgresql://") {
@@ -75,13 +74,13 @@ func hasPassword(console string) bool {
 	}
 	u, err := url.Parse(console)
 	if err != nil {
-		return strings.Contains(console, "@") || passwordKey.MatchString(console) // nobody can say, so it is not shown
+		return strings.Contains(console, "@") || passwordKey.MatchString(console) // unparsable: assume the worst
 	}
 	_, has := u.User.Password()
 	return has || u.Query().Has("password") || u.Query().Has("sslpassword")
 }
 
-// Place is where a console is, for people: the rest of its connection string is nobody's business.
+// Place returns a console's host and port for display. The rest of the connection string may be sensitive.
 func Place(console string) string {
 	c, err := parse(console)
 	if err != nil {
@@ -102,7 +101,7 @@ func parse(console string) (*pgconn.Config, error) {
 	return c, nil
 }
 
-// Poolers are those of one instance. Its methods may be called from anywhere.
+// Poolers are those of one instance. It is safe for concurrent use.
 type Poolers struct {
 	ctx    context.Context
 	config Config
@@ -111,15 +110,15 @@ type Poolers struct {
 	note string
 
 	mu       sync.Mutex
-	held     bool               // clients may be held by an agent, and nobody has let them go on since
+	held     bool               // an agent may have paused the poolers and not resumed them
 	unsure   bool               // a PAUSE was not answered, and may come late
 	resuming bool               // Resume is at it
 	stop     context.CancelFunc // of the resuming under way
 	running  sync.WaitGroup
 }
 
-// New makes the poolers of an instance. The end of ctx ends what they do. What a former start held is remembered in the
-// file note: without it, a PAUSE is some person's and stays.
+// New returns the poolers of an instance, which work until ctx ends. The marker file note records a PAUSE by an
+// earlier run; without it, a PAUSE is taken as manual and left alone.
 func New(ctx context.Context, c Config, note string, log *slog.Logger) *Poolers {
 	p := &Poolers{ctx: ctx, config: c, log: log, note: note, stop: func() {}}
 	if _, err := os.Stat(note); err == nil && len(c.Consoles) > 0 {
@@ -128,8 +127,8 @@ func New(ctx context.Context, c Config, note string, log *slog.Logger) *Poolers 
 	return p
 }
 
-// Pause has the poolers hold their clients, and returns when no transaction is under way any more, or after
-// [Config.Wait]. Clients wait until somebody calls Resume, on whichever host.
+// Pause sends PAUSE and returns when all transactions have finished, or after [Config.Wait]. Clients wait until
+// either host calls Resume.
 func (p *Poolers) Pause(ctx context.Context) {
 	if len(p.config.Consoles) == 0 {
 		return
@@ -160,7 +159,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.log.InfoContext(ctx, "PgBouncer paused", "took", clock.Since(began).Round(time.Millisecond))
 }
 
-// Suspect takes note that the partner's agent may have had clients held, which then is for this one to end as well.
+// Suspect records that the partner's agent may have paused the poolers, so this agent must resume them too.
 func (p *Poolers) Suspect(ctx context.Context) {
 	if len(p.config.Consoles) == 0 {
 		return
@@ -180,15 +179,14 @@ func (p *Poolers) remember(ctx context.Context, sync bool) {
 	}
 }
 
-// Hold says whether clients may be held, so that Resume has something to do.
+// Hold reports whether clients may be held, so that Resume has something to do.
 func (p *Poolers) Hold() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.held && !p.resuming
 }
 
-// Resume lets clients that may be held go on, to whoever is the primary now. It does not wait, and goes on trying until
-// it is done or the next Pause.
+// Resume sends RESUME in the background, and retries until it succeeds or Pause is called.
 func (p *Poolers) Resume() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -216,7 +214,7 @@ func (p *Poolers) resumed(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ctx.Err() != nil {
-		return // given up, or clients are held anew
+		return // given up, or clients are held again
 	}
 	p.held, p.resuming = false, false
 	if err := safefile.Remove(p.note); err != nil {
@@ -230,13 +228,13 @@ const (
 	// tellTime bounds one attempt to resume, and retryAfter is the pause after the first that failed.
 	tellTime   = 2 * time.Second
 	retryAfter = 250 * time.Millisecond
-	// retrySeldom is what that pause grows to: a host that PgBouncer does not let in must not fill its log.
+	// maxRetryDelay caps the backoff, which keeps a rejected host from flooding PgBouncer's log.
 	retrySeldom = 5 * time.Second
 	// lateTime is for how long a PAUSE that was not answered may still come into force.
 	lateTime = 3 * time.Second
 )
 
-// resume tells one pooler until it has obeyed, and for as long as late after that.
+// resumeTarget retries RESUME until it succeeds, and keeps repeating it for the duration late.
 func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 	failed, wait := false, retryAfter
 	var answered time.Time
@@ -271,7 +269,7 @@ func isNotPaused(err error) bool {
 	return errors.As(err, &said) && strings.Contains(said.Message, "not paused")
 }
 
-// Close ends the attempts of Resume. Clients that are held stay so until somebody resumes them.
+// Close cancels the retries of Resume. Paused poolers stay paused.
 func (p *Poolers) Close() {
 	p.mu.Lock()
 	p.stop()
@@ -338,7 +336,7 @@ func abortable(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
 	}
 }
 
-// Check says what keeps a PgBouncer from obeying this host, or nil. It changes nothing.
+// Check verifies that this host can pause a PgBouncer. It changes nothing.
 func (c Config) Check(ctx context.Context, console string) error {
 	results, err := ask(ctx, console, "SHOW DATABASES")
 	if err != nil {
@@ -355,7 +353,7 @@ func (c Config) Check(ctx context.Context, console string) error {
 			return fmt.Errorf("it has no database %q in its configuration", name)
 		}
 	}
-	// One of its stats_users sees as much, and may not hold clients. What is not there cannot be resumed by this.
+	// stats_users can also run SHOW, but not PAUSE. Resuming a nonexistent database tests admin access harmlessly.
 	_, err = ask(ctx, console, `RESUME "no database of witnessd"`)
 	if said, is := errors.AsType[*pgconn.PgError](err); is && strings.Contains(said.Message, "admin access") {
 		return fmt.Errorf("this user is not in its admin_users: %w", err)

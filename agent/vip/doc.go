@@ -1,8 +1,7 @@
-// Package vip keeps virtual addresses on the host that may serve, so that clients which know one address find the
-// primary behind it.
+// Package vip keeps virtual IP addresses on the primary's host.
 //
-// An address is one more timed fence. The kernel is told for how long it may keep it, and each lease extends that: it
-// goes by itself when the agent is killed, frozen or cut off. The kernel counts in whole seconds and looks about once
-// in one, so an address may outlive the right by a second; nobody is served by it then, because the packet filter ends
-// service at the instant itself ([github.com/witnessd/witnessd/agent/fence]).
+// An address is also a timed fence: it has a kernel lifetime that each lease renewal extends, so it expires if
+// the agent is killed, frozen or partitioned. The kernel counts whole seconds and checks about once a second, so
+// an address may outlive the lease by a second. No client is served then, because the packet filter closes on
+// time ([github.com/witnessd/witnessd/agent/fence]).
 package vip

@@ -24,7 +24,7 @@ type Options struct {
 	Clock     func() hold.Instant       // of the host's boot time
 	Alarm     clock.Alarm[hold.Instant] // by the clock, and stopped by the Keeper; nil: one that polls
 	Logger    *slog.Logger
-	// Found is the right that a former start has left behind. What is on the host without one is taken away.
+	// Found is the lease that a former start has left behind. What is on the host without one is taken away.
 	Found hold.Renew
 	// Free says that the instance is in no pair: what is on the host stays, as after [Keeper.LetGo].
 	Free bool
@@ -34,16 +34,16 @@ type Options struct {
 
 // network is the host's kernel, and the machines around it.
 type network interface {
-	// look says where an address is, or else where it belongs.
+	// findAddress returns the interface that has an address, or should get it.
 	look(address netip.Prefix) (place, error)
 	// put adds the address, or changes what is left of its life.
 	put(p place, life time.Duration) error
 	remove(p place) error
-	// ask returns who else answers for the address; nil: nobody.
+	// probeOwner returns the MAC address of another machine with the address, or nil.
 	ask(p place) (net.HardwareAddr, error)
-	// announce tells the neighbours that the address is here.
+	// announce tells the neighbors that the address is here.
 	announce(p place) error
-	// watch calls lost when somebody has taken an address from this host, until quit is closed.
+	// watchRemovals calls lost whenever an address is removed from this host, until quit is closed.
 	watch(quit <-chan struct{}, lost func()) error
 }
 
@@ -52,19 +52,19 @@ type place struct {
 	address   netip.Prefix
 	link      net.Interface
 	there     bool // the interface has it,
-	permanent bool // for good: somebody has put it there
+	permanent bool // without expiry: it was configured by hand
 	dynamic   bool // from DHCP or a router
 }
 
-// Address is what is shown of one.
+// Address is the status of a virtual address.
 type Address struct {
 	Address   string // without a prefix length
 	Interface string // where it is; empty: not on this host
 	Trouble   string // what keeps it from being where it should, and what to do
 }
 
-// Keeper holds the addresses of one instance. Its methods may be called from anywhere; one goroutine talks to the
-// kernel, and does what is wanted at the moment it looks.
+// Keeper manages the addresses of one instance. It is safe for concurrent use; one goroutine applies the latest
+// desired state.
 type Keeper struct {
 	ctx context.Context // for logging
 	o   Options
@@ -75,7 +75,7 @@ type Keeper struct {
 	asked   uint64
 	done    uint64          // the latest request that the kernel knows
 	turned  chan struct{}   // closed at the end of a turn
-	pair    map[string]bool // addresses that were held by either host: whoever else answers for one is the partner
+	pair    map[string]bool // addresses once held by either host: any other owner is the partner
 	endless bool            // the kernel may hold one for longer than a lease
 	shown   []Address
 
@@ -88,11 +88,11 @@ type Keeper struct {
 // holding is one address. It is owned by the keeper's goroutine.
 type holding struct {
 	address  netip.Prefix
-	mine     bool         // it may be on this host
-	hosts    bool         // it is one of the host's own, which the agent leaves alone
-	endless  bool         // its last life was that of a sole right
-	told     int          // how often the neighbours were told since it was taken
-	tellNext hold.Instant // when they are told again
+	mine     bool // it may be on this host
+	hosts    bool // it is one of the host's own, which the agent leaves alone
+	endless  bool // its last life was that of a sole right
+	told     int  // sent since the address was added
+	tellNext hold.Instant
 	next     hold.Instant // when it is to be looked after
 	shown    Address
 }
@@ -104,8 +104,8 @@ const (
 	retryAfter = time.Second
 )
 
-// announceAfter is the pause after each announcement. The former owner may answer for the address for a second after
-// the lease's end, so it is told again after that; and then now and then, in case somebody has learned otherwise.
+// announceAfter returns the delay after each announcement. The former owner may still answer for a second after
+// its lease, so announcements repeat past that, and then periodically to correct neighbor caches.
 func announceAfter(told int) time.Duration {
 	pauses := []time.Duration{200 * time.Millisecond, time.Second, 2 * time.Second, time.Minute}
 	return pauses[min(told, len(pauses))-1]
@@ -161,7 +161,7 @@ func isPermanent(p place) error {
 		p.address, p.link.Name)
 }
 
-// Extend lets the host have the addresses until the right ends. It waits for the kernel only where a right without end
+// Extend lets the host have the addresses until the lease ends. It waits for the kernel only where a lease without end
 // gets one, which is what a primary does before it asks to arm (rule R8).
 func (k *Keeper) Extend(r hold.Renew) {
 	k.mu.Lock()
@@ -169,7 +169,7 @@ func (k *Keeper) Extend(r hold.Renew) {
 	number := k.order(r, false)
 	k.mu.Unlock()
 	if bounds {
-		_ = k.await(number) // Bounded says how it went
+		_ = k.await(number) // Bounded reports the result
 	}
 }
 
@@ -181,8 +181,8 @@ func (k *Keeper) Drop() error {
 	return k.await(number)
 }
 
-// LetGo keeps what is on this host there, for as long as the agent runs, and takes nothing: nobody decides any more who
-// may have it.
+// LetGo keeps the present addresses while the agent runs and adds none, because the witness no longer manages the
+// instance.
 func (k *Keeper) LetGo() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -200,7 +200,7 @@ func (k *Keeper) order(r hold.Renew, free bool) (number uint64) {
 	return k.asked
 }
 
-// Bounded is whether the addresses surely leave this host by themselves when a lease is over.
+// Bounded reports whether the addresses surely leave this host by themselves when a lease is over.
 func (k *Keeper) Bounded() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -218,8 +218,9 @@ func (k *Keeper) Held() []string {
 	return held
 }
 
-// HeldByPartner notes what the partner has said to have. Such an address is taken from it without a question, because
-// it may still answer for it for a moment; one that nobody of the pair ever had is not taken from whoever answers.
+// HeldByPartner records the addresses that the partner reports. These are taken over without a duplicate address
+// check, because the partner may still answer briefly. Other addresses are not added while another machine
+// answers.
 func (k *Keeper) HeldByPartner(addresses []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -230,7 +231,7 @@ func (k *Keeper) HeldByPartner(addresses []string) {
 	}
 }
 
-// Show says where the addresses are.
+// Show returns the status of each address.
 func (k *Keeper) Show() []Address {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -285,7 +286,7 @@ func (k *Keeper) run() {
 	}
 }
 
-// turn makes true what is wanted now, and says when there is something to do if nobody asks.
+// reconcile applies the desired state and returns when to run next.
 func (k *Keeper) turn() hold.Instant {
 	k.mu.Lock()
 	number := k.asked
@@ -328,14 +329,15 @@ func (k *Keeper) tell(h *holding, err error) {
 	h.shown.Trouble = trouble
 }
 
-// live says whether the right lasts.
+// live reports whether the lease lasts.
 func (k *Keeper) live() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.right.Endless || k.o.Clock() < k.right.Until
 }
 
-// hosts says whether an address is one of the host's own. What somebody has added by hand on a primary is taken over.
+// isHostAddress reports whether an address belongs to the host's own configuration. One added by hand on a
+// primary is adopted.
 func (k *Keeper) hosts(p place) bool {
 	k.mu.Lock()
 	free := k.free
@@ -364,7 +366,7 @@ func (k *Keeper) tend(h *holding) error {
 			return err
 		}
 	}
-	// Only now, because the question has taken its time.
+	// Read the lease only now, because the probe took time.
 	k.mu.Lock()
 	right, now := k.right, k.o.Clock()
 	k.mu.Unlock()
@@ -375,7 +377,7 @@ func (k *Keeper) tend(h *holding) error {
 	}
 	h.mine, h.endless = true, h.endless || right.Endless
 	if err := k.o.network.put(p, life); err != nil {
-		h.mine, h.endless = p.there, p.there && h.endless // a pair whose address nobody has may still arm
+		h.mine, h.endless = p.there, p.there && h.endless // a pair may arm although neither host has the address
 		return fmt.Errorf("add it to %s: %w", p.link.Name, err)
 	}
 	h.endless = right.Endless
@@ -393,7 +395,7 @@ func (k *Keeper) tend(h *holding) error {
 	return k.announce(h, p, now)
 }
 
-// mayTake says whether an address that is not here may be added.
+// mayTake reports whether an address that is not here may be added.
 func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
 	k.mu.Lock()
 	free, ours := k.free, k.pair[h.shown.Address]
@@ -417,7 +419,7 @@ func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
 	return true, nil
 }
 
-// announce tells the neighbours when it is due.
+// announce tells the neighbors when it is due.
 func (k *Keeper) announce(h *holding, p place, now hold.Instant) error {
 	k.mu.Lock()
 	k.pair[h.shown.Address] = true

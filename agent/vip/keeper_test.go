@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// fakeNetwork is a kernel that counts an address's life, with neighbours that may answer for it.
+// fakeNetwork is a kernel that counts an address's life, with neighbors that may answer for it.
 type fakeNetwork struct {
 	mu sync.Mutex
 	world
@@ -145,7 +145,7 @@ func keeping(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b 
 	})
 }
 
-// The address is there while the right is renewed, and gone when it ends.
+// The address is there while the lease is renewed, and gone when it ends.
 func TestEndsWithTheRight(t *testing.T) {
 	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		if time.Sleep(time.Minute); b.has() {
@@ -165,7 +165,7 @@ func TestEndsWithTheRight(t *testing.T) {
 	})
 }
 
-// Without the agent the kernel ends it, within half a second of the right's end and what the kernel adds to that.
+// Without the agent the kernel ends it, within half a second of the lease's end and what the kernel adds to that.
 func TestEndsWithoutTheAgent(t *testing.T) {
 	for _, millis := range []int{750, 2700, 3100, 3400, 11500} {
 		lease := time.Duration(millis) * time.Millisecond
@@ -255,8 +255,8 @@ func TestAnnounces(t *testing.T) {
 	})
 }
 
-// An agent that was stopped while it told the kernel, and goes on when the right is over, takes it back, and tells no
-// neighbour.
+// An agent that was stopped while it told the kernel, and goes on when the lease is over, takes it back, and tells no
+// neighbor.
 func TestStoppedMeanwhile(t *testing.T) {
 	keeping(t, &fakeNetwork{world: world{stops: time.Minute}}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(b.lease(3 * time.Second))
@@ -267,7 +267,7 @@ func TestStoppedMeanwhile(t *testing.T) {
 	})
 }
 
-// What a start finds: it goes on with a right, takes away without one, and leaves alone what is in no pair.
+// What a start finds: it goes on with a lease, takes away without one, and leaves alone what is in no pair.
 func TestStart(t *testing.T) {
 	found := func() *fakeNetwork { return &fakeNetwork{world: world{until: time.Now().AddDate(100, 0, 0)}} }
 	lasting := hold.Renew{Epoch: 1, Until: hold.Instant(time.Hour + 2*time.Second)}

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// soleLife is what an address is given at a time where nobody else may become primary. It is long, because an agent
-	// that does not come back must not soon cost a good primary its clients, and not endless, because an operator may
-	// have forced the right away from a host that nobody can reach.
+	// soleLife is the address lifetime of a primary that needs no lease. It is long, so that a dead agent does not
+	// soon cut off a healthy primary, but finite, because an operator may force a failover away from an
+	// unreachable host.
 	soleLife = 10 * time.Minute
 	// soleEvery is how often that is done.
 	soleEvery = time.Minute
-	// shortest is what is left of a right that an address is still extended for: the kernel knows no life below a second.
+	// shortest is what is left of a lease that an address is still extended for: the kernel knows no life below a second.
 	shortest = 500 * time.Millisecond
-	// early is how long before its end a life is extended that is shorter than the right.
+	// early is how long before its end a life is extended that is shorter than the lease.
 	early = 250 * time.Millisecond
 )
 
-// lifetime is what the kernel may be told at an instant; 0: nothing any more. It is the nearest number of seconds, so
-// that the end is at most half a second after the right's, which is about the end of the lease, or before it.
+// lifetime returns the address lifetime to set now, or 0 if too little of the lease is left. It rounds to
+// seconds, so the address expires at most half a second after r.Until, which is about the end of the lease.
 func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	if r.Endless {
 		return soleLife

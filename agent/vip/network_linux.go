@@ -63,12 +63,11 @@ func (n hostNetwork) look(address netip.Prefix) (place, error) {
 	return p, nil
 }
 
-// forever is the life of an address that the kernel keeps until somebody takes it away.
+// forever is the kernel's lifetime value for a permanent address.
 const forever = 1<<32 - 1
 
-// put gives the address no preferred life: then no program takes it for the sender's address of what it sends, and it
-// is no less an address to come to. An IPv6 address answers at once, without waiting whether another host has it: that
-// was asked before.
+// putAddress sets a preferred lifetime of zero, so the address accepts connections but is never chosen as a
+// source. IPv6 duplicate address detection is skipped, because probeOwner has done it.
 func (hostNetwork) put(p place, life time.Duration) error {
 	return netlink.AddrReplace(p.device(), &netlink.Addr{
 		IPNet: p.network(), ValidLft: int(life / time.Second), Flags: unix.IFA_F_NODAD,
@@ -195,7 +194,7 @@ func (hostNetwork) announce(p place) error {
 	return announceARP(p)
 }
 
-// announceARP is a gratuitous request: a question for the own address, by which neighbours learn where it is.
+// announceARP is a gratuitous request: a question for the own address, by which neighbors learn where it is.
 func announceARP(p place) error {
 	c, err := arp.Dial(&p.link)
 	if err != nil {
@@ -211,7 +210,7 @@ func announceARP(p place) error {
 	return c.WriteTo(packet, everybody)
 }
 
-// announceND is an unsolicited advertisement that overrides what neighbours know.
+// announceND is an unsolicited advertisement that overrides what neighbors know.
 func announceND(p place) error {
 	c, _, err := ndp.Listen(&p.link, ndp.Addr(p.address.Addr().String()))
 	if err != nil {

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 
 const virtual4, virtual6 = "10.77.0.9", "fd77::9"
 
-// child keeps the addresses with a right that it renews all the time, and prints where they are when that changes.
+// child keeps the addresses with a lease that it renews all the time, and prints where they are when that changes.
 func child(what string) error {
 	text, _, partner := strings.Cut(what, " ")
 	life, err := time.ParseDuration(text)
@@ -95,7 +95,7 @@ func newLab(t *testing.T) lab {
 		l.ip(fmt.Sprintf("-n %s link set lo up", space))
 	}
 	l.eventually("the network is there", func() bool { return l.mac("10.77.0.2") != "" && l.mac("fd77::3") != "" })
-	// Until then an interface has no address to speak of neighbours from.
+	// Until then an interface has no address to speak of neighbors from.
 	l.eventually("link-local addresses", func() bool {
 		return !strings.Contains(l.ip("-n "+l.a+" addr")+l.ip("-n "+l.b+" addr"), "tentative")
 	})
@@ -173,7 +173,7 @@ func (l lab) agent(space, what string) (*exec.Cmd, *bufio.Scanner) {
 	return c, bufio.NewScanner(out)
 }
 
-// Whatever befalls the agent, its addresses go within a second of the right's end; the other host takes them, and
+// Whatever befalls the agent, its addresses go within a second of the lease's end; the other host takes them, and
 // clients find them there without asking.
 func TestAgentGone(t *testing.T) {
 	const life = 2700 * time.Millisecond
@@ -190,7 +190,7 @@ func TestAgentGone(t *testing.T) {
 			if from := l.ip("-n " + l.a + " route get 10.77.0.1"); !strings.Contains(from, "src 10.77.0.2") {
 				t.Errorf("the host speaks from a virtual address: %s", from)
 			}
-			time.Sleep(2 * life) // it must stay while the right is renewed
+			time.Sleep(2 * life) // it must stay while the lease is renewed
 			if l.has(l.a) != 2 {
 				t.Fatal("lost in spite of renewals")
 			}

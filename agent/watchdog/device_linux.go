@@ -43,8 +43,8 @@ func (d *device) feed() error {
 	return err
 }
 
-// disarm says goodbye with the letter that keeps the kernel from taking the closing for a crash. A driver built or
-// loaded with nowayout runs on all the same.
+// disarm writes the magic close character, so that the kernel does not treat the close as a crash. A driver with
+// nowayout keeps running.
 func (d *device) disarm() error {
 	_, err := d.file.Write([]byte{'V'})
 	return errors.Join(err, d.file.Close())

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// notifier is systemd's socket. What it cannot take at once is not sent: the loop waits for nobody.
+// notifier is systemd's notification socket. Messages that would block the loop are dropped.
 type notifier struct {
 	fd int
 	to *unix.SockaddrUnix

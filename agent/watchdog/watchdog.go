@@ -1,8 +1,8 @@
-// Package watchdog lets others end an agent that hangs: systemd, which kills and restarts it (WatchdogSec in its
-// unit), and a watchdog device, which restarts the host.
+// Package watchdog feeds the watchdogs that handle a hung agent: systemd, which kills and restarts it
+// (WatchdogSec), and a watchdog device, which reboots the host.
 //
-// Both are fed by [Watchdog.Turn] and by nothing else, and Turn is called by the agent's loop: what the agent does
-// beside its loop may go on for ever without a right being looked after.
+// Only [Watchdog.Turn], called by the agent's loop, feeds them. Other goroutines may keep running while leases go
+// unattended.
 package watchdog
 
 import (
@@ -57,12 +57,12 @@ type meal struct {
 
 	begun  bool
 	fed    time.Duration
-	failed bool // and told
+	failed bool // a failure was logged
 }
 
-// Open finds out what there is to feed. It takes what systemd has left for the agent out of the environment, so
-// that no child of the agent feeds in its place: it must be called before one is started. The error says what is not
-// in force; the Watchdog does the rest all the same.
+// Open detects the watchdogs. Call it before starting child processes: it removes systemd's variables from the
+// environment, so that no child can feed in the agent's place. The error names the watchdogs that failed; the
+// others still work.
 func Open(options Options) (*Watchdog, error) {
 	w := &Watchdog{log: options.Logger}
 	if w.log == nil {
@@ -120,8 +120,8 @@ func (w *Watchdog) openDevice(options Options) error {
 	return nil
 }
 
-// Turn is called at each turn of the loop, and decides itself what is due. now is any clock that does not go back.
-// status is called when it may be told.
+// Turn feeds the watchdogs that are due. Call it in each loop iteration with a monotonic time. status is called
+// at most once per statusInterval.
 func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() string) {
 	for _, m := range w.meals {
 		if m.begun && now-m.fed < m.every {
@@ -136,7 +136,7 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 	w.saidAt = now
 	if text := status(); text != w.said {
 		w.said = text
-		// What systemd shows is not worth a word when it is missed.
+		// A lost status update is not worth logging.
 		_ = w.systemd.send("STATUS=" + text)
 	}
 }

@@ -1,6 +1,5 @@
-// Package admission finds out who connects to a listener, and bounds what one peer can take of it. Whoever takes too
-// much is turned away, and nobody else notices. Nodes and agents listen to each other's kind, so it lies beside the
-// names in certificates.
+// Package admission authenticates incoming connections and limits them per peer, so that one peer cannot affect
+// the others. Nodes and agents both use it.
 package admission
 
 import (
@@ -15,11 +14,11 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Options say who may come in. Log and Protocols may be left out.
+// Options configure a Listener. Log and Protocols are optional.
 type Options struct {
 	Identity  *identity.Keeper
 	Accept    identity.Accept // nil: see [identity.Keeper.Server]
-	Protocols []string        // of what is spoken after the handshake, the first that the peer knows
+	Protocols []string        // ALPN protocols, in order of preference
 	Limits    Limits
 	// Late, if not nil, says how late those who are in are served; 0: in time. Newcomers wait for a part of that.
 	//
@@ -29,26 +28,28 @@ type Options struct {
 	//
 	// Deprecated: the leader's queue orders the hosts.
 	Sent   func(host string)
-	Turned func(why string) // is told of everybody who was turned away
+	Turned func(why string) // called for each rejection
 	Log    *slog.Logger
 }
 
-// Limits say how many connections there may be. Where too many are open the oldest gives way: a peer that has vanished
-// leaves dead ones behind, which must not keep it out when it is back.
+// Limits bound the number of connections. At a limit the oldest is evicted, so that the dead connections of a
+// crashed peer do not lock it out.
 type Limits struct {
 	Shake time.Duration // how long a handshake may take
-	// Chance is for how long a peer may be silent in a handshake: of too many the most silent one gives way, and if even
-	// that one was heard later, the newcomer has to go. So a crowd of honest peers gets through, one after the other.
+	// Chance is how long a handshake may be idle before it can be evicted. At the limit the longest idle one is
+	// evicted; if none has been idle this long, the new connection is rejected. So a reconnect storm still makes
+	// progress.
 	Chance      time.Duration
 	ShakesOfOne int // handshakes under way from one address
 	Shakes      int // from all
-	// OpenOf is how many connections a party may have open; nobody: one address without a certificate.
+	// OpenOf returns the connection limit of an identity. The zero identity stands for one address without a
+	// certificate.
 	OpenOf func(identity.Identity) int
 	// Strangers is how many connections there may be without a certificate from all addresses.
 	Strangers int
 }
 
-// Why somebody was turned away.
+// Reasons for rejections.
 const (
 	Handshakes      = "handshakes"  // too many under way
 	Connections     = "connections" // too many open
@@ -70,7 +71,7 @@ type Listener struct {
 
 	accepted chan accepted
 	closing  chan struct{}
-	over     chan struct{} // has room for one: a handshake is
+	over     chan struct{} // signals a finished handshake; capacity 1
 	cpus     cpuSlots
 	work     sync.WaitGroup // the goroutine that accepts, and handshakes
 
@@ -87,7 +88,7 @@ type accepted struct {
 	err  error
 }
 
-// Listen admits by limits whoever connects to a listener.
+// Listen wraps l with TLS handshakes and connection limits.
 func Listen(l net.Listener, o Options) *Listener {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -99,7 +100,7 @@ func Listen(l net.Listener, o Options) *Listener {
 // Conn is a connection that was let in.
 type Conn struct {
 	net.Conn
-	Info  identity.Info // Info.Peer is nobody: it has shown no certificate
+	Info  identity.Info // Info.Peer is zero if the peer sent no certificate
 	leave func()
 	away  func(why string, err error)
 }
@@ -110,8 +111,8 @@ func (g *Conn) Close() error {
 	return g.Conn.Close()
 }
 
-// Accept returns the next connection that was let in. The first call begins to accept, so that a listener that nobody
-// uses holds none.
+// Accept returns the next admitted connection. The first call starts the accept loop, so an unused listener holds
+// no connections.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.mu.Lock()
 	if !l.begun && !l.closed {
@@ -127,7 +128,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// listen hands errors on too: whoever accepts waits a while after one, and this goroutine with it.
+// acceptLoop passes errors to Accept too, so the caller's backoff also slows this loop.
 func (l *Listener) listen() {
 	for l.waitForHandshakeSlot() {
 		raw, err := l.Listener.Accept()
@@ -140,7 +141,7 @@ func (l *Listener) listen() {
 	}
 }
 
-// hand gives something to whoever accepts; false: nobody will any more.
+// deliverAccepted passes a result to Accept. It returns false if the listener is closed.
 func (l *Listener) hand(a accepted) bool {
 	select {
 	case l.accepted <- a:
@@ -150,7 +151,7 @@ func (l *Listener) hand(a accepted) bool {
 	}
 }
 
-// receive begins to find out who has connected. It counts the connection before the next one is accepted.
+// startHandshake counts a connection before the next is accepted, and authenticates it in the background.
 func (l *Listener) receive(bare net.Conn) {
 	limits, raw := l.o.Limits, newSilenceConn(bare, l.cpus)
 	shaking := &entry{raw: raw, idle: raw.silence,
@@ -160,7 +161,7 @@ func (l *Listener) receive(bare net.Conn) {
 	}
 }
 
-// shake finds out who it is, and lets him in.
+// runHandshake authenticates and admits a peer.
 func (l *Listener) shake(raw *silenceConn, shaking *entry) {
 	limits := l.o.Limits
 	if l.o.Late != nil {
@@ -194,11 +195,11 @@ func (l *Listener) shake(raw *silenceConn, shaking *entry) {
 	g := &Conn{Conn: conn, Info: info, leave: func() { l.leave(&l.open, open) },
 		away: func(why string, err error) { l.away(raw, why, err) }}
 	if !l.hand(accepted{conn: g}) {
-		_ = errors.Join(raw.Close(), g.Close()) // without a farewell: the other side may not read it
+		_ = errors.Join(raw.Close(), g.Close()) // no close_notify: the peer may not be reading
 	}
 }
 
-// enter takes a connection in, and closes those that have to give way to it, or it.
+// admitConn adds a connection and closes those that it evicts, or closes it if there is no room.
 func (l *Listener) enter(c *connections, e *entry, chance time.Duration, why string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -211,13 +212,13 @@ func (l *Listener) enter(c *connections, e *entry, chance time.Duration, why str
 		out = append(out, e)
 	}
 	for _, other := range out {
-		_ = other.raw.Close() // whoever uses it learns of it
+		_ = other.raw.Close() // its user gets an error
 		l.tell.away(other.raw, why, fmt.Errorf("%s: %w", other.places[0].name, errCrowded))
 	}
 	return ok
 }
 
-// leave says whether the connection was there still, or had to give way.
+// removeConn returns false if the connection was already evicted.
 func (l *Listener) leave(c *connections, e *entry) (there bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -232,7 +233,7 @@ func (l *Listener) away(raw net.Conn, reason string, why error) {
 	}
 }
 
-// Close ends handshakes that are under way. Connections that were accepted belong to whoever accepted them.
+// Close aborts the handshakes in progress. It leaves accepted connections open.
 func (l *Listener) Close() error {
 	l.mu.Lock()
 	if l.closed {

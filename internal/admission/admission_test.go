@@ -60,7 +60,7 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
 	return p
 }
 
-// saw says whom the listener has turned away, and forgets it.
+// saw says whom the listener has rejected, and forgets it.
 func (p *porch) saw(what string, want ...string) {
 	p.Helper()
 	var turned []string
@@ -90,7 +90,7 @@ func (p *porch) knock() net.Conn {
 	return c
 }
 
-// come is a party with a certificate that is let in.
+// come is an identity with a certificate that is let in.
 func (p *porch) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
 	p.Helper()
 	raw, ends := p.knock(), make(chan net.Conn, 1)
@@ -169,8 +169,8 @@ func TestGuests(t *testing.T) {
 	p.saw("no TLS", admission.FailedHandshake)
 }
 
-// TestReunion: many more parties come at once than can shake hands at once, as after a restart of the witness, on a
-// machine that is slow for it. All get in with their first connection: whoever begins anew makes everybody late.
+// TestReunion: in a reconnect storm on a slow machine, far more peers connect than can handshake at once. All
+// must succeed on their first connection, because retries would delay the rest.
 func TestReunion(t *testing.T) {
 	p := newPorchFor(t, 256, time.Minute)
 	go p.serve()
@@ -184,7 +184,7 @@ func TestReunion(t *testing.T) {
 		})
 	}
 	coming.Wait()
-	p.saw("a crowd")
+	p.saw("many peers")
 }
 
 // TestSilentCrowd: those who say nothing hold up others for a moment only, also if they are as many as can be served.

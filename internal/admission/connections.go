@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// connections is some connections, by each name that they count for.
+// connections indexes connections by quota name.
 type connections struct {
 	of map[string][]*entry
 }
@@ -20,7 +20,7 @@ type entry struct {
 	places []place
 }
 
-// place is a name that connections count for, and how many may.
+// quota is a named connection limit.
 type place struct {
 	name string
 	most int
@@ -54,7 +54,7 @@ func (c *connections) enter(e *entry, now time.Time, chance time.Duration) (out 
 	return out, true
 }
 
-// leave says whether the connection was there.
+// leave reports whether the connection was there.
 func (c *connections) leave(e *entry) (there bool) {
 	for _, p := range e.places {
 		all := c.of[p.name]
@@ -78,8 +78,8 @@ func (c *connections) each(do func(*entry)) {
 	}
 }
 
-// networkShare is how many times as many connections a network of IPv6 may have as one address of it: hosts of one
-// house share a network, and one machine of it can have all its addresses.
+// networkShare is the limit of an IPv6 /64 as a multiple of the limit of one address. A site's hosts share a
+// network, but one machine can also use all its addresses.
 const networkShare = 8
 
 // addresses are what a stranger's connection counts for: its address, the network of an IPv6 one, and all together.
@@ -95,8 +95,8 @@ func addresses(from net.Addr, ofOne, ofAll int) []place {
 	return places
 }
 
-// NetworkOf is what counts as one stranger: an address, or the network of an IPv6 one, of which a single machine has
-// more addresses than anybody can count. from may have a port.
+// NetworkOf returns the key by which an unauthenticated peer is counted: its IPv4 address or IPv6 /64, since one
+// machine can use a whole /64. from may have a port.
 func NetworkOf(from string) string {
 	a, err := netip.ParseAddrPort(from)
 	address := a.Addr()

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Inside are the credentials of a gRPC server whose listener is a [Listener]: whoever is there has shown who he is.
-// Whom gRPC turns away by itself the listener counts too.
+// Inside returns the credentials for a gRPC server behind a [Listener], which has already done the handshake. The
+// listener also counts gRPC's own rejections.
 func Inside() credentials.TransportCredentials { return inside{} }
 
 type inside struct {
@@ -33,8 +33,8 @@ func (inside) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// conversation is what gRPC has with a peer. Its own limits gRPC enforces without a word to anybody but the peer, so
-// the frames that say so are looked for in what it writes. One goroutine at a time writes.
+// frameWatcher scans outgoing HTTP/2 frames for rejections, because gRPC reports its limits only to the peer.
+// Writes must not be concurrent.
 type conversation struct {
 	*Conn
 	start []byte // of the frame that is being written, as far as it matters
@@ -70,7 +70,7 @@ func (c *conversation) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// refusal says which limit a frame tells the peer of; a nil error: none.
+// parseRefusal returns the limit that a frame reports, or a nil error.
 func refusal(frame []byte) (why string, err error) {
 	number := func(i int) http2.ErrCode { // the i-th of the frame's content
 		if at := frameHeader + 4*i; len(frame) >= at+4 {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hasLeft says whether the peer has closed the connection and everything that it sent has been read. It takes nothing
+// hasLeft reports whether the peer has closed the connection and everything that it sent has been read. It takes nothing
 // off the connection, and does not wait.
 func hasLeft(c net.Conn) bool {
 	s, ok := c.(syscall.Conn)

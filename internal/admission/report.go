@@ -8,14 +8,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// sayAgain is how often the log names somebody who was turned away: anybody could fill it.
+// warnInterval limits warnings about rejections, with which any peer could flood the log.
 const sayAgain = time.Minute
 
-// reporter tells of those who were turned away. One goroutine at a time uses it.
+// reporter counts and logs rejections. It is not safe for concurrent use.
 type reporter struct {
 	turned func(why string)
 	log    *slog.Logger
-	said   time.Time // when the log last named somebody
+	said   time.Time
 }
 
 func (t *reporter) away(raw net.Conn, reason string, why error) {

@@ -14,7 +14,7 @@ type silenceConn struct {
 	net.Conn
 	begun  time.Time
 	silent atomic.Int64 // since when a read waits, in nanoseconds since begun; negative: none does
-	in     atomic.Bool  // the handshake is over, nobody asks any more
+	in     atomic.Bool  // the handshake is over, so idle time is not tracked
 	sent   func()       // see Options; set before in
 
 	// Owned by the goroutine of the handshake.

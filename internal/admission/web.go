@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Web is the reason of those who were turned away by a server of [NewWeb].
+// Web is the reason of those who were rejected by a server of [NewWeb].
 const Web = "http"
 
-// What one may take of such a server. Its answers are small, and nobody may keep its connections busy for long.
+// Limits of the HTTP server. Responses are small, so timeouts are short.
 const (
 	webRead    = 2 * time.Second
 	webWrite   = 10 * time.Second
@@ -25,9 +25,9 @@ const (
 	webOfAll   = 1024
 )
 
-// NewWeb makes a server of what anybody may read in the clear: metrics, health, roles. Nobody proves a name there, so
-// connections count by address. Of too many the one that has been silent longest gives way, and one that is being
-// answered is not silent: whoever has a question gets his answer beside any connections that only holds connections.
+// NewWeb returns a plain HTTP server for metrics, health and role endpoints. Clients are unauthenticated, so
+// limits apply per address. At a limit the longest idle connection is evicted, so idle connections cannot block
+// real requests.
 func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

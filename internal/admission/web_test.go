@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/internal/admission"
 )
 
-// TestWeb: beside more silent connections of its own address than the server holds, whoever asks is answered; also if
-// they come while the answer is being made.
+// TestWeb: a request is answered although idle connections from its address exceed the limit, even if they arrive
+// during the request.
 func TestWeb(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// Alarm rings when an instant of the host's boot-time clock has come. That may be while the host sleeps: then it rings
-// as soon as the host is awake, which Go's own timers do not. It may ring early: who hears it looks at the clock.
+// Alarm fires at an instant of the boot-time clock. Unlike Go's timers, it fires right after a resume if the
+// instant passed during suspend. It may fire early, so the receiver must check the clock.
 type Alarm[T Instant] interface {
 	// Set takes the place of what was set before.
 	Set(at T)
@@ -13,7 +13,7 @@ type Alarm[T Instant] interface {
 	Stop()
 }
 
-// pollEvery is how late an alarm may ring where only looking at the clock again and again tells of suspend.
+// pollInterval bounds how late a polling alarm fires after a resume.
 const pollEvery = 100 * time.Millisecond
 
 // polling is an alarm for any clock, and on every system.

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Connect has one party call another on loopback, and returns both ends, and what either has against the other.
+// Connect runs a TLS handshake on loopback, and returns both ends and their joined errors.
 func Connect(t testing.TB, from, to *identity.Keeper, expected, accepted identity.Accept) (
 	dialed, called net.Conn, err error,
 ) {
@@ -47,8 +47,8 @@ func Connect(t testing.TB, from, to *identity.Keeper, expected, accepted identit
 	return dialed, called, err
 }
 
-// Behind puts admission before a listener that lets any number in, and returns what a gRPC server needs behind it.
-// With a nil Keeper nobody proves anything.
+// Behind wraps l in an admission listener without limits, and returns the matching gRPC option. A nil Keeper
+// disables TLS.
 func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
 	if k == nil {
 		return l, grpc.Creds(insecure.NewCredentials())

@@ -12,20 +12,20 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// House is the authority of one witness, with what it has made. Anything that fails ends the test.
+// House is a test CA for one witness. Any error fails the test.
 type House struct {
 	*authority.Authority
 	t     testing.TB
 	begin time.Time // of the certificates that it makes; zero: when it makes them
 }
 
-// New makes an authority that lasts longer than any test, and is old enough for certificates that have run out.
+// New makes a CA that lasts longer than any test, and is old enough for certificates that have run out.
 func New(t testing.TB, witness string) House {
 	t.Helper()
 	return newHouse(t, witness, time.Now().Add(-10*24*time.Hour))
 }
 
-// Successor is the authority that is to take this one's place.
+// Successor is the CA that is to take this one's place.
 func (h House) Successor() House {
 	h.t.Helper()
 	return newHouse(h.t, h.Witness(), time.Now())
@@ -40,14 +40,13 @@ func newHouse(t testing.TB, witness string, begin time.Time) House {
 	return House{Authority: a, t: t}
 }
 
-// At is the same house, whose certificates begin at an instant.
+// At returns a copy that issues certificates valid from begin.
 func (h House) At(begin time.Time) House {
 	h.begin = begin
 	return h
 }
 
-// Files are a new party's, in a directory of its own, with a list of revoked certificates that names none. Its witness
-// is the house's unless who names another.
+// Files issues a certificate into a new directory, with an empty CRL. who.Witness defaults to the CA's witness.
 func (h House) Files(who identity.Identity, valid time.Duration) identity.Files {
 	h.t.Helper()
 	dir := h.t.TempDir()
@@ -90,7 +89,7 @@ func (h House) Replace(f identity.Files, who identity.Identity, valid time.Durat
 	h.put(f.Cert, cert)
 }
 
-// Trust has a party trust these houses and no others.
+// Trust has an identity trust these houses and no others.
 func Trust(f identity.Files, houses ...House) {
 	var all []byte
 	for _, h := range houses {
@@ -122,7 +121,7 @@ func (h House) Revoked(files ...string) []byte {
 	return list
 }
 
-// Open is the party whose files these are.
+// Open is the identity whose files these are.
 func Open(t testing.TB, f identity.Files, kind identity.Kind) *identity.Keeper {
 	t.Helper()
 	k, err := identity.Open(f, kind, nil)
@@ -132,7 +131,7 @@ func Open(t testing.TB, f identity.Files, kind identity.Kind) *identity.Keeper {
 	return k
 }
 
-// Keeper is a new party's, for a year.
+// Keeper is a new identity's, for a year.
 func (h House) Keeper(kind identity.Kind, name string) *identity.Keeper {
 	h.t.Helper()
 	who := identity.Identity{Kind: kind, Name: name}

@@ -1,5 +1,5 @@
-// Package place says where a machine stands: in which site, which rack, on which hypervisor, and whatever else can fail
-// as a whole. The configurations of agents and nodes take it, and the witness checks it by the same rules.
+// Package place describes a machine's failure domains, such as site, rack and hypervisor. Agent and node
+// configurations and the witness validate them by the same rules.
 package place
 
 import (
@@ -13,10 +13,10 @@ import (
 // Limit is how many keys a place may have.
 const Limit = 8
 
-// Place is what a configuration says, by key.
+// Place holds topology labels by key.
 type Place map[string]Name
 
-// Name is a value as somebody has typed it: 04 and 1.10 are names of racks, not numbers.
+// Name is a label value, exactly as typed: 04 and 1.10 are rack names, not numbers.
 type Name string
 
 // UnmarshalYAML takes the value as it stands in the file.
@@ -25,7 +25,7 @@ func (n *Name) UnmarshalYAML(raw []byte) error {
 	return nil
 }
 
-// Texts are KEY=VALUE each, sorted: the form in which a place is told.
+// Texts returns the labels as sorted KEY=VALUE strings, the form used in the API.
 func (p Place) Texts() []string {
 	texts := make([]string, 0, len(p))
 	for key, value := range p {
@@ -35,7 +35,7 @@ func (p Place) Texts() []string {
 	return texts
 }
 
-// Check refuses what is no place. The keys host and node are not free: they name the machines themselves.
+// Check validates KEY=VALUE labels. The keys host and node are reserved for the machines themselves.
 func Check(texts []string) error {
 	if len(texts) > Limit {
 		return fmt.Errorf("place has %d keys, at most %d are allowed", len(texts), Limit)

@@ -1,5 +1,5 @@
-// Package pulse splits an agent's report into what is news and what changes from one heartbeat to the next although
-// there is none. The agent sends only the latter when it can, and the witness puts both together again.
+// Package pulse extracts the fields of an agent's report that change with every heartbeat. If nothing else
+// changed, the agent sends only these, and the witness merges them into the last full report.
 package pulse
 
 import (
@@ -20,7 +20,7 @@ func Of(r *witnessv1.PairReport) *witnessv1.Pulse {
 	}
 }
 
-// With is a report with the pulse of a later one, that has no other news.
+// With returns a copy of r with the fields of p.
 func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
 	r = proto.CloneOf(r)
 	Put(r, p)

@@ -11,19 +11,18 @@ import (
 	"syscall"
 )
 
-// HowClosed mends what others may read.
+// HowClosed is the remedy for files that other users can read.
 const HowClosed = "the agent fixes the permissions at its next start"
 
 // MakeDir makes a directory for keys.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 
-// forOthers are the permissions that nobody but the owner may have.
+// forOthers masks the group and world permissions.
 const forOthers fs.FileMode = 0o077
 
-// CloseDir looks at one of the agent's directories and at the files in it, finds what is open to others, and closes it
-// if it is told to. Nobody else needs any of them: databases,
-// their sockets and hooks live elsewhere. Directories below are not the agent's; what lies in them is as closed as this
-// one.
+// CloseDir returns which of dir and its files other users can access, and removes that access if fix is set.
+// Databases, sockets and hooks live elsewhere, so only the agent needs them. Subdirectories are skipped: they are
+// not the agent's, and dir protects them.
 func CloseDir(key, dir string, mend bool) (open []string, err error) {
 	dir, err = filepath.EvalSymlinks(dir) // it may be a link to another disk
 	if errors.Is(err, fs.ErrNotExist) {
@@ -32,7 +31,7 @@ func CloseDir(key, dir string, mend bool) (open []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", key, err)
 	}
-	// The directory first: from then on nobody puts anything else in a file's place.
+	// Restrict the directory first, so that its files cannot be swapped afterwards.
 	wide, err := closeOwn(key, dir, mend)
 	if err != nil {
 		return nil, err
@@ -94,7 +93,8 @@ func CheckClosed(what, path string) error {
 	return err
 }
 
-// look refuses what is open to others. Whether a file is there, and makes sense, is for its reader to say: nil.
+// statPrivate fails if other users can access a file. It returns nil for a missing file, which its reader will
+// report.
 func look(what, path string) (fs.FileInfo, error) {
 	if path == "" {
 		return nil, nil // there is none

@@ -15,7 +15,7 @@ import (
 // DataDir holds what the agent has: keys, epoch files, marks, unless the configuration says otherwise.
 const DataDir = `C:\ProgramData\witnessd`
 
-// HowClosed mends what others may read.
+// HowClosed is the remedy for files that other users can read.
 const HowClosed = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
 	"only; for another directory see icacls"
 
@@ -64,18 +64,18 @@ func MakeDir(dir string) error {
 	return os.MkdirAll(dir, 0o700)
 }
 
-// openToUsers says whether every user of the machine may do something with a directory.
+// openToUsers reports whether every user of the machine may do something with a directory.
 func openToUsers(dir string) (bool, error) {
 	sd, err := windows.GetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil {
 		return false, fmt.Errorf("read the ACL of %s: %w", dir, err)
 	}
-	// Built-in users, everybody, whoever has logged in; or there is no list at all.
+	// Built-in Users, Everyone, Authenticated Users, or no ACL at all.
 	return regexp.MatchString(`\(A;[^)]*;(BU|WD|AU)\)|NO_ACCESS_CONTROL`, sd.String())
 }
 
-// Windows has access lists instead of modes. What is made in a directory inherits the directory's, which is set by
-// whoever installs the agent (CloseDataDir). An agent that did so itself at its start could lock itself out.
+// Windows has ACLs instead of modes. New files inherit the directory's ACL, which the installer sets
+// (CloseDataDir). An agent that set it at startup could lock itself out.
 
 // CloseDir finds a directory that is open, and never closes it.
 func CloseDir(key, dir string, mend bool) ([]string, error) {

@@ -1,5 +1,5 @@
-// Package safefile keeps an agent's files: it replaces them as a whole, locks them, and sees to it that nobody else reads
-// or writes them.
+// Package safefile provides atomic file replacement, directory syncs, file locks and permission checks, on Unix
+// and Windows.
 package safefile
 
 import (
@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 )
 
-// Replace writes a file as a whole; durable waits for the disk.
+// Replace replaces a file atomically. If durable is set, it syncs the file and its directory.
 func Replace(path string, content []byte, durable bool) error {
 	return ReplaceIf(func() error { return nil }, path, content, durable)
 }
 
-// ReplaceIf is Replace for a file that others replace too: may is asked at the last moment, when the disk has been
-// waited for, and its error leaves the file as it is.
+// ReplaceIf is Replace for a file with other writers. It calls may after the sync, just before the rename; an
+// error leaves the file unchanged.
 func ReplaceIf(may func() error, path string, content []byte, durable bool) error {
 	temp := path + ".new"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

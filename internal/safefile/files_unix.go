@@ -27,5 +27,5 @@ func SyncDir(dir string) error {
 // tryLock is for a lock that the kernel drops with the process.
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
-// IsFull says whether an error means that there is no space, or no quota, left.
+// IsFull reports whether an error means that there is no space, or no quota, left.
 func IsFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }

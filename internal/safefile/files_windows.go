@@ -29,7 +29,7 @@ func Read(path string) ([]byte, error) {
 }
 
 const (
-	// renameTries is for how long a rename waits for somebody who reads the file just now, a virus scanner for one.
+	// renameTries bounds the retries while another process, such as a virus scanner, has the file open.
 	renameTries = 20
 	renamePause = 5 * time.Millisecond
 )
@@ -68,7 +68,7 @@ func exchange(dir *os.File, from, to string) error {
 	return rename(filepath.Join(dir.Name(), from), filepath.Join(dir.Name(), to))
 }
 
-// IsFull says whether an error means that there is no space left.
+// IsFull reports whether an error means that there is no space left.
 func IsFull(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
 }

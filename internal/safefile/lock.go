@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// Lock takes a lock, which is the caller's until it closes the file or ends, or says that somebody has it.
+// Lock takes an exclusive lock without waiting. Closing the file or exiting releases it.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -25,7 +25,7 @@ func Lock(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Locked says whether somebody has a lock.
+// Locked reports whether Lock would fail.
 func Locked(path string) bool {
 	f, err := Lock(path)
 	if err == nil {

@@ -17,7 +17,7 @@ const (
 	dashes       = "‐‑‒–—−"
 )
 
-// typed is the text of a configuration file as somebody has typed it.
+// typed is the source text of a configuration file.
 type typed struct {
 	lines   []string
 	invalid []bool // by line: it is not UTF-8
@@ -33,9 +33,9 @@ func newTyped(text string) typed {
 	return t
 }
 
-// misread finds what YAML takes without a word, as something else than was typed: bytes of another encoding, which it
-// replaces, and quotes and blanks that are none to it and become a part of the value. In comments all is harmless, and
-// between plain quotes everything is meant.
+// checkLookalikes finds characters that YAML would silently misread: invalid UTF-8, which it replaces, and
+// typographic quotes and spaces, which become part of the value. Comments are ignored, and quoted values are
+// taken as intended.
 func (t typed) misread() error {
 	for _, one := range t.tokens {
 		if one.Type == token.CommentType {
@@ -118,7 +118,7 @@ func isPlain(one *token.Token) bool {
 // isBlank: it looks like a space or like nothing, and YAML takes it for a letter.
 func isBlank(r rune) bool { return r != ' ' && unicode.In(r, unicode.Zs, unicode.Cf) }
 
-// instead says what a character is and what to type; "" if it looks like no other.
+// describeLookalike names a character and its ASCII replacement. It returns "" for other characters.
 func instead(r rune) string {
 	name, plain := "", ""
 	ascii, wide := narrow(r)

@@ -1,6 +1,5 @@
-// Package version says what a program was built from, in the one form in which nodes and agents tell it to each other and
-// people read it: the release's tag, the commit, and whether the source had been changed since. All of it is what the
-// compiler wrote into the program.
+// Package version reports the release tag, commit and modified flag from Go's build information, in the format
+// used by both the API and the command line.
 package version
 
 import (
@@ -64,7 +63,7 @@ func (b Build) String() string {
 	return fmt.Sprintf("%s (%s)", cmp.Or(b.Tag, "unreleased"), commit)
 }
 
-// Line is what a program says when it is asked for its version.
+// Line returns the output of a program's version command.
 func Line(program string) string {
 	return fmt.Sprintf("%s %v, %s, %s", program, This(), runtime.Version(), Platform())
 }

@@ -1,12 +1,12 @@
-// Package chain ties the events of a witness together, so that whoever keeps an export sees when one of them was
+// Package chain ties the events of a witness together, so that a reader of an export sees when one of them was
 // removed, put in, moved or changed. A program in another language can do the same from this text alone.
 //
 // The hash of an event is SHA-256 over, in this order:
 //
 //   - the hash of the event before it, 32 bytes; 32 zeroes before the first event that has one
-//   - each number as 8 bytes, big end first: sequence, time in milliseconds since 1970, revision, epoch, the revision
+//   - each number as 8 bytes, big-endian: sequence, time in milliseconds since 1970, revision, epoch, the revision
 //     that a change was based on
-//   - each text as its length in bytes (8 bytes, big end first) and the bytes: kind, pair, host, procedure, by, call,
+//   - each text as its length in bytes (8 bytes, big-endian) and the bytes: kind, pair, host, procedure, by, call,
 //     from, request, outcome
 //
 // The names and sentences for people (pair_name, cause) are left out: a later release may word them better, and
@@ -21,7 +21,7 @@ import (
 // Hash is that of an event; zero for one that was recorded before every node knew of the chain.
 type Hash [sha256.Size]byte
 
-// Link is what counts of an event.
+// Link holds the hashed fields of an event.
 type Link struct {
 	Sequence         uint64
 	AtMs             int64

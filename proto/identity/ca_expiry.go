@@ -51,7 +51,7 @@ func (c CAExpiry) Remedy() string {
 }
 
 // CAExpiry returns the CA certificate that expires first among those that new connections depend on: the chain of this
-// party's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
+// identity's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
 func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.first() }
 
 // CAWarning returns what to tell about [Keeper.CAExpiry] now, with its remedy; empty if nothing.
@@ -62,11 +62,11 @@ func (k *Keeper) CAWarning() string {
 	return ""
 }
 
-// chains follows the CA certificates in use for one version of a party's files.
+// chains follows the CA certificates in use for one version of an identity's files.
 type chains struct {
 	files   Files
 	trusted []*x509.Certificate
-	own     *CAExpiry // the first to expire in this party's own chain; nil: none is known
+	own     *CAExpiry // the first to expire in the local chain; nil: none is known
 
 	mu       sync.Mutex
 	issuers  map[string]bool // of the peers seen
@@ -76,7 +76,7 @@ type chains struct {
 func newChains(f Files, leaf *x509.Certificate, intermediates, trusted []*x509.Certificate) *chains {
 	c := &chains{files: f, trusted: trusted, issuers: map[string]bool{}}
 	path := longestLivedPath(leaf, intermediates, trusted)
-	if path == nil { // this party's own CA need not be one that it trusts
+	if path == nil { // this process's own CA need not be one that it trusts
 		path = intermediates
 	}
 	for _, ca := range path {

@@ -22,12 +22,12 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Token lets a host enroll: it names the witness's authority by its fingerprint, so that the host shows its secret to
-// nobody else.
+// Token lets a host enroll. It pins the witness's CA by fingerprint, so that the host sends the secret to no
+// other server.
 type Token struct {
 	ID        string
 	Secret    string
-	Authority [sha256.Size]byte // SHA-256 of the authority's certificate (DER)
+	Authority [sha256.Size]byte // SHA-256 of the CA's certificate (DER)
 }
 
 const tokenMark = "wt1"
@@ -56,7 +56,7 @@ func ParseToken(s string) (Token, error) {
 	return t, nil
 }
 
-// Enrolling are the credentials of a gRPC client that has no certificate yet, towards a node whose authority has the
+// Enrolling are the credentials of a gRPC client that has no certificate yet, towards a node whose CA has the
 // fingerprint. The node is known before anything is sent to it.
 func Enrolling(fingerprint [sha256.Size]byte) credentials.TransportCredentials {
 	return enrolling{fingerprint: fingerprint}
@@ -107,9 +107,9 @@ func (e enrolling) check(chain []*x509.Certificate) error {
 	return Only(Node)(who)
 }
 
-// Renewable says whether the certificate can be renewed by the witness, and from when on that is due: it is of an
-// authority made for a witness (see package authority), and two thirds of its time are over. One that shares a file
-// with its key cannot, for only the certificate is replaced.
+// Renewable reports whether the witness can renew the certificate, and when that is due: after two thirds of its
+// lifetime. The issuer must be the built-in CA, and the key must be in a separate file, because renewal replaces
+// the certificate file.
 func (k *Keeper) Renewable() (due time.Time, ok bool) {
 	m := k.now.Load()
 	if !ofWitness(m.issuer) || k.files.Cert == k.files.Key {
@@ -119,8 +119,8 @@ func (k *Keeper) Renewable() (due time.Time, ok bool) {
 	return leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 3 * 2), true
 }
 
-// Superseded says whether a change of authority is under way, and this party still has a certificate of the old one: a
-// newer one is trusted too. Whoever takes the old one's certificate out of everybody's list cuts this party off.
+// Superseded reports whether a CA rotation is in progress and the local certificate is still from the old CA.
+// Removing the old CA from the peers' CA files would lock this process out.
 func (k *Keeper) Superseded() bool {
 	m := k.now.Load()
 	return ofWitness(m.issuer) && slices.ContainsFunc(m.signers, func(a *x509.Certificate) bool {
@@ -128,14 +128,14 @@ func (k *Keeper) Superseded() bool {
 	})
 }
 
-// ofWitness says whether an authority was made for a witness; other houses may trust several for good.
+// ofWitness reports whether a is a built-in CA. Several external CAs may be trusted permanently.
 func ofWitness(a *x509.Certificate) bool {
 	return a != nil && slices.ContainsFunc(a.URIs, func(u *url.URL) bool {
 		return u.Scheme == Scheme && u.Path == "/authority"
 	})
 }
 
-// Key is this party's own.
+// Key returns the local private key.
 func (k *Keeper) Key() (crypto.Signer, error) {
 	key, ok := k.now.Load().pair.PrivateKey.(crypto.Signer)
 	if !ok {
@@ -144,8 +144,8 @@ func (k *Keeper) Key() (crypto.Signer, error) {
 	return key, nil
 }
 
-// InPlace says why the files of certificate and key do not hold what is in force; nil: they do. Then somebody has put
-// others there, or is about to.
+// InPlace returns an error if the certificate and key files differ from those in use, which means that they are
+// being replaced.
 func (k *Keeper) InPlace() error { return k.files.hold(k.now.Load()) }
 
 func (f Files) hold(m *material) error {
@@ -159,8 +159,8 @@ func (f Files) hold(m *material) error {
 	return nil
 }
 
-// Renewal is under way from the question for the next certificate until that is written in the place of the former.
-// The witness may take its time, and somebody may put another one there meanwhile.
+// Renewal lasts from the request for a new certificate until that is written. An operator may replace the file in
+// the meantime.
 type Renewal struct {
 	keeper *Keeper
 	former *material
@@ -172,8 +172,8 @@ func (k *Keeper) Renew() (Renewal, error) {
 	return r, k.files.hold(r.former)
 }
 
-// Check refuses a certificate that is not this party's own, with its own key and of what it trusts, and any if it would
-// take the place of another one than the renewal began with.
+// Check verifies that a certificate has the local identity and key and a trusted issuer. It also fails if the
+// current certificate was replaced since the renewal began.
 func (r Renewal) Check(certificate []byte) error {
 	m := r.keeper.now.Load()
 	if !bytes.Equal(m.pair.Certificate[0], r.former.pair.Certificate[0]) {
@@ -200,5 +200,5 @@ func (r Renewal) Check(certificate []byte) error {
 	return r.keeper.files.hold(m)
 }
 
-// Due says whether an instant has come, by the wall clock.
+// Due reports whether an instant has come, by the wall clock.
 func Due(t time.Time) bool { return !clock.Now().Before(t) }

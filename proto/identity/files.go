@@ -15,19 +15,19 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// Files are where a party's certificate lies, all PEM.
+// Files holds the paths of the PEM files of an identity.
 type Files struct {
-	// Cert is the party's certificate, with the intermediate ones behind it, and Key its private key.
+	// Cert is the identity's certificate, with the intermediate ones behind it, and Key its private key.
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
-	// CA holds the certificates of the authorities that are trusted. During a change of authority it holds both.
+	// CA holds the certificates of the CAs that are trusted. During a change of CA it holds both.
 	CA string `yaml:"ca"`
-	// Revoked holds the authorities' lists of revoked certificates (CRL), one after the other; empty: revoked.crl beside
+	// Revoked holds the CAs' lists of revoked certificates (CRL), one after the other; empty: revoked.crl beside
 	// CA, if there is one.
 	Revoked string `yaml:"revoked"`
 }
 
-// closed says which of the files others may write; nil: none.
+// checkNotWritable returns an error naming the files that other users can write.
 func (f Files) closed() error { return Closed(f.Cert, f.Key, f.CA, f.listsPath()) }
 
 // material is what the files held at one moment.
@@ -43,9 +43,8 @@ type material struct {
 	chains  *chains
 }
 
-// read reads and checks certificate, key and authorities. A file that is being replaced gives an error, and the next
-// look another answer. The lists of revoked certificates are judged apart, see [Files.lists].
-// What they held when known was read is not parsed again; it may be nil.
+// read loads and checks the certificate, key and CAs. It may fail temporarily while a file is being replaced.
+// Files that are unchanged since known (which may be nil) are not parsed again. For CRLs see [Files.readCRLs].
 func (f Files) read(known *material) (*material, error) {
 	var raw [3][]byte
 	sum := sha256.New()
@@ -76,7 +75,7 @@ func (f Files) read(known *material) (*material, error) {
 	m.signers = append(m.signers, authorities...)
 	for _, a := range authorities {
 		m.roots.AddCert(a)
-		// The authority's own certificate goes along, for a host that has nothing yet but the fingerprint in its token.
+		// The CA's own certificate goes along, for a host that has nothing yet but the fingerprint in its token.
 		if bytes.Equal(a.RawSubject, m.pair.Leaf.RawIssuer) && m.pair.Leaf.CheckSignatureFrom(a) == nil {
 			m.issuer = a
 			if len(m.pair.Certificate) == 1 {
@@ -87,7 +86,7 @@ func (f Files) read(known *material) (*material, error) {
 	return m, nil
 }
 
-// readPair reads the party's own certificate and key. The key may lie in the certificate's file too.
+// readPair reads the identity's own certificate and key. The key may lie in the certificate's file too.
 func (m *material) readPair(cert, key []byte) (err error) {
 	if _, err = blocks(cert); err != nil {
 		return err
@@ -159,12 +158,11 @@ func blocks(raw []byte) ([]*pem.Block, error) {
 }
 
 // leeway is how much later than now a certificate may begin: hosts' wall clocks are behind by minutes, and not every
-// authority dates certificates back.
+// CA dates certificates back.
 const leeway = 5 * time.Minute
 
-// refuses says why a chain of certificates that a peer has sent is not accepted, at what is trusted now. use is what
-// the peer needs its certificate for. Without dated it is enough that the chain was good at some time: each of its
-// certificates, and the authority, may have run out at another.
+// verifyChain verifies a peer's chain for the given use against the current CAs and CRLs. If dated is false, the
+// chain need only have been valid at some time; its certificates and the CA may have expired at different times.
 func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, dated bool) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was sent")
@@ -181,7 +179,7 @@ func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, date
 			times = append(times, c.NotAfter, c.NotBefore)
 		}
 	}
-	var first error // what there is to say of now
+	var first error // the error for the current time
 	for _, o.CurrentTime = range times {
 		err := m.refusesAt(chain[0], o)
 		if err == nil || errors.Is(err, errRevoked) {
@@ -207,7 +205,7 @@ func (m *material) refusesAt(leaf *x509.Certificate, o x509.VerifyOptions) error
 	return errRevoked
 }
 
-// outOfDate says why a certificate is good for no new connection now; nil: it is.
+// outOfDate returns an error if a certificate has expired or is not yet valid.
 func outOfDate(c *x509.Certificate) error {
 	switch at := clock.Now(); {
 	case at.After(c.NotAfter):

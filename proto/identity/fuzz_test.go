@@ -48,7 +48,7 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
-// seeds are what an authority has written, whole, and spoilt as copies are.
+// seeds are what a CA has written, whole, and spoilt as copies are.
 func seeds(f *testing.F) (ca []byte) {
 	f.Helper()
 	house := identitytest.New(f, "house")

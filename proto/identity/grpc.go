@@ -17,7 +17,7 @@ const HTTP2 = "h2"
 // Info is what a gRPC connection knows of its peer.
 type Info struct {
 	credentials.CommonAuthInfo
-	Peer Identity // nobody: it has shown no certificate
+	Peer Identity // zero if the peer sent no certificate
 	TLS  tls.ConnectionState
 }
 
@@ -30,8 +30,8 @@ func infoOf(state tls.ConnectionState) Info {
 // AuthType implements credentials.AuthInfo.
 func (Info) AuthType() string { return "witness" }
 
-// Dialer are the credentials of a gRPC client of this party. With a nil Keeper nothing is protected and nobody
-// proves anything: that is for those who have said --insecure.
+// Dialer returns gRPC client credentials. A nil Keeper, as with --insecure, gives neither encryption nor
+// authentication.
 func (k *Keeper) Dialer(accept Accept) credentials.TransportCredentials {
 	if k == nil {
 		return insecure.NewCredentials()
@@ -39,8 +39,7 @@ func (k *Keeper) Dialer(accept Accept) credentials.TransportCredentials {
 	return transport{keeper: k, accept: accept}
 }
 
-// PeerOf returns who made a call. It is false where nothing is protected, and nobody where the peer has shown no
-// certificate.
+// PeerOf returns the caller's identity, which is zero if it sent no certificate. It returns false without TLS.
 func PeerOf(ctx context.Context) (Identity, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -67,7 +66,7 @@ func (t transport) ClientHandshake(
 	return done, info, nil
 }
 
-// ServerHandshake is for nobody: servers listen by package admission.
+// ServerHandshake is unsupported: servers use package admission.
 func (transport) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.ErrUnsupported
 }

@@ -1,15 +1,14 @@
-// Package identity says who speaks. A party of a witness is known by the one name in its certificate that begins
-// with witness://, and by nothing that it says of itself:
+// Package identity authenticates the nodes, hosts and users of a witness. A peer is identified only by the single
+// witness:// URI in its certificate:
 //
 //	witness://WITNESS/node/NAME            a node of the witness
 //	witness://WITNESS/host/NAME            the agent of a database host
 //	witness://WITNESS/user/ROLE/NAME       a person or a program; ROLE is viewer, operator or admin
 //
-// A user's name may end with ?label=KEY=VALUE, several joined by &: the user has the role only for pairs that carry
-// all of these labels. WITNESS is the name of the witness, the same in all certificates of its parties: a house with
-// two witnesses and one certification authority keeps them apart by it.
+// A user's URI may end with ?label=KEY=VALUE, several joined by &. The role then applies only to pairs with all
+// of these labels. WITNESS is the name of the witness, which separates two witnesses that share a CA.
 //
-// Both sides and every client must read these names alike, so the package lies beside the protocol.
+// The package is part of the protocol, because nodes, agents and clients must parse these URIs alike.
 package identity
 
 import (
@@ -21,13 +20,13 @@ import (
 	"strings"
 )
 
-// Scheme begins the name of every party.
+// Scheme is the URI scheme of identities.
 const Scheme = "witness"
 
-// Kind is what a party is.
+// Kind is the type of an identity.
 type Kind string
 
-// The kinds of parties.
+// The kinds of identities.
 const (
 	Node Kind = "node"
 	Host Kind = "host"
@@ -39,7 +38,7 @@ type Role string
 
 // The roles of users.
 const (
-	Viewer   Role = "viewer"   // looks
+	Viewer   Role = "viewer"   // read-only
 	Operator Role = "operator" // switchover, pause, resume
 	Admin    Role = "admin"    // everything else
 )
@@ -47,13 +46,13 @@ const (
 // roles lists them, the least first.
 func roles() []Role { return []Role{Viewer, Operator, Admin} }
 
-// Includes says whether who has role r may do what other may.
+// Includes reports whether r has all permissions of other.
 func (r Role) Includes(other Role) bool {
 	mine, theirs := slices.Index(roles(), r), slices.Index(roles(), other)
 	return theirs >= 0 && mine >= theirs
 }
 
-// Identity is one party. The zero value is nobody.
+// Identity is a node, host or user. The zero value is anonymous.
 type Identity struct {
 	Witness string
 	Kind    Kind
@@ -80,7 +79,7 @@ func (i Identity) URI() *url.URL {
 	return u
 }
 
-// String names the party for people: "host db1", "user alice (operator, team=payroll)".
+// String names the identity for people: "host db1", "user alice (operator, team=payroll)".
 func (i Identity) String() string {
 	switch {
 	case i.Kind == "":
@@ -91,13 +90,13 @@ func (i Identity) String() string {
 	return fmt.Sprintf("user %s (%s)", i.Name, strings.Join(append([]string{string(i.Role)}, i.Labels...), ", "))
 }
 
-// IsZero says whether this is nobody.
+// IsZero reports whether the identity is anonymous.
 func (i Identity) IsZero() bool { return i.Kind == "" }
 
-// Equal says whether two identities are the same in all they say.
+// Equal reports whether all fields are equal.
 func (i Identity) Equal(o Identity) bool { return i.URI().String() == o.URI().String() }
 
-// Validate says in a sentence what is wrong with an identity; nil: nothing.
+// Validate returns an error if the identity is malformed.
 func (i Identity) Validate() error {
 	if err := CheckName("the witness's name", i.Witness); err != nil {
 		return err
@@ -155,7 +154,7 @@ func Parse(u *url.URL) (Identity, error) {
 	return i, nil
 }
 
-// Of reads the identity in a certificate. A certificate with two names would be two parties.
+// Of returns the identity in a certificate, which must have exactly one.
 func Of(cert *x509.Certificate) (Identity, error) {
 	var found Identity
 	for _, u := range cert.URIs {

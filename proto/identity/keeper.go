@@ -18,26 +18,25 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Keeper holds a party's certificate, and what it trusts, as the files have them now: replaced files are in force
-// for the next connection, without a restart. Connections that are open go on, also when the certificate that they
-// began with has run out since (no date may stop a primary), but not when it was revoked or its authority is no
-// longer trusted.
+// Keeper holds the local certificate, CAs and CRLs. Replaced files apply to the next connection without a
+// restart. Open connections survive the expiry of their certificate, because a date must not stop a primary. They
+// are closed if it is revoked or its CA is no longer trusted.
 type Keeper struct {
 	files Files
 	log   *slog.Logger
 	now   atomic.Pointer[material]
-	// What was wrong with the files at the last look, and whether that keeps some from being in force.
+	// The problems found by the last reload, and whether they keep a file from being used.
 	bad    atomic.Pointer[string]
 	broken atomic.Bool
 
-	reading sync.Mutex // one look at the files at a time
+	reading sync.Mutex // serializes reloads
 
 	mu   sync.Mutex
 	open map[*conn]struct{}
 }
 
-// Open reads the files. kind is what this party must be. A list of revoked certificates that cannot be read does not
-// keep a party from starting, for a restart must not stop a primary; Trouble and the log say so.
+// Open loads the files of an identity of the given kind. An unreadable CRL is only logged and reported by
+// Trouble, because a restart must not stop a primary.
 func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -61,10 +60,10 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	return k, nil
 }
 
-// Self is who this party is. It never changes: a file with another identity is not taken in.
+// Self returns the local identity. It never changes: Reload rejects a certificate with another identity.
 func (k *Keeper) Self() Identity { return k.now.Load().self }
 
-// Authorities are the certificates, PEM, of those that this party trusts now.
+// Authorities are the certificates, PEM, of those that this process trusts now.
 func (k *Keeper) Authorities() []byte { return k.now.Load().trusted }
 
 // Expires is the end of the present certificate.
@@ -77,9 +76,9 @@ const (
 	lastWeek  = 7 * 24 * time.Hour
 )
 
-// RenewBy is when the present certificate should have been replaced: from then on somebody is to be told. Of one that
-// lasts a few months or less a quarter is left then, for our agent renews when a third is left. Of one that lasts days
-// a twelfth is: Vault's agent renews when a tenth is left.
+// RenewBy returns when expiry warnings begin. For a lifetime of a few months or less, that is with a quarter
+// left, because our agent renews at a third. For a lifetime of days it is a twelfth, because Vault's agent renews
+// at a tenth.
 func (k *Keeper) RenewBy() time.Time {
 	m := k.now.Load()
 	if m.self.Kind == Host {
@@ -97,8 +96,8 @@ func renewBy(c *x509.Certificate, before time.Duration) time.Time {
 	return c.NotAfter.Add(-min(before, lifetime/share))
 }
 
-// OutOfDate says why, by this machine's clock, peers refuse this party's own certificate in new connections: it has run
-// out or has not begun, or a CA certificate of its chain has expired; nil: none of these.
+// OutOfDate returns an error if, by the local clock, peers would refuse the local certificate: it has expired or
+// is not yet valid, or a CA in its chain has expired.
 func (k *Keeper) OutOfDate() error {
 	if ca := k.now.Load().chains.own; ca != nil && clock.Now().After(ca.Expires) {
 		return fmt.Errorf("%s: %s", ca.Warning(clock.Now()), ca.Remedy())
@@ -109,8 +108,8 @@ func (k *Keeper) OutOfDate() error {
 	return nil
 }
 
-// Trouble says what of the files as they lie there now is not in force, and why, and which of them others may write;
-// empty: all are in order.
+// Trouble describes the files that could not be loaded or that other users can write. It is empty if there are
+// none.
 func (k *Keeper) Trouble() string {
 	if bad := k.bad.Load(); bad != nil {
 		return *bad
@@ -118,13 +117,13 @@ func (k *Keeper) Trouble() string {
 	return ""
 }
 
-// Broken says whether something of that is not in force: the next start may fail, or revoked certificates be let in.
+// Broken reports whether a file could not be loaded. The next start may then fail, or accept revoked certificates.
 func (k *Keeper) Broken() bool { return k.broken.Load() }
 
 const notInOrder = "certificates: not all files are in order"
 
-// note keeps what is wrong with the files for Trouble, and returns it if that is news. Open are those that others may
-// write; what else is wrong keeps a file from being in force.
+// recordProblems stores the text for Trouble, and returns it if it changed. open names writable files; faults are
+// load errors.
 func (k *Keeper) note(open error, faults ...error) (news string) {
 	k.broken.Store(errors.Join(faults...) != nil)
 	var all []string
@@ -141,7 +140,7 @@ func (k *Keeper) note(open error, faults ...error) (news string) {
 	return news
 }
 
-// Keep looks at the files until ctx ends, and has others look at theirs.
+// Keep periodically calls Reload and each of others, until ctx ends.
 func (k *Keeper) Keep(ctx context.Context, every time.Duration, others ...func(context.Context)) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
@@ -158,8 +157,8 @@ func (k *Keeper) Keep(ctx context.Context, every time.Duration, others ...func(c
 	}
 }
 
-// Reload takes the files in as they are now. Certificate, key and authorities are taken together or not at all, and the
-// lists of revoked certificates apart from them. What is bad changes nothing and is told once.
+// Reload rereads the files. Certificate, key and CAs are replaced together or not at all; CRLs are handled
+// separately. An invalid file changes nothing and is logged once.
 func (k *Keeper) Reload(ctx context.Context) {
 	k.reading.Lock()
 	defer k.reading.Unlock()
@@ -205,9 +204,8 @@ func (k *Keeper) successor(old *material) (*material, error) {
 	return m, nil
 }
 
-// sweep closes the connections of those that are no longer trusted. There may be thousands, and handshakes go on while
-// they are judged. It says no farewell to them: one that does not read would hold up the others for as long as that
-// takes.
+// closeUntrusted closes the connections of peers that are no longer trusted. There may be thousands, so it does
+// not block handshakes. It sends no TLS close_notify, because a peer that does not read would delay the rest.
 func (k *Keeper) sweep(ctx context.Context, m *material) {
 	k.mu.Lock()
 	all := slices.Collect(maps.Keys(k.open))
@@ -217,7 +215,7 @@ func (k *Keeper) sweep(ctx context.Context, m *material) {
 			k.log.WarnContext(ctx, "connection closed", "peer", c.peer.String(), "from", c.RemoteAddr().String(),
 				"error", err)
 			k.forget(c)
-			_ = c.raw.Close() // whoever uses it learns why
+			_ = c.raw.Close() // its user gets an error
 			continue
 		}
 		m.chains.addPeer(c.chain)
@@ -230,10 +228,10 @@ func (k *Keeper) forget(c *conn) {
 	delete(k.open, c)
 }
 
-// Accept says whether a party may be at the other end; nil: it may.
+// Accept returns an error if a peer is not allowed.
 type Accept func(Identity) error
 
-// Only accepts parties of these kinds.
+// Only accepts peers of these kinds.
 func Only(kinds ...Kind) Accept {
 	return func(i Identity) error {
 		if slices.Contains(kinds, i.Kind) {
@@ -243,7 +241,7 @@ func Only(kinds ...Kind) Accept {
 	}
 }
 
-// Named accepts one party.
+// Named accepts one identity.
 func Named(kind Kind, name string) Accept {
 	return func(i Identity) error {
 		if i.Kind == kind && i.Name == name {
@@ -253,11 +251,11 @@ func Named(kind Kind, name string) Accept {
 	}
 }
 
-// errAlien: another witness of the house.
+// errOtherWitness means that the peer belongs to another witness with the same CA.
 var errAlien = errors.New("it belongs to another witness")
 
-// check is the whole of what is asked of a peer in a handshake. Names of machines are not: addresses may move, and a
-// host's name in DNS says nothing of who may speak for it.
+// verifyPeer does all checks of a peer in a handshake. Host names are not verified: addresses may move, and a DNS
+// name does not prove an identity.
 func (k *Keeper) check(chain []*x509.Certificate, use x509.ExtKeyUsage, accept Accept) error {
 	m := k.now.Load()
 	if err := m.refuses(chain, use, true); err != nil {
@@ -273,8 +271,8 @@ func (k *Keeper) check(chain []*x509.Certificate, use x509.ExtKeyUsage, accept A
 	return accept(peer)
 }
 
-// config is what both sides of a handshake share. Sessions are not resumed: each connection is a look at what is
-// trusted now.
+// tlsConfig is shared by client and server. Session resumption is off, so every connection is checked against the
+// current CAs and CRLs.
 func (k *Keeper) config(use x509.ExtKeyUsage, accept Accept, protocols []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols, SessionTicketsDisabled: true,
@@ -284,7 +282,7 @@ func (k *Keeper) config(use x509.ExtKeyUsage, accept Accept, protocols []string)
 		},
 		ClientAuth: tls.RequireAnyClientCert,
 		// The chain is verified below, against what is trusted at that moment; crypto/tls would hold on to the
-		// authorities of the start, and would ask for a machine's name.
+		// CAs of the start, and would ask for a machine's name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return k.check(s.PeerCertificates, use, accept)
@@ -298,14 +296,14 @@ const (
 	serverUse = x509.ExtKeyUsageClientAuth
 )
 
-// Client completes a handshake within limit on a connection that this party has opened. It closes raw on an error.
+// Client completes a handshake within limit on a connection that this process has opened. It closes raw on an error.
 func (k *Keeper) Client(raw net.Conn, limit time.Duration, accept Accept, protocols ...string) (net.Conn, error) {
 	c, _, err := k.within(limit, tls.Client(raw, k.config(clientUse, accept, protocols)), clientUse, protocols)
 	return c, err
 }
 
-// Server completes a handshake within limit on a connection that was accepted, and says who is there. It closes raw on
-// an error. An accept of nil takes connections without a certificate too: their peer is nobody.
+// Server completes a handshake within limit on an accepted connection and returns the peer. It closes raw on
+// error. A nil accept also allows peers without a certificate, whose identity is zero.
 func (k *Keeper) Server(raw net.Conn, limit time.Duration, accept Accept, protocols ...string) (net.Conn, Info, error) {
 	return k.within(limit, k.called(raw, accept, protocols), serverUse, protocols)
 }
@@ -346,7 +344,7 @@ type conn struct {
 	net.Conn
 	raw    net.Conn // below TLS
 	keeper *Keeper
-	peer   Identity // nobody: it has shown no certificate
+	peer   Identity // zero if the peer sent no certificate
 	chain  []*x509.Certificate
 	use    x509.ExtKeyUsage
 }
@@ -376,7 +374,7 @@ func (k *Keeper) shake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, ha
 	k.open[c] = struct{}{}
 	k.mu.Unlock()
 	k.now.Load().chains.addPeer(c.chain)
-	// What came between the handshake and the line above has not seen this connection.
+	// A reload during the handshake has missed this connection.
 	if m := k.now.Load(); m != trusted {
 		if err := m.refuses(c.chain, use, false); err != nil {
 			return nil, Info{}, errors.Join(err, c.Close())
@@ -396,7 +394,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, c.keeper.explained(err)
 }
 
-// explained adds to a peer's refusal, which says no more than "bad certificate", what is wrong with this party's own.
+// explainRefusal adds the local certificate's date problem to a peer's bare "bad certificate" alert.
 func (k *Keeper) explained(err error) error {
 	if Refusal(err) == nil {
 		return err

@@ -34,7 +34,7 @@ func TestHandshakes(t *testing.T) {
 	revoked := home.Files(db1, hour)
 	guarded := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
 	put(t, guarded.Revoked, home.Revoked(revoked.Cert))
-	trusting := garden.Files(db1, hour) // of another witness, but with an authority that is trusted
+	trusting := garden.Files(db1, hour) // of another witness, but with a CA that is trusted
 	identitytest.Trust(trusting, garden, home)
 	both := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
 	identitytest.Trust(both, garden, home)
@@ -145,7 +145,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"no authority", func(f identity.Files) { put(t, f.CA, nil) }, "no PEM file"},
 		{"half an authority", func(f identity.Files) {
 			put(t, f.CA, append(home.CertPEM()[:200:200], home.CertPEM()...))
-		}, "not whole"},
+		}, "truncated"},
 		{"another kind", func(f identity.Files) {
 			home.Replace(f, identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
 		},
@@ -219,7 +219,7 @@ func TestTwoIdentities(t *testing.T) {
 	}
 }
 
-// TestSuperseded: in a change of authority it shows who has no certificate of the new one yet.
+// TestSuperseded: in a change of CA it shows who has no certificate of the new one yet.
 func TestSuperseded(t *testing.T) {
 	h := identitytest.New(t, "house")
 	next, db1 := h.Successor(), identity.Identity{Kind: identity.Host, Name: "db1"}

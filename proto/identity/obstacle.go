@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Refusal is a peer's no to this party's certificate, if that is what an error of a connection says; nil: it says
-// something else. Our own parties give no other reason than "bad certificate".
+// Refusal returns the TLS alert in err with which the peer rejected the local certificate, or nil. Nodes and
+// agents only ever send "bad certificate".
 func Refusal(err error) error {
 	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
 		return alert.Err
@@ -21,7 +21,7 @@ func Refusal(err error) error {
 	return nil
 }
 
-// Obstacle is why two parties have no connection: of that gRPC passes on a broken pipe, or nothing.
+// Obstacle records why a connection failed. gRPC itself reports only a broken pipe, or nothing.
 type Obstacle struct {
 	mu  sync.Mutex
 	err error // the first: what follows comes of it
@@ -36,7 +36,7 @@ func (o *Obstacle) Note(err error) {
 	}
 }
 
-// Forget makes room for what keeps the next attempt from coming about, where one client makes several.
+// Forget clears the error before the next connection attempt.
 func (o *Obstacle) Forget() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -50,8 +50,8 @@ func (o *Obstacle) Err() error {
 	return o.err
 }
 
-// Noting are the credentials of a gRPC client that note here why the two sides did not come to terms. judge says what
-// an error means to whoever reads it, or nil if it is no matter of his.
+// Noting wraps gRPC client credentials so that handshake failures are recorded in o. judge translates an error
+// for the user, or returns nil to ignore it.
 func (o *Obstacle) Noting(
 	who credentials.TransportCredentials, judge func(error) error,
 ) credentials.TransportCredentials {
@@ -78,8 +78,8 @@ func (n noting) Clone() credentials.TransportCredentials {
 	return noting{n.TransportCredentials.Clone(), n.failed}
 }
 
-// listening is a connection on which the peer may still refuse this party's certificate: with TLS 1.3 it looks at it
-// when the handshake is over here.
+// alertConn watches for a late rejection: in TLS 1.3 the server checks the client's certificate after the client
+// has finished its handshake.
 type listening struct {
 	net.Conn
 	failed func(error)
@@ -93,7 +93,7 @@ func (l *listening) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// lastWords is how long a connection that takes nothing any more has for saying why.
+// alertReadTimeout bounds the wait for the peer's alert after a failed write.
 const lastWords = 100 * time.Millisecond
 
 func (l *listening) Write(b []byte) (int, error) {

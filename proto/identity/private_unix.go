@@ -12,7 +12,7 @@ import (
 	"syscall"
 )
 
-// Private refuses a key that others may read: whoever has it is this party.
+// Private returns an error if other users can access a key, which would let them impersonate its owner.
 func Private(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -25,8 +25,8 @@ func Private(path string) error {
 	return nil
 }
 
-// Closed says which of these files, or of their directories, others may write; nil: none. Whoever writes the
-// authorities' certificates can be anybody. That is to be told, and no reason not to start: a restart must not stop a
+// Closed returns an error naming the files, or their directories, that other users can write. Write access to the
+// CA file allows any impersonation. Callers should warn but still start, because a restart must not stop a
 // primary.
 func Closed(files ...string) error {
 	var all []string
@@ -40,7 +40,7 @@ func Closed(files ...string) error {
 	for _, path := range slices.Compact(all) {
 		info, err := os.Stat(path)
 		if err != nil {
-			continue // whoever reads it says so
+			continue // reported when the file is read
 		}
 		owner, ok := info.Sys().(*syscall.Stat_t)
 		if !ok {
@@ -50,7 +50,7 @@ func Closed(files ...string) error {
 		if owner.Gid == owner.Uid {
 			others = 0o002 // the group is the owner's own
 		}
-		// In a sticky directory, as containers get their secrets, nobody replaces another's file.
+		// In a sticky directory, as used for container secrets, users cannot replace each other's files.
 		sticky := info.IsDir() && info.Mode()&fs.ModeSticky != 0
 		if mode := info.Mode().Perm(); mode&others != 0 && !sticky {
 			open = append(open, fmt.Errorf("others may write %s (mode %04o): chmod go-w %s", path, mode, path))

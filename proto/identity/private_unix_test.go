@@ -13,8 +13,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// TestOpenFiles: a key that others may read is refused. Whoever writes one of the files can do as much harm, which is told
-// and keeps nobody from starting.
+// TestOpenFiles: a key that others can read is refused. Writable files are as harmful, but only cause a warning.
 func TestOpenFiles(t *testing.T) {
 	const another = 12345
 	home := identitytest.New(t, "house")

@@ -18,24 +18,23 @@ import (
 // maxListsSize is the size limit of the file of revocation lists, in bytes: room for 300,000 serial numbers.
 const maxListsSize = 16 << 20
 
-// errRevoked says that a certificate is on its authority's list.
+// errRevoked says that a certificate is on its CA's list.
 var errRevoked = errors.New("the certificate was revoked")
 
 // revoked are the lists of revoked certificates in force, each under its own SHA-256.
 type revoked map[[sha256.Size]byte]*revocations
 
-// revocations is the list of one authority.
+// revocations is the list of one CA.
 type revocations struct {
 	*x509.RevocationList
 	serials map[string]bool
 }
 
-// lists reads the lists of revoked certificates. A fault in them holds up neither a new certificate nor a start: what
-// can be read of them is in force, and beside it all that was in force before, for nobody may be let in again because a
-// copy went wrong. The error says what is wrong.
+// readCRLs loads the revocation lists. An error blocks neither a start nor a new certificate: the readable lists
+// apply together with all former ones, so that a failed copy cannot undo a revocation.
 //
-// A list whose date is over stays in force: stopping every primary because a list was not renewed would be worse than
-// a list that is a day old. That of an authority which is not trusted, or no more, has no effect and is no fault.
+// An expired CRL still applies, because a stale list is better than stopping every primary. A CRL from an
+// untrusted CA is ignored.
 func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, error) {
 	path := f.listsPath()
 	raw, err := textfile.ReadAtMost(path, maxListsSize)
@@ -61,8 +60,7 @@ func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, erro
 	}
 }
 
-// listsPath is where the lists lie. Whoever copies one there in a hurry should not have to change the configuration
-// first.
+// listsPath returns the CRL file. It has a default, so that an urgent revocation needs no configuration change.
 func (f Files) listsPath() string {
 	return cmp.Or(f.Revoked, filepath.Join(filepath.Dir(f.CA), "revoked.crl"))
 }
@@ -93,7 +91,7 @@ func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 	return lists, errors.Join(faults...)
 }
 
-// forged says whether a list bears the name of an authority that has not signed it.
+// checkCRLSignature fails if a CRL names a known CA that did not sign it.
 func forged(list *x509.RevocationList, signers []*x509.Certificate) error {
 	var bad error
 	for _, a := range signers {
@@ -109,15 +107,14 @@ func forged(list *x509.RevocationList, signers []*x509.Certificate) error {
 	return bad
 }
 
-// names says whether a list says that it is of this authority. An authority's successor often has the same name, and
-// another key.
+// namesIssuer reports whether a CRL names a as its issuer. A CA's successor often has the same name but another
+// key.
 func names(list *x509.RevocationList, a *x509.Certificate) bool {
 	return bytes.Equal(list.RawIssuer, a.RawSubject) && (len(list.AuthorityKeyId) == 0 || len(a.SubjectKeyId) == 0 ||
 		bytes.Equal(list.AuthorityKeyId, a.SubjectKeyId))
 }
 
-// missing says which authority's list is gone although it is still trusted: a file with the list of another one was put
-// in its place.
+// checkNoCRLLost fails if the CRL of a trusted CA has disappeared, as when another CA's file was copied over it.
 func missing(former, next revoked, signers []*x509.Certificate) error {
 	for _, a := range signers {
 		of := func(lists revoked) bool {
@@ -133,8 +130,8 @@ func missing(former, next revoked, signers []*x509.Certificate) error {
 	return nil
 }
 
-// holds says whether a certificate on the way from a peer to an authority is on a list of the one that has issued it:
-// one of way, or one that is known here.
+// revokesAny reports whether a certificate of the chain is on the CRL of its issuer, which must be in the chain
+// or in signers.
 func (r revoked) holds(way, signers []*x509.Certificate) bool {
 	for _, c := range way {
 		for _, list := range r {

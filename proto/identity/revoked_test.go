@@ -28,8 +28,7 @@ func met(t *testing.T, host, node *identity.Keeper) string {
 	return ""
 }
 
-// TestBadLists: a list of revoked certificates that went wrong lets nobody in again, holds up no new certificate, and is
-// told. At a start, where no former list is known, it is told all the same.
+// TestBadLists: a broken CRL undoes no revocation and blocks no new certificate. It is reported, also at startup.
 func TestBadLists(t *testing.T) {
 	home, stranger := identitytest.New(t, "house"), identitytest.New(t, "house")
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}
@@ -44,8 +43,8 @@ func TestBadLists(t *testing.T) {
 	}{
 		{"empty", "no PEM file", func(path string) { put(t, path, nil) }},
 		{"a page of the web", "no PEM file", func(path string) { put(t, path, []byte("<html>404</html>")) }},
-		{"cut", "not whole", func(path string) { put(t, path, list[:len(list)/2]) }},
-		{"cut, and another behind it", "not whole", func(path string) {
+		{"cut", "truncated", func(path string) { put(t, path, list[:len(list)/2]) }},
+		{"cut, and another behind it", "truncated", func(path string) {
 			put(t, path, append(list[:len(list)/2:len(list)/2], stranger.Revoked()...))
 		}},
 		{"changed", "", func(path string) { put(t, path, spoilt) }},
@@ -99,7 +98,7 @@ func TestRevokedInHandshake(t *testing.T) {
 	}
 }
 
-// TestListsInChange: while one authority takes another's place, what each has revoked stays so for as long as it is
+// TestListsInChange: while one CA takes another's place, what each has revoked stays so for as long as it is
 // trusted, and the list of the former is no trouble to anybody afterwards.
 func TestListsInChange(t *testing.T) {
 	old, home := identitytest.New(t, "house"), identitytest.New(t, "house")
@@ -133,7 +132,7 @@ func TestListsInChange(t *testing.T) {
 	look("the same at a start", "", "unknown authority")
 }
 
-// branch is an intermediate authority, as those that companies have.
+// branch is an intermediate CA, as those that companies have.
 type branch struct {
 	cert *x509.Certificate
 	key  crypto.Signer
@@ -171,7 +170,7 @@ func signing(name string) *x509.Certificate {
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 }
 
-// files makes those of a party below b, which is below root.
+// files makes those of an identity below b, which is below root.
 func (b *branch) files(t *testing.T, root *branch, text string) (identity.Files, *branch) {
 	t.Helper()
 	u, err := url.Parse(text)
@@ -211,7 +210,7 @@ func (b *branch) revoke(t *testing.T, of ...*branch) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: raw})
 }
 
-// TestIntermediateLists: the list of an intermediate authority counts, that of one's own and that of a peer.
+// TestIntermediateLists: the list of an intermediate CA counts, that of one's own and that of a peer.
 func TestIntermediateLists(t *testing.T) {
 	root := (*branch)(nil).sign(t, signing("root"))
 	ours, theirs := root.sign(t, signing("ours")), root.sign(t, signing("theirs"))
@@ -238,8 +237,8 @@ func TestIntermediateLists(t *testing.T) {
 	}
 }
 
-// TestOwnDates: whoever is refused for the date of its certificate, or of its clock, reads so in its own log; a new
-// certificate that is not good yet does not take the place of one that is.
+// TestOwnDates: a peer refused for its certificate's dates or its clock logs the reason. A certificate that is
+// not yet valid does not replace a valid one.
 func TestOwnDates(t *testing.T) {
 	home := identitytest.New(t, "house")
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}
@@ -252,7 +251,7 @@ func TestOwnDates(t *testing.T) {
 		{"good", 0, ""},
 		{"expired", -2 * hour, "of host db1 expired on "},
 		{"not yet valid", hour, "of host db1 is not valid before "},
-		{"by a clock that is 9 minutes behind", 9 * time.Minute, ""}, // 5 of them by the authority
+		{"by a clock that is 9 minutes behind", 9 * time.Minute, ""}, // 5 of them by the CA
 	} {
 		host := identitytest.Open(t, home.At(time.Now().Add(c.begin)).Files(db1, hour), identity.Host)
 		own := host.OutOfDate()

@@ -78,8 +78,8 @@ func (n *Network) BlockPort(address string) { n.set(func() { n.blocked[address] 
 // HealAll ends every cut.
 func (n *Network) HealAll() { n.set(func() { clear(n.cut); clear(n.isolated); clear(n.blocked) }) }
 
-// Reset breaks every connection of the host, as its restart would: whoever reads or writes sees an error,
-// and what was on the way is lost.
+// Reset breaks every connection of the host, as a restart would: reads and writes fail, and data in flight is
+// lost.
 func (n *Network) Reset(host string) {
 	n.set(func() {
 		for c := range n.conns {
@@ -91,7 +91,7 @@ func (n *Network) Reset(host string) {
 	})
 }
 
-// set changes the network and lets everybody who waits look again.
+// applyChange changes the network and wakes all waiters.
 func (n *Network) set(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -1,5 +1,4 @@
-// Package authority is a small certification authority for the parties of one witness, for houses that have none. It
-// knows no files and no clock.
+// Package authority is the built-in CA of a witness, for sites without their own. It uses no files and no clock.
 package authority
 
 import (
@@ -36,15 +35,15 @@ const (
 // leeway is how far a certificate reaches back, for hosts whose wall clocks are a little behind.
 const leeway = 5 * time.Minute
 
-// Authority signs the certificates of one witness's parties.
+// Authority signs the certificates of one witness's peers.
 type Authority struct {
 	witness string
 	cert    *x509.Certificate
 	key     crypto.Signer
-	others  []*x509.Certificate // that parties are to trust beside it, while one takes another's place
+	others  []*x509.Certificate // that peers are to trust beside it, while one takes another's place
 }
 
-// New makes an authority that signs itself.
+// New makes a CA that signs itself.
 func New(witness string, now time.Time, valid time.Duration) (*Authority, error) {
 	if err := identity.CheckName("the witness's name", witness); err != nil {
 		return nil, err
@@ -78,7 +77,7 @@ func New(witness string, now time.Time, valid time.Duration) (*Authority, error)
 	return &Authority{witness: witness, cert: cert, key: key}, nil
 }
 
-// Read takes up an authority that New has made. certPEM may hold others too, in any order: the key says which it is.
+// Read loads a CA created by New. certPEM may also hold other CAs, in any order; the key selects this one.
 func Read(certPEM, keyPEM []byte) (*Authority, error) {
 	a, err := read(certPEM, keyPEM)
 	if err != nil {
@@ -112,10 +111,10 @@ func read(certPEM, keyPEM []byte) (*Authority, error) {
 	return nil, err
 }
 
-// Witness is the name of the witness that the authority is of.
+// Witness is the name of the witness that the CA is of.
 func (a *Authority) Witness() string { return a.witness }
 
-// Trust replaces the other authorities that parties are to trust beside this one, while one takes another's place.
+// Trust replaces the other CAs that peers are to trust beside this one, while one takes another's place.
 func (a *Authority) Trust(others ...*x509.Certificate) error {
 	var list []*x509.Certificate
 	for _, c := range others {
@@ -130,10 +129,10 @@ func (a *Authority) Trust(others ...*x509.Certificate) error {
 	return nil
 }
 
-// Others are the authorities that parties are to trust beside this one.
+// Others are the CAs that peers are to trust beside this one.
 func (a *Authority) Others() []*x509.Certificate { return a.others }
 
-// CertPEM is what everybody is to trust: the authority's own certificate, and behind it those of the others.
+// CertPEM returns the CA bundle: this CA's certificate, followed by the other trusted ones.
 func (a *Authority) CertPEM() []byte {
 	raw := encode(blockCertificate, a.cert.Raw)
 	for _, c := range a.others {
@@ -142,10 +141,10 @@ func (a *Authority) CertPEM() []byte {
 	return raw
 }
 
-// KeyPEM is the authority's key: whoever has it can be anybody.
+// KeyPEM returns the CA key. Anyone with it can impersonate any node, host or user.
 func (a *Authority) KeyPEM() ([]byte, error) { return KeyPEM(a.key) }
 
-// Sign makes the certificate of a party that has the key. It lasts for valid, but never longer than the authority; one
+// Sign makes the certificate of an identity that has the key. It lasts for valid, but never longer than the CA; one
 // that would be over before it begins is refused. A node's certificate is valid for the node's name as a DNS name.
 func (a *Authority) Sign(key crypto.PublicKey, who identity.Identity, now time.Time, valid time.Duration) (
 	[]byte, error,
@@ -231,7 +230,7 @@ func KeyPEM(key crypto.Signer) ([]byte, error) {
 	return encode(blockKey, raw), nil
 }
 
-// Request makes a request for a certificate, to be sent to an authority.
+// Request makes a request for a certificate, to be sent to a CA.
 func Request(key crypto.Signer, name string) ([]byte, error) {
 	raw, err := x509.CreateCertificateRequest(rand.Reader,
 		&x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
@@ -241,8 +240,8 @@ func Request(key crypto.Signer, name string) ([]byte, error) {
 	return encode(blockRequest, raw), nil
 }
 
-// RequestedKey is the key in a request, whose owner has signed it. Nothing else that the request says counts: who
-// the certificate is for is not the requester's to say.
+// RequestedKey verifies a CSR's signature and returns its public key. All other fields are ignored, because the
+// requester must not choose its identity.
 func RequestedKey(request []byte) (crypto.PublicKey, error) {
 	block, _ := pem.Decode(textfile.Decode(request))
 	if block == nil || block.Type != blockRequest {
@@ -262,7 +261,7 @@ func RequestedKey(request []byte) (crypto.PublicKey, error) {
 	return csr.PublicKey, nil
 }
 
-// checkKey refuses keys that are too weak or too long to work with, and kinds that nobody here has tested.
+// checkKey refuses keys that are too weak, too long, or of an untested type.
 func checkKey(key crypto.PublicKey) error {
 	switch k := key.(type) {
 	case *ecdsa.PublicKey:

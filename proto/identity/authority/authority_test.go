@@ -30,7 +30,7 @@ func must[T any](value T, err error) T {
 
 func house() *authority.Authority { return must(authority.New("house", time.Now(), 1000*hour)) }
 
-// TestTrust: an authority keeps those that are trusted beside it, wherever in the file its own certificate stands, and
+// TestTrust: a CA keeps those that are trusted beside it, wherever in the file its own certificate stands, and
 // says them to whoever gets a certificate.
 func TestTrust(t *testing.T) {
 	old, home := house(), house()
@@ -55,7 +55,7 @@ func TestTrust(t *testing.T) {
 	}
 	who := identity.Identity{Witness: "house", Kind: identity.Host, Name: "db1"}
 	leaf := must(identity.Certificates(must(home.Sign(must(authority.NewKey()).Public(), who, time.Now(), hour))))
-	if err := home.Trust(leaf...); err == nil || !strings.Contains(err.Error(), "no authority") {
+	if err := home.Trust(leaf...); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
 		t.Errorf("a host as an authority: %v", err)
 	}
 }
@@ -141,7 +141,7 @@ func FuzzRequestedKey(f *testing.F) {
 	})
 }
 
-// FuzzFiles reads any files as those of an authority.
+// FuzzFiles reads any files as those of a CA.
 func FuzzFiles(f *testing.F) {
 	a := house()
 	key := must(a.KeyPEM())

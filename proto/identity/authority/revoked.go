@@ -16,7 +16,7 @@ import (
 // maxSerial is how many bits a certificate's serial number has at most (RFC 5280).
 const maxSerial = 160
 
-// Revoke adds certificates to a list of revoked ones; an empty list begins a new one. The authority's own certificate
+// Revoke adds certificates to a list of revoked ones; an empty list begins a new one. The CA's own certificate
 // cannot be among them: with it all others would be refused.
 func (a *Authority) Revoke(list []byte, now time.Time, certs ...*x509.Certificate) ([]byte, error) {
 	var serials []*big.Int
@@ -33,7 +33,7 @@ func (a *Authority) Revoke(list []byte, now time.Time, certs ...*x509.Certificat
 	return a.RevokeSerials(list, now, serials...)
 }
 
-// RevokeSerials does the same by the certificates' serial numbers, for those that nobody has a copy of.
+// RevokeSerials is like Revoke, for certificates of which only the serial number is known.
 func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.Int) ([]byte, error) {
 	next := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now, NextUpdate: a.cert.NotAfter}
 	if len(bytes.TrimSpace(list)) > 0 {
@@ -69,7 +69,7 @@ func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.In
 	return encode(blockRevoked, raw), nil
 }
 
-// readRevoked reads the one list that this authority has signed. A second one behind it would be lost in the next.
+// readRevoked reads the one list that this CA has signed. A second one behind it would be lost in the next.
 func (a *Authority) readRevoked(list []byte) (*x509.RevocationList, error) {
 	block, rest := pem.Decode(textfile.Decode(list))
 	if block == nil || block.Type != blockRevoked {

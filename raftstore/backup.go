@@ -18,7 +18,7 @@ import (
 // Snapshot writes the machine's state to disk now and shortens the log. Raft does it by itself every 8192
 // entries.
 func (s *Store) Snapshot(ctx context.Context) error {
-	return s.do(ctx, func() error {
+	return s.runRequest(ctx, func() error {
 		err := s.raft.Snapshot().Error()
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
@@ -38,13 +38,13 @@ const (
 
 type backupMeta struct{ Index, Term, Size uint64 }
 
-func checksum() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
+func crcTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // BackupSnapshot takes a snapshot on this node and writes it out, for Restore. A follower's may lack what the
 // leader accepted last.
 func (s *Store) BackupSnapshot(ctx context.Context, w io.Writer) error {
 	var taken raft.SnapshotFuture
-	err := s.do(ctx, func() error {
+	err := s.runRequest(ctx, func() error {
 		taken = s.raft.Snapshot()
 		return taken.Error()
 	})
@@ -60,7 +60,7 @@ func (s *Store) BackupSnapshot(ctx context.Context, w io.Writer) error {
 }
 
 func writeBackup(w io.Writer, meta backupMeta, content io.Reader) error {
-	sum := crc32.New(checksum())
+	sum := crc32.New(crcTable())
 	all := io.MultiWriter(w, sum)
 	_, err := io.WriteString(all, backupHead)
 	if err == nil {
@@ -79,7 +79,7 @@ func writeBackup(w io.Writer, meta backupMeta, content io.Reader) error {
 }
 
 func readBackup(r io.Reader) (meta backupMeta, content []byte, err error) {
-	sum := crc32.New(checksum())
+	sum := crc32.New(crcTable())
 	all := io.TeeReader(r, sum)
 	head := make([]byte, len(backupHead))
 	if _, err := io.ReadFull(all, head); err != nil || string(head) != backupHead {
@@ -133,7 +133,7 @@ func Restore(r Restoration) (result any, err error) {
 		return nil, err
 	}
 	state := snapshot{}
-	if state.applied, err = restore(r.Machine, bytes.NewReader(content)); err != nil {
+	if state.applied, err = restoreMachine(r.Machine, bytes.NewReader(content)); err != nil {
 		return nil, err
 	}
 	// The new group continues above the old index and term, which clients may have seen.
@@ -171,7 +171,7 @@ func (r Restoration) writeGroup(meta backupMeta, state snapshot) error {
 	if err != nil {
 		return err
 	}
-	self := Server{ID: r.Self.ID, Address: r.Self.Address}.raft()
+	self := Server{ID: r.Self.ID, Address: r.Self.Address}.toRaft()
 	group := raft.Configuration{Servers: []raft.Server{self}}
 	_, addresses := raft.NewInmemTransport(raft.ServerAddress(r.Self.Address)) // only encodes them
 	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, group, meta.Index, addresses)

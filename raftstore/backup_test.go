@@ -41,43 +41,43 @@ func TestRestore(t *testing.T) {
 			t.Fatalf("restore: %v, %v", result, err)
 		}
 		g := newGroup(t)
-		x := g.add("x", func(o *raftstore.Options) { o.Dir = dir })
+		x := g.addNode("x", func(o *raftstore.Options) { o.Dir = dir })
 		if l := g.leader(); l.CurrentTerm() <= was.Term || l.Status().Last <= was.Last {
 			t.Errorf("the new group is at %+v, the old one was at %+v", l.Status(), was)
 		}
 		entries = append(entries, "a new generation")
-		g.settled(entries, x)
+		g.awaitSettled(entries, x)
 		for _, id := range []string{"y", "z"} {
-			g.add(id, nil)
+			g.addNode(id, nil)
 			if err := x.AddServer(t.Context(), server(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		g.propose(x, "more")
-		g.settled(append(entries, "more"), x, g.nodes["y"], g.nodes["z"])
-		g.stop("x")
-		g.start("x")
-		g.settled(append(entries, "more"), x)
+		g.awaitSettled(append(entries, "more"), x, g.nodes["y"], g.nodes["z"])
+		g.stopNode("x")
+		g.startNode("x")
+		g.awaitSettled(append(entries, "more"), x)
 		g.noFaults()
 	})
 }
 
-// A node that was restored is a member of the old group by that one's log, and is on the list of peers that were started
-// on emptied directories. Neither takes it in.
+// A node that was restored is a member of the old group by that one's log, and is on the list of peers that were
+// started on emptied directories. Neither takes it in.
 func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 	for name, emptied := range map[string]bool{"as they were": false, "on emptied directories": true} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
 				g.propose(g.leader(), "old")
-				g.settled([]string{"old"}, g.nodes["a"])
+				g.awaitSettled([]string{"old"}, g.nodes["a"])
 				var text bytes.Buffer
 				if err := g.nodes["a"].BackupSnapshot(t.Context(), &text); err != nil {
 					t.Fatal(err)
 				}
 				dir, first := filepath.Join(t.TempDir(), "new"), g.nodes["b"].options.Bootstrap
 				for _, id := range []string{"a", "b", "c"} {
-					g.stop(id)
+					g.stopNode(id)
 				}
 				if _, err := raftstore.Restore(raftstore.Restoration{
 					Dir: dir, Self: server("a"), Backup: &text, Machine: &notes{},
@@ -87,18 +87,18 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 				}
 				for _, id := range []string{"b", "c"} {
 					if emptied {
-						g.add(id, func(o *raftstore.Options) { o.Bootstrap = first })
+						g.addNode(id, func(o *raftstore.Options) { o.Bootstrap = first })
 					} else {
-						g.start(id)
+						g.startNode(id)
 					}
 				}
 				if !emptied { // emptied nodes found no group
 					g.propose(g.leader(), "by the others")
 				}
-				a := g.add("a", func(o *raftstore.Options) { o.Dir = dir })
+				a := g.addNode("a", func(o *raftstore.Options) { o.Dir = dir })
 				time.Sleep(10 * time.Second)
 				g.propose(a, "more")
-				g.settled([]string{"old", "restored", "more"}, a)
+				g.awaitSettled([]string{"old", "restored", "more"}, a)
 				if members := a.Servers(); len(members) != 1 {
 					t.Errorf("members %v", members)
 				}
@@ -112,13 +112,13 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 					t.Errorf("the log grew from %d to %d", last, got)
 				}
 				for _, id := range []string{"b", "c"} { // as they should have been started
-					g.stop(id)
-					g.add(id, nil)
+					g.stopNode(id)
+					g.addNode(id, nil)
 					if err := a.AddServer(t.Context(), server(id)); err != nil {
 						t.Fatal(err)
 					}
 				}
-				g.settled([]string{"old", "restored", "more"}, a, g.nodes["b"], g.nodes["c"])
+				g.awaitSettled([]string{"old", "restored", "more"}, a, g.nodes["b"], g.nodes["c"])
 				g.noFaults()
 			})
 		})

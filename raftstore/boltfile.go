@@ -31,7 +31,7 @@ func checkBolt(path string) (used bool, err error) {
 }
 
 func (b *boltFile) check() error {
-	if err := b.readHeads(); err != nil {
+	if err := b.readMetaPages(); err != nil {
 		return err
 	}
 	info, err := b.from.Stat()
@@ -108,7 +108,7 @@ type boltFile struct {
 
 // readMetaPages reads the first two pages. Transactions write them alternately, with a write smaller than a
 // sector, so an invalid one means corruption and not a torn write.
-func (b *boltFile) readHeads() error {
+func (b *boltFile) readMetaPages() error {
 	b.pageSize = 4096 // so much of the first one is there with any size
 	var transactions [2]uint64
 	order := binary.NativeEndian
@@ -137,7 +137,7 @@ func (b *boltFile) readHeads() error {
 }
 
 // readPage reads a page and its overflow pages. None may have been visited before.
-func (b *boltFile) page(id uint64, as pageUse) (page []byte, flags uint16, count int, err error) {
+func (b *boltFile) readPage(id uint64, as pageUse) (page []byte, flags uint16, count int, err error) {
 	if id < 2 || id >= b.pages {
 		return nil, 0, 0, fmt.Errorf("page %d does not exist", id)
 	}
@@ -165,7 +165,7 @@ func (b *boltFile) page(id uint64, as pageUse) (page []byte, flags uint16, count
 
 // checkTree goes through a page of a bucket and all below it. Its keys lie from low up to but without high.
 func (b *boltFile) checkTree(bucket string, id uint64, low, high []byte) error {
-	page, flags, count, err := b.page(id, pageOfTree)
+	page, flags, count, err := b.readPage(id, pageOfTree)
 	if err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func (b *boltFile) checkFree() error {
 	if b.free == noFreeList {
 		return nil
 	}
-	page, flags, count, err := b.page(b.free, pageOfTree)
+	page, flags, count, err := b.readPage(b.free, pageOfTree)
 	if err != nil {
 		return err
 	}

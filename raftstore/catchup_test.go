@@ -18,7 +18,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 		g := newGroup(t)
 		first := []raftstore.Server{server("a"), server("b"), server("c")}
 		for _, s := range first {
-			g.add(s.ID, func(o *raftstore.Options) {
+			g.addNode(s.ID, func(o *raftstore.Options) {
 				o.Dir, o.Bootstrap, o.TrailingLogs = t.TempDir(), first, 5
 			})
 		}
@@ -27,18 +27,18 @@ func TestCatchUpBySnapshot(t *testing.T) {
 		flow := startFlow(g, l)
 		for range 2 {
 			flow.pass(20)
-			g.stop(f.id)
+			g.stopNode(f.id)
 			flow.pass(20)
 			if err := l.Snapshot(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			g.start(f.id)
+			g.startNode(f.id)
 			flow.pass(20)
 		}
 		flow.stop()
-		g.stop(f.id)
-		g.start(f.id)
-		g.settled(flow.accepted, g.nodes["a"], g.nodes["b"], g.nodes["c"])
+		g.stopNode(f.id)
+		g.startNode(f.id)
+		g.awaitSettled(flow.accepted, g.nodes["a"], g.nodes["b"], g.nodes["c"])
 		g.noFaults()
 	})
 }

@@ -161,9 +161,9 @@ func TestChaosOfDisks(t *testing.T) {
 			n := g.nodes[ids[rand.IntN(3)]]
 			switch rand.IntN(4) {
 			case 0:
-				g.stop(n.id)
+				g.stopNode(n.id)
 				time.Sleep(time.Duration(rand.IntN(1500)) * time.Millisecond)
-				g.start(n.id)
+				g.startNode(n.id)
 			case 1:
 				g.network.Reset(n.id)
 			case 2:

@@ -15,22 +15,22 @@ import (
 // Checksums are local: they are stripped on reading and never sent. Values from earlier releases have none and
 // are accepted unchecked.
 
-// seal begins every checksum. No entry, and no term or candidate, ends like this by itself.
-const seal = "\x00c1"
+// checksumMark begins every checksum. No entry, and no term or candidate, ends like this by itself.
+const checksumMark = "\x00c1"
 
-const sealed = len(seal) + crc32.Size
+const checksumSize = len(checksumMark) + crc32.Size
 
-func appendSeal(to []byte, sum uint32) []byte {
-	return binary.BigEndian.AppendUint32(append(to, seal...), sum)
+func appendChecksum(to []byte, sum uint32) []byte {
+	return binary.BigEndian.AppendUint32(append(to, checksumMark...), sum)
 }
 
-// unseal splits off a seal, if there is one.
-func unseal(b []byte) (content []byte, sum uint32, found bool) {
-	at := len(b) - sealed
-	if at < 0 || string(b[at:at+len(seal)]) != seal {
+// splitChecksum splits off a seal, if there is one.
+func splitChecksum(b []byte) (content []byte, sum uint32, found bool) {
+	at := len(b) - checksumSize
+	if at < 0 || string(b[at:at+len(checksumMark)]) != checksumMark {
 		return b, 0, false
 	}
-	return b[:at], binary.BigEndian.Uint32(b[at+len(seal):]), true
+	return b[:at], binary.BigEndian.Uint32(b[at+len(checksumMark):]), true
 }
 
 // checkedLog is a log whose entries carry their checksum in Extensions, raft's place for what is kept beside
@@ -42,9 +42,9 @@ func entrySum(e *raft.Log, extensions []byte) uint32 {
 	head = binary.BigEndian.AppendUint64(head, e.Term)
 	head = append(head, byte(e.Type))
 	head = binary.BigEndian.AppendUint64(head, uint64(len(extensions)))
-	sum := crc32.Checksum(head, checksum())
-	sum = crc32.Update(sum, checksum(), extensions)
-	return crc32.Update(sum, checksum(), e.Data)
+	sum := crc32.Checksum(head, crcTable())
+	sum = crc32.Update(sum, crcTable(), extensions)
+	return crc32.Update(sum, crcTable(), e.Data)
 }
 
 func (l checkedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
@@ -53,7 +53,7 @@ func (l checkedLog) StoreLogs(entries []*raft.Log) error {
 	all := make([]*raft.Log, len(entries))
 	for i, e := range entries {
 		c := *e // raft's own must stay as it is
-		c.Extensions = appendSeal(bytes.Clone(e.Extensions), entrySum(e, e.Extensions))
+		c.Extensions = appendChecksum(bytes.Clone(e.Extensions), entrySum(e, e.Extensions))
 		all[i] = &c
 	}
 	return l.LogStore.StoreLogs(all)
@@ -66,7 +66,7 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 	if e.Index != index {
 		return fmt.Errorf("entry %d is %w: its stored index is %d", index, ErrDamaged, e.Index)
 	}
-	content, sum, found := unseal(e.Extensions)
+	content, sum, found := splitChecksum(e.Extensions)
 	if found && sum != entrySum(e, content) || !found && len(e.Extensions) > 0 {
 		return fmt.Errorf("entry %d is %w: its checksum is wrong", index, ErrDamaged)
 	}
@@ -81,11 +81,11 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 type checkedStable struct{ raft.StableStore }
 
 func valueSum(key, value []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, checksum()), checksum(), value)
+	return crc32.Update(crc32.Checksum(key, crcTable()), crcTable(), value)
 }
 
 func (s checkedStable) Set(key, value []byte) error {
-	return s.StableStore.Set(key, appendSeal(bytes.Clone(value), valueSum(key, value)))
+	return s.StableStore.Set(key, appendChecksum(bytes.Clone(value), valueSum(key, value)))
 }
 
 func (s checkedStable) SetUint64(key []byte, value uint64) error {
@@ -97,7 +97,7 @@ func (s checkedStable) Get(key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	content, sum, found := unseal(value)
+	content, sum, found := splitChecksum(value)
 	if found && sum != valueSum(key, content) {
 		return nil, fmt.Errorf("%s is %w: its checksum is wrong", key, ErrDamaged)
 	}

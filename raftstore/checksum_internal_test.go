@@ -51,7 +51,7 @@ func TestChecksumsAreNotSeen(t *testing.T) {
 			t.Errorf("%s is %q, %v", key, got, err)
 		}
 	}
-	if _, err := stable.Get([]byte("none")); err == nil || !absent(err) {
+	if _, err := stable.Get([]byte("none")); err == nil || !isNotFound(err) {
 		t.Errorf("a key that is not there: %v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestChecksumsFindDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if term, err := stable.GetUint64([]byte(keyTerm)); !errors.Is(err, ErrDamaged) && (err == nil || !absent(err)) {
+		if term, err := stable.GetUint64([]byte(keyTerm)); !errors.Is(err, ErrDamaged) && (err == nil || !isNotFound(err)) {
 			t.Errorf("term %d, %v", term, err)
 		}
 	}

@@ -29,8 +29,8 @@ type confirmations struct {
 	term  uint64                       // the newest term in which something was accepted
 	peers map[raft.ServerID]acceptance // in that term; empty for a new one, so no answer outlives its term
 
-	changed bell
-	asked   bell // signals a new waiter for changed
+	changed broadcast
+	asked   broadcast // signals a new waiter for changed
 }
 
 // acceptance is what a peer has accepted in the present term.
@@ -39,11 +39,11 @@ type acceptance struct {
 	match uint64 // the highest index that the peer's log is known to share with ours
 }
 
-func (c *confirmations) number() uint64 { return c.sequence.Add(1) }
+func (c *confirmations) nextNumber() uint64 { return c.sequence.Add(1) }
 
-// accepted notes that peer accepted the send of that number as from the leader of term. Called on the
+// recordAcceptance notes that peer accepted the send of that number as from the leader of term. Called on the
 // goroutines of raft that replicate to the peer.
-func (c *confirmations) accepted(peer raft.ServerID, term, number, match uint64) {
+func (c *confirmations) recordAcceptance(peer raft.ServerID, term, number, match uint64) {
 	c.mu.Lock()
 	if term > c.term {
 		c.term = term
@@ -54,26 +54,26 @@ func (c *confirmations) accepted(peer raft.ServerID, term, number, match uint64)
 		c.peers[peer] = acceptance{send: max(a.send, number), match: max(a.match, match)}
 	}
 	c.mu.Unlock()
-	c.changed.ring()
+	c.changed.wakeAll()
 }
 
-// wait returns a channel that is closed by the next change.
-func (c *confirmations) wait() <-chan struct{} {
-	changed := c.changed.rung()
-	c.asked.ring()
+// nextChange returns a channel that is closed by the next change.
+func (c *confirmations) nextChange() <-chan struct{} {
+	changed := c.changed.nextSignal()
+	c.asked.wakeAll()
 	return changed
 }
 
 // nextWaiter returns a channel that is closed once a caller waits for a change.
-func (c *confirmations) awaited() <-chan struct{} {
-	asked := c.asked.rung() // before the check, so that no waiter is missed
-	if c.changed.awaited() {
-		c.asked.ring()
+func (c *confirmations) nextWaiter() <-chan struct{} {
+	asked := c.asked.nextSignal() // before the check, so that no waiter is missed
+	if c.changed.hasWaiters() {
+		c.asked.wakeAll()
 	}
 	return asked
 }
 
-func (c *confirmations) of(peer raft.ServerID, term uint64) acceptance {
+func (c *confirmations) acceptanceOf(peer raft.ServerID, term uint64) acceptance {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term != c.term {
@@ -82,9 +82,9 @@ func (c *confirmations) of(peer raft.ServerID, term uint64) acceptance {
 	return c.peers[peer]
 }
 
-// quorum returns the highest number n such that a quorum of the voters accepted, in term, a send numbered n
+// quorumNumber returns the highest number n such that a quorum of the voters accepted, in term, a send numbered n
 // or higher. This node accepts itself, if it is a voter, without a message; for everything up to now.
-func (c *confirmations) quorum(servers []raft.Server, self raft.ServerID, term uint64) uint64 {
+func (c *confirmations) quorumNumber(servers []raft.Server, self raft.ServerID, term uint64) uint64 {
 	upToNow := c.sequence.Load()
 	var highest []uint64
 	for _, s := range servers {
@@ -93,7 +93,7 @@ func (c *confirmations) quorum(servers []raft.Server, self raft.ServerID, term u
 		case s.ID == self:
 			highest = append(highest, upToNow)
 		default:
-			highest = append(highest, c.of(s.ID, term).send)
+			highest = append(highest, c.acceptanceOf(s.ID, term).send)
 		}
 	}
 	if len(highest) == 0 {
@@ -106,7 +106,7 @@ func (c *confirmations) quorum(servers []raft.Server, self raft.ServerID, term u
 // Mark returns a number for a question that has arrived now. Every message to a peer that is begun after
 // this call has a higher number; every one begun before it, a lower one.
 func (s *Store) Mark() uint64 {
-	mark := s.confirm.number()
+	mark := s.confirm.nextNumber()
 	s.confirm.marked.Store(mark)
 	return mark
 }
@@ -121,7 +121,7 @@ func (s *Store) Confirmed(term uint64) (mark uint64, leading bool) {
 	if s.leadingTerm() != term {
 		return 0, false
 	}
-	mark = s.confirm.quorum(s.configuration().Servers, s.id, term)
+	mark = s.confirm.quorumNumber(s.latestConfiguration().Servers, s.id, term)
 	// This node's own consent is that it still leads after all the others' were counted. The state is read
 	// before the term: terms only rise, and this node led this one, so a leader found with this term still
 	// afterwards led it when the state was read.
@@ -133,7 +133,7 @@ func (s *Store) Confirmed(term uint64) (mark uint64, leading bool) {
 
 // ConfirmChanged returns a channel that is closed when the result of Confirmed may have changed. Take it
 // before calling Confirmed, or a change in between is missed. One such channel serves all that wait.
-func (s *Store) ConfirmChanged() <-chan struct{} { return s.confirm.wait() }
+func (s *Store) ConfirmChanged() <-chan struct{} { return s.confirm.nextChange() }
 
 // Hurry sends messages to all peers now instead of with the next heartbeat. Raft's own result is ignored, see
 // confirmations.

@@ -57,9 +57,9 @@ func TestQuorum(t *testing.T) {
 			var c confirmations
 			c.sequence.Store(100)
 			for _, a := range test.answers {
-				c.accepted(a.from, a.term, a.number, 0)
+				c.recordAcceptance(a.from, a.term, a.number, 0)
 			}
-			if got := c.quorum(test.servers, self, 5); got != test.want {
+			if got := c.quorumNumber(test.servers, self, 5); got != test.want {
 				t.Errorf("got %d, want %d", got, test.want)
 			}
 		})

@@ -96,7 +96,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
 		for _, id := range []string{"d", "e"} {
-			g.add(id, nil)
+			g.addNode(id, nil)
 			d := server(id)
 			d.Nonvoter = true
 			if err := l.AddServer(t.Context(), d); err != nil {

@@ -20,18 +20,18 @@ type contacts struct {
 }
 
 type contact struct {
-	heard time.Time // on this node's clock; zero if never
-	asked time.Time // when the message was sent that it answered then
-	lost  bool
+	answeredAt time.Time // on this node's clock; zero if never
+	sentAt     time.Time // when the message was sent that it answered then
+	lost       bool
 }
 
-// note is called after each message to a peer, which was sent at asked.
-func (c *contacts) note(peer raft.ServerID, asked time.Time, failure error) {
+// recordResult is called after each message to a peer, which was sent at asked.
+func (c *contacts) recordResult(peer raft.ServerID, asked time.Time, failure error) {
 	c.mu.Lock()
 	before := c.peers[peer]
-	after := contact{heard: before.heard, asked: before.asked, lost: true}
+	after := contact{answeredAt: before.answeredAt, sentAt: before.sentAt, lost: true}
 	if failure == nil {
-		after.heard, after.asked, after.lost = clock.Now(), asked, false
+		after.answeredAt, after.sentAt, after.lost = clock.Now(), asked, false
 	}
 	c.peers[peer] = after
 	c.mu.Unlock()
@@ -43,7 +43,7 @@ func (c *contacts) note(peer raft.ServerID, asked time.Time, failure error) {
 	}
 }
 
-func (c *contacts) of(peer raft.ServerID) contact {
+func (c *contacts) lastContact(peer raft.ServerID) contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peers[peer]

@@ -132,8 +132,8 @@ func copied(t *testing.T, from string) string {
 	return to
 }
 
-// sentence says what an error lacks that must name the file and say what to do.
-func sentence(err error, file string) string {
+// checkErrorText says what an error lacks that must name the file and say what to do.
+func checkErrorText(err error, file string) string {
 	for _, want := range []string{file, "is damaged", "replace this one", "docs/nodes.md"} {
 		if !strings.Contains(err.Error(), want) {
 			return fmt.Sprintf("error %q lacks %q", err, want)
@@ -147,7 +147,7 @@ func (k kept) afterDamage(dir string) (refused bool, problem string) {
 	got, err := readAll(dir)
 	switch {
 	case err != nil:
-		return true, sentence(err, filepath.Join(dir, logFile))
+		return true, checkErrorText(err, filepath.Join(dir, logFile))
 	case !reflect.DeepEqual(got, k):
 		return false, "opened with another content"
 	}
@@ -293,7 +293,7 @@ func TestFirstStartCutShort(t *testing.T) {
 		if err := begin(filepath.Join(dir, logFile)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := testStores(dir); err == nil || sentence(err, logFile) != "" {
+		if _, err := testStores(dir); err == nil || checkErrorText(err, logFile) != "" {
 			t.Errorf("%s in the place of a log: %v", name, err)
 		}
 	}

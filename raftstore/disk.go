@@ -53,11 +53,11 @@ func newDisk(limit time.Duration, fault func(error)) *disk {
 // steps is in how many parts the limit is measured.
 const steps = 8
 
-// call times one call. The timers run on goroutines of their own: the caller may never come back.
-func (d *disk) call(what string, f func() error) error {
+// timeCall times one call. The timers run on goroutines of their own: the caller may never come back.
+func (d *disk) timeCall(what string, f func() error) error {
 	var returned atomic.Bool
-	first := d.count(what, &returned, steps)
-	err := protect(f)
+	first := d.scheduleStallCheck(what, &returned, steps)
+	err := recoverDamage(f)
 	returned.Store(true)
 	first.Stop()
 	return err
@@ -66,49 +66,49 @@ func (d *disk) call(what string, f func() error) error {
 // scheduleStallCheck counts down the remaining steps of a call's timeout. A step that fires late does not count:
 // the process was paused or starved of CPU, which is no disk fault. Exiting then would only add load to the other
 // nodes.
-func (d *disk) count(what string, returned *atomic.Bool, left int) *time.Timer {
+func (d *disk) scheduleStallCheck(what string, returned *atomic.Bool, left int) *time.Timer {
 	step := d.limit / steps
 	due := d.now().Add(step)
 	return time.AfterFunc(step, func() {
 		switch {
 		case returned.Load():
 		case d.now().Sub(due) > step/4:
-			d.count(what, returned, left)
+			d.scheduleStallCheck(what, returned, left)
 		case left > 1:
-			d.count(what, returned, left-1)
+			d.scheduleStallCheck(what, returned, left-1)
 		default:
-			d.report(fmt.Errorf("the disk hangs: %s has not returned for %v", what, d.limit))
+			d.reportFault(fmt.Errorf("the disk hangs: %s has not returned for %v", what, d.limit))
 		}
 	})
 }
 
-func (d *disk) report(err error) {
+func (d *disk) reportFault(err error) {
 	d.mu.Lock()
 	closed := d.closed
 	d.mu.Unlock()
 	if !closed {
-		d.fault(advise(err))
+		d.fault(withRemedy(err))
 	}
 }
 
 // read runs a read-only call. A missing entry or key is not a fault.
 func (d *disk) read(what string, f func() error) error {
-	err := d.call(what, f)
-	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !absent(err) {
-		d.report(fmt.Errorf("%s: %w", what, err))
+	err := d.timeCall(what, f)
+	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !isNotFound(err) {
+		d.reportFault(fmt.Errorf("%s: %w", what, err))
 	}
 	return err
 }
 
-// absent recognizes a missing key as raft does: by the text, there is no sentinel.
-func absent(err error) bool { return err.Error() == "not found" }
+// isNotFound recognizes a missing key as raft does: by the text, there is no sentinel.
+func isNotFound(err error) bool { return err.Error() == "not found" }
 
 // write is a call that raft tries again when it fails.
 func (d *disk) write(what string, f func() error) error {
-	err := d.call(what, f)
+	err := d.timeCall(what, f)
 	if errors.Is(err, ErrDamaged) {
 		// bbolt was left in the middle of it: what it wrote next might not fit what it wrote before.
-		d.report(fmt.Errorf("%s: %w", what, err))
+		d.reportFault(fmt.Errorf("%s: %w", what, err))
 		return err
 	}
 	d.mu.Lock()
@@ -119,17 +119,17 @@ func (d *disk) write(what string, f func() error) error {
 		d.failing = nil
 	case err != nil && d.failing == nil:
 		d.failing = time.AfterFunc(d.limit, func() {
-			d.report(fmt.Errorf("nothing could be written for %v: %s: %w", d.limit, what, err))
+			d.reportFault(fmt.Errorf("nothing could be written for %v: %s: %w", d.limit, what, err))
 		})
 	}
 	return err
 }
 
-// must is a call that has to succeed.
-func (d *disk) must(what string, f func() error) error {
-	err := d.call(what, f)
+// mustSucceed is a call that has to succeed.
+func (d *disk) mustSucceed(what string, f func() error) error {
+	err := d.timeCall(what, f)
 	if err != nil {
-		d.report(fmt.Errorf("%s: %w", what, err))
+		d.reportFault(fmt.Errorf("%s: %w", what, err))
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) error {
 	l.truncated = truncated && err != nil
 	l.mu.Unlock()
 	if truncated && err != nil {
-		l.report(fmt.Errorf("write log entries in the place of others: %w", err))
+		l.reportFault(fmt.Errorf("write log entries in the place of others: %w", err))
 	}
 	return err
 }
@@ -226,7 +226,7 @@ func newWatchedStable(s raft.StableStore, d *disk) watchedStable {
 }
 
 func (s watchedStable) Set(key, value []byte) error {
-	if err := s.must("write "+string(key), func() error { return s.stable.Set(key, value) }); err != nil {
+	if err := s.mustSucceed("write "+string(key), func() error { return s.stable.Set(key, value) }); err != nil {
 		return err
 	}
 	if !bytes.Equal(key, []byte(keyVoteCandidate)) || *s.voteTerm == 0 {
@@ -234,7 +234,7 @@ func (s watchedStable) Set(key, value []byte) error {
 	}
 	term := *s.voteTerm
 	*s.voteTerm = 0
-	return s.must("write "+keyVoteTerm, func() error { return s.stable.SetUint64([]byte(keyVoteTerm), term) })
+	return s.mustSucceed("write "+keyVoteTerm, func() error { return s.stable.SetUint64([]byte(keyVoteTerm), term) })
 }
 
 func (s watchedStable) SetUint64(key []byte, value uint64) error {
@@ -243,15 +243,15 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 		*s.voteTerm = value
 		return nil
 	case keyTerm:
-		return s.raise(value)
+		return s.raiseTerm(value)
 	}
-	return s.must("write "+string(key), func() error { return s.stable.SetUint64(key, value) })
+	return s.mustSucceed("write "+string(key), func() error { return s.stable.SetUint64(key, value) })
 }
 
-// raise writes the term, and never a lower one than before. It may be called on raft's main goroutine and on
+// raiseTerm writes the term, and never a lower one than before. It may be called on raft's main goroutine and on
 // those of heartbeats at once; they take turns, so that the order of the writes is that of the comparisons.
-func (s watchedStable) raise(term uint64) error {
-	return s.must("write "+keyTerm, func() error {
+func (s watchedStable) raiseTerm(term uint64) error {
+	return s.mustSucceed("write "+keyTerm, func() error {
 		highest := <-s.raising
 		defer func() { s.raising <- highest }()
 		if term < highest {

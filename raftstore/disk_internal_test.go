@@ -187,7 +187,7 @@ func TestStarvedProcessIsNoFault(t *testing.T) {
 			}
 			return time.Now().Add(time.Duration(late.Load()))
 		}
-		_ = d.call("write", func() error {
+		_ = d.timeCall("write", func() error {
 			time.Sleep(10 * time.Second)
 			if faults.Load() > 0 {
 				t.Error("a fault was reported")

@@ -74,7 +74,7 @@ func TestFollowerDiskFailsForAMoment(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			f.disk.FailWrites(nil)
-			g.settled(entries, f)
+			g.awaitSettled(entries, f)
 		}
 		g.noFaults()
 	})
@@ -145,17 +145,17 @@ func TestRestart(t *testing.T) {
 			l := g.leader()
 			g.propose(l, e)
 			entries = append(entries, e)
-			g.stop(l.id)
-			g.start(l.id)
+			g.stopNode(l.id)
+			g.startNode(l.id)
 		}
 		for _, id := range []string{"a", "b", "c"} {
-			g.stop(id)
+			g.stopNode(id)
 		}
 		for _, id := range []string{"a", "b", "c"} {
-			g.start(id)
+			g.startNode(id)
 		}
 		l := g.leader()
-		g.settled(entries, l, g.followers(l)[0], g.followers(l)[1])
+		g.awaitSettled(entries, l, g.followers(l)[0], g.followers(l)[1])
 		g.noFaults()
 	})
 }

@@ -47,10 +47,10 @@ func TestFirstStartOnAFullDisk(t *testing.T) {
 
 // TestMachineIsNotDamage: a machine that cannot open a file says nothing about the file.
 func TestMachineIsNotDamage(t *testing.T) {
-	if !ofMachine(&os.PathError{Op: "open", Path: "raft.db", Err: syscall.EMFILE}) {
+	if !isSystemError(&os.PathError{Op: "open", Path: "raft.db", Err: syscall.EMFILE}) {
 		t.Error("too many open files counts as damage")
 	}
-	if ofMachine(errors.New("page 3 is neither free nor in use")) {
+	if isSystemError(errors.New("page 3 is neither free nor in use")) {
 		t.Error("damage counts as an error of the machine")
 	}
 }

@@ -33,7 +33,7 @@ func checkFormat(dir string, insecure bool) error {
 		}
 		return writeFormat(dir, insecure)
 	case err != nil:
-		return fmt.Errorf("read the format of the data directory: %w", advise(err))
+		return fmt.Errorf("read the format of the data directory: %w", withRemedy(err))
 	}
 	name, rest, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
 	number, kind, _ := strings.Cut(rest, " ")
@@ -59,7 +59,7 @@ func checkFormat(dir string, insecure bool) error {
 // remains of a format file that was being written.
 func mustBeEmpty(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the data directory: %w", advise(err))
+		return fmt.Errorf("make the data directory: %w", withRemedy(err))
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -82,7 +82,7 @@ func writeFormat(dir string, insecure bool) error {
 		text += " " + formatInsecure
 	}
 	if err := WriteFile(path, []byte(text+"\n")); err != nil {
-		return fmt.Errorf("write the format of the data directory: %w", advise(err))
+		return fmt.Errorf("write the format of the data directory: %w", withRemedy(err))
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func chooseFounders(self report, others []Server, reports map[string]report) (_ 
 			silent = append(silent, node.ID)
 		case theirs[self.Node] == self.Directory && listsAll(theirs, others):
 			return theirs, "" // that node saw all directories empty, this one among them
-		case !r.blank():
+		case !r.isBlank():
 			exists = true
 		}
 		founders[node.ID] = r.Directory
@@ -51,8 +51,9 @@ func listsAll(founders map[string]string, others []Server) bool {
 	})
 }
 
-// found runs on an empty node that has a list of first members, until it has founded a group or a leader admits it.
-func (s *Store) found(ctx context.Context, first []Server) {
+// runFounding runs on an empty node that has a list of first members, until it has founded a group or a leader admits
+// it.
+func (s *Store) runFounding(ctx context.Context, first []Server) {
 	// Members that were added later are not on the list. If they exist, they call this node within this delay.
 	delay := 2 * s.timing.Election
 	began, logged := clock.Now(), ""
@@ -65,7 +66,7 @@ func (s *Store) found(ctx context.Context, first []Server) {
 		founders, waiting := s.findFounders(ctx, first)
 		if founders != nil {
 			if err := s.bootstrap(founders, first); err != nil && ctx.Err() == nil {
-				s.disk.report(err)
+				s.disk.reportFault(err)
 			}
 			return
 		}
@@ -77,13 +78,13 @@ func (s *Store) found(ctx context.Context, first []Server) {
 }
 
 func (s *Store) findFounders(ctx context.Context, first []Server) (_ map[string]string, waiting string) {
-	others := s.without(first)
+	others := s.withoutSelf(first)
 	reports := s.network.probeAll(ctx, others)
 	return chooseFounders(report{identity: s.identity.get(), Claimed: s.network.claimed.Load()}, others, reports)
 }
 
-// without returns the nodes other than this one.
-func (s *Store) without(nodes []Server) []Server {
+// withoutSelf returns the nodes other than this one.
+func (s *Store) withoutSelf(nodes []Server) []Server {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node Server) bool { return node.ID == string(s.id) })
 }
 
@@ -101,7 +102,7 @@ func (s *Store) bootstrap(founders map[string]string, first []Server) error {
 	}
 	var servers []raft.Server
 	for _, node := range first {
-		servers = append(servers, node.raft())
+		servers = append(servers, node.toRaft())
 	}
 	slices.SortFunc(servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	if err := s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
@@ -131,12 +132,12 @@ func migratedFounders(self identity, others []Server, reports map[string]report)
 	return founders
 }
 
-// migrate gives an identity to a group that has none. Followers take it from the leader's next entries.
-func (s *Store) migrate(ctx context.Context, reports map[string]report) error {
+// migrateIdentity gives an identity to a group that has none. Followers take it from the leader's next entries.
+func (s *Store) migrateIdentity(ctx context.Context, reports map[string]report) error {
 	if s.identity.get().Group != "" {
 		return nil
 	}
-	founders := migratedFounders(s.identity.get(), s.without(s.Servers()), reports)
+	founders := migratedFounders(s.identity.get(), s.withoutSelf(s.Servers()), reports)
 	if founders == nil {
 		return nil
 	}

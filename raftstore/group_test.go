@@ -81,13 +81,13 @@ func newGroup(t *testing.T, ids ...string) *group {
 		first = append(first, server(id))
 	}
 	for _, id := range ids {
-		g.add(id, func(o *raftstore.Options) { o.Bootstrap = first })
+		g.addNode(id, func(o *raftstore.Options) { o.Bootstrap = first })
 	}
 	t.Cleanup(func() {
 		g.network.HealAll()
 		for _, n := range g.nodes {
 			n.disk.Resume()
-			g.stop(n.id)
+			g.stopNode(n.id)
 		}
 	})
 	return g
@@ -95,8 +95,8 @@ func newGroup(t *testing.T, ids ...string) *group {
 
 func server(id string) raftstore.Server { return raftstore.Server{ID: id, Address: id + ":1"} }
 
-// add starts a node that is new.
-func (g *group) add(id string, change func(*raftstore.Options)) *node {
+// addNode starts a node that is new.
+func (g *group) addNode(id string, change func(*raftstore.Options)) *node {
 	g.t.Helper()
 	n := &node{id: id, disk: raftstoretest.NewDisk(), faults: make(chan fault, 1)}
 	n.options = raftstore.Options{
@@ -107,12 +107,12 @@ func (g *group) add(id string, change func(*raftstore.Options)) *node {
 		change(&n.options)
 	}
 	g.nodes[id] = n
-	g.start(id)
+	g.startNode(id)
 	return n
 }
 
-// start starts a node, with the disk that it had.
-func (g *group) start(id string) *node {
+// startNode starts a node, with the disk that it had.
+func (g *group) startNode(id string) *node {
 	g.t.Helper()
 	n := g.nodes[id]
 	n.machine = &notes{}
@@ -134,7 +134,7 @@ func (g *group) start(id string) *node {
 	return n
 }
 
-func (g *group) stop(id string) {
+func (g *group) stopNode(id string) {
 	g.t.Helper()
 	if err := g.nodes[id].Close(); err != nil {
 		g.t.Errorf("close %s: %v", id, err)
@@ -191,8 +191,8 @@ func (g *group) propose(n *node, entries ...string) {
 	}
 }
 
-// settled waits until the nodes have all of want, and nothing else.
-func (g *group) settled(want []string, nodes ...*node) {
+// awaitSettled waits until the nodes have all of want, and nothing else.
+func (g *group) awaitSettled(want []string, nodes ...*node) {
 	g.t.Helper()
 	g.wait(func() bool {
 		return !slices.ContainsFunc(nodes, func(n *node) bool { return !slices.Equal(n.machine.read(), want) })
@@ -211,7 +211,7 @@ func (g *group) end() []string {
 	l := g.leader()
 	g.propose(l, "last")
 	state := l.machine.read()
-	g.settled(state, slices.Collect(maps.Values(g.nodes))...)
+	g.awaitSettled(state, slices.Collect(maps.Values(g.nodes))...)
 	return state
 }
 

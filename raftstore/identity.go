@@ -60,7 +60,7 @@ func writeIdentity(to identityStorage, id identity) error {
 		err = to.save(text)
 	}
 	if err != nil {
-		return fmt.Errorf("write the node's identity: %w", advise(err))
+		return fmt.Errorf("write the node's identity: %w", withRemedy(err))
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ type identityFile struct{ dir string }
 func (f identityFile) path() string { return filepath.Join(f.dir, "identity") }
 
 func withChecksum(text []byte) string {
-	return fmt.Sprintf("%s\n%08x\n", text, crc32.Checksum(text, checksum()))
+	return fmt.Sprintf("%s\n%08x\n", text, crc32.Checksum(text, crcTable()))
 }
 
 func (f identityFile) load() ([]byte, error) {
@@ -35,7 +35,7 @@ func (f identityFile) load() ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the node's identity: %w", advise(err))
+		return nil, fmt.Errorf("read the node's identity: %w", withRemedy(err))
 	}
 	text, _, _ := bytes.Cut(content, []byte("\n"))
 	if string(content) != withChecksum(text) {
@@ -56,7 +56,7 @@ const keyIdentity = "Identity"
 
 func (k identityKey) load() ([]byte, error) {
 	text, err := k.stable.Get([]byte(keyIdentity))
-	if err != nil && absent(err) {
+	if err != nil && isNotFound(err) {
 		return nil, nil
 	}
 	return text, err
@@ -71,5 +71,5 @@ type watchedIdentity struct {
 }
 
 func (w watchedIdentity) save(text []byte) error {
-	return w.disk.must("write the node's identity", func() error { return w.identityStorage.save(text) })
+	return w.disk.mustSucceed("write the node's identity", func() error { return w.identityStorage.save(text) })
 }

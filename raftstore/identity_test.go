@@ -21,7 +21,7 @@ func newSupervisedGroup(t *testing.T, change func(*raftstore.Options), ids ...st
 	g := newGroup(t)
 	g.supervised = true
 	for _, id := range ids {
-		g.add(id, func(o *raftstore.Options) {
+		g.addNode(id, func(o *raftstore.Options) {
 			o.Bootstrap = servers(ids...)
 			if change != nil {
 				change(o)
@@ -38,10 +38,10 @@ func servers(ids ...string) (all []raftstore.Server) {
 	return all
 }
 
-// wipe stops nodes and replaces their disks.
-func (g *group) wipe(ids ...string) {
+// wipeNode stops nodes and replaces their disks.
+func (g *group) wipeNode(ids ...string) {
 	for _, id := range ids {
-		g.stop(id)
+		g.stopNode(id)
 		g.nodes[id].disk = raftstoretest.NewDisk()
 	}
 }
@@ -85,23 +85,23 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, nil, "a", "b", "c")
 				id := g.waitUntilWhole()
-				g.stop("c")
+				g.stopNode("c")
 				g.propose(g.leader(), "accepted")
-				g.stop("a")
-				g.wipe("b")
+				g.stopNode("a")
+				g.wipeNode("b")
 				if !listed {
 					g.nodes["b"].options.Bootstrap = nil
 				}
-				g.start("b")
-				g.start("c")
+				g.startNode("b")
+				g.startNode("c")
 				g.wantNoLeader()
-				g.start("a")
+				g.startNode("a")
 				if got := g.waitUntilWhole(); got != id {
 					t.Errorf("the identity changed from %s to %s", id, got)
 				}
-				g.stop("a") // b has its vote again
+				g.stopNode("a") // b has its vote again
 				g.propose(g.leader(), "later")
-				g.settled([]string{"accepted", "later"}, g.nodes["b"], g.nodes["c"])
+				g.awaitSettled([]string{"accepted", "later"}, g.nodes["b"], g.nodes["c"])
 				g.noFaults()
 			})
 		})
@@ -120,8 +120,8 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // the second directory needs an admission of its own
-			g.wipe(f.id)
-			g.start(f.id)
+			g.wipeNode(f.id)
+			g.startNode(f.id)
 			g.wait(func() bool { return !f.Status().Empty }, func() string { return "it was not admitted" })
 			if slices.Contains(l.Servers(), server(f.id)) {
 				t.Fatal("it was admitted as a voter")
@@ -141,9 +141,9 @@ func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		l := g.leader()
 		f := g.followers(l)
-		g.stop(f[0].id)
-		g.wipe(f[1].id)
-		g.start(f[1].id)
+		g.stopNode(f[0].id)
+		g.wipeNode(f[1].id)
+		g.startNode(f[1].id)
 		_, err := l.Propose(t.Context(), []byte("x"))
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
 		g.wantNoLeader()
@@ -154,14 +154,14 @@ func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		g.propose(g.leader(), "kept")
-		g.settled([]string{"kept"}, g.nodes["a"])
+		g.awaitSettled([]string{"kept"}, g.nodes["a"])
 		was := g.nodes["a"].Status()
-		g.stop("a")
-		g.wipe("b", "c")
-		g.start("b")
-		g.start("c")
+		g.stopNode("a")
+		g.wipeNode("b", "c")
+		g.startNode("b")
+		g.startNode("c")
 		g.wantNoLeader()
-		g.start("a")
+		g.startNode("a")
 		g.wantNoLeader()
 		if is := g.nodes["a"].Status(); is.Last != was.Last || is.Group != was.Group || !g.nodes["b"].Status().Empty {
 			t.Errorf("a was %+v, and is %+v", was, is)
@@ -174,13 +174,13 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		former := g.waitUntilWhole()
-		g.wipe("a", "b", "c")
-		g.start("a")
-		g.start("b")
+		g.wipeNode("a", "b", "c")
+		g.startNode("a")
+		g.startNode("b")
 		g.wantNoLeader()
-		g.stop("b")
-		g.start("b")
-		g.start("c")
+		g.stopNode("b")
+		g.startNode("b")
+		g.startNode("c")
 		began := time.Now()
 		if id := g.waitUntilWhole(); id == former || time.Since(began) > 2*time.Second {
 			t.Errorf("identity %s after %v; the former group had %s", id, time.Since(began), former)
@@ -195,15 +195,15 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 		entries := numbered(600) // its first batch ends while it is the only member
 		g.propose(g.leader(), entries...)
 		for _, id := range []string{"b", "c"} {
-			g.add(id, nil)
+			g.addNode(id, nil)
 			if err := g.nodes["a"].AddServer(t.Context(), server(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		g.wipe("a")
+		g.wipeNode("a")
 		g.leader()
 		g.network.SetLatency(10 * time.Millisecond)
-		a := g.start("a")
+		a := g.startNode("a")
 		g.wait(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
 		g.network.Isolate("a")
 		g.wantNoLeader("b", "c")
@@ -212,7 +212,7 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 		}
 		g.network.HealAll()
 		g.waitUntilWhole()
-		g.settled(entries, a)
+		g.awaitSettled(entries, a)
 	})
 }
 
@@ -221,18 +221,18 @@ func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		for _, id := range []string{"d", "e"} {
-			g.add(id, nil)
+			g.addNode(id, nil)
 			if err := g.leader().AddServer(t.Context(), server(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		g.wipe("a", "b", "c")
-		g.start("a")
+		g.wipeNode("a", "b", "c")
+		g.startNode("a")
 		g.wantNoLeader()
-		g.stop("d")
-		g.stop("e")
-		g.start("b") // these two are never called
-		g.start("c")
+		g.stopNode("d")
+		g.stopNode("e")
+		g.startNode("b") // these two are never called
+		g.startNode("c")
 		g.wantNoLeader()
 	})
 }
@@ -247,13 +247,13 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 			}
 		}
 		other.end()
-		other.stop("c")
+		other.stopNode("c")
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		g.waitUntilWhole()
-		g.stop("c")
+		g.stopNode("c")
 		g.propose(g.leader(), "ours")
 		g.nodes["c"].disk = other.nodes["c"].disk
-		was, l := g.start("c").Status(), g.leader()
+		was, l := g.startNode("c").Status(), g.leader()
 		term := l.CurrentTerm()
 		time.Sleep(10 * time.Second)
 		if is := g.nodes["c"].Status(); is.Last != was.Last || is.Leader != "" || l.CurrentTerm() != term {
@@ -263,7 +263,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 			t.Errorf("answering: %v", got)
 		}
 		wantError(t, l.AddServer(t.Context(), server("c")), raftstore.ErrOtherLog)
-		g.stop(l.id)
+		g.stopNode(l.id)
 		g.wantNoLeader()
 	})
 }
@@ -279,24 +279,24 @@ func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		for id := range g.nodes {
-			g.stop(id)
+			g.stopNode(id)
 		}
 		dir := t.TempDir()
 		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: server("a"), Backup: &text, Machine: &notes{}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := g.add("a", func(o *raftstore.Options) { o.Dir = dir })
-		g.add("d", nil)
+		a := g.addNode("a", func(o *raftstore.Options) { o.Dir = dir })
+		g.addNode("d", nil)
 		if err := g.leader().AddServer(t.Context(), server("d")); err != nil {
 			t.Fatal(err)
 		}
-		g.start("b")
-		g.start("c")
+		g.startNode("b")
+		g.startNode("c")
 		g.propose(g.leader("a", "d"), "unrestored")
 		time.Sleep(10 * time.Second)
 		g.propose(a, "restored")
-		g.settled([]string{"last", "restored"}, a, g.nodes["d"])
+		g.awaitSettled([]string{"last", "restored"}, a, g.nodes["d"])
 		if id := a.Status().Group; id == former || id == "" || g.nodes["b"].CurrentTerm() > 100 {
 			t.Errorf("identity %q, formerly %s; b is in term %d", id, former, g.nodes["b"].CurrentTerm())
 		}
@@ -312,7 +312,7 @@ func TestDirectoryIdentity(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.waitUntilWhole()
 		for id := range g.nodes {
-			g.stop(id)
+			g.stopNode(id)
 		}
 		dir := g.nodes["a"].options.Dir
 		_, err := tryOpen(t, g, raftstore.Options{ID: "b", Dir: dir})
@@ -338,8 +338,8 @@ func TestDirectoryIdentity(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		g.start("b")
-		g.start("c")
+		g.startNode("b")
+		g.startNode("c")
 		g.wantNoLeader()
 	})
 }
@@ -350,28 +350,28 @@ func TestMigration(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.end()
 		for id := range g.nodes {
-			g.stop(id)
+			g.stopNode(id)
 		}
 		for _, n := range g.nodes {
 			if err := os.Remove(filepath.Join(n.options.Dir, "identity")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		g.start("a")
-		g.start("b")
+		g.startNode("a")
+		g.startNode("b")
 		g.propose(g.leader(), "migrating")
 		time.Sleep(5 * time.Second)
 		if id := g.leader().Status().Group; id != "" {
 			t.Fatalf("identity %s without c", id)
 		}
-		g.start("c")
+		g.startNode("c")
 		id := g.waitUntilWhole()
 		for name := range g.nodes {
-			g.stop(name)
-			if got := g.start(name).Status().Group; got != id {
+			g.stopNode(name)
+			if got := g.startNode(name).Status().Group; got != id {
 				t.Errorf("%s has the identity %q after a restart, want %s", name, got, id)
 			}
 		}
-		g.settled([]string{"last", "migrating"}, slices.Collect(maps.Values(g.nodes))...)
+		g.awaitSettled([]string{"last", "migrating"}, slices.Collect(maps.Values(g.nodes))...)
 	})
 }

@@ -49,7 +49,7 @@ func alone(t *testing.T, r *record) *Store {
 		t.Fatal(err)
 	}
 	for s.leadingTerm() == 0 {
-		<-s.leaderships.rung()
+		<-s.leaderships.nextSignal()
 	}
 	return s
 }

@@ -57,8 +57,8 @@ func (a *admissions) add(node raft.ServerID, directory string, term uint64) {
 	a.byNode[node] = admission{directory, term}
 }
 
-// directory returns the node's directory if it was admitted in this term.
-func (a *admissions) directory(node raft.ServerID, term uint64) string {
+// directoryOf returns the node's directory if it was admitted in this term.
+func (a *admissions) directoryOf(node raft.ServerID, term uint64) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if known := a.byNode[node]; known.term == term {
@@ -68,7 +68,7 @@ func (a *admissions) directory(node raft.ServerID, term uint64) string {
 }
 
 func (t *transport) labelFor(to raft.ServerID, term uint64) label {
-	return label{group: t.identity.get().Group, admit: t.admitted.directory(to, term), to: string(to)}
+	return label{group: t.identity.get().Group, admit: t.admitted.directoryOf(to, term), to: string(to)}
 }
 
 // incoming holds the fields that decide whether a request is accepted.
@@ -132,14 +132,14 @@ func checkRequest(id identity, term uint64, r incoming) error {
 	return nil
 }
 
-// receive passes a request from the network to deliver, unless it is a probe or is refused.
-func (t *transport) receive(rpc raft.RPC, deliver func(raft.RPC)) {
+// receiveRequest passes a request from the network to deliver, unless it is a probe or is refused.
+func (t *transport) receiveRequest(rpc raft.RPC, deliver func(raft.RPC)) {
 	r := parseRequest(rpc.Command)
 	if r.probe && r.to != "" {
 		t.answerProbe(rpc)
 		return
 	}
-	if err := t.accept(rpc, r); err != nil {
+	if err := t.acceptRequest(rpc, r); err != nil {
 		if rpc.Reader != nil { // what follows the request on its connection must be read before the next request
 			_, _ = io.Copy(io.Discard, rpc.Reader) // a broken connection also loses the answer
 		}
@@ -155,9 +155,9 @@ func (t *transport) receive(rpc raft.RPC, deliver func(raft.RPC)) {
 	deliver(rpc)
 }
 
-// accept returns why a request is refused. The first request that an empty node accepts makes it join the sender's
-// group, without a vote.
-func (t *transport) accept(rpc raft.RPC, r incoming) error {
+// acceptRequest returns why a request is refused. The first request that an empty node accepts makes it join the
+// sender's group, without a vote.
+func (t *transport) acceptRequest(rpc raft.RPC, r incoming) error {
 	node := t.raft.Load()
 	if node == nil {
 		return errStarting
@@ -170,7 +170,7 @@ func (t *transport) accept(rpc raft.RPC, r incoming) error {
 		return err
 	}
 	if id.mayVote() {
-		return t.stranger(node, rpc)
+		return t.refuseIfSoleVoter(node, rpc)
 	}
 	if !id.Empty || r.election {
 		return nil
@@ -192,7 +192,7 @@ func (t *transport) accept(rpc raft.RPC, r incoming) error {
 // appendAndJoin has raft append entries, and updates the identity before the leader learns of the success.
 func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesRequest, group string) {
 	answered := make(chan raft.RPCResponse, 1)
-	t.hand(raft.RPC{Command: request, RespChan: answered})
+	t.deliverToRaft(raft.RPC{Command: request, RespChan: answered})
 	var answer raft.RPCResponse
 	select {
 	case answer = <-answered:

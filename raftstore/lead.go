@@ -27,7 +27,7 @@ func (s *Store) watchLeadership(news <-chan bool) {
 			s.endLeading()
 			if leads {
 				r := s.beginLeading()
-				entering.Go(func() { s.enter(r) })
+				entering.Go(func() { s.applyBarrier(r) })
 			}
 		case <-s.closing:
 			s.endLeading()
@@ -50,26 +50,26 @@ func (s *Store) endLeading() {
 		s.leadership = nil
 	}
 	s.mu.Unlock()
-	s.leaderships.ring()
-	s.confirm.changed.ring()
+	s.leaderships.wakeAll()
+	s.confirm.changed.wakeAll()
 }
 
-// enter has a barrier applied and opens the leadership. Raft announces a leader before its state has caught up,
+// applyBarrier has a barrier applied and opens the leadership. Raft announces a leader before its state has caught up,
 // and a transfer of leadership that comes to nothing refuses barriers for a while without an announcement.
-func (s *Store) enter(r *leadership) {
+func (s *Store) applyBarrier(r *leadership) {
 	for {
 		// The barrier is in the log of some term of this node. Terms only rise: if it is the same one before
 		// and after, it is the barrier's.
 		term := s.raft.CurrentTerm()
-		_, err := s.ask(r.over, func() (any, error) {
+		_, err := s.callRaft(r.over, func() (any, error) {
 			return nil, s.raft.Barrier(s.timing.RPC).Error()
 		})
 		if err == nil && s.raft.State() == raft.Leader && s.raft.CurrentTerm() == term {
 			s.mu.Lock()
 			r.term = term
 			s.mu.Unlock()
-			s.leaderships.ring()
-			s.confirm.changed.ring()
+			s.leaderships.wakeAll()
+			s.confirm.changed.wakeAll()
 			return
 		}
 		select {
@@ -104,13 +104,13 @@ func (s *Store) Lead(ctx context.Context, work func(ctx context.Context, term ui
 			return err
 		}
 		last = r
-		hold(ctx, r, func(ctx context.Context) { work(ctx, term) })
+		runWhileLeading(ctx, r, func(ctx context.Context) { work(ctx, term) })
 	}
 }
 
 func (s *Store) nextLeadership(ctx context.Context, last *leadership) (*leadership, uint64, error) {
 	for {
-		changed := s.leaderships.rung()
+		changed := s.leaderships.nextSignal()
 		s.mu.Lock()
 		r, term := s.leadership, uint64(0)
 		if r != nil {
@@ -132,8 +132,8 @@ func (s *Store) nextLeadership(ctx context.Context, last *leadership) (*leadersh
 	}
 }
 
-// hold runs work with a context that ends with the leadership, and returns when work has.
-func hold(ctx context.Context, r *leadership, work func(context.Context)) {
+// runWhileLeading runs work with a context that ends with the leadership, and returns when work has.
+func runWhileLeading(ctx context.Context, r *leadership, work func(context.Context)) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {

@@ -166,7 +166,7 @@ func TestLeadEnds(t *testing.T) {
 			l := g.leader()
 			o := lead(t, l, nil)
 			synctest.Wait()
-			g.stop("a")
+			g.stopNode("a")
 			wantError(t, <-o.ended, raftstore.ErrClosed)
 			if got := o.held(); len(got) != 1 {
 				t.Fatalf("served terms %v, want one", got)

@@ -21,7 +21,7 @@ func newRaftLog(to *slog.Logger) hclog.Logger {
 
 // isRepetitive reports whether raft logs a message several times a second while a node is down. contacts logs the
 // outage once, and raft's election messages still show the leader.
-func chatter(message string) bool {
+func isRepetitive(message string) bool {
 	switch message {
 	case "failed to appendEntries to",
 		"failed to heartbeat to",
@@ -46,7 +46,7 @@ func chatter(message string) bool {
 // Accept is called for every line, whatever its level.
 func (l raftLog) Accept(_ string, level hclog.Level, message string, args ...any) {
 	at := slogLevel(level)
-	if chatter(message) {
+	if isRepetitive(message) {
 		at = slog.LevelDebug
 	}
 	ctx := context.Background() //nolint:forbidigo // hclog has no context to pass on
@@ -54,18 +54,18 @@ func (l raftLog) Accept(_ string, level hclog.Level, message string, args ...any
 		return
 	}
 	//nolint:sloglint // the messages are constants of raft
-	l.to.LogAttrs(ctx, at, lowered(message), attrs(args)...)
+	l.to.LogAttrs(ctx, at, lowerFirst(message), toAttrs(args)...)
 }
 
-// lowered makes a message of raft look like one of ours.
-func lowered(message string) string {
+// lowerFirst makes a message of raft look like one of ours.
+func lowerFirst(message string) string {
 	if message == "" {
 		return message
 	}
 	return strings.ToLower(message[:1]) + message[1:]
 }
 
-func attrs(args []any) []slog.Attr {
+func toAttrs(args []any) []slog.Attr {
 	var all []slog.Attr
 	for len(args) > 0 {
 		if len(args) == 1 {

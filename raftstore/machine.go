@@ -33,22 +33,22 @@ type Machine interface {
 type fsm struct {
 	machine Machine
 	applied atomic.Uint64 // the index of the last entry in the machine's state
-	moved   bell          // rings when applied has changed
-	members *bell         // rings when the group has changed
+	moved   broadcast     // rings when applied has changed
+	members *broadcast    // rings when the group has changed
 	refused error         // why a snapshot was not restored last
 }
 
 func (f *fsm) Apply(entry *raft.Log) any {
 	result := f.machine.Apply(entry.Index, entry.Term, entry.Data)
 	f.applied.Store(entry.Index)
-	f.moved.ring()
+	f.moved.wakeAll()
 	return result
 }
 
 // StoreConfiguration is called when a change of the group is committed. That it exists also makes raft
 // count such an entry as applied: else no snapshot is possible between a change of the group and the next
 // entry of the machine.
-func (f *fsm) StoreConfiguration(uint64, raft.Configuration) { f.members.ring() }
+func (f *fsm) StoreConfiguration(uint64, raft.Configuration) { f.members.wakeAll() }
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	write, err := f.machine.Snapshot()
@@ -59,13 +59,13 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 func (f *fsm) Restore(from io.ReadCloser) error {
-	applied, err := restore(f.machine, from)
+	applied, err := restoreMachine(f.machine, from)
 	if err != nil {
 		f.refused = err
 		return err
 	}
 	f.applied.Store(applied)
-	f.moved.ring()
+	f.moved.wakeAll()
 	return nil
 }
 
@@ -96,7 +96,7 @@ func (s snapshot) writeTo(w io.Writer) error {
 	return s.write(w)
 }
 
-func restore(m Machine, from io.Reader) (applied uint64, err error) {
+func restoreMachine(m Machine, from io.Reader) (applied uint64, err error) {
 	head := make([]byte, len(snapshotHead)+8)
 	if _, err := io.ReadFull(from, head); err != nil {
 		return 0, fmt.Errorf("read the head of a snapshot: %w", err)
@@ -114,7 +114,7 @@ func restore(m Machine, from io.Reader) (applied uint64, err error) {
 // that ReadIndex returned, here or on another node.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	for {
-		moved := s.fsm.moved.rung()
+		moved := s.fsm.moved.nextSignal()
 		if s.fsm.applied.Load() >= index {
 			return nil
 		}

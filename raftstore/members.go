@@ -18,7 +18,7 @@ type Server struct {
 	Nonvoter bool   // receives entries and has no vote: it is being added
 }
 
-func (s Server) raft() raft.Server {
+func (s Server) toRaft() raft.Server {
 	suffrage := raft.Voter
 	if s.Nonvoter {
 		suffrage = raft.Nonvoter
@@ -30,8 +30,8 @@ func fromRaft(s raft.Server) Server {
 	return Server{ID: string(s.ID), Address: string(s.Address), Nonvoter: s.Suffrage != raft.Voter}
 }
 
-// configuration is the newest one in this node's log, committed or not: that is the one raft counts by.
-func (s *Store) configuration() raft.Configuration {
+// latestConfiguration is the newest one in this node's log, committed or not: that is the one raft counts by.
+func (s *Store) latestConfiguration() raft.Configuration {
 	// This future is resolved when it is returned.
 	future := s.raft.GetConfiguration()
 	if future.Error() != nil {
@@ -43,13 +43,13 @@ func (s *Store) configuration() raft.Configuration {
 // Servers returns the members of the group as this node knows them.
 func (s *Store) Servers() []Server {
 	var all []Server
-	for _, m := range s.configuration().Servers {
+	for _, m := range s.latestConfiguration().Servers {
 		all = append(all, fromRaft(m))
 	}
 	return all
 }
 
-func (s *Store) server(id string) (Server, error) {
+func (s *Store) findServer(id string) (Server, error) {
 	all := s.Servers()
 	i := slices.IndexFunc(all, func(m Server) bool { return m.ID == id })
 	if i < 0 {
@@ -93,7 +93,7 @@ func (s *Store) checkAddition(ctx context.Context, add Server) (report, error) {
 				add.Address, m.ID)
 		}
 	}
-	known, unknown := s.server(add.ID)
+	known, unknown := s.findServer(add.ID)
 	voter := unknown == nil && !known.Nonvoter
 	r, err := s.network.probe(ctx, add)
 	switch {
@@ -122,7 +122,7 @@ func (s *Store) otherGroup(r report, member bool) bool {
 		return ours != theirs
 	case r.term > 0 && r.term+manyTerms < term:
 		return true
-	case member, r.Empty, r.blank(), r.catchingUp() && theirs == "":
+	case member, r.Empty, r.isBlank(), r.catchingUp() && theirs == "":
 		return false
 	default:
 		return r.term > term || !r.oldRelease() && ours != theirs
@@ -142,16 +142,16 @@ func (s *Store) AddServer(ctx context.Context, add Server) error {
 	defer s.beginAdding(raft.ServerID(add.ID))()
 	r, member, index, err := s.setMember(ctx, add)
 	if err != nil {
-		return s.takeOut(ctx, add.ID, member, err)
+		return s.undoAddition(ctx, add.ID, member, err)
 	}
-	if known, err := s.server(add.ID); err == nil && !known.Nonvoter && !r.Empty {
-		s.tellAll(ctx, index)
+	if known, err := s.findServer(add.ID); err == nil && !known.Nonvoter && !r.Empty {
+		s.awaitAllMembers(ctx, index)
 		return nil
 	}
-	working, cancel := s.withRoom(ctx)
+	working, cancel := s.reserveUndoTime(ctx)
 	defer cancel()
-	if err := s.takeIn(working, add, r, index); err != nil {
-		return s.takeOut(ctx, add.ID, member, heard(err))
+	if err := s.catchUpAndPromote(working, add, r, index); err != nil {
+		return s.undoAddition(ctx, add.ID, member, asOutcomeUnknown(err))
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (s *Store) setMember(ctx context.Context, add Server) (r report, member boo
 		return r, true, 0, err
 	}
 	defer unlock()
-	_, unknown := s.server(add.ID)
+	_, unknown := s.findServer(add.ID)
 	member = unknown == nil
 	if r, err = s.checkAddition(ctx, add); err != nil {
 		return r, member, 0, err
@@ -173,7 +173,7 @@ func (s *Store) setMember(ctx context.Context, add Server) (r report, member boo
 	if r.Empty && !member {
 		s.network.admitted.add(id, r.Directory, s.raft.CurrentTerm())
 	}
-	index, err = s.change(ctx, func() raft.IndexFuture {
+	index, err = s.changeMembers(ctx, func() raft.IndexFuture {
 		return s.raft.AddNonvoter(id, raft.ServerAddress(add.Address), 0, s.timing.RPC)
 	})
 	if err != nil {
@@ -202,7 +202,7 @@ func (s *Store) isBeingAdded(id raft.ServerID) bool {
 }
 
 // reserveUndoTime returns a context that expires before ctx, leaving time to undo a failed addition and report it.
-func (s *Store) withRoom(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *Store) reserveUndoTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	deadline, limited := ctx.Deadline()
 	if !limited {
 		return context.WithCancel(ctx)
@@ -211,34 +211,34 @@ func (s *Store) withRoom(ctx context.Context) (context.Context, context.CancelFu
 	return context.WithDeadline(ctx, deadline.Add(-room))
 }
 
-// takeIn waits until a member has the entry at index, and gives it a vote if it is to have one.
-func (s *Store) takeIn(ctx context.Context, add Server, r report, index uint64) error {
+// catchUpAndPromote waits until a member has the entry at index, and gives it a vote if it is to have one.
+func (s *Store) catchUpAndPromote(ctx context.Context, add Server, r report, index uint64) error {
 	id, term := raft.ServerID(add.ID), s.raft.CurrentTerm()
 	if r.Empty {
-		if err := s.readmit(ctx, id, r.Directory); err != nil {
+		if err := s.readmitMember(ctx, id, r.Directory); err != nil {
 			return fmt.Errorf("admit node %s: %w", add.ID, err)
 		}
 	}
-	if err := s.caughtUp(ctx, id, index); err != nil {
+	if err := s.awaitCatchUp(ctx, id, index); err != nil {
 		if ctx.Err() != nil {
-			err = fmt.Errorf("%w: %w", s.lag(id, term, index), err)
+			err = fmt.Errorf("%w: %w", s.lagError(id, term, index), err)
 		}
 		return fmt.Errorf("node %s has not caught up: %w", add.ID, err)
 	}
 	if add.Nonvoter {
 		return nil
 	}
-	return s.promote(ctx, add)
+	return s.promoteNonvoter(ctx, add)
 }
 
-// promote gives a vote to a nonvoter that has caught up.
-func (s *Store) promote(ctx context.Context, node Server) error {
+// promoteNonvoter gives a vote to a nonvoter that has caught up.
+func (s *Store) promoteNonvoter(ctx context.Context, node Server) error {
 	index, err := s.addVoter(ctx, node.ID)
 	if err != nil {
 		return fmt.Errorf("give node %s a vote: %w", node.ID, err)
 	}
 	s.peers.log.InfoContext(ctx, "node has caught up and has a vote", "node", node.ID)
-	s.tellAll(ctx, index)
+	s.awaitAllMembers(ctx, index)
 	return nil
 }
 
@@ -248,7 +248,7 @@ func (s *Store) addVoter(ctx context.Context, id string) (index uint64, err erro
 		return 0, err
 	}
 	defer unlock()
-	known, err := s.server(id)
+	known, err := s.findServer(id)
 	if err != nil {
 		return 0, ErrRemoved
 	}
@@ -257,13 +257,13 @@ func (s *Store) addVoter(ctx context.Context, id string) (index uint64, err erro
 			return 0, err
 		}
 	}
-	return s.change(ctx, func() raft.IndexFuture {
+	return s.changeMembers(ctx, func() raft.IndexFuture {
 		return s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(known.Address), 0, s.timing.RPC)
 	})
 }
 
 // asOutcomeUnknown converts errors that promise "nothing was changed", for use after a change.
-func heard(err error) error {
+func asOutcomeUnknown(err error) error {
 	if errors.Is(err, ErrNotLeader) || errors.Is(err, ErrTooBusy) {
 		return fmt.Errorf("%w: %s", ErrOutcomeUnknown, err.Error()) // keep the text, but do not wrap
 	}
@@ -272,8 +272,8 @@ func heard(err error) error {
 
 // undoAddition removes a node that could not be added, unless it was already a member, and returns the cause of
 // the failure. It runs even if ctx is canceled, because nothing else would clean up.
-func (s *Store) takeOut(ctx context.Context, id string, wasMember bool, why error) error {
-	known, err := s.server(id)
+func (s *Store) undoAddition(ctx context.Context, id string, wasMember bool, why error) error {
+	known, err := s.findServer(id)
 	if wasMember || err != nil || !known.Nonvoter || s.raft.State() != raft.Leader {
 		return why
 	}
@@ -291,28 +291,28 @@ func (s *Store) takeOut(ctx context.Context, id string, wasMember bool, why erro
 // awaitAllMembers waits up to one RPC timeout until every member has the entry at index. In raft v1.8.0 a member
 // refuses to vote for a node that it does not yet know as a voter. If the leader of three nodes failed now, the
 // other two could not elect a new one (seen in TestAddServer).
-func (s *Store) tellAll(ctx context.Context, index uint64) {
+func (s *Store) awaitAllMembers(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RPC)
 	defer cancel()
-	for _, m := range s.configuration().Servers {
-		if m.ID != s.id && s.caughtUp(ctx, m.ID, index) != nil {
+	for _, m := range s.latestConfiguration().Servers {
+		if m.ID != s.id && s.awaitCatchUp(ctx, m.ID, index) != nil {
 			return
 		}
 	}
 }
 
-// caughtUp waits until the member's log has the entry at index.
-func (s *Store) caughtUp(ctx context.Context, id raft.ServerID, index uint64) error {
+// awaitCatchUp waits until the member's log has the entry at index.
+func (s *Store) awaitCatchUp(ctx context.Context, id raft.ServerID, index uint64) error {
 	term := s.raft.CurrentTerm()
 	for {
-		changed := s.confirm.changed.rung()
+		changed := s.confirm.changed.nextSignal()
 		switch {
-		case s.confirm.of(id, term).match >= index:
+		case s.confirm.acceptanceOf(id, term).match >= index:
 			return nil
 		case s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term:
 			return ErrNotLeader
 		}
-		if _, err := s.server(string(id)); err != nil {
+		if _, err := s.findServer(string(id)); err != nil {
 			return ErrRemoved
 		}
 		select {
@@ -333,13 +333,13 @@ func (s *Store) RemoveServer(ctx context.Context, id string) error {
 		return err
 	}
 	defer unlock()
-	if _, err := s.server(id); err != nil {
+	if _, err := s.findServer(id); err != nil {
 		return err
 	}
 	if err := s.CheckRemoval(ctx, id); err != nil {
 		return err
 	}
-	_, err = s.change(ctx, func() raft.IndexFuture {
+	_, err = s.changeMembers(ctx, func() raft.IndexFuture {
 		return s.raft.RemoveServer(raft.ServerID(id), 0, s.timing.RPC)
 	})
 	if err != nil {
@@ -348,12 +348,12 @@ func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	return nil
 }
 
-// change asks for a change of the group, waits until it is committed, and returns where it is in the log.
-func (s *Store) change(ctx context.Context, request func() raft.IndexFuture) (index uint64, err error) {
+// changeMembers asks for a change of the group, waits until it is committed, and returns where it is in the log.
+func (s *Store) changeMembers(ctx context.Context, request func() raft.IndexFuture) (index uint64, err error) {
 	if s.raft.State() != raft.Leader {
 		return 0, ErrNotLeader
 	}
-	done, err := s.ask(ctx.Done(), func() (any, error) {
+	done, err := s.callRaft(ctx.Done(), func() (any, error) {
 		future := request()
 		err := future.Error()
 		switch {
@@ -368,7 +368,7 @@ func (s *Store) change(ctx context.Context, request func() raft.IndexFuture) (in
 		return nil, err // raft refuses the change, and says why
 	})
 	if err != nil {
-		return 0, gaveUp(ctx, err)
+		return 0, withCancelCause(ctx, err)
 	}
 	return done.(uint64), nil
 }

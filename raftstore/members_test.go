@@ -19,9 +19,9 @@ func TestAddServer(t *testing.T) {
 		g := &group{}
 		*g = *newGroup(t, "a")
 		l := g.leader()
-		g.stop("a")
+		g.stopNode("a")
 		l.options.TrailingLogs = 1
-		g.start("a")
+		g.startNode("a")
 		l = g.leader()
 		entries := numbered(30)
 		g.propose(l, entries[:20]...)
@@ -33,7 +33,7 @@ func TestAddServer(t *testing.T) {
 		}
 		g.propose(l, entries[20:]...)
 		for _, id := range []string{"b", "c"} {
-			n := g.add(id, nil)
+			n := g.addNode(id, nil)
 			time.Sleep(5 * time.Second) // it waits to be added
 			if n.State() != raftstore.Follower || len(n.Servers()) != 0 {
 				t.Fatalf("%s is %s of %v", id, n.State(), n.Servers())
@@ -49,7 +49,7 @@ func TestAddServer(t *testing.T) {
 		if got := l.Servers(); !slices.Equal(got, want) {
 			t.Fatalf("members %v, want %v", got, want)
 		}
-		g.settled(entries, l, g.nodes["b"], g.nodes["c"])
+		g.awaitSettled(entries, l, g.nodes["b"], g.nodes["c"])
 		g.network.Isolate("a")
 		g.propose(g.leader("a"), "without a")
 		g.noFaults()
@@ -63,7 +63,7 @@ func TestAddServerTellsAll(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
 		slow := g.followers(l)[0]
-		g.add("d", nil)
+		g.addNode("d", nil)
 		slow.disk.Hang()
 		began := time.Now()
 		time.AfterFunc(500*time.Millisecond, slow.disk.Resume)
@@ -94,7 +94,7 @@ func TestAddServerThatIsAway(t *testing.T) {
 			}
 		}
 		refused(server("d")) // nobody listens
-		g.add("d", nil)
+		g.addNode("d", nil)
 		g.network.Isolate("d")
 		refused(server("d"))
 		g.network.HealAll()
@@ -114,8 +114,8 @@ func TestAddServerThatIsAway(t *testing.T) {
 		if err := l.RemoveServer(t.Context(), "d"); err != nil {
 			t.Fatal(err)
 		}
-		g.stop("d")
-		g.add("d", nil)
+		g.stopNode("d")
+		g.addNode("d", nil)
 		if err := l.AddServer(t.Context(), server("d")); err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +128,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
-		d := g.add("d", func(o *raftstore.Options) { o.StallLimit = time.Hour })
+		d := g.addNode("d", func(o *raftstore.Options) { o.StallLimit = time.Hour })
 		hang := func() { // it still answers a greeting, and takes no entry
 			t.Helper()
 			d.disk.Resume()
@@ -203,7 +203,7 @@ func TestRemoveServer(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
 		f := g.followers(l)[0]
-		g.stop(f.id) // it is lost, and need not agree
+		g.stopNode(f.id) // it is lost, and need not agree
 		if err := l.RemoveServer(t.Context(), f.id); err != nil {
 			t.Fatal(err)
 		}
@@ -276,13 +276,13 @@ func TestTransferToNodeBehind(t *testing.T) {
 				t.Errorf("a proposal waited for %v", took)
 			}
 		}
-		g.stop(f.id)
+		g.stopNode(f.id)
 		refused(f.id, f.id+" does not answer", raftstore.DefaultTiming().Election)
 		refused(f.id, f.id+" is 1 entry behind", raftstore.DefaultTiming().Election)
 		g.propose(l, numbered(134)...)
 		refused(f.id, f.id+" is 136 entries behind", 0)
 		time.Sleep(25 * time.Second) // until attempts are ten seconds apart
-		g.start(f.id)
+		g.startNode(f.id)
 		for range 3 {
 			refused(f.id, "entries behind", 0)
 		}
@@ -312,7 +312,7 @@ func TestTransferToNobody(t *testing.T) {
 				f.disk.Resume()
 			}
 		})
-		g.stop(followers[0].id)
+		g.stopNode(followers[0].id)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		_, err := l.Propose(ctx, []byte("x")) // nobody takes it
@@ -358,7 +358,7 @@ func TestAddressChange(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
 		f := g.followers(l)[0]
-		g.stop(f.id)
+		g.stopNode(f.id)
 		moved := raftstore.Server{ID: f.id, Address: "elsewhere:7"}
 		if err := l.AddServer(t.Context(), moved); err != nil {
 			t.Fatal(err)
@@ -377,7 +377,7 @@ func TestAddressChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.propose(l, "x")
-		g.settled([]string{"x"}, f)
+		g.awaitSettled([]string{"x"}, f)
 	})
 }
 
@@ -407,7 +407,7 @@ func TestStatus(t *testing.T) {
 		if leader, ok := f.Leader(); !ok || leader != server(l.id) {
 			t.Errorf("leader %v, %v", leader, ok)
 		}
-		g.stop(f.id)
+		g.stopNode(f.id)
 		if s := f.Status(); s.Role != raftstore.Stopped {
 			t.Errorf("a closed node is %s", s.Role)
 		}

@@ -30,9 +30,9 @@ const reportMark = "|report1|"
 // oldRelease reports whether the node runs a release without identities.
 func (r report) oldRelease() bool { return r.Directory == "" }
 
-// blank reports whether the node has never been part of a working group. Older releases write term 1 at their first
-// start, and the first election is in term 2; their term 0 may also stand for a refused pre-vote (see goesFirst).
-func (r report) blank() bool {
+// isBlank reports whether the node has never been part of a working group. Older releases write term 1 at their first
+// start, and the first election is in term 2; their term 0 may also stand for a refused pre-vote (see breakPreVoteTie).
+func (r report) isBlank() bool {
 	return r.Group == "" && !r.catchingUp() && !r.Claimed && (r.Empty || r.term == 1)
 }
 
@@ -49,12 +49,12 @@ func (t *transport) answerProbe(rpc raft.RPC) {
 		own.Links = *links
 	}
 	text, err := json.Marshal(own)
-	header := t.header()
+	header := t.rpcHeader()
 	header.Addr = append(append(header.Addr, reportMark...), text...)
 	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: header, Term: term}, err)
 }
 
-func (t *transport) header() raft.RPCHeader {
+func (t *transport) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.LocalAddr())}
 }
 
@@ -65,7 +65,7 @@ func (t *transport) probe(ctx context.Context, to Server) (report, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*t.timing.RPC) // one to connect, one for the answer
 	defer cancel()
-	if !t.begin() {
+	if !t.beginWork() {
 		return report{}, ErrClosed
 	}
 	var r report
@@ -74,7 +74,7 @@ func (t *transport) probe(ctx context.Context, to Server) (report, error) {
 		defer t.handling.Done()
 		var err error
 		// A pooled connection may be to a process that has exited: each failure uses up one of them.
-		for range mostConns + 1 {
+		for range maxConns + 1 {
 			if r, err = t.probeOnce(to); err == nil || ctx.Err() != nil || t.IsShutdown() || cannotConnect(err) {
 				break
 			}
@@ -96,7 +96,7 @@ func cannotConnect(err error) bool {
 
 func (t *transport) probeOnce(to Server) (report, error) {
 	id, address := raft.ServerID(to.ID), raft.ServerAddress(to.Address)
-	request := &raft.RequestPreVoteRequest{RPCHeader: t.header()}
+	request := &raft.RequestPreVoteRequest{RPCHeader: t.rpcHeader()}
 	request.Addr = t.labelFor(id, 0).appendTo(request.Addr)
 	var response raft.RequestPreVoteResponse
 	if err := t.NetworkTransport.RequestPreVote(id, address, request, &response); err != nil {

@@ -28,14 +28,14 @@ func (s *Store) Propose(ctx context.Context, data []byte) (result any, err error
 	if s.raft.State() != raft.Leader {
 		return nil, ErrNotLeader
 	}
-	result, err = s.ask(ctx.Done(), func() (any, error) {
+	result, err = s.callRaft(ctx.Done(), func() (any, error) {
 		future := s.raft.Apply(data, s.timing.RPC)
 		if err := future.Error(); err != nil {
 			return nil, proposalError(err)
 		}
 		return future.Response(), nil
 	})
-	return result, gaveUp(ctx, err)
+	return result, withCancelCause(ctx, err)
 }
 
 // proposalError sorts raft's errors by what the proposer may conclude. Whatever is not known to have been
@@ -51,10 +51,10 @@ func proposalError(err error) error {
 	return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 }
 
-// ask runs a request to raft on a goroutine of its own, since raft's futures know no context, and returns
+// callRaft runs a request to raft on a goroutine of its own, since raft's futures know no context, and returns
 // its answer, or ErrOutcomeUnknown itself when cancelled closes first. Close waits for these goroutines: raft
 // answers every future while it runs, but not all of those that it has left when it is shut down.
-func (s *Store) ask(cancelled <-chan struct{}, request func() (any, error)) (any, error) {
+func (s *Store) callRaft(cancelled <-chan struct{}, request func() (any, error)) (any, error) {
 	type answer struct {
 		value any
 		err   error
@@ -78,15 +78,15 @@ func (s *Store) ask(cancelled <-chan struct{}, request func() (any, error)) (any
 	}
 }
 
-// do is ask for a request that has no result but its success.
-func (s *Store) do(ctx context.Context, request func() error) error {
-	_, err := s.ask(ctx.Done(), func() (any, error) { return nil, request() })
-	return gaveUp(ctx, err)
+// runRequest is callRaft for a request that has no result but its success.
+func (s *Store) runRequest(ctx context.Context, request func() error) error {
+	_, err := s.callRaft(ctx.Done(), func() (any, error) { return nil, request() })
+	return withCancelCause(ctx, err)
 }
 
 // withCancelCause adds the context's cause to the error of an abandoned request.
-func gaveUp(ctx context.Context, err error) error {
-	if err == ErrOutcomeUnknown { //nolint:errorlint // the bare value is that of ask
+func withCancelCause(ctx context.Context, err error) error {
+	if err == ErrOutcomeUnknown { //nolint:errorlint // the bare value is that of callRaft
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 	}
 	return err

@@ -23,7 +23,7 @@ func TestProposeReachesEveryNode(t *testing.T) {
 				t.Fatalf("propose: %v, %v, want %d", got, err, i+1)
 			}
 		}
-		g.settled(entries, l, g.followers(l)[0], g.followers(l)[1])
+		g.awaitSettled(entries, l, g.followers(l)[0], g.followers(l)[1])
 		g.noFaults()
 	})
 }
@@ -46,10 +46,10 @@ func TestProposeRefused(t *testing.T) {
 			t.Fatalf("it was not proposed at all, and the error is %v", err)
 		}
 
-		g.stop(f.id)
+		g.stopNode(f.id)
 		_, err = f.Propose(t.Context(), []byte("x"))
 		wantError(t, err, raftstore.ErrClosed)
-		g.settled(nil, l, g.followers(l)[1])
+		g.awaitSettled(nil, l, g.followers(l)[1])
 	})
 }
 
@@ -66,7 +66,7 @@ func TestProposeOutcomeUnknown(t *testing.T) {
 		l := g.leader(old.id)
 		g.propose(l, "kept")
 		g.network.HealAll()
-		g.settled([]string{"kept"}, old, l)
+		g.awaitSettled([]string{"kept"}, old, l)
 		g.noFaults()
 	})
 }
@@ -138,7 +138,7 @@ func TestCloseWhileBusy(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		g.stop(l.id)
+		g.stopNode(l.id)
 		all.Wait()
 	})
 }

@@ -31,7 +31,7 @@ func voterIDs(members []Server) []string {
 func (s *Store) Answering(ctx context.Context) []string {
 	answering, _ := s.awaitAnswers(ctx, func(answering []string) bool { // nil with every error
 		return !slices.ContainsFunc(s.Servers(), func(m Server) bool {
-			return !slices.Contains(answering, m.ID) && !s.peers.of(raft.ServerID(m.ID)).lost
+			return !slices.Contains(answering, m.ID) && !s.peers.lastContact(raft.ServerID(m.ID)).lost
 		})
 	})
 	return answering
@@ -45,8 +45,8 @@ func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string
 	for {
 		changed := s.ConfirmChanged()
 		answering := []string{string(s.id)}
-		for _, m := range s.without(s.Servers()) {
-			if s.confirm.of(raft.ServerID(m.ID), term).send > mark {
+		for _, m := range s.withoutSelf(s.Servers()) {
+			if s.confirm.acceptanceOf(raft.ServerID(m.ID), term).send > mark {
 				answering = append(answering, m.ID)
 			}
 		}

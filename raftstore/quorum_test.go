@@ -12,15 +12,15 @@ import (
 
 func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 	for name, lose := range map[string]func(g *group, id string){
-		"stopped": (*group).stop,
+		"stopped": (*group).stopNode,
 		"cut off": func(g *group, id string) { g.network.Isolate(id) },
 		"far behind": func(g *group, id string) { // it answers heartbeats
-			g.stop(id)
+			g.stopNode(id)
 			g.propose(g.leader(), numbered(100)...)
 			g.nodes[id].options.StallLimit = time.Hour
-			g.start(id).disk.Hang()
+			g.startNode(id).disk.Hang()
 		},
-		"emptied": func(g *group, id string) { g.wipe(id); g.start(id) },
+		"emptied": func(g *group, id string) { g.wipeNode(id); g.startNode(id) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 					}
 					wantError(t, l.AddServer(t.Context(), raftstore.Server{ID: id, Address: "typo:1"}), raftstore.ErrNoQuorum)
 				}
-				g.add("d", nil)
+				g.addNode("d", nil)
 				wantError(t, l.AddServer(t.Context(), raftstore.Server{ID: lost.id, Address: "d:1"}), raftstore.ErrUnreachable)
 				if got := l.Status().Last; got != last {
 					t.Fatalf("the log grew from %d to %d", last, got)
@@ -62,8 +62,8 @@ func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
 		f := g.followers(l)[0]
-		g.stop(g.followers(l)[1].id)
-		g.stop(f.id)
+		g.stopNode(g.followers(l)[1].id)
+		g.stopNode(f.id)
 		stream, err := g.network.Host("elsewhere").Stream(1)
 		if err != nil {
 			t.Fatal(err)
@@ -88,7 +88,7 @@ func TestConcurrentRemovals(t *testing.T) {
 		g.network.SetLatency(time.Millisecond)
 		l := g.leader()
 		followers := g.followers(l)
-		g.stop(followers[0].id)
+		g.stopNode(followers[0].id)
 		results := make(chan error)
 		for _, f := range followers[1:] {
 			go func() { results <- l.RemoveServer(t.Context(), f.id) }()

@@ -50,7 +50,7 @@ func (s *Store) nodesToCheck() []Server {
 	if !known {
 		return nil
 	}
-	others := s.without(s.Servers())
+	others := s.withoutSelf(s.Servers())
 	if leader.ID == string(s.id) {
 		return others
 	}

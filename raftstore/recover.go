@@ -85,8 +85,8 @@ func (s *Offline) snapshotIndex() uint64 {
 	return s.snapshot.Index
 }
 
-// tail returns the entries of one type after the snapshot.
-func (s *Offline) tail(kind raft.LogType) []*raft.Log {
+// entriesAfterSnapshot returns the entries of one type after the snapshot.
+func (s *Offline) entriesAfterSnapshot(kind raft.LogType) []*raft.Log {
 	return slices.DeleteFunc(slices.Clone(s.log), func(e *raft.Log) bool {
 		return e.Type != kind || e.Index <= s.snapshotIndex()
 	})
@@ -109,7 +109,7 @@ func (s *Offline) Members() []Server {
 	if s.snapshot != nil {
 		group = s.snapshot.Configuration
 	}
-	if changes := s.tail(raft.LogConfiguration); len(changes) > 0 {
+	if changes := s.entriesAfterSnapshot(raft.LogConfiguration); len(changes) > 0 {
 		group = raft.DecodeConfiguration(changes[len(changes)-1].Data)
 	}
 	var members []Server
@@ -128,12 +128,12 @@ func (s *Offline) Backup(w io.Writer, m Machine, omit func(entries [][]byte) (ma
 		if err != nil {
 			return fmt.Errorf("open the snapshot: %w", err)
 		}
-		state.applied, err = restore(m, content)
+		state.applied, err = restoreMachine(m, content)
 		if err = errors.Join(err, content.Close()); err != nil {
 			return err
 		}
 	}
-	commands := s.tail(raft.LogCommand)
+	commands := s.entriesAfterSnapshot(raft.LogCommand)
 	data := make([][]byte, len(commands))
 	for i, e := range commands {
 		data[i] = e.Data
@@ -181,14 +181,14 @@ func (s *Offline) SetAddresses(addresses map[string]string) error {
 		}
 	}
 	if err := s.stores.Log.StoreLogs(entries); err != nil { // one transaction
-		return fmt.Errorf("write the addresses to the log: %w", advise(err))
+		return fmt.Errorf("write the addresses to the log: %w", withRemedy(err))
 	}
 	if s.snapshot == nil {
 		return nil
 	}
 	if group, changed := moved(s.snapshot.Configuration); changed {
 		if err := s.copySnapshot(group); err != nil {
-			return fmt.Errorf("write the addresses to the snapshot: %w", advise(err))
+			return fmt.Errorf("write the addresses to the snapshot: %w", withRemedy(err))
 		}
 	}
 	return nil

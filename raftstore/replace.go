@@ -40,7 +40,7 @@ func (r Replacement) Staging() string { return filepath.Join(r.Dir, stagingDir) 
 func (r Replacement) Contents() ([]string, error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("list the data directory: %w", advise(err))
+		return nil, fmt.Errorf("list the data directory: %w", withRemedy(err))
 	}
 	var names []string
 	for _, e := range entries {
@@ -88,7 +88,7 @@ func (r Replacement) Commit(old *Offline) (kept string, err error) {
 	}
 	if err != nil {
 		return "", fmt.Errorf("replace the files in %s: %w; no data is lost, and witnessd recover continues from here",
-			r.Dir, advise(err))
+			r.Dir, withRemedy(err))
 	}
 	return kept, nil
 }

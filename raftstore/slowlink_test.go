@@ -35,7 +35,7 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 				g.waitUntilWhole()
 				l := g.leader()
 				f := g.followers(l)[0]
-				g.stop(f.id)
+				g.stopNode(f.id)
 				entries := slices.Repeat([]string{strings.Repeat("x", 64<<10)}, 24) // more than the network buffers
 				g.propose(l, entries...)
 				if snapshot {
@@ -54,12 +54,12 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.Sleep(90 * time.Second) // the transfer takes 96
-				g.settled(entries, f)
+				g.awaitSettled(entries, f)
 				g.wait(func() bool {
 					s := l.Status()
 					return !slices.ContainsFunc(s.Peers, func(p raftstore.Peer) bool { return p.Match != s.Last })
 				}, func() string { return "the leader has not seen it catch up" })
-				g.stop(f.id)
+				g.stopNode(f.id)
 				time.Sleep(time.Second) // a read that sleeps
 			})
 		})

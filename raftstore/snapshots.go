@@ -39,17 +39,17 @@ type checkedSnapshots struct {
 func openSnapshots(dir string, log hclog.Logger) (checkedSnapshots, error) {
 	s := checkedSnapshots{dir: filepath.Join(dir, snapshotDir), log: log}
 	err := removeAll(s.dir, "*"+unfinished)
-	if err = errors.Join(err, writable(s.dir)); err != nil {
+	if err = errors.Join(err, checkWritable(s.dir)); err != nil {
 		return s, err
 	}
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log); err != nil {
 		return s, err
 	}
-	return s, closeToOthers(s.dir) // earlier releases left them open
+	return s, restrictModes(s.dir) // earlier releases left them open
 }
 
 // restrictModes removes group and world permissions. Raft creates its files according to the umask.
-func closeToOthers(dir string) error {
+func restrictModes(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -77,8 +77,8 @@ func removeAll(dir, pattern string) error {
 	return err
 }
 
-// writable tries what raft tries too, and keeps what kind of error it is.
-func writable(dir string) error {
+// checkWritable tries what raft tries too, and keeps what kind of error it is.
+func checkWritable(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func writable(dir string) error {
 func metaSum(m raft.SnapshotMeta) (string, error) {
 	m.Size, m.Peers = 0, nil
 	text, err := json.Marshal(m)
-	return fmt.Sprintf(snapshotSumTag, crc32.Checksum(text, checksum())), err
+	return fmt.Sprintf(snapshotSumTag, crc32.Checksum(text, crcTable())), err
 }
 
 func (s checkedSnapshots) Create(
@@ -112,7 +112,7 @@ func (s checkedSnapshots) Create(
 		err = writeSynced(filepath.Join(dir, snapshotSum), sum)
 	}
 	// Before anything of the state is in it; raft makes no further files in it.
-	if err = errors.Join(err, closeToOthers(dir)); err != nil {
+	if err = errors.Join(err, restrictModes(dir)); err != nil {
 		return nil, errors.Join(err, sink.Cancel(), os.RemoveAll(dir))
 	}
 	return snapshotSink{sink, dir}, nil
@@ -194,8 +194,8 @@ func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 	return nil
 }
 
-// promised is the highest index that a snapshot here was taken at, whole or not: its directory is named after it.
-func (s checkedSnapshots) promised() (highest uint64, err error) {
+// highestIndex is the highest index that a snapshot here was taken at, whole or not: its directory is named after it.
+func (s checkedSnapshots) highestIndex() (highest uint64, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, e := range entries {
 		var term, index, at uint64

@@ -125,7 +125,7 @@ func TestTornSnapshots(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "it has no intact snapshot") {
 				t.Fatalf("without a snapshot: %v", err)
 			}
-			if problem := sentence(err, old); problem != "" {
+			if problem := checkErrorText(err, old); problem != "" {
 				t.Error(problem)
 			}
 		})
@@ -168,7 +168,7 @@ func TestDamagedSnapshotBeyondTheLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err = testStores(dir)
-			if err == nil || sentence(err, filepath.Join(dir, snapshotDir)) != "" {
+			if err == nil || checkErrorText(err, filepath.Join(dir, snapshotDir)) != "" {
 				t.Errorf("opened: %v", err)
 			}
 		})

@@ -76,7 +76,7 @@ func (s *Store) Leader() (Server, bool) {
 }
 
 // LeaderChanged returns a channel that is closed when the result of Leader has changed. Take it before calling that.
-func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.rung() }
+func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.nextSignal() }
 
 // LastCommitted returns the index of the machine's last committed entry, which Status.Applied reaches when the node has
 // caught up. Status.Committed also counts raft's own entries, which are never applied.
@@ -99,14 +99,14 @@ func (s *Store) Status() Status {
 	if st.Role != Leader {
 		st.LastContact = s.raft.LastContact()
 	}
-	for _, m := range s.configuration().Servers {
+	for _, m := range s.latestConfiguration().Servers {
 		if m.ID == s.id {
 			continue
 		}
 		st.Peers = append(st.Peers, Peer{
 			Server: fromRaft(m),
-			Heard:  s.peers.of(m.ID).heard,
-			Match:  s.confirm.of(m.ID, st.Term).match,
+			Heard:  s.peers.lastContact(m.ID).answeredAt,
+			Match:  s.confirm.acceptanceOf(m.ID, st.Term).match,
 		})
 	}
 	return st

@@ -51,7 +51,7 @@ type Options struct {
 
 const defaultStallLimit = 2 * time.Second
 
-func (o *Options) complete() error {
+func (o *Options) completeAndValidate() error {
 	if o.Timing == (Timing{}) {
 		o.Timing = DefaultTiming()
 	}
@@ -113,8 +113,8 @@ type Store struct {
 	requests   sync.WaitGroup // goroutines that wait for raft; none is added once closed is set
 	closed     bool
 
-	leaderships bell          // rings when leadership or its term has changed
-	leaders     bell          // rings when this node takes another one for the leader, or none
+	leaderships broadcast     // rings when leadership or its term has changed
+	leaders     broadcast     // rings when this node takes another one for the leader, or none
 	closing     chan struct{} // closed when Close begins
 	watcher     sync.WaitGroup
 	closeOnce   sync.Once
@@ -142,7 +142,7 @@ func Open(o Options) (*Store, error) {
 }
 
 func open(o Options, layer *streams) (*Store, error) {
-	if err := o.complete(); err != nil {
+	if err := o.completeAndValidate(); err != nil {
 		return nil, err
 	}
 	logger := newRaftLog(o.Logger)
@@ -182,7 +182,7 @@ func open(o Options, layer *streams) (*Store, error) {
 	s.network = newTransport(identity, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          layer,
 		Logger:          logger,
-		MaxPool:         mostConns,
+		MaxPool:         maxConns,
 		MaxRPCsInFlight: 1, // no pipeline
 		Timeout:         o.Timing.RPC,
 	}), s.confirm, s.peers, o.Timing)
@@ -218,7 +218,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	stable := newWatchedStable(s.stores.Stable, s.disk)
 	// Raft panics over entries that it misses, as when it has to go back to an older snapshot because the machine
 	// refuses the newest.
-	err = protect(func() (err error) {
+	err = recoverDamage(func() (err error) {
 		s.raft, err = raft.NewRaft(config, s.fsm, s.log, stable, s.stores.Snapshots, s.network)
 		return err
 	})
@@ -231,7 +231,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	s.network.raft.Store(s.raft)
 	s.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if _, news := o.Data.(raft.LeaderObservation); news {
-			s.leaders.ring()
+			s.leaders.wakeAll()
 		}
 		return false
 	}))
@@ -242,14 +242,14 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	return nil
 }
 
-// startFounding runs found until the store is closed.
+// startFounding calls runFounding until the store is closed.
 func (s *Store) startFounding(first []Server) {
 	ctx, cancel := context.WithCancel(context.Background()) //nolint:forbidigo // it lives as long as the store
 	s.watcher.Go(func() {
 		<-s.closing
 		cancel()
 	})
-	s.requests.Go(func() { s.found(ctx, first) })
+	s.requests.Go(func() { s.runFounding(ctx, first) })
 }
 
 // Close stops this node and waits until everything of it has ended. A leader that wants to leave without a

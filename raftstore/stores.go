@@ -32,7 +32,7 @@ const (
 	logFile = "raft.db"
 
 	// Another process on the directory is most often this program, being stopped by its supervisor.
-	lockPatience = time.Second
+	lockTimeout = time.Second
 
 	// The newest could be damaged by the disk; the one before it is of use as long as the log still
 	// reaches back to it.
@@ -57,11 +57,11 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	// Sync the log's directory entry, so that the first vote cannot be lost. This must precede creating the
 	// snapshot directory, which marks that a log exists: see isFirstStart.
 	if err := safefile.SyncDir(dir); err != nil {
-		return nil, errors.Join(fmt.Errorf("write to %s: %w", dir, advise(err)), bolt.Close())
+		return nil, errors.Join(fmt.Errorf("write to %s: %w", dir, withRemedy(err)), bolt.Close())
 	}
 	snapshots, err := openSnapshots(dir, log)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the snapshots in %s: %w", dir, advise(err)), bolt.Close())
+		return nil, errors.Join(fmt.Errorf("open the snapshots in %s: %w", dir, withRemedy(err)), bolt.Close())
 	}
 	return &Stores{Log: checkedLog{bolt}, Stable: checkedStable{bolt}, Snapshots: snapshots, Close: bolt.Close}, nil
 }
@@ -71,9 +71,9 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 func isFirstStart(dir, path string) (bool, error) {
 	info, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("look for the log: %w", advise(err))
+		return false, fmt.Errorf("look for the log: %w", withRemedy(err))
 	}
-	if err == nil && info.Size() > 0 && (info.Size() >= firstWrite() || !begun(path)) {
+	if err == nil && info.Size() > 0 && (info.Size() >= firstWrite() || !hasBoltPrefix(path)) {
 		return false, nil
 	}
 	if err := mustBeFirstStart(dir, path); err != nil {
@@ -87,7 +87,7 @@ func isFirstStart(dir, path string) (bool, error) {
 }
 
 // hasBoltPrefix reports whether a file starts with bbolt's magic number or holds only zeros.
-func begun(path string) bool {
+func hasBoltPrefix(path string) bool {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return false
@@ -115,8 +115,8 @@ func checkStores(dir, path string, log hclog.Logger) error {
 	}
 	used, why := checkBolt(path)
 	switch {
-	case why != nil && ofMachine(why):
-		err = fmt.Errorf("read %s: %w", path, advise(why))
+	case why != nil && isSystemError(why):
+		err = fmt.Errorf("read %s: %w", path, withRemedy(why))
 	case why != nil:
 		err = damagedFile(path, why) // in more words than bbolt's
 	case errors.Is(err, ErrDamaged):
@@ -125,7 +125,7 @@ func checkStores(dir, path string, log hclog.Logger) error {
 	case !used:
 		err = mustBeFirstStart(dir, path)
 	default:
-		err = protect(func() error { return checkWhole(dir, checkedLog{bolt}, checkedStable{bolt}, log) })
+		err = recoverDamage(func() error { return checkIntegrity(dir, checkedLog{bolt}, checkedStable{bolt}, log) })
 	}
 	if bolt == nil {
 		return err
@@ -135,7 +135,7 @@ func checkStores(dir, path string, log hclog.Logger) error {
 
 // isSystemError distinguishes OS errors, such as too many open files, from corruption. They are no reason to
 // replace a node.
-func ofMachine(err error) bool {
+func isSystemError(err error) bool {
 	var path *fs.PathError
 	var errno syscall.Errno
 	return errors.As(err, &path) || errors.As(err, &errno)
@@ -144,9 +144,9 @@ func ofMachine(err error) bool {
 var errInUse = errors.New("in use by another process")
 
 func openBolt(path string, readOnly bool) (bolt *raftboltdb.BoltStore, err error) {
-	err = protect(func() error {
+	err = recoverDamage(func() error {
 		bolt, err = raftboltdb.New(raftboltdb.Options{
-			Path: path, BoltOptions: &bbolt.Options{Timeout: lockPatience, ReadOnly: readOnly},
+			Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout, ReadOnly: readOnly},
 		})
 		return err
 	})
@@ -154,7 +154,7 @@ func openBolt(path string, readOnly bool) (bolt *raftboltdb.BoltStore, err error
 		return nil, fmt.Errorf("%s is %w", path, errInUse)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, advise(err))
+		return nil, fmt.Errorf("open %s: %w", path, withRemedy(err))
 	}
 	return bolt, nil
 }

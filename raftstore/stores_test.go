@@ -19,7 +19,7 @@ import (
 func onFiles(t *testing.T, dir string, change func(*raftstore.Options)) (*group, *node) {
 	t.Helper()
 	g := newGroup(t)
-	n := g.add("a", func(o *raftstore.Options) {
+	n := g.addNode("a", func(o *raftstore.Options) {
 		o.Dir = dir
 		o.Bootstrap = []raftstore.Server{server("a")}
 		if change != nil {
@@ -43,14 +43,14 @@ func TestFilesSurvive(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.propose(n, entries[40:50]...)
-		g.stop("a")
-		g.start("a")
+		g.stopNode("a")
+		g.startNode("a")
 		g.propose(g.leader(), entries[50:]...)
-		g.settled(entries, n)
-		g.stop("a")
-		g.start("a")
+		g.awaitSettled(entries, n)
+		g.stopNode("a")
+		g.startNode("a")
 		g.leader()
-		g.settled(entries, n)
+		g.awaitSettled(entries, n)
 		g.noFaults()
 	})
 }
@@ -64,8 +64,8 @@ func TestReadAfterSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := n.Status().Applied
-		g.stop("a")
-		g.start("a")
+		g.stopNode("a")
+		g.startNode("a")
 		if got := n.Status().Applied; got != want {
 			t.Errorf("applied up to %d, want %d", got, want)
 		}
@@ -88,7 +88,7 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 				}
 			}
 			o := n.options
-			g.stop("a")
+			g.stopNode("a")
 			stream, err := g.network.Host("b").Stream(1)
 			if err != nil {
 				t.Fatal(err)
@@ -97,11 +97,11 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 			if _, err := raftstore.Open(o); err == nil || !strings.Contains(err.Error(), "upgrade this node") {
 				t.Errorf("opened: %v", err)
 			}
-			g.start("a")
+			g.startNode("a")
 			if got := len(g.leader().machine.read()); got != 80 {
 				t.Errorf("read %d entries, want 80", got)
 			}
-			g.stop("a")
+			g.stopNode("a")
 			delete(g.nodes, "a")
 		}
 	})
@@ -206,15 +206,15 @@ func TestBootstrapCountsOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.leader()
-		g.add("d", nil)
+		g.addNode("d", nil)
 		if err := l.AddServer(t.Context(), server("d")); err != nil {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"a", "b", "c", "d"} {
-			g.stop(id)
+			g.stopNode(id)
 		}
 		for _, id := range []string{"a", "b", "c", "d"} {
-			g.start(id)
+			g.startNode(id)
 		}
 		if got := len(g.leader().Servers()); got != 4 {
 			t.Fatalf("%d members, want 4", got)

@@ -33,13 +33,13 @@ func ListenTCP(listen, advertised string) (StreamLayer, error) {
 	if advertised == "" {
 		advertised = l.Addr().String()
 	}
-	if err := dialable(advertised); err != nil {
+	if err := checkDialable(advertised); err != nil {
 		return nil, errors.Join(fmt.Errorf("advertised address %s: %w", advertised, err), l.Close())
 	}
 	return &tcpLayer{Listener: l, advertised: advertised}, nil
 }
 
-func dialable(address string) error {
+func checkDialable(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	switch ip := net.ParseIP(host); {
 	case err != nil:
@@ -88,7 +88,7 @@ func (s *streams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.keep(c)
+	return s.trackConn(c)
 }
 
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
@@ -96,7 +96,7 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	if err != nil {
 		return nil, dialError{err}
 	}
-	return s.keep(c)
+	return s.trackConn(c)
 }
 
 // dialError is a failure to open a connection, as opposed to the failure of a pooled one.
@@ -104,7 +104,7 @@ type dialError struct{ error }
 
 func (e dialError) Unwrap() error { return e.error }
 
-func (s *streams) keep(c net.Conn) (net.Conn, error) {
+func (s *streams) trackConn(c net.Conn) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {

@@ -45,18 +45,18 @@ func (s *Store) Supervise(ctx context.Context) {
 func (s *Store) superviseMembers(ctx context.Context, this, last supervision) {
 	bounded, cancel := context.WithTimeout(ctx, 3*s.timing.RPC)
 	defer cancel()
-	err := s.migrate(bounded, this.reports)
-	for _, member := range s.without(s.Servers()) {
+	err := s.migrateIdentity(bounded, this.reports)
+	for _, member := range s.withoutSelf(s.Servers()) {
 		r, answered := this.reports[member.ID]
 		switch id := raft.ServerID(member.ID); {
 		case !answered || s.otherGroup(r, true) || s.isBeingAdded(id):
 		case r.Empty:
 			// One round's delay lets a founder that is late write its own first entry.
 			if last.reports[member.ID].Directory == r.Directory {
-				err = errors.Join(err, s.readmit(bounded, id, r.Directory))
+				err = errors.Join(err, s.readmitMember(bounded, id, r.Directory))
 			}
 		case member.Nonvoter && r.mayVote() && s.keepsUp(id, this.term, s.raft.CommitIndex()):
-			err = errors.Join(err, s.promote(bounded, member))
+			err = errors.Join(err, s.promoteNonvoter(bounded, member))
 		}
 	}
 	if err != nil && ctx.Err() == nil && this.term == s.leadingTerm() {
@@ -66,15 +66,15 @@ func (s *Store) superviseMembers(ctx context.Context, this, last supervision) {
 
 // keepsUp reports whether a member has all but a few of the entries up to an index.
 func (s *Store) keepsUp(id raft.ServerID, term, index uint64) bool {
-	match := s.confirm.of(id, term).match
+	match := s.confirm.acceptanceOf(id, term).match
 	return match > 0 && match+fewEntries >= index
 }
 
-// readmit takes the vote from a member whose directory is empty, and only then lets it receive entries. The other
+// readmitMember takes the vote from a member whose directory is empty, and only then lets it receive entries. The other
 // voters commit that change without it, which proves that this node still leads.
-func (s *Store) readmit(ctx context.Context, id raft.ServerID, directory string) error {
+func (s *Store) readmitMember(ctx context.Context, id raft.ServerID, directory string) error {
 	term := s.raft.CurrentTerm()
-	if s.network.admitted.directory(id, term) == directory {
+	if s.network.admitted.directoryOf(id, term) == directory {
 		return nil
 	}
 	unlock, err := s.lockMembers(ctx)
@@ -82,7 +82,8 @@ func (s *Store) readmit(ctx context.Context, id raft.ServerID, directory string)
 		return err
 	}
 	defer unlock()
-	if _, err := s.change(ctx, func() raft.IndexFuture { return s.raft.DemoteVoter(id, 0, s.timing.RPC) }); err != nil {
+	demote := func() raft.IndexFuture { return s.raft.DemoteVoter(id, 0, s.timing.RPC) }
+	if _, err := s.changeMembers(ctx, demote); err != nil {
 		return err
 	}
 	s.network.admitted.add(id, directory, term)

@@ -68,4 +68,4 @@ func (t Timing) Validate() error {
 
 // idleHeartbeatInterval applies while no confirmation is pending. With raft's own delay it stays below half the
 // heartbeat timeout.
-func (t Timing) rest() time.Duration { return t.Heartbeat / 5 }
+func (t Timing) idleHeartbeatInterval() time.Duration { return t.Heartbeat / 5 }

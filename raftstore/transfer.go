@@ -24,7 +24,7 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	if s.raft.State() != raft.Leader {
 		return ErrNotLeader
 	}
-	candidates, err := s.candidates(to)
+	candidates, err := s.transferCandidates(to)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	err = s.do(ctx, func() error { return s.raft.LeadershipTransferToServer(target.ID, target.Address).Error() })
+	err = s.runRequest(ctx, func() error { return s.raft.LeadershipTransferToServer(target.ID, target.Address).Error() })
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
@@ -48,7 +48,7 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 // chooseSuccessor returns the furthest candidate whose API answers: agents could not reach any other leader.
 func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
 	for {
-		target, err := s.furthest(ctx, candidates)
+		target, err := s.mostCurrent(ctx, candidates)
 		if err != nil {
 			return target, err
 		}
@@ -63,10 +63,10 @@ func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (
 	}
 }
 
-// candidates are the nodes that the leadership may go to.
-func (s *Store) candidates(to string) ([]raft.Server, error) {
+// transferCandidates are the nodes that the leadership may go to.
+func (s *Store) transferCandidates(to string) ([]raft.Server, error) {
 	if to == "" {
-		all := slices.DeleteFunc(slices.Clone(s.configuration().Servers), func(m raft.Server) bool {
+		all := slices.DeleteFunc(slices.Clone(s.latestConfiguration().Servers), func(m raft.Server) bool {
 			return m.ID == s.id || m.Suffrage != raft.Voter
 		})
 		if len(all) == 0 {
@@ -74,7 +74,7 @@ func (s *Store) candidates(to string) ([]raft.Server, error) {
 		}
 		return all, nil
 	}
-	target, err := s.server(to)
+	target, err := s.findServer(to)
 	switch {
 	case err != nil:
 		return nil, err
@@ -83,22 +83,22 @@ func (s *Store) candidates(to string) ([]raft.Server, error) {
 	case to == string(s.id):
 		return nil, fmt.Errorf("node %s leads already", to)
 	}
-	return []raft.Server{target.raft()}, nil
+	return []raft.Server{target.toRaft()}, nil
 }
 
 // mostCurrent returns the candidate with the longest log among those that have all current entries and answer a
 // message sent after this call. It returns their lag as an error after an election timeout, or at once if all are
 // far behind.
-func (s *Store) furthest(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
+func (s *Store) mostCurrent(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
 	term, last, mark := s.raft.CurrentTerm(), s.raft.LastIndex(), s.Mark()
-	patience, cancel := context.WithTimeout(ctx, s.timing.Election)
+	bounded, cancel := context.WithTimeout(ctx, s.timing.Election)
 	defer cancel()
 	for {
-		changed := s.confirm.changed.rung()
+		changed := s.confirm.changed.nextSignal()
 		var best raft.Server
 		most, hopeless := uint64(0), true
 		for _, c := range candidates {
-			a := s.confirm.of(c.ID, term)
+			a := s.confirm.acceptanceOf(c.ID, term)
 			if a.send > mark && a.match >= last && a.match > most {
 				best, most = c, a.match
 			}
@@ -115,7 +115,7 @@ func (s *Store) furthest(ctx context.Context, candidates []raft.Server) (raft.Se
 		}
 		select {
 		case <-changed:
-		case <-patience.Done():
+		case <-bounded.Done():
 			if ctx.Err() != nil {
 				return best, context.Cause(ctx)
 			}
@@ -127,16 +127,16 @@ func (s *Store) furthest(ctx context.Context, candidates []raft.Server) (raft.Se
 }
 
 func (s *Store) allBehind(candidates []raft.Server, term, last uint64) error {
-	err := s.lag(candidates[0].ID, term, last)
+	err := s.lagError(candidates[0].ID, term, last)
 	for _, c := range candidates[1:] {
-		err = fmt.Errorf("%w, %w", err, s.lag(c.ID, term, last))
+		err = fmt.Errorf("%w, %w", err, s.lagError(c.ID, term, last))
 	}
 	return err
 }
 
 // lagError describes how far a node is behind the entry at last.
-func (s *Store) lag(id raft.ServerID, term, last uint64) error {
-	match := s.confirm.of(id, term).match
+func (s *Store) lagError(id raft.ServerID, term, last uint64) error {
+	match := s.confirm.acceptanceOf(id, term).match
 	switch {
 	case match == 0:
 		return fmt.Errorf("%s has taken nothing from this leader yet and may be far %w", id, ErrBehind)

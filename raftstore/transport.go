@@ -58,7 +58,7 @@ func newTransport(
 		closing:          make(chan struct{}),
 		asking:           make(map[raft.ServerID]int),
 	}
-	t.forwarder.Go(t.forward)
+	t.forwarder.Go(t.forwardRequests)
 	t.forwarder.Go(t.watchLeaderContact)
 	return t
 }
@@ -69,18 +69,18 @@ func (t *transport) AppendEntries(
 	request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(request) {
-		t.pause(id)
+		t.delayIdleHeartbeat(id)
 		if t.timing.Repeat > 0 {
 			answered := make(chan struct{})
 			defer close(answered)
-			go t.repeat(answered, id, address, request)
+			go t.repeatHeartbeat(answered, id, address, request)
 		}
 	}
-	return t.exchange(id, address, request, response)
+	return t.sendAppend(id, address, request, response)
 }
 
-// exchange sends one message and takes note of its answer.
-func (t *transport) exchange(
+// sendAppend sends one message and takes note of its answer.
+func (t *transport) sendAppend(
 	id raft.ServerID, address raft.ServerAddress,
 	request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {
@@ -90,12 +90,12 @@ func (t *transport) exchange(
 	request = new(*request)
 	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader) //nolint:staticcheck // see label
 	began := clock.Now()
-	number := t.confirm.number()
+	number := t.confirm.nextNumber()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 	if err == nil {
 		err = answeredBy(id, address, response.RPCHeader)
 	}
-	t.peers.note(id, began, err)
+	t.peers.recordResult(id, began, err)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (t *transport) exchange(
 		if n := len(request.Entries); n > 0 {
 			match = request.Entries[n-1].Index
 		}
-		t.confirm.accepted(id, request.Term, number, match)
+		t.confirm.recordAcceptance(id, request.Term, number, match)
 	}
 	return nil
 }
@@ -116,12 +116,12 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 
 // delayIdleHeartbeat delays a heartbeat while the peer has answered recently and no confirmation is pending. Raft
 // sends one every tenth to fifth of Timing.Heartbeat, a rate that only confirmations need.
-func (t *transport) pause(id raft.ServerID) {
-	left := t.timing.rest() - clock.Since(t.peers.of(id).asked)
+func (t *transport) delayIdleHeartbeat(id raft.ServerID) {
+	left := t.timing.idleHeartbeatInterval() - clock.Since(t.peers.lastContact(id).sentAt)
 	if left <= 0 {
 		return
 	}
-	wanted := t.confirm.awaited()
+	wanted := t.confirm.nextWaiter()
 	timer := time.NewTimer(left)
 	defer timer.Stop()
 	select {
@@ -161,7 +161,7 @@ func (t *transport) RequestPreVote(
 	}
 	request = new(*request)
 	request.Addr = t.labelFor(id, request.Term).appendTo(request.Addr)
-	defer t.ask(id)()
+	defer t.trackPreVote(id)()
 	if err := t.NetworkTransport.RequestPreVote(id, address, request, response); err != nil {
 		return err
 	}
@@ -199,15 +199,15 @@ func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHea
 // Consumer is where raft's main goroutine takes its requests from.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
-func (t *transport) forward() {
+func (t *transport) forwardRequests() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
 			// A request that waits for raft or for the disk must not hold up a probe on another connection.
 			t.forwarder.Go(func() {
-				t.receive(rpc, func(rpc raft.RPC) {
-					if !t.goesFirst(rpc) {
-						t.hand(rpc)
+				t.receiveRequest(rpc, func(rpc raft.RPC) {
+					if !t.breakPreVoteTie(rpc) {
+						t.deliverToRaft(rpc)
 					}
 				})
 			})
@@ -217,7 +217,7 @@ func (t *transport) forward() {
 	}
 }
 
-func (t *transport) hand(rpc raft.RPC) {
+func (t *transport) deliverToRaft(rpc raft.RPC) {
 	select {
 	case t.requests <- rpc:
 	case <-t.closing: // the connection's goroutine stops waiting for the answer by itself
@@ -232,18 +232,18 @@ func (t *transport) hand(rpc raft.RPC) {
 // then goes back, and a node that wins that election at that moment leads the term of another leader (raft
 // v1.8.0; TestChaosOfDisks found it within seconds). So only a follower's heartbeats of its own term go
 // there. All others go to the main goroutine, in turn with elections. What is left of the race, an election
-// that begins between the look here and the look there, is what disk.raise is for.
+// that begins between the look here and the look there, is what raiseTerm is for.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if !t.begin() {
+		if !t.beginWork() {
 			return
 		}
 		defer t.handling.Done()
-		t.receive(rpc, func(rpc raft.RPC) {
+		t.receiveRequest(rpc, func(rpc raft.RPC) {
 			if t.changesNothing(rpc) {
 				handle(rpc)
 			} else {
-				t.hand(rpc)
+				t.deliverToRaft(rpc)
 			}
 		})
 	})
@@ -255,8 +255,8 @@ func (t *transport) changesNothing(heartbeat raft.RPC) bool {
 	return r != nil && ok && r.State() == raft.Follower && r.CurrentTerm() == request.Term
 }
 
-// begin counts something that Close waits for, unless it is too late.
-func (t *transport) begin() bool {
+// beginWork counts something that Close waits for, unless it is too late.
+func (t *transport) beginWork() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.closed {

@@ -65,7 +65,7 @@ func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.
 		ctx: ctx, clock: clock, alarm: alarm, budget: budget, stop: stop, onEnd: onEnd,
 		stops: make(chan struct{}, maxStops), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	f.ended.Go(f.watch)
+	f.ended.Go(f.run)
 	return f
 }
 
@@ -76,11 +76,11 @@ func (f *Fence) Renew(until hold.Instant, endless bool) {
 	defer f.mu.Unlock()
 	f.until, f.endless, f.armed, f.owed = until, endless, true, false
 	if !endless && until < f.sleeps {
-		f.nudge()
+		f.wakeLoop()
 	}
 }
 
-func (f *Fence) nudge() {
+func (f *Fence) wakeLoop() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
@@ -90,7 +90,7 @@ func (f *Fence) nudge() {
 // Shut ends service now and returns when it has ended.
 func (f *Fence) Shut(ctx context.Context) error {
 	f.disarm()
-	return f.end(ctx)
+	return f.stopService(ctx)
 }
 
 // Within runs work, which opens the database or needs it open, only while the lease is valid. It cancels work's
@@ -129,11 +129,11 @@ func (f *Fence) disarm() {
 const maxStops = 4
 
 // stopService calls stop with a timeout, so that one hung database cannot make the leases of all others expire.
-func (f *Fence) end(ctx context.Context) error {
+func (f *Fence) stopService(ctx context.Context) error {
 	select {
 	case f.stops <- struct{}{}:
 	default:
-		f.owe(true)
+		f.setStopPending(true)
 		return fmt.Errorf("%d former attempts to end service still run", maxStops)
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.budget)
@@ -143,29 +143,29 @@ func (f *Fence) end(ctx context.Context) error {
 		ended <- f.stop(ctx)
 		<-f.stops
 	}()
-	patience := time.NewTimer(2 * f.budget)
-	defer patience.Stop()
+	timeout := time.NewTimer(2 * f.budget)
+	defer timeout.Stop()
 	select {
 	case err := <-ended:
-		f.owe(err != nil)
+		f.setStopPending(err != nil)
 		return err
-	case <-patience.C:
-		f.owe(true)
+	case <-timeout.C:
+		f.setStopPending(true)
 		return fmt.Errorf("the database has not been stopped after %v", 2*f.budget)
 	}
 }
 
-// owe notes whether service is still to be ended; not if it was allowed again meanwhile.
-func (f *Fence) owe(yes bool) {
+// setStopPending notes whether service is still to be ended; not if it was allowed again meanwhile.
+func (f *Fence) setStopPending(yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.owed
 	if f.owed = yes && !f.armed; f.owed && !before {
-		f.nudge()
+		f.wakeLoop()
 	}
 }
 
-func (f *Fence) owes() bool {
+func (f *Fence) isStopPending() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.owed
@@ -177,22 +177,22 @@ func (f *Fence) Close() {
 	f.ended.Wait()
 }
 
-// stopAgain is the pause between two attempts to end service where stop fails.
-const stopAgain = 100 * time.Millisecond
+// stopRetryInterval is the pause between two attempts to end service where stop fails.
+const stopRetryInterval = 100 * time.Millisecond
 
-// watch is the fence's goroutine: it sleeps until the lease ends and then ends service.
-func (f *Fence) watch() {
+// run is the fence's goroutine: it sleeps until the lease ends and then ends service.
+func (f *Fence) run() {
 	defer f.alarm.Stop()
 	for {
-		if f.over() {
-			f.expire()
+		if f.hasExpired() {
+			f.handleExpiry()
 			continue
 		}
-		if f.owes() {
+		if f.isStopPending() {
 			// The rest of the agent asks again only when it sees the database serve, and one that hangs is not seen.
-			_ = f.end(context.WithoutCancel(f.ctx))
+			_ = f.stopService(context.WithoutCancel(f.ctx))
 		}
-		f.alarm.Set(f.next())
+		f.alarm.Set(f.nextWakeup())
 		select {
 		case <-f.alarm.Rings():
 		case <-f.wake:
@@ -202,20 +202,20 @@ func (f *Fence) watch() {
 	}
 }
 
-// over reports whether the lease has run out.
-func (f *Fence) over() bool {
+// hasExpired reports whether the lease has run out.
+func (f *Fence) hasExpired() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.armed && !f.endless && f.clock() >= f.until
 }
 
 // nextWakeup returns when the goroutine must next run. A renewal that extends the lease need not wake it.
-func (f *Fence) next() hold.Instant {
+func (f *Fence) nextWakeup() hold.Instant {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case f.owed:
-		f.sleeps = f.clock().Add(stopAgain)
+		f.sleeps = f.clock().Add(stopRetryInterval)
 	case f.armed && !f.endless:
 		f.sleeps = f.until
 	default:
@@ -224,10 +224,10 @@ func (f *Fence) next() hold.Instant {
 	return f.sleeps
 }
 
-// expire disarms before it stops: a renewal that comes while the database is being stopped is for a
+// handleExpiry disarms before it stops: a renewal that comes while the database is being stopped is for a
 // database that its sender has yet to start again.
-func (f *Fence) expire() {
+func (f *Fence) handleExpiry() {
 	f.disarm()
-	err := f.end(context.WithoutCancel(f.ctx))
+	err := f.stopService(context.WithoutCancel(f.ctx))
 	f.onEnd("the right to serve has run out", err)
 }

@@ -82,14 +82,14 @@ type ruleset interface {
 	// renew puts a token into the kernel that runs out by itself, asks for the states, and makes them true in a
 	// transaction that fails if the token is gone.
 	renew(states func() []state) error
-	// left lists whose rules are in the table, open or not. A table that is not there has none.
-	left() ([]Shown, error)
+	// listInstances lists whose rules are in the table, open or not. A table that is not there has none.
+	listInstances() ([]Shown, error)
 	// installRules applies the plan in one transaction. Existing sets keep their elements unless [state.replaces]
 	// is true; new sets are filled from the plan, guarded by a token as in renew. Rules of other instances stay,
 	// but their elements without expiry are removed.
-	arrange(plan func() plan) error
-	// intact fails with errLost if the rules are not those that arrange made.
-	intact() error
+	installRules(plan func() plan) error
+	// checkIntact fails with errLost if the rules are not those that installRules made.
+	checkIntact() error
 	// changes signals any change of the rules, including the fence's own.
 	changes() <-chan struct{}
 	close() error
@@ -137,20 +137,20 @@ const (
 	// shortestOpening is the minimum element timeout. The kernel rounds down to ticks (10 ms at most), and treats
 	// zero ticks as no expiry.
 	shortestOpening = 20 * time.Millisecond
-	// shutPatience and guardPatience bound how long a caller waits for the kernel.
-	shutPatience  = 50 * time.Millisecond
-	guardPatience = 500 * time.Millisecond
-	// retryAfter is short: an open port that should be closed is what this package exists to prevent.
-	retryAfter = 10 * time.Millisecond
+	// shutTimeout and guardTimeout bound how long a caller waits for the kernel.
+	shutTimeout  = 50 * time.Millisecond
+	guardTimeout = 500 * time.Millisecond
+	// retryDelay is short: an open port that should be closed is what this package exists to prevent.
+	retryDelay = 10 * time.Millisecond
 	// startTries bounds how often a start is tried on a host that is slow just then.
 	startTries = 10
-	// checkEvery is how long a change of the rules by others may go unseen if the kernel tells neither of it nor of a
+	// checkInterval is how long a change of the rules by others may go unseen if the kernel tells neither of it nor of a
 	// notice that was lost.
-	checkEvery = 5 * time.Second
+	checkInterval = 5 * time.Second
 )
 
 // target is the desired state of one service, and how much of it the kernel has applied.
-type wish struct {
+type target struct {
 	service Service
 	right   Right
 	readers bool
@@ -161,10 +161,10 @@ type wish struct {
 	fresh   bool   // not arranged yet
 }
 
-func (w *wish) live(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
+func (w *target) isLive(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
 
-// state reads the wish at an instant. A lease that is almost over is none: see shortestOpening.
-func (w *wish) state(now hold.Instant) state {
+// stateAt reads the wish at an instant. A lease that is almost over is none: see shortestOpening.
+func (w *target) stateAt(now hold.Instant) state {
 	s := state{
 		service: w.service, readers: w.readers, endless: w.right.Endless, fresh: w.fresh,
 		timed: !w.right.Endless && w.right.Until != 0,
@@ -192,7 +192,7 @@ type Kernel struct {
 	rules ruleset
 
 	mu       sync.Mutex
-	wishes   map[string]*wish
+	targets  map[string]*target
 	going    map[string]uint64 // instances to be let go, and the shape from which on they are
 	shape    uint64            // counts changes of the services
 	arranged uint64            // the shape that is in force
@@ -222,8 +222,8 @@ type Shown struct {
 	Left     time.Duration // else, how long they still pass
 }
 
-// plain is the service with addresses as they are on the wire and in a settled order.
-func plain(s Service) Service {
+// normalizeService is the service with addresses as they are on the wire and in a settled order.
+func normalizeService(s Service) Service {
 	s.Addresses, s.Partners = plainAddresses(s.Addresses), plainAddresses(s.Partners)
 	return s
 }
@@ -237,7 +237,7 @@ func plainAddresses(list []netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-func same(a, b Service) bool {
+func sameService(a, b Service) bool {
 	return a.Port == b.Port && a.PartnerPort == b.PartnerPort && a.User == b.User &&
 		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Partners, b.Partners)
 }
@@ -254,25 +254,27 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	if err != nil {
 		return fmt.Errorf("instance %s: read the addresses of this host: %w", s.Name, err)
 	}
-	s = plain(s)
-	if err := check(s, own); err != nil {
+	s = normalizeService(s)
+	if err := checkService(s, own); err != nil {
 		return fmt.Errorf("instance %s: %w", s.Name, err)
 	}
 	k.mu.Lock()
-	w := k.wishes[s.Name]
+	w := k.targets[s.Name]
 	switch {
 	case w == nil:
 		_, going := k.going[s.Name] // it may not be gone yet, with what is open of it
-		k.wishes[s.Name] = &wish{service: s, right: r, owed: r != Right{} || going, endless: r.Endless || going, fresh: true}
+		k.targets[s.Name] = &target{
+			service: s, right: r, owed: r != Right{} || going, endless: r.Endless || going, fresh: true,
+		}
 		delete(k.going, s.Name)
 		k.shape++
-	case !same(w.service, s):
+	case !sameService(w.service, s):
 		w.service = s
 		k.shape++
 	}
 	shape := k.shape
 	k.mu.Unlock()
-	err = k.await(guardPatience, "its rules are not in force", func() bool { return k.arranged >= shape })
+	err = k.waitUntil(guardTimeout, "its rules are not in force", func() bool { return k.arranged >= shape })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", s.Name, err)
 	}
@@ -281,21 +283,21 @@ func (k *Kernel) Guard(s Service, r Right) error {
 
 // Open admits all clients until the lease expires. It does not block, and takes effect within 100 ms of reading
 // the clock or not at all. It is ignored for an instance without rules.
-func (k *Kernel) Open(name string, r Right) { _, _ = k.order(name, r, false) }
+func (k *Kernel) Open(name string, r Right) { _, _ = k.requestState(name, r, false) }
 
 // OpenForReads lets the readers of a mirror in until the instant, in place of what Open allowed. It does not block.
 func (k *Kernel) OpenForReads(name string, until hold.Instant) {
-	_, _ = k.order(name, Right{Until: until}, true)
+	_, _ = k.requestState(name, Right{Until: until}, true)
 }
 
 // OpenNow is Open, but returns when the kernel has done so, or something that was ordered later, or with an error
 // after 50 ms; then it goes on trying ([ErrTryingOn]). An instance without rules is an error.
 func (k *Kernel) OpenNow(name string, r Right) error {
-	number, ok := k.order(name, r, false)
+	number, ok := k.requestState(name, r, false)
 	if !ok {
 		return fmt.Errorf("instance %s has no rules in the kernel's fence; nothing was opened or bounded", name)
 	}
-	return k.obeyed(name, number, "its port is not opened as requested")
+	return k.awaitApplied(name, number, "its port is not opened as requested")
 }
 
 // Bounded reports whether the instance's port is certain to close by itself, even if this process dies. It is
@@ -304,30 +306,30 @@ func (k *Kernel) OpenNow(name string, r Right) error {
 func (k *Kernel) Bounded(name string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	w := k.wishes[name]
+	w := k.targets[name]
 	return w == nil || !w.endless
 }
 
 // requestState records the desired state and returns its sequence number. ok is false for an instance without
 // rules.
-func (k *Kernel) order(name string, r Right, readers bool) (number uint64, ok bool) {
+func (k *Kernel) requestState(name string, r Right, readers bool) (number uint64, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	w := k.wishes[name]
+	w := k.targets[name]
 	if w == nil {
 		return 0, false
 	}
 	w.right, w.readers, w.owed = r, readers, true
 	w.endless = w.endless || r.Endless
 	w.number++
-	k.nudge()
+	k.wakeLoop()
 	return w.number, true
 }
 
 // awaitApplied waits until the kernel has applied the given request or a later one.
-func (k *Kernel) obeyed(name string, number uint64, unmet string) error {
-	err := k.await(shutPatience, unmet, func() bool {
-		w := k.wishes[name]
+func (k *Kernel) awaitApplied(name string, number uint64, unmet string) error {
+	err := k.waitUntil(shutTimeout, unmet, func() bool {
+		w := k.targets[name]
 		return w == nil || w.done >= number
 	})
 	if err != nil {
@@ -340,23 +342,23 @@ func (k *Kernel) obeyed(name string, number uint64, unmet string) error {
 // then it goes on trying ([ErrTryingOn]) until that or another Open. An instance without rules is not closed, which is
 // an error.
 func (k *Kernel) Shut(name string) error {
-	number, ok := k.order(name, Right{}, false)
+	number, ok := k.requestState(name, Right{}, false)
 	if !ok {
 		return fmt.Errorf("instance %s has no rules in the kernel's fence; nothing was closed", name)
 	}
-	return k.obeyed(name, number, "its port is not closed")
+	return k.awaitApplied(name, number, "its port is not closed")
 }
 
 // LetGo removes the instance's rules, including those of an earlier run, so all clients pass. It is for a removed
 // pair; nothing else removes rules. After [ErrTryingOn] it keeps retrying.
 func (k *Kernel) LetGo(name string) error {
 	k.mu.Lock()
-	delete(k.wishes, name)
+	delete(k.targets, name)
 	k.shape++
 	shape := k.shape
 	k.going[name] = shape
 	k.mu.Unlock()
-	err := k.await(guardPatience, "its rules are still in force", func() bool { return k.arranged >= shape })
+	err := k.waitUntil(guardTimeout, "its rules are still in force", func() bool { return k.arranged >= shape })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", name, err)
 	}
@@ -394,9 +396,9 @@ func (k *Kernel) Close() error {
 	return k.rules.close()
 }
 
-// await wakes the goroutine and waits until met, which is called with the mutex held.
-func (k *Kernel) await(patience time.Duration, unmet string, met func() bool) error {
-	timer := time.NewTimer(patience)
+// waitUntil wakes the goroutine and waits until met, which is called with the mutex held.
+func (k *Kernel) waitUntil(timeout time.Duration, unmet string, met func() bool) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		k.mu.Lock()
@@ -405,12 +407,12 @@ func (k *Kernel) await(patience time.Duration, unmet string, met func() bool) er
 		if ok {
 			return nil
 		}
-		k.nudge()
+		k.wakeLoop()
 		select {
 		case <-turned:
 		case <-timer.C:
 			if err == nil {
-				err = fmt.Errorf("the kernel has not answered within %v", patience)
+				err = fmt.Errorf("the kernel has not answered within %v", timeout)
 			}
 			return fmt.Errorf("%s: %w: %w", unmet, ErrTryingOn, err)
 		case <-k.done:
@@ -419,7 +421,7 @@ func (k *Kernel) await(patience time.Duration, unmet string, met func() bool) er
 	}
 }
 
-func (k *Kernel) nudge() {
+func (k *Kernel) wakeLoop() {
 	select {
 	case k.wake <- struct{}{}:
 	default:

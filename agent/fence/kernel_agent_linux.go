@@ -18,19 +18,21 @@ import (
 // the partner's address is never local.
 const (
 	agentInChain, agentOutChain = "agent_in", "agent_out"
-	askChain, heardChain        = "agent_ask", "agent_heard"
+	askChain, replyChain        = "agent_ask", "agent_heard"
 	agent4, agent6              = "agent4", "agent6"
 	// agentLife is longer than an agent's connection is silent.
 	agentLife = time.Minute
 )
 
 // agentChains pass the agent's own connections: in and out for a local database, ask and reply for the partner's.
-type agentChains struct{ in, out, ask, heard *nftables.Chain }
+type agentChains struct{ in, out, ask, reply *nftables.Chain }
 
-func (w *writer) agents(in content) (agentChains, error) {
-	own := agentChains{w.empty(agentInChain), w.empty(agentOutChain), w.empty(askChain), w.empty(heardChain)}
-	for _, f := range families(agent4, agent6) {
-		set, err := w.clients(in, f, agentLife)
+func (w *writer) writeAgentChains(in content) (agentChains, error) {
+	own := agentChains{
+		w.emptyChain(agentInChain), w.emptyChain(agentOutChain), w.emptyChain(askChain), w.emptyChain(replyChain),
+	}
+	for _, f := range ipFamilies(agent4, agent6) {
+		set, err := w.addClientSet(in, f, agentLife)
 		if err != nil {
 			return own, err
 		}
@@ -38,10 +40,10 @@ func (w *writer) agents(in content) (agentChains, error) {
 			&expr.Dynset{SrcRegKey: peerRegister, SetName: set.Name, Operation: unix.NFT_DYNSET_OP_UPDATE},
 		}
 		remembered := []expr.Any{&expr.Lookup{SourceRegister: peerRegister, SetName: set.Name}}
-		w.rule(own.in, f.peer(f.from, fromPort), remember, accept())
-		w.rule(own.out, f.peer(f.to, toPort), remembered, accept())
-		w.rule(own.ask, f.peer(f.to, fromPort), remember, accept())
-		w.rule(own.heard, f.peer(f.from, toPort), remembered, accept())
+		w.addRule(own.in, f.loadPeer(f.from, fromPort), remember, accept())
+		w.addRule(own.out, f.loadPeer(f.to, toPort), remembered, accept())
+		w.addRule(own.ask, f.loadPeer(f.to, fromPort), remember, accept())
+		w.addRule(own.reply, f.loadPeer(f.from, toPort), remembered, accept())
 	}
 	return own, nil
 }
@@ -56,8 +58,8 @@ func fromHere() []expr.Any {
 	}
 }
 
-// marked is met by what this host's agent sends, as long as it has not left the host.
-func marked() []expr.Any {
+// matchAgentMark is met by what this host's agent sends, as long as it has not left the host.
+func matchAgentMark() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binary.NativeEndian.AppendUint32(nil, dial.Mark)},
@@ -72,7 +74,7 @@ type family struct {
 	address        nftables.SetDatatype
 }
 
-func families(set4, set6 string) []family {
+func ipFamilies(set4, set6 string) []family {
 	return []family{
 		{unix.NFPROTO_IPV4, 12, 16, 4, set4, nftables.TypeIPAddr},
 		{unix.NFPROTO_IPV6, 8, 24, 16, set6, nftables.TypeIP6Addr},
@@ -82,8 +84,8 @@ func families(set4, set6 string) []family {
 // peerRegister holds a client's address and port.
 const peerRegister = unix.NFT_REG32_00
 
-// peer loads the address and the port of the other end, of a packet of this family.
-func (f family) peer(address, port uint32) []expr.Any {
+// loadPeer loads the address and the port of the other end, of a packet of this family.
+func (f family) loadPeer(address, port uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{f.number}},
@@ -94,13 +96,13 @@ func (f family) peer(address, port uint32) []expr.Any {
 	}
 }
 
-// clients makes a set of addresses with ports that rules fill.
-func (w *writer) clients(in content, f family, life time.Duration) (*nftables.Set, error) {
+// addClientSet makes a set of addresses with ports that rules fill.
+func (w *writer) addClientSet(in content, f family, life time.Duration) (*nftables.Set, error) {
 	key, err := nftables.ConcatSetType(f.address, nftables.TypeInetService)
 	if err != nil {
 		return nil, err
 	}
-	set := w.timed(f.set, key)
+	set := w.timedSet(f.set, key)
 	set.Dynamic, set.Timeout, set.Size = true, life, clientsSize
 	return set, w.addSet(set, in)
 }

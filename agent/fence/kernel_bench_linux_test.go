@@ -27,7 +27,7 @@ func BenchmarkKernelTraffic(b *testing.B) {
 			k := w.open(w.options())
 			guard(b, k, w.service("main"))
 			k.Open("main", Right{Endless: true})
-			settle(b, k, "main")
+			awaitSettled(b, k, "main")
 		}
 		c, err := w.client.dial(w.host.at(servicePort))
 		if err != nil {

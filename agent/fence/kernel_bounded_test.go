@@ -27,12 +27,12 @@ func TestKernelBounded(t *testing.T) {
 		see("ordered without end", false)
 		begun := time.Now()
 		err := b.OpenNow("main", timed())
-		if !errors.Is(err, ErrTryingOn) || !errors.Is(err, bad) || time.Since(begun) != shutPatience {
-			t.Errorf("%v after %v, want %v after %v", err, time.Since(begun), ErrTryingOn, shutPatience)
+		if !errors.Is(err, ErrTryingOn) || !errors.Is(err, bad) || time.Since(begun) != shutTimeout {
+			t.Errorf("%v after %v, want %v after %v", err, time.Since(begun), ErrTryingOn, shutTimeout)
 		}
 		see("the kernel has not confirmed the end", false)
 		b.rules.failing("renew", nil)
-		time.Sleep(2 * retryAfter)
+		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		see("confirmed", true)
 		if err := b.OpenNow("main", Right{Endless: true}); err != nil {
@@ -74,7 +74,7 @@ func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 		}
 		b.rules.failing("arrange", nil)
 		b.rules.failing("shut", nil)
-		time.Sleep(2 * retryAfter)
+		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if got := b.rules.letGo; len(got) != 1 || got[0] != "left" {
 			t.Errorf("let go of %v, want of left", got)

@@ -188,13 +188,13 @@ func TestKernelAgentKilled(t *testing.T) {
 	if w.client.passes(w.host.at(servicePort)) {
 		t.Error("open after the end")
 	}
-	list, err := newNetRules(table, int(w.host.file.Fd())).show()
+	list, err := newNetRules(table, int(w.host.file.Fd())).showTable()
 	if err != nil || len(list) != 1 || list[0].Open {
 		t.Errorf("shown %+v, %v", list, err)
 	}
 }
 
 func (r *netRules) isOpen() bool {
-	list, err := r.show()
+	list, err := r.showTable()
 	return err == nil && len(list) == 1 && list[0].Open
 }

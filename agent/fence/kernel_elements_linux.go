@@ -17,14 +17,14 @@ type element struct {
 	gone bool          // is taken away
 }
 
-// change makes all changes or none. Renewals come this way, twice a second for as long as the host runs: package
-// nftables has each change answered by itself, and starts a goroutine for each call of the kernel.
+// changeElements makes all changes or none. Renewals come this way, twice a second for as long as the host runs:
+// package nftables has each change answered by itself, and starts a goroutine for each call of the kernel.
 //
 // The kernel (nfnetlink_rcv_batch) works while the message is sent, and its answers are there when that returns:
 // first what was wrong, then the one that was asked for. So the first one tells whether all is done.
-func (r *netRules) change(list []element) error {
-	return r.with(func() error {
-		message, err := r.batch(list)
+func (r *netRules) changeElements(list []element) error {
+	return r.withConn(func() error {
+		message, err := r.encodeBatch(list)
 		if err != nil {
 			return err
 		}
@@ -33,13 +33,13 @@ func (r *netRules) change(list []element) error {
 			return err
 		}
 		var done error
-		err = raw.Control(func(fd uintptr) { done = exchange(int(fd), message) })
+		err = raw.Control(func(fd uintptr) { done = sendBatch(int(fd), message) })
 		return errors.Join(err, done)
 	})
 }
 
-// exchange sends a message to the kernel, and fails if its first answer says so.
-func exchange(fd int, message []byte) error {
+// sendBatch sends a message to the kernel, and fails if its first answer says so.
+func sendBatch(fd int, message []byte) error {
 	if err := unix.Sendto(fd, message, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
@@ -59,8 +59,8 @@ func exchange(fd int, message []byte) error {
 	return nil
 }
 
-// batch is the message of a transaction.
-func (r *netRules) batch(list []element) ([]byte, error) {
+// encodeBatch is the message of a transaction.
+func (r *netRules) encodeBatch(list []element) ([]byte, error) {
 	var all []byte
 	add := func(kind netlink.HeaderType, flags netlink.HeaderFlags, family byte, resource uint16, attributes []byte) {
 		length := unix.SizeofNlMsghdr + 4 + len(attributes) // which are aligned
@@ -74,7 +74,7 @@ func (r *netRules) batch(list []element) ([]byte, error) {
 	}
 	add(unix.NFNL_MSG_BATCH_BEGIN, 0, 0, unix.NFNL_SUBSYS_NFTABLES, nil)
 	for n, e := range list {
-		attributes, err := r.attributes(e)
+		attributes, err := r.encodeElement(e)
 		if err != nil {
 			return nil, err
 		}
@@ -85,13 +85,13 @@ func (r *netRules) batch(list []element) ([]byte, error) {
 		if n == len(list)-1 {
 			flags |= netlink.Acknowledge
 		}
-		add(message(kind), flags, byte(r.table.Family), 0, attributes)
+		add(messageType(kind), flags, byte(r.table.Family), 0, attributes)
 	}
 	add(unix.NFNL_MSG_BATCH_END, 0, 0, unix.NFNL_SUBSYS_NFTABLES, nil)
 	return all, nil
 }
 
-func (r *netRules) attributes(e element) ([]byte, error) {
+func (r *netRules) encodeElement(e element) ([]byte, error) {
 	list := netlink.NewAttributeEncoder()
 	list.ByteOrder = binary.BigEndian
 	list.String(unix.NFTA_SET_ELEM_LIST_TABLE, r.table.Name)

@@ -26,7 +26,7 @@ const (
 	buffer = 4 << 20
 	// netlinkTimeout covers lost responses. The kernel works during the send, so a response is either ready or
 	// never comes.
-	patience = time.Second
+	netlinkTimeout = time.Second
 )
 
 // netRules are the rules in the kernel's nf_tables. It belongs to one goroutine.
@@ -39,7 +39,7 @@ type netRules struct {
 	conn   *nftables.Conn // nil: to be opened
 	socket *netlink.Conn  // conn's
 	token  uint32
-	made   []ruleID // what arrange made
+	made   []ruleID // what installRules made
 	watch  *watch
 }
 
@@ -51,7 +51,7 @@ func openRuleset(o KernelOptions) (ruleset, error) {
 	}
 	var err error
 	if r.watch, err = startWatch(o.Table, o.netns); err != nil {
-		return nil, errors.Join(fmt.Errorf("listen to changes of the ruleset: %w", err), r.drop())
+		return nil, errors.Join(fmt.Errorf("listen to changes of the ruleset: %w", err), r.dropConn())
 	}
 	return r, nil
 }
@@ -78,15 +78,15 @@ func (r *netRules) open() error {
 		if socket != nil {
 			err = errors.Join(err, socket.Close())
 		}
-		return fmt.Errorf("open a netlink socket: %w", classify(err))
+		return fmt.Errorf("open a netlink socket: %w", classifyError(err))
 	}
 	r.conn, r.socket = conn, socket
 	return nil
 }
 
-// drop gives the connection up: after a failure answers of the failed transaction may be left in its queue, and
+// dropConn gives the connection up: after a failure answers of the failed transaction may be left in its queue, and
 // would be taken for those of the next.
-func (r *netRules) drop() error {
+func (r *netRules) dropConn() error {
 	if r.conn == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (r *netRules) close() error {
 	if r.watch != nil {
 		r.watch.close()
 	}
-	return r.drop()
+	return r.dropConn()
 }
 
 func (r *netRules) changes() <-chan struct{} { return r.watch.woken }
@@ -107,7 +107,7 @@ func (r *netRules) changes() <-chan struct{} { return r.watch.woken }
 // transact sends what fill gives the connection as one transaction. After an error it is not known what
 // the kernel did, but for the one that it reports itself: then it did nothing.
 func (r *netRules) transact(fill func(c *nftables.Conn) error) error {
-	return r.with(func() error {
+	return r.withConn(func() error {
 		if err := fill(r.conn); err != nil {
 			return err
 		}
@@ -115,26 +115,26 @@ func (r *netRules) transact(fill func(c *nftables.Conn) error) error {
 	})
 }
 
-// with runs work on an open connection and drops it after an error.
-func (r *netRules) with(work func() error) error {
+// withConn runs work on an open connection and drops it after an error.
+func (r *netRules) withConn(work func() error) error {
 	if err := r.open(); err != nil {
 		return err
 	}
 	// Conn's own CloseLasting waits for the Flush that is to be interrupted.
 	socket := r.socket
-	stuck := time.AfterFunc(patience, func() { _ = socket.Close() })
+	stuck := time.AfterFunc(netlinkTimeout, func() { _ = socket.Close() })
 	err := work()
 	if !stuck.Stop() && err == nil {
-		err = fmt.Errorf("no answer from the kernel after %v", patience)
+		err = fmt.Errorf("no answer from the kernel after %v", netlinkTimeout)
 	}
 	if err != nil {
-		return errors.Join(classify(err), r.drop())
+		return errors.Join(classifyError(err), r.dropConn())
 	}
 	return nil
 }
 
 // classifyError adds a remedy to errors that an administrator can fix.
-func classify(err error) error {
+func classifyError(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
 		return fmt.Errorf("%w (%w)", ErrNotPermitted, err)
@@ -144,16 +144,16 @@ func classify(err error) error {
 	return err
 }
 
-// gone reports whether an error says that something named in the transaction is not there.
-func gone(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, os.ErrNotExist) }
+// isNotFound reports whether an error says that something named in the transaction is not there.
+func isNotFound(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, os.ErrNotExist) }
 
 func (r *netRules) shut(services []Service) error {
 	var list []element
 	for _, s := range services {
-		list = append(list, closed(s)...)
+		list = append(list, flushElements(s)...)
 	}
-	err := r.change(list)
-	if gone(err) {
+	err := r.changeElements(list)
+	if isNotFound(err) {
 		return fmt.Errorf("%w (%w)", errLost, err)
 	}
 	return err
@@ -162,8 +162,8 @@ func (r *netRules) shut(services []Service) error {
 func (r *netRules) renew(states func() []state) error {
 	r.at("before token")
 	r.token++
-	if err := r.change([]element{{set: tokenSet, key: r.tokenKey(), left: tokenLife}}); err != nil {
-		if gone(err) {
+	if err := r.changeElements([]element{{set: tokenSet, key: r.tokenKey(), left: tokenLife}}); err != nil {
+		if isNotFound(err) {
 			return fmt.Errorf("%w (%w)", errLost, err)
 		}
 		return err
@@ -171,15 +171,15 @@ func (r *netRules) renew(states func() []state) error {
 	r.at("token")
 	list := []element{{set: tokenSet, key: r.tokenKey(), gone: true}}
 	for _, s := range states() {
-		list = append(list, closed(s.service)...)
+		list = append(list, flushElements(s.service)...)
 		for _, p := range s.elements() {
 			list = append(list, element{set: p.set, key: portBytes(p.port), left: p.left})
 		}
 	}
 	r.at("ready")
-	err := r.change(list)
+	err := r.changeElements(list)
 	r.at("sent")
-	if gone(err) {
+	if isNotFound(err) {
 		if r.hasToken() {
 			return fmt.Errorf("%w (%w)", errLost, err)
 		}
@@ -191,8 +191,8 @@ func (r *netRules) renew(states func() []state) error {
 // hasToken reports whether the token of a transaction that failed is still there: then the failure was not its.
 func (r *netRules) hasToken() bool {
 	found := false
-	err := r.with(func() error {
-		list, err := r.conn.GetSetElements(r.set(tokenSet, nftables.TypeMark))
+	err := r.withConn(func() error {
+		list, err := r.conn.GetSetElements(r.timedSet(tokenSet, nftables.TypeMark))
 		found = slices.ContainsFunc(list, func(e nftables.SetElement) bool { return bytes.Equal(e.Key, r.tokenKey()) })
 		return err
 	})
@@ -203,7 +203,7 @@ func (r *netRules) hasToken() bool {
 func (r *netRules) makeToken() error {
 	r.token++
 	return r.transact(func(c *nftables.Conn) error {
-		set := r.set(tokenSet, nftables.TypeMark)
+		set := r.timedSet(tokenSet, nftables.TypeMark)
 		set.Timeout = tokenLife
 		c.AddTable(r.table)
 		set.ID = 1 // see addSet
@@ -216,13 +216,13 @@ func (r *netRules) makeToken() error {
 
 // takeToken makes the transaction fail, all of it, if the token has run out.
 func (r *netRules) takeToken(c *nftables.Conn) error {
-	return c.SetDeleteElements(r.set(tokenSet, nftables.TypeMark), []nftables.SetElement{{Key: r.tokenKey()}})
+	return c.SetDeleteElements(r.timedSet(tokenSet, nftables.TypeMark), []nftables.SetElement{{Key: r.tokenKey()}})
 }
 
 func (r *netRules) tokenKey() []byte { return binary.NativeEndian.AppendUint32(nil, r.token) }
 
-// closed empties the service's sets.
-func closed(s Service) (list []element) {
+// flushElements empties the service's sets.
+func flushElements(s Service) (list []element) {
 	for _, name := range setNames(s) {
 		list = append(list, element{set: name, gone: true})
 	}
@@ -294,13 +294,15 @@ func setNames(s Service) []string {
 	return list
 }
 
-func (r *netRules) ports(name string) *nftables.Set { return r.set(name, nftables.TypeInetService) }
+func (r *netRules) portSet(name string) *nftables.Set {
+	return r.timedSet(name, nftables.TypeInetService)
+}
 
-func (r *netRules) set(name string, key nftables.SetDatatype) *nftables.Set {
+func (r *netRules) timedSet(name string, key nftables.SetDatatype) *nftables.Set {
 	return &nftables.Set{Table: r.table, Name: name, KeyType: key, HasTimeout: true}
 }
 
-// content is what a table has that matters to arrange.
+// content is what a table has that matters to installRules.
 type content struct {
 	sets, chains []string
 	open         map[string]timedPort // by set; what is not in it is closed
@@ -309,10 +311,10 @@ type content struct {
 
 // readContent reads the table; ours is false if there is none with this layout. A concurrent change may hide an
 // item, which then stays behind unused.
-func (r *netRules) content() (in content, ours bool, err error) {
-	err = r.with(func() error {
-		_, err := r.ask(unix.NFT_MSG_GETCHAIN, 0, unix.NFTA_CHAIN_TABLE, r.table.Name, unix.NFTA_CHAIN_NAME, layout)
-		if gone(err) {
+func (r *netRules) readContent() (in content, ours bool, err error) {
+	err = r.withConn(func() error {
+		_, err := r.queryKernel(unix.NFT_MSG_GETCHAIN, 0, unix.NFTA_CHAIN_TABLE, r.table.Name, unix.NFTA_CHAIN_NAME, layout)
+		if isNotFound(err) {
 			return nil
 		}
 		if err != nil {
@@ -341,19 +343,20 @@ func (r *netRules) content() (in content, ours bool, err error) {
 }
 
 // tableExists reports whether any table has this name, including a foreign one.
-func (r *netRules) exists() (bool, error) {
-	err := r.with(func() error {
+func (r *netRules) tableExists() (bool, error) {
+	err := r.withConn(func() error {
 		_, err := r.conn.ListTableOfFamily(r.table.Name, r.table.Family)
 		return err
 	})
-	if gone(err) {
+	if isNotFound(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// ask sends a request about what two attributes name, the second of which may be 0.
-func (r *netRules) ask(kind int, flags netlink.HeaderFlags, attr1 uint16, name1 string, attr2 uint16, name2 string,
+// queryKernel sends a request about what two attributes name, the second of which may be 0.
+func (r *netRules) queryKernel(
+	kind int, flags netlink.HeaderFlags, attr1 uint16, name1 string, attr2 uint16, name2 string,
 ) ([]netlink.Message, error) {
 	attrs := []netlink.Attribute{{Type: attr1, Data: []byte(name1 + "\x00")}}
 	if attr2 != 0 {
@@ -364,17 +367,17 @@ func (r *netRules) ask(kind int, flags netlink.HeaderFlags, attr1 uint16, name1 
 		return nil, err
 	}
 	return r.socket.Execute(netlink.Message{
-		Header: netlink.Header{Type: message(kind), Flags: netlink.Request | flags},
+		Header: netlink.Header{Type: messageType(kind), Flags: netlink.Request | flags},
 		Data:   append([]byte{byte(r.table.Family), unix.NFNETLINK_V0, 0, 0}, b...),
 	})
 }
 
-func message(kind int) netlink.HeaderType {
+func messageType(kind int) netlink.HeaderType {
 	return netlink.HeaderType(unix.NFNL_SUBSYS_NFTABLES<<8 | kind)
 }
 
-// details reads what arrange must know beyond the names, to go on with what is there.
-func (r *netRules) details(in *content) error {
+// readDetails reads what installRules must know beyond the names, to go on with what is there.
+func (r *netRules) readDetails(in *content) error {
 	ids, err := r.ruleIDs()
 	if err != nil {
 		return err
@@ -383,12 +386,12 @@ func (r *netRules) details(in *content) error {
 	for _, id := range ids {
 		in.rules[id.chain]++
 	}
-	return r.with(func() error {
+	return r.withConn(func() error {
 		for _, name := range in.sets {
 			if _, _, ok := parseSet(name); !ok {
 				continue
 			}
-			elements, err := r.conn.GetSetElements(r.ports(name))
+			elements, err := r.conn.GetSetElements(r.portSet(name))
 			if err != nil {
 				return fmt.Errorf("read the set %s: %w", name, err)
 			}
@@ -404,8 +407,8 @@ func (r *netRules) details(in *content) error {
 	})
 }
 
-func (r *netRules) left() ([]Shown, error) {
-	in, _, err := r.content()
+func (r *netRules) listInstances() ([]Shown, error) {
+	in, _, err := r.readContent()
 	var list []Shown
 	for _, name := range in.sets {
 		if s, ok := parseOpenSet(name); ok {
@@ -415,12 +418,12 @@ func (r *netRules) left() ([]Shown, error) {
 	return list, err
 }
 
-func (r *netRules) arrange(makePlan func() plan) error {
-	in, ours, err := r.content()
+func (r *netRules) installRules(makePlan func() plan) error {
+	in, ours, err := r.readContent()
 	if err == nil && ours {
-		err = r.details(&in)
+		err = r.readDetails(&in)
 	}
-	if gone(err) {
+	if isNotFound(err) {
 		return fmt.Errorf("%w (%w)", errLost, err)
 	}
 	if err != nil {
@@ -442,17 +445,17 @@ func (r *netRules) arrange(makePlan func() plan) error {
 		if !ours {
 			c.DelTable(r.table)
 		}
-		count, err = r.write(c, in, p)
+		count, err = r.writeTable(c, in, p)
 		r.at("ready")
 		return err
 	})
 	r.at("sent")
 	switch {
-	case gone(err) && !r.hasToken():
+	case isNotFound(err) && !r.hasToken():
 		return fmt.Errorf("%w (%w)", errTokenOut, err)
-	case gone(err) && r.changedSince(in):
+	case isNotFound(err) && r.changedSince(in):
 		return fmt.Errorf("%w (%w)", errLost, err)
-	case gone(err), errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL):
+	case isNotFound(err), errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL):
 		return fmt.Errorf("%w (%w)", ErrNoExpression, err)
 	case err != nil:
 		return err
@@ -466,6 +469,6 @@ func (r *netRules) arrange(makePlan func() plan) error {
 
 // changedSince reports whether others took something of the table away since it was read. The transaction relied on it.
 func (r *netRules) changedSince(in content) bool {
-	now, _, err := r.content()
+	now, _, err := r.readContent()
 	return err != nil || !slices.Equal(now.chains, in.chains) || !slices.Equal(now.sets, in.sets)
 }

@@ -128,18 +128,18 @@ func openFor(t testing.TB, k *Kernel, d time.Duration) hold.Instant {
 	t.Helper()
 	until := now().Add(d)
 	k.Open("main", Right{Until: until})
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	return until
 }
 
-// settle waits until the kernel has been told all that was wanted.
-func settle(t testing.TB, k *Kernel, name string) {
+// awaitSettled waits until the kernel has been told all that was wanted.
+func awaitSettled(t testing.TB, k *Kernel, name string) {
 	t.Helper()
 	k.mu.Lock()
-	w := k.wishes[name]
+	w := k.targets[name]
 	number := w.number
 	k.mu.Unlock()
-	if err := k.await(enough, "not told", func() bool { return w.done >= number }); err != nil {
+	if err := k.waitUntil(enough, "not told", func() bool { return w.done >= number }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -380,10 +380,10 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 		t.Errorf("a client on this host goes on with the partner's database: %v, want a reset", err)
 	}
 	k.OpenForReads("main", now().Add(enough))
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	see("open for reads", true)
 	k.Open("main", Right{Endless: true})
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	see("open without end", false)
 	shut(t, k, "main")
 	see("shut", true)
@@ -692,14 +692,14 @@ func TestKernelShowAndRemove(t *testing.T) {
 	w.host.serve(servicePort)
 	o := w.options()
 	rules := func() *netRules { return newNetRules(table, o.netns) }
-	if _, err := rules().show(); err == nil {
+	if _, err := rules().showTable(); err == nil {
 		t.Error("shows what is not there")
 	}
-	if err := rules().remove(); err != nil {
+	if err := rules().removeTable(); err != nil {
 		t.Errorf("nothing to remove: %v", err)
 	}
 	run(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { chain of_others { } ; }")
-	if err := rules().remove(); err == nil {
+	if err := rules().removeTable(); err == nil {
 		t.Error("removed the table of others")
 	}
 	k := w.open(o)
@@ -712,9 +712,9 @@ func TestKernelShowAndRemove(t *testing.T) {
 	k.Open("main", Right{Until: now().Add(enough)})
 	k.OpenForReads("reads", now().Add(enough))
 	for _, name := range []string{"endless", "main", "reads"} {
-		settle(t, k, name)
+		awaitSettled(t, k, name)
 	}
-	got, err := rules().show()
+	got, err := rules().showTable()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -736,7 +736,7 @@ func TestKernelShowAndRemove(t *testing.T) {
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := rules().remove(); err != nil {
+	if err := rules().removeTable(); err != nil {
 		t.Fatal(err)
 	}
 	if out := run(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {

@@ -37,28 +37,28 @@ type bases struct {
 // writeTable adds the changes from in to the plan to the transaction, and returns the number of rules. Rules are
 // replaced within their chains, so a packet sees either all old or all new rules. Remaining sets keep their
 // elements.
-func (r *netRules) write(c *nftables.Conn, in content, p plan) (int, error) {
+func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error) {
 	w := &writer{Conn: c, table: r.table}
 	c.AddTable(r.table)
-	token := w.timed(tokenSet, nftables.TypeMark)
+	token := w.timedSet(tokenSet, nftables.TypeMark)
 	token.Timeout = tokenLife
 	sets := []string{tokenSet, told4, told6, agent4, agent6}
 	chains := []string{
-		layout, inputChain, outputChain, forwardChain, tellChain, agentInChain, agentOutChain, askChain, heardChain,
+		layout, inputChain, outputChain, forwardChain, resetChain, agentInChain, agentOutChain, askChain, replyChain,
 	}
 	if err := w.addSet(token, in); err != nil {
 		return 0, err
 	}
 	c.AddChain(&nftables.Chain{Table: r.table, Name: layout})
 	b := bases{
-		w.base(inputChain, nftables.ChainHookInput), w.base(outputChain, nftables.ChainHookOutput),
-		w.base(forwardChain, nftables.ChainHookForward),
+		w.baseChain(inputChain, nftables.ChainHookInput), w.baseChain(outputChain, nftables.ChainHookOutput),
+		w.baseChain(forwardChain, nftables.ChainHookForward),
 	}
-	tell, err := w.tell(in)
+	tell, err := w.writeResetChain(in)
 	if err != nil {
 		return 0, err
 	}
-	own, err := w.agents(in)
+	own, err := w.writeAgentChains(in)
 	if err != nil {
 		return 0, err
 	}
@@ -66,22 +66,22 @@ func (r *netRules) write(c *nftables.Conn, in content, p plan) (int, error) {
 	for _, s := range p.states {
 		known = append(known, s.service.Name)
 		sets, chains = append(sets, setNames(s.service)...), append(chains, chainNames(s.service.Name)...)
-		if err := w.elements(in, s); err != nil {
+		if err := w.writeElements(in, s); err != nil {
 			return 0, err
 		}
-		w.service(b, tell, own, s.service)
+		w.writeService(b, tell, own, s.service)
 	}
 	// Those that are known come first: what a former name of theirs has left does not cut their clients.
-	keptSets, keptChains := w.keep(b, in, known)
-	w.remove(in, append(chains, keptChains...), append(sets, keptSets...))
+	keptSets, keptChains := w.keepUnknown(b, in, known)
+	w.removeUnused(in, append(chains, keptChains...), append(sets, keptSets...))
 	return w.count, nil
 }
 
-// elements makes the service's sets, and puts into them what must be.
-func (w *writer) elements(in content, s state) error {
+// writeElements makes the service's sets, and puts into them what must be.
+func (w *writer) writeElements(in content, s state) error {
 	replaced := s.fresh && s.replaces(in)
 	for _, name := range setNames(s.service) {
-		set := w.timed(name, nftables.TypeInetService)
+		set := w.timedSet(name, nftables.TypeInetService)
 		if err := w.addSet(set, in); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (w *writer) elements(in content, s state) error {
 		if slices.Contains(in.sets, e.set) && !replaced {
 			continue
 		}
-		if err := w.SetAddElements(w.timed(e.set, nftables.TypeInetService), e.element()); err != nil {
+		if err := w.SetAddElements(w.timedSet(e.set, nftables.TypeInetService), e.element()); err != nil {
 			return err
 		}
 	}
@@ -118,9 +118,9 @@ func (s state) replaces(in content) bool {
 	return false
 }
 
-// keep leaves the rules of instances that are not known as they are, and has the new base chains go through them.
-// What they have open without end is closed: no lease stands behind it, and nothing would ever end it.
-func (w *writer) keep(b bases, in content, known []string) (sets, chains []string) {
+// keepUnknown leaves the rules of instances that are not known as they are, and has the new base chains go through
+// them. What they have open without end is closed: no lease stands behind it, and nothing would ever end it.
+func (w *writer) keepUnknown(b bases, in content, known []string) (sets, chains []string) {
 	for _, name := range in.sets {
 		instance, _, ok := parseSet(name)
 		if !ok || slices.Contains(known, instance) {
@@ -128,7 +128,7 @@ func (w *writer) keep(b bases, in content, known []string) (sets, chains []strin
 		}
 		sets = append(sets, name)
 		if e, open := in.open[name]; open && e.left == 0 {
-			w.FlushSet(w.timed(name, nftables.TypeInetService))
+			w.FlushSet(w.timedSet(name, nftables.TypeInetService))
 		}
 	}
 	for _, base := range []*nftables.Chain{b.input, b.output, b.forward} {
@@ -137,7 +137,7 @@ func (w *writer) keep(b bases, in content, known []string) (sets, chains []strin
 			if !ok || slices.Contains(known, instance) {
 				continue
 			}
-			w.rule(base, tcp(), jump(&nftables.Chain{Name: name}))
+			w.addRule(base, matchTCP(), jumpTo(&nftables.Chain{Name: name}))
 		}
 	}
 	for _, name := range in.chains {
@@ -164,8 +164,8 @@ func (w *writer) addSet(set *nftables.Set, in content) error {
 	return w.AddSet(set, nil)
 }
 
-// remove takes away what nothing needs any more: rules first, which refer to chains and sets.
-func (w *writer) remove(in content, chains, sets []string) {
+// removeUnused takes away what nothing needs any more: rules first, which refer to chains and sets.
+func (w *writer) removeUnused(in content, chains, sets []string) {
 	var going []*nftables.Chain
 	for _, name := range in.chains {
 		if !slices.Contains(chains, name) {
@@ -184,11 +184,11 @@ func (w *writer) remove(in content, chains, sets []string) {
 	}
 }
 
-func (w *writer) timed(name string, key nftables.SetDatatype) *nftables.Set {
+func (w *writer) timedSet(name string, key nftables.SetDatatype) *nftables.Set {
 	return &nftables.Set{Table: w.table, Name: name, KeyType: key, HasTimeout: true}
 }
 
-func (w *writer) base(name string, hook *nftables.ChainHook) *nftables.Chain {
+func (w *writer) baseChain(name string, hook *nftables.ChainHook) *nftables.Chain {
 	accept := nftables.ChainPolicyAccept
 	c := w.AddChain(&nftables.Chain{
 		Table: w.table, Name: name, Hooknum: hook, Priority: nftables.ChainPriorityRef(priority),
@@ -198,33 +198,33 @@ func (w *writer) base(name string, hook *nftables.ChainHook) *nftables.Chain {
 	return c
 }
 
-func (w *writer) rule(c *nftables.Chain, parts ...[]expr.Any) {
+func (w *writer) addRule(c *nftables.Chain, parts ...[]expr.Any) {
 	w.AddRule(&nftables.Rule{Table: w.table, Chain: c, Exprs: slices.Concat(parts...)})
 	w.count++
 }
 
-// part is an instance's chain of a base chain, empty.
-func (w *writer) part(base *nftables.Chain, s Service) *nftables.Chain {
-	c := w.empty(base.Name + ofInstance + s.Name)
-	w.rule(base, tcp(), jump(c))
+// instanceChain is an instance's chain of a base chain, empty.
+func (w *writer) instanceChain(base *nftables.Chain, s Service) *nftables.Chain {
+	c := w.emptyChain(base.Name + ofInstance + s.Name)
+	w.addRule(base, matchTCP(), jumpTo(c))
 	return c
 }
 
-func (w *writer) empty(name string) *nftables.Chain {
+func (w *writer) emptyChain(name string) *nftables.Chain {
 	c := w.AddChain(&nftables.Chain{Table: w.table, Name: name})
 	w.FlushChain(c)
 	return c
 }
 
-// service writes the rules of one instance.
-func (w *writer) service(b bases, tell *nftables.Chain, own agentChains, s Service) {
-	in, out := w.empty(inChain(s)), w.empty(outChain(s))
-	w.rule(in, fromHere(), marked(), jump(own.in))
-	w.rule(out, jump(own.out))
-	input, output, forward := w.part(b.input, s), w.part(b.output, s), w.part(b.forward, s)
+// writeService writes the rules of one instance.
+func (w *writer) writeService(b bases, tell *nftables.Chain, own agentChains, s Service) {
+	in, out := w.emptyChain(inChain(s)), w.emptyChain(outChain(s))
+	w.addRule(in, fromHere(), matchAgentMark(), jumpTo(own.in))
+	w.addRule(out, jumpTo(own.out))
+	input, output, forward := w.instanceChain(b.input, s), w.instanceChain(b.output, s), w.instanceChain(b.forward, s)
 	for _, address := range anyAddress(s.Addresses) {
-		w.rule(input, to(address), tcpPort(toPort, s.Port), jump(in))
-		w.rule(output, from(address), tcpPort(fromPort, s.Port), jump(out))
+		w.addRule(input, matchDest(address), tcpPort(toPort, s.Port), jumpTo(in))
+		w.addRule(output, matchSource(address), tcpPort(fromPort, s.Port), jumpTo(out))
 	}
 	if s.PartnerPort != 0 {
 		// The partner's fence admits this host's address for replication. Once this host is primary, local clients
@@ -232,41 +232,41 @@ func (w *writer) service(b bases, tell *nftables.Chain, own agentChains, s Servi
 		// early demux, the kernel's default. Forwarded traffic (containers, virtual machines) may also use this
 		// host's address, and never comes from its database.
 		for _, p := range s.Partners {
-			w.rule(input, from(p), tcp(), jump(own.heard))
-			w.rule(output, to(p), tcp(), marked(), jump(own.ask))
+			w.addRule(input, matchSource(p), matchTCP(), jumpTo(own.reply))
+			w.addRule(output, matchDest(p), matchTCP(), matchAgentMark(), jumpTo(own.ask))
 			for range lookups {
-				away := lookup(awaySet(s))
-				w.rule(input, from(p), tcp(), loadPort(fromPort), away, notUser(s.User), reject())
-				w.rule(output, to(p), tcp(), loadPort(toPort), away, notUser(s.User), reject())
-				w.rule(forward, from(p), tcp(), loadPort(fromPort), away, reject())
-				w.rule(forward, to(p), tcp(), loadPort(toPort), away, reject())
+				away := lookupSet(awaySet(s))
+				w.addRule(input, matchSource(p), matchTCP(), loadPort(fromPort), away, notUser(s.User), reject())
+				w.addRule(output, matchDest(p), matchTCP(), loadPort(toPort), away, notUser(s.User), reject())
+				w.addRule(forward, matchSource(p), matchTCP(), loadPort(fromPort), away, reject())
+				w.addRule(forward, matchDest(p), matchTCP(), loadPort(toPort), away, reject())
 			}
 		}
 	}
-	w.verdicts(in, s, toPort, from)
-	w.rule(in, reject())
-	w.verdicts(out, s, fromPort, to)
-	w.rule(out, jump(tell))
+	w.writeVerdicts(in, s, toPort, matchSource)
+	w.addRule(in, reject())
+	w.writeVerdicts(out, s, fromPort, matchDest)
+	w.addRule(out, jumpTo(tell))
 }
 
-// verdicts writes what lets a packet between a client and the database pass. What leaves is looked at too,
+// writeVerdicts writes what lets a packet between a client and the database pass. What leaves is looked at too,
 // because of the answer that a stopped and resumed database gives after its lease has ended.
-func (w *writer) verdicts(c *nftables.Chain, s Service, port uint32, peer func(netip.Addr) []expr.Any) {
+func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer func(netip.Addr) []expr.Any) {
 	for _, set := range []string{openSet(s), readsSet(s)} {
 		for range lookups {
-			w.rule(c, loadPort(port), lookup(set), accept())
+			w.addRule(c, loadPort(port), lookupSet(set), accept())
 		}
 	}
 	for _, p := range s.Partners {
-		w.rule(c, peer(p), accept())
+		w.addRule(c, peer(p), accept())
 	}
 	// Resets carry no answer, and those that the rules send pass these chains too.
-	w.rule(c, resetFlag(), accept())
+	w.addRule(c, resetFlag(), accept())
 }
 
 // The chain that resets a client and then the database, and the sets of clients already reset.
 const (
-	tellChain    = "tell"
+	resetChain   = "tell"
 	told4, told6 = "told4", "told6"
 	// toldLife is longer than it takes until a database sends again what was not acknowledged.
 	toldLife = 5 * time.Second
@@ -276,20 +276,20 @@ const (
 // database, and a client waiting for a response would hang forever. So the first packet is rewritten into a TCP
 // reset for the client, which ignores the payload. The retransmission is rejected, which resets the database's
 // side.
-func (w *writer) tell(in content) (*nftables.Chain, error) {
-	c := w.empty(tellChain)
-	for _, f := range families(told4, told6) {
-		set, err := w.clients(in, f, toldLife)
+func (w *writer) writeResetChain(in content) (*nftables.Chain, error) {
+	c := w.emptyChain(resetChain)
+	for _, f := range ipFamilies(told4, told6) {
+		set, err := w.addClientSet(in, f, toldLife)
 		if err != nil {
 			return nil, err
 		}
-		client := f.peer(f.to, toPort)
-		w.rule(c, client, []expr.Any{&expr.Lookup{SourceRegister: peerRegister, SetName: set.Name}}, reject())
-		w.rule(c, client, []expr.Any{
+		client := f.loadPeer(f.to, toPort)
+		w.addRule(c, client, []expr.Any{&expr.Lookup{SourceRegister: peerRegister, SetName: set.Name}}, reject())
+		w.addRule(c, client, []expr.Any{
 			&expr.Dynset{SrcRegKey: peerRegister, SetName: set.Name, Operation: unix.NFT_DYNSET_OP_ADD},
 		}, makeReset(), accept())
 	}
-	w.rule(c, reject()) // the set is full
+	w.addRule(c, reject()) // the set is full
 	return c, nil
 }
 
@@ -319,10 +319,10 @@ func anyAddress(list []netip.Addr) []netip.Addr {
 }
 
 // Places of the addresses in the headers of IPv4 and IPv6.
-func from(a netip.Addr) []expr.Any { return address(a, 12, 8) }
-func to(a netip.Addr) []expr.Any   { return address(a, 16, 24) }
+func matchSource(a netip.Addr) []expr.Any { return matchAddress(a, 12, 8) }
+func matchDest(a netip.Addr) []expr.Any   { return matchAddress(a, 16, 24) }
 
-func address(a netip.Addr, at4, at6 uint32) []expr.Any {
+func matchAddress(a netip.Addr, at4, at6 uint32) []expr.Any {
 	if !a.IsValid() {
 		return nil
 	}
@@ -352,12 +352,12 @@ func loadPort(at uint32) []expr.Any {
 }
 
 func tcpPort(at uint32, port uint16) []expr.Any {
-	return slices.Concat(tcp(), loadPort(at), []expr.Any{
+	return slices.Concat(matchTCP(), loadPort(at), []expr.Any{
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: portBytes(port)},
 	})
 }
 
-func tcp() []expr.Any {
+func matchTCP() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
@@ -381,15 +381,17 @@ func notUser(uid uint32) []expr.Any {
 	}
 }
 
-func lookup(set string) []expr.Any { return []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: set}} }
+func lookupSet(set string) []expr.Any {
+	return []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: set}}
+}
 
 func accept() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}} }
 
-func jump(c *nftables.Chain) []expr.Any {
+func jumpTo(c *nftables.Chain) []expr.Any {
 	return []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: c.Name}}
 }
 
 // reject tells the sender that the connection is over, so that it does not wait for what never comes.
 func reject() []expr.Any {
-	return append(tcp(), &expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
+	return append(matchTCP(), &expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
 }

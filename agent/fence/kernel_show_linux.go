@@ -13,13 +13,13 @@ import (
 
 // RemoveTable takes the fence away: everybody passes. It is not an error if there is none. A running agent puts
 // its table back.
-func RemoveTable(table string) error { return newNetRules(table, 0).remove() }
+func RemoveTable(table string) error { return newNetRules(table, 0).removeTable() }
 
-func (r *netRules) remove() error {
-	_, ours, err := r.content()
+func (r *netRules) removeTable() error {
+	_, ours, err := r.readContent()
 	there := ours
 	if err == nil && !ours {
-		if there, err = r.exists(); there {
+		if there, err = r.tableExists(); there {
 			err = fmt.Errorf("table inet %s was not made by an agent of this release; nothing was removed", r.table.Name)
 		}
 	}
@@ -29,10 +29,10 @@ func (r *netRules) remove() error {
 			return nil
 		})
 	}
-	if gone(err) {
+	if isNotFound(err) {
 		err = nil
 	}
-	if err = errors.Join(err, r.drop()); err != nil {
+	if err = errors.Join(err, r.dropConn()); err != nil {
 		return fmt.Errorf("remove the fence of the kernel: %w", err)
 	}
 	return nil
@@ -40,10 +40,10 @@ func (r *netRules) remove() error {
 
 // ShowTable reads from the kernel what passes now. It works beside a running agent, and without one. It is an
 // error if there is no table.
-func ShowTable(table string) ([]Shown, error) { return newNetRules(table, 0).show() }
+func ShowTable(table string) ([]Shown, error) { return newNetRules(table, 0).showTable() }
 
-func (r *netRules) show() ([]Shown, error) {
-	in, ours, err := r.content()
+func (r *netRules) showTable() ([]Shown, error) {
+	in, ours, err := r.readContent()
 	if err == nil && !ours {
 		err = fmt.Errorf("there is no table inet %s of an agent: nothing is fenced", r.table.Name)
 	}
@@ -53,10 +53,10 @@ func (r *netRules) show() ([]Shown, error) {
 		if err != nil || !ok {
 			continue
 		}
-		err = r.with(func() error { return r.showSets(&s) })
+		err = r.withConn(func() error { return r.showSets(&s) })
 		list = append(list, s)
 	}
-	if err = errors.Join(err, r.drop()); err != nil {
+	if err = errors.Join(err, r.dropConn()); err != nil {
 		return nil, fmt.Errorf("show the fence of the kernel: %w", err)
 	}
 	slices.SortFunc(list, func(a, b Shown) int { return cmp.Compare(a.Instance, b.Instance) })
@@ -84,7 +84,7 @@ func parseSet(name string) (instance string, port uint16, ok bool) {
 func (r *netRules) showSets(s *Shown) error {
 	service := Service{Name: s.Instance, Port: s.Port}
 	for _, name := range []string{openSet(service), readsSet(service)} {
-		elements, err := r.conn.GetSetElements(r.ports(name))
+		elements, err := r.conn.GetSetElements(r.portSet(name))
 		if err != nil {
 			return fmt.Errorf("read the set %s: %w", name, err)
 		}

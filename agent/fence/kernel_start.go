@@ -18,7 +18,7 @@ import (
 // rules stay, closed. The exception is a service with rules whose partner is local ([ErrPartnerHere]): it stays
 // managed, without the local partner addresses. Guard returns the error again.
 func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
-	o = o.whole()
+	o = o.withDefaults()
 	defer func() {
 		if err != nil {
 			o.Alarm.Stop()
@@ -29,20 +29,20 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 		return nil, fmt.Errorf("fence of the kernel: read the addresses of this host: %w", err)
 	}
 	k := &Kernel{
-		ctx: context.WithoutCancel(ctx), o: o, wishes: map[string]*wish{}, going: map[string]uint64{}, shape: 1,
+		ctx: context.WithoutCancel(ctx), o: o, targets: map[string]*target{}, going: map[string]uint64{}, shape: 1,
 		turned: make(chan struct{}), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	if k.rules, err = o.dial(o); err != nil {
 		return nil, fmt.Errorf("fence of the kernel: %w", err)
 	}
-	left, err := k.rules.left()
+	left, err := k.rules.listInstances()
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("fence of the kernel: read what is in force: %w", err), k.rules.close())
 	}
-	k.wishAtStart(own, left)
-	err = k.arrange()
+	k.initTargets(own, left)
+	err = k.installRules()
 	for try := 1; try < startTries && (errors.Is(err, errTokenOut) || errors.Is(err, errLost)); try++ {
-		err = k.arrange()
+		err = k.installRules()
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("fence of the kernel: put the rules in force: %w", err), k.rules.close())
@@ -52,8 +52,8 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 	return k, nil
 }
 
-// whole fills in what was not given.
-func (o KernelOptions) whole() KernelOptions {
+// withDefaults fills in what was not given.
+func (o KernelOptions) withDefaults() KernelOptions {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -74,10 +74,10 @@ func (o KernelOptions) whole() KernelOptions {
 
 // initTargets records the desired state of the services. It warns about rules of unknown instances: they keep a
 // port closed, and only the administrator knows whether they should.
-func (k *Kernel) wishAtStart(own []netip.Addr, left []Shown) {
+func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 	for _, s := range k.o.Services {
-		service := plain(s.Service)
-		err := check(service, own)
+		service := normalizeService(s.Service)
+		err := checkService(service, own)
 		if err != nil {
 			k.o.Logger.WarnContext(k.ctx, "instance not fenced by the kernel", "instance", service.Name, "error", err)
 		}
@@ -87,13 +87,13 @@ func (k *Kernel) wishAtStart(own []netip.Addr, left []Shown) {
 			err = nil
 		}
 		if err == nil {
-			k.wishes[service.Name] = &wish{
+			k.targets[service.Name] = &target{
 				service: service, right: s.Right, owed: s.Right != Right{}, endless: true, fresh: true,
 			}
 		}
 	}
 	for _, l := range left {
-		if k.wishes[l.Instance] == nil {
+		if k.targets[l.Instance] == nil {
 			k.o.Logger.WarnContext(k.ctx, "the kernel's fence has rules of an instance that this start cannot fence; its port "+
 				"stays closed to clients, or closes when its time is over. If the instance is not in a pair any more, take "+
 				"them away with witness-agent fence remove; a running agent puts those of the others back",
@@ -106,7 +106,7 @@ func (k *Kernel) wishAtStart(own []netip.Addr, left []Shown) {
 const longestName = 200
 
 // checkService fails if the kernel cannot fence a service. All addresses must be normalized.
-func check(s Service, own []netip.Addr) error {
+func checkService(s Service, own []netip.Addr) error {
 	switch {
 	case s.Name == "" || len(s.Name) > longestName || strings.ContainsRune(s.Name, 0):
 		return fmt.Errorf("the name of the instance (%q) must have 1 to %d bytes", s.Name, longestName)

@@ -19,7 +19,7 @@ func leaveEndless(t *testing.T) *world {
 	k := w.open(w.options())
 	guard(t, k, w.service("main"))
 	k.Open("main", Right{Endless: true})
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	if k.Bounded("main") {
 		t.Error("said to have an end")
 	}
@@ -102,7 +102,7 @@ func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 	k := w.open(w.options())
 	guard(t, k, w.service("main"))
 	k.Open("main", Right{Endless: true})
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	until := now().Add(2 * time.Second)
 	insist(t, func() error { return k.OpenNow("main", Right{Until: until}) })
 	if !k.Bounded("main") {
@@ -139,7 +139,7 @@ func TestKernelForwardedByThePartner(t *testing.T) {
 	t.Cleanup(func() { _ = k.close() })
 	guard(t, k, s)
 	k.Open("main", Right{Until: now().Add(enough)})
-	settle(t, k, "main")
+	awaitSettled(t, k, "main")
 	if container.passes(w.host.at(servicePort)) {
 		t.Error("a container on the new primary's host reaches the old primary")
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// rulesOfTest stands in for the kernel's packet filter, with virtual time.
-type rulesOfTest struct {
+// fakeRules stands in for the kernel's packet filter, with virtual time.
+type fakeRules struct {
 	mu       sync.Mutex
 	now      func() hold.Instant
 	opened   map[string]hold.Instant // until when the kernel lets clients in
@@ -29,20 +29,20 @@ type rulesOfTest struct {
 	unknown  string // has no sets: closing it fails
 }
 
-func (r *rulesOfTest) call(name string) error {
+func (r *fakeRules) call(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, name)
 	return r.fail[name]
 }
 
-func (r *rulesOfTest) failing(name string, err error) {
+func (r *fakeRules) failing(name string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fail[name] = err
 }
 
-func (r *rulesOfTest) count(name string) (n int) {
+func (r *fakeRules) count(name string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.calls {
@@ -53,7 +53,7 @@ func (r *rulesOfTest) count(name string) (n int) {
 	return n
 }
 
-func (r *rulesOfTest) shut(services []Service) error {
+func (r *fakeRules) shut(services []Service) error {
 	if err := r.call("shut"); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (r *rulesOfTest) shut(services []Service) error {
 	return nil
 }
 
-func (r *rulesOfTest) renew(states func() []state) error {
+func (r *fakeRules) renew(states func() []state) error {
 	if err := r.call("renew"); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (r *rulesOfTest) renew(states func() []state) error {
 	return nil
 }
 
-func (r *rulesOfTest) arrange(makePlan func() plan) error {
+func (r *fakeRules) installRules(makePlan func() plan) error {
 	if err := r.call("arrange"); err != nil {
 		return err
 	}
@@ -103,13 +103,13 @@ func (r *rulesOfTest) arrange(makePlan func() plan) error {
 	return nil
 }
 
-func (r *rulesOfTest) left() ([]Shown, error) { return nil, r.call("left") }
+func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.call("left") }
 
-func (r *rulesOfTest) intact() error            { return r.call("intact") }
-func (r *rulesOfTest) changes() <-chan struct{} { return nil }
-func (r *rulesOfTest) close() error             { return r.call("close") }
+func (r *fakeRules) checkIntact() error       { return r.call("intact") }
+func (r *fakeRules) changes() <-chan struct{} { return nil }
+func (r *fakeRules) close() error             { return r.call("close") }
 
-func (r *rulesOfTest) until(name string) hold.Instant {
+func (r *fakeRules) until(name string) hold.Instant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.opened[name]
@@ -118,7 +118,7 @@ func (r *rulesOfTest) until(name string) hold.Instant {
 // kernelBench is a Kernel over such rules, with one instance, in a bubble of virtual time.
 type kernelBench struct {
 	*Kernel
-	rules *rulesOfTest
+	rules *fakeRules
 	slept atomic.Int64 // of the host, which only the clock of the rights counts
 	start time.Time
 }
@@ -126,7 +126,7 @@ type kernelBench struct {
 func inBubble(t *testing.T, test func(t *testing.T, b *kernelBench)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
-		b := &kernelBench{start: time.Now(), rules: &rulesOfTest{
+		b := &kernelBench{start: time.Now(), rules: &fakeRules{
 			opened: map[string]hold.Instant{}, fail: map[string]error{}, token: func() {}, sent: func() {},
 		}}
 		b.rules.now = b.now
@@ -225,8 +225,8 @@ func TestKernelCoalesces(t *testing.T) {
 		}
 		synctest.Wait()
 		begun := time.Now()
-		if err := b.Shut("main"); err == nil || time.Since(begun) != shutPatience {
-			t.Errorf("shut: %v after %v, want an error after %v", err, time.Since(begun), shutPatience)
+		if err := b.Shut("main"); err == nil || time.Since(begun) != shutTimeout {
+			t.Errorf("shut: %v after %v, want an error after %v", err, time.Since(begun), shutTimeout)
 		}
 		time.Sleep(hold.FenceTime)
 		if b.Healthy() == nil {
@@ -283,7 +283,7 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 		}
 		b.rules.failing("shut", nil)
 		b.rules.failing("arrange", nil)
-		time.Sleep(2 * retryAfter)
+		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if got := b.rules.until("main"); got != 0 || b.Healthy() != nil {
 			t.Errorf("open until %v, healthy %v; want it closed at last", got, b.Healthy())
@@ -292,7 +292,7 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 		b.Open("main", Right{Endless: true})
 		time.Sleep(time.Second)
 		b.rules.failing("renew", nil)
-		time.Sleep(2 * retryAfter)
+		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if b.rules.until("main") == 0 || b.Stats().Late == 0 {
 			t.Errorf("not opened, or not counted: %+v", b.Stats())
@@ -336,17 +336,17 @@ func TestKernelSleepsInRenewal(t *testing.T) {
 
 func TestKernelLooksAfterItsRules(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
-		time.Sleep(10 * checkEvery)
+		time.Sleep(10 * checkInterval)
 		if n := b.rules.count("intact"); n < 9 || n > 11 {
-			t.Errorf("looked %d times in %v", n, 10*checkEvery)
+			t.Errorf("looked %d times in %v", n, 10*checkInterval)
 		}
 		before := b.rules.count("arrange")
 		b.rules.failing("intact", errLost)
 		b.rules.failing("arrange", errors.New("not now"))
-		time.Sleep(checkEvery + retryAfter)
+		time.Sleep(checkInterval + retryDelay)
 		b.rules.failing("intact", nil)
 		b.rules.failing("arrange", nil)
-		time.Sleep(checkEvery)
+		time.Sleep(checkInterval)
 		synctest.Wait()
 		if b.Stats().Rebuilt == 0 {
 			t.Error("not counted")

@@ -35,7 +35,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 		return fmt.Errorf("try the fence of the kernel: listen on a spare port: %w", err)
 	}
 	defer listener.Close()
-	go answer(listener)
+	go serveEcho(listener)
 	local := netip.MustParseAddrPort(listener.Addr().String())
 	s := Service{Name: "trial", Addresses: []netip.Addr{local.Addr()}, Port: local.Port()}
 	err = r.try(ctx, s, local.String())
@@ -43,13 +43,13 @@ func tryKernel(ctx context.Context, r *netRules) error {
 		err = r.try(ctx, s, local.String())
 	}
 	if errors.Is(err, ErrNoTables) || errors.Is(err, ErrNotPermitted) {
-		return fmt.Errorf("try the fence of the kernel: %w", errors.Join(err, r.drop()))
+		return fmt.Errorf("try the fence of the kernel: %w", errors.Join(err, r.dropConn()))
 	}
-	return errors.Join(err, r.remove())
+	return errors.Join(err, r.removeTable())
 }
 
-// answer sends back what it gets, until the listener is closed.
-func answer(l net.Listener) {
+// serveEcho sends back what it gets, until the listener is closed.
+func serveEcho(l net.Listener) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -64,7 +64,7 @@ func answer(l net.Listener) {
 
 // try sees a connection pass while the port is open, and cut when its time is over.
 func (r *netRules) try(ctx context.Context, s Service, address string) error {
-	err := r.arrange(func() plan { return plan{states: []state{{service: s}}} })
+	err := r.installRules(func() plan { return plan{states: []state{{service: s}}} })
 	if err != nil {
 		return fmt.Errorf("put rules in force: %w", err)
 	}

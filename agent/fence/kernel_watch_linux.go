@@ -21,13 +21,13 @@ type ruleID struct {
 // ruleIDs lists the rules of the table. The library lists those of one chain only.
 func (r *netRules) ruleIDs() ([]ruleID, error) {
 	var list []ruleID
-	err := r.with(func() error {
+	err := r.withConn(func() error {
 		for range 10 {
-			answers, err := r.ask(unix.NFT_MSG_GETRULE, netlink.Dump, unix.NFTA_RULE_TABLE, r.table.Name, 0, "")
+			answers, err := r.queryKernel(unix.NFT_MSG_GETRULE, netlink.Dump, unix.NFTA_RULE_TABLE, r.table.Name, 0, "")
 			if err != nil {
 				return fmt.Errorf("list the rules: %w", err)
 			}
-			if slices.ContainsFunc(answers, interrupted) {
+			if slices.ContainsFunc(answers, isInterrupted) {
 				continue
 			}
 			for _, a := range answers {
@@ -44,11 +44,11 @@ func (r *netRules) ruleIDs() ([]ruleID, error) {
 	return list, err
 }
 
-// interrupted says that the ruleset was changed while it was listed, so the list may not be whole.
-func interrupted(m netlink.Message) bool { return m.Header.Flags&netlink.DumpInterrupted != 0 }
+// isInterrupted says that the ruleset was changed while it was listed, so the list may not be whole.
+func isInterrupted(m netlink.Message) bool { return m.Header.Flags&netlink.DumpInterrupted != 0 }
 
 func decodeRuleID(m netlink.Message) (ruleID, error) {
-	if m.Header.Type != message(unix.NFT_MSG_NEWRULE) || len(m.Data) < 4 {
+	if m.Header.Type != messageType(unix.NFT_MSG_NEWRULE) || len(m.Data) < 4 {
 		return ruleID{}, fmt.Errorf("the kernel answered with a message of type %v", m.Header.Type)
 	}
 	ad, err := netlink.NewAttributeDecoder(m.Data[4:])
@@ -68,16 +68,16 @@ func decodeRuleID(m netlink.Message) (ruleID, error) {
 	return id, ad.Err()
 }
 
-// intact compares the rules with those that arrange made. A set cannot be taken away while a rule uses it, nor
-// a chain that has rules without them.
-func (r *netRules) intact() error {
+// checkIntact compares the rules with those that installRules made. A set cannot be taken away while a rule uses it,
+// nor a chain that has rules without them.
+func (r *netRules) checkIntact() error {
 	var asleep bool
-	err := r.with(func() error {
+	err := r.withConn(func() error {
 		t, err := r.conn.ListTableOfFamily(r.table.Name, r.table.Family)
 		asleep = err == nil && t.Flags != 0
 		return err
 	})
-	if gone(err) {
+	if isNotFound(err) {
 		return fmt.Errorf("%w: the table %s is gone", errLost, r.table.Name)
 	}
 	if err != nil {
@@ -108,10 +108,10 @@ type watch struct {
 func startWatch(table string, netns int) (*watch, error) {
 	socket, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{NetNS: netns})
 	if err != nil {
-		return nil, classify(err)
+		return nil, classifyError(err)
 	}
 	if err := socket.JoinGroup(unix.NFNLGRP_NFTABLES); err != nil {
-		return nil, errors.Join(classify(err), socket.Close())
+		return nil, errors.Join(classifyError(err), socket.Close())
 	}
 	w := &watch{table: table, socket: socket, woken: make(chan struct{}, 1), done: make(chan struct{})}
 	w.ended.Go(w.run)
@@ -125,7 +125,7 @@ func (w *watch) close() {
 }
 
 // debounceInterval limits rule checks while another program keeps changing the ruleset.
-const breath = 20 * time.Millisecond
+const debounceInterval = 20 * time.Millisecond
 
 // run is the watch's goroutine.
 func (w *watch) run() {
@@ -137,7 +137,7 @@ func (w *watch) run() {
 		default:
 		}
 		// An error means that something was missed.
-		if err == nil && !slices.ContainsFunc(list, w.matters) {
+		if err == nil && !slices.ContainsFunc(list, w.affectsTable) {
 			continue
 		}
 		select {
@@ -147,16 +147,16 @@ func (w *watch) run() {
 		select {
 		case <-w.done:
 			return
-		case <-time.After(breath):
+		case <-time.After(debounceInterval):
 		}
 	}
 }
 
-// matters reports whether a message tells of a change of the table, its chains or rules. Renewals change elements.
-func (w *watch) matters(m netlink.Message) bool {
+// affectsTable reports whether a message tells of a change of the table, its chains or rules. Renewals change elements.
+func (w *watch) affectsTable(m netlink.Message) bool {
 	switch m.Header.Type {
-	case message(unix.NFT_MSG_DELTABLE), message(unix.NFT_MSG_NEWTABLE), message(unix.NFT_MSG_DELCHAIN),
-		message(unix.NFT_MSG_NEWRULE), message(unix.NFT_MSG_DELRULE):
+	case messageType(unix.NFT_MSG_DELTABLE), messageType(unix.NFT_MSG_NEWTABLE), messageType(unix.NFT_MSG_DELCHAIN),
+		messageType(unix.NFT_MSG_NEWRULE), messageType(unix.NFT_MSG_DELRULE):
 	default:
 		return false
 	}

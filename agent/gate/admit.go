@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// newcomer is a client that has no connection to a database yet.
-type newcomer struct {
+// pendingClient is a client that has no connection to a database yet.
+type pendingClient struct {
 	conn     net.Conn
 	client   net.Addr // the peer, or the client named by the partner's gate
 	to       net.Addr // where the client connected to
@@ -29,40 +29,40 @@ const (
 // An attempt to connect may take this long, and the next one follows after a pause that doubles: a database that
 // is being promoted refuses connections for a moment, and its backlog may be full.
 const (
-	dialLimit    = 2 * time.Second
+	dialTimeout  = 2 * time.Second
 	firstBackOff = 5 * time.Millisecond
 	lastBackOff  = 250 * time.Millisecond
 )
 
 // admitClient identifies, routes and connects a new client, and hands it to a carrier. It runs on its own
 // goroutine.
-func (g *Gate) admit(ctx context.Context, c net.Conn) {
+func (g *Gate) admitClient(ctx context.Context, c net.Conn) {
 	g.waiting.Add(1)
 	defer g.waiting.Add(-1)
 	came := g.o.Clock()
-	n, reason := g.meet(c)
+	n, reason := g.identifyClient(c)
 	if reason == "" {
-		var p *passage
-		if p, reason = g.connect(ctx, n); reason == "" {
+		var p *relay
+		if p, reason = g.connectClient(ctx, n); reason == "" {
 			g.m.wait.Observe(g.o.Clock().Sub(came).Seconds())
-			g.carry(p)
+			g.startRelay(p)
 			return
 		}
 	}
 	g.clients.Add(-1)
 	g.m.refused.WithLabelValues(reason).Inc()
 	if reason != clientGone && ctx.Err() == nil {
-		g.say(ctx, reason, "the gate refused a client", "client", c.RemoteAddr(), "reason", reason)
+		g.warnLimited(ctx, reason, "the gate refused a client", "client", c.RemoteAddr(), "reason", reason)
 	}
-	abort(c)
+	resetConn(c)
 }
 
 // identifyClient determines the client's address and checks it against Options.Allow.
-func (g *Gate) meet(c net.Conn) (n newcomer, refused string) {
-	tune(c)
-	n = newcomer{conn: c, client: c.RemoteAddr(), to: c.LocalAddr()}
+func (g *Gate) identifyClient(c net.Conn) (n pendingClient, refused string) {
+	tuneTCP(c)
+	n = pendingClient{conn: c, client: c.RemoteAddr(), to: c.LocalAddr()}
 	if g.isPartner(ipOf(n.client)) {
-		if err := n.hear(); err != nil {
+		if err := n.readGateHeader(); err != nil {
 			return n, refusedHeader
 		}
 	}
@@ -89,16 +89,16 @@ func ipOf(a net.Addr) netip.Addr {
 }
 
 // connectClient waits for a primary and connects the client to it.
-func (g *Gate) connect(ctx context.Context, n newcomer) (p *passage, refused string) {
+func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, refused string) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	patience := time.NewTimer(g.o.Wait)
-	defer patience.Stop()
-	attend := attendant{conn: n.conn, left: func() { cancel(errLeft) }}
-	defer attend.dismiss()
+	timeout := time.NewTimer(g.o.Wait)
+	defer timeout.Stop()
+	attend := disconnectWatcher{conn: n.conn, left: func() { cancel(errLeft) }}
+	defer attend.stop()
 	pause := firstBackOff
 	for tries := 0; ; tries++ {
-		w, changed := g.current(n.fromGate)
+		w, changed := g.currentRoute(n.fromGate)
 		var again <-chan time.Time
 		if w != nil {
 			p, err := g.dial(ctx, n, w)
@@ -113,7 +113,7 @@ func (g *Gate) connect(ctx context.Context, n newcomer) (p *passage, refused str
 		case <-again:
 		case <-changed:
 			pause = firstBackOff
-		case <-patience.C:
+		case <-timeout.C:
 			return nil, refusedNoRoute
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), errLeft) {
@@ -128,8 +128,8 @@ func (g *Gate) connect(ctx context.Context, n newcomer) (p *passage, refused str
 var errLeft = errors.New("the client went away")
 
 // dial makes one connection attempt, which is canceled if the route ends.
-func (g *Gate) dial(ctx context.Context, n newcomer, w *way) (*passage, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
+func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*relay, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	go func() {
 		select {
@@ -142,24 +142,24 @@ func (g *Gate) dial(ctx context.Context, n newcomer, w *way) (*passage, error) {
 	if !w.local {
 		address = w.partner
 	}
-	first, err := g.introduction(n, w)
+	first, err := g.buildPreamble(n, w)
 	if err != nil {
 		return nil, err
 	}
 	server, err := g.o.Dial(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			g.m.dialErrors.WithLabelValues(w.name()).Inc()
-			g.say(ctx, "dial", "the gate cannot connect a client; it tries again while the client may wait",
+			g.m.dialErrors.WithLabelValues(w.metricLabel()).Inc()
+			g.warnLimited(ctx, "dial", "the gate cannot connect a client; it tries again while the client may wait",
 				"to", address, "error", err)
 		}
 		return nil, err
 	}
-	tune(server)
+	tuneTCP(server)
 	if !w.local {
 		tunePartner(server)
 	}
-	return &passage{way: w, client: n.conn, server: server, first: first}, nil
+	return &relay{way: w, client: n.conn, server: server, first: first}, nil
 }
 
 // dialTCP is the system's way to connect.
@@ -175,7 +175,7 @@ const (
 	keepAliveCount    = 3
 )
 
-func tune(c net.Conn) {
+func tuneTCP(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetNoDelay(true)
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
@@ -184,8 +184,8 @@ func tune(c net.Conn) {
 	}
 }
 
-// attendant notices that a client goes away while it waits for a primary.
-type attendant struct {
+// disconnectWatcher notices that a client goes away while it waits for a primary.
+type disconnectWatcher struct {
 	conn  net.Conn
 	left  func()
 	ended chan struct{}
@@ -193,7 +193,7 @@ type attendant struct {
 
 // watch starts it, once. A client that only shuts down its sending side counts as gone too: nothing tells the two
 // apart before there is an answer to send.
-func (a *attendant) watch() {
+func (a *disconnectWatcher) watch() {
 	if a.ended != nil {
 		return
 	}
@@ -206,8 +206,8 @@ func (a *attendant) watch() {
 	}()
 }
 
-// dismiss ends it. The connection is as it was.
-func (a *attendant) dismiss() {
+// stop ends it. The connection is as it was.
+func (a *disconnectWatcher) stop() {
 	if a.ended == nil {
 		return
 	}

@@ -16,7 +16,7 @@ import (
 
 // TestWaits: between two primaries a client waits, and is served when there is one.
 func TestWaits(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h, other := newHouse(t, plain, nil), newHouse(t, plain, nil)
 		other.serve(time.Minute)
 		waits := func() *net.TCPConn {
@@ -33,7 +33,7 @@ func TestWaits(t *testing.T) {
 			if _, err := io.ReadFull(c, got); err != nil || string(got) != "first " {
 				t.Fatalf("got %q, %v", got, err)
 			}
-			ask(t, c, "second")
+			roundTrip(t, c, "second")
 		}
 		c := waits()
 		h.serve(time.Minute)
@@ -60,22 +60,22 @@ func TestWaitEnds(t *testing.T) {
 	h := newHouse(t, false, func(o *Options) { o.Wait = 100 * time.Millisecond })
 	began := time.Now()
 	mustReset(t, h.dial())
-	if took := time.Since(began); took < 100*time.Millisecond || took > patience/2 {
+	if took := time.Since(began); took < 100*time.Millisecond || took > waitTimeout/2 {
 		t.Errorf("refused after %v", took)
 	}
 	eventually(t, "it is counted", func() bool { return refusals(h, refusedNoRoute) == 1 })
 	// Without any wait there is one attempt.
 	h = newHouse(t, false, func(o *Options) { o.Wait = 0 })
 	h.serve(time.Minute)
-	ask(t, h.dial(), "at once")
+	roundTrip(t, h.dial(), "at once")
 }
 
-func refusals(h *house, reason string) int {
-	return int(value(h.t, h.m.refused.WithLabelValues(reason)))
+func refusals(h *testGate, reason string) int {
+	return int(counterValue(h.t, h.m.refused.WithLabelValues(reason)))
 }
 
-// value is what a counter says now.
-func value(t testing.TB, c prometheus.Collector) float64 {
+// counterValue is what a counter says now.
+func counterValue(t testing.TB, c prometheus.Collector) float64 {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(c)
@@ -90,7 +90,7 @@ func value(t testing.TB, c prometheus.Collector) float64 {
 func TestLeavesWhileWaiting(t *testing.T) {
 	ends := map[string]func(c *net.TCPConn){
 		"close":          func(c *net.TCPConn) { _ = c.Close() },
-		"reset":          func(c *net.TCPConn) { abort(c) },
+		"reset":          func(c *net.TCPConn) { resetConn(c) },
 		"after it spoke": func(c *net.TCPConn) { _, _ = io.WriteString(c, "hello"); _ = c.Close() },
 		"close of its side": func(c *net.TCPConn) {
 			_ = c.CloseWrite()
@@ -117,7 +117,7 @@ func TestDatabaseComesLater(t *testing.T) {
 	_ = h.db.listen.Close()
 	c := h.dial()
 	eventually(t, "it is tried again", func() bool {
-		return value(t, h.m.dialErrors.WithLabelValues(localName)) >= 2
+		return counterValue(t, h.m.dialErrors.WithLabelValues(localName)) >= 2
 	})
 	l, err := net.Listen("tcp", h.db.address)
 	if err != nil {
@@ -125,15 +125,15 @@ func TestDatabaseComesLater(t *testing.T) {
 	}
 	defer l.Close()
 	go h.db.accept(l)
-	ask(t, c, "hello")
+	roundTrip(t, c, "hello")
 }
 
-// TestRightEndsWhileDialing: an attempt to connect to a database that does not answer ends with the lease, not at its own
-// time limit, and the client goes to the next primary.
+// TestRightEndsWhileDialing: an attempt to connect to a database that does not answer ends with the lease, not at its
+// own time limit, and the client goes to the next primary.
 func TestRightEndsWhileDialing(t *testing.T) {
 	other := newHouse(t, false, nil)
 	other.serve(time.Minute)
-	var h *house
+	var h *testGate
 	ended := make(chan error, 1)
 	h = newHouse(t, false, func(o *Options) {
 		dial := o.Dial
@@ -148,29 +148,29 @@ func TestRightEndsWhileDialing(t *testing.T) {
 		}
 	})
 	h.serve(time.Minute)
-	ask(t, h.dial(), "hello")
+	roundTrip(t, h.dial(), "hello")
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the attempt ended with %v, want %v", err, context.Canceled)
 	}
 }
 
 func TestMaxConnections(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, func(o *Options) { o.MaxConnections = 2 })
 		waiting := h.dial()
 		eventually(t, "one waits", func() bool { return h.Stats().Waiting == 1 })
 		h.serve(time.Minute)
-		ask(t, waiting, "a")
+		roundTrip(t, waiting, "a")
 		second := h.dial()
-		ask(t, second, "b")
+		roundTrip(t, second, "b")
 		mustRefuse(t, h.address)
 		if n := refusals(h, refusedFull); n != 1 {
 			t.Errorf("refused %d", n)
 		}
 		_ = second.Close()
 		eventually(t, "one has left", func() bool { return h.clients.Load() == 1 })
-		ask(t, h.dial(), "c")
-		ask(t, waiting, "d")
+		roundTrip(t, h.dial(), "c")
+		roundTrip(t, waiting, "d")
 	})
 }
 
@@ -198,7 +198,7 @@ func TestAllow(t *testing.T) {
 			})
 			h.Route(Route{Local: true, Endless: true})
 			if tt.ok {
-				ask(t, h.dial(), "hello")
+				roundTrip(t, h.dial(), "hello")
 				return
 			}
 			mustRefuse(t, h.address)
@@ -214,7 +214,7 @@ func TestSecondListener(t *testing.T) {
 	h := newHouse(t, false, nil)
 	h.serve(time.Minute)
 	c := h.dial()
-	ask(t, c, "hello")
+	roundTrip(t, c, "hello")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -222,7 +222,7 @@ func TestSecondListener(t *testing.T) {
 	if err := h.Serve(t.Context(), l); err == nil {
 		t.Error("it serves two listeners")
 	}
-	ask(t, c, "still")
+	roundTrip(t, c, "still")
 	h.stop()
 	mustReset(t, c)
 	if _, err := net.DialTimeout("tcp", h.address, time.Second); err == nil {
@@ -246,7 +246,7 @@ func TestListenerLost(t *testing.T) {
 
 // TestOutOfDescriptors: accept fails for a while, and the gate goes on.
 func TestOutOfDescriptors(t *testing.T) {
-	g := New(Options{Clock: clockFrom(time.Now()), Wait: patience})
+	g := New(Options{Clock: clockFrom(time.Now()), Wait: waitTimeout})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -284,7 +284,7 @@ func TestMetrics(t *testing.T) {
 	b := newHouse(t, false, func(o *Options) { o.Instance, o.Registerer = "b", reg })
 	a.serve(time.Minute)
 	b.follow(a)
-	ask(t, b.dial(), "hello")
+	roundTrip(t, b.dial(), "hello")
 	values := func() map[string]float64 {
 		families, err := reg.Gather()
 		if err != nil {

@@ -30,7 +30,7 @@ func BenchmarkCarry(b *testing.B) {
 		}
 	}()
 	clock := clockFrom(time.Now())
-	g := New(Options{Clock: clock, Database: echo.Addr().String(), Wait: patience, Dial: dialAsGate(false)})
+	g := New(Options{Clock: clock, Database: echo.Addr().String(), Wait: waitTimeout, Dial: dialAsGate(false)})
 	door, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)

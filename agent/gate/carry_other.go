@@ -4,8 +4,8 @@ package gate
 
 import "net"
 
-// newCrew: splice and epoll are Linux's.
-func newCrew(g *Gate) ([]carrier, error) { return []carrier{newPlain(g)}, nil }
+// newCarriers: splice and epoll are Linux's.
+func newCarriers(g *Gate) ([]carrier, error) { return []carrier{newPlain(g)}, nil }
 
 // blockSize is how much is moved at a time.
 const blockSize = 32 << 10

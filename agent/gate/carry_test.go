@@ -17,7 +17,7 @@ import (
 
 // TestHalfClose: a client that has said all still gets its answer, and the other way round.
 func TestHalfClose(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, size := range []int{0, 5, blockSize, 3 << 20} {
 			for _, first := range []string{"client", "database"} {
 				t.Run(fmt.Sprint(first, " ", size), func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestHalfClose(t *testing.T) {
 							_, _ = end.from.Write(bytes.Repeat([]byte("x"), size))
 							_ = end.from.CloseWrite()
 						}()
-						_ = end.to.SetReadDeadline(time.Now().Add(patience))
+						_ = end.to.SetReadDeadline(time.Now().Add(waitTimeout))
 						if got, err := io.ReadAll(end.to); err != nil || len(got) != size {
 							t.Fatalf("%d bytes, %v; want %d", len(got), err, size)
 						}
@@ -48,7 +48,7 @@ func TestHalfClose(t *testing.T) {
 
 // TestBytes: whatever the sizes and the pauses, what is sent one way and the other is what arrives.
 func TestBytes(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
 		arrivals := h.db.arrivals()
 		h.serve(time.Minute)
@@ -109,7 +109,7 @@ func transfer(t *testing.T, seed uint64, from, to *net.TCPConn) {
 
 // TestSlowReader: what nobody reads stays with its sender, and the others go on.
 func TestSlowReader(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		const streams = 12
 		h := newHouse(t, plain, nil)
 		arrivals := h.db.arrivals()
@@ -151,10 +151,10 @@ func TestSlowReader(t *testing.T) {
 			defer c.Close()
 			_, _ = io.Copy(c, c)
 		})
-		ask(t, h.dial(), "hello")
+		roundTrip(t, h.dial(), "hello")
 		arrived := 0
 		for _, c := range clients {
-			_ = c.SetReadDeadline(time.Now().Add(patience))
+			_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 			n, err := io.Copy(io.Discard, c)
 			if err != nil {
 				t.Fatal(err)
@@ -200,7 +200,7 @@ func TestPeerBreaks(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				abort(a)
+				resetConn(a)
 				eventually(t, "it is over", func() bool { return h.clients.Load() == 0 })
 				mustReset(t, b)
 				if s := h.Stats(); s.Cuts != 0 {
@@ -218,7 +218,7 @@ func pass(t *testing.T, from, to net.Conn) {
 	if _, err := from.Write(word); err != nil {
 		t.Fatal(err)
 	}
-	_ = to.SetReadDeadline(time.Now().Add(patience))
+	_ = to.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.ReadFull(to, word); err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func pass(t *testing.T, from, to net.Conn) {
 // TestSlowReaderOfMessages: what is left of a message that could be written only in part is the same when the loop
 // has used its block for others.
 func TestSlowReaderOfMessages(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, func(o *Options) { o.Threads = 1 })
 		arrivals := h.db.arrivals()
 		h.serve(time.Minute)
@@ -245,12 +245,12 @@ func TestSlowReaderOfMessages(t *testing.T) {
 			if sent += n; err != nil {
 				break
 			}
-			ask(t, chatter, "something else")
+			roundTrip(t, chatter, "something else")
 		}
 		got := make([]byte, len(message))
 		for left := sent; left > 0; left -= len(got) {
 			got = got[:min(left, len(got))]
-			_ = slow.SetReadDeadline(time.Now().Add(patience))
+			_ = slow.SetReadDeadline(time.Now().Add(waitTimeout))
 			if _, err := io.ReadFull(slow, got); err != nil {
 				t.Fatal(err)
 			}
@@ -268,7 +268,7 @@ func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 // TestNothingIsLeft: when a gate has stopped, no descriptor and no goroutine of it is left, however its connections
 // ended.
 func TestNothingIsLeft(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		run := func() {
 			h := newHouse(t, plain, nil)
 			other := newHouse(t, plain, nil)
@@ -286,7 +286,7 @@ func TestNothingIsLeft(t *testing.T) {
 					_ = c.Close()
 					_ = server.Close()
 				case 1:
-					abort(c)
+					resetConn(c)
 				}
 			}
 			h.Route(Route{})

@@ -49,7 +49,7 @@ func serveAlone(database, clockFile string) error {
 	if err != nil {
 		return err
 	}
-	g := New(Options{Instance: "alone", Wait: patience, Database: database, Clock: func() hold.Instant {
+	g := New(Options{Instance: "alone", Wait: waitTimeout, Database: database, Clock: func() hold.Instant {
 		return hold.Instant(now.Load())
 	}})
 	g.Route(Route{Local: true, Until: rightEnds})
@@ -162,7 +162,7 @@ func readSent(t *testing.T, c *net.TCPConn) {
 			continue
 		}
 		empty = 0
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := c.Read(buf); err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +221,7 @@ func TestFrozenMessages(t *testing.T) {
 	thaw()
 	for i := range clients {
 		for _, c := range []*net.TCPConn{clients[i], servers[i]} {
-			_ = c.SetReadDeadline(time.Now().Add(patience))
+			_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 			if b, err := io.ReadAll(c); len(b) > 0 || !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("%q has passed, then %v; want a reset", b, err)
 			}

@@ -16,9 +16,9 @@ const (
 	turnSize = 1 << 20
 )
 
-// line is a passage that a loop carries.
+// line is a relay that a loop carries.
 type line struct {
-	*passage
+	*relay
 	ends   [2]socket // by clientEnd, serverEnd
 	flows  [2]flow   // by the end that they come from
 	queued bool      // in loop.ready
@@ -52,8 +52,8 @@ type flow struct {
 	shut   bool   // and that has been passed on
 }
 
-func newLine(p *passage, client, server int) *line {
-	n := &line{passage: p}
+func newLine(p *relay, client, server int) *line {
+	n := &line{relay: p}
 	n.ends[clientEnd] = socket{fd: client, line: n, readable: true, writable: true}
 	n.ends[serverEnd] = socket{fd: server, line: n, readable: true, writable: true}
 	n.flows[clientEnd].rest = p.first
@@ -62,21 +62,21 @@ func newLine(p *passage, client, server int) *line {
 }
 
 // recordEvents updates the state from an epoll event mask.
-func (s *socket) note(events uint32) {
+func (s *socket) recordEvents(events uint32) {
 	s.broken = s.broken || events&unix.EPOLLERR != 0
 	s.lastRead = s.lastRead || events&(unix.EPOLLRDHUP|unix.EPOLLHUP) != 0
 	s.readable = s.readable || events&(unix.EPOLLIN|unix.EPOLLRDHUP|unix.EPOLLHUP) != 0
 	s.writable = s.writable || events&(unix.EPOLLOUT|unix.EPOLLHUP) != 0
 }
 
-// turn moves what can be moved on a line, up to turnSize each way.
-func (l *loop) turn(n *line) {
+// serveLine moves what can be moved on a line, up to turnSize each way.
+func (l *loop) serveLine(n *line) {
 	for i := range n.flows {
 		if n.ends[i].broken {
 			l.close(n, broken)
 			return
 		}
-		more, how := l.move(n, i)
+		more, how := l.moveBytes(n, i)
 		if how != goOn {
 			l.close(n, how)
 			return
@@ -91,50 +91,50 @@ func (l *loop) turn(n *line) {
 	}
 }
 
-// move passes bytes that come from an end, until a side has to be waited for, or the turn is over: then more is
+// moveBytes passes bytes that come from an end, until a side has to be waited for, or the turn is over: then more is
 // true.
-func (l *loop) move(n *line, end int) (more bool, how ending) {
+func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 	f, from, to := &n.flows[end], &n.ends[end], &n.ends[1-end]
 	for moved := 0; moved < turnSize; {
 		switch {
-		case f.holds():
+		case f.hasPending():
 			if !to.writable {
-				l.keep(f)
+				l.savePending(f)
 				return false, goOn
 			}
-			// Between this look and the call in deliver a process may be stopped for any time; then what that one
+			// Between this look and the call in writeOnce a process may be stopped for any time; then what that one
 			// call passes is late, and nothing after it.
-			if !n.way.open(l.gate.o.Clock) {
+			if !n.way.isOpen(l.gate.o.Clock) {
 				return false, cutOff
 			}
-			sent, err := f.deliver(to)
+			sent, err := f.writeOnce(to)
 			if err != nil {
 				return false, broken
 			}
 			moved += sent
-			l.count(end, sent)
+			l.countBytes(end, sent)
 		case f.ended:
-			l.drop(f)
+			l.releaseBuffers(f)
 			return false, f.passEnd(to)
 		case !to.writable:
 			return false, goOn
 		case !from.readable:
-			l.drop(f)
+			l.releaseBuffers(f)
 			return false, goOn
 		default:
-			if err := l.take(f, from); err != nil {
+			if err := l.readOnce(f, from); err != nil {
 				return false, broken
 			}
 		}
 	}
-	l.keep(f)
+	l.savePending(f)
 	return true, goOn
 }
 
-func (f *flow) holds() bool { return len(f.rest) > 0 || f.piped > 0 }
+func (f *flow) hasPending() bool { return len(f.rest) > 0 || f.piped > 0 }
 
-// take reads once, into the loop's block or, of a stream, into a pipe.
-func (l *loop) take(f *flow, from *socket) error {
+// readOnce reads once, into the loop's block or, of a stream, into a pipe.
+func (l *loop) readOnce(f *flow, from *socket) error {
 	if f.stream && f.pipe == nil {
 		f.pipe = l.takePipe()
 	}
@@ -186,8 +186,8 @@ func (s *socket) readFailed(err error) error {
 	return err
 }
 
-// deliver makes one call to pass on what the flow holds.
-func (f *flow) deliver(to *socket) (sent int, err error) {
+// writeOnce makes one call to pass on what the flow holds.
+func (f *flow) writeOnce(to *socket) (sent int, err error) {
 	if len(f.rest) > 0 {
 		if sent, err = writeNow(to.fd, f.rest); err == nil {
 			f.rest = f.rest[sent:]
@@ -219,9 +219,9 @@ func (f *flow) passEnd(to *socket) ending {
 	return goOn
 }
 
-// keep moves what is left in the loop's block to one of the flow's own: the next line needs the loop's. So a flow
-// whose reader is slow holds one block, or a pipe, and reads no more.
-func (l *loop) keep(f *flow) {
+// savePending moves what is left in the loop's block to one of the flow's own: the next line needs the loop's. So a
+// flow whose reader is slow holds one block, or a pipe, and reads no more.
+func (l *loop) savePending(f *flow) {
 	if !f.lent || len(f.rest) == 0 {
 		return
 	}
@@ -230,8 +230,8 @@ func (l *loop) keep(f *flow) {
 	f.lent = false
 }
 
-// drop gives back what the flow has taken to hold bytes. An idle line has nothing.
-func (l *loop) drop(f *flow) {
+// releaseBuffers gives back what the flow has taken to hold bytes. An idle line has nothing.
+func (l *loop) releaseBuffers(f *flow) {
 	l.dropBlock(f)
 	if f.pipe == nil {
 		return
@@ -251,7 +251,7 @@ func (l *loop) dropBlock(f *flow) {
 	}
 }
 
-func (l *loop) count(end, sent int) {
+func (l *loop) countBytes(end, sent int) {
 	if end == clientEnd {
 		l.up.Add(uint64(sent))
 	} else {

@@ -41,7 +41,7 @@ type Options struct {
 	// Dial makes a TCP connection; nil: the system's. Shut waits for it, so it must end when ctx does.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Threads move the bytes on Linux; 0: half of GOMAXPROCS, at most four. GOMAXPROCS should be twice the number of
-	// CPUs: see mostThreads.
+	// CPUs: see maxThreads.
 	Threads int
 }
 
@@ -51,7 +51,7 @@ type Options struct {
 // A thread waiting for events holds a P of the Go scheduler. If no P is idle, the scheduler retakes it each time,
 // which costs more than forwarding a message, and the rest of the agent, including heartbeats, has to wait. So
 // GOMAXPROCS should exceed the thread count; spare Ps are cheap.
-const mostThreads = 4
+const maxThreads = 4
 
 // Gate forwards connections to the primary, once Serve and Route have been called.
 type Gate struct {
@@ -59,17 +59,17 @@ type Gate struct {
 	limit limiter
 	m     *metrics
 
-	mu      sync.Mutex // never held over anything that waits
-	route   Route
-	way     *way          // what new connections get; nil: they wait
-	changed chan struct{} // closed when way changes
-	crew    []carrier     // while Serve runs
+	mu       sync.Mutex // never held over anything that waits
+	route    Route
+	way      *activeRoute  // what new connections get; nil: they wait
+	changed  chan struct{} // closed when way changes
+	carriers []carrier     // while Serve runs
 
-	wake    chan struct{}   // tells watch that a lease may end earlier than it knows
+	wake    chan struct{}   // tells watchExpiry that a lease may end earlier than it knows
 	next    atomic.Uint64   // round-robin counter for carriers
 	clients atomic.Int64    // taken in and not yet ended, waiting ones included
 	waiting atomic.Int64    // clients that have no connection to a database yet
-	passing [2]atomic.Int64 // passages by destination
+	passing [2]atomic.Int64 // relays by destination
 	cuts    atomic.Uint64
 	admits  sync.WaitGroup // goroutines that admit
 }
@@ -83,11 +83,11 @@ func New(o Options) *Gate {
 		o.Dial = dialTCP
 	}
 	if o.Threads == 0 {
-		o.Threads = min(max(runtime.GOMAXPROCS(0)/2, 1), mostThreads)
+		o.Threads = min(max(runtime.GOMAXPROCS(0)/2, 1), maxThreads)
 	}
 	g := &Gate{
 		o: o, changed: make(chan struct{}), wake: make(chan struct{}, 1),
-		limit: limiter{clock: o.Clock, last: map[string]*saying{}},
+		limit: limiter{clock: o.Clock, last: map[string]*lastLine{}},
 	}
 	g.m = newMetrics(g)
 	return g
@@ -104,48 +104,48 @@ func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("gate of %s: register its metrics: %w", g.o.Instance, err)
 	}
 	defer unregister()
-	if err := g.muster(); err != nil {
+	if err := g.startCarriers(); err != nil {
 		return fmt.Errorf("gate of %s: %w", g.o.Instance, err)
 	}
 	var own sync.WaitGroup
-	own.Go(func() { g.watch(ctx) })
+	own.Go(func() { g.watchExpiry(ctx) })
 	own.Go(func() {
 		<-ctx.Done()
 		_ = l.Close()
 	})
-	err = g.accept(ctx, l)
+	err = g.acceptLoop(ctx, l)
 	cancel()
 	own.Wait()
 	g.admits.Wait()
-	g.dismiss()
+	g.stopCarriers()
 	if err != nil {
 		return fmt.Errorf("gate of %s: accept clients: %w", g.o.Instance, err)
 	}
 	return nil
 }
 
-func (g *Gate) muster() error {
-	crew, err := newCrew(g)
+func (g *Gate) startCarriers() error {
+	carriers, err := newCarriers(g)
 	if err != nil {
 		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.crew != nil {
-		disband(crew)
+	if g.carriers != nil {
+		stopAll(carriers)
 		return errors.New("it serves another listener already")
 	}
-	g.crew = crew
+	g.carriers = carriers
 	return nil
 }
 
 // stopCarriers resets all connections and stops the carriers.
-func (g *Gate) dismiss() {
+func (g *Gate) stopCarriers() {
 	g.mu.Lock()
-	crew := g.crew
-	g.crew = nil
+	carriers := g.carriers
+	g.carriers = nil
 	g.mu.Unlock()
-	disband(crew)
+	stopAll(carriers)
 }
 
 // Bounds of the pause after a failed accept: descriptors may have run out, and only the end of others helps.
@@ -155,21 +155,21 @@ const (
 )
 
 // acceptLoop runs until ctx ends. It fails if the listener is closed externally.
-func (g *Gate) accept(ctx context.Context, l net.Listener) error {
+func (g *Gate) acceptLoop(ctx context.Context, l net.Listener) error {
 	pause := shortestPause
 	for {
 		c, err := l.Accept()
 		switch {
 		case err == nil:
 			pause = shortestPause
-			g.take(ctx, c)
+			g.startAdmission(ctx, c)
 			continue
 		case ctx.Err() != nil:
 			return nil //nolint:nilerr // it was told to end
 		case errors.Is(err, net.ErrClosed):
 			return err
 		}
-		g.say(ctx, "accept", "the gate cannot accept a client; retrying", "error", err)
+		g.warnLimited(ctx, "accept", "the gate cannot accept a client; retrying", "error", err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -178,35 +178,35 @@ func (g *Gate) accept(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// take starts to admit a client, if there is room for it.
-func (g *Gate) take(ctx context.Context, c net.Conn) {
+// startAdmission starts to admit a client, if there is room for it.
+func (g *Gate) startAdmission(ctx context.Context, c net.Conn) {
 	g.m.accepted.Inc()
 	if n := g.clients.Add(1); g.o.MaxConnections > 0 && n > int64(g.o.MaxConnections) {
 		g.clients.Add(-1)
 		g.m.refused.WithLabelValues(refusedFull).Inc()
-		g.say(ctx, refusedFull, "the gate is full: a client was refused; raise gate.max_connections or find who "+
+		g.warnLimited(ctx, refusedFull, "the gate is full: a client was refused; raise gate.max_connections or find who "+
 			"leaves connections open", "client", c.RemoteAddr(), "max_connections", g.o.MaxConnections)
-		abort(c)
+		resetConn(c)
 		return
 	}
-	g.admits.Go(func() { g.admit(ctx, c) })
+	g.admits.Go(func() { g.admitClient(ctx, c) })
 }
 
 // startRelay hands a connected client to a carrier.
-func (g *Gate) carry(p *passage) {
+func (g *Gate) startRelay(p *relay) {
 	g.passing[p.way.destination()].Add(1)
 	g.mu.Lock()
-	crew := g.crew
+	carriers := g.carriers
 	g.mu.Unlock()
 	// The last carrier is the fallback.
-	first := int(g.next.Add(1) % uint64(max(len(crew)-1, 1)))
-	if !crew[first].carry(p) {
-		crew[len(crew)-1].carry(p)
+	first := int(g.next.Add(1) % uint64(max(len(carriers)-1, 1)))
+	if !carriers[first].startRelay(p) {
+		carriers[len(carriers)-1].startRelay(p)
 	}
 }
 
 // relayEnded is called once per relay by its carrier, after both sockets are closed.
-func (g *Gate) ended(p *passage, cut bool) {
+func (g *Gate) relayEnded(p *relay, cut bool) {
 	g.passing[p.way.destination()].Add(-1)
 	g.clients.Add(-1)
 	if cut {
@@ -215,7 +215,7 @@ func (g *Gate) ended(p *passage, cut bool) {
 }
 
 // resetConn closes a connection with a TCP reset, so that the peer never sees a clean EOF.
-func abort(c net.Conn) {
+func resetConn(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0)
 	}

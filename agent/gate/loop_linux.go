@@ -11,18 +11,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newCrew starts the loops; the last carrier takes what they cannot.
-func newCrew(g *Gate) ([]carrier, error) {
-	var crew []carrier
+// newCarriers starts the loops; the last carrier takes what they cannot.
+func newCarriers(g *Gate) ([]carrier, error) {
+	var carriers []carrier
 	for range g.o.Threads {
 		l, err := newLoop(g)
 		if err != nil {
-			disband(crew)
+			stopAll(carriers)
 			return nil, err
 		}
-		crew = append(crew, l)
+		carriers = append(carriers, l)
 	}
-	return append(crew, newPlain(g)), nil
+	return append(carriers, newPlain(g)), nil
 }
 
 // loop is an epoll thread that relays many connections without blocking on any. Unless noted, only its goroutine
@@ -37,7 +37,7 @@ type loop struct {
 
 	sockets []*socket // by descriptor
 	all     map[*line]struct{}
-	unready []*line // reused: see work
+	unready []*line // reused: see serveReady
 	ready   []*line // lines that have more to move than one turn allows
 
 	block  []byte   // what is read goes through here
@@ -55,7 +55,7 @@ type loop struct {
 // order is a command for a loop: add a line, cut a route, or stop.
 type order struct {
 	line *line
-	way  *way
+	way  *activeRoute
 	stop bool
 }
 
@@ -72,15 +72,15 @@ func newLoop(g *Gate) (*loop, error) {
 	l := &loop{gate: g, epoll: epoll, bell: bell, all: map[*line]struct{}{}, block: make([]byte, blockSize)}
 	event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLET, Fd: int32(bell)}
 	if err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, bell, &event); err != nil {
-		l.release()
+		l.closeDescriptors()
 		return nil, fmt.Errorf("add an eventfd to an epoll set: %w", err)
 	}
 	l.ended.Go(l.run)
 	return l, nil
 }
 
-// carry implements carrier: it takes TCP connections.
-func (l *loop) carry(p *passage) bool {
+// startRelay implements carrier: it takes TCP connections.
+func (l *loop) startRelay(p *relay) bool {
 	client := takeOver(p.client)
 	if client < 0 {
 		return false
@@ -92,22 +92,22 @@ func (l *loop) carry(p *passage) bool {
 	}
 	_ = p.client.Close()
 	_ = p.server.Close()
-	l.order(order{line: newLine(p, client, server)})
+	l.sendCommand(order{line: newLine(p, client, server)})
 	return true
 }
 
-// cut implements carrier.
-func (l *loop) cut(w *way) { l.order(order{way: w}) }
+// cutRoute implements carrier.
+func (l *loop) cutRoute(w *activeRoute) { l.sendCommand(order{way: w}) }
 
 func (l *loop) stop() {
-	l.order(order{stop: true})
+	l.sendCommand(order{stop: true})
 	l.ended.Wait()
 }
 
-func (l *loop) carried() (toServers, toClients uint64) { return l.up.Load(), l.down.Load() }
+func (l *loop) byteCounts() (toServers, toClients uint64) { return l.up.Load(), l.down.Load() }
 
 // sendCommand may be called from any goroutine.
-func (l *loop) order(o order) {
+func (l *loop) sendCommand(o order) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -143,31 +143,31 @@ func (l *loop) run() {
 				continue
 			}
 			if s := l.sockets[events[i].Fd]; s != nil { // nil: closed by an event before this one
-				s.note(events[i].Events)
-				l.turn(s.line)
+				s.recordEvents(events[i].Events)
+				l.serveLine(s.line)
 			}
 		}
-		l.work()
-		if rung && !l.obey() {
+		l.serveReady()
+		if rung && !l.runCommands() {
 			return
 		}
 	}
 }
 
 // serveReady continues the lines that reached turnSize.
-func (l *loop) work() {
+func (l *loop) serveReady() {
 	l.ready, l.unready = l.unready[:0], l.ready
 	for _, n := range l.unready {
 		n.queued = false
 		if !n.closed {
-			l.turn(n)
+			l.serveLine(n)
 		}
 	}
 	clear(l.unready)
 }
 
 // runCommands runs the queued commands in order. It returns false once the loop has stopped.
-func (l *loop) obey() bool {
+func (l *loop) runCommands() bool {
 	var bell [8]byte
 	_, _ = unix.Read(l.bell, bell[:])
 	l.mu.Lock()
@@ -178,7 +178,7 @@ func (l *loop) obey() bool {
 	for _, o := range orders {
 		switch {
 		case o.line != nil:
-			l.add(o.line)
+			l.addLine(o.line)
 		case o.way != nil:
 			l.cutAll(func(n *line) bool { return n.way == o.way })
 		case o.stop:
@@ -199,12 +199,12 @@ func (l *loop) obey() bool {
 			l.close(o.line, cutOff)
 		}
 	}
-	l.release()
+	l.closeDescriptors()
 	return false
 }
 
-// release gives back what the loop itself holds.
-func (l *loop) release() {
+// closeDescriptors gives back what the loop itself holds.
+func (l *loop) closeDescriptors() {
 	_ = unix.Close(l.epoll)
 	_ = unix.Close(l.bell)
 	for _, p := range l.pipes {
@@ -213,9 +213,9 @@ func (l *loop) release() {
 	l.pipes = nil
 }
 
-// add begins to carry a line.
-func (l *loop) add(n *line) {
-	if !n.way.open(l.gate.o.Clock) {
+// addLine begins to carry a line.
+func (l *loop) addLine(n *line) {
+	if !n.way.isOpen(l.gate.o.Clock) {
 		l.close(n, cutOff)
 		return
 	}
@@ -234,7 +234,7 @@ func (l *loop) add(n *line) {
 		}
 	}
 	l.all[n] = struct{}{}
-	l.turn(n)
+	l.serveLine(n)
 }
 
 // cutAll resets lines. The clients' sides come first: no answer may pass, while the databases can wait.
@@ -274,9 +274,9 @@ func (l *loop) close(n *line, how ending) {
 	delete(l.all, n)
 	for i := range n.ends {
 		l.hangUp(&n.ends[i], how)
-		l.drop(&n.flows[i])
+		l.releaseBuffers(&n.flows[i])
 	}
-	l.gate.ended(n.passage, how == cutOff)
+	l.gate.relayEnded(n.relay, how == cutOff)
 }
 
 // hangUp closes one socket, once.
@@ -290,7 +290,7 @@ func (l *loop) hangUp(s *socket, how ending) {
 	if how == finished {
 		_ = unix.Close(s.fd)
 	} else {
-		reset(s.fd)
+		resetSocket(s.fd)
 	}
 	s.fd = -1
 }

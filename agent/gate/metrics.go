@@ -24,10 +24,10 @@ func (g *Gate) Stats() Stats {
 		Partner: int(g.passing[toPartner].Load()), Cuts: g.cuts.Load(),
 	}
 	g.mu.Lock()
-	crew := g.crew
+	carriers := g.carriers
 	g.mu.Unlock()
-	for _, c := range crew {
-		up, down := c.carried()
+	for _, c := range carriers {
+		up, down := c.byteCounts()
 		s.ToServers += up
 		s.ToClients += down
 	}

@@ -8,41 +8,41 @@ import (
 	"sync/atomic"
 )
 
-// plain carries with two goroutines per passage and copies. It takes any kind of connection, on any system.
+// plain carries with two goroutines per relay and copies. It takes any kind of connection, on any system.
 type plain struct {
 	gate *Gate
 
 	up, down atomic.Uint64
 
 	mu    sync.Mutex
-	all   map[*passage]*trip
+	all   map[*relay]*trip
 	trips sync.WaitGroup
 }
 
-// trip is a passage under way.
+// trip is a relay under way.
 type trip struct {
-	*passage
+	*relay
 	once sync.Once
 	cut  bool // by us, because the way was over
 }
 
-func newPlain(g *Gate) *plain { return &plain{gate: g, all: map[*passage]*trip{}} }
+func newPlain(g *Gate) *plain { return &plain{gate: g, all: map[*relay]*trip{}} }
 
-func (c *plain) carry(p *passage) bool {
-	t := &trip{passage: p}
+func (c *plain) startRelay(p *relay) bool {
+	t := &trip{relay: p}
 	c.mu.Lock()
 	c.all[p] = t
 	// Looked at under mu: what is closed from now on is found in the map by cut.
-	open := p.way.open(c.gate.o.Clock)
+	open := p.way.isOpen(c.gate.o.Clock)
 	c.mu.Unlock()
 	if !open {
 		t.reset(true)
 	}
 	c.trips.Go(func() {
 		var back sync.WaitGroup
-		back.Go(func() { c.copy(t, p.client, p.server, &c.down) })
-		if c.send(t, p.server, p.first, &c.up) {
-			c.copy(t, p.server, p.client, &c.up)
+		back.Go(func() { c.copyStream(t, p.client, p.server, &c.down) })
+		if c.writeIfOpen(t, p.server, p.first, &c.up) {
+			c.copyStream(t, p.server, p.client, &c.up)
 		}
 		back.Wait()
 		t.close()
@@ -50,17 +50,17 @@ func (c *plain) carry(p *passage) bool {
 		delete(c.all, p)
 		cut := t.cut
 		c.mu.Unlock()
-		c.gate.ended(p, cut)
+		c.gate.relayEnded(p, cut)
 	})
 	return true
 }
 
-// copy passes bytes one way until there are no more, and passes that on.
-func (c *plain) copy(t *trip, to, from net.Conn, count *atomic.Uint64) {
+// copyStream passes bytes one way until there are no more, and passes that on.
+func (c *plain) copyStream(t *trip, to, from net.Conn, count *atomic.Uint64) {
 	buf := make([]byte, blockSize)
 	for {
 		n, err := from.Read(buf)
-		if n > 0 && !c.send(t, to, buf[:n], count) {
+		if n > 0 && !c.writeIfOpen(t, to, buf[:n], count) {
 			return
 		}
 		if err == nil {
@@ -75,14 +75,14 @@ func (c *plain) copy(t *trip, to, from net.Conn, count *atomic.Uint64) {
 	}
 }
 
-// send writes if the way is open; otherwise, or if it cannot, it resets both connections.
-func (c *plain) send(t *trip, to net.Conn, b []byte, count *atomic.Uint64) bool {
+// writeIfOpen writes if the way is open; otherwise, or if it cannot, it resets both connections.
+func (c *plain) writeIfOpen(t *trip, to net.Conn, b []byte, count *atomic.Uint64) bool {
 	if len(b) == 0 {
 		return true
 	}
 	// Between this look and the write a process may be stopped for any time; then what is in b passes late, and
 	// nothing after it.
-	open := t.way.open(c.gate.o.Clock)
+	open := t.way.isOpen(c.gate.o.Clock)
 	if open {
 		if _, err := to.Write(b); err == nil {
 			count.Add(uint64(len(b)))
@@ -96,8 +96,8 @@ func (c *plain) send(t *trip, to net.Conn, b []byte, count *atomic.Uint64) bool 
 func (t *trip) reset(cut bool) {
 	t.once.Do(func() {
 		t.cut = cut
-		abort(t.client)
-		abort(t.server)
+		resetConn(t.client)
+		resetConn(t.server)
 	})
 }
 
@@ -108,7 +108,7 @@ func (t *trip) close() {
 	})
 }
 
-func (c *plain) cut(w *way) {
+func (c *plain) cutRoute(w *activeRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range c.all {
@@ -118,7 +118,7 @@ func (c *plain) cut(w *way) {
 	}
 }
 
-func (c *plain) carried() (toServers, toClients uint64) { return c.up.Load(), c.down.Load() }
+func (c *plain) byteCounts() (toServers, toClients uint64) { return c.up.Load(), c.down.Load() }
 
 func (c *plain) stop() {
 	c.mu.Lock()

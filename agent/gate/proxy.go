@@ -25,13 +25,13 @@ const (
 // busy host may read it late, and a missed header would reach the database as client data. A peer that sends
 // nothing for this long is a client waiting for a server greeting; PostgreSQL and SQL Server clients send first.
 const (
-	signatureLimit = time.Second
-	headerLimit    = 2 * time.Second
-	longestHeader  = 1024
+	signatureTimeout = time.Second
+	headerTimeout    = 2 * time.Second
+	longestHeader    = 1024
 )
 
 // buildPreamble returns the bytes to send to the server before relaying.
-func (g *Gate) introduction(n newcomer, w *way) ([]byte, error) {
+func (g *Gate) buildPreamble(n pendingClient, w *activeRoute) ([]byte, error) {
 	if w.local && !g.o.ProxyProtocol {
 		return n.first, nil
 	}
@@ -53,7 +53,7 @@ var errNoClient = errors.New("the PROXY header from the partner's gate has no cl
 
 // readGateHeader consumes the header of the partner's gate, if any. Other bytes that it reads are kept as client
 // data.
-func (n *newcomer) hear() error {
+func (n *pendingClient) readGateHeader() error {
 	defer n.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // a broken connection is found by its reader
 	r := bufio.NewReaderSize(n.conn, longestHeader)
 	h := headerIn(n.conn, r)
@@ -79,7 +79,7 @@ func (n *newcomer) hear() error {
 
 // headerIn is the PROXY header at the beginning of what r reads, or nil if there is none. All stays in r.
 func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
-	_ = c.SetReadDeadline(clock.Now().Add(signatureLimit))
+	_ = c.SetReadDeadline(clock.Now().Add(signatureTimeout))
 	// Byte by byte, because a client may send less than a signature and then wait.
 	for have := 0; have < len(proxyproto.SIGV2); {
 		if _, err := r.Peek(have + 1); err != nil {
@@ -90,7 +90,7 @@ func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 			return nil
 		}
 	}
-	_ = c.SetReadDeadline(clock.Now().Add(headerLimit))
+	_ = c.SetReadDeadline(clock.Now().Add(headerTimeout))
 	if _, err := r.Peek(fixedLength); err != nil {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 
 // TestProxyProtocol: the database receives the client's address, directly or through the partner's gate.
 func TestProxyProtocol(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, host := range []string{"127.0.0.1", "::1"} {
 			for _, way := range []string{"local", "partner"} {
 				t.Run(host+" "+way, func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestAllowByGate(t *testing.T) {
 		primary.serve(time.Minute)
 		front.follow(primary)
 		if tt.ok {
-			ask(t, front.dial(), "hello")
+			roundTrip(t, front.dial(), "hello")
 		} else {
 			mustRefuse(t, front.address)
 		}
@@ -76,7 +76,7 @@ func TestAllowByGate(t *testing.T) {
 
 // TestNoLoop: both gates believe that the other's host is primary.
 func TestNoLoop(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		brief := func(o *Options) { o.Wait = 300 * time.Millisecond }
 		a, b := newHouse(t, plain, brief), newHouse(t, plain, brief)
 		a.follow(b)
@@ -85,10 +85,10 @@ func TestNoLoop(t *testing.T) {
 		if err := mustEnd(t, a.dial()); err == nil {
 			t.Error("it ends without an error")
 		}
-		if took := time.Since(began); took > patience/2 {
+		if took := time.Since(began); took > waitTimeout/2 {
 			t.Errorf("ended after %v", took)
 		}
-		accepted := func(h *house) float64 { return value(t, h.m.accepted) }
+		accepted := func(h *testGate) float64 { return counterValue(t, h.m.accepted) }
 		if accepted(a) != 1 || accepted(b) != 1 {
 			t.Errorf("the gates have taken in %v and %v connections, want one each", accepted(a), accepted(b))
 		}
@@ -99,7 +99,7 @@ func TestNoLoop(t *testing.T) {
 		c := a.dial()
 		eventually(t, "it waits at the other gate", func() bool { return b.Stats().Waiting == 1 })
 		b.serve(time.Minute)
-		ask(t, c, "hello")
+		roundTrip(t, c, "hello")
 	})
 }
 
@@ -191,8 +191,8 @@ func TestHeaderDetectionDoesNotWait(t *testing.T) {
 				_, _ = io.WriteString(theirs, p)
 			}
 		}()
-		n := newcomer{conn: timeless{ours}}
-		if err := n.hear(); err != nil || n.fromGate == (parts[0] == sslRequest) {
+		n := pendingClient{conn: timeless{ours}}
+		if err := n.readGateHeader(); err != nil || n.fromGate == (parts[0] == sslRequest) {
 			t.Errorf("%q: a gate: %t, %v", parts, n.fromGate, err)
 		}
 		_ = ours.Close()
@@ -223,7 +223,7 @@ func TestSilentClient(t *testing.T) {
 	h.serve(time.Minute)
 	c := dialFromGateHost(t, h.address)
 	got := make([]byte, 7)
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.ReadFull(c, got); err != nil {
 		t.Fatal(err)
 	}
@@ -256,8 +256,8 @@ func FuzzHear(f *testing.F) {
 			_, _ = theirs.Write(said)
 			_ = theirs.Close()
 		}()
-		n := newcomer{conn: ours}
-		err := n.hear()
+		n := pendingClient{conn: ours}
+		err := n.readGateHeader()
 		rest, _ := io.ReadAll(ours)
 		_ = ours.Close()
 		got := append(bytes.Clone(n.first), rest...)

@@ -11,28 +11,28 @@ import (
 
 func readNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
-	return result(n, errno)
+	return syscallResult(n, errno)
 }
 
 func writeNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_WRITE, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
-	return result(n, errno)
+	return syscallResult(n, errno)
 }
 
 func spliceNow(from, to, size int) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SPLICE, uintptr(from), 0, uintptr(to), 0, uintptr(size),
 		unix.SPLICE_F_MOVE|unix.SPLICE_F_NONBLOCK)
-	return result(n, errno)
+	return syscallResult(n, errno)
 }
 
 // eventsNow polls for events without blocking.
 func eventsNow(epoll int, events []unix.EpollEvent) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&events[0])),
 		uintptr(len(events)), 0, 0, 0)
-	return result(n, errno)
+	return syscallResult(n, errno)
 }
 
-func result(n uintptr, errno unix.Errno) (int, error) {
+func syscallResult(n uintptr, errno unix.Errno) (int, error) {
 	if errno != 0 {
 		return 0, errno
 	}

@@ -37,7 +37,7 @@ func (r Route) goal() goal {
 	return goal{partner: r.Partner}
 }
 
-func (r Route) end() int64 {
+func (r Route) expiresAt() int64 {
 	switch {
 	case !r.Local || r.Endless:
 		return endless
@@ -47,7 +47,7 @@ func (r Route) end() int64 {
 	return int64(r.Until)
 }
 
-// What way.until holds besides an instant.
+// What activeRoute.until holds besides an instant.
 const (
 	endless = math.MaxInt64
 	over    = math.MinInt64
@@ -55,28 +55,28 @@ const (
 
 // activeRoute is a route in use. Every connection belongs to one and ends with it. Renewals extend it, but once
 // expired it stays expired, and the next lease gets a new activeRoute.
-type way struct {
+type activeRoute struct {
 	goal
 
 	until atomic.Int64  // the instant of its end, endless or over
 	done  chan struct{} // closed when it is over
 }
 
-func newWay(r Route) *way {
-	w := &way{goal: r.goal(), done: make(chan struct{})}
-	w.until.Store(r.end())
+func newActiveRoute(r Route) *activeRoute {
+	w := &activeRoute{goal: r.goal(), done: make(chan struct{})}
+	w.until.Store(r.expiresAt())
 	return w
 }
 
-// open reports whether bytes may pass now.
-func (w *way) open(clock func() hold.Instant) bool {
+// isOpen reports whether bytes may pass now.
+func (w *activeRoute) isOpen(clock func() hold.Instant) bool {
 	until := w.until.Load()
 	return until == endless || int64(clock()) < until
 }
 
 // renew changes the expiry, unless the route has expired: its connections must not revive. earlier reports that
 // the expiry moved back.
-func (w *way) renew(until int64, clock func() hold.Instant) (ok, earlier bool) {
+func (w *activeRoute) renew(until int64, clock func() hold.Instant) (ok, earlier bool) {
 	for {
 		old := w.until.Load()
 		if old != endless && int64(clock()) >= old {
@@ -89,14 +89,14 @@ func (w *way) renew(until int64, clock func() hold.Instant) (ok, earlier bool) {
 }
 
 // close ends the way now. From its return on no transfer begins, apart from those that have looked already.
-func (w *way) close() {
+func (w *activeRoute) close() {
 	if w.until.Swap(over) != over {
 		close(w.done)
 	}
 }
 
-// expire closes the way if its end has come.
-func (w *way) expire(now hold.Instant) bool {
+// closeIfExpired closes the way if its end has come.
+func (w *activeRoute) closeIfExpired(now hold.Instant) bool {
 	until := w.until.Load()
 	if until == endless || int64(now) < until {
 		return false
@@ -107,20 +107,20 @@ func (w *way) expire(now hold.Instant) bool {
 	return w.until.Load() == over
 }
 
-// Destinations of a passage, as indexes.
+// Destinations of a relay, as indexes.
 const (
 	toLocal = iota
 	toPartner
 )
 
-func (w *way) destination() int {
+func (w *activeRoute) destination() int {
 	if w.local {
 		return toLocal
 	}
 	return toPartner
 }
 
-func (w *way) name() string {
+func (w *activeRoute) metricLabel() string {
 	if w.local {
 		return localName
 	}
@@ -133,9 +133,9 @@ func (g *Gate) Route(r Route) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.way != nil && r.goal() == g.way.goal {
-		if ok, earlier := g.way.renew(r.end(), g.o.Clock); ok {
+		if ok, earlier := g.way.renew(r.expiresAt(), g.o.Clock); ok {
 			if earlier {
-				g.rouse()
+				g.wakeWatcher()
 			}
 			if !slices.Equal(r.PartnerHosts, g.route.PartnerHosts) {
 				g.route.PartnerHosts = slices.Clone(r.PartnerHosts)
@@ -143,17 +143,17 @@ func (g *Gate) Route(r Route) {
 			return
 		}
 	}
-	var w *way
+	var w *activeRoute
 	if r.goal() != (goal{}) {
-		w = newWay(r)
+		w = newActiveRoute(r)
 	}
 	g.route = r
 	g.route.PartnerHosts = slices.Clone(r.PartnerHosts)
-	g.turn(w)
+	g.switchRouteLocked(w)
 }
 
 // switchRouteLocked replaces the active route. It does not wait until the old connections are cut.
-func (g *Gate) turn(w *way) {
+func (g *Gate) switchRouteLocked(w *activeRoute) {
 	old := g.way
 	if old == nil && w == nil {
 		return
@@ -161,22 +161,22 @@ func (g *Gate) turn(w *way) {
 	g.way = w
 	if old != nil {
 		old.close()
-		for _, c := range g.crew {
-			c.cut(old)
+		for _, c := range g.carriers {
+			c.cutRoute(old)
 		}
 	}
 	close(g.changed)
 	g.changed = make(chan struct{})
-	g.rouse()
+	g.wakeWatcher()
 }
 
-// current is where a client may go now, and a channel that is closed when that changes. A client that comes from
+// currentRoute is where a client may go now, and a channel that is closed when that changes. A client that comes from
 // the partner's gate may go to the local database only.
-func (g *Gate) current(fromGate bool) (*way, <-chan struct{}) {
+func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.way
-	if w != nil && (fromGate && !w.local || !w.open(g.o.Clock)) {
+	if w != nil && (fromGate && !w.local || !w.isOpen(g.o.Clock)) {
 		w = nil
 	}
 	return w, g.changed
@@ -192,13 +192,13 @@ func (g *Gate) isPartner(a netip.Addr) bool {
 // longestSleep bounds a sleep, because Go's timers do not count suspend and the boot-time clock does.
 const longestSleep = 100 * time.Millisecond
 
-// watch is the gate's own timer: it cuts the connections to the local database when the lease ends without a
+// watchExpiry is the gate's own timer: it cuts the connections to the local database when the lease ends without a
 // renewal, whatever the rest of the agent does.
-func (g *Gate) watch(ctx context.Context) {
+func (g *Gate) watchExpiry(ctx context.Context) {
 	timer := time.NewTimer(longestSleep)
 	defer timer.Stop()
 	for {
-		timer.Reset(g.expire(ctx))
+		timer.Reset(g.expireRoute(ctx))
 		select {
 		case <-timer.C:
 		case <-g.wake:
@@ -209,7 +209,7 @@ func (g *Gate) watch(ctx context.Context) {
 }
 
 // expireRoute closes an expired route and returns the delay until the next check.
-func (g *Gate) expire(ctx context.Context) time.Duration {
+func (g *Gate) expireRoute(ctx context.Context) time.Duration {
 	g.mu.Lock()
 	w := g.way
 	if w == nil {
@@ -217,21 +217,21 @@ func (g *Gate) expire(ctx context.Context) time.Duration {
 		return longestSleep
 	}
 	now := g.o.Clock()
-	if !w.expire(now) {
+	if !w.closeIfExpired(now) {
 		g.mu.Unlock()
 		if until := w.until.Load(); until != endless && until != over {
 			return min(max(hold.Instant(until).Sub(now), 0), longestSleep)
 		}
 		return longestSleep
 	}
-	g.turn(nil)
+	g.switchRouteLocked(nil)
 	g.mu.Unlock()
 	g.o.Logger.WarnContext(ctx, "write lease expired: the gate has cut the connections to the database",
 		"instance", g.o.Instance)
 	return longestSleep
 }
 
-func (g *Gate) rouse() {
+func (g *Gate) wakeWatcher() {
 	select {
 	case g.wake <- struct{}{}:
 	default:

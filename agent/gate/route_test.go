@@ -13,50 +13,50 @@ import (
 func TestWay(t *testing.T) {
 	now := hold.Instant(1000)
 	clock := func() hold.Instant { return now }
-	w := newWay(Route{Local: true, Until: 1010})
-	if !w.open(clock) || w.expire(1009) {
+	w := newActiveRoute(Route{Local: true, Until: 1010})
+	if !w.isOpen(clock) || w.closeIfExpired(1009) {
 		t.Error("it is over before its end")
 	}
 	if ok, earlier := w.renew(1020, clock); !ok || earlier {
 		t.Error("a renewal in time does not count")
 	}
-	if now = 1019; !w.open(clock) {
+	if now = 1019; !w.isOpen(clock) {
 		t.Error("it is over before its new end")
 	}
 	if ok, earlier := w.renew(1019, clock); !ok || !earlier {
 		t.Error("a renewal to an earlier end does not say so")
 	}
-	if w.open(clock) {
+	if w.isOpen(clock) {
 		t.Error("it is open at its end")
 	}
-	if ok, _ := w.renew(2000, clock); ok || w.open(clock) {
+	if ok, _ := w.renew(2000, clock); ok || w.isOpen(clock) {
 		t.Error("it comes to life again after its end")
 	}
 	for range 2 {
-		if !w.expire(now) {
+		if !w.closeIfExpired(now) {
 			t.Error("it does not expire")
 		}
 	}
 	w.close()
 	<-w.done
-	endlessly := newWay(Route{Local: true, Endless: true})
-	if now = 1 << 62; !endlessly.open(clock) || endlessly.expire(now) {
+	endlessly := newActiveRoute(Route{Local: true, Endless: true})
+	if now = 1 << 62; !endlessly.isOpen(clock) || endlessly.closeIfExpired(now) {
 		t.Error("an endless one ends")
 	}
-	if endlessly.close(); endlessly.open(clock) {
+	if endlessly.close(); endlessly.isOpen(clock) {
 		t.Error("a closed one is open")
 	}
 }
 
 func TestLocal(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
 		h.serve(time.Minute)
 		c := h.dial()
-		ask(t, c, "hello")
+		roundTrip(t, c, "hello")
 		h.serve(2 * time.Minute)
 		h.Route(Route{Local: true, Endless: true})
-		ask(t, c, "again")
+		roundTrip(t, c, "again")
 		// Bytes are counted after they have been passed.
 		eventually(t, "all is counted", func() bool {
 			return h.Stats() == Stats{Local: 1, ToServers: 10, ToClients: 10}
@@ -70,12 +70,12 @@ func TestLocal(t *testing.T) {
 }
 
 func TestPartner(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		mirror, primary := newHouse(t, plain, nil), newHouse(t, plain, nil)
 		primary.serve(time.Minute)
 		mirror.follow(primary)
 		c := mirror.dial()
-		ask(t, c, "hello")
+		roundTrip(t, c, "hello")
 		if mirror.db.came() != 0 || primary.db.came() != 1 {
 			t.Errorf("connections: %d at the mirror's database, %d at the primary's", mirror.db.came(), primary.db.came())
 		}
@@ -85,11 +85,11 @@ func TestPartner(t *testing.T) {
 		// A lease of its own, and the partner is not primary any more.
 		mirror.serve(time.Minute)
 		mustReset(t, c)
-		ask(t, mirror.dial(), "here")
+		roundTrip(t, mirror.dial(), "here")
 		if mirror.db.came() != 1 {
 			t.Error("the new connection is not at the new primary")
 		}
-		eventually(t, "the old passage is off the list", func() bool { // the client hears of its end first
+		eventually(t, "the old relay is off the list", func() bool { // the client hears of its end first
 			s := mirror.Stats()
 			return s.Partner == 0 && s.Local == 1 && s.Cuts == 1
 		})
@@ -97,16 +97,16 @@ func TestPartner(t *testing.T) {
 }
 
 func TestCut(t *testing.T) {
-	end := map[string]func(h *house){
-		"right lost":    func(h *house) { h.Route(Route{}) },
-		"to partner":    func(h *house) { h.Route(Route{Partner: "127.0.0.1:1"}) },
-		"own clock":     func(h *house) { h.serve(5 * time.Millisecond) },
-		"late renewal":  func(h *house) { h.serve(-time.Millisecond) },
-		"serving again": func(h *house) { h.Route(Route{}); h.serve(time.Minute) },
+	end := map[string]func(h *testGate){
+		"right lost":    func(h *testGate) { h.Route(Route{}) },
+		"to partner":    func(h *testGate) { h.Route(Route{Partner: "127.0.0.1:1"}) },
+		"own clock":     func(h *testGate) { h.serve(5 * time.Millisecond) },
+		"late renewal":  func(h *testGate) { h.serve(-time.Millisecond) },
+		"serving again": func(h *testGate) { h.Route(Route{}); h.serve(time.Minute) },
 	}
 	for name, end := range end {
 		t.Run(name, func(t *testing.T) {
-			each(t, func(t *testing.T, plain bool) {
+			forEachCarrier(t, func(t *testing.T, plain bool) {
 				h := newHouse(t, plain, nil)
 				arrivals := h.db.arrivals()
 				for range 15 {
@@ -142,18 +142,18 @@ func TestTimerHearsOfAnEarlierEnd(t *testing.T) {
 		default:
 			t.Errorf("not woken for %+v", r)
 		}
-		if got, want := g.expire(t.Context()), min(r.Until.Sub(now), longestSleep); got != want {
+		if got, want := g.expireRoute(t.Context()), min(r.Until.Sub(now), longestSleep); got != want {
 			t.Errorf("with %+v it sleeps for %v, want %v", r, got, want)
 		}
 	}
-	if now = now.Add(5 * time.Millisecond); g.expire(t.Context()) != longestSleep || g.way != nil {
+	if now = now.Add(5 * time.Millisecond); g.expireRoute(t.Context()) != longestSleep || g.way != nil {
 		t.Error("the right has not ended at its end")
 	}
 }
 
 // TestClockBeforeTransfer carries without the gate's own timer: what is sent after the end arrives nowhere.
 func TestClockBeforeTransfer(t *testing.T) {
-	each(t, func(t *testing.T, plain bool) {
+	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, from := range []string{"client", "database"} {
 			t.Run(from, func(t *testing.T) {
 				var now atomic.Int64
@@ -161,18 +161,18 @@ func TestClockBeforeTransfer(t *testing.T) {
 				db := newDatabase(t, "127.0.0.1")
 				arrivals := db.arrivals()
 				g := New(Options{Clock: func() hold.Instant { return hold.Instant(now.Load()) }})
-				if err := g.muster(); err != nil {
+				if err := g.startCarriers(); err != nil {
 					t.Fatal(err)
 				}
-				defer g.dismiss()
-				w := newWay(Route{Local: true, Until: 2000})
+				defer g.stopCarriers()
+				w := newActiveRoute(Route{Local: true, Until: 2000})
 				gateSide, client := socketPair(t)
 				toServer := net.Conn(dial(t, db.address))
 				if plain {
 					toServer = opaque{toServer}
 				}
 				g.clients.Add(1)
-				g.carry(&passage{way: w, client: gateSide, server: toServer})
+				g.startRelay(&relay{way: w, client: gateSide, server: toServer})
 				server := next(t, arrivals)
 				talk := func(from, to net.Conn) {
 					if _, err := io.WriteString(from, "in time"); err != nil {
@@ -194,7 +194,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 				if _, err := io.WriteString(a, "late"); err != nil {
 					t.Fatal(err)
 				}
-				_ = b.SetReadDeadline(time.Now().Add(patience))
+				_ = b.SetReadDeadline(time.Now().Add(waitTimeout))
 				if got, _ := io.ReadAll(b); len(got) > 0 {
 					t.Errorf("%q has passed after the end", got)
 				}

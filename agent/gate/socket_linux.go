@@ -27,9 +27,9 @@ func untilGone(c net.Conn) bool {
 	return err == nil
 }
 
-// partnerSilence is how long bytes toward the partner may go unacknowledged: its host may be off, and the route
+// partnerAckTimeout is how long bytes toward the partner may go unacknowledged: its host may be off, and the route
 // says so only when another primary is known.
-const partnerSilence = 10 * time.Second
+const partnerAckTimeout = 10 * time.Second
 
 func tunePartner(c net.Conn) {
 	tcp, ok := c.(*net.TCPConn)
@@ -41,7 +41,7 @@ func tunePartner(c net.Conn) {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(partnerSilence.Milliseconds()))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(partnerAckTimeout.Milliseconds()))
 	})
 }
 
@@ -69,7 +69,7 @@ func takeOver(c net.Conn) int {
 }
 
 // resetSocket closes a socket with a TCP reset.
-func reset(fd int) {
+func resetSocket(fd int) {
 	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 	_ = unix.Close(fd)
 }

@@ -22,11 +22,11 @@ func clockFrom(base time.Time) func() hold.Instant {
 	return func() hold.Instant { return hold.Instant(time.Since(base)) + hold.Instant(time.Hour) }
 }
 
-// patience is how long tests wait for what must happen. No machine is so busy that it takes longer.
-const patience = time.Minute
+// waitTimeout is how long tests wait for what must happen. No machine is so busy that it takes longer.
+const waitTimeout = time.Minute
 
-// house is a gate that serves on loopback, and its database.
-type house struct {
+// testGate is a gate that serves on loopback, and its database.
+type testGate struct {
 	*Gate
 	t       *testing.T
 	address string
@@ -43,8 +43,8 @@ type carriage struct {
 
 func carriages() []carriage { return []carriage{{"fast", false}, {"plain", true}} }
 
-// each runs a test with the system's carriers and with the plain one.
-func each(t *testing.T, f func(t *testing.T, plain bool)) {
+// forEachCarrier runs a test with the system's carriers and with the plain one.
+func forEachCarrier(t *testing.T, f func(t *testing.T, plain bool)) {
 	for _, c := range carriages() {
 		t.Run(c.name, func(t *testing.T) { f(t, c.plain) })
 	}
@@ -55,16 +55,16 @@ type opaque struct{ net.Conn }
 
 func (o opaque) CloseWrite() error { return o.Conn.(*net.TCPConn).CloseWrite() }
 
-func newHouse(t *testing.T, plain bool, change func(*Options)) *house {
+func newHouse(t *testing.T, plain bool, change func(*Options)) *testGate {
 	t.Helper()
 	return newHouseOn(t, "127.0.0.1", plain, change)
 }
 
-func newHouseOn(t *testing.T, host string, plain bool, change func(*Options)) *house {
+func newHouseOn(t *testing.T, host string, plain bool, change func(*Options)) *testGate {
 	t.Helper()
-	h := &house{t: t, db: newDatabase(t, host), clock: clockFrom(time.Now())}
+	h := &testGate{t: t, db: newDatabase(t, host), clock: clockFrom(time.Now())}
 	o := Options{
-		Instance: t.Name(), Wait: patience, Database: h.db.address, Clock: h.clock,
+		Instance: t.Name(), Wait: waitTimeout, Database: h.db.address, Clock: h.clock,
 		Logger: slog.New(slog.NewTextHandler(tester{t}, nil)),
 	}
 	o.Dial = dialAsGate(plain)
@@ -87,7 +87,7 @@ func newHouseOn(t *testing.T, host string, plain bool, change func(*Options)) *h
 			if err != nil {
 				t.Errorf("serve: %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Error("the gate does not stop")
 		}
 		if s := h.Stats(); s.Waiting+s.Local+s.Partner != 0 {
@@ -106,11 +106,11 @@ func (w tester) Write(b []byte) (int, error) {
 }
 
 // serve gives the gate a lease for a while.
-func (h *house) serve(d time.Duration) {
+func (h *testGate) serve(d time.Duration) {
 	h.Route(Route{Local: true, Until: h.clock().Add(d), PartnerHosts: loopback()})
 }
 
-func (h *house) follow(partner *house) {
+func (h *testGate) follow(partner *testGate) {
 	h.Route(Route{Partner: partner.address, PartnerHosts: loopback()})
 }
 
@@ -137,7 +137,7 @@ func dialAsGate(plain bool) func(context.Context, string) (net.Conn, error) {
 }
 
 // dial is a client's connection to the gate.
-func (h *house) dial() *net.TCPConn {
+func (h *testGate) dial() *net.TCPConn {
 	h.t.Helper()
 	return dial(h.t, h.address)
 }
@@ -152,8 +152,8 @@ func dial(t testing.TB, address string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// ask sends a word and expects it back.
-func ask(t testing.TB, c net.Conn, word string) {
+// roundTrip sends a word and expects it back.
+func roundTrip(t testing.TB, c net.Conn, word string) {
 	t.Helper()
 	if err := tryAsk(c, word); err != nil {
 		t.Fatalf("ask for %q: %v", word, err)
@@ -165,7 +165,7 @@ func tryAsk(c net.Conn, word string) error {
 		return err
 	}
 	got := make([]byte, len(word))
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.ReadFull(c, got); err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func tryAsk(c net.Conn, word string) error {
 // mustEnd waits until the connection is over and says how.
 func mustEnd(t testing.TB, c net.Conn) error {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, err := io.Copy(io.Discard, c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal("the connection goes on")
@@ -208,7 +208,7 @@ func mustRefuse(t testing.TB, address string) {
 
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !f(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("never: %s", what)
 		}
@@ -290,7 +290,7 @@ func next(t testing.TB, ch <-chan *net.TCPConn) *net.TCPConn {
 	select {
 	case c := <-ch:
 		return c
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("no connection has come to the database")
 		return nil
 	}

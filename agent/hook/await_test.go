@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Who awaits hooks goes on when they have ended, or when his own time is over; then they go on too. Only hooks that name
-// the event are asked: those for all events are from before it was there.
+// Who awaits hooks goes on when they have ended, or when his own time is over; then they go on too. Only hooks that
+// name the event are asked: those for all events are from before it was there.
 func TestAwait(t *testing.T) {
 	script := "touch $0/asked; " + until("go") + "touch $0/told"
 	releasing := Hook{On: []Name{Releasing}, Command: []string{"/bin/sh", "-c", script, "DIR"}}

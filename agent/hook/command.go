@@ -27,7 +27,7 @@ const keptOutput = 500
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // buildEnv returns a command's complete environment, which is a stable interface for hook authors.
-func environment(e Event, sequence uint64, inherited func(string) (string, bool)) []string {
+func buildEnv(e Event, sequence uint64, inherited func(string) (string, bool)) []string {
 	env := []string{
 		"WITNESS_EVENT=" + string(e.Name),
 		"WITNESS_PAIR=" + e.Pair,
@@ -64,14 +64,14 @@ func environment(e Event, sequence uint64, inherited func(string) (string, bool)
 // run runs one command to its end.
 func (r *Runner) run(h Hook, env []string) Result {
 	var output tail
-	cmd := command(h.Command)
+	cmd := newCommand(h.Command)
 	cmd.Env, cmd.Dir = env, "/"
 	cmd.Stdout, cmd.Stderr = &output, &output // one pipe: what it prints stays in order
 	cmd.WaitDelay = pipeWait
 	if err := cmd.Start(); err != nil {
 		return Result{Detail: "not started: " + err.Error()}
 	}
-	cut, err := r.await(cmd, h.limit())
+	cut, err := r.waitOrKill(cmd, h.effectiveTimeout())
 	left := errors.Is(err, exec.ErrWaitDelay)
 	if left {
 		err = nil // it ended well, and something that it started holds its output

@@ -11,11 +11,11 @@ import (
 	"unsafe"
 )
 
-// command prepares a program in a process group of its own, so that all that it starts can be ended with it, and a
+// newCommand prepares a program in a process group of its own, so that all that it starts can be ended with it, and a
 // signal to the agent's group does not reach it. Its standard input is /dev/null; all of the agent's own files are
 // closed when it begins.
-func command(words []string) *exec.Cmd {
-	//nolint:noctx // Its end is await's: a context would end its first process only.
+func newCommand(words []string) *exec.Cmd {
+	//nolint:noctx // Its end is waitOrKill's: a context would end its first process only.
 	cmd := exec.Command(words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
@@ -32,9 +32,9 @@ func keepFilesFromCommands() {
 }
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
-func (r *Runner) await(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
+func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	pid := cmd.Process.Pid
-	beLikeOthers(pid)
+	resetPriority(pid)
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
@@ -85,7 +85,7 @@ func waitExited(pid int) {
 
 // resetPriority undoes the CPU priority and OOM protection inherited from the agent's unit. Best effort: children
 // that were started immediately may keep the OOM protection.
-func beLikeOthers(pid int) {
+func resetPriority(pid int) {
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, pid, 0)
 	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)
 }

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// command prepares a program. This system has no process groups that could be ended as one.
-func command(words []string) *exec.Cmd {
-	//nolint:noctx // Its end is await's.
+// newCommand prepares a program. This system has no process groups that could be ended as one.
+func newCommand(words []string) *exec.Cmd {
+	//nolint:noctx // Its end is waitOrKill's.
 	return exec.Command(words[0], words[1:]...)
 }
 
 func keepFilesFromCommands() {}
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
-func (r *Runner) await(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
+func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	select {

@@ -96,7 +96,7 @@ type job struct {
 	ended    chan struct{} // nil without a waiter
 }
 
-func (j job) tell() {
+func (j job) signalDone() {
 	if j.ended != nil {
 		close(j.ended)
 	}
@@ -115,12 +115,12 @@ func New(ctx context.Context, options Options) *Runner {
 
 // Run lets the hooks that ask for the event run, after those of earlier events of the same instance. It returns at
 // once.
-func (r *Runner) Run(event Event) { r.order(event, nil) }
+func (r *Runner) Run(event Event) { r.submitEvent(event, nil) }
 
 // Await is Run, and returns when the hooks have ended, or when ctx has: then they go on without it.
 func (r *Runner) Await(ctx context.Context, event Event) {
 	ended := make(chan struct{})
-	if !r.order(event, ended) {
+	if !r.submitEvent(event, ended) {
 		return
 	}
 	select {
@@ -132,10 +132,10 @@ func (r *Runner) Await(ctx context.Context, event Event) {
 
 // submitEvent queues the matching hooks and reports whether there are any. ended, if not nil, is closed after the
 // last one.
-func (r *Runner) order(event Event, ended chan struct{}) bool {
+func (r *Runner) submitEvent(event Event, ended chan struct{}) bool {
 	var hooks []Hook
 	for _, h := range r.options.Hooks {
-		if h.wants(event) {
+		if h.matchesEvent(event) {
 			hooks = append(hooks, h)
 		}
 	}
@@ -145,9 +145,9 @@ func (r *Runner) order(event Event, ended chan struct{}) bool {
 	if dropped, gone := r.enqueue(job{event: event, hooks: hooks, ended: ended}); gone {
 		detail := fmt.Sprintf("not run: %d later events wait already", queueLimit)
 		for k, h := range dropped.hooks {
-			r.ended(dropped.event, h, Result{Sequence: dropped.sequence + uint64(k), Detail: detail})
+			r.finishCommand(dropped.event, h, Result{Sequence: dropped.sequence + uint64(k), Detail: detail})
 		}
-		dropped.tell()
+		dropped.signalDone()
 	}
 	return true
 }
@@ -171,25 +171,25 @@ func (r *Runner) enqueue(next job) (dropped job, gone bool) {
 	}
 	if !q.busy {
 		q.busy = true
-		r.running.Go(func() { r.workOff(q) })
+		r.running.Go(func() { r.drainQueue(q) })
 	}
 	return dropped, gone
 }
 
-func (h Hook) wants(e Event) bool {
+func (h Hook) matchesEvent(e Event) bool {
 	return (len(h.On) == 0 && e.Name != Releasing || slices.Contains(h.On, e.Name)) &&
 		(len(h.Instances) == 0 || slices.Contains(h.Instances, e.Instance))
 }
 
-func (h Hook) limit() time.Duration {
+func (h Hook) effectiveTimeout() time.Duration {
 	if h.Timeout > 0 {
 		return h.Timeout
 	}
 	return DefaultTimeout
 }
 
-// workOff runs an instance's commands one after the other until none is left.
-func (r *Runner) workOff(q *queue) {
+// drainQueue runs an instance's commands one after the other until none is left.
+func (r *Runner) drainQueue(q *queue) {
 	for {
 		r.mu.Lock()
 		if len(q.waiting) == 0 {
@@ -205,25 +205,25 @@ func (r *Runner) workOff(q *queue) {
 				break
 			}
 			sequence := j.sequence + uint64(k)
-			r.runs(q, sequence)
+			r.setRunning(q, sequence)
 			began := clock.Now()
-			result := r.run(h, environment(j.event, sequence, r.options.Environ))
+			result := r.run(h, buildEnv(j.event, sequence, r.options.Environ))
 			result.Sequence, result.Took = sequence, clock.Since(began)
-			r.runs(q, 0)
-			r.ended(j.event, h, result)
+			r.setRunning(q, 0)
+			r.finishCommand(j.event, h, result)
 		}
-		j.tell()
+		j.signalDone()
 	}
 }
 
-func (r *Runner) runs(q *queue, sequence uint64) {
+func (r *Runner) setRunning(q *queue, sequence uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q.running = sequence
 }
 
-// ended completes, keeps and tells a result.
-func (r *Runner) ended(event Event, h Hook, result Result) {
+// finishCommand completes, keeps and tells a result.
+func (r *Runner) finishCommand(event Event, h Hook, result Result) {
 	result.Event, result.Epoch, result.Instance = event.Name, event.Epoch, event.Instance
 	result.PairID, result.Command = event.PairID, h.Command[0]
 	log := r.options.Logger.With("instance", result.Instance, "event", string(result.Event), "epoch", result.Epoch,
@@ -233,13 +233,13 @@ func (r *Runner) ended(event Event, h Hook, result Result) {
 	} else {
 		log.ErrorContext(r.closing, "hook failed", "detail", result.Detail)
 	}
-	r.keep(result)
+	r.storeResult(result)
 	if r.options.OnDone != nil {
 		r.options.OnDone(result)
 	}
 }
 
-func (r *Runner) keep(result Result) {
+func (r *Runner) storeResult(result Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q := r.instances[result.Instance]
@@ -265,7 +265,7 @@ func (r *Runner) Record(result Result) {
 	if closed {
 		return
 	}
-	r.keep(result)
+	r.storeResult(result)
 	if r.options.OnDone != nil {
 		r.options.OnDone(result)
 	}

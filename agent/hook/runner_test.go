@@ -120,7 +120,7 @@ func TestEnvironment(t *testing.T) {
 	e := event("main", Primary, 7)
 	e.Reason = "a\x00b"
 	inherited := map[string]string{"PATH": "/sbin", "TZ": "UTC", "HOME": "/root", "NOTIFY_SOCKET": "/run/x", "LD_PRELOAD": "x"}
-	got := environment(e, 42, func(name string) (string, bool) { v, ok := inherited[name]; return v, ok })
+	got := buildEnv(e, 42, func(name string) (string, bool) { v, ok := inherited[name]; return v, ok })
 	want := []string{
 		"WITNESS_EVENT=primary", "WITNESS_PAIR=payroll", "WITNESS_PAIR_ID=p-1", "WITNESS_HOST=db1", "WITNESS_PARTNER=db2",
 		"WITNESS_INSTANCE=main", "WITNESS_ENGINE=postgres", "WITNESS_EPOCH=7", "WITNESS_ROLE=primary",
@@ -129,7 +129,7 @@ func TestEnvironment(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
-	if got := environment(e, 1, nil); got[len(got)-1] != "PATH="+defaultPath {
+	if got := buildEnv(e, 1, nil); got[len(got)-1] != "PATH="+defaultPath {
 		t.Errorf("without an environment: %q", got)
 	}
 }
@@ -334,8 +334,8 @@ func TestUnconfirmed(t *testing.T) {
 	}
 }
 
-// TestClose: what waits is not run, what runs is ended, and nothing runs afterwards. It goes when asked: here nothing is
-// ended by force.
+// TestClose: what waits is not run, what runs is ended, and nothing runs afterwards. It goes when asked: here nothing
+// is ended by force.
 func TestClose(t *testing.T) {
 	b := newBench(t, "touch $0/began; sleep 600", "touch $0/second")
 	b.after = func(time.Duration) <-chan time.Time { return nil }

@@ -66,8 +66,8 @@ func (c Config) Validate() error {
 // passwordKey is a password among keywords and values, which may have space between them.
 var passwordKey = regexp.MustCompile(`password\s*=`)
 
-// hasPassword reports whether a connection string has a password in itself. What the parser returns does not tell: there
-// it may be from a file or the environment, where it belongs.
+// hasPassword reports whether a connection string has a password in itself. What the parser returns does not tell:
+// there it may be from a file or the environment, where it belongs.
 func hasPassword(console string) bool {
 	if !strings.HasPrefix(console, "postgres://") && !strings.HasPrefix(console, "postgresql://") {
 		return passwordKey.MatchString(console)
@@ -137,7 +137,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.mu.Lock()
 	p.held, p.unsure = true, true
 	p.mu.Unlock()
-	p.remember(ctx, true)
+	p.writeMarker(ctx, true)
 	began := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, p.config.Wait)
 	defer cancel()
@@ -145,7 +145,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	var failed atomic.Bool
 	for t := range p.targets {
 		all.Go(func() {
-			if err := t.tell(ctx, "PAUSE"); err != nil {
+			if err := t.sendCommand(ctx, "PAUSE"); err != nil {
 				failed.Store(true)
 				p.log.WarnContext(ctx, "PgBouncer PAUSE incomplete; clients in a transaction will be disconnected",
 					"console", Place(t.console), "database", t.database, "error", err)
@@ -168,11 +168,11 @@ func (p *Poolers) Suspect(ctx context.Context) {
 	p.stop()
 	p.held, p.resuming = true, false
 	p.mu.Unlock()
-	p.remember(ctx, false)
+	p.writeMarker(ctx, false)
 }
 
-// remember has the next start of the agent let clients go on.
-func (p *Poolers) remember(ctx context.Context, sync bool) {
+// writeMarker has the next start of the agent let clients go on.
+func (p *Poolers) writeMarker(ctx context.Context, sync bool) {
 	if err := safefile.Replace(p.note, nil, sync); err != nil {
 		p.log.WarnContext(ctx, "cannot record the PAUSE: if this agent exits now, its next start will not resume PgBouncer",
 			"error", err)
@@ -203,14 +203,14 @@ func (p *Poolers) Resume() {
 	p.running.Go(func() {
 		var all sync.WaitGroup
 		for t := range p.targets {
-			all.Go(func() { p.resume(ctx, t, late) })
+			all.Go(func() { p.resumeTarget(ctx, t, late) })
 		}
 		all.Wait()
-		p.resumed(ctx)
+		p.finishResume(ctx)
 	})
 }
 
-func (p *Poolers) resumed(ctx context.Context) {
+func (p *Poolers) finishResume(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ctx.Err() != nil {
@@ -225,22 +225,22 @@ func (p *Poolers) resumed(ctx context.Context) {
 }
 
 const (
-	// tellTime bounds one attempt to resume, and retryAfter is the pause after the first that failed.
-	tellTime   = 2 * time.Second
-	retryAfter = 250 * time.Millisecond
+	// resumeTimeout bounds one attempt to resume, and retryDelay is the pause after the first that failed.
+	resumeTimeout = 2 * time.Second
+	retryDelay    = 250 * time.Millisecond
 	// maxRetryDelay caps the backoff, which keeps a rejected host from flooding PgBouncer's log.
-	retrySeldom = 5 * time.Second
+	maxRetryDelay = 5 * time.Second
 	// lateTime is for how long a PAUSE that was not answered may still come into force.
 	lateTime = 3 * time.Second
 )
 
 // resumeTarget retries RESUME until it succeeds, and keeps repeating it for the duration late.
-func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
-	failed, wait := false, retryAfter
+func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration) {
+	failed, wait := false, retryDelay
 	var answered time.Time
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, wait) {
-		try, cancel := context.WithTimeout(ctx, tellTime)
-		err := t.tell(try, "RESUME")
+		try, cancel := context.WithTimeout(ctx, resumeTimeout)
+		err := t.sendCommand(try, "RESUME")
 		cancel()
 		if err == nil || isNotPaused(err) {
 			if answered.IsZero() {
@@ -249,7 +249,7 @@ func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 			if clock.Since(answered) >= late {
 				return
 			}
-			wait = retryAfter
+			wait = retryDelay
 			continue
 		}
 		if !failed && ctx.Err() == nil {
@@ -257,7 +257,7 @@ func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 				"database", t.database, "error", err)
 		}
 		if failed {
-			wait = min(2*wait, retrySeldom)
+			wait = min(2*wait, maxRetryDelay)
 		}
 		failed = true
 	}
@@ -265,8 +265,8 @@ func (p *Poolers) resume(ctx context.Context, t target, late time.Duration) {
 
 // isNotPaused is PgBouncer's word for a database whose clients are not held; it has no codes.
 func isNotPaused(err error) bool {
-	var said *pgconn.PgError
-	return errors.As(err, &said) && strings.Contains(said.Message, "not paused")
+	var pgErr *pgconn.PgError
+	return errors.As(err, &pgErr) && strings.Contains(pgErr.Message, "not paused")
 }
 
 // Close cancels the retries of Resume. Paused poolers stay paused.
@@ -291,18 +291,18 @@ func (p *Poolers) targets(yield func(target) bool) {
 	}
 }
 
-// tell gives an order on a connection of its own, because PAUSE answers only when it is done.
-func (t target) tell(ctx context.Context, order string) error {
-	_, err := ask(ctx, t.console, order+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
+// sendCommand gives an order on a connection of its own, because PAUSE answers only when it is done.
+func (t target) sendCommand(ctx context.Context, order string) error {
+	_, err := execConsole(ctx, t.console, order+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
 	return err
 }
 
-func ask(ctx context.Context, console, order string) ([]*pgconn.Result, error) {
+func execConsole(ctx context.Context, console, order string) ([]*pgconn.Result, error) {
 	config, err := parse(console)
 	if err != nil {
 		return nil, err
 	}
-	config.DialFunc = abortable(ctx, config.DialFunc)
+	config.DialFunc = abortableDialer(ctx, config.DialFunc)
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, fmt.Errorf("connect to PgBouncer's console: %w", err)
@@ -318,9 +318,9 @@ func ask(ctx context.Context, console, order string) ([]*pgconn.Result, error) {
 	return results, nil
 }
 
-// abortable makes connections that end with ctx, together with what was not delivered by then: the kernel would go on
-// sending, and an order could come into force when it is wrong.
-func abortable(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
+// abortableDialer makes connections that end with ctx, together with what was not delivered by then: the kernel would
+// go on sending, and an order could come into force when it is wrong.
+func abortableDialer(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
 	return func(dialing context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(dialing, network, address)
 		if err != nil {
@@ -338,7 +338,7 @@ func abortable(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
 
 // Check verifies that this host can pause a PgBouncer. It changes nothing.
 func (c Config) Check(ctx context.Context, console string) error {
-	results, err := ask(ctx, console, "SHOW DATABASES")
+	results, err := execConsole(ctx, console, "SHOW DATABASES")
 	if err != nil {
 		return err
 	}
@@ -354,8 +354,8 @@ func (c Config) Check(ctx context.Context, console string) error {
 		}
 	}
 	// stats_users can also run SHOW, but not PAUSE. Resuming a nonexistent database tests admin access harmlessly.
-	_, err = ask(ctx, console, `RESUME "no database of witnessd"`)
-	if said, is := errors.AsType[*pgconn.PgError](err); is && strings.Contains(said.Message, "admin access") {
+	_, err = execConsole(ctx, console, `RESUME "no database of witnessd"`)
+	if pgErr, is := errors.AsType[*pgconn.PgError](err); is && strings.Contains(pgErr.Message, "admin access") {
 		return fmt.Errorf("this user is not in its admin_users: %w", err)
 	}
 	return nil

@@ -117,7 +117,7 @@ func (b *bouncer) eventually(what string, is func() bool) {
 // order is a person's.
 func (b *bouncer) order(order string) {
 	b.t.Helper()
-	if _, err := ask(b.t.Context(), b.console(), order+` "Payroll"`); err != nil {
+	if _, err := execConsole(b.t.Context(), b.console(), order+` "Payroll"`); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -183,7 +183,7 @@ func TestLatePause(t *testing.T) {
 	}
 	p := b.started(note, b.console())
 	p.Resume()
-	time.Sleep(2 * retryAfter)
+	time.Sleep(2 * retryDelay)
 	b.order("PAUSE")
 	b.eventually("clients go on", func() bool { return b.paused() == "0" })
 }

@@ -35,20 +35,20 @@ type Options struct {
 // network is the host's kernel, and the machines around it.
 type network interface {
 	// findAddress returns the interface that has an address, or should get it.
-	look(address netip.Prefix) (place, error)
-	// put adds the address, or changes what is left of its life.
-	put(p place, life time.Duration) error
-	remove(p place) error
+	findAddress(address netip.Prefix) (binding, error)
+	// putAddress adds the address, or changes what is left of its life.
+	putAddress(p binding, life time.Duration) error
+	removeAddress(p binding) error
 	// probeOwner returns the MAC address of another machine with the address, or nil.
-	ask(p place) (net.HardwareAddr, error)
-	// announce tells the neighbors that the address is here.
-	announce(p place) error
+	probeOwner(p binding) (net.HardwareAddr, error)
+	// announceAddress tells the neighbors that the address is here.
+	announceAddress(p binding) error
 	// watchRemovals calls lost whenever an address is removed from this host, until quit is closed.
-	watch(quit <-chan struct{}, lost func()) error
+	watchRemovals(quit <-chan struct{}, lost func()) error
 }
 
-// place is an address at an interface.
-type place struct {
+// binding is an address at an interface.
+type binding struct {
 	address   netip.Prefix
 	link      net.Interface
 	there     bool // the interface has it,
@@ -87,21 +87,21 @@ type Keeper struct {
 
 // holding is one address. It is owned by the keeper's goroutine.
 type holding struct {
-	address  netip.Prefix
-	mine     bool // it may be on this host
-	hosts    bool // it is one of the host's own, which the agent leaves alone
-	endless  bool // its last life was that of a sole right
-	told     int  // sent since the address was added
-	tellNext hold.Instant
-	next     hold.Instant // when it is to be looked after
-	shown    Address
+	address          netip.Prefix
+	mine             bool // it may be on this host
+	hosts            bool // it is one of the host's own, which the agent leaves alone
+	endless          bool // its last life was that of a sole right
+	announcements    int  // sent since the address was added
+	nextAnnouncement hold.Instant
+	next             hold.Instant // when it is to be looked after
+	shown            Address
 }
 
 const (
-	// dropPatience is how long a caller waits for the kernel.
-	dropPatience = 50 * time.Millisecond
-	// retryAfter is the pause after something that did not work.
-	retryAfter = time.Second
+	// applyTimeout is how long a caller waits for the kernel.
+	applyTimeout = 50 * time.Millisecond
+	// retryDelay is the pause after something that did not work.
+	retryDelay = time.Second
 )
 
 // announceAfter returns the delay after each announcement. The former owner may still answer for a second after
@@ -134,10 +134,10 @@ func Open(ctx context.Context, o Options) *Keeper {
 	}
 	for _, a := range o.Addresses {
 		h := &holding{address: a, shown: Address{Address: a.Addr().String()}}
-		p, err := o.network.look(a)
+		p, err := o.network.findAddress(a)
 		switch {
 		case err != nil || !p.there:
-		case k.hosts(p):
+		case k.isHostAddress(p):
 			h.hosts = true
 		default: // A long life may be left of it.
 			h.mine, h.endless, k.endless, k.pair[h.shown.Address] = true, true, true, true
@@ -146,7 +146,7 @@ func Open(ctx context.Context, o Options) *Keeper {
 		k.holdings = append(k.holdings, h)
 		k.shown = append(k.shown, h.shown)
 	}
-	if err := o.network.watch(k.quit, k.nudge); err != nil {
+	if err := o.network.watchRemovals(k.quit, k.wakeLoop); err != nil {
 		o.Logger.WarnContext(k.ctx, "cannot watch address changes: restoring a removed virtual address may take up to a "+
 			"minute",
 			"error", err)
@@ -155,7 +155,7 @@ func Open(ctx context.Context, o Options) *Keeper {
 	return k
 }
 
-func isPermanent(p place) error {
+func hostAddressError(p binding) error {
 	return fmt.Errorf("%v is one of this host's own addresses (%s), and only the agent may add a virtual one: take it "+
 		"out of the host's network configuration, then run: ip address del %v dev %s", p.address.Addr(), p.link.Name,
 		p.address, p.link.Name)
@@ -166,19 +166,19 @@ func isPermanent(p place) error {
 func (k *Keeper) Extend(r hold.Renew) {
 	k.mu.Lock()
 	bounds := k.endless && !r.Endless
-	number := k.order(r, false)
+	number := k.requestLocked(r, false)
 	k.mu.Unlock()
 	if bounds {
-		_ = k.await(number) // Bounded reports the result
+		_ = k.awaitApplied(number) // Bounded reports the result
 	}
 }
 
 // Drop takes the addresses away now. It returns when that is done, or with an error after 50 ms; then it goes on.
 func (k *Keeper) Drop() error {
 	k.mu.Lock()
-	number := k.order(hold.Renew{}, false)
+	number := k.requestLocked(hold.Renew{}, false)
 	k.mu.Unlock()
-	return k.await(number)
+	return k.awaitApplied(number)
 }
 
 // LetGo keeps the present addresses while the agent runs and adds none, because the witness no longer manages the
@@ -186,17 +186,17 @@ func (k *Keeper) Drop() error {
 func (k *Keeper) LetGo() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.order(hold.Renew{Endless: true}, true)
+	k.requestLocked(hold.Renew{Endless: true}, true)
 }
 
-// order is called with mu held.
-func (k *Keeper) order(r hold.Renew, free bool) (number uint64) {
+// requestLocked is called with mu held.
+func (k *Keeper) requestLocked(r hold.Renew, free bool) (number uint64) {
 	if len(k.holdings) == 0 {
 		return 0
 	}
 	k.right, k.free = r, free
 	k.asked++
-	k.nudge()
+	k.wakeLoop()
 	return k.asked
 }
 
@@ -244,17 +244,17 @@ func (k *Keeper) Close() {
 	k.ended.Wait()
 }
 
-func (k *Keeper) nudge() {
+func (k *Keeper) wakeLoop() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
-// await waits until the kernel knows what was asked for.
-func (k *Keeper) await(number uint64) error {
-	patience := time.NewTimer(dropPatience)
-	defer patience.Stop()
+// awaitApplied waits until the kernel knows what was asked for.
+func (k *Keeper) awaitApplied(number uint64) error {
+	timeout := time.NewTimer(applyTimeout)
+	defer timeout.Stop()
 	for {
 		k.mu.Lock()
 		ok, turned := k.done >= number, k.turned
@@ -264,8 +264,8 @@ func (k *Keeper) await(number uint64) error {
 		}
 		select {
 		case <-turned:
-		case <-patience.C:
-			return fmt.Errorf("virtual addresses: the kernel has not applied the change within %v, retrying", dropPatience)
+		case <-timeout.C:
+			return fmt.Errorf("virtual addresses: the kernel has not applied the change within %v, retrying", applyTimeout)
 		case <-k.quit:
 			return errors.New("virtual addresses: already closed")
 		}
@@ -276,7 +276,7 @@ func (k *Keeper) await(number uint64) error {
 func (k *Keeper) run() {
 	defer k.o.Alarm.Stop()
 	for {
-		k.o.Alarm.Set(k.turn())
+		k.o.Alarm.Set(k.reconcile())
 		select {
 		case <-k.o.Alarm.Rings():
 		case <-k.wake:
@@ -287,18 +287,18 @@ func (k *Keeper) run() {
 }
 
 // reconcile applies the desired state and returns when to run next.
-func (k *Keeper) turn() hold.Instant {
+func (k *Keeper) reconcile() hold.Instant {
 	k.mu.Lock()
 	number := k.asked
 	k.mu.Unlock()
 	next, failed := hold.Never, false
 	for _, h := range k.holdings {
-		err := k.tend(h)
+		err := k.reconcileAddress(h)
 		if err != nil && !h.hosts {
 			failed = true
-			h.next = k.o.Clock().Add(retryAfter)
+			h.next = k.o.Clock().Add(retryDelay)
 		}
-		k.tell(h, err)
+		k.recordError(h, err)
 		next = min(next, h.next)
 	}
 	k.mu.Lock()
@@ -316,8 +316,8 @@ func (k *Keeper) turn() hold.Instant {
 	return next
 }
 
-// tell notes what keeps an address from being where it should, and logs what is new.
-func (k *Keeper) tell(h *holding, err error) {
+// recordError notes what keeps an address from being where it should, and logs what is new.
+func (k *Keeper) recordError(h *holding, err error) {
 	trouble := ""
 	if err != nil {
 		trouble = err.Error()
@@ -329,8 +329,8 @@ func (k *Keeper) tell(h *holding, err error) {
 	h.shown.Trouble = trouble
 }
 
-// live reports whether the lease lasts.
-func (k *Keeper) live() bool {
+// hasLease reports whether the lease lasts.
+func (k *Keeper) hasLease() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.right.Endless || k.o.Clock() < k.right.Until
@@ -338,28 +338,28 @@ func (k *Keeper) live() bool {
 
 // isHostAddress reports whether an address belongs to the host's own configuration. One added by hand on a
 // primary is adopted.
-func (k *Keeper) hosts(p place) bool {
+func (k *Keeper) isHostAddress(p binding) bool {
 	k.mu.Lock()
 	free := k.free
 	k.mu.Unlock()
-	return p.dynamic || p.permanent && (free || !k.live())
+	return p.dynamic || p.permanent && (free || !k.hasLease())
 }
 
-// tend looks after one address.
-func (k *Keeper) tend(h *holding) error {
-	if !k.live() && !h.hosts {
-		return k.leave(h)
+// reconcileAddress looks after one address.
+func (k *Keeper) reconcileAddress(h *holding) error {
+	if !k.hasLease() && !h.hosts {
+		return k.releaseAddress(h)
 	}
-	p, err := k.o.network.look(h.address)
+	p, err := k.o.network.findAddress(h.address)
 	if err != nil {
 		return err
 	}
-	if h.hosts = k.hosts(p); h.hosts {
-		h.mine, h.endless, h.next, h.shown.Interface = false, false, k.o.Clock().Add(soleEvery), ""
-		return isPermanent(p)
+	if h.hosts = k.isHostAddress(p); h.hosts {
+		h.mine, h.endless, h.next, h.shown.Interface = false, false, k.o.Clock().Add(soleRefreshInterval), ""
+		return hostAddressError(p)
 	}
-	if !k.live() {
-		return k.leave(h)
+	if !k.hasLease() {
+		return k.releaseAddress(h)
 	}
 	if !p.there {
 		if may, err := k.mayTake(h, p); !may {
@@ -376,27 +376,27 @@ func (k *Keeper) tend(h *holding) error {
 		return nil
 	}
 	h.mine, h.endless = true, h.endless || right.Endless
-	if err := k.o.network.put(p, life); err != nil {
+	if err := k.o.network.putAddress(p, life); err != nil {
 		h.mine, h.endless = p.there, p.there && h.endless // a pair may arm although neither host has the address
 		return fmt.Errorf("add it to %s: %w", p.link.Name, err)
 	}
 	h.endless = right.Endless
-	if !k.live() {
-		return k.leave(h) // this process was stopped meanwhile, and the address is another host's
+	if !k.hasLease() {
+		return k.releaseAddress(h) // this process was stopped meanwhile, and the address is another host's
 	}
 	if h.shown.Interface == "" {
 		k.o.Logger.InfoContext(k.ctx, "virtual address taken", "address", h.shown.Address, "interface", p.link.Name)
 	}
 	h.shown.Interface = p.link.Name
-	h.next = again(right, now, life)
+	h.next = nextRefresh(right, now, life)
 	if !p.there {
-		h.told, h.tellNext = 0, now
+		h.announcements, h.nextAnnouncement = 0, now
 	}
-	return k.announce(h, p, now)
+	return k.announceAddress(h, p, now)
 }
 
 // mayTake reports whether an address that is not here may be added.
-func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
+func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
 	k.mu.Lock()
 	free, ours := k.free, k.pair[h.shown.Address]
 	k.mu.Unlock()
@@ -407,7 +407,7 @@ func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
 	if ours {
 		return true, nil
 	}
-	other, err := k.o.network.ask(p)
+	other, err := k.o.network.probeOwner(p)
 	if err != nil {
 		k.o.Logger.WarnContext(k.ctx, "duplicate address check failed; adding the virtual address anyway",
 			"address", h.shown.Address, "error", err)
@@ -419,34 +419,34 @@ func (k *Keeper) mayTake(h *holding, p place) (bool, error) {
 	return true, nil
 }
 
-// announce tells the neighbors when it is due.
-func (k *Keeper) announce(h *holding, p place, now hold.Instant) error {
+// announceAddress tells the neighbors when it is due.
+func (k *Keeper) announceAddress(h *holding, p binding, now hold.Instant) error {
 	k.mu.Lock()
 	k.pair[h.shown.Address] = true
 	k.mu.Unlock()
-	if now >= h.tellNext {
-		if err := k.o.network.announce(p); err != nil {
+	if now >= h.nextAnnouncement {
+		if err := k.o.network.announceAddress(p); err != nil {
 			return fmt.Errorf("announce it on %s: %w", p.link.Name, err)
 		}
-		h.told++
-		h.tellNext = now.Add(announceAfter(h.told))
+		h.announcements++
+		h.nextAnnouncement = now.Add(announceAfter(h.announcements))
 	}
-	h.next = min(h.next, h.tellNext)
+	h.next = min(h.next, h.nextAnnouncement)
 	return nil
 }
 
-// leave takes an address from this host.
-func (k *Keeper) leave(h *holding) error {
+// releaseAddress takes an address from this host.
+func (k *Keeper) releaseAddress(h *holding) error {
 	h.next = hold.Never
 	if !h.mine {
 		return nil
 	}
-	p, err := k.o.network.look(h.address)
+	p, err := k.o.network.findAddress(h.address)
 	if err != nil {
 		return err
 	}
 	if p.there {
-		if err := k.o.network.remove(p); err != nil {
+		if err := k.o.network.removeAddress(p); err != nil {
 			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}
 		k.o.Logger.InfoContext(k.ctx, "virtual address given up", "address", h.shown.Address, "interface", p.link.Name)

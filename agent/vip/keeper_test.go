@@ -37,14 +37,14 @@ type world struct {
 
 func (n *world) has() bool { return n.permanent || n.dynamic || time.Now().Before(n.until) }
 
-func (n *fakeNetwork) look(a netip.Prefix) (place, error) {
+func (n *fakeNetwork) findAddress(a netip.Prefix) (binding, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return place{address: a, link: net.Interface{Name: "eth0"}, there: n.has(), permanent: n.permanent,
+	return binding{address: a, link: net.Interface{Name: "eth0"}, there: n.has(), permanent: n.permanent,
 		dynamic: n.dynamic}, nil
 }
 
-func (n *fakeNetwork) put(_ place, life time.Duration) error {
+func (n *fakeNetwork) putAddress(_ binding, life time.Duration) error {
 	n.mu.Lock()
 	stops := n.stops
 	n.stops = 0
@@ -59,7 +59,7 @@ func (n *fakeNetwork) put(_ place, life time.Duration) error {
 	return n.broken
 }
 
-func (n *fakeNetwork) remove(place) error {
+func (n *fakeNetwork) removeAddress(binding) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.broken == nil {
@@ -68,7 +68,7 @@ func (n *fakeNetwork) remove(place) error {
 	return n.broken
 }
 
-func (n *fakeNetwork) ask(place) (net.HardwareAddr, error) {
+func (n *fakeNetwork) probeOwner(binding) (net.HardwareAddr, error) {
 	time.Sleep(100 * time.Millisecond)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,14 +76,14 @@ func (n *fakeNetwork) ask(place) (net.HardwareAddr, error) {
 	return n.other, nil
 }
 
-func (n *fakeNetwork) announce(place) error {
+func (n *fakeNetwork) announceAddress(binding) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.announced = append(n.announced, time.Since(n.began))
 	return nil
 }
 
-func (n *fakeNetwork) watch(_ <-chan struct{}, lost func()) error {
+func (n *fakeNetwork) watchRemovals(_ <-chan struct{}, lost func()) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lost = lost
@@ -188,7 +188,7 @@ func TestSoleRight(t *testing.T) {
 		if time.Sleep(2 * time.Hour); !b.has() || b.Bounded() {
 			t.Errorf("after two hours: there %t, bounded %t", b.has(), b.Bounded())
 		}
-		if left := time.Until(b.kernel().until); left > soleLife || left < soleLife-2*soleEvery {
+		if left := time.Until(b.kernel().until); left > soleLife || left < soleLife-2*soleRefreshInterval {
 			t.Errorf("it would stay for %v without its agent", left)
 		}
 		b.Extend(b.lease(3 * time.Second))
@@ -211,7 +211,7 @@ func TestDrop(t *testing.T) {
 			t.Error("no error although it is still there")
 		}
 		b.change(func(w *world) { w.broken = nil })
-		if time.Sleep(retryAfter); b.has() {
+		if time.Sleep(retryDelay); b.has() {
 			t.Error("it was not tried again")
 		}
 	})

@@ -11,8 +11,8 @@ const (
 	// soon cut off a healthy primary, but finite, because an operator may force a failover away from an
 	// unreachable host.
 	soleLife = 10 * time.Minute
-	// soleEvery is how often that is done.
-	soleEvery = time.Minute
+	// soleRefreshInterval is how often that is done.
+	soleRefreshInterval = time.Minute
 	// shortest is what is left of a lease that an address is still extended for: the kernel knows no life below a second.
 	shortest = 500 * time.Millisecond
 	// early is how long before its end a life is extended that is shorter than the lease.
@@ -32,10 +32,10 @@ func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	return max(time.Second, left.Round(time.Second))
 }
 
-// again is when a life that was given at an instant is to be looked after, if no renewal comes before.
-func again(r hold.Renew, given hold.Instant, life time.Duration) hold.Instant {
+// nextRefresh is when a life that was given at an instant is to be looked after, if no renewal comes before.
+func nextRefresh(r hold.Renew, given hold.Instant, life time.Duration) hold.Instant {
 	if r.Endless {
-		return given.Add(soleEvery)
+		return given.Add(soleRefreshInterval)
 	}
 	if end := given.Add(life); end < r.Until {
 		return end.Add(-early)

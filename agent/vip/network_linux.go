@@ -20,8 +20,8 @@ import (
 // hostNetwork is this host's. name is the interface to use; empty: by subnet.
 type hostNetwork struct{ name string }
 
-func (n hostNetwork) look(address netip.Prefix) (place, error) {
-	p := place{address: address}
+func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
+	p := binding{address: address}
 	all, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	for range 3 { // an interrupted list may lack the one that is looked for
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -68,13 +68,13 @@ const forever = 1<<32 - 1
 
 // putAddress sets a preferred lifetime of zero, so the address accepts connections but is never chosen as a
 // source. IPv6 duplicate address detection is skipped, because probeOwner has done it.
-func (hostNetwork) put(p place, life time.Duration) error {
+func (hostNetwork) putAddress(p binding, life time.Duration) error {
 	return netlink.AddrReplace(p.device(), &netlink.Addr{
-		IPNet: p.network(), ValidLft: int(life / time.Second), Flags: unix.IFA_F_NODAD,
+		IPNet: p.ipNet(), ValidLft: int(life / time.Second), Flags: unix.IFA_F_NODAD,
 	})
 }
 
-func (hostNetwork) watch(quit <-chan struct{}, lost func()) error {
+func (hostNetwork) watchRemovals(quit <-chan struct{}, lost func()) error {
 	changes := make(chan netlink.AddrUpdate)
 	if err := netlink.AddrSubscribe(changes, quit); err != nil {
 		return err
@@ -89,30 +89,30 @@ func (hostNetwork) watch(quit <-chan struct{}, lost func()) error {
 	return nil
 }
 
-func (hostNetwork) remove(p place) error {
-	err := netlink.AddrDel(p.device(), &netlink.Addr{IPNet: p.network()})
+func (hostNetwork) removeAddress(p binding) error {
+	err := netlink.AddrDel(p.device(), &netlink.Addr{IPNet: p.ipNet()})
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
 		return nil // its life has just ended
 	}
 	return err
 }
 
-func (p place) device() netlink.Link {
+func (p binding) device() netlink.Link {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.link.Index}}
 }
 
-func (p place) network() *net.IPNet {
+func (p binding) ipNet() *net.IPNet {
 	return &net.IPNet{IP: p.address.Addr().AsSlice(), Mask: net.CIDRMask(p.address.Bits(), p.address.Addr().BitLen())}
 }
 
 const (
-	// questions is how often it is asked, as one may be lost.
-	questions = 2
-	// answerTime is what an answer may take. An owner on the same network has it within a millisecond.
-	answerTime = 50 * time.Millisecond
+	// probeAttempts is how often it is asked, as one may be lost.
+	probeAttempts = 2
+	// probeTimeout is what an answer may take. An owner on the same network has it within a millisecond.
+	probeTimeout = 50 * time.Millisecond
 )
 
-func (hostNetwork) ask(p place) (net.HardwareAddr, error) {
+func (hostNetwork) probeOwner(p binding) (net.HardwareAddr, error) {
 	if !p.hasNeighbours() {
 		return nil, nil
 	}
@@ -120,7 +120,7 @@ func (hostNetwork) ask(p place) (net.HardwareAddr, error) {
 	if p.address.Addr().Is6() {
 		question = askND
 	}
-	for range questions {
+	for range probeAttempts {
 		other, err := question(p)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return other, err
@@ -130,23 +130,23 @@ func (hostNetwork) ask(p place) (net.HardwareAddr, error) {
 }
 
 // hasNeighbours: not so a tunnel or the loopback interface.
-func (p place) hasNeighbours() bool {
+func (p binding) hasNeighbours() bool {
 	return len(p.link.HardwareAddr) > 0 && p.link.Flags&net.FlagLoopback == 0
 }
 
-func askARP(p place) (net.HardwareAddr, error) {
+func askARP(p binding) (net.HardwareAddr, error) {
 	c, err := arp.Dial(&p.link)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(clock.Now().Add(answerTime)); err != nil {
+	if err := c.SetDeadline(clock.Now().Add(probeTimeout)); err != nil {
 		return nil, err
 	}
 	return c.Resolve(p.address.Addr())
 }
 
-func askND(p place) (net.HardwareAddr, error) {
+func askND(p binding) (net.HardwareAddr, error) {
 	c, _, err := ndp.Listen(&p.link, ndp.LinkLocal)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func askND(p place) (net.HardwareAddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.SetDeadline(clock.Now().Add(answerTime)); err != nil {
+	if err := c.SetDeadline(clock.Now().Add(probeTimeout)); err != nil {
 		return nil, err
 	}
 	question := &ndp.NeighborSolicitation{
@@ -184,7 +184,7 @@ func askND(p place) (net.HardwareAddr, error) {
 	}
 }
 
-func (hostNetwork) announce(p place) error {
+func (hostNetwork) announceAddress(p binding) error {
 	switch {
 	case !p.hasNeighbours():
 		return nil
@@ -195,7 +195,7 @@ func (hostNetwork) announce(p place) error {
 }
 
 // announceARP is a gratuitous request: a question for the own address, by which neighbors learn where it is.
-func announceARP(p place) error {
+func announceARP(p binding) error {
 	c, err := arp.Dial(&p.link)
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func announceARP(p place) error {
 }
 
 // announceND is an unsolicited advertisement that overrides what neighbors know.
-func announceND(p place) error {
+func announceND(p binding) error {
 	c, _, err := ndp.Listen(&p.link, ndp.Addr(p.address.Addr().String()))
 	if err != nil {
 		return err

@@ -14,9 +14,9 @@ type hostNetwork struct{ name string }
 
 var errSystem = errors.New("virtual addresses need Linux: use a gate, or a load balancer that asks the role endpoints")
 
-func (hostNetwork) look(netip.Prefix) (place, error)    { return place{}, errSystem }
-func (hostNetwork) put(place, time.Duration) error      { return errSystem }
-func (hostNetwork) remove(place) error                  { return errSystem }
-func (hostNetwork) ask(place) (net.HardwareAddr, error) { return nil, errSystem }
-func (hostNetwork) announce(place) error                { return errSystem }
-func (hostNetwork) watch(<-chan struct{}, func()) error { return errSystem }
+func (hostNetwork) findAddress(netip.Prefix) (binding, error)    { return binding{}, errSystem }
+func (hostNetwork) putAddress(binding, time.Duration) error      { return errSystem }
+func (hostNetwork) removeAddress(binding) error                  { return errSystem }
+func (hostNetwork) probeOwner(binding) (net.HardwareAddr, error) { return nil, errSystem }
+func (hostNetwork) announceAddress(binding) error                { return errSystem }
+func (hostNetwork) watchRemovals(<-chan struct{}, func()) error  { return errSystem }

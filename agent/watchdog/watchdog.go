@@ -24,8 +24,8 @@ const DefaultDeviceTimeout = 10 * time.Second
 // feeds is how often a watchdog is fed within its timeout. One feed may be lost, and another late.
 const feeds = 4
 
-// statusEvery bounds how often systemd is told a new status.
-const statusEvery = time.Second
+// statusInterval bounds how often systemd is told a new status.
+const statusInterval = time.Second
 
 // Options say what to feed.
 type Options struct {
@@ -39,16 +39,16 @@ type Options struct {
 // Watchdog feeds what there is to feed. Its methods are called by one goroutine at a time; Failures by any. The zero
 // value feeds nothing.
 type Watchdog struct {
-	log      *slog.Logger
-	systemd  *notifier // nil: not started by systemd, or not on Linux
-	said     string    // last status
-	saidAt   time.Duration
-	meals    []*meal
-	failures atomic.Uint64
+	log          *slog.Logger
+	systemd      *notifier // nil: not started by systemd, or not on Linux
+	lastStatus   string    // last status
+	lastStatusAt time.Duration
+	targets      []*target
+	failures     atomic.Uint64
 }
 
-// meal is one thing to feed.
-type meal struct {
+// target is one thing to feed.
+type target struct {
 	name  string
 	every time.Duration
 	limit time.Duration // 0: not known
@@ -88,7 +88,7 @@ func (w *Watchdog) openSystemd() error {
 		return fmt.Errorf("cannot send readiness and watchdog notifications to systemd: %w", err)
 	}
 	if limit > 0 {
-		w.meals = append(w.meals, &meal{
+		w.targets = append(w.targets, &target{
 			name: "systemd", limit: limit, every: limit / feeds, stop: func() error { return nil },
 			feed: func() error { return w.systemd.send(daemon.SdNotifyWatchdog) },
 		})
@@ -113,7 +113,7 @@ func (w *Watchdog) openDevice(options Options) error {
 	if limit > 0 {
 		every = limit / feeds
 	}
-	w.meals = append(w.meals, &meal{name: options.Device, limit: limit, every: every, feed: d.feed, stop: d.disarm})
+	w.targets = append(w.targets, &target{name: options.Device, limit: limit, every: every, feed: d.feed, stop: d.disarm})
 	if err != nil {
 		return fmt.Errorf("it is not known when %s restarts the host: %w", options.Device, err)
 	}
@@ -123,19 +123,19 @@ func (w *Watchdog) openDevice(options Options) error {
 // Turn feeds the watchdogs that are due. Call it in each loop iteration with a monotonic time. status is called
 // at most once per statusInterval.
 func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() string) {
-	for _, m := range w.meals {
+	for _, m := range w.targets {
 		if m.begun && now-m.fed < m.every {
 			continue
 		}
 		m.begun, m.fed = true, now
-		w.tell(ctx, m.feed(), m.name, &m.failed)
+		w.recordFailure(ctx, m.feed(), m.name, &m.failed)
 	}
-	if w.systemd == nil || w.said != "" && now-w.saidAt < statusEvery {
+	if w.systemd == nil || w.lastStatus != "" && now-w.lastStatusAt < statusInterval {
 		return
 	}
-	w.saidAt = now
-	if text := status(); text != w.said {
-		w.said = text
+	w.lastStatusAt = now
+	if text := status(); text != w.lastStatus {
+		w.lastStatus = text
 		// A lost status update is not worth logging.
 		_ = w.systemd.send("STATUS=" + text)
 	}
@@ -144,14 +144,14 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 // Next is when something is to be fed, by the clock of Turn.
 func (w *Watchdog) Next() time.Duration {
 	next := time.Duration(math.MaxInt64)
-	for _, m := range w.meals {
+	for _, m := range w.targets {
 		next = min(next, m.fed+m.every)
 	}
 	return next
 }
 
-// tell counts a failure, and logs it once: the next ones are a quarter of a timeout apart.
-func (w *Watchdog) tell(ctx context.Context, err error, name string, told *bool) {
+// recordFailure counts a failure, and logs it once: the next ones are a quarter of a timeout apart.
+func (w *Watchdog) recordFailure(ctx context.Context, err error, name string, told *bool) {
 	if err == nil {
 		return
 	}
@@ -183,7 +183,7 @@ func (w *Watchdog) ExtendStop() {
 		return
 	}
 	extend := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
-	w.meals = append(w.meals, &meal{
+	w.targets = append(w.targets, &target{
 		name: "systemd's stop timeout", every: stopExtension / feeds, stop: func() error { return nil },
 		feed: func() error { return w.systemd.send(extend) },
 	})
@@ -195,19 +195,19 @@ func (w *Watchdog) Stop(ctx context.Context) {
 	if w.systemd != nil {
 		_ = w.systemd.send(daemon.SdNotifyStopping)
 	}
-	for _, m := range w.meals {
+	for _, m := range w.targets {
 		if err := m.stop(); err != nil {
 			w.log.ErrorContext(ctx, "watchdog not disarmed", "watchdog", m.name, "error", err)
 		}
 	}
-	w.meals = nil
+	w.targets = nil
 }
 
 // Limit is after what the first of the watchdogs in force acts, counted from the last turn of the loop; 0: there is
 // none whose time is known.
 func (w *Watchdog) Limit() time.Duration {
 	shortest := time.Duration(0)
-	for _, m := range w.meals {
+	for _, m := range w.targets {
 		if m.limit > 0 && (shortest == 0 || m.limit < shortest) {
 			shortest = m.limit
 		}

@@ -44,8 +44,8 @@ func supervise(t *testing.T, name string, limit time.Duration) *supervisor {
 
 func socketOf(t *testing.T) string { return filepath.Join(t.TempDir(), "notify") }
 
-// heard returns what has come since it was called last. It waits for nothing: what was sent is there.
-func (s *supervisor) heard() []string {
+// readMessages returns what has come since it was called last. It waits for nothing: what was sent is there.
+func (s *supervisor) readMessages() []string {
 	s.t.Helper()
 	raw, err := s.conn.SyscallConn()
 	if err != nil {
@@ -88,7 +88,7 @@ func TestWhatSystemdHears(t *testing.T) {
 		w.Ready(t.Context())
 		w.Turn(t.Context(), time.Hour, status("payroll: mirror, follows"))
 		w.Stop(t.Context())
-		got := strings.Join(s.heard(), ", ")
+		got := strings.Join(s.readMessages(), ", ")
 		if want := "READY=1, WATCHDOG=1, STATUS=payroll: mirror, follows, STOPPING=1"; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
@@ -120,7 +120,7 @@ func TestFedByTheLoopOnly(t *testing.T) {
 		feeds := func(seconds int) (n int) {
 			for range seconds {
 				time.Sleep(time.Second)
-				for _, m := range s.heard() {
+				for _, m := range s.readMessages() {
 					if m == "WATCHDOG=1" {
 						n++
 					}
@@ -152,7 +152,7 @@ func TestStatusIsToldAtMostOnceASecond(t *testing.T) {
 			return []string{"serves for 2.4 s", "serves for 2.1 s"}[asked/5%2]
 		})
 	}
-	if got := s.heard(); asked != 10 || len(got) != 3 {
+	if got := s.readMessages(); asked != 10 || len(got) != 3 {
 		t.Errorf("asked for %d times, told %q", asked, got)
 	}
 }
@@ -299,7 +299,7 @@ func TestNoDevice(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	w.Turn(t.Context(), 1, status("x"))
-	if got := s.heard(); len(got) != 2 || w.Limit() != time.Second {
+	if got := s.readMessages(); len(got) != 2 || w.Limit() != time.Second {
 		t.Errorf("without the device systemd hears %q, limit %v", got, w.Limit())
 	}
 }
@@ -309,12 +309,12 @@ func TestExtendStop(t *testing.T) {
 	s := supervise(t, socketOf(t), 0)
 	w := open(t, Options{})
 	w.ExtendStop()
-	if got := s.heard(); len(got) > 0 {
+	if got := s.readMessages(); len(got) > 0 {
 		t.Errorf("sent without a turn: %q", got)
 	}
 	for _, now := range []time.Duration{time.Hour, time.Hour + stopExtension/feeds} {
 		w.Turn(t.Context(), now, func() string { return "" })
-		if got := strings.Join(s.heard(), " "); !strings.Contains(got, "EXTEND_TIMEOUT_USEC=2000000") {
+		if got := strings.Join(s.readMessages(), " "); !strings.Contains(got, "EXTEND_TIMEOUT_USEC=2000000") {
 			t.Errorf("at %v: %q", now, got)
 		}
 	}

@@ -62,7 +62,7 @@ const (
 // maxLateDelay bounds the wait that Options.Late causes.
 const maxLateDelay = 300 * time.Millisecond
 
-var errCrowded = errors.New("too many connections")
+var errTooManyConns = errors.New("too many connections")
 
 // Listener is a listener whose connections are of type *[Conn].
 type Listener struct {
@@ -75,12 +75,12 @@ type Listener struct {
 	cpus     cpuSlots
 	work     sync.WaitGroup // the goroutine that accepts, and handshakes
 
-	mu      sync.Mutex
-	begun   bool
-	closed  bool
-	tell    reporter
-	shaking connections
-	open    connections
+	mu         sync.Mutex
+	begun      bool
+	closed     bool
+	rejections reporter
+	handshakes connections
+	open       connections
 }
 
 type accepted struct {
@@ -94,7 +94,7 @@ func Listen(l net.Listener, o Options) *Listener {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	return &Listener{Listener: l, o: o, accepted: make(chan accepted), closing: make(chan struct{}),
-		over: make(chan struct{}, 1), cpus: newCPUSlots(), tell: reporter{turned: o.Turned, log: o.Log}}
+		over: make(chan struct{}, 1), cpus: newCPUSlots(), rejections: reporter{turned: o.Turned, log: o.Log}}
 }
 
 // Conn is a connection that was let in.
@@ -117,7 +117,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	l.mu.Lock()
 	if !l.begun && !l.closed {
 		l.begun = true
-		l.work.Go(l.listen)
+		l.work.Go(l.acceptLoop)
 	}
 	l.mu.Unlock()
 	select {
@@ -129,20 +129,20 @@ func (l *Listener) Accept() (net.Conn, error) {
 }
 
 // acceptLoop passes errors to Accept too, so the caller's backoff also slows this loop.
-func (l *Listener) listen() {
+func (l *Listener) acceptLoop() {
 	for l.waitForHandshakeSlot() {
 		raw, err := l.Listener.Accept()
 		switch {
 		case err == nil:
-			l.receive(raw)
-		case !l.hand(accepted{err: err}):
+			l.startHandshake(raw)
+		case !l.deliverAccepted(accepted{err: err}):
 			return
 		}
 	}
 }
 
 // deliverAccepted passes a result to Accept. It returns false if the listener is closed.
-func (l *Listener) hand(a accepted) bool {
+func (l *Listener) deliverAccepted(a accepted) bool {
 	select {
 	case l.accepted <- a:
 		return true
@@ -152,31 +152,31 @@ func (l *Listener) hand(a accepted) bool {
 }
 
 // startHandshake counts a connection before the next is accepted, and authenticates it in the background.
-func (l *Listener) receive(bare net.Conn) {
+func (l *Listener) startHandshake(bare net.Conn) {
 	limits, raw := l.o.Limits, newSilenceConn(bare, l.cpus)
-	shaking := &entry{raw: raw, idle: raw.silence,
-		places: addresses(raw.RemoteAddr(), limits.ShakesOfOne, limits.Shakes)}
-	if l.enter(&l.shaking, shaking, limits.Chance, Handshakes) {
-		l.work.Go(func() { l.shake(raw, shaking) })
+	shaking := &entry{raw: raw, idle: raw.idleTime,
+		quotas: addressQuotas(raw.RemoteAddr(), limits.ShakesOfOne, limits.Shakes)}
+	if l.admitConn(&l.handshakes, shaking, limits.Chance, Handshakes) {
+		l.work.Go(func() { l.runHandshake(raw, shaking) })
 	}
 }
 
 // runHandshake authenticates and admits a peer.
-func (l *Listener) shake(raw *silenceConn, shaking *entry) {
+func (l *Listener) runHandshake(raw *silenceConn, shaking *entry) {
 	limits := l.o.Limits
 	if l.o.Late != nil {
 		time.Sleep(min(l.o.Late()/6, maxLateDelay))
 	}
 	conn, info, err := l.o.Identity.Server(raw, limits.Shake, l.o.Accept, l.o.Protocols...)
 	raw.releaseCPU()
-	there := l.leave(&l.shaking, shaking)
+	there := l.removeConn(&l.handshakes, shaking)
 	select {
 	case l.over <- struct{}{}:
 	default:
 	}
 	if err != nil {
 		if there { // else it has been counted when it had to give way
-			l.away(raw, FailedHandshake, err)
+			l.reportRejection(raw, FailedHandshake, err)
 		}
 		return
 	}
@@ -184,52 +184,52 @@ func (l *Listener) shake(raw *silenceConn, shaking *entry) {
 		raw.sent = func() { l.o.Sent(host) }
 	}
 	raw.in.Store(true)
-	open := &entry{raw: raw, idle: raw.age, places: []place{{info.Peer.URI().String(), limits.OpenOf(info.Peer)}}}
+	open := &entry{raw: raw, idle: raw.age, quotas: []quota{{info.Peer.URI().String(), limits.OpenOf(info.Peer)}}}
 	if info.Peer.IsZero() {
-		open.places = addresses(raw.RemoteAddr(), limits.OpenOf(info.Peer), limits.Strangers)
+		open.quotas = addressQuotas(raw.RemoteAddr(), limits.OpenOf(info.Peer), limits.Strangers)
 	}
-	if !there || !l.enter(&l.open, open, 0, Connections) {
+	if !there || !l.admitConn(&l.open, open, 0, Connections) {
 		_ = conn.Close()
 		return
 	}
-	g := &Conn{Conn: conn, Info: info, leave: func() { l.leave(&l.open, open) },
-		away: func(why string, err error) { l.away(raw, why, err) }}
-	if !l.hand(accepted{conn: g}) {
+	g := &Conn{Conn: conn, Info: info, leave: func() { l.removeConn(&l.open, open) },
+		away: func(why string, err error) { l.reportRejection(raw, why, err) }}
+	if !l.deliverAccepted(accepted{conn: g}) {
 		_ = errors.Join(raw.Close(), g.Close()) // no close_notify: the peer may not be reading
 	}
 }
 
 // admitConn adds a connection and closes those that it evicts, or closes it if there is no room.
-func (l *Listener) enter(c *connections, e *entry, chance time.Duration, why string) bool {
+func (l *Listener) admitConn(c *connections, e *entry, chance time.Duration, why string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		_ = e.raw.Close() // Close has not seen it
 		return false
 	}
-	out, ok := c.enter(e, clock.Now(), chance)
+	out, ok := c.addAndEvict(e, clock.Now(), chance)
 	if !ok {
 		out = append(out, e)
 	}
 	for _, other := range out {
 		_ = other.raw.Close() // its user gets an error
-		l.tell.away(other.raw, why, fmt.Errorf("%s: %w", other.places[0].name, errCrowded))
+		l.rejections.reportRejection(other.raw, why, fmt.Errorf("%s: %w", other.quotas[0].name, errTooManyConns))
 	}
 	return ok
 }
 
 // removeConn returns false if the connection was already evicted.
-func (l *Listener) leave(c *connections, e *entry) (there bool) {
+func (l *Listener) removeConn(c *connections, e *entry) (there bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return c.leave(e)
+	return c.remove(e)
 }
 
-func (l *Listener) away(raw net.Conn, reason string, why error) {
+func (l *Listener) reportRejection(raw net.Conn, reason string, why error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.closed {
-		l.tell.away(raw, reason, why)
+		l.rejections.reportRejection(raw, reason, why)
 	}
 }
 
@@ -242,7 +242,7 @@ func (l *Listener) Close() error {
 	}
 	l.closed = true
 	close(l.closing)
-	l.shaking.each(func(e *entry) { _ = e.raw.Close() })
+	l.handshakes.forEach(func(e *entry) { _ = e.raw.Close() })
 	l.mu.Unlock()
 	err := l.Listener.Close()
 	l.work.Wait()

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// porch is a listener on loopback that lets few in.
-type porch struct {
+// testListener is a listener on loopback that lets few in.
+type testListener struct {
 	*testing.T
 	house identitytest.House
 	l     *admission.Listener
@@ -27,17 +27,17 @@ type porch struct {
 	turned []string
 }
 
-func newPorch(t *testing.T) *porch {
+func newPorch(t *testing.T) *testListener {
 	return newPorchFor(t, 2, 10*time.Second)
 }
 
 // newPorchFor lets so many shake hands at once, each for so long; who is silent for a twentieth of that has to go.
-func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
+func newPorchFor(t *testing.T, shakes int, shake time.Duration) *testListener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &porch{T: t, house: identitytest.New(t, "house")}
+	p := &testListener{T: t, house: identitytest.New(t, "house")}
 	p.l = admission.Listen(l, admission.Options{
 		Identity: p.house.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
 		Late: func() time.Duration { return time.Duration(p.late.Load()) },
@@ -60,8 +60,8 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *porch {
 	return p
 }
 
-// saw says whom the listener has rejected, and forgets it.
-func (p *porch) saw(what string, want ...string) {
+// takeRejections says whom the listener has rejected, and forgets it.
+func (p *testListener) takeRejections(what string, want ...string) {
 	p.Helper()
 	var turned []string
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
@@ -80,7 +80,7 @@ func (p *porch) saw(what string, want ...string) {
 	p.turned = nil
 }
 
-func (p *porch) knock() net.Conn {
+func (p *testListener) knock() net.Conn {
 	p.Helper()
 	c, err := net.Dial("tcp", p.l.Addr().String())
 	if err != nil {
@@ -91,7 +91,7 @@ func (p *porch) knock() net.Conn {
 }
 
 // come is an identity with a certificate that is let in.
-func (p *porch) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
+func (p *testListener) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
 	p.Helper()
 	raw, ends := p.knock(), make(chan net.Conn, 1)
 	go func() {
@@ -115,10 +115,10 @@ func TestHandshakes(t *testing.T) {
 	p := newPorch(t)
 	go func() { _, _ = p.l.Accept() }() // the first call begins to listen
 	silent := []net.Conn{p.knock(), p.knock(), p.knock()}
-	p.saw("a third at once", admission.Handshakes)
+	p.takeRejections("a third at once", admission.Handshakes)
 	time.Sleep(500 * time.Millisecond)
 	last := p.knock()
-	p.saw("one more when the others have had their chance", admission.Handshakes)
+	p.takeRejections("one more when the others have had their chance", admission.Handshakes)
 	gone := 0
 	for _, c := range silent {
 		if closed(c) {
@@ -156,17 +156,17 @@ func TestGuests(t *testing.T) {
 	}
 	_, second := p.come(db1)
 	p.come(p.house.Keeper(identity.Host, "db2"))
-	p.saw("two of one, one of another")
+	p.takeRejections("two of one, one of another")
 	_ = second.Close()
 	p.come(db1)
-	p.saw("one after another has left")
+	p.takeRejections("one after another has left")
 	p.come(db1)
-	p.saw("a third", admission.Connections)
+	p.takeRejections("a third", admission.Connections)
 	if !closed(oldest) {
 		t.Error("the oldest of too many stays open")
 	}
 	_, _ = p.knock().Write([]byte("GET / HTTP/1.1\r\n\r\n"))
-	p.saw("no TLS", admission.FailedHandshake)
+	p.takeRejections("no TLS", admission.FailedHandshake)
 }
 
 // TestReunion: in a reconnect storm on a slow machine, far more peers connect than can handshake at once. All
@@ -184,7 +184,7 @@ func TestReunion(t *testing.T) {
 		})
 	}
 	coming.Wait()
-	p.saw("many peers")
+	p.takeRejections("many peers")
 }
 
 // TestSilentCrowd: those who say nothing hold up others for a moment only, also if they are as many as can be served.
@@ -200,7 +200,7 @@ func TestSilentCrowd(t *testing.T) {
 }
 
 // serve lets everybody in and says so.
-func (p *porch) serve() {
+func (p *testListener) serve() {
 	for {
 		c, err := p.l.Accept()
 		if err != nil {
@@ -212,7 +212,7 @@ func (p *porch) serve() {
 }
 
 // visit comes in once and leaves.
-func (p *porch) visit(who *identity.Keeper, patience time.Duration) error {
+func (p *testListener) visit(who *identity.Keeper, patience time.Duration) error {
 	raw, err := net.Dial("tcp", p.l.Addr().String())
 	if err != nil {
 		return err
@@ -266,7 +266,7 @@ func TestTurns(t *testing.T) {
 	if name := <-admitted; name != "db2" {
 		t.Errorf("%s was let in", name)
 	}
-	p.saw("one has left", admission.FailedHandshake)
+	p.takeRejections("one has left", admission.FailedHandshake)
 }
 
 // heard tells when something was said.

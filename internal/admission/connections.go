@@ -17,21 +17,21 @@ type connections struct {
 type entry struct {
 	raw    net.Conn                          // below TLS
 	idle   func(now time.Time) time.Duration // the one for which this is longest has to go first
-	places []place
+	quotas []quota
 }
 
 // quota is a named connection limit.
-type place struct {
-	name string
-	most int
+type quota struct {
+	name  string
+	limit int
 }
 
-// enter takes a connection in and returns those that have to go for it. It does not if one of them has been idle for
-// less than chance.
-func (c *connections) enter(e *entry, now time.Time, chance time.Duration) (out []*entry, ok bool) {
-	for _, p := range e.places {
+// addAndEvict takes a connection in and returns those that have to go for it. It does not if one of them has been idle
+// for less than chance.
+func (c *connections) addAndEvict(e *entry, now time.Time, chance time.Duration) (out []*entry, ok bool) {
+	for _, p := range e.quotas {
 		there := c.of[p.name]
-		if len(there) < p.most {
+		if len(there) < p.limit {
 			continue
 		}
 		last := slices.MaxFunc(there, func(a, b *entry) int { return cmp.Compare(a.idle(now), b.idle(now)) })
@@ -43,20 +43,20 @@ func (c *connections) enter(e *entry, now time.Time, chance time.Duration) (out 
 		}
 	}
 	for _, other := range out {
-		c.leave(other)
+		c.remove(other)
 	}
 	if c.of == nil {
 		c.of = make(map[string][]*entry)
 	}
-	for _, p := range e.places {
+	for _, p := range e.quotas {
 		c.of[p.name] = append(c.of[p.name], e)
 	}
 	return out, true
 }
 
-// leave reports whether the connection was there.
-func (c *connections) leave(e *entry) (there bool) {
-	for _, p := range e.places {
+// remove reports whether the connection was there.
+func (c *connections) remove(e *entry) (there bool) {
+	for _, p := range e.quotas {
 		all := c.of[p.name]
 		i := slices.Index(all, e)
 		if i < 0 {
@@ -70,7 +70,7 @@ func (c *connections) leave(e *entry) (there bool) {
 	return there
 }
 
-func (c *connections) each(do func(*entry)) {
+func (c *connections) forEach(do func(*entry)) {
 	for _, all := range c.of {
 		for _, e := range all {
 			do(e)
@@ -82,15 +82,15 @@ func (c *connections) each(do func(*entry)) {
 // network, but one machine can also use all its addresses.
 const networkShare = 8
 
-// addresses are what a stranger's connection counts for: its address, the network of an IPv6 one, and all together.
-func addresses(from net.Addr, ofOne, ofAll int) []place {
+// addressQuotas are what a stranger's connection counts for: its address, the network of an IPv6 one, and all together.
+func addressQuotas(from net.Addr, ofOne, ofAll int) []quota {
 	address := from.String()
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
 	}
-	places := []place{{"address " + address, ofOne}, {"", ofAll}}
+	places := []quota{{"address " + address, ofOne}, {"", ofAll}}
 	if network := NetworkOf(address); network != address {
-		places = append(places, place{"network " + network, networkShare * ofOne})
+		places = append(places, quota{"network " + network, networkShare * ofOne})
 	}
 	return places
 }

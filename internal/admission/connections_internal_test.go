@@ -13,23 +13,23 @@ func TestConnections(t *testing.T) {
 	for _, step := range []struct {
 		at     int // seconds
 		name   string
-		places []place
+		places []quota
 		out    string // who gives way
 	}{
-		{0, "a1", []place{{"a", 2}, {"", 4}}, "[]"},
-		{1, "a2", []place{{"a", 2}, {"", 4}}, "[]"},
-		{2, "a3", []place{{"a", 2}, {"", 4}}, "[a3]"}, // a1 is two seconds old, and has a chance of five
-		{5, "a4", []place{{"a", 2}, {"", 4}}, "[a1]"},
-		{5, "b1", []place{{"b", 2}, {"", 4}}, "[]"},
-		{5, "c1", []place{{"c", 2}, {"", 4}}, "[]"},
-		{6, "d1", []place{{"d", 2}, {"", 4}}, "[a2]"},     // the oldest of all
-		{9, "b2", []place{{"b", 1}, {"", 4}}, "[b2]"},     // b1 is too young
-		{10, "b3", []place{{"b", 1}, {"", 4}}, "[b1 a4]"}, // one for each place that is full
+		{0, "a1", []quota{{"a", 2}, {"", 4}}, "[]"},
+		{1, "a2", []quota{{"a", 2}, {"", 4}}, "[]"},
+		{2, "a3", []quota{{"a", 2}, {"", 4}}, "[a3]"}, // a1 is two seconds old, and has a chance of five
+		{5, "a4", []quota{{"a", 2}, {"", 4}}, "[a1]"},
+		{5, "b1", []quota{{"b", 2}, {"", 4}}, "[]"},
+		{5, "c1", []quota{{"c", 2}, {"", 4}}, "[]"},
+		{6, "d1", []quota{{"d", 2}, {"", 4}}, "[a2]"},     // the oldest of all
+		{9, "b2", []quota{{"b", 1}, {"", 4}}, "[b2]"},     // b1 is too young
+		{10, "b3", []quota{{"b", 1}, {"", 4}}, "[b1 a4]"}, // one for each place that is full
 	} {
 		came := time.Unix(int64(step.at), 0)
-		e := &entry{places: step.places, idle: func(now time.Time) time.Duration { return now.Sub(came) }}
+		e := &entry{quotas: step.places, idle: func(now time.Time) time.Duration { return now.Sub(came) }}
 		there[step.name] = e
-		out, ok := c.enter(e, came, 5*time.Second)
+		out, ok := c.addAndEvict(e, came, 5*time.Second)
 		if !ok {
 			out = []*entry{e}
 		}
@@ -46,7 +46,7 @@ func TestConnections(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]bool{"a1": false, "a3": false, "b3": true, "c1": true, "d1": true} {
-		if c.leave(there[name]) != want {
+		if c.remove(there[name]) != want {
 			t.Errorf("%s there: %t", name, !want)
 		}
 	}

@@ -24,7 +24,7 @@ func (inside) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	if !ok {
 		return nil, nil, errNotAdmitted
 	}
-	return &conversation{Conn: g}, g.Info, nil
+	return &frameWatcher{Conn: g}, g.Info, nil
 }
 
 func (i inside) Clone() credentials.TransportCredentials { return i }
@@ -35,7 +35,7 @@ func (inside) Info() credentials.ProtocolInfo {
 
 // frameWatcher scans outgoing HTTP/2 frames for rejections, because gRPC reports its limits only to the peer.
 // Writes must not be concurrent.
-type conversation struct {
+type frameWatcher struct {
 	*Conn
 	start []byte // of the frame that is being written, as far as it matters
 	rest  int    // bytes of that frame that are to come
@@ -47,7 +47,7 @@ const (
 )
 
 // Write implements net.Conn.
-func (c *conversation) Write(b []byte) (int, error) {
+func (c *frameWatcher) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
 		if len(c.start) < frameHeader {
 			n := min(frameHeader-len(c.start), len(rest))
@@ -61,7 +61,7 @@ func (c *conversation) Write(b []byte) (int, error) {
 		c.start = append(c.start, rest[:min(n, frameStart-len(c.start))]...)
 		c.rest, rest = c.rest-n, rest[n:]
 		if c.rest == 0 {
-			if why, err := refusal(c.start); err != nil {
+			if why, err := parseRefusal(c.start); err != nil {
 				c.away(why, err)
 			}
 			c.start = c.start[:0]
@@ -71,7 +71,7 @@ func (c *conversation) Write(b []byte) (int, error) {
 }
 
 // parseRefusal returns the limit that a frame reports, or a nil error.
-func refusal(frame []byte) (why string, err error) {
+func parseRefusal(frame []byte) (why string, err error) {
 	number := func(i int) http2.ErrCode { // the i-th of the frame's content
 		if at := frameHeader + 4*i; len(frame) >= at+4 {
 			return http2.ErrCode(binary.BigEndian.Uint32(frame[at:]))

@@ -39,7 +39,7 @@ func TestConversation(t *testing.T) {
 	for size := 1; size <= frames.Len(); size++ {
 		var turned []string
 		to := &sink{}
-		c := &conversation{Conn: &Conn{Conn: to, away: func(why string, _ error) { turned = append(turned, why) }}}
+		c := &frameWatcher{Conn: &Conn{Conn: to, away: func(why string, _ error) { turned = append(turned, why) }}}
 		for piece := range slices.Chunk(frames.Bytes(), size) {
 			if n, err := c.Write(piece); n != len(piece) || err != nil {
 				t.Fatalf("write of %d: %d, %v", len(piece), n, err)

@@ -33,7 +33,7 @@ func (l *Listener) activeHandshakes(silence time.Duration) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := clock.Now()
-	for _, e := range l.shaking.of[""] {
+	for _, e := range l.handshakes.of[""] {
 		if e.idle(at) < silence {
 			n++
 		}

@@ -54,8 +54,8 @@ func (c *silenceConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// silence is how long a read has been waiting.
-func (c *silenceConn) silence(at time.Time) time.Duration {
+// idleTime is how long a read has been waiting.
+func (c *silenceConn) idleTime(at time.Time) time.Duration {
 	since := c.silent.Load()
 	if since < 0 {
 		return 0

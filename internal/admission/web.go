@@ -32,22 +32,22 @@ func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Ser
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	v := &visitors{there: make(map[net.Conn]*visitor), tell: reporter{turned: turned, log: log}}
+	v := &webConns{there: make(map[net.Conn]*webConn), tell: reporter{turned: turned, log: log}}
 	return &http.Server{
-		Handler: v.answers(h), ConnContext: v.comes, ConnState: v.goes,
+		Handler: v.wrapHandler(h), ConnContext: v.onConnect, ConnState: v.onStateChange,
 		ReadTimeout: webRead, WriteTimeout: webWrite, IdleTimeout: webIdle, MaxHeaderBytes: webHeaders,
 	}
 }
 
-type visitors struct {
+type webConns struct {
 	mu    sync.Mutex
 	open  connections
-	there map[net.Conn]*visitor
+	there map[net.Conn]*webConn
 	tell  reporter
 }
 
-// visitor is a connection to a web server. The visitors' mu guards it.
-type visitor struct {
+// webConn is a connection to a web server. The visitors' mu guards it.
+type webConn struct {
 	entry
 	since    time.Time // it came, or got its last answer
 	answered bool      // now
@@ -55,51 +55,51 @@ type visitor struct {
 
 type visitorKey struct{}
 
-// comes is called for each connection before it is served.
-func (v *visitors) comes(ctx context.Context, raw net.Conn) context.Context {
+// onConnect is called for each connection before it is served.
+func (v *webConns) onConnect(ctx context.Context, raw net.Conn) context.Context {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	one := &visitor{since: clock.Now()}
-	one.entry = entry{raw: raw, places: addresses(raw.RemoteAddr(), webOfOne, webOfAll), idle: one.silence}
-	out, _ := v.open.enter(&one.entry, one.since, 0)
+	one := &webConn{since: clock.Now()}
+	one.entry = entry{raw: raw, quotas: addressQuotas(raw.RemoteAddr(), webOfOne, webOfAll), idle: one.idleTime}
+	out, _ := v.open.addAndEvict(&one.entry, one.since, 0)
 	v.there[raw] = one
 	for _, other := range out {
 		_ = other.raw.Close() // its goroutine learns of it
-		v.tell.away(other.raw, Web, fmt.Errorf("%s: %w", other.places[0].name, errCrowded))
+		v.tell.reportRejection(other.raw, Web, fmt.Errorf("%s: %w", other.quotas[0].name, errTooManyConns))
 	}
 	return context.WithValue(ctx, visitorKey{}, one)
 }
 
-func (v *visitor) silence(at time.Time) time.Duration {
+func (v *webConn) idleTime(at time.Time) time.Duration {
 	if v.answered {
 		return 0
 	}
 	return at.Sub(v.since)
 }
 
-func (v *visitors) goes(raw net.Conn, state http.ConnState) {
+func (v *webConns) onStateChange(raw net.Conn, state http.ConnState) {
 	if state != http.StateClosed {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if one := v.there[raw]; one != nil {
-		v.open.leave(&one.entry)
+		v.open.remove(&one.entry)
 		delete(v.there, raw)
 	}
 }
 
-func (v *visitors) answers(h http.Handler) http.Handler {
+func (v *webConns) wrapHandler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if one, ok := r.Context().Value(visitorKey{}).(*visitor); ok {
-			v.answering(one, true)
-			defer v.answering(one, false)
+		if one, ok := r.Context().Value(visitorKey{}).(*webConn); ok {
+			v.setActive(one, true)
+			defer v.setActive(one, false)
 		}
 		h.ServeHTTP(w, r)
 	})
 }
 
-func (v *visitors) answering(one *visitor, yes bool) {
+func (v *webConns) setActive(one *webConn, yes bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	one.answered, one.since = yes, clock.Now()

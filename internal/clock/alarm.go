@@ -14,7 +14,7 @@ type Alarm[T Instant] interface {
 }
 
 // pollInterval bounds how late a polling alarm fires after a resume.
-const pollEvery = 100 * time.Millisecond
+const pollInterval = 100 * time.Millisecond
 
 // polling is an alarm for any clock, and on every system.
 type polling[T Instant] struct {
@@ -24,9 +24,9 @@ type polling[T Instant] struct {
 
 // Polling looks at the clock ten times a second.
 func Polling[T Instant](clock func() T) Alarm[T] {
-	return polling[T]{clock: clock, timer: time.NewTimer(pollEvery)}
+	return polling[T]{clock: clock, timer: time.NewTimer(pollInterval)}
 }
 
-func (p polling[T]) Set(at T)                { p.timer.Reset(min(max(time.Duration(at-p.clock()), 0), pollEvery)) }
+func (p polling[T]) Set(at T)                { p.timer.Reset(min(max(time.Duration(at-p.clock()), 0), pollInterval)) }
 func (p polling[T]) Rings() <-chan time.Time { return p.timer.C }
 func (p polling[T]) Stop()                   { p.timer.Stop() }

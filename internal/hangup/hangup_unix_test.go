@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
-// TestSession ends the session of a child: it sends SIGHUP as often as a terminal and its shell do, and reads no more of
-// what the child writes.
+// TestSession ends the session of a child: it sends SIGHUP as often as a terminal and its shell do, and reads no more
+// of what the child writes.
 func TestSession(t *testing.T) {
 	if what := os.Getenv("SESSION_TEST"); what != "" {
 		os.Exit(child(what))

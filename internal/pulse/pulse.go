@@ -29,14 +29,14 @@ func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
 
 // Put gives a report another pulse, in place.
 func Put(r *witnessv1.PairReport, p *witnessv1.Pulse) {
-	r.Promise, r.ServesFor = duration(p.GetPromise()), duration(p.GetServesFor())
+	r.Promise, r.ServesFor = toDuration(p.GetPromise()), toDuration(p.GetServesFor())
 	if e := r.GetEngine(); e != nil {
 		e.Position, e.MirrorFlushed, e.Replayed = p.GetPosition(), p.GetMirrorFlushed(), p.GetReplayed()
 	}
 }
 
-// duration leaves zero out, as agents do.
-func duration(ns int64) *durationpb.Duration {
+// toDuration leaves zero out, as agents do.
+func toDuration(ns int64) *durationpb.Duration {
 	if ns == 0 {
 		return nil
 	}

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// exchange swaps two names in a directory atomically and durably. If to does not exist, or the file system cannot swap,
-// from is renamed to it.
-func exchange(dir *os.File, from, to string) error {
+// swapNames swaps two names in a directory atomically and durably. If to does not exist, or the file system cannot
+// swap, from is renamed to it.
+func swapNames(dir *os.File, from, to string) error {
 	fd := int(dir.Fd())
 	err := unix.Renameat2(fd, from, fd, to, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {

@@ -63,8 +63,8 @@ func tryLock(f *os.File) error {
 	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{})
 }
 
-// exchange renames from to to, durably: Windows cannot swap two names.
-func exchange(dir *os.File, from, to string) error {
+// swapNames renames from to to, durably: Windows cannot swap two names.
+func swapNames(dir *os.File, from, to string) error {
 	return rename(filepath.Join(dir.Name(), from), filepath.Join(dir.Name(), to))
 }
 

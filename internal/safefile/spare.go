@@ -52,7 +52,7 @@ func ReplaceFromSpare(dir *os.Root, name string, content []byte) error {
 		return err
 	}
 	defer parent.Close()
-	return exchange(parent, path.Base(name)+SpareSuffix, path.Base(name))
+	return swapNames(parent, path.Base(name)+SpareSuffix, path.Base(name))
 }
 
 // openSpare refuses a link: the directory may belong to a user with fewer privileges than the agent.

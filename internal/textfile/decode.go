@@ -21,7 +21,7 @@ type decoder struct {
 
 // decode sets into from node. path names the key in errors.
 func (d decoder) decode(node ast.Node, into reflect.Value, path string) error {
-	if node = d.resolve(node); node == nil {
+	if node = d.resolveNode(node); node == nil {
 		return nil
 	}
 	if custom, ok := reflect.TypeAssert[yaml.InterfaceUnmarshaler](into.Addr()); ok {
@@ -42,32 +42,32 @@ func (d decoder) decode(node ast.Node, into reflect.Value, path string) error {
 	default:
 		text, ok := scalarText(node)
 		if !ok {
-			return mismatch(node, path, "a single value, not a list or keys; put text with [, { or a colon in quotes")
+			return mismatchError(node, path, "a single value, not a list or keys; put text with [, { or a colon in quotes")
 		}
 		if expected := setScalar(text, into); expected != "" {
-			return mismatch(node, path, expected)
+			return mismatchError(node, path, expected)
 		}
 		return nil
 	}
 }
 
-func mismatch(node ast.Node, path, expected string) error {
+func mismatchError(node ast.Node, path, expected string) error {
 	return errorAt(node.GetToken(), "%s must be %s", cmp.Or(path, "the file"), expected)
 }
 
-// resolve removes anchors and tags and follows aliases. It returns nil for a missing value.
-func (d decoder) resolve(node ast.Node) ast.Node {
+// resolveNode removes anchors and tags and follows aliases. It returns nil for a missing value.
+func (d decoder) resolveNode(node ast.Node) ast.Node {
 	switch n := node.(type) {
 	case *ast.NullNode:
 		return nil
 	case *ast.AnchorNode:
-		return d.resolve(n.Value)
+		return d.resolveNode(n.Value)
 	case *ast.AliasNode:
-		return d.resolve(d.aliases[n])
+		return d.resolveNode(d.aliases[n])
 	case *ast.MappingKeyNode:
-		return d.resolve(n.Value)
+		return d.resolveNode(n.Value)
 	case *ast.TagNode:
-		value := d.resolve(n.Value)
+		value := d.resolveNode(n.Value)
 		text, isScalar := scalarText(value)
 		switch tag := token.ReservedTagKeyword(n.Start.Value); {
 		case tag == token.NullTag:
@@ -104,11 +104,11 @@ type entry struct {
 	value ast.Node
 }
 
-// entries lists a mapping. Its own keys override those that it merges with <<.
-func (d decoder) entries(node ast.Node, path string) ([]entry, error) {
+// listEntries lists a mapping. Its own keys override those that it merges with <<.
+func (d decoder) listEntries(node ast.Node, path string) ([]entry, error) {
 	mapping, ok := node.(ast.MapNode)
 	if !ok {
-		return nil, mismatch(node, path, "keys with values, such as `key: value` with a space after the colon")
+		return nil, mismatchError(node, path, "keys with values, such as `key: value` with a space after the colon")
 	}
 	var all, merged []entry
 	seen := map[string]bool{}
@@ -121,7 +121,7 @@ func (d decoder) entries(node ast.Node, path string) ([]entry, error) {
 			merged = append(merged, more...)
 			continue
 		}
-		key, ok := scalarText(d.resolve(i.Key()))
+		key, ok := scalarText(d.resolveNode(i.Key()))
 		switch {
 		case !ok:
 			return nil, errorAt(i.Key().GetToken(), "a key must be text: put it in quotes")
@@ -143,11 +143,11 @@ func (d decoder) entries(node ast.Node, path string) ([]entry, error) {
 // mergedEntries lists the value of a << key: a mapping, or a list of mappings.
 func (d decoder) mergedEntries(node ast.Node, path string) (all []entry, err error) {
 	sources := []ast.Node{node}
-	if list, ok := d.resolve(node).(*ast.SequenceNode); ok {
+	if list, ok := d.resolveNode(node).(*ast.SequenceNode); ok {
 		sources = list.Values
 	}
 	for _, source := range sources {
-		more, err := d.entries(cmp.Or(d.resolve(source), source), path)
+		more, err := d.listEntries(cmp.Or(d.resolveNode(source), source), path)
 		if err != nil {
 			return nil, err
 		}
@@ -159,7 +159,7 @@ func (d decoder) mergedEntries(node ast.Node, path string) (all []entry, err err
 func childPath(path, key string) string { return strings.TrimPrefix(path+"."+key, ".") }
 
 func (d decoder) decodeStruct(node ast.Node, into reflect.Value, path string) error {
-	entries, err := d.entries(node, path)
+	entries, err := d.listEntries(node, path)
 	if err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (d decoder) unknownKey(e entry, path string) error {
 	if path != "" {
 		err.what += " in " + path
 	}
-	switch keys := near(key, d.root); {
+	switch keys := suggestKeys(key, d.root); {
 	case len(keys) == 1 && keys[0] == key:
 		err.what += "\nit belongs in another section: check the indentation"
 	case len(keys) > 0:
@@ -201,7 +201,7 @@ func (d decoder) unknownKey(e entry, path string) error {
 }
 
 func (d decoder) decodeMap(node ast.Node, into reflect.Value, path string) error {
-	entries, err := d.entries(node, path)
+	entries, err := d.listEntries(node, path)
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func (d decoder) decodeMap(node ast.Node, into reflect.Value, path string) error
 func (d decoder) decodeList(node ast.Node, into reflect.Value, path string) error {
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		return mismatch(node, path, "a list: write [a, b], or one item to a line after a dash")
+		return mismatchError(node, path, "a list: write [a, b], or one item to a line after a dash")
 	}
 	into.Set(reflect.MakeSlice(into.Type(), len(list.Values), len(list.Values)))
 	for i, item := range list.Values {

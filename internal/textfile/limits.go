@@ -68,8 +68,8 @@ type level struct {
 // nesting follows the structure of a file through its tokens.
 type nesting []level
 
-// enter makes the block collection whose entries start at a column the innermost one.
-func (n *nesting) enter(column int) {
+// enterBlock makes the block collection whose entries start at a column the innermost one.
+func (n *nesting) enterBlock(column int) {
 	for len(*n) > 0 && (*n)[len(*n)-1].column > column {
 		*n = (*n)[:len(*n)-1]
 	}
@@ -78,17 +78,17 @@ func (n *nesting) enter(column int) {
 	}
 }
 
-// add takes the next token. entry is the first token of the key before it.
-func (n *nesting) add(one, entry *token.Token) {
+// addToken takes the next token. entry is the first token of the key before it.
+func (n *nesting) addToken(one, entry *token.Token) {
 	switch one.Type {
 	case token.SequenceStartType, token.MappingStartType:
 		*n = append(*n, level{})
 	case token.SequenceEndType, token.MappingEndType:
 		*n = (*n)[:max(0, len(*n)-1)]
 	case token.SequenceEntryType:
-		n.enter(max(1, one.Position.Column))
+		n.enterBlock(max(1, one.Position.Column))
 	case token.MappingKeyType, token.MappingValueType:
-		n.enter(max(1, entry.Position.Column))
+		n.enterBlock(max(1, entry.Position.Column))
 		(*n)[len(*n)-1].keys++
 	default:
 	}
@@ -107,7 +107,7 @@ func checkTokens(tokens token.Tokens) error {
 			previous.Type == token.SequenceEntryType || previous.Type == token.MappingKeyType {
 			entry = one
 		}
-		open.add(one, entry)
+		open.addToken(one, entry)
 		switch one.Type {
 		case token.AnchorType, token.AliasType, token.TagType:
 			aliases++

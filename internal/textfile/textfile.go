@@ -85,7 +85,7 @@ func Secret(path string) (string, error) {
 // same. What is none of them is returned as it is, for a message to name.
 func Word(typed string, words ...string) string {
 	plain := strings.Map(func(r rune) rune {
-		if ascii, ok := narrow(r); ok {
+		if ascii, ok := fullWidthToASCII(r); ok {
 			return ascii
 		}
 		return r
@@ -98,8 +98,8 @@ func Word(typed string, words ...string) string {
 	return typed
 }
 
-// narrow returns the ASCII character that a full-width one stands for.
-func narrow(r rune) (rune, bool) {
+// fullWidthToASCII returns the ASCII character that a full-width one stands for.
+func fullWidthToASCII(r rune) (rune, bool) {
 	const first, last, distance = '\uff01', '\uff5e', '\uff01' - '!'
 	return r - distance, first <= r && r <= last
 }

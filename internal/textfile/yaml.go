@@ -27,7 +27,7 @@ func YAML(raw []byte, into any) error {
 	if err := checkTokens(text.tokens); err != nil {
 		return err
 	}
-	if err := text.misread(); err != nil {
+	if err := text.checkLookalikes(); err != nil {
 		return err
 	}
 	body, err := text.parse()
@@ -39,8 +39,8 @@ func YAML(raw []byte, into any) error {
 		return err
 	}
 	err = decoder{aliases: aliases, root: reflect.TypeOf(into)}.decode(body, reflect.ValueOf(into).Elem(), "")
-	if at, ok := errors.AsType[place](err); ok {
-		if bad := text.mistyped(at.line, false); bad != nil {
+	if at, ok := errors.AsType[positionError](err); ok {
+		if bad := text.explainError(at.line, false); bad != nil {
 			return bad
 		}
 	}
@@ -51,7 +51,7 @@ func YAML(raw []byte, into any) error {
 func (t typed) parse() (ast.Node, error) {
 	file, err := parser.Parse(t.tokens, 0)
 	if syntax, ok := errors.AsType[yaml.Error](err); ok && syntax.GetToken() != nil {
-		if bad := t.mistyped(syntax.GetToken().Position.Line, true); bad != nil {
+		if bad := t.explainError(syntax.GetToken().Position.Line, true); bad != nil {
 			return nil, bad
 		}
 		// The library's own text quotes the surrounding lines, which may be long or hold a password.
@@ -86,7 +86,7 @@ func Print(value any) (string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if bad := newTyped(string(plain)).misread(); bad != nil {
+		if bad := newTyped(string(plain)).checkLookalikes(); bad != nil {
 			plain = []byte(strconv.QuoteToASCII(s))
 		}
 		return plain, nil

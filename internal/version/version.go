@@ -23,7 +23,7 @@ func This() Build {
 	if !ok {
 		return Build{}
 	}
-	return of(info)
+	return fromBuildInfo(info)
 }
 
 const (
@@ -31,7 +31,7 @@ const (
 	dirty        = "+dirty"
 )
 
-func of(info *debug.BuildInfo) Build {
+func fromBuildInfo(info *debug.BuildInfo) Build {
 	var b Build
 	for _, s := range info.Settings {
 		switch s.Key {
@@ -43,17 +43,17 @@ func of(info *debug.BuildInfo) Build {
 	}
 	b.Tag = strings.TrimSuffix(info.Main.Version, dirty)
 	// Where there is no tag Go makes a version of the commit's time and name.
-	if b.Tag == "(devel)" || b.Commit != "" && strings.HasSuffix(b.Tag, "-"+short(b.Commit)) {
+	if b.Tag == "(devel)" || b.Commit != "" && strings.HasSuffix(b.Tag, "-"+shortCommit(b.Commit)) {
 		b.Tag = ""
 	}
 	return b
 }
 
-func short(commit string) string { return commit[:min(len(commit), commitDigits)] }
+func shortCommit(commit string) string { return commit[:min(len(commit), commitDigits)] }
 
 // String is "v1.2.3 (0123456789ab)", with "modified" behind the commit if the source was.
 func (b Build) String() string {
-	commit := cmp.Or(short(b.Commit), "commit unknown")
+	commit := cmp.Or(shortCommit(b.Commit), "commit unknown")
 	switch {
 	case b.Commit == "" && b.Tag != "":
 		return b.Tag

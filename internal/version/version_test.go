@@ -28,7 +28,7 @@ func TestBuild(t *testing.T) {
 					{Key: "vcs.revision", Value: tt.commit}, {Key: "vcs.modified", Value: tt.modified},
 				}
 			}
-			if got := of(info).String(); got != tt.want {
+			if got := fromBuildInfo(info).String(); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})

@@ -52,7 +52,7 @@ func (c CAExpiry) Remedy() string {
 
 // CAExpiry returns the CA certificate that expires first among those that new connections depend on: the chain of this
 // identity's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
-func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.first() }
+func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.earliestExpiry() }
 
 // CAWarning returns what to tell about [Keeper.CAExpiry] now, with its remedy; empty if nothing.
 func (k *Keeper) CAWarning() string {
@@ -86,7 +86,7 @@ func newChains(f Files, leaf *x509.Certificate, intermediates, trusted []*x509.C
 	return c
 }
 
-func (c *chains) first() (CAExpiry, bool) {
+func (c *chains) earliestExpiry() (CAExpiry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.earliest == nil {

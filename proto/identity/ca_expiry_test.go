@@ -61,8 +61,8 @@ func TestCAExpiry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, leaf := middle.files(t, root, "witness://house/host/db1")
-			put(t, f.Cert, pems(append([]*branch{leaf}, c.chain...)...))
-			put(t, f.CA, pems(c.trusted...))
+			writeTestFile(t, f.Cert, pems(append([]*branch{leaf}, c.chain...)...))
+			writeTestFile(t, f.CA, pems(c.trusted...))
 			k := identitytest.Open(t, f, identity.Host)
 			got := k.CAWarning()
 			if (got == "") != (c.want == nil) ||
@@ -86,8 +86,8 @@ func TestCAExpiryOfPeers(t *testing.T) {
 		f, _ := root.sign(t, signing("middle")).lasting(t, root, 1000*day).files(t, root, "witness://house/"+who)
 		files, roots = append(files, f), append(roots, root)
 	}
-	put(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], day)))
-	put(t, files[1].CA, pems(roots...))
+	writeTestFile(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], day)))
+	writeTestFile(t, files[1].CA, pems(roots...))
 	node, host := identitytest.Open(t, files[0], identity.Node), identitytest.Open(t, files[1], identity.Host)
 	anyone := identity.Only(identity.Node, identity.Host)
 	if _, _, err := identitytest.Connect(t, host, node, anyone, anyone); err != nil {
@@ -98,7 +98,7 @@ func TestCAExpiryOfPeers(t *testing.T) {
 		warn bool
 	}{{day, true}, {2 * day, true}, {1000 * day, false}} {
 		if step.left != day {
-			put(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], step.left)))
+			writeTestFile(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], step.left)))
 			node.Reload(t.Context())
 		}
 		if got := node.CAWarning(); strings.Contains(got, "root of host/db1") != step.warn || host.CAWarning() != "" {

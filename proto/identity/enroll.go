@@ -74,7 +74,7 @@ func (e enrolling) ClientHandshake(
 		MinVersion: tls.VersionTLS13, NextProtos: []string{HTTP2},
 		// Verified below, by the fingerprint.
 		InsecureSkipVerify: true,
-		VerifyConnection:   func(s tls.ConnectionState) error { return e.check(s.PeerCertificates) },
+		VerifyConnection:   func(s tls.ConnectionState) error { return e.verifyNode(s.PeerCertificates) },
 	})
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, nil, errors.Join(err, raw.Close())
@@ -84,7 +84,7 @@ func (e enrolling) ClientHandshake(
 
 func (e enrolling) Clone() credentials.TransportCredentials { return e }
 
-func (e enrolling) check(chain []*x509.Certificate) error {
+func (e enrolling) verifyNode(chain []*x509.Certificate) error {
 	m := &material{roots: x509.NewCertPool()}
 	found := false
 	for _, c := range chain {
@@ -97,7 +97,7 @@ func (e enrolling) check(chain []*x509.Certificate) error {
 	if !found {
 		return errors.New("this node uses another CA than the one that the token names")
 	}
-	if err := m.refuses(chain, clientUse, true); err != nil {
+	if err := m.verifyChain(chain, clientUse, true); err != nil {
 		return err
 	}
 	who, err := Of(chain[0])
@@ -146,10 +146,10 @@ func (k *Keeper) Key() (crypto.Signer, error) {
 
 // InPlace returns an error if the certificate and key files differ from those in use, which means that they are
 // being replaced.
-func (k *Keeper) InPlace() error { return k.files.hold(k.now.Load()) }
+func (k *Keeper) InPlace() error { return k.files.checkUnchanged(k.now.Load()) }
 
-func (f Files) hold(m *material) error {
-	there, err := f.pair()
+func (f Files) checkUnchanged(m *material) error {
+	there, err := f.loadKeyPair()
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s and %s are not those in force, and are left as they are: %w", f.Cert, f.Key, err)
@@ -169,7 +169,7 @@ type Renewal struct {
 // Renew begins a renewal, unless the files are not those in force.
 func (k *Keeper) Renew() (Renewal, error) {
 	r := Renewal{k, k.now.Load()}
-	return r, k.files.hold(r.former)
+	return r, k.files.checkUnchanged(r.former)
 }
 
 // Check verifies that a certificate has the local identity and key and a trusted issuer. It also fails if the
@@ -194,10 +194,10 @@ func (r Renewal) Check(certificate []byte) error {
 	if !who.Equal(m.self) {
 		return fmt.Errorf("it is of %v, and this is %v", who, m.self)
 	}
-	if err := m.refuses(chain, serverUse, true); err != nil {
+	if err := m.verifyChain(chain, serverUse, true); err != nil {
 		return err
 	}
-	return r.keeper.files.hold(m)
+	return r.keeper.files.checkUnchanged(m)
 }
 
 // Due reports whether an instant has come, by the wall clock.

@@ -28,7 +28,7 @@ type Files struct {
 }
 
 // checkNotWritable returns an error naming the files that other users can write.
-func (f Files) closed() error { return Closed(f.Cert, f.Key, f.CA, f.listsPath()) }
+func (f Files) checkNotWritable() error { return Closed(f.Cert, f.Key, f.CA, f.listsPath()) }
 
 // material is what the files held at one moment.
 type material struct {
@@ -88,7 +88,7 @@ func (f Files) read(known *material) (*material, error) {
 
 // readPair reads the identity's own certificate and key. The key may lie in the certificate's file too.
 func (m *material) readPair(cert, key []byte) (err error) {
-	if _, err = blocks(cert); err != nil {
+	if _, err = decodePEM(cert); err != nil {
 		return err
 	}
 	if m.pair, err = tls.X509KeyPair(cert, key); err != nil {
@@ -108,8 +108,8 @@ func (m *material) readPair(cert, key []byte) (err error) {
 	return err
 }
 
-// pair reads certificate and key as they lie there now.
-func (f Files) pair() (tls.Certificate, error) {
+// loadKeyPair reads certificate and key as they lie there now.
+func (f Files) loadKeyPair() (tls.Certificate, error) {
 	cert, err := textfile.Read(f.Cert)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -123,7 +123,7 @@ func (f Files) pair() (tls.Certificate, error) {
 
 // Certificates reads a file of one or more certificates, PEM. One that was cut is an error, never left out.
 func Certificates(raw []byte) ([]*x509.Certificate, error) {
-	all, err := blocks(raw)
+	all, err := decodePEM(raw)
 	if err != nil {
 		return nil, err
 	}
@@ -139,9 +139,9 @@ func Certificates(raw []byte) ([]*x509.Certificate, error) {
 	return list, nil
 }
 
-// blocks returns the PEM blocks of a file, at least one; with an error those that are whole. Package pem passes over a
-// block that was cut, as a copy onto a full disk leaves it: hence the count of marks.
-func blocks(raw []byte) ([]*pem.Block, error) {
+// decodePEM returns the PEM blocks of a file, at least one; with an error those that are whole. Package pem passes over
+// a block that was cut, as a copy onto a full disk leaves it: hence the count of marks.
+func decodePEM(raw []byte) ([]*pem.Block, error) {
 	raw = textfile.Decode(raw)
 	marks := bytes.Count(raw, []byte("-----BEGIN ")) + bytes.Count(raw, []byte("-----END "))
 	var all []*pem.Block
@@ -163,7 +163,7 @@ const leeway = 5 * time.Minute
 
 // verifyChain verifies a peer's chain for the given use against the current CAs and CRLs. If dated is false, the
 // chain need only have been valid at some time; its certificates and the CA may have expired at different times.
-func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, dated bool) error {
+func (m *material) verifyChain(chain []*x509.Certificate, use x509.ExtKeyUsage, dated bool) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was sent")
 	}
@@ -181,7 +181,7 @@ func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, date
 	}
 	var first error // the error for the current time
 	for _, o.CurrentTime = range times {
-		err := m.refusesAt(chain[0], o)
+		err := m.verifyChainAt(chain[0], o)
 		if err == nil || errors.Is(err, errRevoked) {
 			return err
 		}
@@ -192,13 +192,13 @@ func (m *material) refuses(chain []*x509.Certificate, use x509.ExtKeyUsage, date
 	return first
 }
 
-func (m *material) refusesAt(leaf *x509.Certificate, o x509.VerifyOptions) error {
+func (m *material) verifyChainAt(leaf *x509.Certificate, o x509.VerifyOptions) error {
 	verified, err := leaf.Verify(o)
 	if err != nil {
 		return err
 	}
 	for _, way := range verified {
-		if !m.revoked.holds(way, m.signers) {
+		if !m.revoked.revokesAny(way, m.signers) {
 			return nil
 		}
 	}

@@ -58,8 +58,8 @@ func (t transport) ClientHandshake(
 	ctx context.Context, _ string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	protocols := []string{HTTP2}
-	c := tls.Client(raw, t.keeper.config(clientUse, t.accept, protocols))
-	done, info, err := t.keeper.shake(c, clientUse, protocols, func() error { return c.HandshakeContext(ctx) })
+	c := tls.Client(raw, t.keeper.tlsConfig(clientUse, t.accept, protocols))
+	done, info, err := t.keeper.runHandshake(c, clientUse, protocols, func() error { return c.HandshakeContext(ctx) })
 	if err != nil {
 		return nil, nil, err
 	}

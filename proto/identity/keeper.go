@@ -49,9 +49,9 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 		return nil, fmt.Errorf("certificate %s is of %v, and a %s is needed", f.Cert, m.self, kind)
 	}
 	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}}
-	m.revoked, err = f.lists(m.signers, nil)
+	m.revoked, err = f.readCRLs(m.signers, nil)
 	k.now.Store(m)
-	if news := k.note(f.closed(), err); news != "" {
+	if news := k.recordProblems(f.checkNotWritable(), err); news != "" {
 		log.Error(notInOrder, "error", news)
 	}
 	if err := k.OutOfDate(); err != nil {
@@ -124,7 +124,7 @@ const notInOrder = "certificates: not all files are in order"
 
 // recordProblems stores the text for Trouble, and returns it if it changed. open names writable files; faults are
 // load errors.
-func (k *Keeper) note(open error, faults ...error) (news string) {
+func (k *Keeper) recordProblems(open error, faults ...error) (news string) {
 	k.broken.Store(errors.Join(faults...) != nil)
 	var all []string
 	for _, err := range append(faults, open) {
@@ -163,14 +163,14 @@ func (k *Keeper) Reload(ctx context.Context) {
 	k.reading.Lock()
 	defer k.reading.Unlock()
 	old := k.now.Load()
-	next, bad := k.successor(old)
+	next, bad := k.readReplacement(old)
 	if bad != nil {
 		bad = fmt.Errorf("%w; the former certificate, key and CAs stay in force", bad)
 		next = new(*old)
 	}
 	var lost error
-	next.revoked, lost = k.files.lists(next.signers, old.revoked)
-	if news := k.note(k.files.closed(), bad, lost); news != "" {
+	next.revoked, lost = k.files.readCRLs(next.signers, old.revoked)
+	if news := k.recordProblems(k.files.checkNotWritable(), bad, lost); news != "" {
 		k.log.ErrorContext(ctx, notInOrder, "error", news)
 	}
 	replaced := next.sum != old.sum
@@ -184,11 +184,11 @@ func (k *Keeper) Reload(ctx context.Context) {
 	} else {
 		k.log.InfoContext(ctx, "lists of revoked certificates replaced", "lists", len(next.revoked))
 	}
-	k.sweep(ctx, next)
+	k.closeUntrusted(ctx, next)
 }
 
-// successor reads what is to take old's place.
-func (k *Keeper) successor(old *material) (*material, error) {
+// readReplacement reads what is to take old's place.
+func (k *Keeper) readReplacement(old *material) (*material, error) {
 	m, err := k.files.read(old)
 	if err != nil {
 		return nil, err
@@ -206,15 +206,15 @@ func (k *Keeper) successor(old *material) (*material, error) {
 
 // closeUntrusted closes the connections of peers that are no longer trusted. There may be thousands, so it does
 // not block handshakes. It sends no TLS close_notify, because a peer that does not read would delay the rest.
-func (k *Keeper) sweep(ctx context.Context, m *material) {
+func (k *Keeper) closeUntrusted(ctx context.Context, m *material) {
 	k.mu.Lock()
 	all := slices.Collect(maps.Keys(k.open))
 	k.mu.Unlock()
 	for _, c := range all {
-		if err := m.refuses(c.chain, c.use, false); err != nil {
+		if err := m.verifyChain(c.chain, c.use, false); err != nil {
 			k.log.WarnContext(ctx, "connection closed", "peer", c.peer.String(), "from", c.RemoteAddr().String(),
 				"error", err)
-			k.forget(c)
+			k.untrackConn(c)
 			_ = c.raw.Close() // its user gets an error
 			continue
 		}
@@ -222,7 +222,7 @@ func (k *Keeper) sweep(ctx context.Context, m *material) {
 	}
 }
 
-func (k *Keeper) forget(c *conn) {
+func (k *Keeper) untrackConn(c *conn) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.open, c)
@@ -252,13 +252,13 @@ func Named(kind Kind, name string) Accept {
 }
 
 // errOtherWitness means that the peer belongs to another witness with the same CA.
-var errAlien = errors.New("it belongs to another witness")
+var errOtherWitness = errors.New("it belongs to another witness")
 
 // verifyPeer does all checks of a peer in a handshake. Host names are not verified: addresses may move, and a DNS
 // name does not prove an identity.
-func (k *Keeper) check(chain []*x509.Certificate, use x509.ExtKeyUsage, accept Accept) error {
+func (k *Keeper) verifyPeer(chain []*x509.Certificate, use x509.ExtKeyUsage, accept Accept) error {
 	m := k.now.Load()
-	if err := m.refuses(chain, use, true); err != nil {
+	if err := m.verifyChain(chain, use, true); err != nil {
 		return err
 	}
 	peer, err := Of(chain[0])
@@ -266,14 +266,14 @@ func (k *Keeper) check(chain []*x509.Certificate, use x509.ExtKeyUsage, accept A
 	case err != nil:
 		return err
 	case peer.Witness != m.self.Witness:
-		return fmt.Errorf("%v of witness %s: %w", peer, peer.Witness, errAlien)
+		return fmt.Errorf("%v of witness %s: %w", peer, peer.Witness, errOtherWitness)
 	}
 	return accept(peer)
 }
 
 // tlsConfig is shared by client and server. Session resumption is off, so every connection is checked against the
 // current CAs and CRLs.
-func (k *Keeper) config(use x509.ExtKeyUsage, accept Accept, protocols []string) *tls.Config {
+func (k *Keeper) tlsConfig(use x509.ExtKeyUsage, accept Accept, protocols []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols, SessionTicketsDisabled: true,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &k.now.Load().pair, nil },
@@ -285,7 +285,7 @@ func (k *Keeper) config(use x509.ExtKeyUsage, accept Accept, protocols []string)
 		// CAs of the start, and would ask for a machine's name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
-			return k.check(s.PeerCertificates, use, accept)
+			return k.verifyPeer(s.PeerCertificates, use, accept)
 		},
 	}
 }
@@ -298,24 +298,24 @@ const (
 
 // Client completes a handshake within limit on a connection that this process has opened. It closes raw on an error.
 func (k *Keeper) Client(raw net.Conn, limit time.Duration, accept Accept, protocols ...string) (net.Conn, error) {
-	c, _, err := k.within(limit, tls.Client(raw, k.config(clientUse, accept, protocols)), clientUse, protocols)
+	c, _, err := k.handshakeWithin(limit, tls.Client(raw, k.tlsConfig(clientUse, accept, protocols)), clientUse, protocols)
 	return c, err
 }
 
 // Server completes a handshake within limit on an accepted connection and returns the peer. It closes raw on
 // error. A nil accept also allows peers without a certificate, whose identity is zero.
 func (k *Keeper) Server(raw net.Conn, limit time.Duration, accept Accept, protocols ...string) (net.Conn, Info, error) {
-	return k.within(limit, k.called(raw, accept, protocols), serverUse, protocols)
+	return k.handshakeWithin(limit, k.serverConn(raw, accept, protocols), serverUse, protocols)
 }
 
-// within bounds a handshake by a deadline on the connection, which it takes off again.
-func (k *Keeper) within(limit time.Duration, t *tls.Conn, use x509.ExtKeyUsage, protocols []string) (
+// handshakeWithin bounds a handshake by a deadline on the connection, which it takes off again.
+func (k *Keeper) handshakeWithin(limit time.Duration, t *tls.Conn, use x509.ExtKeyUsage, protocols []string) (
 	net.Conn, Info, error,
 ) {
 	if err := t.SetDeadline(clock.Now().Add(limit)); err != nil {
 		return nil, Info{}, errors.Join(err, t.NetConn().Close())
 	}
-	c, info, err := k.shake(t, use, protocols, t.Handshake)
+	c, info, err := k.runHandshake(t, use, protocols, t.Handshake)
 	if err != nil {
 		return nil, Info{}, err
 	}
@@ -325,15 +325,15 @@ func (k *Keeper) within(limit time.Duration, t *tls.Conn, use x509.ExtKeyUsage, 
 	return c, info, nil
 }
 
-func (k *Keeper) called(raw net.Conn, accept Accept, protocols []string) *tls.Conn {
-	config := k.config(serverUse, accept, protocols)
+func (k *Keeper) serverConn(raw net.Conn, accept Accept, protocols []string) *tls.Conn {
+	config := k.tlsConfig(serverUse, accept, protocols)
 	if accept == nil {
 		config.ClientAuth = tls.RequestClientCert
 		config.VerifyConnection = func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 {
 				return nil
 			}
-			return k.check(s.PeerCertificates, serverUse, func(Identity) error { return nil })
+			return k.verifyPeer(s.PeerCertificates, serverUse, func(Identity) error { return nil })
 		}
 	}
 	return tls.Server(raw, config)
@@ -349,12 +349,12 @@ type conn struct {
 	use    x509.ExtKeyUsage
 }
 
-func (k *Keeper) shake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, handshake func() error) (
+func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, handshake func() error) (
 	*conn, Info, error,
 ) {
 	trusted := k.now.Load()
 	if err := handshake(); err != nil {
-		return nil, Info{}, errors.Join(k.explained(err), t.NetConn().Close())
+		return nil, Info{}, errors.Join(k.explainRefusal(err), t.NetConn().Close())
 	}
 	state := t.ConnectionState()
 	if len(protocols) > 0 && !slices.Contains(protocols, state.NegotiatedProtocol) {
@@ -376,7 +376,7 @@ func (k *Keeper) shake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, ha
 	k.now.Load().chains.addPeer(c.chain)
 	// A reload during the handshake has missed this connection.
 	if m := k.now.Load(); m != trusted {
-		if err := m.refuses(c.chain, use, false); err != nil {
+		if err := m.verifyChain(c.chain, use, false); err != nil {
 			return nil, Info{}, errors.Join(err, c.Close())
 		}
 	}
@@ -384,18 +384,18 @@ func (k *Keeper) shake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, ha
 }
 
 func (c *conn) Close() error {
-	c.keeper.forget(c)
+	c.keeper.untrackConn(c)
 	return c.Conn.Close()
 }
 
 // Read is where a client learns that its certificate was refused.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	return n, c.keeper.explained(err)
+	return n, c.keeper.explainRefusal(err)
 }
 
 // explainRefusal adds the local certificate's date problem to a peer's bare "bad certificate" alert.
-func (k *Keeper) explained(err error) error {
+func (k *Keeper) explainRefusal(err error) error {
 	if Refusal(err) == nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 
 const hour = time.Hour
 
-func put(t *testing.T, path string, raw []byte) {
+func writeTestFile(t *testing.T, path string, raw []byte) {
 	t.Helper()
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestHandshakes(t *testing.T) {
 	host := func(f identity.Files) *identity.Keeper { return identitytest.Open(t, f, identity.Host) }
 	revoked := home.Files(db1, hour)
 	guarded := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
-	put(t, guarded.Revoked, home.Revoked(revoked.Cert))
+	writeTestFile(t, guarded.Revoked, home.Revoked(revoked.Cert))
 	trusting := garden.Files(db1, hour) // of another witness, but with a CA that is trusted
 	identitytest.Trust(trusting, garden, home)
 	both := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
@@ -103,9 +103,9 @@ func TestReload(t *testing.T) {
 			home.Replace(hostFiles, identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 			key, _ := authority.NewKey()
 			raw, _ := authority.KeyPEM(key)
-			put(t, hostFiles.Key, raw)
+			writeTestFile(t, hostFiles.Key, raw)
 		}},
-		{"half a file", func() { put(t, hostFiles.Cert, []byte("-----BEGIN CERT")) }},
+		{"half a file", func() { writeTestFile(t, hostFiles.Cert, []byte("-----BEGIN CERT")) }},
 		{"no file", func() { _ = os.Remove(hostFiles.Cert) }},
 	} {
 		was := host.Expires()
@@ -122,7 +122,7 @@ func TestReload(t *testing.T) {
 	}
 	works("after all that")
 
-	put(t, nodeFiles.Revoked, home.Revoked(old))
+	writeTestFile(t, nodeFiles.Revoked, home.Revoked(old))
 	node.Reload(ctx)
 	_ = dialed.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if _, err := dialed.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -142,9 +142,9 @@ func TestOpenRefuses(t *testing.T) {
 		want string
 	}{
 		{"key for all", func(f identity.Files) { _ = os.Chmod(f.Key, 0o644) }, "chmod 600"},
-		{"no authority", func(f identity.Files) { put(t, f.CA, nil) }, "no PEM file"},
+		{"no authority", func(f identity.Files) { writeTestFile(t, f.CA, nil) }, "no PEM file"},
 		{"half an authority", func(f identity.Files) {
-			put(t, f.CA, append(home.CertPEM()[:200:200], home.CertPEM()...))
+			writeTestFile(t, f.CA, append(home.CertPEM()[:200:200], home.CertPEM()...))
 		}, "truncated"},
 		{"another kind", func(f identity.Files) {
 			home.Replace(f, identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
@@ -283,7 +283,7 @@ func TestRenewableInPlace(t *testing.T) {
 		}
 		both = append(both, raw...)
 	}
-	put(t, f.Cert, both)
+	writeTestFile(t, f.Cert, both)
 	if f.Key = f.Cert; renewable() {
 		t.Error("a renewal would remove the key, which lies in the certificate's file")
 	}

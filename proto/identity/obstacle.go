@@ -71,7 +71,7 @@ func (n noting) ClientHandshake(
 		n.failed(err)
 		return nil, nil, err
 	}
-	return &listening{c, n.failed}, info, nil
+	return &alertConn{c, n.failed}, info, nil
 }
 
 func (n noting) Clone() credentials.TransportCredentials {
@@ -80,12 +80,12 @@ func (n noting) Clone() credentials.TransportCredentials {
 
 // alertConn watches for a late rejection: in TLS 1.3 the server checks the client's certificate after the client
 // has finished its handshake.
-type listening struct {
+type alertConn struct {
 	net.Conn
 	failed func(error)
 }
 
-func (l *listening) Read(b []byte) (int, error) {
+func (l *alertConn) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
 	if Refusal(err) != nil {
 		l.failed(err)
@@ -94,11 +94,11 @@ func (l *listening) Read(b []byte) (int, error) {
 }
 
 // alertReadTimeout bounds the wait for the peer's alert after a failed write.
-const lastWords = 100 * time.Millisecond
+const alertReadTimeout = 100 * time.Millisecond
 
-func (l *listening) Write(b []byte) (int, error) {
+func (l *alertConn) Write(b []byte) (int, error) {
 	n, err := l.Conn.Write(b)
-	if err != nil && l.SetReadDeadline(clock.Now().Add(lastWords)) == nil {
+	if err != nil && l.SetReadDeadline(clock.Now().Add(alertReadTimeout)) == nil {
 		_, _ = l.Read(make([]byte, 1))
 	}
 	return n, err

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// TestObstacle: a node refuses a certificate when the handshake is over for the host, and closes the connection. The host
-// learns why, whether it waits for an answer or sends to somebody who is gone.
+// TestObstacle: a node refuses a certificate when the handshake is over for the host, and closes the connection. The
+// host learns why, whether it waits for an answer or sends to somebody who is gone.
 func TestObstacle(t *testing.T) {
 	house := identitytest.New(t, "house")
 	node := house.Keeper(identity.Node, "n1")

@@ -35,7 +35,7 @@ type revocations struct {
 //
 // An expired CRL still applies, because a stale list is better than stopping every primary. A CRL from an
 // untrusted CA is ignored.
-func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, error) {
+func (f Files) readCRLs(signers []*x509.Certificate, former revoked) (revoked, error) {
 	path := f.listsPath()
 	raw, err := textfile.ReadAtMost(path, maxListsSize)
 	if f.Revoked == "" && len(former) == 0 && errors.Is(err, fs.ErrNotExist) {
@@ -46,7 +46,7 @@ func (f Files) lists(signers []*x509.Certificate, former revoked) (revoked, erro
 		next, err = parseRevoked(raw, signers)
 	}
 	if err == nil {
-		err = missing(former, next, signers)
+		err = checkNoCRLLost(former, next, signers)
 	}
 	switch {
 	case err == nil:
@@ -67,7 +67,7 @@ func (f Files) listsPath() string {
 
 // parseRevoked returns the lists in a file that can be read, and what is wrong with the others.
 func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
-	all, err := blocks(raw)
+	all, err := decodePEM(raw)
 	faults, lists := []error{err}, revoked{}
 	for _, b := range all {
 		if b.Type != "X509 CRL" {
@@ -76,7 +76,7 @@ func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 		}
 		list, err := x509.ParseRevocationList(b.Bytes)
 		if err == nil {
-			err = forged(list, signers)
+			err = checkCRLSignature(list, signers)
 		}
 		if err != nil {
 			faults = append(faults, err)
@@ -92,10 +92,10 @@ func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 }
 
 // checkCRLSignature fails if a CRL names a known CA that did not sign it.
-func forged(list *x509.RevocationList, signers []*x509.Certificate) error {
+func checkCRLSignature(list *x509.RevocationList, signers []*x509.Certificate) error {
 	var bad error
 	for _, a := range signers {
-		if !names(list, a) {
+		if !namesIssuer(list, a) {
 			continue
 		}
 		err := list.CheckSignatureFrom(a)
@@ -109,17 +109,17 @@ func forged(list *x509.RevocationList, signers []*x509.Certificate) error {
 
 // namesIssuer reports whether a CRL names a as its issuer. A CA's successor often has the same name but another
 // key.
-func names(list *x509.RevocationList, a *x509.Certificate) bool {
+func namesIssuer(list *x509.RevocationList, a *x509.Certificate) bool {
 	return bytes.Equal(list.RawIssuer, a.RawSubject) && (len(list.AuthorityKeyId) == 0 || len(a.SubjectKeyId) == 0 ||
 		bytes.Equal(list.AuthorityKeyId, a.SubjectKeyId))
 }
 
 // checkNoCRLLost fails if the CRL of a trusted CA has disappeared, as when another CA's file was copied over it.
-func missing(former, next revoked, signers []*x509.Certificate) error {
+func checkNoCRLLost(former, next revoked, signers []*x509.Certificate) error {
 	for _, a := range signers {
 		of := func(lists revoked) bool {
 			return slices.ContainsFunc(slices.Collect(maps.Values(lists)), func(r *revocations) bool {
-				return names(r.RevocationList, a)
+				return namesIssuer(r.RevocationList, a)
 			})
 		}
 		if of(former) && !of(next) {
@@ -132,12 +132,12 @@ func missing(former, next revoked, signers []*x509.Certificate) error {
 
 // revokesAny reports whether a certificate of the chain is on the CRL of its issuer, which must be in the chain
 // or in signers.
-func (r revoked) holds(way, signers []*x509.Certificate) bool {
+func (r revoked) revokesAny(way, signers []*x509.Certificate) bool {
 	for _, c := range way {
 		for _, list := range r {
 			if list.serials[string(c.SerialNumber.Bytes())] && bytes.Equal(list.RawIssuer, c.RawIssuer) &&
 				slices.ContainsFunc(slices.Concat(way, signers), func(a *x509.Certificate) bool {
-					return names(list.RevocationList, a) && list.CheckSignatureFrom(a) == nil
+					return namesIssuer(list.RevocationList, a) && list.CheckSignatureFrom(a) == nil
 				}) {
 				return true
 			}

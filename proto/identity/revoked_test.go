@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// met says how a handshake of a host with a node ended; empty: well.
-func met(t *testing.T, host, node *identity.Keeper) string {
+// handshakeResult says how a handshake of a host with a node ended; empty: well.
+func handshakeResult(t *testing.T, host, node *identity.Keeper) string {
 	t.Helper()
 	if _, _, err := identitytest.Connect(t, host, node, identity.Only(identity.Node), identity.Only(identity.Host)); err != nil {
 		return err.Error()
@@ -41,19 +41,19 @@ func TestBadLists(t *testing.T) {
 		what, want string
 		do         func(path string)
 	}{
-		{"empty", "no PEM file", func(path string) { put(t, path, nil) }},
-		{"a page of the web", "no PEM file", func(path string) { put(t, path, []byte("<html>404</html>")) }},
-		{"cut", "truncated", func(path string) { put(t, path, list[:len(list)/2]) }},
+		{"empty", "no PEM file", func(path string) { writeTestFile(t, path, nil) }},
+		{"a page of the web", "no PEM file", func(path string) { writeTestFile(t, path, []byte("<html>404</html>")) }},
+		{"cut", "truncated", func(path string) { writeTestFile(t, path, list[:len(list)/2]) }},
 		{"cut, and another behind it", "truncated", func(path string) {
-			put(t, path, append(list[:len(list)/2:len(list)/2], stranger.Revoked()...))
+			writeTestFile(t, path, append(list[:len(list)/2:len(list)/2], stranger.Revoked()...))
 		}},
-		{"changed", "", func(path string) { put(t, path, spoilt) }},
-		{"certificates", "X509 CRL", func(path string) { put(t, path, home.CertPEM()) }},
+		{"changed", "", func(path string) { writeTestFile(t, path, spoilt) }},
+		{"certificates", "X509 CRL", func(path string) { writeTestFile(t, path, home.CertPEM()) }},
 		{"gone", "no such file", func(path string) { _ = os.Remove(path) }},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			f := home.Files(n1, hour)
-			put(t, f.Revoked, list)
+			writeTestFile(t, f.Revoked, list)
 			node := identitytest.Open(t, f, identity.Node)
 			c.do(f.Revoked)
 			home.Replace(f, n1, 2*hour)
@@ -67,13 +67,13 @@ func TestBadLists(t *testing.T) {
 			if !strings.Contains(node.Trouble(), c.want) || !strings.Contains(node.Trouble(), "former one stays in force") {
 				t.Errorf("trouble %q, want %q", node.Trouble(), c.want)
 			}
-			if got := met(t, identitytest.Open(t, stolen, identity.Host), node); !strings.Contains(got, "revoked") {
+			if got := handshakeResult(t, identitytest.Open(t, stolen, identity.Host), node); !strings.Contains(got, "revoked") {
 				t.Errorf("the revoked certificate: %q", got)
 			}
 			if again := identitytest.Open(t, f, identity.Node); !strings.Contains(again.Trouble(), "LET IN") {
 				t.Errorf("trouble at a start: %q", again.Trouble())
 			}
-			put(t, f.Revoked, list)
+			writeTestFile(t, f.Revoked, list)
 			if node.Reload(t.Context()); node.Trouble() != "" {
 				t.Errorf("trouble with a good list: %s", node.Trouble())
 			}
@@ -89,7 +89,7 @@ func TestRevokedInHandshake(t *testing.T) {
 	stolen := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 	_, _, err := identitytest.Connect(t, identitytest.Open(t, stolen, identity.Host), node, identity.Only(identity.Node),
 		func(identity.Identity) error {
-			put(t, f.Revoked, home.Revoked(stolen.Cert))
+			writeTestFile(t, f.Revoked, home.Revoked(stolen.Cert))
 			node.Reload(t.Context())
 			return nil
 		})
@@ -108,7 +108,7 @@ func TestListsInChange(t *testing.T) {
 	thief := identitytest.Open(t, stolen, identity.Host)
 	f := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
 	identitytest.Trust(f, old, home)
-	put(t, f.Revoked, old.Revoked(stolen.Cert))
+	writeTestFile(t, f.Revoked, old.Revoked(stolen.Cert))
 	node := identitytest.Open(t, f, identity.Node)
 	look := func(step, trouble, refusal string) {
 		t.Helper()
@@ -116,18 +116,18 @@ func TestListsInChange(t *testing.T) {
 		if got := node.Trouble(); !strings.Contains(got, trouble) || trouble == "" && got != "" {
 			t.Errorf("%s: trouble %q, want %q", step, got, trouble)
 		}
-		if got := met(t, thief, node); !strings.Contains(got, refusal) {
+		if got := handshakeResult(t, thief, node); !strings.Contains(got, refusal) {
 			t.Errorf("%s: %q, want %q", step, got, refusal)
 		}
 	}
 	look("the former one's list", "", "revoked")
-	put(t, f.Revoked, home.Revoked())
+	writeTestFile(t, f.Revoked, home.Revoked())
 	look("the new one's in its place", "is still trusted", "revoked")
-	put(t, f.Revoked, append(home.Revoked(), old.Revoked(stolen.Cert)...))
+	writeTestFile(t, f.Revoked, append(home.Revoked(), old.Revoked(stolen.Cert)...))
 	look("both", "", "revoked")
 	identitytest.Trust(f, home)
 	look("the former one is not trusted any more, and its list is still there", "", "unknown authority")
-	put(t, f.Revoked, old.Revoked(stolen.Cert))
+	writeTestFile(t, f.Revoked, old.Revoked(stolen.Cert))
 	node = identitytest.Open(t, f, identity.Node)
 	look("the same at a start", "", "unknown authority")
 }
@@ -185,10 +185,10 @@ func (b *branch) files(t *testing.T, root *branch, text string) (identity.Files,
 	if err != nil {
 		t.Fatal(err)
 	}
-	put(t, f.Key, key)
-	put(t, f.Cert, slices.Concat(certPEM(leaf), certPEM(b)))
-	put(t, f.CA, certPEM(root))
-	put(t, f.Revoked, b.revoke(t))
+	writeTestFile(t, f.Key, key)
+	writeTestFile(t, f.Cert, slices.Concat(certPEM(leaf), certPEM(b)))
+	writeTestFile(t, f.CA, certPEM(root))
+	writeTestFile(t, f.Revoked, b.revoke(t))
 	return f, leaf
 }
 
@@ -218,21 +218,21 @@ func TestIntermediateLists(t *testing.T) {
 	for _, issuer := range []*branch{ours, theirs} {
 		hostFiles, leaf := issuer.files(t, root, "witness://house/host/db1")
 		host := identitytest.Open(t, hostFiles, identity.Host)
-		put(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t)))
+		writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t)))
 		node := identitytest.Open(t, f, identity.Node)
-		if got := met(t, host, node); got != "" || node.Trouble() != "" {
+		if got := handshakeResult(t, host, node); got != "" || node.Trouble() != "" {
 			t.Errorf("%s: %s; trouble %q", issuer.cert.Subject, got, node.Trouble())
 		}
-		put(t, f.Revoked, slices.Concat(ours.revoke(t, leaf), theirs.revoke(t, leaf)))
+		writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t, leaf), theirs.revoke(t, leaf)))
 		node.Reload(t.Context())
-		if got := met(t, host, node); !strings.Contains(got, "revoked") || node.Trouble() != "" {
+		if got := handshakeResult(t, host, node); !strings.Contains(got, "revoked") || node.Trouble() != "" {
 			t.Errorf("%s, revoked: %s; trouble %q", issuer.cert.Subject, got, node.Trouble())
 		}
 	}
 	// Another's list says nothing of ours, though it has a certificate of the same number.
 	hostFiles, leaf := ours.files(t, root, "witness://house/host/db1")
-	put(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t, leaf)))
-	if got := met(t, identitytest.Open(t, hostFiles, identity.Host), identitytest.Open(t, f, identity.Node)); got != "" {
+	writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t, leaf)))
+	if got := handshakeResult(t, identitytest.Open(t, hostFiles, identity.Host), identitytest.Open(t, f, identity.Node)); got != "" {
 		t.Errorf("revoked by another authority: %s", got)
 	}
 }
@@ -279,8 +279,8 @@ func TestOwnDates(t *testing.T) {
 	}
 }
 
-// TestListBesideAuthorities: a list needs no setting: it is in force as soon as it lies beside ca.crt, and is missed when
-// it is gone.
+// TestListBesideAuthorities: a list needs no setting: it is in force as soon as it lies beside ca.crt, and is missed
+// when it is gone.
 func TestListBesideAuthorities(t *testing.T) {
 	home := identitytest.New(t, "house")
 	stolen := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
@@ -291,19 +291,19 @@ func TestListBesideAuthorities(t *testing.T) {
 		t.Fatal(err)
 	}
 	node, host := identitytest.Open(t, f, identity.Node), identitytest.Open(t, stolen, identity.Host)
-	if why := met(t, host, node); why != "" || node.Trouble() != "" {
+	if why := handshakeResult(t, host, node); why != "" || node.Trouble() != "" {
 		t.Fatalf("without a list: %s; trouble %q", why, node.Trouble())
 	}
-	put(t, there, home.Revoked(stolen.Cert))
+	writeTestFile(t, there, home.Revoked(stolen.Cert))
 	node.Reload(t.Context())
-	if met(t, host, node) == "" {
+	if handshakeResult(t, host, node) == "" {
 		t.Error("a revoked host is let in")
 	}
 	if err := os.Remove(there); err != nil {
 		t.Fatal(err)
 	}
 	node.Reload(t.Context())
-	if met(t, host, node) == "" || node.Trouble() == "" {
+	if handshakeResult(t, host, node) == "" || node.Trouble() == "" {
 		t.Errorf("with the list gone a revoked host is let in, or nobody is told: %q", node.Trouble())
 	}
 }

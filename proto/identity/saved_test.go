@@ -27,13 +27,13 @@ func TestSavedByWindows(t *testing.T) {
 		"Notepad": func(text string) []byte { return []byte("\ufeff" + text) },
 	} {
 		f := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
-		put(t, f.Revoked, home.Revoked(home.Files(identity.Identity{Kind: identity.Host, Name: "db2"}, hour).Cert))
+		writeTestFile(t, f.Revoked, home.Revoked(home.Files(identity.Identity{Kind: identity.Host, Name: "db2"}, hour).Cert))
 		for _, path := range []string{f.Cert, f.Key, f.CA, f.Revoked} {
 			raw, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			put(t, path, save(strings.ReplaceAll(string(raw), "\n", "\r\n")))
+			writeTestFile(t, path, save(strings.ReplaceAll(string(raw), "\n", "\r\n")))
 		}
 		if err := identitytest.Open(t, f, identity.Host).InPlace(); err != nil {
 			t.Errorf("%s: %v", program, err)

@@ -62,7 +62,7 @@ func (h *half) read(p []byte) (int, error) {
 		switch {
 		case h.gone:
 			return 0, net.ErrClosed
-		case h.reading.passed():
+		case h.reading.hasPassed():
 			return 0, os.ErrDeadlineExceeded
 		case cut: // nothing arrives
 		case h.reset:
@@ -94,15 +94,15 @@ func (h *half) write(p []byte) (sent int, err error) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	for len(p) > 0 {
-		heard := !h.network.isCut(h.link) && !h.network.isCut(link{h.link.to, h.link.from})
+		reachable := !h.network.isCut(h.link) && !h.network.isCut(link{h.link.to, h.link.from})
 		switch {
 		case h.closed:
 			return sent, net.ErrClosed
-		case h.writing.passed():
+		case h.writing.hasPassed():
 			return sent, os.ErrDeadlineExceeded
-		case h.reset && heard:
+		case h.reset && reachable:
 			return sent, syscall.ECONNRESET
-		case h.gone && heard:
+		case h.gone && reachable:
 			return sent, syscall.EPIPE
 		}
 		n := min(len(p), window-h.held)
@@ -111,24 +111,24 @@ func (h *half) write(p []byte) (sent int, err error) {
 			continue
 		}
 		if !h.gone && !h.reset {
-			h.send(p[:n])
+			h.queueSegment(p[:n])
 		}
 		sent, p = sent+n, p[n:]
 	}
 	return sent, nil
 }
 
-func (h *half) send(p []byte) {
+func (h *half) queueSegment(p []byte) {
 	at := time.Now().Add(h.network.latency)
 	h.queue = append(h.queue, segment{data: append([]byte(nil), p...), at: at})
 	h.held += len(p)
 	if h.network.latency > 0 {
-		time.AfterFunc(h.network.latency, h.wake)
+		time.AfterFunc(h.network.latency, h.wakeWaiters)
 	}
 	h.moved.Broadcast()
 }
 
-func (h *half) wake() {
+func (h *half) wakeWaiters() {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	h.moved.Broadcast()
@@ -178,7 +178,7 @@ type deadlineTimer struct {
 	timer *time.Timer
 }
 
-func (d *deadlineTimer) passed() bool { return !d.at.IsZero() && !d.at.After(time.Now()) }
+func (d *deadlineTimer) hasPassed() bool { return !d.at.IsZero() && !d.at.After(time.Now()) }
 
 func (d *deadlineTimer) stop() {
 	if d.timer != nil {
@@ -191,7 +191,7 @@ func (d *deadlineTimer) set(t time.Time, h *half) {
 	d.stop()
 	d.at = t
 	if !t.IsZero() {
-		d.timer = time.AfterFunc(time.Until(t), h.wake)
+		d.timer = time.AfterFunc(time.Until(t), h.wakeWaiters)
 	}
 	h.moved.Broadcast()
 }

@@ -74,7 +74,7 @@ func (d *Disk) Entries() (first, last uint64) {
 	return first, last
 }
 
-func (d *Disk) wait() (reads, writes error) {
+func (d *Disk) waitIfHanging() (reads, writes error) {
 	d.mu.Lock()
 	hanging := d.hanging
 	d.mu.Unlock()
@@ -87,14 +87,14 @@ func (d *Disk) wait() (reads, writes error) {
 }
 
 func (d *Disk) read(f func() error) error {
-	if err, _ := d.wait(); err != nil {
+	if err, _ := d.waitIfHanging(); err != nil {
 		return err
 	}
 	return f()
 }
 
 func (d *Disk) write(f func() error) error {
-	if _, err := d.wait(); err != nil {
+	if _, err := d.waitIfHanging(); err != nil {
 		return err
 	}
 	return f()

@@ -54,10 +54,10 @@ func (n *Network) SetLatency(d time.Duration) {
 }
 
 // Cut holds what from sends to to, until Heal. The other direction goes on working.
-func (n *Network) Cut(from, to string) { n.set(func() { n.cut[link{from, to}] = true }) }
+func (n *Network) Cut(from, to string) { n.applyChange(func() { n.cut[link{from, to}] = true }) }
 
 // Heal ends a cut of this direction.
-func (n *Network) Heal(from, to string) { n.set(func() { delete(n.cut, link{from, to}) }) }
+func (n *Network) Heal(from, to string) { n.applyChange(func() { delete(n.cut, link{from, to}) }) }
 
 // CutBoth cuts both directions between two hosts.
 func (n *Network) CutBoth(a, b string) { n.Cut(a, b); n.Cut(b, a) }
@@ -66,22 +66,24 @@ func (n *Network) CutBoth(a, b string) { n.Cut(a, b); n.Cut(b, a) }
 func (n *Network) HealBoth(a, b string) { n.Heal(a, b); n.Heal(b, a) }
 
 // Isolate cuts the host from all others, in both directions, until Rejoin.
-func (n *Network) Isolate(host string) { n.set(func() { n.isolated[host] = true }) }
+func (n *Network) Isolate(host string) { n.applyChange(func() { n.isolated[host] = true }) }
 
 // Rejoin ends Isolate. Single cuts stay.
-func (n *Network) Rejoin(host string) { n.set(func() { delete(n.isolated, host) }) }
+func (n *Network) Rejoin(host string) { n.applyChange(func() { delete(n.isolated, host) }) }
 
 // BlockPort drops what comes in to an address, as a firewall does, until HealAll. Connections that the host opens
 // itself go on working.
-func (n *Network) BlockPort(address string) { n.set(func() { n.blocked[address] = true }) }
+func (n *Network) BlockPort(address string) { n.applyChange(func() { n.blocked[address] = true }) }
 
 // HealAll ends every cut.
-func (n *Network) HealAll() { n.set(func() { clear(n.cut); clear(n.isolated); clear(n.blocked) }) }
+func (n *Network) HealAll() {
+	n.applyChange(func() { clear(n.cut); clear(n.isolated); clear(n.blocked) })
+}
 
 // Reset breaks every connection of the host, as a restart would: reads and writes fail, and data in flight is
 // lost.
 func (n *Network) Reset(host string) {
-	n.set(func() {
+	n.applyChange(func() {
 		for c := range n.conns {
 			if c.in.link.to == host || c.in.link.from == host {
 				// It stays listed until it is closed: its readers are woken by a later Rejoin too.
@@ -92,17 +94,17 @@ func (n *Network) Reset(host string) {
 }
 
 // applyChange changes the network and wakes all waiters.
-func (n *Network) set(change func()) {
+func (n *Network) applyChange(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		defer c.in.moved.Broadcast()
 	}
 	change()
-	n.wake()
+	n.wakeWaiters()
 }
 
-func (n *Network) wake() {
+func (n *Network) wakeWaiters() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
@@ -143,7 +145,7 @@ func (h *Host) listen(port int) (*listener, error) {
 		return nil, &net.OpError{Op: "listen", Net: "mem", Addr: l.address, Err: syscall.EADDRINUSE}
 	}
 	n.listeners[string(l.address)] = l
-	n.wake()
+	n.wakeWaiters()
 	return l, nil
 }
 
@@ -169,7 +171,7 @@ func (h *Host) dial(ctx context.Context, to string) (net.Conn, error) {
 		blocked := n.isCut(there) || n.isCut(back) || n.blocked[to]
 		if !blocked && roundTrip == 0 {
 			defer n.mu.Unlock()
-			return n.connect(there, to)
+			return n.connectLocked(there, to)
 		}
 		n.mu.Unlock()
 		if blocked {
@@ -177,30 +179,30 @@ func (h *Host) dial(ctx context.Context, to string) (net.Conn, error) {
 			case <-changed:
 				continue
 			case <-ctx.Done():
-				return nil, deadline(ctx)
+				return nil, dialError(ctx)
 			}
 		}
 		select {
 		case <-time.After(roundTrip):
 		case <-ctx.Done():
-			return nil, deadline(ctx)
+			return nil, dialError(ctx)
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return n.connect(there, to)
+		return n.connectLocked(there, to)
 	}
 }
 
-// deadline is the error of a dial that took too long, as package net has it.
-func deadline(ctx context.Context) error {
+// dialError is the error of a dial that took too long, as package net has it.
+func dialError(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return os.ErrDeadlineExceeded
 	}
 	return ctx.Err()
 }
 
-// connect makes both ends of a connection. Called with n.mu held.
-func (n *Network) connect(there link, to string) (net.Conn, error) {
+// connectLocked makes both ends of a connection. Called with n.mu held.
+func (n *Network) connectLocked(there link, to string) (net.Conn, error) {
 	l := n.listeners[to]
 	if l == nil {
 		return nil, syscall.ECONNREFUSED

@@ -93,7 +93,7 @@ func read(certPEM, keyPEM []byte) (*Authority, error) {
 	}
 	for _, cert := range all {
 		var pair tls.Certificate
-		if pair, err = tls.X509KeyPair(encode(blockCertificate, cert.Raw), textfile.Decode(keyPEM)); err != nil {
+		if pair, err = tls.X509KeyPair(encodePEM(blockCertificate, cert.Raw), textfile.Decode(keyPEM)); err != nil {
 			continue
 		}
 		key, ok := pair.PrivateKey.(crypto.Signer)
@@ -134,9 +134,9 @@ func (a *Authority) Others() []*x509.Certificate { return a.others }
 
 // CertPEM returns the CA bundle: this CA's certificate, followed by the other trusted ones.
 func (a *Authority) CertPEM() []byte {
-	raw := encode(blockCertificate, a.cert.Raw)
+	raw := encodePEM(blockCertificate, a.cert.Raw)
 	for _, c := range a.others {
-		raw = append(raw, encode(blockCertificate, c.Raw)...)
+		raw = append(raw, encodePEM(blockCertificate, c.Raw)...)
 	}
 	return raw
 }
@@ -168,7 +168,7 @@ func (a *Authority) SignWithAddresses(
 		return nil, fmt.Errorf("sign the certificate of %v: the CA belongs to witness %s, not %s", who, a.witness,
 			who.Witness)
 	}
-	end, err := a.end(now, valid)
+	end, err := a.leafExpiry(now, valid)
 	if err != nil {
 		return nil, fmt.Errorf("sign the certificate of %v: %w", who, err)
 	}
@@ -194,11 +194,11 @@ func (a *Authority) SignWithAddresses(
 	if err != nil {
 		return nil, fmt.Errorf("sign the certificate of %v: %w", who, err)
 	}
-	return encode(blockCertificate, raw), nil
+	return encodePEM(blockCertificate, raw), nil
 }
 
-// end is when a certificate that is signed now runs out.
-func (a *Authority) end(now time.Time, valid time.Duration) (time.Time, error) {
+// leafExpiry is when a certificate that is signed now runs out.
+func (a *Authority) leafExpiry(now time.Time, valid time.Duration) (time.Time, error) {
 	if valid <= 0 {
 		return time.Time{}, fmt.Errorf("it would last for %v; give it a time above 0", valid)
 	}
@@ -227,7 +227,7 @@ func KeyPEM(key crypto.Signer) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode a key: %w", err)
 	}
-	return encode(blockKey, raw), nil
+	return encodePEM(blockKey, raw), nil
 }
 
 // Request makes a request for a certificate, to be sent to a CA.
@@ -237,7 +237,7 @@ func Request(key crypto.Signer, name string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a request for a certificate: %w", err)
 	}
-	return encode(blockRequest, raw), nil
+	return encodePEM(blockRequest, raw), nil
 }
 
 // RequestedKey verifies a CSR's signature and returns its public key. All other fields are ignored, because the
@@ -286,6 +286,6 @@ func newSerial() (*big.Int, error) {
 	return serial, nil
 }
 
-func encode(kind string, raw []byte) []byte {
+func encodePEM(kind string, raw []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: raw})
 }

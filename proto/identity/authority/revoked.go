@@ -66,7 +66,7 @@ func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.In
 	if err != nil {
 		return nil, fmt.Errorf("sign the list of revoked certificates: %w", err)
 	}
-	return encode(blockRevoked, raw), nil
+	return encodePEM(blockRevoked, raw), nil
 }
 
 // readRevoked reads the one list that this CA has signed. A second one behind it would be lost in the next.

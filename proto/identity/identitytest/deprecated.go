@@ -24,7 +24,9 @@ func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Lis
 }
 
 // Connect calls [identitytest.Connect].
-func Connect(t testing.TB, from *identity.Keeper, to *identity.Keeper, expected identity.Accept, accepted identity.Accept) (dialed net.Conn, called net.Conn, err error) {
+func Connect(
+	t testing.TB, from *identity.Keeper, to *identity.Keeper, expected identity.Accept, accepted identity.Accept,
+) (dialed net.Conn, called net.Conn, err error) {
 	return identitytest.Connect(t, from, to, expected, accepted)
 }
 

@@ -9,7 +9,7 @@ import (
 
 // replaceNodeAdvice ends every error about unusable files. Files repaired by hand could lack a vote or an entry
 // that the node has acknowledged.
-const replace = "this node must not start on it. If a quorum of the other nodes runs, replace this one: " +
+const replaceNodeAdvice = "this node must not start on it. If a quorum of the other nodes runs, replace this one: " +
 	"move its data directory away and start it again, and it rejoins without a vote until it has caught up; " +
 	"if not, recover from another node or restore from a backup. See docs/nodes.md"
 
@@ -19,12 +19,12 @@ const leaveInsecure = "this node must not start on it with TLS. If the other nod
 	"if the whole group was without, take a backup of it and restore that. See docs/operations.md, From --insecure to TLS"
 
 func damagedFile(path string, err error) error {
-	return fmt.Errorf("%s is %w (%w): %s", path, ErrDamaged, err, replace)
+	return fmt.Errorf("%s is %w (%w): %s", path, ErrDamaged, err, replaceNodeAdvice)
 }
 
 // withRemedy adds a remedy to a file system error. No data is lost in these cases, because a failed write was
 // never acknowledged.
-func advise(err error) error {
+func withRemedy(err error) error {
 	switch {
 	case err == nil:
 		return nil

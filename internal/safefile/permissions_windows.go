@@ -78,8 +78,8 @@ func openToUsers(dir string) (bool, error) {
 // (CloseDataDir). An agent that set it at startup could lock itself out.
 
 // CloseDir finds a directory that is open, and never closes it.
-func CloseDir(key, dir string, mend bool) ([]string, error) {
-	if mend {
+func CloseDir(key, dir string, fix bool) ([]string, error) {
+	if fix {
 		return nil, nil
 	}
 	open, err := openToUsers(dir)

@@ -4,13 +4,13 @@ import "sync"
 
 // A broadcast wakes all waiters by closing one channel. It carries no value: waiters recheck their condition, so
 // a signal without waiters can be dropped.
-type bell struct {
+type broadcast struct {
 	mu   sync.Mutex
 	next chan struct{} // nil while there is no waiter
 }
 
 // nextSignal returns a channel that the next wakeAll closes. Call it before checking the condition.
-func (b *bell) rung() <-chan struct{} {
+func (b *broadcast) nextSignal() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next == nil {
@@ -19,7 +19,7 @@ func (b *bell) rung() <-chan struct{} {
 	return b.next
 }
 
-func (b *bell) ring() {
+func (b *broadcast) wakeAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next != nil {
@@ -29,7 +29,7 @@ func (b *bell) ring() {
 }
 
 // hasWaiters reports whether nextSignal was called since the last wakeAll.
-func (b *bell) awaited() bool {
+func (b *broadcast) hasWaiters() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.next != nil

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// near are the keys of a configuration that a misspelt one may have been meant for.
-func near(typed string, into reflect.Type) []string {
+// suggestKeys are the keys of a configuration that a misspelt one may have been meant for.
+func suggestKeys(typed string, into reflect.Type) []string {
 	var best []string
 	least := (len(typed) + 2) / 3
 	for key := range keysOf(into, map[reflect.Type]bool{}) {

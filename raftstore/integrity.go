@@ -13,12 +13,12 @@ import (
 
 // checkIntegrity reads the whole log, the term, the vote and the snapshots, and reports missing or corrupt data.
 // Raft would panic over most of it later.
-func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, log hclog.Logger) error {
+func checkIntegrity(dir string, entries raft.LogStore, promises raft.StableStore, log hclog.Logger) error {
 	snapshots, err := openSnapshots(dir, log)
 	if err != nil {
-		return fmt.Errorf("open the snapshots in %s: %w", dir, advise(err))
+		return fmt.Errorf("open the snapshots in %s: %w", dir, withRemedy(err))
 	}
-	reaches, err := newestWhole(snapshots)
+	reaches, err := newestIntactIndex(snapshots)
 	if err != nil {
 		return fmt.Errorf("look for snapshots in %s: %w", dir, err)
 	}
@@ -27,7 +27,7 @@ func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, lo
 		return damagedFile(filepath.Join(dir, logFile), err)
 	}
 	// The node has acknowledged every entry in a damaged snapshot, so the log must still have them.
-	promised, err := snapshots.promised()
+	promised, err := snapshots.highestIndex()
 	if err != nil {
 		return fmt.Errorf("look for snapshots in %s: %w", dir, err)
 	}
@@ -45,7 +45,7 @@ func checkWhole(dir string, entries raft.LogStore, promises raft.StableStore, lo
 // checkLog reads the term, the vote and every entry. Entries may be missing in the middle up to where the
 // snapshots reach: a node that was away gets a snapshot, keeps what it had, and goes on behind the snapshot.
 func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) (first, last uint64, err error) {
-	term, err := readPromises(promises)
+	term, err := readTermAndVote(promises)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -75,21 +75,21 @@ func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) 
 	return first, last, nil
 }
 
-// readPromises reads the term and the vote.
-func readPromises(s raft.StableStore) (term uint64, err error) {
+// readTermAndVote reads the term and the vote.
+func readTermAndVote(s raft.StableStore) (term uint64, err error) {
 	term, err = s.GetUint64([]byte(keyTerm))
 	_, voteErr := s.GetUint64([]byte(keyVoteTerm))
 	_, candidateErr := s.Get([]byte(keyVoteCandidate))
 	for _, err := range []error{err, voteErr, candidateErr} {
-		if err != nil && !absent(err) {
+		if err != nil && !isNotFound(err) {
 			return 0, err
 		}
 	}
 	return term, nil
 }
 
-// newestWhole is the index up to which a snapshot can be restored; 0: there is none.
-func newestWhole(s raft.SnapshotStore) (uint64, error) {
+// newestIntactIndex is the index up to which a snapshot can be restored; 0: there is none.
+func newestIntactIndex(s raft.SnapshotStore) (uint64, error) {
 	all, err := s.List()
 	if err != nil {
 		return 0, err
@@ -101,7 +101,7 @@ func newestWhole(s raft.SnapshotStore) (uint64, error) {
 }
 
 // recoverDamage converts a bbolt panic, or a fault in a mapped page, into ErrDamaged.
-func protect(f func() error) (err error) {
+func recoverDamage(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		what := recover()

@@ -14,7 +14,7 @@ var errStarting = errors.New("this node is being started")
 // the sender must belong to another group. That happens after a restore if the old nodes are restarted, with old
 // or emptied directories: they still list this node and would overwrite the restored log. Identities prevent this
 // too, but older releases have none.
-func (t *transport) stranger(r *raft.Raft, rpc raft.RPC) error {
+func (t *transport) refuseIfSoleVoter(r *raft.Raft, rpc raft.RPC) error {
 	future := r.GetConfiguration() // resolved when it is returned
 	if err := future.Error(); err != nil {
 		return err

@@ -17,7 +17,7 @@ func farGroup(t *testing.T, roundTrip time.Duration) *group {
 	g.network.SetLatency(roundTrip / 2)
 	first := []raftstore.Server{server("a"), server("b"), server("c")}
 	for _, s := range first {
-		g.add(s.ID, func(o *raftstore.Options) { o.Bootstrap, o.Timing = first, raftstore.WideTiming() })
+		g.addNode(s.ID, func(o *raftstore.Options) { o.Bootstrap, o.Timing = first, raftstore.WideTiming() })
 	}
 	return g
 }

@@ -10,22 +10,22 @@ import (
 // at the same time both lose. Within a site neither costs anything. Between nodes far apart the one costs a round trip
 // of answers, the other seconds without a leader.
 
-// mostRepeats is how many heartbeats may be on their way besides the one that raft waits for.
-const mostRepeats = 5
+// maxRepeats is how many heartbeats may be on their way besides the one that raft waits for.
+const maxRepeats = 5
 
-// mostConns are kept open to each node: for entries, a heartbeat or a vote at once, and for what is repeated. They are
+// maxConns are kept open to each node: for entries, a heartbeat or a vote at once, and for what is repeated. They are
 // made when they are needed.
-const mostConns = 4 + mostRepeats
+const maxConns = 4 + maxRepeats
 
-// repeat sends a heartbeat again for questions that arrive while it is on its way: it was begun before them, so its
-// answer does not confirm them.
-func (t *transport) repeat(
+// repeatHeartbeat sends a heartbeat again for questions that arrive while it is on its way: it was begun before them,
+// so its answer does not confirm them.
+func (t *transport) repeatHeartbeat(
 	answered <-chan struct{}, id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest,
 ) {
 	ticker := time.NewTicker(t.timing.Repeat)
 	defer ticker.Stop()
 	sent := t.confirm.sequence.Load()
-	for left := mostRepeats; left > 0; {
+	for left := maxRepeats; left > 0; {
 		select {
 		case <-answered:
 			return
@@ -34,20 +34,20 @@ func (t *transport) repeat(
 		if t.confirm.marked.Load() <= sent {
 			continue
 		}
-		if !t.begin() {
+		if !t.beginWork() {
 			return
 		}
 		sent = t.confirm.sequence.Load()
 		left--
 		go func() {
 			defer t.handling.Done()
-			_ = t.exchange(id, address, request, new(raft.AppendEntriesResponse)) // noted there; raft has its own
+			_ = t.sendAppend(id, address, request, new(raft.AppendEntriesResponse)) // noted there; raft has its own
 		}()
 	}
 }
 
-// ask counts a request for a node's pre-vote until done is called.
-func (t *transport) ask(id raft.ServerID) (done func()) {
+// trackPreVote counts a request for a node's pre-vote until done is called.
+func (t *transport) trackPreVote(id raft.ServerID) (done func()) {
 	count := func(n int) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -57,10 +57,10 @@ func (t *transport) ask(id raft.ServerID) (done func()) {
 	return func() { count(-1) }
 }
 
-// goesFirst refuses a node its pre-vote if this one is asking for that node's, and has the higher name. The other
+// breakPreVoteTie refuses a node its pre-vote if this one is asking for that node's, and has the higher name. The other
 // grants it, so one of the two stands for election and not both. To refuse a pre-vote is always safe: the node asks
 // again.
-func (t *transport) goesFirst(rpc raft.RPC) bool {
+func (t *transport) breakPreVoteTie(rpc raft.RPC) bool {
 	request, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok {
 		return false

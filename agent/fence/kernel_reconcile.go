@@ -14,16 +14,16 @@ import (
 func (k *Kernel) run() {
 	defer k.o.Alarm.Stop()
 	for {
-		k.begin()
-		err := k.turn()
-		k.finish(err)
-		k.o.Alarm.Set(k.next(err))
+		k.beginPass()
+		err := k.reconcile()
+		k.finishPass(err)
+		k.o.Alarm.Set(k.nextWakeup(err))
 		select {
 		case <-k.o.Alarm.Rings():
 		case <-k.wake:
 			if err != nil {
 				// A waiting caller would otherwise make this loop spin.
-				time.Sleep(retryAfter)
+				time.Sleep(retryDelay)
 			}
 		case <-k.rules.changes():
 			k.suspect = true
@@ -34,19 +34,19 @@ func (k *Kernel) run() {
 }
 
 // reconcile applies the desired state, closing ports first.
-func (k *Kernel) turn() error {
+func (k *Kernel) reconcile() error {
 	err := k.shutDue()
 	now := k.o.Clock()
-	if err == nil && (k.suspect || now.Sub(k.checked) >= checkEvery) {
-		err = k.rules.intact()
+	if err == nil && (k.suspect || now.Sub(k.checked) >= checkInterval) {
+		err = k.rules.checkIntact()
 		k.checked, k.suspect = now, err != nil
 	}
-	if err != nil || k.misshapen() {
+	if err != nil || k.needsInstall() {
 		lost := err
-		if err = k.arrange(); err == nil {
+		if err = k.installRules(); err == nil {
 			err = k.shutDue()
 		}
-		k.tellLost(lost, err)
+		k.reportLost(lost, err)
 	}
 	if err == nil {
 		err = k.openDue()
@@ -57,36 +57,37 @@ func (k *Kernel) turn() error {
 	return err
 }
 
-// next is when a lease ends, so that it is closed then and not only by the kernel, or the rules are to be looked at.
-func (k *Kernel) next(err error) hold.Instant {
+// nextWakeup is when a lease ends, so that it is closed then and not only by the kernel, or the rules are to be looked
+// at.
+func (k *Kernel) nextWakeup(err error) hold.Instant {
 	now := k.o.Clock()
-	soon := now.Add(retryAfter)
+	soon := now.Add(retryDelay)
 	if err != nil {
 		return soon
 	}
-	next := k.checked.Add(checkEvery)
+	next := k.checked.Add(checkInterval)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, w := range k.wishes {
+	for _, w := range k.targets {
 		if w.owed && !w.right.Endless {
 			next = min(next, w.right.Until)
 		}
-		if w.done != w.number && w.live(now) {
+		if w.done != w.number && w.isLive(now) {
 			next = min(next, soon) // it was too late, or ordered meanwhile
 		}
 	}
 	return next
 }
 
-// begin notes since when the kernel may keep this goroutine waiting.
-func (k *Kernel) begin() {
+// beginPass notes since when the kernel may keep this goroutine waiting.
+func (k *Kernel) beginPass() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.busy = k.o.Clock()
 }
 
 // finishPass records the result of reconcile and logs persistent failures.
-func (k *Kernel) finish(err error) {
+func (k *Kernel) finishPass(err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch now := k.o.Clock(); {
@@ -106,15 +107,15 @@ func (k *Kernel) finish(err error) {
 	k.turned = make(chan struct{})
 }
 
-func (k *Kernel) misshapen() bool {
+func (k *Kernel) needsInstall() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.arranged != k.shape
 }
 
-// tellLost reports that the rules were not as they should be, if they were not: once, however many turns it takes to
+// reportLost reports that the rules were not as they should be, if they were not: once, however many turns it takes to
 // put them back.
-func (k *Kernel) tellLost(lost, err error) {
+func (k *Kernel) reportLost(lost, err error) {
 	known := k.lost
 	k.lost = err != nil && (known || errors.Is(lost, errLost))
 	if known || !errors.Is(lost, errLost) {
@@ -141,11 +142,11 @@ func (k *Kernel) shutDue() error {
 
 func (k *Kernel) shutSome(fresh bool) error {
 	now := k.o.Clock()
-	numbers := map[*wish]uint64{}
+	numbers := map[*target]uint64{}
 	var due []Service
 	k.mu.Lock()
-	for _, w := range k.wishes {
-		if w.fresh == fresh && w.owed && !w.live(now) {
+	for _, w := range k.targets {
+		if w.fresh == fresh && w.owed && !w.isLive(now) {
 			due = append(due, w.service)
 			numbers[w] = w.number
 		}
@@ -155,7 +156,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 		return nil
 	}
 	if err := k.rules.shut(due); err != nil {
-		return fmt.Errorf("close %s: %w", names(due), err)
+		return fmt.Errorf("close %s: %w", joinNames(due), err)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -170,19 +171,19 @@ func (k *Kernel) shutSome(fresh bool) error {
 	return nil
 }
 
-// arrange makes the kernel's rules those of the services.
-func (k *Kernel) arrange() error {
+// installRules makes the kernel's rules those of the services.
+func (k *Kernel) installRules() error {
 	var shape uint64
-	numbers := map[*wish]uint64{}
-	err := k.rules.arrange(func() plan {
+	numbers := map[*target]uint64{}
+	err := k.rules.installRules(func() plan {
 		now := k.o.Clock()
 		k.o.at("clock read")
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		shape = k.shape
 		p := plan{letGo: slices.Collect(maps.Keys(k.going))}
-		for _, w := range k.wishes {
-			p.states = append(p.states, w.state(now))
+		for _, w := range k.targets {
+			p.states = append(p.states, w.stateAt(now))
 			numbers[w] = w.number
 		}
 		return p
@@ -209,17 +210,17 @@ func (k *Kernel) openDue() error {
 		return nil
 	}
 	var read hold.Instant
-	numbers := map[*wish]uint64{}
+	numbers := map[*target]uint64{}
 	err := k.rules.renew(func() []state {
 		read = k.o.Clock()
 		k.o.at("clock read")
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		var list []state
-		for _, w := range k.wishes {
+		for _, w := range k.targets {
 			// Use the current target: a Shut may have arrived since the token was added.
-			if w.done != w.number && w.live(read) {
-				list = append(list, w.state(read))
+			if w.done != w.number && w.isLive(read) {
+				list = append(list, w.stateAt(read))
 				numbers[w] = w.number
 			}
 		}
@@ -252,15 +253,15 @@ func (k *Kernel) anyDue() bool {
 	now := k.o.Clock()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, w := range k.wishes {
-		if w.done != w.number && w.live(now) {
+	for _, w := range k.targets {
+		if w.done != w.number && w.isLive(now) {
 			return true
 		}
 	}
 	return false
 }
 
-func names(list []Service) string {
+func joinNames(list []Service) string {
 	var out []byte
 	for i, s := range list {
 		if i > 0 {

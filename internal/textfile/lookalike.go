@@ -36,16 +36,18 @@ func newTyped(text string) typed {
 // checkLookalikes finds characters that YAML would silently misread: invalid UTF-8, which it replaces, and
 // typographic quotes and spaces, which become part of the value. Comments are ignored, and quoted values are
 // taken as intended.
-func (t typed) misread() error {
+func (t typed) checkLookalikes() error {
 	for _, one := range t.tokens {
 		if one.Type == token.CommentType {
 			continue
 		}
 		if strings.ContainsRune(one.Origin, 0) {
-			return t.at(one, 0, "the character NUL: this is UTF-16 without a byte-order mark, or no text; save it as UTF-8")
+			return t.errorAtRune(one, 0,
+				"the character NUL: this is UTF-16 without a byte-order mark, or no text; save it as UTF-8")
 		}
 		if strings.ContainsRune(one.Origin, utf8.RuneError) && t.onInvalidLine(one) {
-			return t.at(one, utf8.RuneError, "a character that is no UTF-8: save the file with that encoding, or type it again")
+			return t.errorAtRune(one, utf8.RuneError,
+				"a character that is no UTF-8: save the file with that encoding, or type it again")
 		}
 		if !isPlain(one) || one.Value == "" {
 			continue
@@ -54,17 +56,17 @@ func (t typed) misread() error {
 		last, _ := utf8.DecodeLastRuneInString(one.Value)
 		for _, r := range []rune{first, last} {
 			if isBlank(r) || r == first && strings.ContainsRune(doubleQuotes+singleQuotes, r) {
-				return t.at(one, r, instead(r)+"; if it is meant, put the whole value between plain quotes")
+				return t.errorAtRune(one, r, describeLookalike(r)+"; if it is meant, put the whole value between plain quotes")
 			}
 		}
 	}
 	return nil
 }
 
-// mistyped finds the character that has probably led to an error on a line, or none.
-func (t typed) mistyped(line int, syntax bool) error {
+// explainError finds the character that has probably led to an error on a line, or none.
+func (t typed) explainError(line int, syntax bool) error {
 	if syntax {
-		if bad := t.misplaced(line); bad != nil {
+		if bad := t.checkLineStarts(line); bad != nil {
 			return bad
 		}
 	}
@@ -81,25 +83,26 @@ func (t typed) mistyped(line int, syntax bool) error {
 			continue
 		}
 		for n, r := range one.Value {
-			_, wide := narrow(r)
+			_, wide := fullWidthToASCII(r)
 			if isBlank(r) || wide || n == 0 && strings.ContainsRune(dashes, r) {
-				return t.at(one, r, instead(r))
+				return t.errorAtRune(one, r, describeLookalike(r))
 			}
 		}
 	}
 	return nil
 }
 
-// misplaced finds what may not begin a line, up to the one after an error.
-func (t typed) misplaced(line int) error {
+// checkLineStarts finds what may not begin a line, up to the one after an error.
+func (t typed) checkLineStarts(line int) error {
 	for n, text := range t.lines[:min(line+1, len(t.lines))] {
 		rest := strings.TrimLeft(text, " \t")
 		tab := strings.IndexByte(text[:len(text)-len(rest)], '\t')
 		switch {
 		case tab >= 0 && rest != "" && rest[0] != '#':
-			return place{n + 1, tab + 1, "a tab in the indentation: type spaces instead"}
+			return positionError{n + 1, tab + 1, "a tab in the indentation: type spaces instead"}
 		case strings.HasPrefix(text, "```"):
-			return place{n + 1, 1, "``` belongs to the page that this was copied from: remove this line, and the one at the end"}
+			return positionError{n + 1, 1,
+				"``` belongs to the page that this was copied from: remove this line, and the one at the end"}
 		}
 	}
 	return nil
@@ -119,9 +122,9 @@ func isPlain(one *token.Token) bool {
 func isBlank(r rune) bool { return r != ' ' && unicode.In(r, unicode.Zs, unicode.Cf) }
 
 // describeLookalike names a character and its ASCII replacement. It returns "" for other characters.
-func instead(r rune) string {
+func describeLookalike(r rune) string {
 	name, plain := "", ""
-	ascii, wide := narrow(r)
+	ascii, wide := fullWidthToASCII(r)
 	switch {
 	case strings.ContainsRune("\u00a0\u2007\u202f", r):
 		name, plain = "a non-breaking space", "a plain space"
@@ -143,17 +146,17 @@ func instead(r rune) string {
 	return fmt.Sprintf("%s (%U): type %s instead", name, r, plain)
 }
 
-// place is an error at a place of the file, in the form that the decoder gives its own.
-type place struct {
+// positionError is an error at a place of the file, in the form that the decoder gives its own.
+type positionError struct {
 	line, column int
 	what         string
 }
 
-func (p place) Error() string { return fmt.Sprintf("[%d:%d] %s", p.line, p.column, p.what) }
+func (p positionError) Error() string { return fmt.Sprintf("[%d:%d] %s", p.line, p.column, p.what) }
 
 // errorAt is an error at the start of a token.
-func errorAt(at *token.Token, format string, args ...any) place {
-	return place{at.Position.Line, at.Position.Column, fmt.Sprintf(format, args...)}
+func errorAt(at *token.Token, format string, args ...any) positionError {
+	return positionError{at.Position.Line, at.Position.Column, fmt.Sprintf(format, args...)}
 }
 
 // onInvalidLine reports whether one of a token's lines is not UTF-8.
@@ -163,17 +166,17 @@ func (t typed) onInvalidLine(one *token.Token) bool {
 	return slices.Contains(t.invalid[first-1:last], true)
 }
 
-// at is an error at the first place of a character in or behind the beginning of a token.
-func (t typed) at(one *token.Token, r rune, what string) error {
+// errorAtRune is an error at the first place of a character in or behind the beginning of a token.
+func (t typed) errorAtRune(one *token.Token, r rune, what string) error {
 	from := one.Position.Column
 	for n := max(one.Position.Line, 1); n <= len(t.lines); n++ {
 		column := 0
 		for _, c := range t.lines[n-1] {
 			if column++; c == r && column >= from {
-				return place{n, column, what}
+				return positionError{n, column, what}
 			}
 		}
 		from = 1
 	}
-	return place{one.Position.Line, one.Position.Column, what}
+	return positionError{one.Position.Line, one.Position.Column, what}
 }

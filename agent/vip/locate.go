@@ -16,15 +16,15 @@ type Where struct {
 // configuration has put there is an error, as it is for [Open].
 func Look(address netip.Prefix, interfaceName string) (Where, error) {
 	host := hostNetwork{name: interfaceName}
-	p, err := host.look(address)
+	p, err := host.findAddress(address)
 	w := Where{Interface: p.link.Name, Here: p.there}
 	switch {
 	case err != nil:
 		return w, err
 	case p.permanent, p.dynamic:
-		return w, isPermanent(p)
+		return w, hostAddressError(p)
 	case !p.there:
-		w.Other, err = host.ask(p)
+		w.Other, err = host.probeOwner(p)
 	}
 	return w, err
 }

@@ -23,7 +23,7 @@ const forOthers fs.FileMode = 0o077
 // CloseDir returns which of dir and its files other users can access, and removes that access if fix is set.
 // Databases, sockets and hooks live elsewhere, so only the agent needs them. Subdirectories are skipped: they are
 // not the agent's, and dir protects them.
-func CloseDir(key, dir string, mend bool) (open []string, err error) {
+func CloseDir(key, dir string, fix bool) (open []string, err error) {
 	dir, err = filepath.EvalSymlinks(dir) // it may be a link to another disk
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -32,7 +32,7 @@ func CloseDir(key, dir string, mend bool) (open []string, err error) {
 		return nil, fmt.Errorf("check %s: %w", key, err)
 	}
 	// Restrict the directory first, so that its files cannot be swapped afterwards.
-	wide, err := closeOwn(key, dir, mend)
+	wide, err := restrictMode(key, dir, fix)
 	if err != nil {
 		return nil, err
 	}
@@ -45,14 +45,14 @@ func CloseDir(key, dir string, mend bool) (open []string, err error) {
 		if !e.Type().IsRegular() {
 			continue
 		}
-		wide, bad := closeOwn("file in "+key, filepath.Join(dir, e.Name()), mend)
+		wide, bad := restrictMode("file in "+key, filepath.Join(dir, e.Name()), fix)
 		open, err = append(open, wide...), errors.Join(err, bad)
 	}
 	return open, err
 }
 
-// closeOwn takes others' permissions off what is the agent's own, and refuses what is not.
-func closeOwn(what, path string, mend bool) (open []string, err error) {
+// restrictMode takes others' permissions off what is the agent's own, and refuses what is not.
+func restrictMode(what, path string, fix bool) (open []string, err error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // no longer
@@ -67,7 +67,7 @@ func closeOwn(what, path string, mend bool) (open []string, err error) {
 	if mode&forOthers == 0 {
 		return nil, nil
 	}
-	if mend {
+	if fix {
 		if err := os.Chmod(path, mode&^forOthers); err != nil {
 			return nil, fmt.Errorf("%s %s is open to others (mode %04o): %w", what, path, mode, err)
 		}
@@ -77,7 +77,7 @@ func closeOwn(what, path string, mend bool) (open []string, err error) {
 
 // CheckOwn refuses a file that is open to others, or that another user than root owns and could replace.
 func CheckOwn(what, path string) error {
-	info, err := look(what, path)
+	info, err := statPrivate(what, path)
 	if info == nil || err != nil {
 		return err
 	}
@@ -89,13 +89,13 @@ func CheckOwn(what, path string) error {
 
 // CheckClosed refuses a file that is open to others. It is a database's, and so is its owner.
 func CheckClosed(what, path string) error {
-	_, err := look(what, path)
+	_, err := statPrivate(what, path)
 	return err
 }
 
 // statPrivate fails if other users can access a file. It returns nil for a missing file, which its reader will
 // report.
-func look(what, path string) (fs.FileInfo, error) {
+func statPrivate(what, path string) (fs.FileInfo, error) {
 	if path == "" {
 		return nil, nil // there is none
 	}

@@ -1,0 +1,9 @@
+package disk
+
+import "github.com/witnessd/witnessd/internal/safefile"
+
+// DataDir is [safefile.DataDir].
+const DataDir = safefile.DataDir
+
+// CloseDataDir calls [safefile.CloseDataDir].
+func CloseDataDir(account string) error { return safefile.CloseDataDir(account) }

@@ -12,7 +12,7 @@ import (
 )
 
 // HowClosed is the remedy for files that other users can read.
-const HowClosed = "the agent fixes the permissions at its next start"
+const HowClosed = "the next start of the agent closes it"
 
 // MakeDir makes a directory for keys.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }

@@ -7,8 +7,9 @@ import (
 	"path/filepath"
 )
 
-// CheckAtRest refuses a data directory, and files with secrets, that others could read or write. Whoever reads the
-// log knows every pair and its history; whoever writes it is the witness. What is not there yet is made closed.
+// CheckAtRest refuses a data directory or secret file that other users can access. Reading the Raft log reveals
+// every pair and its history, and writing it controls the witness. Missing files are accepted; they are created
+// private.
 func (c Config) CheckAtRest() error {
 	err := checkPrivate(c.DataDir)
 	for _, h := range c.Webhooks {
@@ -17,14 +18,15 @@ func (c Config) CheckAtRest() error {
 	return err
 }
 
-// checkPrivate looks at a directory and everything below it. All that lies there has been written by this program.
+// checkPrivate checks the permissions of the data directory and everything in it, all of which witnessd has
+// written.
 func checkPrivate(dir string) error {
 	dir, err := filepath.EvalSymlinks(dir) // it may be a link to another disk
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at data_dir: %w", err)
+		return fmt.Errorf("check data_dir: %w", err)
 	}
 	if err := checkDirectory(dir); err != nil {
 		return err
@@ -32,11 +34,11 @@ func checkPrivate(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist) || path == dir:
-			return nil // gone meanwhile, or seen above
+			return nil // deleted meanwhile, or checked above
 		case err != nil:
 			return err
 		case e.Name() == "lost+found" && e.IsDir():
-			return fs.SkipDir // a file system's own, of root
+			return fs.SkipDir // belongs to the file system and is owned by root
 		}
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) {
@@ -53,11 +55,11 @@ func checkPrivate(dir string) error {
 	})
 }
 
-// snapshots is where earlier releases left files as the umask had it. Behind a closed directory nobody else could
-// reach them, and the node closes them when it opens them.
+// snapshots is the directory in which earlier releases created files with the default umask. The private data
+// directory protects them, and the node fixes their modes when it opens them.
 const snapshots = "snapshots"
 
-// outermost is the first element of a path.
+// outermost returns the first element of a relative path.
 func outermost(path string) string {
 	for dir := filepath.Dir(path); dir != "."; dir = filepath.Dir(path) {
 		path = dir

@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// encryptedHead begins a file that age has encrypted, unless it is written as text (armor.Header).
+// encryptedHead starts a binary age file. The text format starts with armor.Header.
 const encryptedHead = "age-encryption.org/v1"
 
-// OpenBackup returns the plain backup in a file that is encrypted or not. An encrypted one needs the file with the
-// secret key of one of those it was encrypted to; it is decrypted while it is read, never on disk.
+// OpenBackup returns a reader of a backup's plaintext. An encrypted backup needs keyFile, with the secret key of
+// one of its recipients. It is decrypted while it is read, never to disk.
 func OpenBackup(file io.Reader, keyFile string) (io.Reader, error) {
 	buffered := bufio.NewReader(file)
 	head, err := buffered.Peek(len(armor.Header))
@@ -29,10 +29,10 @@ func OpenBackup(file io.Reader, keyFile string) (io.Reader, error) {
 	case !encrypted && keyFile == "":
 		return buffered, nil
 	case !encrypted:
-		return nil, errors.New("the backup is not encrypted: leave out --identity, if this is the file that you mean")
+		return nil, errors.New("the backup is not encrypted: check that it is the right file, and omit --identity")
 	case keyFile == "":
-		return nil, errors.New("the backup is encrypted: name the file with the secret key with --identity KEYFILE, " +
-			"one whose public half witnessctl snapshot --encrypt-to was given")
+		return nil, errors.New("the backup is encrypted: pass --identity KEYFILE with the secret key of a recipient " +
+			"given to witnessctl snapshot --encrypt-to")
 	}
 	keys, err := readKeys(keyFile)
 	if err != nil {
@@ -44,7 +44,7 @@ func OpenBackup(file io.Reader, keyFile string) (io.Reader, error) {
 	}
 	plain, err := encryption.Decrypt(r, keys...)
 	if _, wrong := errors.AsType[*encryption.NoIdentityMatchError](err); wrong {
-		return nil, fmt.Errorf("no key in %s fits the backup: it was encrypted to others; try the other keys that you keep",
+		return nil, fmt.Errorf("no key in %s can decrypt the backup: it was encrypted to other recipients; try another key",
 			keyFile)
 	}
 	if err != nil {
@@ -53,7 +53,7 @@ func OpenBackup(file io.Reader, keyFile string) (io.Reader, error) {
 	return plain, nil
 }
 
-// readKeys says nothing of what is in the file.
+// readKeys reads age identities. Its errors never quote the file's contents.
 func readKeys(name string) ([]encryption.Identity, error) {
 	text, err := textfile.Read(name)
 	if err != nil {
@@ -64,7 +64,7 @@ func readKeys(name string) ([]encryption.Identity, error) {
 	}
 	keys, err := encryption.ParseIdentities(bytes.NewReader(text))
 	if err != nil {
-		return nil, fmt.Errorf("read the key in %s: %w (it is to be a file that age-keygen has made)", name, err)
+		return nil, fmt.Errorf("read the key in %s: %w (expected a file created by age-keygen)", name, err)
 	}
 	return keys, nil
 }

@@ -10,26 +10,26 @@ import (
 	"syscall"
 )
 
-// forOthers are the permissions that nobody but the owner may have.
+// forOthers are the permission bits of group and others.
 const forOthers fs.FileMode = 0o077
 
-// checkDirectory looks at the data directory itself.
+// checkDirectory checks the mode and owner of the data directory.
 func checkDirectory(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return fmt.Errorf("look at the data directory: %w", err)
+		return fmt.Errorf("check the data directory: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&forOthers != 0 {
-		return fmt.Errorf("data directory %s is open to others (mode %04o): chmod -R go= %s", dir, mode, dir)
+		return fmt.Errorf("data directory %s is accessible to other users (mode %04o): chmod -R go= %s", dir, mode, dir)
 	}
 	return checkOwner(dir, dir, info)
 }
 
-// checkEntry looks at what lies in the data directory. A link has no permissions of its own.
+// checkEntry checks one entry of the data directory. Symbolic links have no permissions of their own.
 func checkEntry(dir, path string, info fs.FileInfo, closedLater bool) error {
 	mode := info.Mode()
 	if mode.Perm()&forOthers != 0 && mode.Type() != fs.ModeSymlink && !closedLater {
-		return fmt.Errorf("%s in the data directory is open to others (mode %04o): chmod -R go= %s",
+		return fmt.Errorf("%s in the data directory is accessible to other users (mode %04o): chmod -R go= %s",
 			path, mode.Perm(), dir)
 	}
 	return checkOwner(dir, path, info)
@@ -38,29 +38,30 @@ func checkEntry(dir, path string, info fs.FileInfo, closedLater bool) error {
 func checkOwner(dir, path string, info fs.FileInfo) error {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if self := os.Geteuid(); ok && int(owner.Uid) != self {
-		return fmt.Errorf("%s belongs to user %d and not to the one that witnessd runs as: chown -R %d %s, "+
-			"or start witnessd as its owner", path, owner.Uid, self, dir)
+		return fmt.Errorf("%s belongs to user %d, but witnessd runs as another user: chown -R %d %s, or start witnessd "+
+			"as its owner", path, owner.Uid, self, dir)
 	}
 	return nil
 }
 
-// checkSecret refuses a file with a secret that others may read, or that another user than root owns and could
-// replace. Whether it is there, and makes sense, is for its reader to say.
+// checkSecret refuses a secret file that other users can access, or that another non-root user owns and could
+// replace. The code that reads the file reports if it is missing or invalid.
 func checkSecret(what, path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at %s: %w", what, err)
+		return fmt.Errorf("check %s: %w", what, err)
 	}
 	if mode := info.Mode().Perm(); mode&forOthers != 0 {
-		return fmt.Errorf("%s: %s is open to others (mode %04o): chmod 0600 %s; if it lay open for long, replace the secret",
+		return fmt.Errorf("%s: %s is accessible to other users (mode %04o): chmod 0600 %s; replace the secret if it may "+
+			"have been read",
 			what, path, mode, path)
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if self := os.Geteuid(); ok && owner.Uid != 0 && int(owner.Uid) != self {
-		return fmt.Errorf("%s: %s belongs to user %d and not to the one that witnessd runs as: chown %d %s",
+		return fmt.Errorf("%s: %s belongs to user %d, but witnessd runs as another user: chown %d %s",
 			what, path, owner.Uid, self, path)
 	}
 	return nil

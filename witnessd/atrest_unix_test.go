@@ -25,9 +25,9 @@ func TestCheckAtRest(t *testing.T) {
 	}{
 		{"as the program makes it", func(string, string) error { return nil }, false, nil},
 		{"not there yet", func(dir, _ string) error { return os.RemoveAll(dir) }, false, nil},
-		{"directory for the group", chmod(".", 0o750), false, []string{"is open to others (mode 0750)", "chmod -R go= "}},
-		{"directory that others may enter", chmod(".", 0o701), false, []string{"is open to others (mode 0701)"}},
-		{"log for others", chmod("raft.db", 0o604), false, []string{"raft.db in the data directory is open", "(mode 0604)"}},
+		{"directory for the group", chmod(".", 0o750), false, []string{"is accessible to other users (mode 0750)", "chmod -R go= "}},
+		{"directory that others may enter", chmod(".", 0o701), false, []string{"is accessible to other users (mode 0701)"}},
+		{"log for others", chmod("raft.db", 0o604), false, []string{"raft.db in the data directory is accessible", "(mode 0604)"}},
 		{"format that the group may write", chmod("format", 0o620), false, []string{"format in the data directory"}},
 		{"snapshot of an earlier release", chmod("snapshots/1-2-3/state.bin", 0o644), false, nil},
 		{"snapshots of an earlier release", chmod("snapshots", 0o755), false, nil},

@@ -2,8 +2,8 @@ package witnessd
 
 import "io/fs"
 
-// Windows has access lists instead of modes. What is made in a directory inherits the directory's, which is set by
-// whoever installs the program; so there is nothing to look at here.
+// Windows has ACLs instead of modes. New files inherit the directory's ACL, which is set at installation, so
+// there is nothing to check.
 
 func checkDirectory(string) error { return nil }
 

@@ -16,15 +16,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// AuthorityConfig says where the key lies with which this node signs certificates of hosts; empty: it signs none.
+// AuthorityConfig configures the CA with which this node signs host certificates. If it is empty, the node signs
+// none.
 type AuthorityConfig struct {
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
 	Days int    `yaml:"days"`
 }
 
-// signer is the authority of a node, as its files have it now: one that went on with the former after a change of
-// authority would sign certificates that nobody trusts any more.
+// signer is a node's CA. It reloads its files, or it would issue untrusted certificates after a CA rotation.
 type signer struct {
 	config   AuthorityConfig
 	identity *identity.Keeper // of this node
@@ -32,16 +32,16 @@ type signer struct {
 	log      *slog.Logger
 
 	now atomic.Pointer[signing]
-	bad string // why the files could not be read at the last look
+	bad string // error of the last reload
 }
 
-// signing is what the files held at one moment.
+// signing is a parsed CA and the file contents that it came from.
 type signing struct {
 	*authority.Authority
 	cert, key []byte
 }
 
-// openAuthority reads the authority, if there is one.
+// openAuthority loads the CA, if one is configured.
 func (n *Node) openAuthority(wall func() int64) (rpc.Authority, error) {
 	if n.config.Authority.Key == "" || n.identity == nil {
 		return nil, nil
@@ -58,15 +58,15 @@ func (n *Node) openAuthority(wall func() int64) (rpc.Authority, error) {
 
 func (s *signer) read() (*signing, error) {
 	if err := identity.Private(s.config.Key); err != nil {
-		return nil, fmt.Errorf("authority: %w", err)
+		return nil, fmt.Errorf("CA key: %w", err)
 	}
 	cert, err := textfile.ReadRaw(s.config.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority: %w", err)
+		return nil, fmt.Errorf("read the CA: %w", err)
 	}
 	key, err := textfile.ReadRaw(s.config.Key)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority: %w", err)
+		return nil, fmt.Errorf("read the CA: %w", err)
 	}
 	if old := s.now.Load(); old != nil && bytes.Equal(old.cert, cert) && bytes.Equal(old.key, key) {
 		return old, nil
@@ -76,25 +76,26 @@ func (s *signer) read() (*signing, error) {
 		return nil, err
 	}
 	if mine := s.identity.Self().Witness; a.Witness() != mine {
-		return nil, fmt.Errorf("the authority %s is of witness %s, and this node of witness %s", s.config.Cert, a.Witness(),
+		return nil, fmt.Errorf("CA %s belongs to witness %s, but this node belongs to witness %s",
+			s.config.Cert, a.Witness(),
 			mine)
 	}
 	return &signing{Authority: a, cert: cert, key: key}, nil
 }
 
-// reload takes the files in as they are now. Bad ones change nothing and are told once.
+// reload rereads the CA files. Invalid files are logged once and leave the current CA in use.
 func (s *signer) reload(ctx context.Context) {
 	next, err := s.read()
 	if err != nil {
 		if s.bad != err.Error() {
-			s.log.ErrorContext(ctx, "authority not replaced; this node signs with the former one", "error", err)
+			s.log.ErrorContext(ctx, "cannot reload the CA; still signing with the previous one", "error", err)
 		}
 		s.bad = err.Error()
 		return
 	}
 	s.bad = ""
 	if next != s.now.Swap(next) {
-		s.log.InfoContext(ctx, "authority replaced", "fingerprint", fmt.Sprintf("%x", s.Fingerprint()))
+		s.log.InfoContext(ctx, "CA reloaded", "fingerprint", fmt.Sprintf("%x", s.Fingerprint()))
 	}
 }
 
@@ -109,11 +110,11 @@ func (s *signer) Issue(request []byte, who identity.Identity) ([]byte, error) {
 	return s.now.Load().Sign(key, who, time.UnixMilli(s.wall()), valid)
 }
 
-// Fingerprint is that of the certificate.
+// Fingerprint returns the SHA-256 of the CA certificate.
 func (s *signer) Fingerprint() [sha256.Size]byte {
 	block, _ := pem.Decode(s.now.Load().CertPEM())
 	return sha256.Sum256(block.Bytes)
 }
 
-// Trusted are the authorities that this node trusts.
+// Trusted returns the CA certificates that this node trusts.
 func (s *signer) Trusted() []byte { return s.identity.Authorities() }

@@ -83,7 +83,7 @@ func TestAuthorityReplaced(t *testing.T) {
 		w.parties.write(w.parties.signs.Key, []byte("half a k"))
 		time.Sleep(5 * time.Second)
 		check("with half a key", w.parties)
-		if told := said.with("level=ERROR", "authority not replaced"); len(told) != 2*len(w.ids) {
+		if told := said.with("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
 			t.Errorf("%d lines on two faults of %d nodes: %v", len(told), len(w.ids), told)
 		}
 

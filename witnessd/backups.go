@@ -19,7 +19,7 @@ import (
 	"github.com/witnessd/witnessd/raftstore"
 )
 
-// BackupConfig is the periodic backups of a node.
+// BackupConfig configures a node's periodic backups.
 type BackupConfig struct {
 	Dir      string        `yaml:"dir"`      // empty: backups in the data directory
 	Interval time.Duration `yaml:"interval"` // 0: none are written
@@ -59,7 +59,8 @@ type backups struct {
 
 	state    atomic.Pointer[backupState]
 	lastSize uint64
-	// lastEmpty says that the last backup has no pairs. The first pair is then not left to wait for a whole interval.
+	// lastEmpty is set if the last backup has no pairs. The first pair then triggers a backup without waiting for
+	// the interval.
 	lastEmpty bool
 }
 
@@ -97,7 +98,8 @@ func (b *backups) run(ctx context.Context) {
 	}
 }
 
-// writeIfDue writes none of a state that may be outdated or partial, which would push better backups out.
+// writeIfDue writes a backup if one is due. It skips a state that may be outdated or partial, which would
+// displace better backups.
 func (b *backups) writeIfDue(ctx context.Context) {
 	times, err := b.list()
 	now, last := b.now().Truncate(time.Second), b.newest(times)

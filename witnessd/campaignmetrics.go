@@ -6,8 +6,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/campaign"
 )
 
-// campaignMetrics count what this node's ledger has of campaigns and drills. They have few series, however many
-// campaigns there are.
+// campaignMetrics counts the campaigns and drills in this node's ledger. The number of series is fixed.
 type campaignMetrics struct {
 	node                     *Node
 	campaigns, steps, drills *prometheus.Desc
@@ -17,11 +16,11 @@ func newCampaignMetrics(n *Node) campaignMetrics {
 	return campaignMetrics{
 		node: n,
 		campaigns: prometheus.NewDesc("witnessd_campaigns",
-			"Campaigns in this node's ledger, by state (under_way, done, not_done). It forgets old ones.",
+			"Campaigns in this node's ledger, by state (under_way, done, not_done). Old campaigns are pruned.",
 			[]string{"state"}, nil),
 		steps: prometheus.NewDesc("witnessd_campaign_steps",
-			"Steps of the campaigns under way, by state (waiting, begun, done, failed).", []string{"state"}, nil),
-		drills: prometheus.NewDesc("witnessd_drills", "Drills under way.", nil, nil),
+			"Steps of running campaigns, by state (waiting, begun, done, failed).", []string{"state"}, nil),
+		drills: prometheus.NewDesc("witnessd_drills", "Drills in progress.", nil, nil),
 	}
 }
 

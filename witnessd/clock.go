@@ -5,7 +5,7 @@ import "time"
 // wallClock is in milliseconds, for the history.
 func wallClock() int64 { return time.Now().UnixMilli() }
 
-// age is how long ago a moment was that another part of this process noted; negative: never.
+// age returns the time since t, or a negative duration if t is zero.
 func age(t time.Time) time.Duration {
 	if t.IsZero() {
 		return -1
@@ -13,7 +13,7 @@ func age(t time.Time) time.Duration {
 	return time.Since(t)
 }
 
-// stopwatch measures how long the process has been running.
+// stopwatch returns a function that reports the time since this call.
 func stopwatch() func() time.Duration {
 	start := time.Now()
 	return func() time.Duration { return time.Since(start) }

@@ -34,40 +34,41 @@ type Config struct {
 	Authority AuthorityConfig `yaml:"authority"`
 	Fencing   Fencing         `yaml:"fencing"`
 	Backup    BackupConfig    `yaml:"backup"`
-	// Webhooks are the same in each node's file: whichever leads calls them.
+	// Webhooks must be the same on every node, because the current leader calls them.
 	Webhooks []Webhook `yaml:"webhooks"`
 	Log      Log       `yaml:"log"`
 
-	// Insecure leaves out TLS: anybody who reaches a port may pretend to be anybody. Only the command line says so.
+	// Insecure disables TLS, so anyone who reaches a port can impersonate any peer. Only the command line can set
+	// it.
 	Insecure bool `yaml:"-"`
-	// File is what it was read from; empty: none.
+	// File is the path that the configuration was loaded from, if any.
 	File string `yaml:"-"`
 }
 
-// NodeConfig names one of the first nodes.
+// NodeConfig describes one of the initial nodes.
 type NodeConfig struct {
 	ID   string `yaml:"id"`
 	Raft string `yaml:"raft"`
 	API  string `yaml:"api"`
 }
 
-// Listen is where a service listens and how others reach it; empty means as it listens.
+// Listen holds a service's listen address and the address that it advertises to others.
 type Listen struct {
 	Listen    string `yaml:"listen"`
 	Advertise string `yaml:"advertise"`
 }
 
-// Raft is how the nodes talk to each other.
+// Raft configures the connections between nodes.
 type Raft struct {
 	Listen    string `yaml:"listen"`
 	Advertise string `yaml:"advertise"`
 	Profile   string `yaml:"profile"`
 }
 
-// HTTP is where metrics and health are served; empty: nowhere.
+// HTTP configures the listener for metrics and health checks. An empty address disables it.
 type HTTP struct {
 	Listen string `yaml:"listen"`
-	// Console: also the pages of witnessctl console, which then change nothing.
+	// Console also serves a read-only version of witnessctl console.
 	Console bool `yaml:"console"`
 }
 
@@ -77,7 +78,7 @@ type Fencing struct {
 	Timeout time.Duration `yaml:"timeout"`
 }
 
-// Webhook is called over HTTP with what happens to pairs, see package webhook.
+// Webhook configures an HTTP receiver of events; see package webhook.
 type Webhook struct {
 	Name       string        `yaml:"name"`
 	URL        string        `yaml:"url"`
@@ -87,13 +88,13 @@ type Webhook struct {
 	Timeout    time.Duration `yaml:"timeout"`
 }
 
-// Log is how the node logs.
+// Log configures logging.
 type Log struct {
 	Level  string `yaml:"level"`
 	Format string `yaml:"format"`
 }
 
-// DefaultConfig is what is in force where the file says nothing.
+// DefaultConfig returns the defaults for keys that the file omits.
 func DefaultConfig() Config {
 	return Config{
 		DataDir:   "/var/lib/witnessd",
@@ -122,9 +123,8 @@ func LoadConfig(path string) (Config, error) {
 	return c, nil
 }
 
-// ParseConfig decodes strictly on top of the defaults and checks the result. An unknown key is an error that
-// says which and where. What an editor has made of the text, and how the words of fixed sets are typed, changes
-// nothing.
+// ParseConfig decodes a configuration on top of the defaults and validates it. An unknown key is an error that
+// includes its position. Text encoding, line endings and the case of enum values do not matter.
 func ParseConfig(raw []byte) (Config, error) {
 	c := DefaultConfig()
 	err := textfile.YAML(raw, &c)
@@ -143,11 +143,11 @@ func ParseConfig(raw []byte) (Config, error) {
 	return c, nil
 }
 
-// The words that some keys take.
+// Allowed values of log.level and log.format.
 func logLevels() []string  { return []string{"debug", "info", "warn", "error"} }
 func logFormats() []string { return []string{"text", "json"} }
 
-// takeWords puts the words of fixed sets into the form that the program compares: INFO is info.
+// takeWords converts enum values to their canonical case: INFO becomes info.
 func (c *Config) takeWords() {
 	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
 	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)
@@ -163,7 +163,7 @@ func (c *Config) takeWords() {
 	}
 }
 
-// advertise completes what the file may leave to the list of nodes.
+// advertise fills in omitted advertise addresses from the node list.
 func (c *Config) advertise() {
 	i := slices.IndexFunc(c.Nodes, func(n NodeConfig) bool { return n.ID == c.Node })
 	if i >= 0 && c.Raft.Advertise == "" {
@@ -174,7 +174,7 @@ func (c *Config) advertise() {
 	}
 }
 
-// completeWebhooks gives each its defaults; an empty list and none mean the same.
+// completeWebhooks applies the webhook defaults and turns empty lists into nil.
 func (c *Config) completeWebhooks() {
 	if len(c.Webhooks) == 0 {
 		c.Webhooks = nil
@@ -191,7 +191,7 @@ func (c *Config) completeWebhooks() {
 	}
 }
 
-// Print renders the configuration in force.
+// Print renders the effective configuration.
 func (c Config) Print() (string, error) {
 	text, err := textfile.Print(c)
 	if err != nil {
@@ -200,7 +200,7 @@ func (c Config) Print() (string, error) {
 	return text, nil
 }
 
-// Validate says, in sentences, what cannot work.
+// Validate returns one message for each problem in the configuration.
 func (c Config) Validate() []string {
 	var bad []string
 	check := func(ok bool, format string, args ...any) {
@@ -223,7 +223,7 @@ func (c Config) Validate() []string {
 	for key, file := range map[string]string{"cert": c.TLS.Cert, "key": c.TLS.Key, "ca": c.TLS.CA} {
 		check(file != "", "tls.%s must name a file", key)
 	}
-	check((c.Authority.Cert == "") == (c.Authority.Key == ""), "authority.cert and authority.key belong together")
+	check((c.Authority.Cert == "") == (c.Authority.Key == ""), "authority.cert and authority.key must be set together")
 	check(c.Authority.Days > 0, "authority.days (%d) must be above zero", c.Authority.Days)
 	check(c.HTTP.Listen == "" || listens(c.HTTP.Listen),
 		"http.listen (%q) must be host:port, :port or empty", c.HTTP.Listen)
@@ -261,7 +261,7 @@ func (c Config) validateNodes() []string {
 		}
 	}
 	check(c.Join || len(c.Nodes) > 0,
-		"nodes must list the first nodes of the witness; a node that is added later sets join: true instead")
+		"nodes must list the initial nodes of the witness; a node that is added later sets join: true instead")
 	seen := map[string]bool{}
 	for _, n := range c.Nodes {
 		check(nodeName(n.ID), "nodes: id (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", n.ID)
@@ -272,17 +272,17 @@ func (c Config) validateNodes() []string {
 			seen[key] = true
 		}
 		if n.ID == c.Node {
-			check(n.Raft == c.Raft.Advertise, "raft.advertise (%s) must be what nodes says of %s (%s)",
+			check(n.Raft == c.Raft.Advertise, "raft.advertise (%s) must match the entry for %s in nodes (%s)",
 				c.Raft.Advertise, n.ID, n.Raft)
 		}
 	}
 	check(c.Join || len(c.Nodes) == 0 || seen["id "+c.Node], "nodes must list this node (%s) too", c.Node)
 	check(len(c.Nodes)%2 == 1 || len(c.Nodes) == 0,
-		"nodes lists %d: take an odd number, for an even one stands no more losses than one less", len(c.Nodes))
+		"nodes lists %d: use an odd number; an even number tolerates no more failures than one node fewer", len(c.Nodes))
 	return bad
 }
 
-// timings are the profiles of the nodes' own timing.
+// timings returns the Raft timing profiles by name.
 func timings() map[string]raftstore.Timing {
 	return map[string]raftstore.Timing{"local": raftstore.DefaultTiming(), "wide": raftstore.WideTiming()}
 }
@@ -311,7 +311,8 @@ func dials(address string) bool {
 	return err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified())
 }
 
-// changesAtOnce keeps the processors busy for a fraction of a second. Between far nodes changes mostly wait.
+// changesAtOnce returns the limit on changes in flight: a fraction of a second of CPU work. It is higher between
+// distant nodes, where changes mostly wait for the network.
 func changesAtOnce(profile string) int {
 	changes := 128 * max(2, runtime.GOMAXPROCS(0))
 	if profile == "wide" {

@@ -111,7 +111,7 @@ func TestConfigRefusals(t *testing.T) {
 			"{name: a, url: \"https://x\", secret_file: /s}]"), "webhooks: name a is given twice"},
 		{"webhook's time without a unit", replace("webhooks: []", "webhooks: [{name: a, timeout: 5}]"), "with its unit"},
 		{"log level", replace("level: info", "level: loud"), "log.level (\"loud\") must be"},
-		{"nothing", "", "nodes must list the first nodes"},
+		{"nothing", "", "nodes must list the initial nodes"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -4,7 +4,7 @@ package witnessd
 
 import "golang.org/x/sys/unix"
 
-// diskFree is how many bytes a node may still write in a directory; zero: not known.
+// diskFree returns the bytes available in a directory, or zero if unknown.
 func diskFree(dir string) uint64 {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {

@@ -2,7 +2,7 @@ package witnessd
 
 import "golang.org/x/sys/windows"
 
-// diskFree is how many bytes a node may still write in a directory; zero: not known.
+// diskFree returns the bytes available in a directory, or zero if unknown.
 func diskFree(dir string) uint64 {
 	path, err := windows.UTF16PtrFromString(dir)
 	if err != nil {

@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// saidLimit bounds what of a fencing command's output goes into the history.
+// saidLimit limits the bytes of a fencing command's output that go into the history.
 const saidLimit = 200
 
-// fence runs the fencing command for a host; nil if none is configured. The command gets the host's name as
-// its last argument, and success is its word that the host's clients are cut off (rule R14).
+// fence returns a function that runs the fencing command, or nil if none is configured. The command gets the
+// host's name as its last argument. Exit status 0 asserts that the host's clients are cut off (rule R14).
 func (f Fencing) fence(log *slog.Logger) func(context.Context, pair.HostID, pair.Procedure) error {
 	if len(f.Command) == 0 {
 		return nil
@@ -29,15 +29,15 @@ func (f Fencing) fence(log *slog.Logger) func(context.Context, pair.HostID, pair
 		cmd := exec.CommandContext(ctx, f.Command[0], args...)
 		cmd.Env = append(os.Environ(), "WITNESS_HOST="+string(host), "WITNESS_PROCEDURE="+p.ID,
 			fmt.Sprintf("WITNESS_EPOCH=%d", p.Epoch))
-		cmd.WaitDelay = time.Second // what the command has started may keep its output open
+		cmd.WaitDelay = time.Second // child processes may keep the output pipe open
 		out, err := cmd.CombinedOutput()
 		said := strings.Join(strings.Fields(string(out[:min(len(out), saidLimit)])), " ")
-		log.InfoContext(ctx, "fencing command said", "host", string(host), "procedure", p.ID, "output", said)
+		log.InfoContext(ctx, "fencing command output", "host", string(host), "procedure", p.ID, "output", said)
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return fmt.Errorf("the fencing command did not end within %v: %s", f.Timeout, said)
+			return fmt.Errorf("the fencing command timed out after %v: %s", f.Timeout, said)
 		default:
 			return fmt.Errorf("the fencing command failed (%w): %s", err, said)
 		}

@@ -21,7 +21,7 @@ func TestFencingCommand(t *testing.T) {
 	for _, tt := range []struct{ name, script, want string }{
 		{"succeeds", `echo "$1 $2 $WITNESS_HOST $WITNESS_PROCEDURE $WITNESS_EPOCH" >` + said, ""},
 		{"fails", "echo no such outlet; exit 3", "the fencing command failed (exit status 3): no such outlet"},
-		{"hangs", "sleep 60 & sleep 60", "did not end within 1s"},
+		{"hangs", "sleep 60 & sleep 60", "timed out after 1s"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := Fencing{Command: []string{"sh", "-c", tt.script, "fence", "--off"}, Timeout: time.Second}

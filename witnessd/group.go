@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// group is the witness's nodes as the edge wants them.
+// group implements rpc.Group on the node's Raft store.
 type group struct{ *Node }
 
 func (g group) Leader() string {
@@ -58,11 +58,11 @@ func (g group) Status() rpc.Status {
 
 func (g group) Read(ctx context.Context) error { return groupError(g.store.Read(ctx)) }
 
-// AddNode names the node to agents and clients first: it takes their calls as soon as it has a vote. Before
-// that, it must answer, and if it is not taken in after all, it is named no more.
+// AddNode checks that the node is reachable, advertises it, and then makes it a voter, at which point it serves
+// calls. If it cannot be added, it is no longer advertised.
 //
-// It says ErrNotLeading only while nothing was changed. An edge repeats that call with the next leader, and
-// would bring back a node that somebody has removed since.
+// ErrNotLeading is returned only if nothing was changed. The rpc server retries such a call on the next leader,
+// which could otherwise bring back a node that was removed in between.
 func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	if g.store.State() != raftstore.Leader {
 		return arbiter.ErrNotLeading
@@ -82,7 +82,7 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), handover)
 		defer cancel()
 		if failed := g.propose(undo, ledger.EncodeRemoveNode(n.ID)); failed != nil {
-			g.log.WarnContext(ctx, "node is named and no member", "node", n.ID, "error", failed)
+			g.log.WarnContext(ctx, "node is still advertised but is not a Raft member", "node", n.ID, "error", failed)
 		}
 	}
 	err = g.notAdded(ctx, n, err)
@@ -92,20 +92,20 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	return err
 }
 
-// notAdded says why a node was not taken in.
+// notAdded logs why a node could not be added and converts the error for the client.
 func (g group) notAdded(ctx context.Context, n ledger.Node, err error) error {
-	g.log.InfoContext(ctx, "node not added", "node", n.ID, "error", err)
+	g.log.InfoContext(ctx, "cannot add node", "node", n.ID, "error", err)
 	switch {
 	case errors.Is(err, raftstore.ErrUnreachable):
 		return rpc.NodeUnreachable(n.ID, n.RaftAddress)
 	case errors.Is(err, raftstore.ErrOtherLog):
 		return &pair.Refusal{Reason: "GROUP_CHANGE",
 			Detail: "node " + n.ID + " has the log of another witness, or of this one before it was restored",
-			Do:     "stop it, move its data directory away, start it with join: true, then repeat"}
+			Do:     "stop it, move its data directory away, start it with join: true, then retry"}
 	case errors.Is(err, raftstore.ErrBehind):
-		// Why the wait ended is not passed on: as a deadline of the caller's it would be tried again.
-		return rpc.NodeBehind(err.Error(), "see why it is slow, then repeat; a longer --timeout gives it more time. "+
-			"If its data directory was in use before, move that away first")
+		// Do not wrap the error: the client would retry on a deadline error.
+		return rpc.NodeBehind(err.Error(), "find out why it is slow, then retry with a longer --timeout. If its data "+
+			"directory was used before, move that away first")
 	default:
 		return groupError(err)
 	}
@@ -115,8 +115,8 @@ func (g group) member(id string) bool {
 	return slices.ContainsFunc(g.store.Servers(), func(m raftstore.Server) bool { return m.ID == id })
 }
 
-// RemoveNode takes the vote first: a node that still counts must still be named. A leader that is to be
-// removed hands over, and the next one removes it.
+// RemoveNode removes a node from Raft before the ledger, because a voter must stay advertised. A leader that is
+// asked to remove itself transfers the leadership, and the next leader removes it.
 func (g group) RemoveNode(ctx context.Context, id string) error {
 	if g.store.State() != raftstore.Leader {
 		return arbiter.ErrNotLeading
@@ -153,7 +153,7 @@ func (g group) Transfer(ctx context.Context, to string) error {
 
 func (g group) Backup(ctx context.Context, w io.Writer) error { return g.store.Backup(ctx, w) }
 
-// Record puts an entry of the ledger's into the log.
+// Record commits a ledger entry.
 func (g group) Record(ctx context.Context, entry []byte) error { return g.propose(ctx, entry) }
 
 func (g group) propose(ctx context.Context, entry []byte) error {
@@ -167,7 +167,7 @@ func (g group) propose(ctx context.Context, entry []byte) error {
 	return nil
 }
 
-// groupError says an error of the log in the words of the edge.
+// groupError maps raftstore errors to those that package rpc handles.
 func groupError(err error) error {
 	switch {
 	case err == nil:

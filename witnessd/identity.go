@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// lookAtFiles is how soon replaced certificates, and newly revoked ones, are in force.
+	// lookAtFiles is how soon replaced certificates and new revocations take effect.
 	lookAtFiles = 2 * time.Second
 	tlsDir      = "/etc/witnessd/tls/"
 )
@@ -20,7 +20,7 @@ func defaultTLS() identity.Files {
 	return identity.Files{Cert: tlsDir + "tls.crt", Key: tlsDir + "tls.key", CA: tlsDir + "ca.crt"}
 }
 
-// openIdentity reads who this node is.
+// openIdentity loads this node's certificate and checks its name.
 func (n *Node) openIdentity(o *Options) error {
 	if n.config.Insecure {
 		return nil
@@ -28,29 +28,29 @@ func (n *Node) openIdentity(o *Options) error {
 	if o.Identity == nil {
 		k, err := identity.Open(n.config.TLS, identity.Node, n.log)
 		if err != nil {
-			return fmt.Errorf("%w (witnessctl certs node makes certificates; --insecure goes without, for tests only)", err)
+			return fmt.Errorf("%w (issue a certificate with witnessctl certs node, or use --insecure for tests only)", err)
 		}
 		o.Identity = k
 	}
 	if name := o.Identity.Self().Name; name != n.config.Node {
-		return fmt.Errorf("the certificate %s is of node %s, and the configuration says node: %s",
+		return fmt.Errorf("certificate %s was issued for node %s, but the configuration has node: %s",
 			n.config.TLS.Cert, name, n.config.Node)
 	}
 	n.identity = o.Identity
 	return nil
 }
 
-// identityMetrics are for alerts.
+// identityMetrics returns the gauges for certificate alerts.
 func (n *Node) identityMetrics() []prometheus.Collector {
 	k := n.identity
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "witnessd_" + name, Help: help}, value)
 	}
 	all := []prometheus.Collector{
-		gauge("insecure", "1 if it was started with --insecure, and obeys anybody who reaches it.",
+		gauge("insecure", "1 if the node runs with --insecure and accepts calls from anyone.",
 			func() float64 { return flag(k == nil) }),
 		gauge("certificate_expires_seconds",
-			"When this node's certificate runs out, in seconds since 1970; 0 with --insecure.", func() float64 {
+			"Unix time at which this node's certificate expires; 0 with --insecure.", func() float64 {
 				if k == nil {
 					return 0
 				}
@@ -61,18 +61,19 @@ func (n *Node) identityMetrics() []prometheus.Collector {
 		return all
 	}
 	return append(all,
-		gauge("certificate_renew_by_seconds", "When that certificate should have been replaced, in seconds since 1970.",
+		gauge("certificate_renew_by_seconds", "Unix time by which this node's certificate should be renewed.",
 			func() float64 { return float64(k.RenewBy().Unix()) }),
 		gauge("ca_expires_seconds",
-			"When the first CA certificate that this node depends on expires, in seconds since 1970; 0: not known.",
+			"Unix time at which the first CA certificate that this node depends on expires; 0 if unknown.",
 			func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.Expires }) }),
-		gauge("ca_renew_by_seconds", "When warnings about that CA certificate begin, in seconds since 1970; 0: not known.",
+		gauge("ca_renew_by_seconds", "Unix time at which warnings about the first expiring CA certificate begin; 0 if "+
+			"unknown.",
 			func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.RenewBy }) }),
-		gauge("certificate_trouble", "1 if the certificate's files, as they lie there, are not all in force: see status.",
+		gauge("certificate_trouble", "1 if some of the TLS files on disk could not be loaded; see witnessctl status.",
 			func() float64 { return flag(k.Broken()) }))
 }
 
-// caTime is one of the times of the first CA certificate to expire, in seconds since 1970; 0 if none is known.
+// caTime returns a Unix time of the first CA certificate to expire, or 0 if none is known.
 func caTime(k *identity.Keeper, which func(identity.CAExpiry) time.Time) float64 {
 	ca, known := k.CAExpiry()
 	if !known {
@@ -88,21 +89,21 @@ func flag(b bool) float64 {
 	return 0
 }
 
-// sayIdentity says at the start who this node is.
+// sayIdentity logs this node's identity and any security warnings at startup.
 func (n *Node) sayIdentity(ctx context.Context) {
 	if err := identity.Closed(n.config.File); err != nil {
-		n.log.WarnContext(ctx, "others may change the configuration, and so what this node does", "error", err)
+		n.log.WarnContext(ctx, "other users can modify the configuration file and thereby control this node", "error", err)
 	}
 	if n.identity == nil {
-		n.log.WarnContext(ctx, "INSECURE: started with --insecure, so anybody who reaches a port of this node can "+
-			"order a failover of every database in the house")
+		n.log.WarnContext(ctx, "INSECURE: started with --insecure, so anyone who can reach a port of this node can fail "+
+			"over any database")
 		return
 	}
 	n.log.InfoContext(ctx, "identity", "uri", n.identity.Self().URI().String(), "expires", n.identity.Expires())
 }
 
-// nodeAt is the node that takes part in the log under this address. Neither the ledger nor the configuration would do:
-// a node that takes the place of a lost one has another name and the same address, and is dialed before either says so.
+// nodeAt returns the Raft member at an address, or "". The ledger and the configuration are not enough: a
+// replacement node may reuse an address under a new name, and is dialed before either is updated.
 func (n *Node) nodeAt(address string) string {
 	store := n.opened.Load()
 	if store == nil {

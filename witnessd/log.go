@@ -11,14 +11,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// arbiterLog is the replicated log as the arbiter wants it.
+// arbiterLog implements arbiter.Log on the Raft store.
 type arbiterLog struct {
 	*raftstore.Store
 	clock     func() pair.Instant
 	committed func(after time.Duration)
 }
 
-// Propose sorts the errors: what is not known to have been kept out of the log is unknown.
+// Propose wraps ErrNotProposed around errors that guarantee the entry is not in the log. After any other error
+// the outcome is unknown.
 func (l arbiterLog) Propose(ctx context.Context, entry []byte) (any, error) {
 	start := l.clock()
 	result, err := l.Store.Propose(ctx, entry)

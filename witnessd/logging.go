@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// NewLogger writes the log as the configuration says.
+// NewLogger returns a logger with the configured level and format.
 func NewLogger(w io.Writer, c Log) *slog.Logger {
 	options := &slog.HandlerOptions{}
 	var level slog.Level

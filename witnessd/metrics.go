@@ -17,10 +17,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// metrics counts what the arbiter tells; the rest is read off the node when it is asked for.
+// metrics holds the counters and histograms that the arbiter and the listeners update. Gauges are read at scrape
+// time.
 type metrics struct {
 	heartbeats *prometheus.CounterVec
-	taken      prometheus.Counter // of them: too many to look it up for each
+	taken      prometheus.Counter // cached, to avoid a label lookup per heartbeat
 	answers    prometheus.Histogram
 	commits    prometheus.Histogram
 	proposals  *prometheus.CounterVec
@@ -37,16 +38,16 @@ func newMetrics() *metrics {
 		}, []string{"kind"}),
 		heartbeats: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_heartbeats_total",
-			Help: "Heartbeats that reached this node as the leader, by result (taken, dropped: a newer one overtook it).",
+			Help: "Heartbeats received as the leader, by result (taken; dropped: superseded by a newer one).",
 		}, []string{"result"}),
 		answers: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "witnessd_answer_seconds",
-			Help:    "Time from the receipt of a heartbeat to its answer, most of it the confirmation by a quorum.",
+			Help:    "Time from receiving a heartbeat to answering it, mostly spent on quorum confirmation.",
 			Buckets: []float64{.005, .01, .025, .05, .075, .1, .15, .25, .5, 1, 2.5},
 		}),
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "witnessd_commit_seconds",
-			Help:    "Time from proposing a change as the leader until it was in force, most of it the disks of a majority.",
+			Help:    "Time from proposing a change as the leader until it is applied, mostly spent on disk writes.",
 			Buckets: []float64{.0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}),
 		proposals: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -60,10 +61,10 @@ func newMetrics() *metrics {
 	}
 	m.turned = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witnessd_turned_away_total",
-		Help: "Connections and calls that this node has refused or held up, by reason " +
-			"(" + strings.Join(rpc.TurnedAway(), ", ") + "; raft: at the port between nodes; http: at that of metrics).",
+		Help: "Connections and calls that this node rejected " +
+			"or delayed, by reason (" + strings.Join(rpc.TurnedAway(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
 	}, []string{"reason"})
-	// A rate over a series that appears with its first count misses that count.
+	// Create all series at zero, or rate() would miss their first increment.
 	m.taken = m.heartbeats.WithLabelValues("taken")
 	m.heartbeats.WithLabelValues("dropped")
 	m.putOff.WithLabelValues("exposure")
@@ -85,7 +86,7 @@ func (m *metrics) TurnedAway(why string)         { m.turned.WithLabelValues(why)
 func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
 func (m *metrics) PutOff(kind string)            { m.putOff.WithLabelValues(kind).Inc() }
 
-// register adds them, and what is read off the node, to the node's registry.
+// register adds these metrics and the node's gauges to a registry.
 func (m *metrics) register(n *Node) error {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
@@ -93,31 +94,31 @@ func (m *metrics) register(n *Node) error {
 	for _, c := range append(n.identityMetrics(),
 		m.heartbeats, m.answers, m.commits, m.proposals, m.turned, m.putOff,
 		pairStates{m.pairs, n}, newCampaignMetrics(n),
-		gauge("witnessd_leader", "1 while this node leads, else 0.", func() float64 {
+		gauge("witnessd_leader", "1 if this node is the Raft leader.", func() float64 {
 			return flag(n.store.State() == raftstore.Leader)
 		}),
-		gauge("witnessd_voting", "1 while this node has a vote and knows a leader, else 0.", func() float64 {
+		gauge("witnessd_voting", "1 if this node is a voter and has a leader.", func() float64 {
 			st := n.store.Status()
 			voter := slices.ContainsFunc(n.store.Servers(), func(s raftstore.Server) bool {
 				return s.ID == n.config.Node && !s.Nonvoter
 			})
 			return flag(voter && st.Leader != "" && !st.Empty && !st.CatchingUp)
 		}),
-		gauge("witnessd_term", "Term that this node is in.", func() float64 { return float64(n.store.CurrentTerm()) }),
-		gauge("witnessd_applied_index", "Last log entry in this node's ledger.", func() float64 {
+		gauge("witnessd_term", "Current Raft term.", func() float64 { return float64(n.store.CurrentTerm()) }),
+		gauge("witnessd_applied_index", "Index of the last Raft log entry applied on this node.", func() float64 {
 			return float64(n.ledger.AppliedIndex())
 		}),
-		gauge("witnessd_sessions", "Agents' sessions on this node.", func() float64 { return float64(n.rpc.Sessions()) }),
+		gauge("witnessd_sessions", "Agent sessions on this node.", func() float64 { return float64(n.rpc.Sessions()) }),
 		gauge("witnessd_report_interval_seconds",
-			"How often healthy hosts report, as this node last told an agent; 0: at each pair's heartbeat interval.",
+			"Report interval for healthy hosts that this node last sent; 0 means each pair's heartbeat interval.",
 			func() float64 { return n.rpc.ReportInterval().Seconds() }),
-		gauge("witnessd_disk_free_bytes", "Free space where the data directory is.", func() float64 {
+		gauge("witnessd_disk_free_bytes", "Free space in the data directory.", func() float64 {
 			return float64(diskFree(n.config.DataDir))
 		}),
 		gauge("witnessd_backup_last_seconds",
-			"When this node wrote its newest backup, in seconds since 1970; 0: it has none.",
+			"Unix time of this node's newest backup; 0 if it has none.",
 			func() float64 { return float64(max(0, n.backups.state.Load().last.Unix())) }),
-		gauge("witnessd_backup_interval_seconds", "Time between this node's backups; 0: they are turned off.",
+		gauge("witnessd_backup_interval_seconds", "Interval between this node's backups; 0 if they are disabled.",
 			func() float64 { return n.backups.config.Interval.Seconds() }),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -129,7 +130,7 @@ func (m *metrics) register(n *Node) error {
 	return nil
 }
 
-// pairStates counts the pairs of the ledger when it is asked.
+// pairStates counts the ledger's pairs by state at scrape time.
 type pairStates struct {
 	*prometheus.GaugeVec
 	node *Node
@@ -149,8 +150,8 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 	p.GaugeVec.Collect(ch)
 }
 
-// httpServer serves /metrics, /healthz and, if that is wanted, the console. /healthz says 200 while agents and clients
-// get answers by this node, and else 503.
+// httpServer returns the server for /metrics, /healthz and the optional console. /healthz returns 200 while this
+// node can serve agents and clients, and 503 otherwise.
 func (n *Node) httpServer(m *metrics) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {

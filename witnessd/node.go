@@ -25,12 +25,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/webhook"
 )
 
-// Options replace what a node takes from the machine it runs on. All are optional.
+// Options replace a node's dependencies on its machine. All are optional.
 type Options struct {
 	Log     *slog.Logger
 	Version string
-	// OnFault is told that this node must not go on, because its disk hangs or fails, or because it can
-	// neither decide nor hand over. It should end the process at once, without waiting for that disk. Nil panics.
+	// OnFault is called if this node cannot continue: its disk hangs or fails, or it can neither decide nor
+	// transfer the leadership. It should exit immediately, without waiting for the disk. The default panics.
 	OnFault func(error)
 
 	// The network: listeners that replace those of the configuration, and how to reach another node's API.
@@ -38,10 +38,10 @@ type Options struct {
 	API     net.Listener
 	HTTP    net.Listener
 	DialAPI func(ctx context.Context, address string) (net.Conn, error)
-	// Identity replaces what the configuration's files say of who this node is.
+	// Identity replaces the configured TLS files.
 	Identity *identity.Keeper
 
-	// Webhooks makes the calls of webhooks; nil: over the machine's network.
+	// Webhooks is the transport for webhooks; nil uses the real network.
 	Webhooks http.RoundTripper
 
 	// The disk and the clocks.
@@ -75,16 +75,16 @@ type Node struct {
 	config  Config
 	log     *slog.Logger
 	onFault func(error)
-	// identity is who this node is; nil: nobody proves anything (--insecure).
+	// identity holds this node's certificate; nil with --insecure.
 	identity *identity.Keeper
 	signer   *signer // nil: this node signs no certificates
 
-	// committed is how long the last change took that this node made as the leader.
+	// committed is the latency of this node's last commit as the leader, in nanoseconds.
 	committed atomic.Int64
 
 	ledger   *ledger.Ledger
 	store    *raftstore.Store
-	opened   atomic.Pointer[raftstore.Store] // store, for those who may ask before it is there
+	opened   atomic.Pointer[raftstore.Store] // store, for goroutines that start before it is set
 	arbiter  *arbiter.Arbiter
 	journal  *journal.Journal
 	webhooks *webhook.Sender
@@ -95,8 +95,8 @@ type Node struct {
 
 	api  net.Listener
 	http net.Listener // nil: not served
-	web  *http.Server // of metrics and health
-	// screen is nil unless the configuration wants it.
+	web  *http.Server // metrics and health checks
+	// screen is nil unless http.console is set.
 	screen *wallScreen
 }
 
@@ -126,7 +126,7 @@ func (n *Node) listen(o *Options, m *metrics) (err error) {
 			return fmt.Errorf("listen for agents and clients: %w", err)
 		}
 	}
-	// With a network handed in, nothing is opened on the machine's own.
+	// Open no real port if the caller supplies the network.
 	if n.http == nil && o.API == nil && n.config.HTTP.Listen != "" {
 		if n.http, err = net.Listen("tcp", n.config.HTTP.Listen); err != nil {
 			return fmt.Errorf("listen for metrics: %w", err)
@@ -217,7 +217,7 @@ func (n *Node) newWebhooks(o Options) (*webhook.Sender, error) {
 	})
 }
 
-// known are the nodes by the configuration.
+// known returns the nodes listed in the configuration.
 func (c Config) known() []ledger.Node {
 	var all []ledger.Node
 	for _, n := range c.Nodes {
@@ -226,8 +226,7 @@ func (c Config) known() []ledger.Node {
 	return all
 }
 
-// newID makes a random UUID: two nodes that never heard of each other must not give one id twice, nor a
-// witness that was restored.
+// newID returns a random UUID. Ids must be unique without coordination, across nodes and restores.
 func newID() pair.ID {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails
@@ -235,10 +234,10 @@ func newID() pair.ID {
 	return pair.ID(fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]))
 }
 
-// handover bounds how long a node that stops waits for another leader, and for its streams to end.
+// handover limits how long a node waits for a leadership transfer.
 const handover = 3 * time.Second
 
-// Run serves until ctx ends, hands the leadership over if it has it, and returns when everything has ended.
+// Run serves until ctx ends, transfers the leadership if this node has it, and returns after a full shutdown.
 func (n *Node) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -300,7 +299,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// handOver makes another node the leader before this one goes, so that nobody waits for an election.
+// handOver transfers the leadership before shutdown, which avoids waiting for an election timeout.
 func (n *Node) handOver(ctx context.Context) {
 	if n.store.State() != raftstore.Leader || len(n.store.Servers()) < 2 {
 		return
@@ -308,6 +307,6 @@ func (n *Node) handOver(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, handover)
 	defer cancel()
 	if err := n.store.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, raftstore.ErrNotLeader) {
-		n.log.WarnContext(ctx, "leadership not handed over", "error", err)
+		n.log.WarnContext(ctx, "leadership transfer failed", "error", err)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// pairPatience bounds how long a scrape waits for the leader's word; without a quorum there is none.
+// pairPatience limits how long a scrape waits for the pairs, which are unavailable without a quorum.
 const pairPatience = 2 * time.Second
 
-const onlyLeader = "Only the leader shows it: scrape all nodes."
+const onlyLeader = "Only the leader exports it: scrape all nodes."
 
-// pairMetrics are made at each scrape of the leader from what `witnessctl pair list` shows. Only the leader hears the
-// agents, so only it has them: a follower that repeated them would make each pair count three times.
+// pairMetrics are built on each scrape from the data behind `witnessctl pair list`. Only the leader receives
+// reports and exports them; if followers did too, each pair would be counted three times.
 //
-// They are made in the form in which they are written out. A registry would check, hash and sort each of the 18 series
-// of each of thousands of pairs, and leases lapse while that garbage is collected.
+// They bypass the registry, which would validate, hash and sort 18 series for each of thousands of pairs. Leases
+// would expire while that garbage is collected.
 type pairMetrics struct {
 	all []*dto.MetricFamily
 
@@ -30,7 +30,7 @@ type pairMetrics struct {
 	rto, rpo, outage, loss                  *family // its targets, and what a failover would cost
 	since, lasted, lost                     *family // its last change of primary
 	drilled, drillDone                      *family // its last drill
-	shared, nodesShared                     *family // what both hosts, and what nodes, may be lost with
+	shared, nodesShared                     *family // failure domains shared by hosts, and by nodes
 	primary, heard, serving, fence, restart *family // of each of its hosts
 	warning                                 *family // of each of their warnings
 	duplicate                               *family // of a host that has a copy
@@ -39,9 +39,9 @@ type pairMetrics struct {
 // family is the series of one gauge.
 type family dto.MetricFamily
 
-// add takes labels in the order of their names. Series share them.
+// add appends a series. The labels must be sorted by name, and may be shared between series.
 func (f *family) add(value float64, labels []*dto.LabelPair) {
-	series := &struct { // one piece of garbage instead of three
+	series := &struct { // one allocation instead of three
 		metric dto.Metric
 		gauge  dto.Gauge
 		value  float64
@@ -63,40 +63,38 @@ func newPairMetrics() *pairMetrics {
 	}
 	desc := func(name, help string) *family { return gauge("pair_"+name, help) }
 	m := &pairMetrics{
-		armed: desc("armed", "1 if the record lets the mirror take over by itself: right leased, mode automatic."),
+		armed: desc("armed", "1 if the pair is armed for automatic failover: right is leased and mode is automatic."),
 		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now."),
 		blocked: desc("failover_blocked_info",
 			"1 for the first reason why the pair would not fail over; absent while it would."),
-		held: desc("commits_held", "1 while the primary acknowledges a commit only when its mirror has it on disk; "+
-			"absent while that is not known."),
-		lag: desc("lag_bytes", "What the attached mirror has not confirmed yet of the primary's log; absent while that is "+
-			"not known, and for SQL Server."),
-		rto: desc("rto_seconds", "Target: how long clients may be without a primary."),
-		rpo: desc("rpo_seconds", "Target: how much time's worth of acknowledged commits may be lost."),
-		outage: desc("outage_estimate_seconds", "How long no host would serve if the primary's were lost now; while none "+
-			"serves, counted from when that began. Absent if there would be no failover."),
-		loss: desc("loss_estimate_seconds", "How much time's worth of acknowledged commits would be lost with the "+
-			"primary's host; absent if that is not known."),
+		held: desc("commits_held", "1 while commits wait for the mirror (synchronous replication); absent if unknown."),
+		lag: desc("lag_bytes", "Bytes of WAL or binlog that the connected mirror has not confirmed; absent if unknown "+
+			"and for SQL Server."),
+		rto: desc("rto_seconds", "Recovery time objective: the longest acceptable write downtime."),
+		rpo: desc("rpo_seconds", "Recovery point objective: the longest acceptable span of lost commits."),
+		outage: desc("outage_estimate_seconds", "Estimated write downtime if the primary's host failed now; during an "+
+			"outage, counted from its start. Absent if there would be no failover."),
+		loss: desc("loss_estimate_seconds", "Estimated span of acknowledged commits that would be lost with the "+
+			"primary's host; absent if unknown."),
 		since: desc("promotion_timestamp_seconds", "When the last failover or switchover was decided, or a later outage "+
 			"without one began; absent before the first."),
-		lasted: desc("promotion_outage_seconds", "How long no host served in the last failover, switchover or outage, to "+
-			"within a heartbeat; absent until the new primary serves."),
-		lost: desc("promotion_loss_seconds", "How much time's worth of acknowledged commits the last failover or switchover "+
-			"has lost at most; absent if that is not known."),
+		lasted: desc("promotion_outage_seconds", "Write downtime of the last failover, switchover or outage, to within "+
+			"a heartbeat; absent until the new primary accepts writes."),
+		lost: desc("promotion_loss_seconds", "Upper bound on the span of acknowledged commits lost in the last failover "+
+			"or switchover; absent if unknown."),
 		drilled: desc("drill_timestamp_seconds", "When the last drill began; absent before the first."),
-		drillDone: desc("drill_done", "1 if the last drill came to its end and lost nothing, 0 if not; absent before the "+
-			"first and while one is under way."),
-		shared: desc("shared_place_info", "1 for each place that both hosts are in and may be lost with, such as a rack; "+
-			"a site is none."),
-		nodesShared: gauge("shared_place_info", "1 for each place that several nodes are in and may "+
-			"be lost with; a site only if the nodes at others could not decide."),
+		drillDone: desc("drill_done", "1 if the last drill completed without data loss; absent before the first drill "+
+			"and during a drill."),
+		shared: desc("shared_place_info", "1 for each failure domain that both hosts share, such as a rack. Sites do "+
+			"not count."),
+		nodesShared: gauge("shared_place_info", "1 for each failure domain that several nodes share. A site counts only "+
+			"if losing it would cost the quorum."),
 		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
 		heard:   desc("host_heard", "1 if the host's agent is reporting, 0 if its report is overdue."),
-		serving: desc("host_serving", "1 if clients may write there as primary; absent while the host "+
-			"is not heard."),
-		fence: desc("host_fence_info", "1 for the level of the fence in force, by the host's last word."),
+		serving: desc("host_serving", "1 if the host accepts writes as the primary; absent while it is unreachable."),
+		fence:   desc("host_fence_info", "1 for the fence level in the host's last report."),
 		restart: desc("host_restart_pending_settings",
-			"Settings that wait for a restart of the host's database, by its last word."),
+			"Settings that need a database restart, according to the host's last report."),
 		warning:   desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
 		duplicate: desc("host_duplicate_info", "1 while a second machine runs under the host's name, with both addresses."),
 	}
@@ -104,7 +102,7 @@ func newPairMetrics() *pairMetrics {
 	return m
 }
 
-// gatherPairs is the metrics of one scrape; none if this node does not lead, or cannot be sure that it does.
+// gatherPairs returns the per-pair metrics of one scrape, or nil unless this node is the confirmed leader.
 func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 	ctx, cancel := context.WithTimeout(ctx, pairPatience)
 	defer cancel()
@@ -113,7 +111,7 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 		return nil
 	}
 	m := newPairMetrics()
-	told := map[string]bool{} // racks of two sites may have one name
+	told := map[string]bool{} // racks at two sites can have the same name
 	for _, shared := range s.SharedPlaces(ctx) {
 		if !told[shared.GetPlace()] {
 			m.nodesShared.add(1, []*dto.LabelPair{label("place", shared.GetPlace())})
@@ -139,7 +137,7 @@ func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {
 	if why := p.GetFailoverBlocked(); why != nil {
 		m.blocked.add(1, []*dto.LabelPair{name, label("reason", why.GetReason())})
 	}
-	// told leaves out what is not known at all; what is at least so much counts.
+	// Unknown values are omitted, but a lower bound is exported.
 	told := func(f *family, v *durationpb.Duration, open bool) {
 		if v.AsDuration() > 0 || !open {
 			gauge(f, v.AsDuration().Seconds())
@@ -212,7 +210,7 @@ func (m *pairMetrics) warnings(name, host *dto.LabelPair, list []*witnessv1.Warn
 	}
 }
 
-// fenceLevel keeps an agent from making series by its words.
+// fenceLevel maps unknown levels to one value, so that an agent cannot create arbitrary series.
 func fenceLevel(said string) string {
 	if slices.Contains([]string{"kernel", "gate", "watchdog", "engine"}, said) {
 		return said

@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// shakeTime bounds a handshake between nodes. A node that is slower would lose elections too.
+	// shakeTime limits a handshake between nodes. A slower node would also lose elections.
 	shakeTime = 2 * time.Second
-	// chance is many times what a handshake between nodes takes, and a small part of an election.
+	// chance is many times a normal handshake between nodes, and a small part of an election.
 	chance      = 50 * time.Millisecond
-	shakesOfOne = 32 // handshakes under way from one address
+	shakesOfOne = 32
 	shakesOfAll = 256
-	// connsOfOne bounds the connections with one node's certificate. The log keeps up to nine to each other node, and for
-	// a moment a few more.
+	// connsOfOne limits the connections per node certificate. Raft keeps up to nine to each other node, and
+	// briefly a few more.
 	connsOfOne = 32
 )
 
-// turnedRaft is why somebody was turned away at the port between nodes, in a metric.
+// turnedRaft is the reason label for connections rejected on the Raft port.
 const turnedRaft = "raft"
 
-// port makes the connections between nodes mutual TLS: both sides are nodes of this witness, and the one that
-// was dialed is the one that lives at the address, if that is known.
+// port adds mutual TLS to Raft's connections. Both sides must be nodes of this witness, and a dialed node must be
+// the member at that address, if one is known.
 //
-// The log gives a quarter of a megabyte to each connection that it accepts, before it has read a byte. So it is given
-// the connections of nodes only.
+// Raft allocates 256 KiB for each accepted connection before it reads anything, so only authenticated connections
+// are passed on.
 type port struct {
 	*admission.Listener
 	dial     func(address string, timeout time.Duration) (net.Conn, error)

@@ -46,7 +46,7 @@ func TestPredictions(t *testing.T) {
 			t.Errorf("%d of %d voters", m.GetVotersLeft(), m.GetVotersNeeded())
 		}
 		for lost, words := range map[string]string{
-			"": "no host of a pair and no node", "site=south/rack=4": "no node is in site=south/rack=4",
+			"": "no paired host or node", "site=south/rack=4": "no node is in site=south/rack=4",
 			"site=west": "no node is in site=west; known are site=north, site=south", "rack": "known are rack=4",
 			"power=1": "name those that you mean: site=north/power=1, site=south/power=1",
 		} {

@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// RecoverOptions say what [Recover] does. Without Alone and Backup it changes addresses if the configuration has other
-// ones than the log or if it has done so before, and otherwise acts as with Alone.
+// RecoverOptions select what [Recover] does. Without Alone and Backup it changes addresses if the configuration
+// differs from the Raft log or if it has done so before, and otherwise acts as with Alone.
 type RecoverOptions struct {
 	// Alone makes this node the only one of a new witness.
 	Alone bool
@@ -112,7 +112,7 @@ func (r *recovery) writeBackup() error {
 	return nil
 }
 
-// configuredNode is what the configuration says of a node.
+// configuredNode returns a node's configured addresses.
 func (c Config) configuredNode(id string) (ledger.Node, bool) {
 	if id == c.Node {
 		return ledger.Node{ID: id, RaftAddress: c.Raft.Advertise, APIAddress: c.API.Advertise}, true
@@ -176,7 +176,7 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	for _, stored := range r.state.Nodes() {
 		if n, ok := c.configuredNode(stored.ID); ok && n.APIAddress != stored.APIAddress && !r.options.Alone {
 			return fmt.Errorf("only API addresses have changed (%s), which needs no recovery: start the nodes, then run "+
-				"witnessctl node add --moved for each. If the other nodes are lost for good, use --alone", n.ID)
+				"witnessctl node add --moved for each. If the other nodes are permanently lost, use --alone", n.ID)
 		}
 	}
 	defaults := Options{DialAPI: r.options.DialAPI}
@@ -187,7 +187,7 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 			err = probe.identity.OutOfDate()
 		}
 		if err != nil {
-			return fmt.Errorf("cannot ask the other nodes, so nothing was changed: %w", err)
+			return fmt.Errorf("cannot contact the other nodes, so nothing was changed: %w", err)
 		}
 	}
 	answers, unclear := probe.ask(ctx, c.Node, slices.Concat(r.state.Nodes(), c.known()))
@@ -196,9 +196,9 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	}
 	if unclear != nil && !r.options.Alone {
 		return fmt.Errorf("other nodes may still run, so nothing was changed: their ports accept connections, but calls "+
-			"fail. Check the certificates; if these are no nodes of this witness, use --alone\n%w", unclear)
+			"fail. Check the certificates; if they are not nodes of this witness, use --alone\n%w", unclear)
 	}
-	return ctx.Err() // an interrupted question proves nothing
+	return ctx.Err() // an interrupted probe proves nothing
 }
 
 func (r *recovery) checkAnswers(answers []*witnessv1.GetStatusResponse) error {

@@ -26,7 +26,7 @@ const (
 	probeTimeout = 2 * time.Second
 	// duplicateInterval is how often a recovered node that is still alone asks its former peers.
 	duplicateInterval = time.Second
-	// sameStart is by how much two uptimes must differ to say which node started first.
+	// sameStart is the smallest difference in uptime that shows which node started first.
 	sameStart = 2 * time.Second
 
 	// duplicateFile keeps a node from starting again after it has given way to another witness. It holds the reason.
@@ -39,7 +39,8 @@ type nodeProbe struct {
 	dial     func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// ask returns the answers of the nodes other than self. unclear describes those that accept a connection and give none.
+// ask returns the status of the nodes other than self. unclear describes nodes that accept a connection but fail
+// the call.
 func (p nodeProbe) ask(
 	ctx context.Context, self string, nodes []ledger.Node,
 ) (answers []*witnessv1.GetStatusResponse, unclear error) {
@@ -122,8 +123,8 @@ func givesWay(self string, uptime time.Duration, other *witnessv1.GetStatusRespo
 	return lead > sameStart || lead > -sameStart && other.GetNode() < self
 }
 
-// stopIfDuplicate stops this node if recover or restore was run on several nodes, each of which then leads a witness of
-// its own. The first question is asked at the start, while rule R15 still keeps this node from deciding.
+// stopIfDuplicate stops this node if recover or restore was run on several nodes, each of which then leads its
+// own witness. The first probe runs at startup, while rule R15 still keeps this node from deciding.
 func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 	uptime := stopwatch()
 	alone := func() bool {
@@ -131,7 +132,7 @@ func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 		return len(members) == 1 && members[0].ID == n.config.Node
 	}
 	for n.ledger.Generation() > 0 && alone() && len(n.ledger.Nodes()) > 1 {
-		answers, _ := probe.ask(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.known())) // it asks again
+		answers, _ := probe.ask(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.known())) // retried
 		for _, other := range answers {
 			if !givesWay(n.config.Node, uptime(), other) {
 				continue

@@ -14,17 +14,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Restored says what Restore has made.
+// Restored describes the result of Restore.
 type Restored struct {
 	Generation uint64
 	Pairs      int
 }
 
-// Restore makes, from a backup and while the node is not running, the first node of a new witness (rule
-// R15). The node's data directory must be empty but for lost+found, backups and what a recovery has kept. The other
-// nodes are then started with empty directories and `join: true`, and added.
+// Restore creates the first node of a new witness from a backup (rule R15). The node must be stopped, and its
+// data directory must be empty except for lost+found, backups and files saved by a recovery. The other nodes are
+// then started with empty directories and `join: true`, and added.
 //
-// Generation 0 stands for the one that the clock gives, which is above all former ones if clocks are right.
+// If generation is 0, it is derived from the clock, and exceeds all earlier generations if the clocks are correct.
 func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (Restored, error) {
 	replacement := raftstore.Replacement{Dir: c.DataDir}
 	there, err := replacement.Contents()
@@ -46,7 +46,7 @@ func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (R
 	return restored, err
 }
 
-// namedFiles is how many of the files in the way of a restore are named.
+// namedFiles limits the files listed in the error about a non-empty directory.
 const namedFiles = 10
 
 // stageRestore prepares the new witness in a subdirectory of the data directory, and leaves all other files alone.
@@ -70,23 +70,24 @@ func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logge
 	return Restored{Generation: state.Generation(), Pairs: state.Count()}, nil
 }
 
-// clocksDiffer is by how much the clocks of two machines may.
+// clocksDiffer is the tolerated difference between two machines' clocks.
 const clocksDiffer = time.Minute
 
-// restoreEntry opens the new generation. A clock that is behind the backup would give one that was there before.
+// restoreEntry returns the entry that starts the new generation. It refuses a clock that is behind the backup,
+// which could reuse a generation.
 func restoreEntry(backup *ledger.Ledger, generation uint64, now time.Time) ([]byte, error) {
 	if generation == 0 {
 		for _, last := range backup.Events(ledger.EventFilter{Limit: 1, Newest: true}) {
 			if at := time.UnixMilli(last.At); at.After(now.Add(clocksDiffer)) {
-				return nil, fmt.Errorf("the clock of this machine says %s, and the backup has an event of %s: set the clock, "+
-					"or if that one was wrong, name a generation: see --help",
+				return nil, fmt.Errorf("this machine's clock shows %s, but the backup has an event at %s: set the clock, or "+
+					"pass --generation if the event's time is wrong; see --help",
 					now.UTC().Format(time.RFC3339), at.UTC().Format(time.RFC3339))
 			}
 		}
 		generation = ledger.NextGeneration(backup.Generation(), now)
 	}
 	if generation <= backup.Generation() || generation > pair.MaximumGeneration {
-		return nil, fmt.Errorf("generation %d: name one from %d to %d", generation, backup.Generation()+1,
+		return nil, fmt.Errorf("generation %d is out of range: use %d to %d", generation, backup.Generation()+1,
 			uint64(pair.MaximumGeneration))
 	}
 	return ledger.EncodeRestore(generation, now.UnixMilli()), nil

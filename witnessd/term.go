@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// lead is what this node does while it leads one term. It returns when all of that has ended.
+// lead runs the leader's tasks for one term, and returns when all of them have stopped.
 func (n *Node) lead(ctx context.Context, term uint64) {
 	var parts sync.WaitGroup
 	defer parts.Wait()
@@ -32,17 +32,17 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	// The term goes on, but nobody decides in it. Another node can, or nobody can.
-	n.log.ErrorContext(ctx, "term lost", "term", term, "error", err)
+	// This node still leads, but its arbiter has failed. Only another node can make decisions now.
+	n.log.ErrorContext(ctx, "arbiter failed; transferring leadership", "term", term, "error", err)
 	transfer, cancel := context.WithTimeout(ctx, handover)
 	defer cancel()
 	if failed := n.store.TransferLeadership(transfer, ""); failed != nil && ctx.Err() == nil {
-		n.onFault(fmt.Errorf("this node leads and cannot decide (%w), nor hand over: %w", err, failed))
+		n.onFault(fmt.Errorf("the leader can neither make decisions (%w) nor transfer the leadership: %w", err, failed))
 	}
 }
 
-// record writes down what happens while this node leads. If it cannot keep up, lines of the log are lost;
-// the history has them all the same.
+// record logs events while this node leads. If it falls behind, log lines are skipped; the history is still
+// complete.
 func (n *Node) record(ctx context.Context, w *ledger.Watch) {
 	for ; ctx.Err() == nil; w = n.ledger.Watch(ctx) {
 		for c := range w.Changes() {
@@ -53,7 +53,7 @@ func (n *Node) record(ctx context.Context, w *ledger.Watch) {
 	}
 }
 
-// leading is the term that this node leads, as the edge asks for it; nil: none.
+// leading implements rpc.Options.Leading. It avoids returning a nil pointer in a non-nil interface.
 func (n *Node) leading() (rpc.Term, <-chan struct{}) {
 	t, changed := n.arbiter.Term()
 	if t == nil {
@@ -62,13 +62,13 @@ func (n *Node) leading() (rpc.Term, <-chan struct{}) {
 	return t, changed
 }
 
-// registerNodes sees to it that the ledger names every member of the log, and this node as it is now: agents
-// and clients learn of nodes from there.
+// registerNodes ensures that the ledger lists every Raft member and this node's current addresses. Agents and
+// clients discover nodes from that list.
 func (n *Node) registerNodes(ctx context.Context) {
 	for _, want := range n.unregistered() {
 		if _, err := n.store.Propose(ctx, ledger.EncodeSetNode(want)); err != nil {
 			if ctx.Err() == nil {
-				n.log.WarnContext(ctx, "node not registered", "node", want.ID, "error", err)
+				n.log.WarnContext(ctx, "cannot register node", "node", want.ID, "error", err)
 			}
 			return
 		}
@@ -76,16 +76,16 @@ func (n *Node) registerNodes(ctx context.Context) {
 }
 
 const (
-	// raiseAgain is how soon a leader asks again what the other nodes read.
+	// raiseAgain is how often the leader checks which log format levels the other nodes support.
 	raiseAgain = 2 * time.Second
-	// raiseLate is after how many questions it is worth a line of the log, for nodes may still be starting, and
-	// raiseRemind after how many more it is worth another.
+	// The first warning is logged after levelWarnAfter checks, because nodes may still be starting. It is repeated
+	// every levelWarnEvery checks.
 	raiseLate   = 5
 	raiseRemind = 1000
 )
 
-// raise lets the log hold what this release has added to it, as soon as every node has said that it reads that:
-// a node that does not would stop. Once that is in the log nobody is asked again.
+// raise enables this release's log entries once every node supports them; an older node would stop at such an
+// entry. After the new level is committed, nodes are not checked again.
 func (n *Node) raise(ctx context.Context) {
 	for asked := 1; n.ledger.Level() < ledger.Level; asked++ {
 		silent := n.rpc.NotReading(ctx, ledger.Level)
@@ -94,12 +94,12 @@ func (n *Node) raise(ctx context.Context) {
 			return
 		case len(silent) == 0:
 			if _, err := n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level)); err == nil {
-				n.log.InfoContext(ctx, "every node reads the log's new entries", "log_level", ledger.Level)
+				n.log.InfoContext(ctx, "Raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
 		case asked%raiseRemind == raiseLate:
-			n.log.WarnContext(ctx, "some functions wait until every node is up and of this release: start or upgrade the "+
-				"nodes that are not, or remove them with witnessctl node remove",
+			n.log.WarnContext(ctx, "some features are disabled until every node is up and runs this release: start or "+
+				"upgrade the listed nodes, or remove them with witnessctl node remove",
 				"nodes", strings.Join(silent, ", "), "missing", strings.Join(withheld(n.ledger.Level()), ", "))
 		}
 		select {
@@ -109,18 +109,18 @@ func (n *Node) raise(ctx context.Context) {
 	}
 }
 
-// withheld is what does not work while the log is at a level.
+// withheld lists the features that are unavailable at a log format level.
 func withheld(level uint32) []string {
-	missing := []string{"figures of outages in the history", "recording a break glass"}
+	missing := []string{"outage durations in the history", "recording break-glass overrides"}
 	if level < 4 {
-		missing = append(missing, "drains of hosts", "campaigns", "drills")
+		missing = append(missing, "host drains", "campaigns", "drills")
 	}
 	if level < 3 {
-		missing = append(missing, "settings and login rules for both hosts of a pair", "pair restart", "targets of pairs",
-			"places of hosts")
+		missing = append(missing, "shared settings and pg_hba.conf rules", "pair restart", "RTO and RPO targets",
+			"host failure domains")
 	}
 	if level < 2 {
-		missing = append(missing, "changes in the history with who asked for them", "enrolment tokens", "labels of pairs")
+		missing = append(missing, "audit records", "enrollment tokens", "pair labels")
 	}
 	if level < 1 {
 		missing = append(missing, "webhooks")

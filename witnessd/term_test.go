@@ -53,8 +53,8 @@ func TestMissingNodeIsNamed(t *testing.T) {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}
 		w.net.HealAll()
-		w.until("every node reads the log", 10*time.Second, func() bool {
-			return len(said.with("every node reads the log's new entries")) == 1
+		w.until("Raft log format upgraded", 10*time.Second, func() bool {
+			return len(said.with("Raft log format upgraded: every node supports it")) == 1
 		})
 	})
 }

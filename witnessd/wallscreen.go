@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// wallScreen is the console for whoever reaches http.listen: it shows all that a node may read, and changes nothing. It
-// asks over the API, as any other client, by which it also finds the leader.
+// wallScreen is the read-only console on http.listen. It shows anyone who can connect everything that a node may
+// read. It uses the API like any other client, which also routes its calls to the leader.
 type wallScreen struct {
 	*console.Console
 	api *grpc.ClientConn
@@ -31,7 +31,7 @@ func (n *Node) newWallScreen(o Options) (*wallScreen, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare the console: %w", err)
 	}
-	// A page of another site must not be able to read this one under a name that leads here.
+	// Accept only this node's own host names, to prevent DNS rebinding.
 	var names []string
 	if name, err := os.Hostname(); err == nil {
 		names = append(names, name)

@@ -10,13 +10,13 @@ import (
 
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "config", Short: "Look at the configuration", Args: usage(cobra.NoArgs),
+		Use: "config", Short: "check the configuration or print example files", Args: usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	var path string
 	check := &cobra.Command{
 		Use:   "check",
-		Short: "Check the configuration file and print what is in force, defaults included",
+		Short: "validate the configuration file and print it with defaults filled in",
 		Args:  usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := load(path)
@@ -28,18 +28,18 @@ func configCommand() *cobra.Command {
 				return err
 			}
 			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-			cmd.PrintErrf("%s is valid; this is in force, defaults included\n", path)
+			cmd.PrintErrf("%s is valid; this is the effective configuration, including defaults\n", path)
 			return err
 		},
 	}
-	check.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
+	check.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.AddCommand(check,
-		prints("example", "Print an annotated configuration, with every key and its default", deploy.NodeConfig),
-		prints("unit", "Print the systemd unit that runs a node", deploy.NodeUnit))
+		prints("example", "print an annotated configuration with every key and its default", deploy.NodeConfig),
+		prints("unit", "print the systemd unit for a node", deploy.NodeUnit))
 	return cmd
 }
 
-// prints makes a command that prints a file of an installation.
+// prints returns a command that prints a fixed text.
 func prints(use, short, text string) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: usage(cobra.NoArgs),

@@ -1,4 +1,4 @@
-// Command witnessd is one node of the witness: three of them decide together which host of a pair may serve.
+// Command witnessd runs one Raft node of the witness, which decides which host of a database pair may accept writes.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 const (
 	exitFailed = 1
 	exitConfig = 2
-	// exitDisk: the disk hangs or fails. A supervisor may start the node again at once.
+	// exitDisk means that the disk hangs or fails. A supervisor may restart the node immediately.
 	exitDisk = 75
 )
 
@@ -44,18 +44,21 @@ func exitCode(err error) int {
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "witnessd",
-		Short: "One node of a witness for automatic failover of database pairs",
-		Long: `witnessd is one of the three (or five) nodes of a witness. Together they decide, for any number of
-database pairs, which host may serve.
+		Short: "run one node of a Raft witness for automatic database failover",
+		Long: `witnessd is one of the three (or five) Raft nodes of a witness. For any number of database pairs, each a
+primary and its synchronous standby (the mirror), the nodes decide together which host may accept writes.
 
-Exit codes: 0 stopped when told to, 1 failed, 2 wrong usage or configuration,
-75 the node's disk hangs or fails: start it again, and look at the disk.`,
+Exit codes:
+  0   success, or stopped by a signal
+  1   failure
+  2   invalid usage or configuration
+  75  the node's disk hangs or fails: restart the node and check the disk`,
 		Version:       version.Line("witnessd"),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args: usage(func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("there is no command %q; see witnessd --help", args[0])
+				return fmt.Errorf("unknown command %q; see witnessd --help", args[0])
 			}
 			return nil
 		}),
@@ -63,7 +66,7 @@ Exit codes: 0 stopped when told to, 1 failed, 2 wrong usage or configuration,
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.SetFlagErrorFunc(func(at *cobra.Command, err error) error {
-		if at == cmd { // it has none but --version: those of a node are meant
+		if at == cmd { // the root has only --version, so the flag was probably meant for run
 			err = fmt.Errorf("%w; to run a node: witnessd run --config FILE", err)
 		}
 		return &configError{err}
@@ -72,7 +75,7 @@ Exit codes: 0 stopped when told to, 1 failed, 2 wrong usage or configuration,
 	return cmd
 }
 
-// usage makes what is wrong with the arguments the caller's to mend.
+// usage makes an argument check fail with the exit code for usage errors.
 func usage(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {

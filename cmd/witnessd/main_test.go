@@ -30,7 +30,7 @@ func TestCommands(t *testing.T) {
 		{"config", []string{"config"}, 0, "check"},
 		{"config example", []string{"config", "example"}, 0, "# The name of this node"},
 		{"config unit", []string{"config", "unit"}, 0, "ExecStart=/usr/bin/witnessd run"},
-		{"unknown command", []string{"frob"}, exitConfig, `no command "frob"`},
+		{"unknown command", []string{"frob"}, exitConfig, `unknown command "frob"`},
 		{"unknown command below", []string{"config", "frob"}, exitConfig, "unknown command"},
 		{"unknown flag", []string{"run", "--frob"}, exitConfig, "unknown flag"},
 		{"run left out", []string{"--config", example}, exitConfig, "witnessd run --config"},

@@ -12,18 +12,19 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-const recoverHelp = `Make a working witness from the data of this node when no leader can be elected any more.
-Stop the node first, and run this as the user that it runs as. No data is deleted, and the command can be repeated if
-it is interrupted. It does one of three things:
+const recoverHelp = `Rebuild a working witness from this node's data when no leader can be elected.
 
-Addresses have changed: write the new ones into "nodes", "listen" and "advertise" of every node's configuration, run
-this on EVERY node, and start them. The witness stays the same and loses nothing. This is done whenever the
-configuration gives a member another Raft address than the log, and on every later run without --alone.
+Stop the node first, and run this command as the node's user. It deletes no data, and can be repeated if it is
+interrupted. It has three modes:
 
-A majority of the nodes is lost for good: run this on ONE surviving node and start it. It becomes the only node of a new
-witness; add others with "witnessctl node add". This is done if no address was ever changed, or with --alone, and is
-refused while another node answers. The node may have missed the latest changes, so as after a restore the witness
-decides nothing for a pair until both agents have reported and one lease has passed.
+Addresses have changed: update "nodes", "listen" and "advertise" in every node's configuration, run this command on
+EVERY node, and start them. The witness keeps its identity and loses nothing. This mode applies if a member's configured
+Raft address differs from the stored one, and on every later run without --alone.
+
+A majority of the nodes is permanently lost: run this command on ONE surviving node and start it. It becomes the only
+node of a new witness; add others with "witnessctl node add". This mode applies with --alone, or if no address was ever
+changed. It is refused while another node is reachable. The node may have missed the latest changes, so, as after a
+restore, the witness makes no decision for a pair until both agents have reported and one lease period has passed.
 
 --backup FILE only writes a backup for "witnessd restore".
 
@@ -34,14 +35,14 @@ func recoverCommand() *cobra.Command {
 	var insecure bool
 	var options witnessd.RecoverOptions
 	cmd := &cobra.Command{
-		Use:   "recover [--alone | --backup FILE]",
-		Short: "Recover from lost nodes or changed addresses, on a stopped node",
+		Use:   "recover [--alone | --backup file]",
+		Short: "recover a stopped node after quorum loss or an address change",
 		Long:  recoverHelp,
 		Args:  usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
-				return &configError{errors.New("--backup needs a file name, and does not go with --alone")}
+				return &configError{errors.New("--backup needs a file name and cannot be combined with --alone")}
 			case options.Generation != 0 && !options.Alone:
 				return &configError{errors.New("--generation needs --alone")}
 			}
@@ -63,11 +64,12 @@ func recoverCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.Flags().BoolVar(&options.Alone, "alone", false, "make this node the only one, even if addresses have changed")
-	cmd.Flags().StringVar(&options.Backup, "backup", "", "write a backup to this new file and change nothing")
-	cmd.Flags().Uint64Var(&options.Generation, "generation", 0, "with --alone: as in witnessd restore")
-	cmd.Flags().BoolVar(&insecure, "insecure", false, "for a node that runs with --insecure (for tests only)")
+	cmd.Flags().StringVar(&options.Backup, "backup", "", "write a backup to this new `file` and change nothing")
+	cmd.Flags().Uint64Var(&options.Generation, "generation", 0, "with --alone, the generation `number` as in "+
+		"witnessd restore")
+	cmd.Flags().BoolVar(&insecure, "insecure", false, "recover a node that runs with --insecure (for tests only)")
 	return cmd
 }
 
@@ -75,13 +77,13 @@ const afterAddresses = `next:
   1. Run witnessd recover on every other node, with the same addresses under "nodes".
   2. Start the nodes; witnessctl status shows their leader.
   3. Put the new addresses into witness.endpoints of each agent, and restart it.
-If the other nodes are lost for good, run witnessd recover --alone instead.
+If the other nodes are permanently lost, run witnessd recover --alone instead.
 `
 
 const afterAlone = `next:
   1. Do NOT run witnessd recover on another node. On any that comes back: systemctl disable --now witnessd, and move its
      data directory away.
-  2. Start %s. It leads alone; witnessctl status shows it.
+  2. Start %s. It becomes the leader; check with witnessctl status.
   3. On each new node: "join: true" and no "nodes" in its configuration, an empty data directory,
      systemctl enable --now witnessd, then witnessctl node add. Drop lost nodes with witnessctl node remove.
   4. witnessctl pair list and pair explain show what each pair waits for.

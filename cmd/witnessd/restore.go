@@ -11,12 +11,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// restored names what must be done next, in that order: an old node that starts again in between has the old history.
+// restored lists the next steps. Their order matters: an old node that restarts in between still has the old
+// history.
 const restored = `restored %d pairs into %s, generation %d
 next:
-  1. On every other node: systemctl disable --now witnessd, and move its data directory away. On its old directory it
-     would go on with the old witness.
-  2. Start %s. It leads alone; witnessctl status shows it.
+  1. On every other node: systemctl disable --now witnessd, and move its data directory away. With its old data it
+     would resume the old witness.
+  2. Start %s. It becomes the leader; check with witnessctl status.
   3. On every other node: "join: true" and no "nodes" in its configuration, systemctl enable --now witnessd, then
      witnessctl node add.
   4. witnessctl pair list and pair explain show what each pair waits for.
@@ -27,30 +28,30 @@ func restoreCommand() *cobra.Command {
 	var generation uint64
 	var insecure bool
 	cmd := &cobra.Command{
-		Use:   "restore --snapshot FILE [--identity KEYFILE]",
-		Short: "Make the first node of a new witness from a backup",
-		Long: `Make the first node of a new witness from a periodic backup or one of "witnessctl snapshot". If a node
-still has its data, "witnessd recover" is simpler and loses less. First stop and disable the nodes that are left, and
-move their data directories away: on its old directory a node goes on with the old witness, also after a reboot.
+		Use:   "restore --snapshot file [--identity keyfile]",
+		Short: "create the first node of a new witness from a backup",
+		Long: `Create the first node of a new witness from a periodic backup or from "witnessctl snapshot". If a node
+still has its data, "witnessd recover" is simpler and loses less. First stop and disable all remaining nodes, and move
+their data directories away: a node that starts with its old data, for example after a reboot, resumes the old witness.
 
-A backup that was encrypted (--encrypt-to) needs the file with the secret key, as age-keygen has made it, mode 0600:
---identity KEYFILE. The backup is decrypted while it is read and never lies plain on disk. Bring the key for the
-restore only, and take it away again.
+An encrypted backup (--encrypt-to) needs --identity with the secret key file from age-keygen, mode 0600. The backup is
+decrypted while it is read, and no plaintext copy is written. Remove the key from this machine after the restore.
 
-The data directory must be empty but for lost+found and backups. Start this node afterwards; it leads alone. Then start
-the other nodes with empty data directories, "join: true" and no "nodes", and add each with "witnessctl node add".
+The data directory must be empty except for lost+found and backups. Start this node afterwards; it becomes the leader.
+Then start the other nodes with empty data directories, "join: true" and no "nodes", and add each with
+"witnessctl node add".
 
-Each restore begins a generation, the first part of every revision from then on. It must be above that of every
-former restore, for agents remember revisions, and it comes from the clock: the minutes since 2025 began. If "pair
-explain" says AGENT_AHEAD_OF_RECORD after a restore, a clock was wrong, or two restores lay within one minute: restore
-again, with a --generation above the first part of the revision that the agent remembers.
+Each restore starts a generation, which is the first part of every later revision. Agents remember revisions, so it must
+be higher than that of every earlier restore. The default is the number of minutes since the start of 2025. If
+"witnessctl pair explain" shows AGENT_AHEAD_OF_RECORD afterwards, a clock was wrong or two restores ran within a minute:
+restore again with a --generation above the first part of the agent's revision.
 
-A restored witness may have forgotten failovers. It therefore decides nothing for a pair until one longest
-lease has passed and both agents have reported what they remember; see "witnessctl pair explain".`,
+The backup may predate some failovers. The witness therefore makes no decision for a pair until its longest lease has
+expired and both agents have reported their state; see "witnessctl pair explain".`,
 		Args: usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot == "" {
-				return &configError{errors.New("name the backup with --snapshot FILE")}
+				return &configError{errors.New("specify the backup with --snapshot FILE")}
 			}
 			c, err := load(path)
 			if err != nil {
@@ -78,11 +79,12 @@ lease has passed and both agents have reported what they remember; see "witnessc
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
-	cmd.Flags().StringVar(&snapshot, "snapshot", "", "backup to restore")
-	cmd.Flags().StringVar(&identity, "identity", "", "file with the secret key of an encrypted backup")
-	cmd.Flags().Uint64Var(&generation, "generation", 0, "generation to begin, if the clock's will not do")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
+	cmd.Flags().StringVar(&snapshot, "snapshot", "", "backup `file` to restore")
+	cmd.Flags().StringVar(&identity, "identity", "", "age `keyfile` with the secret key of an encrypted backup")
+	cmd.Flags().Uint64Var(&generation, "generation", 0, "generation `number` to use instead of the one derived from "+
+		"the clock")
 	cmd.Flags().BoolVar(&insecure, "insecure", false,
-		"for a node that will run with --insecure, which no other directory is opened with (for tests only)")
+		"restore for a node that will run with --insecure (for tests only)")
 	return cmd
 }

@@ -15,7 +15,7 @@ import (
 // defaultConfig is where packages install the configuration.
 const defaultConfig = "/etc/witnessd/witnessd.yaml"
 
-// configError marks what the user must mend on the command line or in the configuration.
+// configError marks an error in the command line or the configuration.
 type configError struct{ err error }
 
 func (e *configError) Error() string { return e.err.Error() }
@@ -34,13 +34,14 @@ func runCommand() *cobra.Command {
 	var insecure bool
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Run this node until it is told to stop",
-		Long: `Run this node until SIGTERM or SIGINT. A node that leads hands over to another one first, so that
-nobody notices: restart the nodes one after the other, each when the one before is back. It goes on when the session
-ends that has started it (SIGHUP): certificates and lists are read anew by themselves, the configuration at a start.
+		Short: "run this node until it is stopped",
+		Long: `Run this node until SIGTERM or SIGINT. The leader transfers leadership before it exits, so a rolling restart
+causes no downtime: restart one node at a time, and wait until it is back.
 
-A data directory that was begun with --insecure is never opened without it, nor the other way round: docs/operations.md
-says how a witness gets from there to TLS.`,
+SIGHUP is ignored. Certificates and revocation lists are reloaded automatically; configuration changes need a restart.
+
+A data directory that was created with --insecure can only be opened with --insecure, and vice versa. To move a witness
+to TLS, see docs/operations.md.`,
 		Args: usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Outlive()
@@ -61,14 +62,14 @@ says how a witness gets from there to TLS.`,
 			return n.Run(cmd.Context())
 		},
 	}
-	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration file")
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.Flags().BoolVar(&insecure, "insecure", false,
-		"no TLS: whoever reaches a port may pretend to be anybody (for tests only)")
+		"disable TLS: anyone who can reach a port has full access (for tests only)")
 	return cmd
 }
 
-// fault ends the process without closing anything: what would be waited for is what hangs.
+// fault exits without closing anything, because closing would wait for the hung disk.
 func fault(err error) {
-	fmt.Fprintln(os.Stderr, "witnessd: this node must not go on:", err)
+	fmt.Fprintln(os.Stderr, "witnessd: this node cannot continue:", err)
 	os.Exit(exitDisk)
 }

@@ -4,15 +4,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// readAnew follows the ledger again after the term has missed changes. A pair that has changed meanwhile begins as in a
-// new term (rule R4): what was heard and granted before belongs to a record that is over, and so does what was proposed
-// for it, because every command names the revision it was decided on.
+// readAnew reloads the ledger after the term has missed changes. A pair that changed meanwhile starts over as in
+// a new term (rule R4). Its earlier reports and leases belong to an outdated record, and so do its proposals,
+// because every command names the revision that it is based on.
 func (t *Term) readAnew() {
-	t.watch = t.Ledger.Watch(t.ctx) // before the look, so that no change falls between
+	t.watch = t.Ledger.Watch(t.ctx) // before reading, so that no change is missed
 	records := t.Ledger.Pairs()
 	t.read()
-	t.Logger.Warn("too many changes at once: pairs are read anew", "term", uint64(t.number), "pairs", len(records))
-	t.campaigns.look = 0 // one may have begun
+	t.Logger.Warn("too many changes at once; reloading all pairs", "term", uint64(t.number), "pairs", len(records))
+	t.campaigns.look = 0 // a campaign may have started
 	there := make(map[pair.ID]bool, len(records))
 	for _, r := range records {
 		there[r.ID] = true
@@ -41,15 +41,15 @@ func (t *Term) readAnew() {
 	}
 }
 
-// overlook ends a pair's wait for a change that is among those which the term has missed: a note, for it leaves the
-// revision as it is. A pair that waited on would decide nothing any more.
+// overlook clears a pending proposal whose commit the term has missed. This applies to notes, which leave the
+// revision unchanged. Otherwise the pair would wait forever and decide nothing.
 func (t *Term) overlook(ps *pairState) {
 	if ps.applied != 0 && ps.applied <= t.watch.Index() && ps.watch.Pending.Active {
 		t.step(ps, pair.Dropped{})
 	}
 }
 
-// letGo forgets a pair that was removed, or is not as the term holds it any more.
+// letGo drops the state of a pair that was removed or must be reloaded.
 func (t *Term) letGo(ps *pairState) {
 	ps.forgotten = true
 	delete(t.pairs, ps.record.ID)

@@ -13,17 +13,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The errors that callers tell apart, with errors.Is. A rule that says no is a *pair.Refusal instead.
+// Errors for use with errors.Is. A request that violates a rule fails with a *pair.Refusal instead.
 var (
-	// ErrNotLeading means that this node does not lead, or that its term ended before the answer was sure.
-	// Nothing was changed.
-	ErrNotLeading = errors.New("this node does not lead")
-	// ErrBusy means that too many questions are waiting. Nothing was changed.
-	ErrBusy = errors.New("too many questions are waiting")
-	// ErrNotProposed is what a Log wraps around the reason why an entry certainly is not in the log.
+	// ErrNotLeading means that this node is not the leader, or that its term ended before the request was
+	// confirmed. Nothing was changed.
+	ErrNotLeading = errors.New("this node is not the leader")
+	// ErrBusy means that too many requests are queued. Nothing was changed.
+	ErrBusy = errors.New("too many requests are queued")
+	// ErrNotProposed is wrapped by a Log's error if the entry is certainly not in the log.
 	ErrNotProposed = errors.New("the entry was not proposed")
-	// ErrOutcomeUnknown means that a change was proposed and that it may or may not come to pass.
-	ErrOutcomeUnknown = errors.New("it is not known whether the change was accepted")
+	// ErrOutcomeUnknown means that a change was proposed and may or may not be committed.
+	ErrOutcomeUnknown = errors.New("the change may or may not have been applied")
 	// ErrUnknownPair means that no pair has this name or id.
 	ErrUnknownPair = errors.New("no such pair")
 )
@@ -33,19 +33,19 @@ type Log interface {
 	// Propose returns the ledger's result once the entry is applied on this node. An error that does not
 	// wrap ErrNotProposed means that the outcome is unknown.
 	Propose(ctx context.Context, entry []byte) (any, error)
-	// Mark, Confirmed and ConfirmChanged are those of raftstore: a question that took its mark when it
-	// arrived may be answered once Confirmed has reached the mark. That leading is false is final.
+	// Mark, Confirmed and ConfirmChanged are as in raftstore: a request takes a mark on arrival, and may be
+	// answered once Confirmed has reached that mark. Once leading is false, it stays false for that term.
 	Mark() uint64
 	Confirmed(term uint64) (mark uint64, leading bool)
 	ConfirmChanged() <-chan struct{}
-	// Hurry has the next confirmation begin now, and does not wait for it.
+	// Hurry starts the next confirmation round now, without waiting for it.
 	Hurry()
 }
 
-// Observer is told what happens, for metrics. Its methods are called by several goroutines and must not block.
+// Observer receives events for metrics. Its methods are called concurrently and must not block.
 type Observer interface {
-	// HeartbeatTaken or HeartbeatDropped is called for each heartbeat that reaches this leader. It is dropped when a
-	// newer one of the same session comes before it was heard.
+	// HeartbeatTaken or HeartbeatDropped is called for each heartbeat that reaches this leader. A heartbeat is
+	// dropped if a newer one of the same session arrives before it is handled.
 	HeartbeatTaken()
 	HeartbeatDropped()
 	// Answered is called for each answer, with the time since the heartbeat's receipt.
@@ -56,7 +56,7 @@ type Observer interface {
 	PutOff(kind string)
 }
 
-// Options say what an arbiter works with. All but Nodes, ChangesAtOnce, Fence, Observer and Logger are needed.
+// Options configure an Arbiter. Nodes, ChangesAtOnce, Fence, Observer and Logger are optional.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -64,11 +64,11 @@ type Options struct {
 	Clock func() pair.Instant
 	// Wall is the wall clock in milliseconds, for the history only.
 	Wall func() int64
-	// NewID makes an id that was never given to a pair before.
+	// NewID returns a pair id that has never been used.
 	NewID func() pair.ID
 	// Nodes returns the nodes of the witness without blocking, for the safety check of a drain.
 	Nodes func() []pair.Node
-	// ChangesAtOnce is for how many pairs a change may be under way before others wait in the queue; 0: any number.
+	// ChangesAtOnce limits how many pairs can have a change in flight; the others are queued. 0 means no limit.
 	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing
 	// command is configured.
@@ -98,20 +98,20 @@ func New(o Options) *Arbiter {
 	return &Arbiter{options: o, changed: make(chan struct{})}
 }
 
-// Serve decides until ctx ends or leadership is found to be lost; then it returns nil. It must be called after a
-// barrier of the term was applied to the ledger, and never twice at once. With an error this node still leads
-// but nobody decides: the caller should give the leadership away.
+// Serve runs one term, and returns nil when ctx ends or the leadership is lost. It must be called after the
+// term's barrier was applied to the ledger, and never concurrently. After an error this node still leads but
+// makes no decisions, so the caller should transfer the leadership.
 func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	t := begin(ctx, a.options, number)
 	a.set(t)
-	a.options.Logger.InfoContext(ctx, "term begun", "term", uint64(number), "pairs", len(t.pairs))
+	a.options.Logger.InfoContext(ctx, "leader term started", "term", uint64(number), "pairs", len(t.pairs))
 	err := t.run()
 	a.set(nil)
 	cancel()
 	t.close()
-	a.options.Logger.InfoContext(ctx, "term ended", "term", uint64(number))
+	a.options.Logger.InfoContext(ctx, "leader term ended", "term", uint64(number))
 	return err
 }
 
@@ -130,7 +130,7 @@ func (a *Arbiter) Term() (*Term, <-chan struct{}) {
 	return a.term, a.changed
 }
 
-// blind is the observer of those who need none.
+// blind is the default Observer.
 type blind struct{}
 
 func (blind) HeartbeatTaken()        {}

@@ -11,35 +11,35 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Ask is an operator's wish for a pair.
+// Ask is an admin request to change a pair.
 type Ask struct {
 	Pair string // name or id
-	// Revision and Epoch are what the operator decided on; zero means "whatever it is now".
+	// Revision and Epoch are the values that the operator expects. Zero matches any value.
 	Revision pair.Revision
 	Epoch    pair.Epoch
-	// Limits are labels: whoever asks may touch only pairs that carry all of them.
+	// Limits are the caller's labels. The request may affect only pairs that have all of them.
 	Limits []string
 	Wish   pair.Wish
 }
 
-// Reply is what became of a wish that was not refused.
+// Reply is the result of an admin request.
 type Reply struct {
 	Live      Live
 	Procedure string        // id of the procedure that was started; else empty
 	Created   bool          // Create: the pair is new
-	BasedOn   pair.Revision // what the wish was decided on; also of one that was refused
+	BasedOn   pair.Revision // the revision that the request was evaluated on; also set after a refusal
 }
 
-// inquiry is somebody who waits for a reply.
+// inquiry is an admin request whose caller waits for the result.
 type inquiry struct {
 	token   uint64
 	basedOn pair.Revision
 	hear    func(*inquiry)
-	taken   atomic.Bool  // by the loop, which hears it, or by its asker, who gives up first
-	done    chan replied // has room for one
+	taken   atomic.Bool  // by the loop to run it, or by the caller to cancel it
+	done    chan replied // capacity 1
 }
 
-// take is true for one of the two who take an inquiry: what nobody waits for is not heard.
+// take returns true only once, to the loop or to the caller, so that a canceled call never runs.
 func (q *inquiry) take() bool { return q.taken.CompareAndSwap(false, true) }
 
 type replied struct {
@@ -48,7 +48,7 @@ type replied struct {
 	err   error
 }
 
-// reply may be called on nil, when nobody waits, and more than once; the first counts.
+// reply sends the result. It may be called on nil and repeatedly; the first result wins.
 func (q *inquiry) reply(r Reply, err error) {
 	if q != nil {
 		r.BasedOn = q.basedOn
@@ -66,8 +66,8 @@ func (q *inquiry) end(r replied) {
 	}
 }
 
-// ask runs a question on the loop after its confirmation. A refusal by a leader that was deposed long ago
-// would be as wrong as a grant.
+// ask runs handle on the loop once a quorum has confirmed the leadership. Refusals need that too: one from a
+// deposed leader would be as wrong as a grant.
 func (t *Term) ask(ctx context.Context, hear func(*inquiry)) (replied, error) {
 	q := &inquiry{hear: hear, done: make(chan replied, 1)}
 	mark := t.Log.Mark()
@@ -84,7 +84,8 @@ func (t *Term) ask(ctx context.Context, hear func(*inquiry)) (replied, error) {
 		return r, r.err
 	case <-ctx.Done():
 		if q.take() {
-			return replied{}, &pair.Refusal{Reason: ReasonGivenUp, Detail: "the asker gave up before it was heard"}
+			return replied{}, &pair.Refusal{Reason: ReasonGivenUp, Detail: "the caller canceled the request before it was " +
+				"handled"}
 		}
 		return replied{}, fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 	case <-t.done:
@@ -100,7 +101,7 @@ func (t *Term) ask(ctx context.Context, hear func(*inquiry)) (replied, error) {
 	return replied{}, ErrOutcomeUnknown
 }
 
-// Ask asks for a wish of an operator. The error is a *pair.Refusal if a rule says no.
+// Ask runs an admin request and waits for its result. The error is a *pair.Refusal if a rule forbids it.
 func (t *Term) Ask(ctx context.Context, a Ask) (Reply, error) {
 	r, err := t.askUntilRefreshed(ctx, func(q *inquiry) {
 		ps := t.find(a.Pair)
@@ -123,13 +124,13 @@ func (t *Term) Ask(ctx context.Context, a Ask) (Reply, error) {
 		t.step(ps, pair.Ask{Token: q.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
 		ps.asked = nil
 		if ps.waiter == nil {
-			t.unclaim(ps) // it was refused, and nobody else waits
+			t.unclaim(ps) // refused, and no other request is pending
 		}
 	})
 	return r.reply, err
 }
 
-// prepare looks at what a pair by itself cannot know: the other pairs, and what is configured.
+// prepare checks and completes a request with state outside its pair: other pairs, drains and the configuration.
 func (t *Term) prepare(ps *pairState, a *Ask) *pair.Refusal {
 	switch wish := a.Wish.(type) {
 	case pair.WishSwitchover:
@@ -166,7 +167,7 @@ func (t *Term) find(nameOrID string) *pairState {
 	return t.pairs[pair.ID(nameOrID)]
 }
 
-// unknown says that no pair has the name or id, or that the one that had it was removed.
+// unknown returns the error for a pair that does not exist or was removed.
 func (t *Term) unknown(nameOrID string) error {
 	if r, ok := t.Ledger.Pair(pair.ID(nameOrID)); ok && r.Stage == pair.StageRemoved {
 		return &pair.Refusal{Reason: pair.ReasonRemoved, Detail: fmt.Sprintf("pair %s was removed", r.Name)}
@@ -174,7 +175,7 @@ func (t *Term) unknown(nameOrID string) error {
 	return fmt.Errorf("%w: %s", ErrUnknownPair, nameOrID)
 }
 
-// replyTo passes on what the pair replied to the question being asked.
+// replyTo delivers the reply of pair.Step to the admin call that is being handled.
 func (t *Term) replyTo(ps *pairState, r pair.Reply) {
 	if ps.asked == nil || ps.asked.token != r.Token {
 		return
@@ -186,11 +187,10 @@ func (t *Term) replyTo(ps *pairState, r pair.Reply) {
 	ps.asked.reply(Reply{Live: t.live(ps)}, nil)
 }
 
-// defaultInstance is the name in the example of an agent's configuration.
+// defaultInstance is the instance name in the example agent configuration.
 const defaultInstance = "main"
 
-// choose names the instance of a member that names only its host: the only one there without a pair, or the one called
-// like the example.
+// choose fills in an omitted instance name: the host's only unpaired instance, or defaultInstance.
 func (t *Term) choose(m *pair.Member) *pair.Refusal {
 	if m.Instance != "" {
 		return nil
@@ -210,13 +210,13 @@ func (t *Term) choose(m *pair.Member) *pair.Refusal {
 		m.Instance = free[0]
 	default:
 		slices.Sort(free)
-		return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: fmt.Sprintf("name one: %s=%s", m.Host, free[0]),
+		return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: fmt.Sprintf("specify one: %s=%s", m.Host, free[0]),
 			Detail: fmt.Sprintf("host %s has several instances without a pair: %s", m.Host, strings.Join(free, ", "))}
 	}
 	return nil
 }
 
-// free refuses an instance that another pair has: two pairs would give it two orders.
+// free refuses an instance that belongs to another pair, because it would get conflicting orders.
 func (t *Term) free(m pair.Member, name string) *pair.Refusal {
 	other, taken := t.claims[place{m.Host, m.Instance}]
 	if !taken || other == name {
@@ -225,11 +225,11 @@ func (t *Term) free(m pair.Member, name string) *pair.Refusal {
 	return &pair.Refusal{
 		Reason: pair.ReasonHostConflict,
 		Detail: fmt.Sprintf("instance %s of host %s belongs to pair %s", m.Instance, m.Host, other),
-		Do:     "name another instance, or remove that pair first",
+		Do:     "choose another instance, or remove that pair first",
 	}
 }
 
-// claim keeps an instance for a pair whose change is about to be proposed.
+// claim reserves an instance for a pair whose change is about to be proposed.
 func (t *Term) claim(ps *pairState, m pair.Member) *pair.Refusal {
 	if bad := t.free(m, ps.record.Name); bad != nil {
 		return bad
@@ -240,7 +240,7 @@ func (t *Term) claim(ps *pairState, m pair.Member) *pair.Refusal {
 	return nil
 }
 
-// unclaim gives an instance free that the pair did not get.
+// unclaim releases the instance and the drill site that were reserved for a pending change.
 func (t *Term) unclaim(ps *pairState) {
 	ps.drills = false
 	if ps.claimed != (place{}) {
@@ -249,7 +249,7 @@ func (t *Term) unclaim(ps *pairState) {
 	}
 }
 
-// Create makes a new pair, or returns the pair that is there already and is of the same hosts.
+// Create creates a pair, or returns the existing pair if it has the same members and policy.
 func (t *Term) Create(ctx context.Context, spec pair.Create) (Reply, error) {
 	r, err := t.ask(ctx, func(q *inquiry) { t.create(q, spec) })
 	return r.reply, err
@@ -295,7 +295,7 @@ func (t *Term) create(q *inquiry, spec pair.Create) {
 	t.submit(outcome{pair: id, create: spec.Name, members: spec.Members}, ledger.EncodeCommand(c))
 }
 
-// complete names the instances that the operator did not. In a pair that is there already it is what it was.
+// complete fills in omitted instance names, from the existing pair if there is one.
 func (t *Term) complete(spec *pair.Create, there *pairState) *pair.Refusal {
 	for i := range spec.Members {
 		m := &spec.Members[i]
@@ -310,14 +310,14 @@ func (t *Term) complete(spec *pair.Create, there *pairState) *pair.Refusal {
 	return nil
 }
 
-// differs says what keeps an existing pair from being the one that is asked for. Roles and mode change in
-// the life of a pair, so they are not compared: `create` may be run again at any time.
+// differs refuses a spec that conflicts with the existing pair. Roles and mode change over time and are not
+// compared, so that create stays idempotent.
 func differs(r pair.Record, spec pair.Create) *pair.Refusal {
 	for _, m := range spec.Members {
 		if known, ok := r.Member(m.Host); !ok || known.Instance != m.Instance {
 			a, b := r.Members[0], r.Members[1]
 			return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "choose another name, or remove that pair first",
-				Detail: fmt.Sprintf("pair %s exists, of instance %s on %s and %s on %s",
+				Detail: fmt.Sprintf("pair %s already exists, with instance %s on %s and %s on %s",
 					r.Name, a.Instance, a.Host, b.Instance, b.Host)}
 		}
 	}
@@ -328,24 +328,24 @@ func differs(r pair.Record, spec pair.Create) *pair.Refusal {
 	return nil
 }
 
-// created ends the wait for a new pair.
+// created removes and returns the call that waits for a new pair, if any.
 func (t *Term) created(name string) *inquiry {
 	q := t.creating[name]
 	delete(t.creating, name)
 	return q
 }
 
-// settleCreate acts on the outcome of a proposal for a new pair that the ledger has not shown.
+// settleCreate handles the outcome of a create proposal that the ledger watch has not delivered.
 func (t *Term) settleCreate(out outcome) {
 	switch {
 	case out.err == nil && out.refusal == nil:
-		return // the ledger will show it
+		return // the ledger watch will deliver it
 	case out.err == nil:
 		t.created(out.create).reply(Reply{}, out.refusal)
 	case out.word() == "dropped":
 		t.created(out.create).reply(Reply{}, ErrBusy)
 	default:
-		// It may still come to be: its name and its instances stay taken until the term ends.
+		// It may still be committed, so its name and instances stay reserved until the term ends.
 		t.creating[out.create].reply(Reply{}, ErrOutcomeUnknown)
 		return
 	}

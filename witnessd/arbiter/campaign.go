@@ -9,18 +9,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// campaignGap is how often the term looks what there is to do for a campaign. Each step adds stepGap, for leases.
+// campaignGap is how often running campaigns are evaluated. Each step adds campaignStepDelay, so that large
+// campaigns leave time for leases.
 const campaignGap, stepGap = pair.Instant(100 * time.Millisecond), pair.Instant(200 * time.Microsecond)
 
-// campaigns is what a term remembers of the campaigns that are under way. What matters to the next one is recorded.
+// campaigns is a term's in-memory state of running campaigns. Everything that the next leader needs is in the
+// ledger.
 type campaigns struct {
 	watches map[string]campaign.Watch
-	// proposed holds those of which a change is under way.
+	// proposed holds the campaigns with a proposal in flight.
 	proposed map[string]bool
-	look     pair.Instant // when to look next; pair.Never: none is under way
+	look     pair.Instant // pair.Never if no campaign is running
 }
 
-// campaign lets each campaign that is under way come on.
+// campaign evaluates each running campaign and executes its next actions.
 func (t *Term) campaign() {
 	all := t.Ledger.Campaigns()
 	t.campaigns.look = pair.Never
@@ -50,7 +52,7 @@ func (t *Term) act(c campaign.Campaign, act campaign.Action) {
 	case campaign.Refresh:
 		if ps := t.pairs[a.Pair]; ps != nil {
 			t.step(ps, pair.Refresh{})
-			// The next look must come while the new reports are current, however many steps the campaign has.
+			// The next check must come while the new reports are current, however many steps the campaign has.
 			t.campaigns.look = min(t.campaigns.look, t.now.Add(ps.record.Policy.Lease/6))
 		}
 	case campaign.Move:
@@ -68,7 +70,7 @@ func (t *Term) proposeFor(c campaign.Campaign, entry []byte) {
 	t.submit(outcome{campaign: c.ID}, entry)
 }
 
-// sight is what a campaign is about, as the term has it now.
+// sight collects the current state of the pairs and hosts that a campaign affects.
 func (t *Term) sight(c campaign.Campaign) campaign.Sight {
 	s := campaign.Sight{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
 	seen := map[pair.ID]bool{}
@@ -132,8 +134,8 @@ func (t *Term) mirrorDrained(ps *pairState) bool {
 	return drained && c.ReleasesCommits(t.Wall())
 }
 
-// Drained refuses what would bring a primary to one of these hosts while it is drained. A failover goes there all the
-// same.
+// Drained returns a refusal if one of the hosts is drained. Planned changes must not move a primary to such a
+// host; failovers may.
 func Drained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
 	for _, host := range hosts {
 		if c, drained := l.Drain(host); drained {

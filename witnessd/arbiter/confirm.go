@@ -9,14 +9,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// question is what waits for its confirmation (rule R2): a heartbeat's request, or what an operator asks.
+// question is a heartbeat or an admin call that waits for a quorum to confirm the leadership (rule R2).
 type question struct {
 	mark    uint64
-	inquiry *inquiry // nil: it is a heartbeat's
+	inquiry *inquiry // nil for a heartbeat
 	urgent  bool     // clients or an operator wait for the answer
 	request
-	// changing is the pair of which the host waits for a change that is being decided, and proposal the number of that;
-	// nil: none.
+	// changing is the pair whose pending change the host waits for, or nil. proposal is that change's number.
 	changing *pairState
 	proposal uint64
 }
@@ -24,9 +23,9 @@ type question struct {
 // changeTime bounds how long an answer waits for a change.
 const changeTime = 500 * time.Millisecond
 
-// early says whether an answer is better given in a moment. An exposure or a promotion needs the log's next exchange
-// with a quorum, as the confirmation does, and clients wait for it. An agent that hears of it only when it asks again
-// waits two more round trips.
+// early reports whether an answer should wait for a pending exposure or promotion. That change commits in the
+// next quorum round, like the confirmation, and clients are blocked on it. Answering without it would cost the
+// agent two more round trips.
 func (t *Term) early(q *question) bool {
 	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeTime &&
 		q.changing.proposal == q.proposal
@@ -37,12 +36,12 @@ type request struct {
 	session  *session
 	sequence uint64
 	receipt  pair.Instant
-	asks     []pair.ID // pairs for which a lease is asked
-	strays   []pair.ID // pairs that the heartbeat names and that may not be the host's any more
+	asks     []pair.ID // pairs for which a lease is requested
+	strays   []pair.ID // reported pairs that may no longer include the host
 }
 
-// wait queues a question. Of one session two can wait. The older one keeps its place, or heartbeats that come faster
-// than confirmations would put off their answer for ever; the newer one gives way to the next, whose answer says more.
+// wait queues a request for confirmation, at most two per session. The older one keeps its position, or
+// heartbeats that outpace confirmations would never be answered. The newer one is replaced by the next heartbeat.
 func (t *Term) wait(q *question) {
 	if q.urgent {
 		t.urgentMark = max(t.urgentMark, q.mark)
@@ -64,8 +63,8 @@ func (t *Term) wait(q *question) {
 	t.oldest = min(t.oldest, q.mark)
 }
 
-// hurry spares urgent questions the wait for Raft's next heartbeat. One such exchange is in flight at a time, so under
-// load each serves many questions.
+// hurry starts a confirmation round for urgent requests instead of waiting for Raft's next heartbeat. Only one
+// such round is in flight, so under load each serves many requests.
 func (t *Term) hurry(confirmed uint64) {
 	if t.urgentMark > confirmed && t.hurriedMark <= confirmed {
 		t.hurriedMark = t.urgentMark
@@ -73,8 +72,8 @@ func (t *Term) hurry(confirmed uint64) {
 	}
 }
 
-// confirm answers all questions whose marks are confirmed; one exchange with a quorum serves them all. It
-// says false if this node is found not to lead any more.
+// confirm handles all requests whose marks are confirmed; one quorum round serves them all. It returns false if
+// this node is no longer the leader.
 func (t *Term) confirm() bool {
 	if len(t.waiting) == 0 {
 		return true
@@ -87,7 +86,7 @@ func (t *Term) confirm() bool {
 	if t.oldest > mark {
 		return true
 	}
-	// Marks are taken by many goroutines, so the queue is only nearly in their order.
+	// Marks are taken concurrently, so the queue is only roughly sorted.
 	t.oldest, t.held = math.MaxUint64, false
 	var ready []*question
 	t.waiting = slices.DeleteFunc(t.waiting, func(q *question) bool {
@@ -95,7 +94,7 @@ func (t *Term) confirm() bool {
 		case q.mark > mark:
 			t.oldest = min(t.oldest, q.mark)
 			return false
-		case t.early(q): // the next change has it looked at again, and so does every later question
+		case t.early(q): // checked again after the next change, and with every later request
 			t.held = true
 			return false
 		}
@@ -119,13 +118,13 @@ func (t *Term) confirm() bool {
 	return true
 }
 
-// answer tells an agent the records of its pairs, with what leases may be granted now.
+// answer sends an agent the records of its pairs and the leases that can be granted now.
 func (t *Term) answer(q *request) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
 	speaks := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
 	if !speaks && (incarnation == "" || incarnation == h.agent.Incarnation) {
-		return // a newer start speaks for the host
+		return // a newer start of the agent has replaced this one
 	}
 	a := Answer{
 		Sequence: q.sequence, Term: t.number, Pairs: make([]PairAnswer, 0, len(h.pairs)),
@@ -156,8 +155,8 @@ func (t *Term) answer(q *request) {
 	t.Observer.Answered(time.Duration(t.now - q.receipt))
 }
 
-// gone says whether a pair that an agent remembers is known not to be the host's any more. A pair of which
-// nothing is known may be one that a restored witness has forgotten; nothing is said of that.
+// gone reports whether a host is known to have left a pair. It returns false for an unknown pair, which the
+// witness may have lost in a restore.
 func (t *Term) gone(id pair.ID, h pair.HostID) bool {
 	if ps := t.pairs[id]; ps != nil {
 		_, member := ps.record.Member(h)

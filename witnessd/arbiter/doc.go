@@ -1,28 +1,32 @@
-// Package arbiter runs the leader's side of the protocol. Give it a replicated log and a clock, and for each
-// term that this node leads call [Arbiter.Serve]. In that [Term] agents have a [Session] and send heartbeats,
-// operators ask, and what package pair decides is done: answers, proposals, nudges, fencing.
+// Package arbiter runs the leader's side of the protocol. Give it a replicated log and a clock, and call
+// [Arbiter.Serve] for each term that this node leads. The [Term] receives heartbeats from each agent's [Session]
+// and admin requests, passes them to package pair, and executes the resulting actions: answers, proposals, nudges
+// and fencing.
 //
 // # Reading path
 //
-// A heartbeat: session.Heartbeat stamps its receipt (hear.go), Term.run takes it in its turn (term.go), Term.heard
-// tells the pairs (pair.Step, by Term.step in pairstate.go), Term.confirm answers it once a quorum has confirmed this
-// leader (confirm.go). An operator's wish: Term.Ask (ask.go), the same confirmation, pair.Step, Term.propose
-// (propose.go), and the reply when the ledger shows the change (Term.follow in pairstate.go). Heartbeats, and changes
-// that find no free slot, wait in one priority queue (queue.go, package workqueue).
+// A heartbeat (heartbeat.go): session.Heartbeat timestamps it, Term.dequeueHeartbeat picks it up on the loop
+// (Term.run), and Term.handleHeartbeat passes each report to pair.Step through Term.stepPair.
+// Term.answerConfirmed sends the answer once a quorum has confirmed this leader (confirm.go).
 //
-// # What it promises
+// An admin request (admin.go): Term.Ask waits for the same confirmation in Term.runConfirmed.
+// Term.handleAdminRequest then passes it to pair.Step, Term.proposeCommand appends the result to the log, and
+// Term.applyChange replies once the ledger has applied it.
 //
-//   - One goroutine owns the watches of a term, and they die with it (rule R4). Serve returns only when
-//     everything of its term has ended.
-//   - Nothing is answered, to an agent or to an operator, before a quorum has accepted this leader by a
-//     message that was begun after the question's receipt (rule R2). Whether a lease is granted is decided
-//     after that, so a change that was decided meanwhile counts (rule R3).
-//   - A pair's watch and record move together. Both are changed by the term alone, which learns of changes
-//     of the record from the ledger in the order of the log; an answer never mixes a newer one with an older.
-//   - Nobody can hold the term up. Queues are bounded, senders must not block, and whoever floods it costs
-//     himself the answers: of each session the newest heartbeat counts, and of each host only so many in a second.
+// Heartbeats, and changes that find no free slot, wait in one priority queue (queue.go, package workqueue).
 //
-// # What it does not do
+// # Guarantees
 //
-// It decides nothing: that is package pair's. It knows neither Raft nor the network: those are handed to it.
+//   - One goroutine owns the watches of a term, and they are discarded with it (rule R4). Serve returns only
+//     after all goroutines of the term have exited.
+//   - No agent or operator gets an answer before a quorum has accepted this leader in a round that started after
+//     the request arrived (rule R2). Leases are granted after that, so changes decided meanwhile count (rule R3).
+//   - A pair's watch and record change together. Only the term updates them, in log order, so an answer never
+//     mixes two versions.
+//   - No client can block the term. Queues are bounded and senders must not block. A flooding agent loses only
+//     its own answers: only the newest heartbeat of a session counts, and each host is rate-limited.
+//
+// # Out of scope
+//
+// Decisions belong to package pair. Raft and the network are injected as interfaces.
 package arbiter

@@ -2,7 +2,8 @@ package arbiter
 
 import "github.com/witnessd/witnessd/witnessd/pair"
 
-// mayDrill looks at what surrounds a pair that is to be drilled, and keeps its site for it until the drill is recorded.
+// mayDrill refuses a drill that conflicts with a drain or another drill, and otherwise reserves the pair's site
+// until the drill is recorded.
 func (t *Term) mayDrill(ps *pairState) *pair.Refusal {
 	if bad := Drained(t.Ledger, ps.record.Primary, ps.record.Mirror); bad != nil {
 		return bad

@@ -7,17 +7,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// appointment is when a pair is to be looked at although nothing happens to it.
+// appointment schedules the evaluation of a pair in the absence of events.
 type appointment struct {
 	at   pair.Instant
 	pair *pairState
 }
 
-// appointments are in the order of their time, the next one first. Most pairs wait for the end of a lease that is
-// renewed again and again, so an appointment that has become too early stays, and is put off when its time has come.
+// appointments is a min-heap by time. Most pairs wait for the end of a lease that is constantly renewed, so an
+// outdated early timer stays in the heap and is rescheduled when it fires.
 type appointments []appointment
 
-// Len and the others make it a heap.
+// Len, Less, Swap, Push and Pop implement heap.Interface.
 func (a appointments) Len() int           { return len(a) }
 func (a appointments) Less(i, j int) bool { return a[i].at < a[j].at }
 func (a appointments) Swap(i, j int)      { a[i], a[j] = a[j], a[i] }
@@ -30,7 +30,7 @@ func (a *appointments) Pop() any {
 	return x
 }
 
-// due is when time alone can next matter to a pair.
+// due returns the next instant at which the passage of time can affect the pair.
 func (ps *pairState) due() pair.Instant {
 	due := ps.decides
 	if ps.dropAt != 0 {
@@ -42,7 +42,7 @@ func (ps *pairState) due() pair.Instant {
 	return due
 }
 
-// appoint sees to it that a pair is looked at when it is due.
+// appoint ensures that a timer fires no later than the pair's next deadline.
 func (t *Term) appoint(ps *pairState) {
 	if due := ps.due(); due < ps.appointed {
 		ps.appointed = due
@@ -50,7 +50,7 @@ func (t *Term) appoint(ps *pairState) {
 	}
 }
 
-// tick lets time pass for the pairs for which that can matter.
+// tick handles expired timers and periodic work.
 func (t *Term) tick() error {
 	t.read()
 	t.takeLate()
@@ -58,7 +58,7 @@ func (t *Term) tick() error {
 		a := heap.Pop(&t.appointments).(appointment)
 		ps := a.pair
 		if a.at != ps.appointed || ps.forgotten {
-			continue // it has an earlier one that is over, or was removed
+			continue // superseded by an earlier timer, or the pair was removed
 		}
 		ps.appointed = pair.Never
 		switch {
@@ -82,7 +82,7 @@ func (t *Term) tick() error {
 	return nil
 }
 
-// next is when the term has something to do although nothing happens.
+// next returns when the loop must wake up if no event arrives.
 func (t *Term) next() pair.Instant {
 	next := min(t.now+longestRest, t.campaigns.look)
 	if len(t.appointments) > 0 {

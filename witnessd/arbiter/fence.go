@@ -7,20 +7,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// spared says why the fencing command is not run for whoever is limited to pairs with these labels; empty: it is. It
-// cuts the primary's host off from the clients of every pair that it is in.
+// spared returns why a caller with these labels may not run the fencing command, or "" if it may. The command
+// cuts the primary's host off from the clients of all its pairs.
 func (t *Term) spared(ps *pairState, limits []string) string {
 	host := ps.record.Primary
 	for _, other := range t.host(host).pairs {
 		if !t.Ledger.Carries(other.record.ID, limits) {
-			return fmt.Sprintf("the fencing command is not run, for it would cut %s off for a pair without %s too; it is "+
-				"run when an admin asks who may touch all pairs of that host", host, strings.Join(limits, " and "))
+			return fmt.Sprintf("the fencing command is not run, because it would also cut %s off for a pair without %s; it "+
+				"requires an admin with access to all pairs of that host", host, strings.Join(limits, " and "))
 		}
 	}
 	return ""
 }
 
-// fence runs the configured fencing command beside the loop and reports how it ended.
+// fence runs the fencing command in a goroutine and reports its result to the loop.
 func (t *Term) fence(ps *pairState, f pair.RunFence) {
 	id, procedure := ps.record.ID, ps.record.Procedure
 	done := pair.FenceDone{Procedure: f.Procedure}
@@ -47,7 +47,7 @@ func (t *Term) fence(ps *pairState, f pair.RunFence) {
 func (t *Term) fenced(id pair.ID, done pair.FenceDone) {
 	t.send(t.ctx, func() {
 		if ps := t.pairs[id]; ps != nil {
-			t.Logger.Warn("fencing command ended", "pair", ps.record.Name, "done", done.OK, "detail", done.Detail)
+			t.Logger.Warn("fencing command finished", "pair", ps.record.Name, "done", done.OK, "detail", done.Detail)
 			t.step(ps, done)
 		}
 	})

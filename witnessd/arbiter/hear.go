@@ -6,20 +6,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// What one host's agent says, however often, costs the others nothing: of each session only the newest heartbeat is in
-// line, once, and of each host only so many are heard in a second.
+// Per-host rate limits, so that one agent cannot slow down the others. In addition, only the newest heartbeat of
+// a session is queued.
 const (
-	// beatGap is how soon a host is heard again that has used up beatBurst. No agent sends heartbeats faster.
+	// beatGap applies once a host has used up heartbeatBurst. No agent sends faster.
 	beatGap   = 5 * time.Millisecond
 	beatBurst = 200
-	// changeGap is how soon a host can have a pair's record changed again (arm, announce, hooks) when it has used up
-	// changeBurst: an agent that never has enough would fill the log and push others out of the history. A pair whose
-	// mirror comes and goes all the time needs half of that.
+	// changeGap applies to record changes (arm, announce, hooks) once a host has used up changeBurst. Without it,
+	// a faulty agent could fill the Raft log and push other events out of the history. A flapping mirror needs
+	// half this rate.
 	changeGap   = time.Second
 	changeBurst = 60
 )
 
-// beat is a heartbeat as it was received.
+// beat is a heartbeat with its receipt time and confirmation mark.
 type beat struct {
 	session *session
 	receipt pair.Instant
@@ -30,7 +30,7 @@ type beat struct {
 // Heartbeat implements Session.
 func (s *session) Heartbeat(hb Heartbeat) bool {
 	t := s.term
-	// R1, R2: the receipt is stamped first, so that the exchange which confirms it began after it.
+	// R1, R2: take the timestamp before the mark, so that the confirming round starts after the receipt.
 	receipt := t.Clock()
 	b := beat{session: s, receipt: receipt, mark: t.Log.Mark(), Heartbeat: hb}
 	if t.ctx.Err() != nil {
@@ -50,7 +50,7 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 	}
 }
 
-// say leaves a heartbeat for the loop, and says whether the session is in line already.
+// say stores a heartbeat for the loop and reports whether the session was already queued.
 func (s *session) say(b beat) (inLine bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *session) say(b beat) (inLine bool) {
 	return inLine
 }
 
-// hear takes what the session said last; it is not in line any more.
+// hear removes and returns the stored heartbeat. The session is then no longer queued.
 func (s *session) hear() beat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,8 +77,9 @@ func (s *session) needsLease() bool {
 // quotaTime is the term's clock in the form that a rate.Limiter takes.
 func (t *Term) quotaTime() time.Time { return time.Unix(0, int64(t.now)) }
 
-// tell tells a pair what an agent says of it. An agent that has used up its quota of changes is heard without them, and
-// goes on asking. A request to expose is always heard: clients wait for it (rule R8).
+// tell passes an agent's report to its pair. If the agent has used up its change quota, the requested changes are
+// stripped and the agent repeats them later. A request to expose always passes, because clients wait for it (rule
+// R8).
 func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
 	quota := ps.changeQuotas[ps.member(report.Host)]
 	may := quota.TokensAt(t.quotaTime()) >= 1
@@ -92,7 +93,7 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	if !t.Ledger.Shares() {
 		report.Member.Place = known.Place // a node of an older release could not read it in the log
 	}
-	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead of the record, and serves on
+	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead, and keeps running
 	before := ps.proposal
 	t.said = pair.Heard{Report: report, Receipt: receipt}
 	t.step(ps, &t.said)
@@ -107,7 +108,7 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	}
 }
 
-// member is the index of one of its hosts among the record's members.
+// member returns a host's index in the record's members.
 func (ps *pairState) member(h pair.HostID) int {
 	if ps.record.Members[0].Host == h {
 		return 0
@@ -115,7 +116,7 @@ func (ps *pairState) member(h pair.HostID) int {
 	return 1
 }
 
-// take hears a session whose turn it is. One whose host was heard too often of late stays in line for a moment.
+// take handles the latest heartbeat of a queued session, or defers it if the host is over its rate limit.
 func (t *Term) take(s *session) {
 	if !t.admit(s) {
 		s.hear()
@@ -142,7 +143,7 @@ func (t *Term) take(s *session) {
 	}
 }
 
-// takeLate hears those who had to wait.
+// takeLate retries the sessions that were deferred by the rate limit.
 func (t *Term) takeLate() {
 	late := t.late
 	t.late = nil
@@ -151,10 +152,10 @@ func (t *Term) takeLate() {
 	}
 }
 
-// heard tells the pairs what a heartbeat says of them, and queues it for its answer.
+// heard applies a heartbeat's reports to their pairs and queues the answer for confirmation.
 func (t *Term) heard(h *host, b beat) {
 	q := question{mark: b.mark, request: request{session: b.session, sequence: b.Sequence, receipt: b.receipt}}
-	var moving *pairState // to this host, as is being decided
+	var moving *pairState // a pair with a pending promotion of this host
 	for i := range b.Reports {
 		r := &b.Reports[i]
 		ps := h.find(b.session.agent.Host, r)
@@ -184,7 +185,7 @@ func (t *Term) heard(h *host, b beat) {
 	t.wait(&q)
 }
 
-// find is the pair that a report is about: the one it names, or the one that has its instance.
+// find returns the pair that a report names, or else the pair that owns its instance.
 func (h *host) find(id pair.HostID, r *Report) *pairState {
 	for _, ps := range h.pairs {
 		if ps.record.ID == r.Pair {
@@ -201,8 +202,8 @@ func (h *host) find(id pair.HostID, r *Report) *pairState {
 	return nil
 }
 
-// heardAs is a report as the pair may take it. What an agent remembers of another pair says nothing about
-// this one, except that the instance may not be free (rule R16).
+// heardAs returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
+// to another pair is dropped; it only shows that the instance may not be free (rule R16).
 func heardAs(b *beat, i int, id pair.ID) pair.Report {
 	report := b.Said(i)
 	if of := b.Reports[i].Pair; of != "" && of != id {

@@ -8,17 +8,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Live is a pair as the term has it at one moment: what is recorded and what was heard.
+// Live is a snapshot of a pair on the leader: its record and its hosts' reports.
 type Live struct {
 	Record pair.Record
 	Watch  pair.Watch
 	Now    pair.Instant
-	// Agents are those that speak for the hosts, in the order of the record's members; zero: there is none.
+	// Agents are the hosts' active agents, in the order of the record's members; zero if not connected.
 	Agents [2]Agent
 }
 
-// Look returns the pair of this name or id, or all pairs by name if it is empty. The answer holds everything
-// that was accepted before the call. A removed pair is found by its id.
+// Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
+// reflects everything committed before the call. A removed pair is found by its id.
 func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
 	deadline := t.Clock().Add(lookRefreshTimeout)
 	r, err := t.askUntilRefreshed(ctx, func(q *inquiry) {
@@ -44,8 +44,8 @@ func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
 	return r.all, err
 }
 
-// Present are the hosts whose agents have a session, and whether each is in a pair. It is for people: nothing may be
-// decided on it, so nobody is asked whether this term is still that of the leader.
+// Present returns the hosts with a connected agent, and whether each is in a pair. The leadership is not
+// confirmed, so the result is for display only.
 func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 	found := make(chan map[pair.HostID]bool, 1)
 	if !t.send(ctx, func() {
@@ -67,7 +67,7 @@ func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 	}
 }
 
-// catchUp follows the changes that are there: what the ledger has applied by now must be in an answer.
+// catchUp applies queued ledger changes, so that a read reflects everything applied so far.
 func (t *Term) catchUp() {
 	for range len(t.watch.Changes()) {
 		if c, ok := <-t.watch.Changes(); ok {
@@ -76,8 +76,8 @@ func (t *Term) catchUp() {
 	}
 }
 
-// allLive is gathered for the first who asks, and good for all whose questions were confirmed with that one: they all
-// came before. With thousands of pairs it is the term's most costly answer, and screens ask for it all the time.
+// allLive returns a snapshot of all pairs. It is the term's most expensive read and dashboards poll it, so all
+// calls of one confirmation round share it. They all arrived before it was taken.
 func (t *Term) allLive() []Live {
 	if t.overview != nil {
 		return t.overview
@@ -101,12 +101,12 @@ func (t *Term) live(ps *pairState) Live {
 	return l
 }
 
-// States are the words that State can say.
+// States lists the possible results of State.
 func States() []string {
 	return []string{"forming", "restored", "changing", "manual", "observe", "armed", "exposed"}
 }
 
-// State sums the record of a pair that is not removed up in one word, for metrics.
+// State summarizes a pair that is not removed in one word, for metrics.
 func State(r pair.Record) string {
 	switch {
 	case r.Stage != pair.StageReady:

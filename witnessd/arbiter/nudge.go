@@ -6,7 +6,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// nudge asks a host's agent, by all its sessions, for a heartbeat.
+// nudge requests a heartbeat on all sessions of a host.
 func (t *Term) nudge(id pair.HostID) {
 	if h := t.hosts[id]; h != nil {
 		for _, s := range h.sessions {

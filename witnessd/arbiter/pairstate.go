@@ -10,39 +10,39 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// pairState is what the term holds of one pair. Its record is that which the watch was told of, and so may be
-// a moment behind the ledger's; never ahead.
+// pairState is the term's state of one pair. Its record matches its watch, and may lag behind the ledger but is
+// never ahead.
 type pairState struct {
 	record *pair.Record // never changed in place: answers share it
 	watch  pair.Watch
-	// decides is when the passing of time alone can next change a decision.
+	// decides is when the passage of time alone can next change a decision.
 	decides pair.Instant
-	// appointed is when it is looked at next, see appointments.
+	// appointed is the time of the pair's earliest timer; see timerHeap.
 	appointed pair.Instant
-	forgotten bool // it is not the term's any more; appointments may still have it
+	forgotten bool // dropped from the term; timers may still refer to it
 
-	// proposal counts the proposals for this pair; the outcome of an earlier one is none of a later one's.
+	// proposal numbers the pair's proposals, so that a late outcome is not mistaken for the current one.
 	proposal uint64
 	// applied is the index of the last proposal's entry, once it is known to have been applied; else 0.
 	applied uint64
-	// asked is the operator's question that is being stepped, waiter the one that waits for the change under way.
+	// asked is the admin call that is being handled. waiter is the call that waits for the pending change.
 	asked  *inquiry
 	waiter *inquiry
-	// claimed is an instance that the change under way would give to the pair; zero: none.
+	// claimed is the instance that the pending change would add to the pair, if any.
 	claimed place
-	drills  bool // the change under way would begin a drill
-	// doubt is since when the outcome of the change under way is unknown; zero: it is not.
+	drills  bool // the pending change would start a drill
+	// doubt is when the outcome of the pending change became unknown, or zero.
 	doubt pair.Instant
-	// dropAt is when the pair is told that its change was dropped: a little late if that happens again and
-	// again, or a fault in the rules would fill the log as fast as the disk can write.
+	// dropAt is when to notify the pair that its change was dropped. Repeated drops back off, or a bug in the
+	// rules could fill the log at disk speed.
 	dropAt pair.Instant
 	drops  int
-	// changeQuotas limit the changes that each host may request, see changeGap.
+	// changeQuotas limit the changes that each host may request; see minChangeInterval.
 	changeQuotas [2]*rate.Limiter
 }
 
 const (
-	// dropDelay doubles with each time that a change was dropped, up to dropLimit.
+	// dropDelay doubles with each consecutive drop, up to maxDropDelay.
 	dropDelay = 25 * time.Millisecond
 	dropLimit = 500 * time.Millisecond
 )
@@ -56,7 +56,7 @@ func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
 	return ps
 }
 
-// enter puts a pair under the term's eyes.
+// enter adds a pair to the term's indexes.
 func (t *Term) enter(ps *pairState) {
 	t.pairs[ps.record.ID] = ps
 	t.names[ps.record.Name] = ps
@@ -66,7 +66,7 @@ func (t *Term) enter(ps *pairState) {
 	}
 }
 
-// index notes which pairs a host has. An entry without an agent costs little and is bounded by the pairs.
+// index adds a pair to its hosts. Entries for hosts without an agent are small and bounded by the number of pairs.
 func (t *Term) index(ps *pairState) {
 	for _, m := range ps.record.Members {
 		h := t.host(m.Host)
@@ -77,7 +77,7 @@ func (t *Term) index(ps *pairState) {
 	}
 }
 
-// unindex takes a pair, as it was, out of the indexes.
+// unindex removes a pair from the hosts and instance claims of record r.
 func (t *Term) unindex(ps *pairState, r pair.Record) {
 	for _, m := range r.Members {
 		if h := t.hosts[m.Host]; h != nil && len(h.pairs) > 0 {
@@ -89,10 +89,10 @@ func (t *Term) unindex(ps *pairState, r pair.Record) {
 	}
 }
 
-// follow takes in one change of the ledger: record, indexes and watch in one step.
+// follow applies one ledger change to the record, the indexes and the watch together.
 func (t *Term) follow(c *ledger.Change) {
 	if c.Body == nil {
-		t.campaigns.look = 0 // one may have begun; the list of nodes is none of the arbiter's business
+		t.campaigns.look = 0 // a campaign may have started; node changes do not matter here
 		return
 	}
 	t.read()
@@ -104,7 +104,7 @@ func (t *Term) follow(c *ledger.Change) {
 		ps = t.newPairState(c.After, 0) // its hosts are nudged
 	case c.Before.Revision != ps.record.Revision:
 		if c.After.Revision <= ps.record.Revision {
-			return // it was in the records already when the term read them
+			return // already included in the records that the term loaded
 		}
 		panic(fmt.Sprintf("arbiter: pair %s goes from revision %v to %v, the term holds %v",
 			c.After.Name, c.Before.Revision, c.After.Revision, ps.record.Revision))
@@ -113,7 +113,7 @@ func (t *Term) follow(c *ledger.Change) {
 		t.unclaim(ps)
 	}
 	ps.record, ps.drops, ps.dropAt, ps.doubt = new(c.After), 0, 0, 0
-	if t.held { // a question may have waited for this
+	if t.held { // an answer may be waiting for this change
 		t.oldest = 0
 	}
 	t.enter(ps)
@@ -129,7 +129,7 @@ func (t *Term) follow(c *ledger.Change) {
 	}
 }
 
-// procedureOf is the procedure that a change has begun.
+// procedureOf returns the id of the procedure that a change started, or "".
 func procedureOf(c *ledger.Change) string {
 	if s, ok := c.Body.(pair.StartProcedure); ok {
 		return s.Procedure.ID
@@ -137,7 +137,8 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step is the only place where a watch changes. It returns the answer to a confirmed request.
+// step runs pair.Step and executes its actions. It is the only place where a watch changes. For a confirmed
+// heartbeat it returns the answer.
 func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	waited := ps.watch.Waiting()
 	actions := t.queue.Step(ps, ps.record, &ps.watch, ev, t.now)
@@ -163,7 +164,7 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		}
 	}
 	switch ev.(type) {
-	case pair.Confirmed, pair.Ask: // these look only at the question, so a deadline that has passed is still due
+	case pair.Confirmed, pair.Ask: // these evaluate only the request, so an expired deadline is still due
 	default:
 		ps.decides = pair.Due(*ps.record, ps.watch, t.now)
 		t.appoint(ps)

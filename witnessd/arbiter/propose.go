@@ -7,11 +7,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// outcome is what became of a proposal, as far as Propose could tell. That a change was applied is learned
-// from the ledger, in its turn among the others.
+// outcome is the result of Log.Propose. The applied change itself arrives through the ledger watch, in log order.
 type outcome struct {
 	pair     pair.ID
-	campaign string // which the entry is about, if it is about no pair
+	campaign string // set instead of pair for a campaign's entry
 	proposal uint64
 	create   string         // name of the pair that is to be created; else empty
 	members  [2]pair.Member // of that pair
@@ -20,8 +19,8 @@ type outcome struct {
 	err      error
 }
 
-// propose puts a decision into the log, on a goroutine of its own: a disk may take its time. There is one
-// at a time for each pair, because the watch marks it as pending (rule R3).
+// propose appends a decision to the log asynchronously, because the disk may be slow. Each pair has at most one
+// proposal in flight, which its watch marks as pending (rule R3).
 func (t *Term) propose(ps *pairState, p pair.Propose) {
 	c := p.Command
 	c.At = t.Wall()
@@ -33,7 +32,7 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 		b.Drill.Started = c.At
 		c.Body = b
 	case pair.Note:
-		if t.Ledger.Level() < 1 { // a node that does not read the field would stop; the host is in the sentence too
+		if t.Ledger.Level() < 1 { // an older node would stop at this field; the text also names the host
 			b.Host = ""
 		}
 		if !t.Ledger.Outages() { // likewise
@@ -88,13 +87,12 @@ func (out outcome) word() string {
 	}
 }
 
-// settle acts on an outcome. If it is unknown, the change stays pending: either the ledger shows it after
-// all, or the term ends and the watch with it. To take it for dropped could grant a lease for an epoch that
-// is over (rule R3).
+// settle handles a proposal's outcome. If the outcome is unknown, the change stays pending until the ledger
+// delivers it or the term ends. Treating it as dropped could grant a lease for a past epoch (rule R3).
 func (t *Term) settle(out outcome) {
 	t.read()
 	if out.campaign != "" {
-		delete(t.campaigns.proposed, out.campaign) // what did not come to pass is decided anew
+		delete(t.campaigns.proposed, out.campaign) // a failed step is decided again
 		return
 	}
 	ps := t.pairs[out.pair]
@@ -115,18 +113,18 @@ func (t *Term) settle(out outcome) {
 		ps.waiter.reply(Reply{}, out.refusal)
 		t.drop(ps)
 	case errors.Is(out.err, ErrNotProposed):
-		log.Warn("change not proposed", "error", out.err)
+		log.Warn("cannot propose change", "error", out.err)
 		ps.waiter.reply(Reply{}, ErrBusy)
 		t.drop(ps)
 	case t.ctx.Err() == nil:
-		log.Warn("outcome of a change unknown", "error", out.err)
+		log.Warn("outcome of a change is unknown", "error", out.err)
 		ps.waiter.reply(Reply{}, ErrOutcomeUnknown)
 		ps.doubt = t.now
 		t.appoint(ps)
 	}
 }
 
-// drop tells the pair that its change will never be applied; later, if it was told so a moment ago.
+// drop notifies the pair that its change will never be applied, with backoff after repeated drops.
 func (t *Term) drop(ps *pairState) {
 	ps.waiter = nil
 	t.unclaim(ps)

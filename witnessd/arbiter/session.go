@@ -12,19 +12,19 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Agent is how an agent introduces itself.
+// Agent identifies an agent, as sent in its hello.
 type Agent struct {
 	Host        pair.HostID
-	ID          string // of its state directory, for ever
-	Start       string // of this start
+	ID          string // permanent id of its state directory
+	Start       string // id of this process start
 	Version     string
 	HTTPAddress string
 	Incarnation string // of this boot of its machine; empty: the agent is of an earlier release
 	Address     string // where it connects from, as its node saw it
 }
 
-// Report is what an agent says of one instance and, if it knows of one, its pair. Host, Start, Sequence and
-// TermHeard of the report are filled in by the term.
+// Report is an agent's report on one instance, and the instance's pair if the agent knows it. The term fills in
+// Host, Start, Sequence and TermHeard.
 type Report struct {
 	Pair  pair.ID
 	Said  pair.Report
@@ -33,20 +33,20 @@ type Report struct {
 	Program campaign.Program
 }
 
-// Heartbeat is what an agent says of all its instances at one moment.
+// Heartbeat holds an agent's reports on all its instances at one moment.
 type Heartbeat struct {
 	Sequence  uint64
 	TermHeard pair.Term
 	Reports   []Report
-	// Pulses are what has changed since in each of the reports, which several heartbeats share then; nil: nothing has.
+	// Pulses holds one delta per report if several heartbeats share Reports; otherwise it is nil.
 	Pulses []pair.Pulse
-	// NeedsLease says that a database may stop if the answer is late. Such heartbeats are handled first.
+	// NeedsLease is set if a late answer can stop a database. Such heartbeats are handled first.
 	NeedsLease bool
 	// ReportInterval is as in [pair.Report.Interval].
 	ReportInterval time.Duration
 }
 
-// Said is what the heartbeat says of one instance.
+// Said returns the i-th report with its pulse applied.
 func (hb *Heartbeat) Said(i int) pair.Report {
 	said := hb.Reports[i].Said
 	if hb.Pulses != nil {
@@ -56,19 +56,19 @@ func (hb *Heartbeat) Said(i int) pair.Report {
 	return said
 }
 
-// ProgramOrder is a program that a host shall run, once for each campaign.
+// ProgramOrder orders a host to run a program, once per campaign.
 type ProgramOrder struct{ Campaign, Program string }
 
-// PairAnswer is what the witness says of one pair to one of its hosts.
+// PairAnswer is the part of an Answer that concerns one pair.
 type PairAnswer struct {
-	Record   *pair.Record // nobody changes it
+	Record   *pair.Record // read-only
 	Lease    time.Duration
 	Refused  pair.Reason
 	Mute     bool
-	Released pair.Epoch // highest epoch of which the witness has heard the release
-	// HooksRecorded is up to which sequence the hooks of this start of the agent are in the history.
+	Released pair.Epoch // highest epoch that is known to be released
+	// HooksRecorded is the highest hook sequence of this agent start that is in the history.
 	HooksRecorded uint64
-	// Shared is the revision of what is set for both hosts that the host says to have.
+	// Shared is the revision of the shared settings that the host has reported.
 	Shared pair.Revision
 	Run    ProgramOrder // zero: no program is to run on the host
 	// MirrorDrained asks the primary to release commits and not to arm.
@@ -84,9 +84,9 @@ type Answer struct {
 	Sequence uint64
 	Term     pair.Term
 	Pairs    []PairAnswer
-	// Removed are the pairs of the heartbeat that do not name the host any more.
+	// Removed lists the reported pairs that no longer include the host.
 	Removed []pair.ID
-	// ReportInterval is how often a host reports while it is not urgent; 0: as often as its policies say.
+	// ReportInterval is how often a host reports while nothing is urgent; 0 means the interval of its policies.
 	ReportInterval time.Duration
 	// Slower takes its place for agents of earlier releases, see [Slower].
 	Slower int
@@ -98,57 +98,56 @@ type Answer struct {
 type Sender interface {
 	Answer(Answer)
 	Nudge()
-	// End refuses the session: another agent has the host, or a newer start of the same one.
+	// End closes the session, for example because another agent or a newer start has taken over the host.
 	End(*pair.Refusal)
 }
 
-// The reasons of the arbiter, beside those of package pair.
+// Refusal reasons of the arbiter, in addition to those of package pair.
 const (
-	// ReasonHostClaimed refuses an agent for whose host another agent speaks.
+	// ReasonHostClaimed refuses an agent whose host name another agent is using.
 	ReasonHostClaimed pair.Reason = "HOST_CLAIMED"
 	// ReasonSessionReplaced ends the session of an earlier start of an agent.
 	ReasonSessionReplaced pair.Reason = "SESSION_REPLACED"
-	// ReasonTooManySessions refuses an agent that has many already, and any when there are too many hosts.
+	// ReasonTooManySessions refuses a session above the limit per host, or above the limit on hosts.
 	ReasonTooManySessions pair.Reason = "TOO_MANY_SESSIONS"
-	// ReasonGivenUp is for the history: whoever asked does not wait for the answer any more, and nothing was changed.
+	// ReasonGivenUp records in the history that the caller stopped waiting. Nothing was changed.
 	ReasonGivenUp pair.Reason = "GIVEN_UP"
 )
 
 const (
-	// claimTime is how long an agent that fell silent keeps its host against another one with the same name:
-	// long enough for any restart of the agent's connection, short enough for a host that is rebuilt.
+	// claimTime is how long an unreachable agent keeps its host name against another agent: long enough for any
+	// reconnect, and short enough for a rebuilt host.
 	claimTime = 10 * time.Second
-	// sessionsPerHost allows a session by every node of the witness, twice.
+	// sessionsPerHost allows two sessions through every node.
 	sessionsPerHost = 16
-	// hostsLimit bounds what strangers can make the term remember.
+	// hostsLimit bounds the memory that unknown hosts can use.
 	hostsLimit = 200_000
 	// forgetTime is when a host without a session and without a pair is forgotten.
 	forgetTime = time.Minute
 )
 
-// host is what the term knows of one host's agent.
+// host is the term's state of one host and its agent.
 type host struct {
 	pairs    []*pairState // the pairs that name the host, by id
 	sessions []*session
-	// agent speaks for the host: the one whose heartbeat came last, of the newest start. Zero: none yet.
+	// agent is the active agent: the newest start that has sent a heartbeat. It is zero until then.
 	agent    Agent
 	order    uint64 // of the first session of that start
 	heard    pair.Instant
-	interval time.Duration // that it announced then
-	said     []Report      // then, of all its instances
-	// program is what the agent says of the program that it ran last for a campaign.
+	interval time.Duration // announced in the last heartbeat
+	said     []Report      // of the last heartbeat
+	// program is the reported state of the host's last campaign program.
 	program        campaign.Program
-	heartbeatQuota *rate.Limiter // see beatGap
+	heartbeatQuota *rate.Limiter // see minHeartbeatInterval
 }
 
-// reporting reports whether the host's agent has not been silent for longer than it may.
+// reporting reports whether the host's last heartbeat is recent enough to keep its claim on the name.
 func (h *host) reporting(now pair.Instant) bool { return now.Sub(h.heard) < h.interval+claimTime }
 
-// Session is one session of an agent's in a term.
+// Session is an agent's session in a term.
 type Session interface {
-	// Heartbeat receives a heartbeat, without waiting. It takes the place of an older one of the session that was not
-	// heard yet: it says all that one said. It is false if it was dropped, for want of room or because the term has
-	// ended; the agent will send another.
+	// Heartbeat queues a heartbeat without blocking, and replaces an older one that is still queued. It returns
+	// false if the queue is full or the term has ended; the agent will send another.
 	Heartbeat(Heartbeat) bool
 	Leave()
 }
@@ -159,13 +158,13 @@ type session struct {
 	out    Sender
 	order  uint64
 	host   *host // nil until it has been admitted
-	closed bool  // it was refused or has left, and is not admitted any more
+	closed bool  // refused or left; never admitted again
 
 	mu   sync.Mutex
-	said bool // there is a heartbeat that was not heard yet, and the session is in line for it
+	said bool // the session is queued with an unhandled heartbeat
 	last beat // that heartbeat
 
-	// Of the loop: the questions of this session that wait for their confirmation, and the newest of them.
+	// Owned by the loop: the number of this session's unconfirmed requests, and the newest of them.
 	waits  int
 	newest *question
 }
@@ -179,13 +178,13 @@ func (t *Term) host(id pair.HostID) *host {
 	return h
 }
 
-// Join begins an agent's session. The term learns of it with its first heartbeat, and may end it then: after a change
-// of leader thousands come by one relay, and none may wait for the one before.
+// Join opens an agent's session without blocking, because after a leader change thousands arrive through one
+// relay. The loop admits or refuses the session at its first heartbeat.
 func (t *Term) Join(agent Agent, out Sender) Session {
 	return &session{term: t, agent: agent, out: out}
 }
 
-// admit says whether a session that speaks is one of its host's, and ends it if it cannot become one.
+// admit registers a session with its host on first use, or ends it. It reports whether the session was admitted.
 func (t *Term) admit(s *session) bool {
 	if s.host == nil && !s.closed {
 		if bad := t.join(s); bad != nil {
@@ -206,7 +205,7 @@ func (t *Term) join(s *session) *pair.Refusal {
 		h = t.host(s.agent.Host)
 	case len(h.sessions) >= sessionsPerHost:
 		return &pair.Refusal{Reason: ReasonTooManySessions,
-			Detail: fmt.Sprintf("host %s has %d sessions", s.agent.Host, len(h.sessions)), Do: "run one agent"}
+			Detail: fmt.Sprintf("host %s has %d sessions", s.agent.Host, len(h.sessions)), Do: "run only one agent per host"}
 	}
 	if bad := h.claimed(s.agent, t.now); bad != nil {
 		return bad
@@ -217,21 +216,21 @@ func (t *Term) join(s *session) *pair.Refusal {
 	return nil
 }
 
-// claimed refuses an agent while another one speaks for the host: with two, either could make the witness
-// believe what the other has not promised.
+// claimed refuses an agent while another one is active for the host. Otherwise one could report a promise that
+// the other does not keep.
 func (h *host) claimed(agent Agent, now pair.Instant) *pair.Refusal {
 	if h.agent.ID == "" || h.agent.ID == agent.ID || !h.reporting(now) {
 		return nil
 	}
 	return &pair.Refusal{
 		Reason: ReasonHostClaimed,
-		Detail: fmt.Sprintf("another agent (id %s) speaks for host %s", h.agent.ID, agent.Host),
-		Do: "give each agent a host name of its own, or stop the other agent and wait " +
+		Detail: fmt.Sprintf("another agent (id %s) is reporting for host %s", h.agent.ID, agent.Host),
+		Do: "give each agent a unique host name, or stop the other agent and wait " +
 			(h.interval + claimTime).String(),
 	}
 }
 
-// Leave ends the session, for the agent has left.
+// Leave closes the session after the agent has disconnected.
 func (s *session) Leave() {
 	s.term.send(s.term.ctx, func() { s.term.leave(s) })
 }
@@ -243,15 +242,15 @@ func (t *Term) leave(s *session) {
 	}
 }
 
-// speaks says whether a heartbeat comes from the agent that speaks for the host, and makes the newest start
-// that one. Of two starts that both send, the one that came later is the newer one.
+// speaks makes the newest start the host's active agent, and reports whether the heartbeat comes from it. Of two
+// starts, the one whose session joined later is the newer.
 func (t *Term) speaks(h *host, b beat) bool {
 	s := b.session
 	switch {
 	case h.agent.ID == s.agent.ID && h.agent.Start == s.agent.Start:
 		return true
 	case !slices.Contains(h.sessions, s):
-		return false // was ended already
+		return false // already ended
 	case h.claimed(s.agent, b.receipt) != nil:
 		t.end(h, h.claimed(s.agent, b.receipt), func(other *session) bool { return other == s })
 		return false
@@ -266,8 +265,8 @@ func (t *Term) speaks(h *host, b beat) bool {
 	return true
 }
 
-// isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs listens to (rule
-// R17). The pairs refuse it; it does not speak for the host, and ends none of the incumbent's sessions.
+// isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs admits (rule
+// R17). Such an agent does not become active, and ends none of the incumbent's sessions.
 func (t *Term) isRival(h *host, b *beat) bool {
 	agent := b.session.agent
 	if agent.Incarnation == "" || agent.Incarnation == h.agent.Incarnation {
@@ -287,11 +286,11 @@ func (t *Term) isRival(h *host, b *beat) bool {
 
 func replaced(host pair.HostID) *pair.Refusal {
 	return &pair.Refusal{
-		Reason: ReasonSessionReplaced, Detail: fmt.Sprintf("a newer start of the agent speaks for host %s", host),
+		Reason: ReasonSessionReplaced, Detail: fmt.Sprintf("a newer start of the agent is reporting for host %s", host),
 	}
 }
 
-// end refuses some of a host's sessions.
+// end ends the selected sessions of a host.
 func (t *Term) end(h *host, why *pair.Refusal, which func(*session) bool) {
 	h.sessions = slices.DeleteFunc(h.sessions, func(s *session) bool {
 		if !which(s) {

@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// lateGap is how soon those who were heard too often get their turn.
+	// lateGap is how soon rate-limited heartbeats are retried.
 	lateGap = pair.Instant(25 * time.Millisecond)
-	// sweepEvery is how often the term looks for what it may forget.
+	// sweepEvery is how often idle hosts are forgotten.
 	sweepEvery = pair.Instant(10 * time.Second)
-	// longestRest is for how long the term does nothing at most: timers do not count suspend, and its clock does.
+	// longestRest limits how long the loop sleeps: Go timers do not count suspend, but the term's clock does.
 	longestRest = pair.Instant(time.Second)
-	// beatRoom is how many sessions can wait to be queued: two each of 50,000 hosts.
+	// beatRoom fits two sessions for each of 50,000 hosts.
 	beatRoom = 100_000
-	// callRoom bounds what operators and sessions that end can pile up.
+	// callRoom bounds queued admin calls and session closures.
 	callRoom = 1024
-	// inquiryRoom bounds the questions of operators that wait for their confirmation.
+	// inquiryRoom bounds the admin calls that wait for confirmation.
 	inquiryRoom = 10_000
-	// burst is how many heartbeats are heard in one go.
+	// burst is how many queue items one loop iteration handles.
 	burst = 256
-	// doubtLimit is how long a term may go on with a change whose outcome is unknown. Raft ends a term whose
-	// entries it loses track of, so this is never reached unless something is badly wrong.
+	// doubtLimit is how long a term may continue with a change whose outcome is unknown. Raft ends a term when it
+	// loses track of an entry, so only a serious fault reaches this limit.
 	doubtLimit = pair.Instant(5 * time.Second)
 )
 
-// Term is the work of one term of this leader: the loop below owns all of it, and the rest of the program sends to it.
+// Term is the leader's state during one Raft term. The loop in run owns it; other goroutines use its channels.
 type Term struct {
 	Options
 	number pair.Term
@@ -47,40 +47,39 @@ type Term struct {
 	watch    *ledger.Watch
 	work     sync.WaitGroup // proposals and fencing commands
 
-	// All below belongs to the loop.
+	// The loop owns all fields below.
 
-	// now is the time as it was read last: after whatever the loop is at work on had happened, so that no lease is
-	// counted from before its request came (rule R1).
+	// now is the latest clock reading. It is taken after the events being handled have arrived, so that no lease
+	// is counted from before its request (rule R1).
 	now      pair.Instant
 	pairs    map[pair.ID]*pairState
 	names    map[string]*pairState
 	hosts    map[pair.HostID]*host
 	claims   map[place]string // pair that has, or is about to have, an instance
-	late     []*session       // in line too, see take
+	late     []*session       // deferred by the rate limit
 	reporter *host            // whose heartbeat is being handled; nil: none
-	said     pair.Heard       // what its pair is being told
+	said     pair.Heard       // reused for each report, to avoid an allocation
 	queue    *workqueue.Queue[*session, *pairState]
 	// pairedHosts counts the hosts that are in a pair. It follows from the ledger, so a new leader knows the report
 	// interval that its predecessor has named.
 	pairedHosts     int
 	nextOverloadLog pair.Instant
-	// appointments say when pairs are to be looked at.
-	appointments appointments
-	waiting      []*question
-	oldest       uint64 // no mark of theirs is below it: the loop comes by more often than confirmations do
-	held         bool   // one of them waits for a change, see early
-	urgentMark   uint64 // of the latest urgent one
-	hurriedMark  uint64 // urgentMark at the last call of Log.Hurry
-	// inquiries is how many of them are operators'.
+	appointments    appointments
+	waiting         []*question
+	oldest          uint64 // lower bound of their marks; saves scanning them in every iteration
+	held            bool   // one of them waits for a change; see waitsForChange
+	urgentMark      uint64 // of the latest urgent one
+	hurriedMark     uint64 // urgentMark at the last call of Log.Hurry
+	// inquiries counts the admin calls among them.
 	inquiries int
-	// overview is all pairs, gathered once for all who ask for them in one round of answers.
+	// overview caches the snapshot of all pairs during one confirmation round.
 	overview []Live
-	// creating holds those who wait for a new pair of that name.
+	// creating holds the calls that wait for a new pair, by its name.
 	creating  map[string]*inquiry
 	campaigns campaigns
 	swept     pair.Instant
-	joined    uint64 // counts the sessions, in order
-	asked     uint64 // counts what operators asked
+	joined    uint64 // numbers the sessions
+	asked     uint64 // numbers the admin requests
 }
 
 // place is a database instance on a host; it belongs to one pair at most.
@@ -100,7 +99,7 @@ func begin(ctx context.Context, options Options, number pair.Term) *Term {
 		creating:  make(map[string]*inquiry),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
-	// Watch first and read after it, so that no change falls between.
+	// Watch before reading, so that no change is missed.
 	t.watch = options.Ledger.Watch(ctx)
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
@@ -127,7 +126,7 @@ func (t *Term) reportInterval() time.Duration { return reporting.Interval(t.pair
 // Done is closed when the term has ended.
 func (t *Term) Done() <-chan struct{} { return t.done }
 
-// read looks at the clock. That is a system call, so it is done once for all that has happened until then.
+// read reads the clock. That is a system call, so it is done once per batch of events.
 func (t *Term) read() { t.now = t.Clock() }
 
 func (t *Term) run() error {
@@ -137,18 +136,18 @@ func (t *Term) run() error {
 	close(ready)
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
-		// Taken before Confirmed is asked, so that no confirmation is missed in between.
+		// Get the channel before calling Confirmed, so that no confirmation is missed.
 		confirmed := t.confirmChanged()
 		if !t.confirm() {
 			return nil
 		}
-		// A timer that is due too early does no harm, and is not set anew for every heartbeat.
+		// An early timer is harmless, so it is not reset for every heartbeat.
 		if next := t.next(); wakes == 0 || next < wakes {
 			t.read()
 			timer.Reset(next.Sub(t.now))
 			wakes = next
 		}
-		// New heartbeats wait until the queue has been worked off, so that its lowest priority cannot starve.
+		// New heartbeats wait until the queue is drained, so that its lowest priority cannot starve.
 		arrivals, queued := t.arrivals, chan struct{}(nil)
 		if t.queue.Ready() {
 			arrivals, queued = nil, ready
@@ -183,8 +182,8 @@ func (t *Term) run() error {
 	}
 }
 
-// doBatch does one piece of work, and more of its kind that is waiting. Under load hundreds of heartbeats are heard in
-// every turn, so work that is done one piece a turn would fall behind for good.
+// doBatch handles one item and a batch of those queued behind it. Under load each loop iteration handles hundreds
+// of heartbeats, so a channel served one item at a time would never catch up.
 func doBatch[T any](first T, more <-chan T, do func(T)) {
 	do(first)
 	for range 4 * burst { // one heartbeat can cause changes of several pairs
@@ -205,7 +204,7 @@ func (t *Term) call(f func()) {
 	f()
 }
 
-// confirmChanged is nil while nothing waits, so that the log's every message does not wake the term.
+// confirmChanged returns nil while no request waits, so that Raft traffic does not wake the loop.
 func (t *Term) confirmChanged() <-chan struct{} {
 	if len(t.waiting) == 0 {
 		return nil
@@ -213,26 +212,26 @@ func (t *Term) confirmChanged() <-chan struct{} {
 	return t.Log.ConfirmChanged()
 }
 
-// lost is called when the ledger's changes have ended. If that is only because there were too many at once, the term
-// goes on.
+// lost handles the end of the ledger watch. If the watch only fell behind, the term resyncs and continues.
 func (t *Term) lost() error {
 	switch err := t.watch.Err(); {
 	case errors.Is(err, ledger.ErrLagged):
 		t.readAnew()
 		return nil
 	case !errors.Is(err, context.Canceled) && t.ctx.Err() == nil:
-		return fmt.Errorf("follow the ledger: %w", err)
+		return fmt.Errorf("watch the ledger: %w", err)
 	}
 	return nil
 }
 
-// close ends what the loop has left behind. The context of the term has ended, so nobody can add to it.
+// close waits for the term's goroutines. The term's context is canceled, so no new ones start.
 func (t *Term) close() {
 	t.work.Wait()
 	close(t.done)
 }
 
-// send hands work to the loop and waits for room; false if the term or ctx ends first.
+// send queues a function for the loop, blocking while the queue is full. It returns false if the term or ctx ends
+// first.
 func (t *Term) send(ctx context.Context, call func()) bool {
 	select {
 	case t.calls <- call:

@@ -19,7 +19,7 @@ type adminService struct {
 	*Server
 }
 
-// look returns pairs as their leader has them.
+// look returns the leader's view of one pair, or of all pairs if nameOrID is empty.
 func (s *Server) look(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
 	o, err := s.term()
 	if err == nil {
@@ -29,19 +29,20 @@ func (s *Server) look(ctx context.Context, nameOrID string) ([]arbiter.Live, err
 		}
 	}
 	if ctx.Err() != nil {
-		err = ctx.Err() // what a read was interrupted in is of no interest
+		err = ctx.Err() // report the cancellation, not the step that it interrupted
 	}
 	return nil, s.failure(err, nameOrID)
 }
 
-// order is a request that asks for a change of a pair.
+// order is an API request that changes a pair.
 type order interface {
 	GetPair() string
 	GetBy() string
 	GetExpectedRevision() uint64
 }
 
-// ask asks the leader for a wish. read is the record that it was decided on; zero: what the request expects.
+// ask passes an admin request to the arbiter and waits for the result. read is the record on which the request is
+// based; if it is zero, the expected revision in req applies.
 func (s *Server) ask(
 	ctx context.Context, req order, read pair.Record, wish pair.Wish,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
@@ -83,7 +84,7 @@ func (s *Server) checkWords(by, reason string) error {
 	return nil
 }
 
-// CreatePair makes a new pair, or finds the one that is there.
+// CreatePair creates a pair, or returns an identical pair that already exists.
 func (a adminService) CreatePair(
 	ctx context.Context, req *witnessv1.CreatePairRequest,
 ) (*witnessv1.CreatePairResponse, error) {
@@ -102,8 +103,9 @@ func (a adminService) CreatePair(
 		return nil, a.refused(bad, req.GetName())
 	}
 	if _, there := a.ledger.PairByName(req.GetName()); !there && a.ledger.Count() >= maxPairs {
-		return nil, a.refused(&pair.Refusal{Reason: reasonTooManyPairs, Detail: fmt.Sprintf("there are %d pairs", maxPairs),
-			Do: "remove those that are gone, or give the others a witness of their own"}, req.GetName())
+		return nil, a.refused(&pair.Refusal{Reason: reasonTooManyPairs, Detail: fmt.Sprintf("the witness has reached "+
+			"its limit of %d pairs", maxPairs),
+			Do: "remove unused pairs, or set up a second witness"}, req.GetName())
 	}
 	o, err := a.term()
 	if err != nil {
@@ -139,7 +141,7 @@ func (a adminService) GetPair(ctx context.Context, req *witnessv1.GetPairRequest
 	return a.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: a.arrivals(ctx, a.shown(one, a.asOf(false)))})
 }
 
-// withWitness adds how the witness itself is: a pair that is armed does not fail over without a quorum.
+// withWitness adds the witness's status if it was requested: even an armed pair cannot fail over without a quorum.
 func (a adminService) withWitness(
 	ctx context.Context, req *witnessv1.GetPairRequest, m *witnessv1.GetPairResponse,
 ) (_ *witnessv1.GetPairResponse, err error) {
@@ -151,20 +153,20 @@ func (a adminService) withWitness(
 
 func (s *Server) one(ctx context.Context, nameOrID string) (arbiter.Live, error) {
 	if nameOrID == "" {
-		return arbiter.Live{}, s.refused(badRequest("", "the pair is not named"), "")
+		return arbiter.Live{}, s.refused(badRequest("", "no pair was specified"), "")
 	}
 	all, err := s.look(ctx, nameOrID)
 	if err != nil {
 		return arbiter.Live{}, err
 	}
-	// Asked again: labels and names may have changed while the leader made sure that it leads.
+	// Check access again: labels and names may have changed while the leadership was being confirmed.
 	if !s.mayTouch(callerOf(ctx), all[0].Record.ID) {
 		return arbiter.Live{}, s.failure(arbiter.ErrUnknownPair, nameOrID)
 	}
 	return all[0], nil
 }
 
-// recorded finds a pair in this node's own ledger.
+// recorded looks a pair up in this node's ledger, which may be stale.
 func (s *Server) recorded(nameOrID string) (pair.Record, bool) {
 	if r, ok := s.ledger.PairByName(nameOrID); ok {
 		return r, true
@@ -203,7 +205,7 @@ func (a adminService) ListPairs(
 	return m, nil
 }
 
-// Pairs are all pairs as ListPairs shows them, made one by one. It is an error if this node does not lead.
+// Pairs returns all pairs as ListPairs shows them, converted lazily. It fails if this node is not the leader.
 func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 	all, err := s.look(ctx, "")
 	if err != nil {
@@ -218,7 +220,7 @@ func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 	}, nil
 }
 
-// ExplainPair answers every question that the pair raises now.
+// ExplainPair returns the verdicts that currently apply to a pair, with their preconditions.
 func (a adminService) ExplainPair(
 	ctx context.Context, req *witnessv1.ExplainPairRequest,
 ) (*witnessv1.ExplainPairResponse, error) {
@@ -253,8 +255,8 @@ func (a adminService) ForceFailover(
 ) (*witnessv1.ForceFailoverResponse, error) {
 	if req.GetExpectedEpoch() == 0 {
 		return nil, a.refused(&pair.Refusal{Reason: pair.ReasonBadSpec,
-			Detail: "a forced failover must name the epoch that it ends",
-			Do:     "read the pair and name the epoch that you see"}, req.GetPair())
+			Detail: "a forced failover must specify the current epoch",
+			Do:     "get the pair and pass its epoch as the expected epoch"}, req.GetPair())
 	}
 	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishForce{
 		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
@@ -266,12 +268,12 @@ func (a adminService) ForceFailover(
 	return &witnessv1.ForceFailoverResponse{Pair: m, Procedure: procedure}, nil
 }
 
-// Pause keeps the witness from deciding.
+// Pause turns automatic failover off for a pair.
 func (a adminService) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*witnessv1.PauseResponse, error) {
 	mode := toMode(req.GetMode(), pair.ModeManual)
 	if mode != pair.ModeManual && mode != pair.ModeObserve {
 		return nil, a.refused(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "use manual or observe, or resume",
-			Detail: "a pair is paused in mode manual or observe"}, req.GetPair())
+			Detail: "a pair can only be paused in mode manual or observe"}, req.GetPair())
 	}
 	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
 		Mode: mode, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
@@ -282,7 +284,7 @@ func (a adminService) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*
 	return &witnessv1.PauseResponse{Pair: m}, nil
 }
 
-// Resume lets the witness decide again.
+// Resume turns automatic failover back on.
 func (a adminService) Resume(ctx context.Context, req *witnessv1.ResumeRequest) (*witnessv1.ResumeResponse, error) {
 	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
 		Mode: pair.ModeAutomatic, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
@@ -293,7 +295,7 @@ func (a adminService) Resume(ctx context.Context, req *witnessv1.ResumeRequest) 
 	return &witnessv1.ResumeResponse{Pair: m}, nil
 }
 
-// SetPolicy changes timing and targets. What the request does not say stays as it is.
+// SetPolicy changes timing and targets. Fields that the request omits keep their values.
 func (a adminService) SetPolicy(
 	ctx context.Context, req *witnessv1.SetPolicyRequest,
 ) (*witnessv1.SetPolicyResponse, error) {
@@ -310,11 +312,11 @@ func (a adminService) SetPolicy(
 	return &witnessv1.SetPolicyResponse{Pair: m}, nil
 }
 
-// tries bounds how often a change that the witness itself has overtaken is decided anew.
+// tries limits how often an update is retried after a concurrent change.
 const tries = 5
 
-// adjust asks for a command that keeps a part of what is recorded. It is decided on the record that was read, and on no
-// other: a change in between, or a new pair of that name, would be overwritten.
+// adjust does a read-modify-write of a pair's record. The command is bound to the record that was read; otherwise
+// it could overwrite a concurrent change, or a new pair with the same name.
 func (s *Server) adjust(
 	ctx context.Context, req order, decide func(pair.Record) (pair.Body, *pair.Refusal),
 ) (*witnessv1.Pair, error) {
@@ -335,8 +337,8 @@ func (s *Server) adjust(
 		if err == nil {
 			return m, nil
 		}
-		// Another look tells what the caller decided on: another revision, no pair of that name, or another one.
-		// Of one that was removed before the look it tells the same again.
+		// Retry if the revision has changed or the pair was removed after the read. If the pair was already removed
+		// when it was read, a retry would give the same result.
 		r := reasonOf(err)
 		if r != pair.ReasonStaleRevision && (r != pair.ReasonRemoved || one.Record.Stage == pair.StageRemoved) {
 			return nil, err
@@ -345,13 +347,13 @@ func (s *Server) adjust(
 	return nil, s.failure(arbiter.ErrBusy, name)
 }
 
-// ReplaceMirror puts another host in the mirror's place.
+// ReplaceMirror replaces the pair's mirror with another host.
 func (a adminService) ReplaceMirror(
 	ctx context.Context, req *witnessv1.ReplaceMirrorRequest,
 ) (*witnessv1.ReplaceMirrorResponse, error) {
 	member := named(req.GetMember())
 	bad := checkName("host name", string(member.Host))
-	if bad == nil && member.Instance != "" { // the leader chooses an instance that is left out
+	if bad == nil && member.Instance != "" { // the leader chooses the instance if it is omitted
 		bad = checkName("instance name", member.Instance)
 	}
 	if bad != nil {
@@ -366,7 +368,7 @@ func (a adminService) ReplaceMirror(
 	return &witnessv1.ReplaceMirrorResponse{Pair: a.arrivals(ctx, m)}, nil
 }
 
-// RemovePair takes the pair out of the witness's care.
+// RemovePair stops managing a pair.
 func (a adminService) RemovePair(
 	ctx context.Context, req *witnessv1.RemovePairRequest,
 ) (*witnessv1.RemovePairResponse, error) {
@@ -379,7 +381,7 @@ func (a adminService) RemovePair(
 	return &witnessv1.RemovePairResponse{Pair: m, Procedure: procedure}, nil
 }
 
-// AdoptPair speaks for a host whose epoch file is gone (rule R15).
+// AdoptPair records an operator's confirmation that a host has lost its epoch file (rule R15).
 func (a adminService) AdoptPair(
 	ctx context.Context, req *witnessv1.AdoptPairRequest,
 ) (*witnessv1.AdoptPairResponse, error) {
@@ -417,8 +419,8 @@ func (a adminService) ListEvents(
 	return m, nil
 }
 
-// filter chooses the events of a pair, also of one that was removed, by id or by its last name. Pairs that the caller
-// may not see are not there.
+// filter selects the events of a pair by id or name, including the last name of a removed pair. Pairs that the
+// caller may not see are reported as unknown.
 func (s *Server) filter(ctx context.Context, nameOrID string) (ledger.EventFilter, error) {
 	its := s.among(ctx)
 	if nameOrID == "" {
@@ -428,7 +430,7 @@ func (s *Server) filter(ctx context.Context, nameOrID string) (ledger.EventFilte
 		return ledger.EventFilter{Pair: r.ID}, nil
 	}
 	for _, e := range slices.Backward(s.ledger.Events(ledger.EventFilter{Among: its})) {
-		// A call for a pair that was not there is an event with that name and of no pair.
+		// A call that named an unknown pair leaves an event with a name but no pair id.
 		if e.Fact.PairName == nameOrID && e.Fact.Pair != "" {
 			return ledger.EventFilter{Pair: e.Fact.Pair}, nil
 		}
@@ -436,7 +438,7 @@ func (s *Server) filter(ctx context.Context, nameOrID string) (ledger.EventFilte
 	return ledger.EventFilter{}, s.failure(arbiter.ErrUnknownPair, nameOrID)
 }
 
-// bounds are the sequences of the oldest and the newest event that there are.
+// bounds returns the sequence numbers of the oldest and newest retained events.
 func (s *Server) bounds() (oldest, newest uint64) {
 	for _, e := range s.ledger.Events(ledger.EventFilter{Limit: 1}) {
 		oldest = e.Sequence

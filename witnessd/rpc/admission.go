@@ -9,32 +9,31 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// What one peer may take of a node before it has shown who it is. Whoever reaches a limit is turned away; nobody else
-// notices.
+// Limits on connections and calls. A peer that reaches a limit is rejected without affecting other peers.
 const (
-	shakesFromOne  = 256              // handshakes under way from one address: agents may all come through one balancer
-	shakesAtOnce   = 1024             // from all
+	shakesFromOne  = 256              // high, because all agents may connect through one load balancer
+	shakesAtOnce   = 1024             // in progress, from all addresses
 	strangers      = 1024             // connections without a certificate
-	callsOfOne     = 128              // calls at once of one user, on all connections
-	shakeTime      = 10 * time.Second // hosts that have just started are slow
-	greetTime      = 3 * time.Second  // gRPC's first words, after that: a node that is being stopped waits for them
-	chance         = time.Second      // a thousand agents that come at once are through by then
+	callsOfOne     = 128              // concurrent, across all of the user's connections
+	shakeTime      = 10 * time.Second // hosts are slow right after boot
+	greetTime      = 3 * time.Second  // for the HTTP/2 preface; a stopping node waits this long
+	chance         = time.Second      // enough for a thousand agents that connect at once
 	idleTime       = 5 * time.Minute
 	maxHeaderBytes = 16 << 10
 )
 
-// Why somebody was turned away, in a metric, beside the reasons of package admission.
+// Values of the reason label of witnessd_turned_away_total, in addition to those of package admission.
 const (
-	turnedRight      = "right"      // no right to the call
-	turnedRequest    = "request"    // what no honest caller says, or names that are not allowed
+	turnedRight      = "right"      // permission denied
+	turnedRequest    = "request"    // malformed request or invalid name
 	turnedSessions   = "sessions"   // too many, or two agents for one host
-	turnedHeartbeats = "heartbeats" // too many a second, or too large: those wait
+	turnedHeartbeats = "heartbeats" // too frequent, or delayed for their volume
 	turnedPairs      = "pairs"      // too many
-	turnedEnrolment  = "enrolment"  // no token that is good, too many of them, or too many hosts at once
-	turnedRefusals   = "refusals"   // changes refused to one who was refused many: they are not in the history
+	turnedEnrolment  = "enrolment"  // invalid token, too many tokens, or rate limit
+	turnedRefusals   = "refusals"   // refused changes that exceed the caller's audit quota
 )
 
-// TurnedAway lists them.
+// TurnedAway lists the reasons for which connections and calls are rejected, as metric label values.
 func TurnedAway() []string {
 	return []string{
 		admission.Handshakes, admission.Connections, admission.FailedHandshake, admission.Pings, admission.Calls,
@@ -43,7 +42,7 @@ func TurnedAway() []string {
 	}
 }
 
-// listenForPeers listens for all peers, and knows who they are.
+// listenForPeers wraps l in a listener that does the TLS handshake and identifies each peer.
 func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 	return admission.Listen(l, admission.Options{
 		Identity: s.identity, Protocols: []string{identity.HTTP2}, Turned: s.turned, Log: s.log,
@@ -54,7 +53,7 @@ func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 	})
 }
 
-// distribute gives each connection to the server for its kind of peer, until Stop.
+// distribute hands each connection to the gRPC server for its kind of peer, until Stop.
 func (s *Server) distribute(d *admission.Listener) error {
 	for {
 		conn, err := d.Accept()
@@ -63,11 +62,11 @@ func (s *Server) distribute(d *admission.Listener) error {
 			case <-s.stopping:
 				return nil
 			default:
-				return err // nobody asked for that: a node that takes no calls must not go on as if it did
+				return err // unexpected: a node that cannot accept calls must not keep running
 			}
 		}
-		if err != nil { // no descriptors are left, for one: what is open goes on
-			s.log.Warn("no connection accepted", "error", err)
+		if err != nil { // for example, out of file descriptors; open connections still work
+			s.log.Warn("cannot accept connection", "error", err)
 			time.Sleep(again)
 			continue
 		}

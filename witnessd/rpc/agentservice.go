@@ -22,12 +22,12 @@ type agentService struct {
 
 type agentStream = grpc.BidiStreamingServer[witnessv1.SessionRequest, witnessv1.SessionResponse]
 
-// Session lasts until the agent leaves, the witness ends it, or this node stops. That leaders come and go
-// does not show in it, but by heartbeats that are not answered for a moment.
+// Session runs until the agent disconnects, the witness ends the session, or this node stops. A leader change
+// does not break the stream; heartbeats only go unanswered for a moment.
 func (a agentService) Session(stream agentStream) error {
 	first, err := stream.Recv()
 	if errors.Is(err, io.EOF) {
-		return nil // it left before it said who it is
+		return nil // the agent disconnected before its hello
 	}
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (a agentService) Session(stream agentStream) error {
 	}
 	if c := callerOf(stream.Context()); c.proven && c.who.Name != string(agent.Host) {
 		return a.refused(a.denied(stream.Context(), c, witnessv1.AgentService_Session_FullMethodName,
-			c.who.String()+" speaks for host "+string(agent.Host)), "")
+			c.who.String()+" cannot report for host "+string(agent.Host)), "")
 	}
 	agent.Address, _, _ = net.SplitHostPort(callerOf(stream.Context()).from) // empty if it is not known
 	s, bad := a.sessions.admit(agent)
@@ -49,7 +49,7 @@ func (a agentService) Session(stream agentStream) error {
 		return a.refuse(stream.Context(), bad)
 	}
 	defer a.sessions.dismiss(s)
-	// Returning ends the stream, and with it the receiver's wait for a message.
+	// Returning closes the stream, which unblocks the receiver.
 	a.work.Go((&receiver{Server: a.Server, stream: stream, session: s}).run)
 	err = a.send(stream, s)
 	if why, ok := errors.AsType[*pair.Refusal](err); ok {
@@ -61,7 +61,7 @@ func (a agentService) Session(stream agentStream) error {
 	return err
 }
 
-// welcome says who answers, who leads, and which nodes there are.
+// welcome builds the message that names this node, the leader and all nodes.
 func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	s.leader, s.nodes = a.group.Leader(), a.namedNodes(a.group.Status())
 	latest := a.latestAnswer.Load()
@@ -75,7 +75,7 @@ func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{Welcome: m}}
 }
 
-// send delivers a session's mail, and returns why that has ended.
+// send sends a session's outbox to the agent until the session ends, and returns the reason.
 func (a agentService) send(stream agentStream, s *session) error {
 	err := stream.Send(a.welcome(s))
 	for err == nil {
@@ -111,7 +111,7 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 	return stream.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: nudge}})
 }
 
-// refuse ends a session with a reason. The log names the agent if a limit was the reason.
+// refuse returns the error that ends a session. It logs the agent if a limit was the cause.
 func (a agentService) refuse(ctx context.Context, why *pair.Refusal) error {
 	if turnedBy(why.Reason) != "" {
 		a.logRefusal(ctx, callerOf(ctx), witnessv1.AgentService_Session_FullMethodName, why.Error())

@@ -15,29 +15,29 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The reasons why a host that is new to a pair does not take its part yet.
+// Reasons why a new host of a pair is not reporting yet.
 const (
-	reasonAgentSilent pair.Reason = "AGENT_SILENT" // the host is known, and its agent is not there
-	reasonNotEnrolled pair.Reason = "NOT_ENROLLED" // there is a token for it, which it has not used
-	reasonHostUnknown pair.Reason = "HOST_UNKNOWN" // there may be no host of that name
+	reasonAgentSilent pair.Reason = "AGENT_SILENT" // the host is known, but its agent is not connected
+	reasonNotEnrolled pair.Reason = "NOT_ENROLLED" // the host has an unused token
+	reasonHostUnknown pair.Reason = "HOST_UNKNOWN" // the name may be misspelled
 )
 
-// acquaintance is what the witness has had to do with a host.
+// acquaintance is the witness's evidence that a host exists.
 type acquaintance struct {
 	present   bool    // its agent has a session
-	pair      pair.ID // one that it has been heard for; empty: none
+	pair      pair.ID // a pair that it has reported for; empty if none
 	name      string  // of that pair
-	certified int64   // wall clock in milliseconds; 0: never
-	token     int64   // until when there is one
+	certified int64   // when its certificate was issued, in Unix milliseconds; 0 if never
+	token     int64   // when its token expires, in Unix milliseconds
 }
 
-// acquaintances are all hosts that the witness has had to do with, by name. To look for them takes the longer the more
-// there are, and who creates thousands of pairs asks for each: what was found is used for ten times as long as the
-// search has taken.
+// acquaintances caches all known hosts by name. Collecting them takes time proportional to the fleet, and
+// creating thousands of pairs would do it for each. A result is therefore reused for ten times as long as it took
+// to compute.
 type acquaintances struct {
 	mu    sync.Mutex
-	known map[string]*acquaintance // never changed
-	until time.Duration            // since the node's start
+	known map[string]*acquaintance // immutable
+	until time.Duration            // expiry, as node uptime
 }
 
 func (a *acquaintances) look(
@@ -53,8 +53,8 @@ func (a *acquaintances) look(
 	return a.known
 }
 
-// arrivals says of each host that has never been heard for the pair what the witness knows of it: one that is called
-// wrongly would be waited for in vain.
+// arrivals adds a diagnosis for each host that has never reported for the pair. Without it, an operator would
+// wait forever for a misspelled host.
 func (s *Server) arrivals(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
 	var known map[string]*acquaintance
 	for _, m := range p.GetMembers() {
@@ -68,7 +68,7 @@ func (s *Server) arrivals(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pai
 		a := s.arrival(ctx, p, m.GetHost(), known[m.GetHost()])
 		switch {
 		case len(callerOf(ctx).who.Labels) > 0:
-			a.TokenExpires = nil // nor do they hear of hosts of other pairs
+			a.TokenExpires = nil // users limited by labels must not learn about other pairs' hosts
 		case a.GetReason() == string(reasonHostUnknown):
 			a.Similar = similar(m.GetHost(), known)
 		}
@@ -81,15 +81,15 @@ func (s *Server) arrival(ctx context.Context, p *witnessv1.Pair, host string, a 
 	if a == nil {
 		again := "witnessctl pair remove " + p.GetName() + ", and create it again"
 		if p.GetStage() != witnessv1.Stage_STAGE_FORMING {
-			again = "name another: witnessctl pair replace-mirror " + p.GetName()
+			again = "witnessctl pair replace-mirror " + p.GetName()
 		}
 		return &witnessv1.Arrival{Reason: string(reasonHostUnknown),
-			Detail: "the witness knows nothing of " + host + ": as far back as its history goes no agent, no certificate " +
-				"that it made, no token",
+			Detail: "the witness has no record of " + host + ": its history contains no agent, issued certificate or token " +
+				"for that name",
 			Do: "install its agent, or if the name is wrong: " + again}
 	}
 	m := &witnessv1.Arrival{Certified: timestamp(a.certified), TokenExpires: timestamp(a.token)}
-	const start = "start its agent; on that host witness-agent doctor says what keeps it from the witness"
+	const start = "start its agent; witness-agent doctor on that host shows why it cannot reach the witness"
 	why := func(reason pair.Reason, detail, do string) {
 		m.Reason, m.Detail, m.Do = string(reason), detail, do
 	}
@@ -97,15 +97,15 @@ func (s *Server) arrival(ctx context.Context, p *witnessv1.Pair, host string, a 
 	case a.present:
 		m.Detail = "its agent is connected"
 	case a.certified != 0:
-		why(reasonAgentSilent, "it has a certificate, and its agent is not connected", start)
+		why(reasonAgentSilent, "it has a certificate, but its agent is not connected", start)
 	case a.pair != "":
 		of := "another pair"
 		if s.mayTouch(callerOf(ctx), a.pair) {
 			of = "pair " + a.name
 		}
-		why(reasonAgentSilent, "it is a host of "+of+", and its agent is not connected", start)
+		why(reasonAgentSilent, "it is a host of "+of+", but its agent is not connected", start)
 	default:
-		why(reasonNotEnrolled, "it has a token, and has not enrolled with it", "on that host: witness-agent enroll")
+		why(reasonNotEnrolled, "it has a token, but has not enrolled yet", "on that host: witness-agent enroll")
 	}
 	return m
 }
@@ -119,7 +119,7 @@ func (s *Server) acquaintances(ctx context.Context) map[string]*acquaintance {
 		return known[host]
 	}
 	if o, err := s.term(); err == nil {
-		present, _ := o.Present(ctx) // a term that has ended knows nobody
+		present, _ := o.Present(ctx) // empty if the term has ended
 		for host := range present {
 			of(string(host)).present = true
 		}
@@ -145,7 +145,7 @@ func (s *Server) acquaintances(ctx context.Context) map[string]*acquaintance {
 	return known
 }
 
-// certifiedBy is the host that got a certificate with an event; empty: none did.
+// certifiedBy returns the host to which an event records issuing a certificate, or "".
 func certifiedBy(e ledger.Event) string {
 	if e.Asked.Outcome != ledger.OutcomeOK {
 		return ""
@@ -154,10 +154,10 @@ func certifiedBy(e ledger.Event) string {
 	case "Enroll":
 		var asked struct{ Host string }
 		if json.Unmarshal([]byte(e.Asked.Request), &asked) != nil {
-			return "" // it was cut
+			return "" // the request was truncated
 		}
 		return asked.Host
-	case "Renew": // the host is who asks
+	case "Renew": // the caller is the host
 		host, _ := strings.CutPrefix(e.Fact.By, "host ")
 		return host
 	default:
@@ -165,10 +165,10 @@ func certifiedBy(e ledger.Event) string {
 	}
 }
 
-// manySimilar is how many names a person looks at.
+// manySimilar limits the number of suggested host names.
 const manySimilar = 3
 
-// similar are the known hosts that may have been meant, the likeliest first.
+// similar returns the known hosts whose names resemble name, closest first.
 func similar(name string, known map[string]*acquaintance) []string {
 	likeness := map[string]int{}
 	for host := range known {

@@ -18,14 +18,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// asked is a call on the leader, with what the history will tell of it.
+// asked is a call on the leader, with the details that its audit record needs.
 type asked struct {
 	method   string
 	req      any
-	pair     pair.ID // as it was called when the call came: the change may have removed it
+	pair     pair.ID // resolved on arrival, because the call may remove the pair
 	pairName string
-	basedOn  pair.Revision // what the pair's change was decided on; before that is known, what it was when the call came
-	// recorded: it is told already, or will be by the entry in the log that makes the change.
+	basedOn  pair.Revision // the revision the change was based on; initially the revision on arrival
+	// recorded is set if the audit record is already written, or is part of the change's own log entry.
 	recorded bool
 }
 
@@ -37,15 +37,15 @@ func (s *Server) asks(ctx context.Context, method string, req any) (context.Cont
 	return context.WithValue(ctx, askedKey{}, a), a
 }
 
-// askedOf is the call that a handler answers.
+// askedOf returns the call that the current handler serves.
 func askedOf(ctx context.Context) *asked {
 	a, _ := ctx.Value(askedKey{}).(*asked)
 	return a
 }
 
-// change puts an entry into the log together with who asked for it: a leader that is lost leaves both or neither.
-// Without an entry the record is all, and is there before the answer is. What pairs decide has events of its own that
-// name the asker, and is recorded afterwards.
+// change commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
+// With a nil entry it commits only the record, before the response is sent. Changes that package pair decides
+// have their own events that name the caller, and are audited afterwards.
 func (s *Server) change(ctx context.Context, answer any, entry []byte) error {
 	a := askedOf(ctx)
 	record := s.toAudit(ctx, a, answer, ledger.OutcomeOK)
@@ -56,8 +56,8 @@ func (s *Server) change(ctx context.Context, answer any, entry []byte) error {
 	return s.group.Record(ctx, record.With(entry))
 }
 
-// announce records a change to the nodes before it is carried out: it is none of the ledger's, and may take the
-// leadership away from this node, which could then record nothing.
+// announce audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
+// may cost this node the leadership that it needs to write the record.
 func (s *Server) announce(ctx context.Context) error {
 	if !s.ledger.Audits() {
 		return nil
@@ -65,8 +65,8 @@ func (s *Server) announce(ctx context.Context) error {
 	return s.group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, askedOf(ctx), nil, ledger.OutcomeStarted)))
 }
 
-// audit records, before the asker has the answer, a change that was asked for: also one that was refused, and one of
-// which nobody knows whether it came to pass.
+// audit records a requested change before the caller gets the response, including changes that were refused or
+// have an unknown outcome.
 func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 	r := s.rights[a.method]
 	if !r.change || unheard(err) {
@@ -78,30 +78,30 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 	}
 	refused := err != nil && outcome != ledger.OutcomeUnknown
 	if refused && !a.recorded && !s.keepsRefusal(ctx, r, err) {
-		if reasonOf(err) != reasonNoAuthority { // every host asks once a day whether somebody signs here
+		if reasonOf(err) != reasonNoAuthority { // routine: every host checks daily whether the witness has a CA
 			s.unrecorded(ctx, a.method, err)
 		}
 		return
 	}
 	record := s.toAudit(ctx, a, answer, outcome)
-	if err != nil { // it may be of any length
+	if err != nil { // a refused request can have any length
 		record.Asked.Request = cut(record.Asked.Request)
 	}
-	s.log.InfoContext(ctx, "change asked for", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
+	s.log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
-	// A node of an older release would stop at the entry; and who does not lead any more cannot write one.
+	// A node of an older release would stop at the entry, and a former leader cannot write it.
 	if a.recorded || !s.ledger.Audits() || err == nil && s.unseats(a.req) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	if err := s.group.Record(ctx, ledger.EncodeAudit(record)); err != nil {
-		s.log.ErrorContext(ctx, "change is not in the audited history", "call", record.Asked.Call, "by", record.By,
+		s.log.ErrorContext(ctx, "cannot write the audit record of a change", "call", record.Asked.Call, "by", record.By,
 			"error", err)
 	}
 }
 
-// unseats says whether this node does not lead any more when a change is done.
+// unseats reports whether a successful request ends this node's leadership.
 func (s *Server) unseats(req any) bool {
 	switch m := req.(type) {
 	case *witnessv1.TransferLeadershipRequest:
@@ -113,8 +113,8 @@ func (s *Server) unseats(req any) bool {
 	}
 }
 
-// keepsRefusal says whether a refusal is worth a place in the history, which is bounded. Strangers who guess tokens and
-// hosts that renew in vain are in the log and counted; of users a few refusals are kept, and more with time.
+// keepsRefusal reports whether a refusal goes into the history, which is bounded. Guessed tokens and failed
+// renewals are only logged and counted. Refusals of users are recorded up to a rate limit.
 func (s *Server) keepsRefusal(ctx context.Context, r right, err error) bool {
 	switch reason := reasonOf(err); {
 	case r.kind == identity.User, reason == ledger.ReasonTokenExpired, reason == ledger.ReasonTokenHost:
@@ -130,14 +130,14 @@ func (s *Server) toAudit(ctx context.Context, a *asked, answer any, outcome stri
 		Call: short(a.method), From: cutTo(c.from, maxWord), Request: compact(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
-	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // it may be new
+	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
 		r, name := s.pairOf(a.req)
 		m.Pair, m.PairName = r.ID, name
 	}
 	return m
 }
 
-// name is who asks, for the history. Without proof it is what the request says.
+// name returns the caller's name for the history. Without authentication it is the name given in the request.
 func (c caller) name(req any) string {
 	said := ""
 	if m, ok := req.(interface{ GetBy() string }); ok {
@@ -150,14 +150,14 @@ func (c caller) name(req any) string {
 		return cutTo(said, maxWord) + ", not proved"
 	}
 	if m, ok := req.(*witnessv1.EnrollRequest); ok {
-		token, _ := identity.ParseToken(m.GetToken()) // it was good, else nothing is recorded
+		token, _ := identity.ParseToken(m.GetToken()) // only calls with a valid token are recorded
 		return "token " + cutTo(token.ID, maxWord)
 	}
 	return c.who.String()
 }
 
-// outcomeOf is a refusal's reason, if it is one. What else went wrong, a deadline above all, says nothing of the
-// change.
+// outcomeOf returns the audit outcome of a call: OK, a refusal's reason, or unknown. Other errors, such as an
+// exceeded deadline, do not show whether the change was made.
 func outcomeOf(err error) string {
 	if err == nil {
 		return ledger.OutcomeOK
@@ -168,7 +168,7 @@ func outcomeOf(err error) string {
 	return ledger.OutcomeUnknown
 }
 
-// pairOf is the pair that a request is about, as the ledger has it and as the request calls it.
+// pairOf returns the ledger's record of the pair that a request refers to, and the pair's name.
 func (s *Server) pairOf(req any) (r pair.Record, name string) {
 	switch m := req.(type) {
 	case interface{ GetPair() string }:
@@ -180,16 +180,16 @@ func (s *Server) pairOf(req any) (r pair.Record, name string) {
 	return r, cmp.Or(r.Name, cutTo(name, maxWord))
 }
 
-// compact is a request as JSON on one line, without what is secret or of no use to a reader, and with the name of what
-// it brought. protojson varies its spaces on purpose.
+// compact returns a request as one line of JSON, without secrets and certificate requests, and with the id of any
+// credential that it created. The output is compacted because protojson randomizes its whitespace.
 func compact(req, answer any) string {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return ""
 	}
 	m = proto.Clone(m)
-	// Texts are cut one by one: what is accepted is not longer, and a long text that means nothing must not hide what
-	// comes after it.
+	// Truncate each string separately, so that a long junk value cannot hide later fields. Accepted values fit the
+	// limit.
 	trimmer{without: secretField, text: cut, list: math.MaxInt}.trim(m.ProtoReflect())
 	raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	var b bytes.Buffer
@@ -207,11 +207,11 @@ func compact(req, answer any) string {
 	return b.String()
 }
 
-// secretField says whether a field of a request must not be written down.
+// secretField reports whether a request field must be left out of audit records.
 func secretField(name string) bool { return strings.Contains(name, "token") || name == "request" }
 
-// broughtBy names what a change has brought into the world, if it can be made void later: a certificate by its serial
-// number, a token by its id.
+// broughtBy identifies the revocable credential in a response: a certificate by its serial number, a token by its
+// id.
 func broughtBy(answer any) (what, id string) {
 	switch m := answer.(type) {
 	case interface{ GetSerial() string }:

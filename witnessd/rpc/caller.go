@@ -22,31 +22,31 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The reasons of refusals for want of a right.
+// Reasons for failed authentication and authorization.
 const (
-	reasonUnauthenticated  pair.Reason = "UNAUTHENTICATED"   // show a certificate
-	reasonPermissionDenied pair.Reason = "PERMISSION_DENIED" // the certificate does not give the right
+	reasonUnauthenticated  pair.Reason = "UNAUTHENTICATED"   // a valid certificate is required
+	reasonPermissionDenied pair.Reason = "PERMISSION_DENIED" // the certificate does not permit the call
 )
 
-// What a node says of a caller whose call it passes on. Only nodes are believed.
+// Metadata with which a node identifies the caller of a forwarded call. It is trusted only from nodes.
 const (
 	callerIdentity = "witness-caller"
 	callerAddress  = "witness-caller-address"
-	// nobody stands for a caller that has shown no certificate.
+	// nobody is the identity of a caller without a certificate.
 	nobody = "nobody"
 )
 
-// caller is who makes a call, and from where.
+// caller identifies the client that makes a call.
 type caller struct {
-	who    identity.Identity // nobody: no certificate was shown
-	from   string            // address
-	proven bool              // false: with --insecure, where everybody may do everything
-	passed bool              // a node tells of the caller; it has signed the request
-	// shown is the certificate of the connection; nil: none, or a node tells of the caller.
+	who    identity.Identity // zero without a certificate
+	from   string
+	proven bool // false with --insecure, which permits everything
+	passed bool // the call came through another node, which has already set its "by" field
+	// shown is the connection's client certificate; nil if there is none or the call was forwarded.
 	shown *x509.Certificate
 }
 
-// key names the caller where something is counted of each.
+// key returns the key for per-caller limits: the identity, or the network of an anonymous caller.
 func (c caller) key() string {
 	if c.who.IsZero() {
 		return admission.NetworkOf(c.from)
@@ -54,17 +54,17 @@ func (c caller) key() string {
 	return c.who.URI().String()
 }
 
-// expired says whether a person's certificate is over. Connections outlive certificates, for a date must not stop a
-// primary; but whoever gives orders must have the right at that moment.
+// expired reports whether a user's certificate has expired. Connections outlive certificates so that an expiry
+// cannot stop a primary, but a user needs a valid certificate for every call.
 func (c caller) expired(wall func() int64) bool {
 	return c.who.Kind == identity.User && c.shown != nil && wall() > c.shown.NotAfter.UnixMilli()
 }
 
 func (c caller) overSince() string {
-	return "the certificate of " + c.who.String() + " ran out on " + c.shown.NotAfter.UTC().Format(time.DateOnly)
+	return "the certificate of " + c.who.String() + " expired on " + c.shown.NotAfter.UTC().Format(time.DateOnly)
 }
 
-// callerKey finds the caller in a context that was admitted.
+// callerKey is the context key of the authorized caller.
 type callerKey struct{}
 
 func callerOf(ctx context.Context) caller {
@@ -72,7 +72,7 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-// words are what the leader is told of the caller.
+// words returns the key-value pairs that identify a caller to the leader.
 func (c caller) words() []string {
 	var w []string
 	switch {
@@ -87,7 +87,7 @@ func (c caller) words() []string {
 	return w
 }
 
-// connected is who is at the other end of the connection.
+// connected returns the peer at the other end of the connection.
 func connected(ctx context.Context) caller {
 	var c caller
 	p, ok := peer.FromContext(ctx)
@@ -106,13 +106,13 @@ func connected(ctx context.Context) caller {
 	return c
 }
 
-// seen is the caller as the connection shows it, or as a node tells of the one who called it.
+// seen returns the connection's peer or, if a node forwarded the call, the original caller.
 func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
 	c := connected(ctx)
 	if c.proven && c.who.Kind != identity.Node {
 		return c, nil
 	}
-	// Without proof nobody is believed less than anybody else: the address is as good as the rest.
+	// With --insecure nothing is verified, so the forwarded address is accepted from any peer.
 	if told := metadata.ValueFromIncomingContext(ctx, callerAddress); len(told) == 1 {
 		c.from = told[0]
 	}
@@ -121,7 +121,8 @@ func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
 		return c, nil
 	}
 	if !s.isMember(c.who.Name) {
-		return c, badRequest("revoke its certificate", "%v tells of a caller, and is no node of the witness any more", c.who)
+		return c, badRequest("revoke its certificate", "%v forwarded a call, but is no longer a member of the witness",
+			c.who)
 	}
 	c.shown = nil
 	if told[0] == nobody {
@@ -137,13 +138,13 @@ func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
 		return c, badRequest("", "%v", err)
 	}
 	if who.Witness != c.who.Witness {
-		return c, badRequest("", "%v passes on a call of %v", c.who, who)
+		return c, badRequest("", "%v forwarded a call from %v, which belongs to another witness", c.who, who)
 	}
 	c.who, c.passed = who, true
 	return c, nil
 }
 
-// admit finds out who calls, and refuses those who have no right to the call.
+// admit identifies the caller, checks its right to the method, and returns a context that carries the caller.
 func (s *Server) admit(ctx context.Context, method string) (context.Context, error) {
 	r, known := s.rights[method]
 	c, bad := s.seen(ctx)
@@ -153,7 +154,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	case s.identity == nil:
 		return context.WithValue(ctx, callerKey{}, c), nil
 	case !known:
-		return nil, s.refused(s.denied(ctx, c, method, short(method)+" is nobody's right"), "")
+		return nil, s.refused(s.denied(ctx, c, method, short(method)+" is not permitted for any caller"), "")
 	case c.expired(s.wall):
 		return nil, s.refused(s.denied(ctx, c, method, c.overSince()), "")
 	}
@@ -163,14 +164,16 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	return context.WithValue(ctx, callerKey{}, c), nil
 }
 
-// begin counts a call of a user, on the node that the user has called. Each stream is work for the leader.
+// begin enforces the limit on a user's concurrent calls, on the node that the user called. Every stream adds load
+// on the leader.
 func (s *Server) begin(ctx context.Context) error {
 	c := callerOf(ctx)
 	if c.who.Kind != identity.User || c.passed || s.calls.enter(c.key(), callsOfOne) {
 		return nil
 	}
-	return s.refused(&pair.Refusal{Reason: reasonTooManyCalls, Do: "end some, or share one watch among their readers",
-		Detail: fmt.Sprintf("%v has %d calls under way on this node", c.who, callsOfOne)}, "")
+	return s.refused(&pair.Refusal{Reason: reasonTooManyCalls, Do: "close some of them, or share one watch between " +
+		"clients",
+		Detail: fmt.Sprintf("%v has %d calls in progress on this node", c.who, callsOfOne)}, "")
 }
 
 func (s *Server) ended(ctx context.Context) {
@@ -179,8 +182,8 @@ func (s *Server) ended(ctx context.Context) {
 	}
 }
 
-// isMember says whether a node takes part in the witness. One that was removed keeps its certificate until somebody
-// revokes it.
+// isMember reports whether a node belongs to the witness. A removed node's certificate stays valid until it is
+// revoked.
 func (s *Server) isMember(node string) bool {
 	return slices.ContainsFunc(s.nodes(), func(n ledger.Node) bool { return n.ID == node }) ||
 		slices.ContainsFunc(s.group.Status().Members, func(m Member) bool { return m.ID == node })
@@ -190,14 +193,14 @@ func (s *Server) denied(ctx context.Context, c caller, method, why string) *pair
 	s.turned(turnedRight)
 	s.logRefusal(ctx, c, method, why)
 	refusal := &pair.Refusal{Reason: reasonPermissionDenied, Detail: short(method) + ": " + why,
-		Do: "use a certificate that has the right; see docs/security.md"}
+		Do: "use a certificate that permits this call; see docs/security.md"}
 	if c.who.IsZero() || c.expired(s.wall) {
 		refusal.Reason = reasonUnauthenticated
 	}
 	return refusal
 }
 
-// admitUnary admits a call, and writes into the request who asks: the certificate says so, not the caller.
+// admitUnary is the interceptor that authorizes a call and sets its "by" field from the caller's certificate.
 func (s *Server) admitUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
@@ -220,8 +223,8 @@ func (s *Server) admitUnary(
 	return handler(ctx, req)
 }
 
-// sign puts the caller's name in the place of whatever the request says. A program that acts for somebody else says
-// so there, and is named first.
+// sign overwrites the request's "by" field with the authenticated name. If the field names another person, on
+// whose behalf a program acts, the result is "program for person".
 func (c caller) sign(m proto.Message) {
 	if !c.proven || c.passed || c.who.Kind != identity.User {
 		return
@@ -237,8 +240,8 @@ func (c caller) sign(m proto.Message) {
 	m.ProtoReflect().Set(field, protoreflect.ValueOfString(cutTo(name, maxText)))
 }
 
-// admitPair refuses a user whose labels are not those of the pair that the request names. It is asked where the call is
-// answered: another node may not have heard yet of labels that the leader knows.
+// admitPair refuses a user whose labels do not match the requested pair. It runs on the node that serves the
+// call, because a follower's labels may be stale.
 func (s *Server) admitPair(ctx context.Context, method string, req any) error {
 	c := callerOf(ctx)
 	if s.rights[method].scope != scopePair || len(c.who.Labels) == 0 {
@@ -246,17 +249,17 @@ func (s *Server) admitPair(ctx context.Context, method string, req any) error {
 	}
 	named, ok := req.(interface{ GetPair() string })
 	if !ok || named.GetPair() == "" {
-		return nil // the call itself says that the pair is not named
+		return nil // the handler reports the missing name
 	}
 	if record, ok := s.recorded(named.GetPair()); ok && s.mayTouch(c, record.ID) {
 		return nil
 	}
 	_ = s.denied(ctx, c, method, "no pair "+cutTo(named.GetPair(), maxWord)+" with the labels of "+c.who.String())
-	// As if it were not there: whoever may not see a pair learns nothing from guessing names.
+	// Report the pair as unknown, so that guessing names reveals nothing.
 	return s.failure(arbiter.ErrUnknownPair, named.GetPair())
 }
 
-// admitStream is admitUnary for streams.
+// admitStream is the interceptor that authorizes a stream.
 func (s *Server) admitStream(
 	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
 ) error {
@@ -281,7 +284,7 @@ type admitted struct {
 
 func (a *admitted) Context() context.Context { return a.ctx }
 
-// SendMsg ends a stream when its reader's certificate is over.
+// SendMsg fails once the caller's certificate has expired.
 func (a *admitted) SendMsg(m any) error {
 	if c := a.caller; c.expired(a.server.wall) {
 		return a.server.refused(a.server.denied(a.ctx, c, a.method, c.overSince()), "")

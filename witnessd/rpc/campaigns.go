@@ -20,10 +20,10 @@ import (
 const (
 	defaultAtOnce = 4
 	mostAtOnce    = 100
-	mostSteps     = 5000 // one log entry has room for so many
+	mostSteps     = 5000 // the most that fit into one log entry
 )
 
-// ExplainCampaign says what an order would do, and what could not begin now.
+// ExplainCampaign is a dry run: it returns a campaign's steps and marks those that could not start now.
 func (a adminService) ExplainCampaign(
 	ctx context.Context, req *witnessv1.ExplainCampaignRequest,
 ) (*witnessv1.ExplainCampaignResponse, error) {
@@ -63,7 +63,7 @@ func (a adminService) ExplainCampaign(
 	return &witnessv1.ExplainCampaignResponse{Campaign: m}, nil
 }
 
-// StartCampaign begins a campaign. The leader's term carries it out.
+// StartCampaign records a new campaign, which the arbiter then runs.
 func (a adminService) StartCampaign(
 	ctx context.Context, req *witnessv1.StartCampaignRequest,
 ) (*witnessv1.StartCampaignResponse, error) {
@@ -100,7 +100,7 @@ func (a adminService) StopCampaign(
 	return &witnessv1.StopCampaignResponse{Campaign: c}, err
 }
 
-// ListCampaigns returns campaigns, and what the pairs do not say of hosts.
+// ListCampaigns returns campaigns, drained hosts and hosts without a pair.
 func (a adminService) ListCampaigns(
 	ctx context.Context, req *witnessv1.ListCampaignsRequest,
 ) (*witnessv1.ListCampaignsResponse, error) {
@@ -138,11 +138,11 @@ func (a adminService) ListCampaigns(
 	return m, nil
 }
 
-// free are the hosts whose agents are there and that are in no pair.
+// free returns the hosts that have a connected agent but no pair.
 func (s *Server) free(ctx context.Context) []string {
 	t, err := s.term()
 	if err != nil {
-		return nil // who leads now has not heard them yet
+		return nil // the new leader has no reports from them yet
 	}
 	present, err := t.Present(ctx)
 	if err != nil {
@@ -158,7 +158,7 @@ func (s *Server) free(ctx context.Context) []string {
 	return free
 }
 
-// WatchCampaign ends with the campaign's outcome, whichever leader comes to it.
+// WatchCampaign streams a campaign's progress until it has an outcome, across leader changes.
 func (a adminService) WatchCampaign(
 	req *witnessv1.WatchCampaignRequest, stream grpc.ServerStreamingServer[witnessv1.WatchCampaignResponse],
 ) error {
@@ -216,7 +216,7 @@ func (s *Server) plan(ctx context.Context, m *witnessv1.CampaignOrder) (campaign
 	return c, all, nil
 }
 
-// withDrained adds the drained hosts that are in no pair any more: they can be undrained.
+// withDrained adds the drained hosts that no longer belong to a pair, so that they can be undrained.
 func withDrained(all []arbiter.Live, earlier []campaign.Campaign) []arbiter.Live {
 	all = slices.Clip(all)
 	for host := range campaign.Drained(earlier) {
@@ -232,7 +232,7 @@ func toOrder(m *witnessv1.CampaignOrder, all []arbiter.Live) (campaign.Order, *p
 	}
 	switch {
 	case o.Kind < campaign.Drain || o.Kind > campaign.Run:
-		return o, badRequest("", "the order does not say what to do")
+		return o, badRequest("", "the campaign kind is missing or unknown")
 	case o.AtOnce > mostAtOnce:
 		return o, badRequest("", "%d pairs at once, at most %d are taken", o.AtOnce, mostAtOnce)
 	case o.Kind == campaign.Run && checkName("program", o.Program) != nil:
@@ -247,10 +247,10 @@ func toOrder(m *witnessv1.CampaignOrder, all []arbiter.Live) (campaign.Order, *p
 	return o, bad
 }
 
-// restarts finds the pairs that an order names, each by its name or id.
+// restarts adds the pairs with the given names or ids to an order.
 func restarts(o campaign.Order, names []string, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
 	if len(names) == 0 {
-		return o, badRequest("name some", "no pairs are named")
+		return o, badRequest("specify at least one pair", "no pairs were specified")
 	}
 	ids := make(map[string]pair.ID, 2*len(all))
 	for _, l := range all {
@@ -289,7 +289,7 @@ func (s *Server) shownCampaign(c campaign.Campaign) *witnessv1.Campaign {
 	return m
 }
 
-// drains are those of a pair's hosts that are drained.
+// drains returns the drains of a pair's hosts.
 func (s *Server) drains(r pair.Record) (drained []*witnessv1.HostDrain) {
 	for _, m := range r.Members {
 		if c, ok := s.ledger.Drain(m.Host); ok {
@@ -306,7 +306,7 @@ func fromDrain(host pair.HostID, c campaign.Campaign) *witnessv1.HostDrain {
 	}
 }
 
-// explainDrain says in a pair's verdicts what a drained mirror means: for planned changes no, for a failover nothing.
+// explainDrain adds the effect of a drained mirror to a verdict: it blocks a switchover, but not a failover.
 func (s *Server) explainDrain(r pair.Record, v pair.Verdict) pair.Verdict {
 	c, drained := s.ledger.Drain(r.Mirror)
 	if !drained || v.Asked != pair.AskSwitchover && v.Asked != pair.AskFailover {
@@ -315,7 +315,7 @@ func (s *Server) explainDrain(r pair.Record, v pair.Verdict) pair.Verdict {
 	p := pair.Precondition{Name: "mirror's host is not drained", Reason: campaign.ReasonDrained,
 		Detail: string(r.Mirror) + " is drained (" + c.Why() + ")"}
 	if v.Asked == pair.AskFailover {
-		p.Name, p.Reason, p.OK = "a drained host takes over all the same", "", true
+		p.Name, p.Reason, p.OK = "a drained host can still take over", "", true
 	}
 	v.Preconditions = append(v.Preconditions, p)
 	return v

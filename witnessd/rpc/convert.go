@@ -14,14 +14,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The enums of the schema and of package pair have the same numbers, which a test holds them to; zero is
-// "unspecified" in both. From a peer an unknown number is refused, not guessed at.
-
 func badRequest(do, format string, args ...any) *pair.Refusal {
 	return &pair.Refusal{Reason: reasonBadRequest, Detail: fmt.Sprintf(format, args...), Do: do}
 }
 
-// timestamp is a wall clock in milliseconds; zero is absent.
+// timestamp converts Unix milliseconds. Zero becomes nil.
 func timestamp(ms int64) *timestamppb.Timestamp {
 	if ms == 0 {
 		return nil
@@ -44,11 +41,10 @@ func fromPolicy(p pair.Policy) *witnessv1.Policy {
 	}
 }
 
-// customProfile is the name of a policy that is none of the profiles.
+// customProfile is the profile name of a policy that matches no predefined profile.
 const customProfile = "custom"
 
-// toPolicy lays what a request says over a policy: first the profile that it names, then each duration that
-// it gives.
+// toPolicy applies a request to a base policy: first the named profile, then each duration that is set.
 func toPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal) {
 	p := base
 	if name := m.GetProfile(); name != "" && name != customProfile {
@@ -96,23 +92,23 @@ func toMember(m *witnessv1.Member) pair.Member {
 	}
 }
 
-// toMembers takes the two halves of a new pair.
+// toMembers converts the two members of a new pair.
 func toMembers(m []*witnessv1.Member) ([2]pair.Member, *pair.Refusal) {
 	if len(m) != 2 {
-		return [2]pair.Member{}, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "name two hosts",
+		return [2]pair.Member{}, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "specify two hosts",
 			Detail: fmt.Sprintf("a pair has two hosts, not %d", len(m))}
 	}
 	return [2]pair.Member{named(m[0]), named(m[1])}, nil
 }
 
-// named is the part of a member that an operator gives; the rest is announced by the agent itself.
+// named converts the fields of a member that an operator sets. The agent announces the others.
 func named(m *witnessv1.Member) pair.Member {
 	return pair.Member{Host: pair.HostID(m.GetHost()), Instance: m.GetInstance()}
 }
 
-// toMode takes a request's mode; unspecified is what the request means by saying nothing.
+// toMode converts a mode, with a default for MODE_UNSPECIFIED.
 func toMode(m witnessv1.Mode, unspecified pair.Mode) pair.Mode {
-	return cmp.Or(pair.Mode(m), unspecified) // a number that does not exist is refused by the rules
+	return cmp.Or(pair.Mode(m), unspecified) // package pair refuses unknown values
 }
 
 func fromProcedure(p *pair.Procedure) *witnessv1.Procedure {
@@ -161,7 +157,7 @@ func fromEvent(e ledger.Event) *witnessv1.Event {
 	}
 }
 
-// fromRecord is a pair as it is recorded.
+// fromRecord converts the replicated record of a pair.
 func fromRecord(r pair.Record) *witnessv1.Pair {
 	m := &witnessv1.Pair{
 		Id: string(r.ID), Name: r.Name, Stage: witnessv1.Stage(r.Stage),
@@ -180,7 +176,7 @@ func fromRecord(r pair.Record) *witnessv1.Pair {
 	return m
 }
 
-// fromLive is a pair as it is recorded, with what its hosts have reported.
+// fromLive converts a pair's record together with its hosts' latest reports.
 func fromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m := fromRecord(l.Record)
 	m.AsOf = asOf

@@ -15,8 +15,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// This file turns what agents say into values and answers into messages.
-
 func fromAgent(a arbiter.Agent) *witnessv1.Hello {
 	return &witnessv1.Hello{
 		Host: string(a.Host), AgentId: a.ID, Start: a.Start, Version: a.Version, HttpAddress: a.HTTPAddress,
@@ -24,7 +22,7 @@ func fromAgent(a arbiter.Agent) *witnessv1.Hello {
 	}
 }
 
-// toAgent refuses an agent that cannot be told from others.
+// toAgent converts and validates a hello, which must identify the agent uniquely.
 func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 	a := arbiter.Agent{
 		Host: pair.HostID(m.GetHost()), ID: m.GetAgentId(), Start: m.GetStart(),
@@ -35,7 +33,7 @@ func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 		return a, bad
 	}
 	if a.ID == "" || a.Start == "" {
-		return a, badRequest("", "the hello of host %s names no agent or no start", a.Host)
+		return a, badRequest("", "the hello of host %s has no agent id or no start id", a.Host)
 	}
 	for what, s := range map[string]string{
 		"agent id": a.ID, "start": a.Start, "version": a.Version, "http address": a.HTTPAddress,
@@ -48,17 +46,17 @@ func toAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
 	return a, nil
 }
 
-// toHeartbeat refuses what an honest agent of any release cannot have sent.
+// toHeartbeat converts a heartbeat. It refuses only messages that no release of the agent sends.
 func toHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 	hb := arbiter.Heartbeat{
 		Sequence: m.GetSequence(), TermHeard: pair.Term(m.GetTermHeard()),
 		ReportInterval: reporting.Clamp(m.GetReportInterval().AsDuration()),
 	}
 	if size := proto.Size(m); size > maxBeat {
-		return hb, badRequest("", "a heartbeat of %d bytes, at most %d are taken", size, maxBeat)
+		return hb, badRequest("", "heartbeat has %d bytes; the limit is %d", size, maxBeat)
 	}
 	if len(m.GetPairs()) > maxReports {
-		return hb, badRequest("", "a heartbeat of %d reports, at most %d are taken", len(m.GetPairs()), maxReports)
+		return hb, badRequest("", "heartbeat has %d reports; the limit is %d", len(m.GetPairs()), maxReports)
 	}
 	hb.Reports = make([]arbiter.Report, 0, len(m.GetPairs()))
 	for _, p := range m.GetPairs() {
@@ -72,13 +70,14 @@ func toHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 	return hb, nil
 }
 
-// needsLease says that a report is of a primary whose right ends unless the witness renews it.
+// needsLease reports whether r comes from a primary that stops accepting writes unless the witness renews its
+// lease.
 func needsLease(r *witnessv1.PairReport) bool {
 	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
 }
 
-// shownReport is what a host has said of itself, as it said it; a field that is new passes through the witness without
-// a line. What it remembers of another pair says nothing about this one.
+// shownReport returns a host's report for display. It uses the original message, so new fields pass through the
+// witness without code changes. State that belongs to another pair is left out.
 func shownReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	said, _ := r.Shown.(*witnessv1.PairReport)
 	switch {
@@ -95,7 +94,7 @@ func shownReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	return said
 }
 
-// sayNone gives durations that an agent leaves out their zero: a client that reads "0s" must not find nothing.
+// sayNone sets omitted durations to zero, because clients expect "0s" instead of a missing field.
 func sayNone(m *witnessv1.PairReport) {
 	for _, d := range []**durationpb.Duration{&m.LongestLease, &m.Promise, &m.ServesFor} {
 		if *d == nil {
@@ -104,10 +103,11 @@ func sayNone(m *witnessv1.PairReport) {
 	}
 }
 
-// toReport leaves out host, start, sequence and term: those are the session's and the heartbeat's.
+// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
+// heartbeat.
 func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	if _, known := witnessv1.Request_name[int32(m.GetRequest())]; !known {
-		return arbiter.Report{}, badRequest("upgrade the witness", "request %d is not known", m.GetRequest())
+		return arbiter.Report{}, badRequest("upgrade the witness", "unknown request %d", m.GetRequest())
 	}
 	for what, s := range map[string]string{
 		"pair id": m.GetPair(), "epoch's primary": m.GetEpochPrimary(), "host": m.GetMember().GetHost(),
@@ -121,7 +121,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		}
 	}
 	if place.Check(m.GetMember().GetPlace()) != nil {
-		m.Member.Place = nil // nothing is decided on it, so it is no reason not to hear the agent
+		m.Member.Place = nil // no failover depends on it, so keep the rest of the report
 	}
 	forScreens().trim(m.ProtoReflect())
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
@@ -194,8 +194,8 @@ func toProgram(m *witnessv1.ProgramState) campaign.Program {
 	}
 }
 
-// toHooks takes the oldest ones; the agent reports the others again. What a command printed goes into the history
-// of every node for good, so it is one line and short.
+// toHooks converts the oldest hook results; the agent resends the others. Their output is stored in every node's
+// history, so it is shortened to one line.
 func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 	var hooks []pair.Hook
 	for _, m := range reported[:min(len(reported), maxHooks)] {
@@ -208,12 +208,12 @@ func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 	return hooks
 }
 
-// forScreens makes whatever an agent says fit to be shown.
+// forScreens returns a trimmer that makes an agent's strings and lists safe to display.
 func forScreens() trimmer {
 	return trimmer{text: func(s string) string { return cut(oneLine(s)) }, list: maxList}
 }
 
-// oneLine makes every run of spaces and of what no screen can show one space.
+// oneLine collapses runs of whitespace and unprintable characters into one space.
 func oneLine(s string) string {
 	unseen := func(c rune) bool { return unicode.IsSpace(c) || !unicode.IsPrint(c) }
 	if !strings.ContainsFunc(s, func(c rune) bool { return c != ' ' && unseen(c) }) {
@@ -222,7 +222,7 @@ func oneLine(s string) string {
 	return strings.Join(strings.FieldsFunc(s, unseen), " ")
 }
 
-// fromAnswer is what goes to an agent on host.
+// fromAnswer converts the arbiter's answer for the agent on host.
 func fromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
 	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), Slower: uint32(a.Slower), Rest: a.Rest}
 	if a.ReportInterval > 0 {
@@ -248,14 +248,14 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 		m.IncumbentAge = durationpb.New(p.IncumbentAge)
 	}
 	if p.Mute {
-		return m // nothing else may be believed, so nothing else is said (rule R15)
+		return m // the record cannot be trusted yet, so none of it is sent (rule R15)
 	}
 	m.Stage = witnessv1.Stage(r.Stage)
 	m.Revision, m.Epoch = uint64(r.Revision), uint64(r.Epoch)
 	m.Primary, m.Mirror = string(r.Primary), string(r.Mirror)
 	m.Right, m.Mode = witnessv1.Right(r.Right), witnessv1.Mode(r.Mode)
 	m.Policy, m.LongestLease = fromPolicy(r.Policy), durationpb.New(r.LongestLease)
-	if r.Procedure == nil || r.Procedure.Kind != pair.KindRestart { // an older agent would believe nothing of the answer
+	if r.Procedure == nil || r.Procedure.Kind != pair.KindRestart { // an older agent would discard the whole answer
 		m.Procedure = fromProcedure(r.Procedure)
 	}
 	m.Restart = r.RestartOf(host)

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// normalizeWarnings makes a host's warnings what the API promises, whatever the release of its agent: each has a code,
-// a known severity and the host's name, and the most severe comes first.
+// normalizeWarnings establishes the API's guarantees for warnings from any agent release: each has a code, a
+// known severity and the host's name, and the most severe comes first.
 func normalizeWarnings(e *witnessv1.EngineState, host string) {
 	if e == nil {
 		return
@@ -62,7 +62,7 @@ func isCritical(w *witnessv1.Warning) bool {
 	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
 }
 
-// showDuplicate adds a copy of the host to its state, also as a warning, which is what screens show.
+// showDuplicate adds a duplicate host to the host's state, and also as a warning so that clients display it.
 func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
 	m.Duplicate = &witnessv1.DuplicateHost{Address: d.Address, IncumbentAddress: d.Incumbent}
 	if m.GetReport().GetEngine() == nil {

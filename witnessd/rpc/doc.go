@@ -1,19 +1,24 @@
-// Package rpc is the witness's edge: it puts the services of proto/witness/v1 on a gRPC server. Every node
-// takes every call. A call that only the leader can answer is passed on to it, and an agent's session on a
-// follower is carried to the leader by a relay, so that agents, load balancers and people need not know who
-// leads; a change of leader breaks none of their streams.
+// Package rpc is the gRPC server of a witness node. Every node accepts every call of proto/witness/v1. A follower
+// forwards calls that need the leader, and relays its agents' sessions to it. Agents, load balancers and users
+// therefore need not know the leader, and a leader change does not break their streams.
 //
-// It converts and asks. What is decided, the package learns through the interfaces that it declares: a
-// [Term] for questions about pairs while this node leads, a [Group] for the witness itself.
+// The package converts messages and checks rights. It decides nothing: pairs are handled by the [Term] while this
+// node leads, and Raft membership by the [Group].
 //
-// # What it promises
+// # Layout
 //
-//   - The receipt of a heartbeat is the leader's: a relay adds nothing of its own (rule R1).
-//   - A call that changes something is passed on a second time only if it is known not to have been heard.
-//   - Whatever is refused has a reason for programs, a sentence for people and, where there is something to
-//     be done, what (errors.go is the only place where reasons become gRPC codes).
+// A call passes admission control (admission.go), authorization (authorize.go, with the table in rights.go),
+// forwarding (forward.go) and auditing (audit.go). The services are below internal/:
 //
-// # What it does not do
+//   - agents: agent sessions and their relay to the leader
+//   - admin: the admin, witness and enrollment services
+//   - backend: the node state that the server and the services share
+//   - convert: conversion between protobuf messages and domain types
 //
-// Who may call what is the table in rights.go.
+// # Guarantees
+//
+//   - The leader timestamps the receipt of a heartbeat; a relay adds nothing (rule R1).
+//   - A mutating call is forwarded again only if it is known not to have reached a leader.
+//   - Every refusal has a reason code, a message and, where possible, a remedy. Only package apierr maps reasons
+//     to gRPC codes.
 package rpc

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// ExplainDrill is a drill on paper.
+// ExplainDrill is the dry run of a drill.
 func (a adminService) ExplainDrill(
 	ctx context.Context, req *witnessv1.ExplainDrillRequest,
 ) (*witnessv1.ExplainDrillResponse, error) {
@@ -63,13 +63,14 @@ func (s *Server) drillVerdict(ctx context.Context, one arbiter.Live) pair.Verdic
 	return v
 }
 
-// unwell: a drill needs no spare node, but a node that is lost during it may be one too many.
+// unwell returns a refusal if a node is unreachable or has a certificate problem. A drill needs no spare node,
+// but losing another node during it could cost the quorum.
 func (s *Server) unwell(ctx context.Context) *pair.Refusal {
 	var wrong []string
 	for _, n := range (witnessService{Server: s}).askNodes(ctx) {
 		switch {
 		case !n.GetReachable():
-			wrong = append(wrong, n.GetId()+" does not answer")
+			wrong = append(wrong, n.GetId()+" is unreachable")
 		case n.GetCertificateTrouble() != "":
 			wrong = append(wrong, n.GetId()+": "+n.GetCertificateTrouble())
 		}
@@ -80,7 +81,7 @@ func (s *Server) unwell(ctx context.Context) *pair.Refusal {
 	return &pair.Refusal{Reason: reasonNodeBehind, Detail: strings.Join(wrong, "; "), Do: "see witnessctl status"}
 }
 
-// StartDrill begins a drill if nothing at all is wrong.
+// StartDrill starts a drill if all preconditions hold.
 func (a adminService) StartDrill(
 	ctx context.Context, req *witnessv1.StartDrillRequest,
 ) (*witnessv1.StartDrillResponse, error) {
@@ -101,7 +102,7 @@ func (a adminService) StartDrill(
 	return &witnessv1.StartDrillResponse{Drill: m.GetDrill().GetId(), Pair: m}, nil
 }
 
-// StopDrill ends a drill before its time.
+// StopDrill stops a drill early.
 func (a adminService) StopDrill(
 	ctx context.Context, req *witnessv1.StopDrillRequest,
 ) (*witnessv1.StopDrillResponse, error) {
@@ -186,7 +187,7 @@ func fromDrill(d *pair.Drill) *witnessv1.Drill {
 	return m
 }
 
-// fromDrillTask is what a host is told of the drill under way; nil: nothing is wanted of it.
+// fromDrillTask returns a host's task in the running drill, or nil if it has none.
 func fromDrillTask(r pair.Record, host pair.HostID) *witnessv1.DrillOrder {
 	task := r.DrillTaskOf(host)
 	if task == pair.TaskNone {
@@ -199,7 +200,7 @@ func fromDrillTask(r pair.Record, host pair.HostID) *witnessv1.DrillOrder {
 	return m
 }
 
-// toDrilled takes what a host says of its part; an agent of an older release says nothing.
+// toDrilled converts a host's drill state. Agents of older releases send none.
 func toDrilled(m *witnessv1.DrillState) pair.Drilled {
 	if m == nil {
 		return pair.Drilled{}
@@ -218,7 +219,7 @@ func toDrilled(m *witnessv1.DrillState) pair.Drilled {
 	return d
 }
 
-// count keeps a stranger's number within what can be written down.
+// count limits an untrusted number to a range that can be stored.
 func count(n uint64) int { return int(min(n, 1<<40)) }
 
 func fromWindow(w pair.Window) *witnessv1.DrillWindow {

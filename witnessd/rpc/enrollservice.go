@@ -16,25 +16,25 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Authority signs certificates of hosts.
+// Authority is the CA that signs host certificates.
 type Authority interface {
-	// Issue signs a request (PKCS #10, PEM) for an identity, of which the witness's name is left to it. The error is for
-	// the asker.
+	// Issue signs a PEM-encoded PKCS #10 request for an identity, filling in the witness's name. The error is
+	// returned to the caller.
 	Issue(request []byte, who identity.Identity) (certificate []byte, err error)
-	// Fingerprint is the SHA-256 of the authority's own certificate. Trusted are the certificates of all authorities that
-	// this node trusts, PEM: during a change of authority more than that one.
+	// Fingerprint returns the SHA-256 of the CA certificate. Trusted returns, as PEM, all CA certificates that
+	// this node trusts; there are several during a CA rotation.
 	Fingerprint() [32]byte
 	Trusted() []byte
 }
 
 const (
-	// defaultToken and maxToken are how long a token works.
+	// Lifetimes of enrollment tokens.
 	defaultToken = time.Hour
 	maxToken     = 24 * time.Hour
-	maxRequest   = 16 << 10 // bytes of a request for a certificate
+	maxRequest   = 16 << 10
 )
 
-// The reasons of refusals that are about enrolment.
+// Reasons for refusing an enrollment.
 const (
 	reasonNoAuthority pair.Reason = "NO_AUTHORITY"
 	reasonTooFast     pair.Reason = "TOO_MANY_ENROLMENTS"
@@ -50,16 +50,16 @@ func (e enrollService) mine() (Authority, error) {
 	switch {
 	case e.authority == nil || e.identity == nil:
 		return nil, e.refused(&pair.Refusal{Reason: reasonNoAuthority,
-			Detail: "node " + e.node + ", which leads, holds no authority's key",
-			Do:     "set authority in the configuration of every node, or make certificates with witnessctl certs host"}, "")
+			Detail: "node " + e.node + " is the leader and has no CA key",
+			Do:     "set \"authority\" in every node's configuration, or issue certificates with witnessctl certs host"}, "")
 	case !e.ledger.Audits():
-		return nil, e.refused(NodeBehind("not every node is up and of a release that knows tokens",
+		return nil, e.refused(NodeBehind("not every node is up and runs a release that supports tokens",
 			"start or upgrade all nodes; see witnessctl status"), "")
 	}
 	return e.authority, nil
 }
 
-// CreateToken makes a token for a host.
+// CreateToken creates an enrollment token for a host.
 func (e enrollService) CreateToken(
 	ctx context.Context, req *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
@@ -72,7 +72,7 @@ func (e enrollService) CreateToken(
 	}
 	valid := cmp.Or(req.GetValid().AsDuration(), defaultToken)
 	if valid < time.Second || valid > maxToken {
-		return nil, e.refused(badRequest("give it a second to a day", "a token of %v", valid), "")
+		return nil, e.refused(badRequest("use a value between 1s and 24h", "token lifetime %v is out of range", valid), "")
 	}
 	token := identity.Token{ID: words(6), Secret: words(32), Authority: a.Fingerprint()}
 	kept := ledger.Token{
@@ -85,7 +85,7 @@ func (e enrollService) CreateToken(
 	return answer, nil
 }
 
-// words is so many random bytes as text without dots.
+// words returns n random bytes, encoded without dots.
 func words(n int) string {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
@@ -112,7 +112,7 @@ func (e enrollService) ListTokens(
 	return m, nil
 }
 
-// RevokeToken makes a token void.
+// RevokeToken invalidates a token.
 func (e enrollService) RevokeToken(
 	ctx context.Context, req *witnessv1.RevokeTokenRequest,
 ) (*witnessv1.RevokeTokenResponse, error) {
@@ -128,8 +128,8 @@ func (e enrollService) RevokeToken(
 	return &witnessv1.RevokeTokenResponse{}, nil
 }
 
-// Enroll signs a host's first certificate. The token is used up before anything is signed: a leader that is lost in
-// between costs a token, and never gives two certificates for one.
+// Enroll issues a host's first certificate. The token is consumed before the certificate is returned, so losing
+// the leader in between wastes a token but never yields two certificates.
 func (e enrollService) Enroll(ctx context.Context, req *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
 	a, err := e.mine()
 	if err != nil {
@@ -137,17 +137,17 @@ func (e enrollService) Enroll(ctx context.Context, req *witnessv1.EnrollRequest)
 	}
 	token, err := identity.ParseToken(req.GetToken())
 	if err != nil || len(req.GetRequest()) > maxRequest {
-		return nil, e.refused(badRequest("", "the token or the request is not whole"), "")
+		return nil, e.refused(badRequest("", "the token or the certificate request is malformed"), "")
 	}
 	use := ledger.Token{ID: token.ID, Hash: token.Hash(), Host: pair.HostID(req.GetHost())}
-	// Whoever guesses costs nothing but this look, and keeps no host that has a token from enrolling.
+	// Check the token before the rate limit, so that guessing cannot block hosts with valid tokens.
 	if refusal := e.ledger.CheckToken(use, e.wall()); refusal != nil {
 		return nil, e.refused(refusal, "")
 	}
 	if !e.enrolments.take("", e.uptime()) {
-		return nil, e.tooFast("too many hosts enroll at this moment", "try again in a few seconds")
+		return nil, e.tooFast("too many hosts are enrolling at once", "try again in a few seconds")
 	}
-	// A request that cannot be signed must not cost the token.
+	// Sign first: an invalid request must not consume the token.
 	who := identity.Identity{Kind: identity.Host, Name: req.GetHost()}
 	certificate, err := a.Issue([]byte(req.GetRequest()), who)
 	if err != nil {
@@ -166,7 +166,7 @@ func (e enrollService) tooFast(detail, do string) error {
 	return e.refused(&pair.Refusal{Reason: reasonTooFast, Detail: detail, Do: do}, "")
 }
 
-// Renew signs the next certificate of the host that asks, and of no other.
+// Renew issues a new certificate for the calling host only.
 func (e enrollService) Renew(ctx context.Context, req *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
 	a, err := e.mine()
 	if err != nil {
@@ -174,44 +174,45 @@ func (e enrollService) Renew(ctx context.Context, req *witnessv1.RenewRequest) (
 	}
 	who := identity.Identity{Kind: identity.Host, Name: callerOf(ctx).who.Name}
 	if !e.renewals.take(who.Name, e.uptime()) {
-		return nil, e.tooFast(who.String()+" renews its certificate again and again", "try again in a few minutes")
+		return nil, e.tooFast(who.String()+" renews its certificate too often", "try again in a few minutes")
 	}
 	certificate, err := a.Issue([]byte(req.GetRequest()), who)
 	if err != nil {
 		return nil, e.refused(badRequest("", "%v", err), "")
 	}
 	answer := &witnessv1.RenewResponse{Certificate: string(certificate), Serial: serialOf(certificate)}
-	// No certificate leaves the witness whose serial number is not in the history: it is revoked by that.
+	// Record the serial number before returning the certificate: revocation needs it.
 	if err := e.change(ctx, answer, nil); err != nil {
 		return nil, e.failure(err, "")
 	}
 	return answer, nil
 }
 
-// admitKey refuses, on the node that the host has called, a renewal for another key than the one that the host has
-// proved to have: a thief could get a certificate of his own with it, and would stay when the host's is revoked.
+// admitKey refuses a renewal for any key but the one that authenticated the connection. Otherwise a thief could
+// obtain a certificate for a new key and survive the revocation of the stolen one. It runs on the node that the
+// host called.
 func (s *Server) admitKey(ctx context.Context, req *witnessv1.RenewRequest) error {
 	c := callerOf(ctx)
 	if len(req.GetRequest()) > maxRequest {
-		return s.refused(badRequest("", "a request of %d bytes", len(req.GetRequest())), "")
+		return s.refused(badRequest("", "the certificate request is too large (%d bytes)", len(req.GetRequest())), "")
 	}
 	if c.shown == nil {
-		return nil // a node tells of the host, and has looked
+		return nil // the forwarding node has checked
 	}
 	block, _ := pem.Decode([]byte(req.GetRequest()))
 	if block == nil {
-		return s.refused(badRequest("", "the request for a certificate is no PEM block"), "")
+		return s.refused(badRequest("", "the certificate request is not PEM-encoded"), "")
 	}
-	asked, err := x509.ParseCertificateRequest(block.Bytes) // who signs it looks whether the asker has the key
+	asked, err := x509.ParseCertificateRequest(block.Bytes) // the signer verifies possession of the key
 	if err != nil || !bytes.Equal(asked.RawSubjectPublicKeyInfo, c.shown.RawSubjectPublicKeyInfo) {
-		bad := badRequest("enroll again for a new key", "the request is for another key than %v has", c.who)
+		bad := badRequest("enroll again for a new key", "the certificate request is not for the current key of %v", c.who)
 		s.logRefusal(ctx, c, witnessv1.EnrollService_Renew_FullMethodName, bad.Error())
 		return s.refused(bad, "")
 	}
 	return nil
 }
 
-// serialOf is a certificate's serial number as people and witnessctl certs revoke write it.
+// serialOf returns a certificate's serial number in the format of witnessctl certs revoke.
 func serialOf(certificate []byte) string {
 	chain, err := identity.Certificates(certificate)
 	if err != nil {

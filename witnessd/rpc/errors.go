@@ -18,19 +18,19 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// domain is that of every ErrorInfo of the witness.
+// domain is the domain of the witness's ErrorInfo details.
 const domain = "witnessd"
 
-// The reasons of the edge, beside those of package pair and of the arbiter.
+// Reasons of the API layer, in addition to those of packages pair and arbiter.
 const (
-	reasonNoLeader       pair.Reason = "NO_LEADER"       // try again: nothing was changed
-	reasonNotLeader      pair.Reason = "NOT_LEADER"      // between nodes: ask another, nothing was changed
-	reasonBusy           pair.Reason = "BUSY"            // try again: nothing was changed
-	reasonOutcomeUnknown pair.Reason = "OUTCOME_UNKNOWN" // look before you try again
-	reasonBadRequest     pair.Reason = "BAD_REQUEST"     // the message itself is wrong
-	reasonGroup          pair.Reason = "GROUP_CHANGE"    // nodes could not be changed as asked
-	reasonCut            pair.Reason = "STREAM_CUT"      // half an answer came: ask for all of it again
-	reasonStopping       pair.Reason = "STOPPING"        // this node is being stopped: use another
+	reasonNoLeader       pair.Reason = "NO_LEADER"       // nothing was changed; retry
+	reasonNotLeader      pair.Reason = "NOT_LEADER"      // between nodes: nothing was changed; try another
+	reasonBusy           pair.Reason = "BUSY"            // nothing was changed; retry
+	reasonOutcomeUnknown pair.Reason = "OUTCOME_UNKNOWN" // check the state before retrying
+	reasonBadRequest     pair.Reason = "BAD_REQUEST"     // the message is invalid
+	reasonGroup          pair.Reason = "GROUP_CHANGE"    // a membership change failed
+	reasonCut            pair.Reason = "STREAM_CUT"      // the response is incomplete; repeat the call
+	reasonStopping       pair.Reason = "STOPPING"        // this node is shutting down; use another
 	reasonTooManyPairs   pair.Reason = "TOO_MANY_PAIRS"
 	reasonTooOften       pair.Reason = "TOO_MANY_HEARTBEATS"
 	reasonTooManyCalls   pair.Reason = "TOO_MANY_CALLS"
@@ -40,20 +40,19 @@ const (
 	reasonNodeUnreachable pair.Reason = "NODE_UNREACHABLE" // a new node does not answer; nothing was changed
 )
 
-// NodeBehind refuses what needs a node that has all entries.
+// NodeBehind returns the refusal of an operation that needs an up-to-date node.
 func NodeBehind(detail, do string) *pair.Refusal {
 	return &pair.Refusal{Reason: reasonNodeBehind, Detail: detail, Do: do}
 }
 
-// NodeUnreachable refuses to take in a node that is not there: in a group of three it would count toward the
-// quorum and never fill it.
+// NodeUnreachable returns the refusal to add an unreachable node, which would raise the quorum without ever
+// voting.
 func NodeUnreachable(node, address string) *pair.Refusal {
-	return &pair.Refusal{Reason: reasonNodeUnreachable, Detail: node + " does not answer at " + address,
-		Do: "start it with join: true, then repeat"}
+	return &pair.Refusal{Reason: reasonNodeUnreachable, Detail: node + " is unreachable at " + address,
+		Do: "start it with join: true, then retry"}
 }
 
-// code says which gRPC code a refusal has. What is not listed is a state of things that an operator, an
-// agent or time must change first.
+// code returns the gRPC code of a reason. Unlisted reasons describe a state that must change first.
 func code(reason pair.Reason) codes.Code {
 	switch reason {
 	case pair.ReasonUnknownPair, pair.ReasonNoProcedure, campaign.ReasonUnknown:
@@ -75,7 +74,7 @@ func code(reason pair.Reason) codes.Code {
 	case reasonNoLeader, reasonNotLeader, reasonBusy, reasonStopping:
 		return codes.Unavailable
 	case reasonOutcomeUnknown:
-		return codes.Unknown // never Unavailable: clients repeat that by themselves
+		return codes.Unknown // not Unavailable, which clients retry automatically
 	case reasonInternal:
 		return codes.Internal
 	default:
@@ -83,8 +82,8 @@ func code(reason pair.Reason) codes.Code {
 	}
 }
 
-// turnedBy is what a refusal is counted as, if it is that of a limit; see TurnedAway. Whoever has no right to a call is
-// counted where that is found out: some are told something else.
+// turnedBy returns the metric label for a refusal caused by a limit, or "". Permission failures are counted where
+// they are detected, because some are reported to the caller under another reason.
 func turnedBy(reason pair.Reason) string {
 	switch reason {
 	case arbiter.ReasonTooManySessions, arbiter.ReasonHostClaimed:
@@ -105,7 +104,7 @@ func turnedBy(reason pair.Reason) string {
 	}
 }
 
-// failure is an error on its way to a client. The pair, if one is concerned, is what the client called it.
+// failure converts an error to a gRPC status. name is the pair as the client named it, if any.
 func (s *Server) failure(err error, name string) error {
 	if err == nil {
 		return nil
@@ -120,13 +119,13 @@ func (s *Server) failure(err error, name string) error {
 		refusal = &pair.Refusal{Reason: pair.ReasonUnknownPair, Detail: "there is no pair " + name,
 			Do: "see witnessctl pair list"}
 	case errors.Is(err, arbiter.ErrNotLeading):
-		refusal = &pair.Refusal{Reason: reasonNotLeader, Detail: "this node does not lead"}
+		refusal = &pair.Refusal{Reason: reasonNotLeader, Detail: "this node is not the leader"}
 	case errors.Is(err, arbiter.ErrBusy):
 		refusal = &pair.Refusal{Reason: reasonBusy, Detail: "the witness is busy", Do: "try again"}
 	case errors.Is(err, arbiter.ErrOutcomeUnknown):
 		refusal = &pair.Refusal{Reason: reasonOutcomeUnknown,
-			Detail: "the leader was lost, and whether the change was accepted is not known",
-			Do:     "look at the pair before trying again"}
+			Detail: "the leader was lost; the change may or may not have been applied",
+			Do:     "check the pair before retrying"}
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return status.FromContextError(err).Err()
 	default:
@@ -135,9 +134,9 @@ func (s *Server) failure(err error, name string) error {
 	return s.refused(refusal, name)
 }
 
-// refused is a refusal as a gRPC status. A status travels in headers, which must stay small, and the refusal may
-// quote what the caller said, of any length: callers could not read what is too long, and would see an INTERNAL
-// error of gRPC's own. A refusal becomes a status once, on the node that refuses, and so is counted once.
+// refused converts a refusal to a gRPC status and counts it, which happens once, on the refusing node. The texts
+// are truncated: they may quote the caller's input, and a status that overflows the headers reaches the client as
+// INTERNAL.
 func (s *Server) refused(r *pair.Refusal, name string) error {
 	if why := turnedBy(r.Reason); why != "" {
 		s.turned(why)
@@ -155,7 +154,7 @@ func (s *Server) refused(r *pair.Refusal, name string) error {
 		info.Metadata[noMemberKey] = "true"
 	}
 	details := []protoadapt.MessageV1{info}
-	if r.Reason == reasonBusy { // not all at the same time
+	if r.Reason == reasonBusy { // with jitter
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(patience + rand.N(2*patience))})
 	}
 	st := status.New(code(r.Reason), r.Error())
@@ -165,15 +164,15 @@ func (s *Server) refused(r *pair.Refusal, name string) error {
 	return st.Err()
 }
 
-// unrecorded is for a refused change that gets no place in the history: it is counted, and the log names the caller.
+// unrecorded counts and logs a refused change that is not recorded in the history.
 func (s *Server) unrecorded(ctx context.Context, method string, err error) {
-	if turnedBy(reasonOf(err)) == "" { // else it is counted already
+	if turnedBy(reasonOf(err)) == "" { // otherwise it was already counted
 		s.turned(turnedRefusals)
 	}
 	s.logRefusal(ctx, callerOf(ctx), method, status.Convert(err).Message())
 }
 
-// logRefusal names the caller of a call that was refused, but not each time: else a log could be filled by anybody.
+// logRefusal logs a refused call. It is rate-limited per caller, so that no client can flood the log.
 func (s *Server) logRefusal(ctx context.Context, c caller, method, why string) {
 	if s.refusals.take(c.key(), s.uptime()) {
 		s.log.WarnContext(ctx, "call refused", "call", short(method), "caller", c.who.String(), "from", c.from,
@@ -181,12 +180,12 @@ func (s *Server) logRefusal(ctx context.Context, c caller, method, why string) {
 	}
 }
 
-// brief is a refusal that fits into headers, and into one message beside others.
+// brief shortens a refusal to fit into gRPC headers or a relay batch.
 func brief(r *pair.Refusal) *pair.Refusal {
 	return &pair.Refusal{Reason: r.Reason, Detail: cut(r.Detail), Do: cut(r.Do)}
 }
 
-// reasonOf is the reason that an error of the witness carries, or empty.
+// reasonOf returns the reason in a gRPC error from the witness, or "".
 func reasonOf(err error) pair.Reason {
 	for _, detail := range status.Convert(err).Details() {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == domain {
@@ -196,7 +195,7 @@ func reasonOf(err error) pair.Reason {
 	return ""
 }
 
-// unheard says whether a call that failed is known to have changed nothing because nobody heard it.
+// unheard reports whether a failed call never reached a leader, and therefore changed nothing.
 func unheard(err error) bool {
 	switch reasonOf(err) {
 	case reasonNotLeader, reasonNoLeader:

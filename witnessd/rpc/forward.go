@@ -20,14 +20,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// This file passes calls on to the leader. It knows services by name only, so that a call added to the
-// schema needs nothing here.
+// This file forwards calls to the leader. It matches services by name, so a new method needs no change here.
 
-// passedOn marks a call that came from another node. Such a call is answered here or not at all: two nodes
-// that each take the other for the leader must not play ball with it.
+// passedOn is the metadata key that marks a forwarded call. Such a call is never forwarded again, or it would
+// loop between two nodes that each consider the other the leader.
 const passedOn = "witness-passed-on-by"
 
-// forLeader says whether a call must be answered by the leader.
+// forLeader reports whether a call must be served by the leader.
 func forLeader(method string, req any) bool {
 	switch {
 	case strings.HasPrefix(method, "/"+witnessv1.AdminService_ServiceDesc.ServiceName+"/"):
@@ -42,11 +41,11 @@ func forLeader(method string, req any) bool {
 	if r, ok := req.(interface{ GetLocal() bool }); ok && r.GetLocal() {
 		return false
 	}
-	// Events are never wrong on a follower, only a moment late, and the stream outlives every leader.
+	// A follower's events lag slightly but are never wrong, and its stream survives leader changes.
 	return method != witnessv1.AdminService_WatchEvents_FullMethodName
 }
 
-// reads says whether a call changes nothing, so that it may be repeated after any failure of the way.
+// reads reports whether a method changes nothing, and so can be retried after any transport failure.
 func reads(method string) bool {
 	for _, prefix := range []string{"Get", "List", "Watch", "Explain", "Snapshot"} {
 		if strings.HasPrefix(short(method), prefix) {
@@ -56,7 +55,7 @@ func reads(method string) bool {
 	return false
 }
 
-// unary answers a call here if this node leads or the call does not need the leader, and else passes it on.
+// unary is the interceptor that forwards a call, unless this node leads or the call does not need the leader.
 func (s *Server) unary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
@@ -84,7 +83,7 @@ func (s *Server) unary(
 		return conn.Invoke(ctx, info.FullMethod, req, out)
 	})
 	if err != nil && info.FullMethod == witnessv1.WitnessService_GetStatus_FullMethodName && unheard(err) {
-		return handler(ctx, req) // how the witness is, is asked above all when there is no leader
+		return handler(ctx, req) // the status matters most when there is no leader
 	}
 	if err != nil {
 		return nil, err
@@ -92,8 +91,8 @@ func (s *Server) unary(
 	return answer, nil
 }
 
-// stream is unary for calls that are answered by a stream. Such a stream begins again with the next leader
-// when one is lost, without an end of the caller's.
+// stream is the forwarding interceptor for server streams. If the leader is lost, the call restarts on the next
+// leader while the caller's stream stays open.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if info.IsClientStream {
 		return handler(srv, ss)
@@ -111,7 +110,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	}
 	ctx, cancel := s.untilStop(ss.Context())
 	defer cancel()
-	// A snapshot is one file: it cannot go on with what another leader has.
+	// A snapshot is a single file, which another leader cannot continue.
 	whole := func(err error) error {
 		if replay.sent > 0 && info.FullMethod == witnessv1.WitnessService_Snapshot_FullMethodName &&
 			(unheard(err) || status.Code(err) == codes.Unavailable) {
@@ -134,15 +133,15 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 			return s.stopped()
 		default:
 		}
-		// A stream that brought something has a right to as much patience as a new one.
+		// A stream that made progress gets a fresh timeout to find a leader.
 		if err == nil || !unheard(err) || replay.sent == sent {
 			return err
 		}
 	}
 }
 
-// atLeader runs one of two ways to answer a call: here, while this node leads, or there, at the leader. It
-// waits a moment for a leader, and tries again what is known not to have been heard.
+// atLeader serves a call locally if this node leads, and remotely otherwise. It waits briefly for a leader, and
+// retries calls that are known not to have reached one.
 func (s *Server) atLeader(
 	ctx context.Context, method string, here func() error, there func(context.Context, *grpc.ClientConn) error,
 ) error {
@@ -155,8 +154,8 @@ func (s *Server) atLeader(
 				return s.refused(s.noMemberRefusal(st, reasonNoLeader), "")
 			}
 		}
-		err := s.refused(&pair.Refusal{Reason: reasonNoLeader, Detail: "node " + s.node + " knows of no leader",
-			Do: "try again; if it lasts, see witnessctl status"}, "")
+		err := s.refused(&pair.Refusal{Reason: reasonNoLeader, Detail: "node " + s.node + " has no leader",
+			Do: "try again; if this persists, see witnessctl status"}, "")
 		switch leader := s.group.Leader(); {
 		case term != nil:
 			err = here()
@@ -181,8 +180,8 @@ func (s *Server) atLeader(
 	}
 }
 
-// pass makes a call at the leader. An error of the way there, and not of the leader, is turned into one that
-// says what is known: that the call was not heard, or that this is not known.
+// pass makes a call on the leader. A transport error becomes NO_LEADER if a retry is safe, and OUTCOME_UNKNOWN
+// otherwise.
 func (s *Server) pass(
 	ctx context.Context, leader, method string, there func(context.Context, *grpc.ClientConn) error,
 ) error {
@@ -207,7 +206,7 @@ func isPassedOn(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, passedOn)) > 0
 }
 
-// proxy copies a stream of the leader's.
+// proxy copies the leader's response stream to the caller.
 func proxy(ctx context.Context, conn *grpc.ClientConn, method string, replay *replayed) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -237,7 +236,7 @@ func proxy(ctx context.Context, conn *grpc.ClientConn, method string, replay *re
 	}
 }
 
-// replayed gives a handler the request that was read already, as often as it is called.
+// replayed replays an already received request on each attempt of the handler.
 type replayed struct {
 	grpc.ServerStream
 	request proto.Message
@@ -258,7 +257,7 @@ func (r *replayed) SendMsg(m any) error {
 	return r.ServerStream.SendMsg(m)
 }
 
-// messageOf makes an empty request or response of a method.
+// messageOf returns an empty request or response of a method.
 func messageOf(
 	method string, side func(protoreflect.MethodDescriptor) protoreflect.MessageDescriptor,
 ) (proto.Message, error) {

@@ -9,36 +9,37 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// Group is the witness itself: its nodes and the log they share.
+// Group is the witness's Raft group: its nodes and their replicated log.
 type Group interface {
-	// Leader is the node that this one takes for the leader; empty: none.
+	// Leader returns the current leader as far as this node knows, or "".
 	Leader() string
-	// LeaderChanged is closed when Leader says something else. Take it before calling that.
+	// LeaderChanged returns a channel that is closed when the leader changes. Call it before Leader.
 	LeaderChanged() <-chan struct{}
-	// Status is what this node knows by itself.
+	// Status returns this node's local view.
 	Status() Status
-	// Read waits until this node's ledger holds all that was accepted before the call. Only the leader can;
-	// another node says ErrNotLeading.
+	// Read waits until this node's ledger contains everything committed before the call. On a follower it returns
+	// ErrNotLeading.
 	Read(ctx context.Context) error
-	// AddNode, RemoveNode, Transfer and Backup are for the leader; another node says ErrNotLeading.
+	// AddNode, RemoveNode, Transfer and Backup return ErrNotLeading on a follower.
 	AddNode(ctx context.Context, n ledger.Node) error
 	RemoveNode(ctx context.Context, id string) error
 	Transfer(ctx context.Context, to string) error
 	Backup(ctx context.Context, w io.Writer) error
-	// Record puts an entry of the ledger's into the log.
+	// Record commits a ledger entry.
 	Record(ctx context.Context, entry []byte) error
 }
 
-// Status is what a node knows of the group by itself.
+// Status is a node's local view of the Raft group.
 type Status struct {
 	Term      uint64
 	Committed uint64
 	Applied   uint64
-	// LeaderHeard is how long ago this node heard its leader; zero on the leader, negative: never.
+	// LeaderHeard is the time since the last contact with the leader: zero on the leader, negative if there was
+	// none.
 	LeaderHeard time.Duration
 	Members     []Member
-	// DiskFree looks how many bytes are free for this node's data; zero: not known. CommitTime is how long its last change
-	// took; zero: it has made none.
+	// DiskFree returns the free bytes in the data directory, or zero if unknown. CommitTime is the latency of this
+	// node's last commit, or zero if it has made none.
 	DiskFree   func() uint64
 	CommitTime time.Duration
 	// WitnessID is the identity of the witness that this node's data belongs to; empty: it has none yet.
@@ -53,10 +54,10 @@ type Status struct {
 	Describe func(*witnessv1.NodeStatus)
 }
 
-// Member is a node that takes part in the log.
+// Member is a node in the Raft configuration.
 type Member struct {
 	ID          string
 	RaftAddress string
 	Voter       bool
-	Heard       time.Duration // how long ago the leader heard it; negative: never, or this node does not lead
+	Heard       time.Duration // since the leader's last contact; negative if none, or on a follower
 }

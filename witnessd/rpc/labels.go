@@ -11,12 +11,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// This file limits users to pairs by label. A user whose certificate has labels sees of the witness only the pairs that
-// carry all of them, as if there were no others.
-
 const maxLabels = 16
 
-// mayTouch says whether the caller's labels, if it has any, are all among the pair's.
+// mayTouch reports whether the pair has all of the caller's labels. Other pairs are hidden from the caller
+// entirely.
 func (s *Server) mayTouch(c caller, id pair.ID) bool { return s.ledger.Carries(id, c.who.Labels) }
 
 // visible leaves out the pairs that the caller may not see.
@@ -28,14 +26,14 @@ func (s *Server) visible(ctx context.Context, all []arbiter.Live) []arbiter.Live
 	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.Live) bool { return !s.mayTouch(c, l.Record.ID) })
 }
 
-// among are the pairs whose events the caller may see; nil: all, and those of the witness itself.
+// among returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
 func (s *Server) among(ctx context.Context) map[pair.ID]bool {
 	c := callerOf(ctx)
 	if len(c.who.Labels) == 0 {
 		return nil
 	}
 	its := make(map[pair.ID]bool)
-	for _, id := range s.ledger.Labelled() { // also removed ones
+	for _, id := range s.ledger.Labelled() { // including removed pairs
 		its[id] = s.mayTouch(c, id)
 	}
 	return its
@@ -50,7 +48,7 @@ func (a adminService) SetLabels(
 		return nil, err
 	}
 	if len(req.GetLabels()) > maxLabels {
-		return nil, a.refused(badRequest("", "%d labels, at most %d are taken", len(req.GetLabels()), maxLabels),
+		return nil, a.refused(badRequest("", "%d labels; the limit is %d", len(req.GetLabels()), maxLabels),
 			req.GetPair())
 	}
 	for _, l := range req.GetLabels() {
@@ -59,7 +57,7 @@ func (a adminService) SetLabels(
 		}
 	}
 	if !a.ledger.Audits() {
-		return nil, a.refused(NodeBehind("not every node is of a release that knows labels",
+		return nil, a.refused(NodeBehind("not every node runs a release that supports labels",
 			"upgrade all nodes; see witnessctl status"), req.GetPair())
 	}
 	if err := a.change(ctx, nil, ledger.EncodeSetLabels(one.Record.ID, req.GetLabels())); err != nil {
@@ -68,14 +66,14 @@ func (a adminService) SetLabels(
 	return &witnessv1.SetLabelsResponse{Pair: a.shown(one, a.asOf(false))}, nil
 }
 
-// shown is a pair with its labels, as its leader has it.
+// shown converts the leader's view of a pair and adds its labels and drains.
 func (s *Server) shown(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m := fromLive(l, asOf)
 	m.Labels, m.Drained = s.ledger.Labels(l.Record.ID), s.drains(l.Record)
 	return m
 }
 
-// recordedPair is a pair with its labels, as this node's ledger has it.
+// recordedPair converts a pair from this node's ledger and adds its labels and drains.
 func (s *Server) recordedPair(r pair.Record) *witnessv1.Pair {
 	m := fromRecord(r)
 	m.Labels, m.Drained = s.ledger.Labels(r.ID), s.drains(r)

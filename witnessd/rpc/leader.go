@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Term is the term that this node leads, an *arbiter.Term. What it says has been confirmed by a quorum; when it has
-// ended it says arbiter.ErrNotLeading.
+// Term is the Raft term that this node leads, implemented by *arbiter.Term. Its results are confirmed by a
+// quorum. After the term has ended, its methods return arbiter.ErrNotLeading.
 type Term interface {
 	Done() <-chan struct{}
 	Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session
@@ -18,7 +18,7 @@ type Term interface {
 	Present(ctx context.Context) (map[pair.HostID]bool, error)
 }
 
-// term is the one that this node leads, or arbiter.ErrNotLeading.
+// term returns the term that this node leads, or arbiter.ErrNotLeading.
 func (s *Server) term() (Term, error) {
 	t, _ := s.leading()
 	if t == nil {

@@ -11,19 +11,18 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// levelService is the name under which a node's health service says that the node reads a level of the log. A node
-// of an older release says that it knows no such service.
+// levelService returns the health service name that advertises support for a format level of the Raft log. Older
+// releases report the service as unknown.
 func levelService(level uint32) string { return fmt.Sprintf("witnesslog.v1.level.%d", level) }
 
-// reportLevels says what this node reads; that never changes while it runs.
+// reportLevels advertises the format levels that this release can read.
 func (s *Server) reportLevels() {
 	for level := uint32(1); level <= ledger.Level; level++ {
 		s.health.SetServingStatus(levelService(level), healthv1.HealthCheckResponse_SERVING)
 	}
 }
 
-// NotReading names the other members of the log that have not said, just now, that they read a level of it: those
-// that do not know it, and those that do not answer.
+// NotReading returns the other Raft members that do not support a log format level, or are unreachable.
 func (s *Server) NotReading(ctx context.Context, level uint32) []string {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

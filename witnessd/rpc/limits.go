@@ -11,46 +11,46 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Whatever a peer can make grow has a bound.
+// Limits on everything that a peer can grow.
 const (
-	maxMessage  = 4 << 20 // bytes; a batch of a relay is the largest
+	maxMessage  = 4 << 20 // a relay batch is the largest message
 	maxSessions = 100_000 // agent sessions on one node: 50,000 hosts have two each
-	maxOfHost   = 16      // of them for one host: an agent has one, and new ones beside some that are dead
-	maxPairs    = 50_000  // of the witness
-	maxStreams  = 4096    // of one connection without TLS: a test may put many agents on one
-	maxReports  = 256     // instances of one host
-	maxList     = 200     // of what one instance says in one list, for people
-	maxName     = 63      // ids of tokens, and what engines and hooks call a state; for names see checkName
-	maxWord     = 255     // addresses, ids, versions
-	maxText     = 1024    // what people or engines say
-	maxHooks    = 8       // of one report
+	maxOfHost   = 16      // an agent has one, plus replacements for dead ones
+	maxPairs    = 50_000  // per witness
+	maxStreams  = 4096    // per connection without TLS, which tests share between many agents
+	maxReports  = 256     // instances per host
+	maxList     = 200     // entries in each list of a report
+	maxName     = 63      // bytes of token ids, warning codes and hook events
+	maxWord     = 255     // bytes of addresses, ids and versions
+	maxText     = 1024    // bytes of free text
+	maxHooks    = 8       // per report
 	maxCommand  = 150     // bytes of a hook's command, or of a rescue's statement
-	maxHookText = 300     // bytes of what a hook printed
-	maxEvents   = 1000    // of one answer
-	sessionRoom = 16      // answers that wait for one slow session
-	relayRoom   = 100_000 // answers that wait for one slow relay
-	pairsAtOnce = 200     // of one message of a watch
-	maxBeat     = 1 << 20 // bytes of one heartbeat
-	batchSize   = 1 << 20 // bytes of a relay's batch, roughly: with one more heartbeat it is still below maxMessage
+	maxHookText = 300     // bytes of a hook's output
+	maxEvents   = 1000    // per response
+	sessionRoom = 16      // answers queued for a slow session
+	relayRoom   = 100_000 // answers queued for a slow relay
+	pairsAtOnce = 200     // in a watch
+	maxBeat     = 1 << 20
+	batchSize   = 1 << 20 // soft limit: with one more heartbeat a relay batch still fits a message
 	snapshotRun = 256 << 10
 )
 
 const (
-	// patience is how long a call waits for a leader: a new one is found in about a second.
+	// patience is how long a call waits for a leader. An election takes about a second.
 	patience = 2 * time.Second
-	// again is how soon a call looks for the leader again.
+	// again is how often a waiting call checks for a leader.
 	again = 25 * time.Millisecond
-	// alive is how soon a peer that vanished without a word is given up, on both sides.
+	// alive is the ping interval with which both sides detect a dead peer.
 	alive = 10 * time.Second
-	// hostPingTime is the silence after which an agent is pinged. Agents ping sooner by themselves, and each ping costs
-	// a node as much as a heartbeat.
+	// hostPingTime is the idle time after which a node pings an agent. Agents ping sooner themselves, and a ping
+	// costs a node as much as a heartbeat.
 	hostPingTime = 150 * time.Second
 )
 
-// cut shortens what an agent says for people; a long complaint is no reason not to hear the agent.
+// cut shortens free text. A long error message is no reason to refuse an agent's report.
 func cut(s string) string { return cutTo(s, maxText) }
 
-// cutTo never leaves half a character: protobuf refuses it.
+// cutTo shortens s to at most limit bytes at a character boundary, because protobuf refuses invalid UTF-8.
 func cutTo(s string, limit int) string {
 	if len(s) <= limit {
 		return s
@@ -62,7 +62,7 @@ func cutTo(s string, limit int) string {
 	return s[:end]
 }
 
-// checkName refuses a name that a shell, a file system or a table would trip over.
+// checkName refuses a name that is unsafe in a shell, a file name or a table.
 func checkName(what, s string) *pair.Refusal {
 	if err := identity.CheckName(what, s); err != nil {
 		return badRequest("", "%v", err)
@@ -70,7 +70,7 @@ func checkName(what, s string) *pair.Refusal {
 	return nil
 }
 
-// checkLength refuses what is longer than any honest value.
+// checkLength refuses a value longer than limit bytes.
 func checkLength(what, s string, limit int) *pair.Refusal {
 	if len(s) <= limit {
 		return nil
@@ -78,16 +78,16 @@ func checkLength(what, s string, limit int) *pair.Refusal {
 	return badRequest("", "%s is longer than %d bytes", what, limit)
 }
 
-// checkAddress refuses what nobody could dial.
+// checkAddress refuses an address that is not host:port.
 func checkAddress(what, s string) *pair.Refusal {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || host == "" || port == "" || len(s) > maxWord {
-		return badRequest("give it as host:port", "%s %q is not valid", what, s)
+		return badRequest("use host:port", "%s %q is not valid", what, s)
 	}
 	return nil
 }
 
-// batches calls send with pieces of all that are not much larger than batchSize, until it fails.
+// batches sends messages in batches of about limits.BatchBytes, and stops at the first error.
 func batches[M proto.Message](all []M, send func([]M) error) error {
 	start, size := 0, 0
 	for i, m := range all {

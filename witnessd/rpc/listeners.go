@@ -16,22 +16,22 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// allowance is what one kind of peers may take of a node. gRPC reads a message whole before anybody can look at the
-// right to the call, and waits for the rest of one for ever; so connections times calls times message is what one
-// certificate, or a stranger's address, can make the node hold.
+// allowance are the resource limits for one kind of peer. gRPC reads a whole message before the call is
+// authorized, and waits forever for an incomplete one. One certificate or anonymous address can therefore occupy
+// conns * calls * message bytes.
 type allowance struct {
-	conns   int    // open at once, of one certificate or address
-	calls   uint32 // at once on one connection
+	conns   int    // per certificate or address
+	calls   uint32 // concurrent, per connection
 	message int    // bytes
 	age     time.Duration
 }
 
-// allowed says how much; the zero kind is for those who have shown no certificate.
+// allowed returns the limits for a kind of peer. The zero kind stands for peers without a certificate.
 func allowed(kind identity.Kind) allowance {
 	switch kind {
-	case identity.Node: // it carries the calls and heartbeats of everybody else
+	case identity.Node: // carries forwarded calls and relayed heartbeats
 		return allowance{conns: 64, calls: 1 << 20, message: maxMessage}
-	case identity.Host: // an agent has one connection, and a new one beside a dead one
+	case identity.Host: // an agent has one connection, plus replacements for dead ones
 		return allowance{conns: 16, calls: 4, message: maxBeat + 1024}
 	case identity.User:
 		return allowance{conns: 32, calls: 32, message: 64 << 10}
@@ -40,8 +40,7 @@ func allowed(kind identity.Kind) allowance {
 	}
 }
 
-// peerServer serves one kind of peers with an allowance of its own, and is the listener that gives it their
-// connections.
+// peerServer is the gRPC server for one kind of peer, with that kind's limits. It is also its own net.Listener.
 type peerServer struct {
 	*grpc.Server
 	conns   chan net.Conn
@@ -53,7 +52,7 @@ type peerServer struct {
 func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	a := allowed(kind)
 	ping := pings()
-	if kind == identity.Host { // most are reserves, and there are thousands of them
+	if kind == identity.Host { // there are thousands, mostly idle standby connections
 		ping.Time, ping.Timeout = hostPingTime, alive
 	}
 	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, patience
@@ -61,22 +60,22 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	options := []grpc.ServerOption{grpc.Creds(admission.Inside()), grpc.MaxRecvMsgSize(a.message),
 		grpc.MaxConcurrentStreams(a.calls), grpc.KeepaliveParams(ping)}
 	if kind == identity.Host {
-		// A host that sends too much is not read for a while. The window that gRPC finds by itself would let up to 16 MiB
-		// of each session pile up here meanwhile; with this one no more than a message does.
+		// Reading pauses while a host exceeds its quota. gRPC's dynamic window would buffer up to 16 MiB per
+		// session meanwhile; a static window buffers about one message.
 		options = append(options, grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(2*maxBeat),
-			// There are thousands of them, and most of what they say has thirty bytes. TLS has read ahead already.
+			// Small buffers: there are thousands of hosts, their messages are small, and TLS already buffers reads.
 			grpc.ReadBufferSize(0), grpc.WriteBufferSize(2<<10))
 	}
 	p.Server = s.newServer(options...)
 	return p
 }
 
-// pings find peers that vanished without a word, and those that have nothing to ask.
+// pings returns the settings that close dead and idle connections.
 func pings() keepalive.ServerParameters {
 	return keepalive.ServerParameters{Time: alive, Timeout: alive / 2, MaxConnectionIdle: idleTime}
 }
 
-// tooLarge counts the calls that gRPC itself ends because of a message's size.
+// tooLarge counts the calls that gRPC itself rejects because a message is too large.
 type tooLarge struct{ turned func(why string) }
 
 func (t tooLarge) HandleRPC(_ context.Context, s stats.RPCStats) {
@@ -89,7 +88,7 @@ func (tooLarge) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context
 func (tooLarge) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (tooLarge) HandleConn(context.Context, stats.ConnStats)                       {}
 
-// enter gives the server a connection; false: it is closed.
+// enter passes a connection to the server. It returns false if the server is closed.
 func (p *peerServer) enter(g *admission.Conn) bool {
 	select {
 	case p.conns <- g:

@@ -18,7 +18,7 @@ const (
 	// memberService is the name under which the health service reports whether this node is a member. The agent's
 	// doctor asks for it.
 	memberService = "witness.member"
-	// noMemberKey marks, in the metadata of a NO_LEADER refusal, that it says nothing about the witness's leader.
+	// noMemberKey marks a NO_LEADER refusal from a node that is not a member. The witness may well have a leader.
 	noMemberKey = "no_member"
 )
 
@@ -36,8 +36,8 @@ func (s *Server) noMember(st Status) bool {
 	return len(st.Members) > 0 && !st.CatchingUp && !s.inRaft(st)
 }
 
-// namedNodes are the nodes that agents are told of. A removed node never receives the entry that takes it out of the
-// ledger, so it leaves itself out.
+// namedNodes returns the nodes to advertise to agents. A removed node never receives the entry that takes it out
+// of the ledger, so it leaves itself out.
 func (s *Server) namedNodes(st Status) []ledger.Node {
 	if !s.noMember(st) {
 		return s.nodes()

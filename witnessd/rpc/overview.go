@@ -8,14 +8,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// overviews are answers that hold all pairs. With thousands of them one costs as much as hundreds of heartbeats, so
-// only half of the processors make them, one after the other: leases hang on heartbeats, and screens can wait.
+// overviews is a semaphore for responses that list all pairs. With thousands of pairs, one costs as much as
+// hundreds of heartbeats. Leases depend on heartbeats, so listings may use only half of the CPUs.
 type overviews chan struct{}
 
 func newOverviews() overviews { return make(overviews, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-// overview waits for a turn, which lasts until done is called. Who has waited too long is told when to come back. Who
-// asks for one pair by its name needs no turn.
+// overview waits for a free slot, which is held until done is called. On timeout it returns BUSY with a retry
+// delay. A request for a single pair needs no slot.
 func (s *Server) overview(ctx context.Context, name string) (done func(), err error) {
 	if name != "" {
 		return func() {}, nil
@@ -26,8 +26,8 @@ func (s *Server) overview(ctx context.Context, name string) (done func(), err er
 	case s.overviews <- struct{}{}:
 		return func() { <-s.overviews }, nil
 	case <-late.C:
-		return nil, s.refused(&pair.Refusal{Reason: reasonBusy, Detail: "others are being told of all pairs",
-			Do: "try again in some seconds, or ask for one pair"}, "")
+		return nil, s.refused(&pair.Refusal{Reason: reasonBusy, Detail: "too many requests are listing all pairs",
+			Do: "retry in a few seconds, or request a single pair"}, "")
 	case <-ctx.Done():
 		return nil, s.failure(ctx.Err(), "")
 	}

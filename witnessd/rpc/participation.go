@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// reasonQuorumAtRisk: the change of nodes would leave no majority that answers; nothing was changed.
+// reasonQuorumAtRisk means that a membership change would leave no reachable majority. Nothing was changed.
 const reasonQuorumAtRisk pair.Reason = "QUORUM_AT_RISK"
 
-// QuorumAtRisk refuses a change of the nodes after which the witness could not decide.
+// QuorumAtRisk returns the refusal of a membership change that would cost the quorum.
 func QuorumAtRisk(detail string) *pair.Refusal {
 	return &pair.Refusal{Reason: reasonQuorumAtRisk, Detail: detail,
 		Do: "check the node's name and address against witnessctl status; first start or remove the nodes that are down"}
@@ -27,7 +27,8 @@ func SuccessorUnreachable(detail string) *pair.Refusal {
 		Do: "check that node's firewall and its API address in witnessctl status, or choose another node"}
 }
 
-// ownParticipation is what a node knows of its part in Raft without asking. Only a leader can call it active.
+// ownParticipation returns a node's local view of its Raft participation. Only the leader can tell that a node is
+// active.
 func ownParticipation(st Status) witnessv1.Participation {
 	switch {
 	case st.Empty:
@@ -39,8 +40,8 @@ func ownParticipation(st Status) witnessv1.Participation {
 	}
 }
 
-// participation combines a node's own word with the nodes that have just answered this one in Raft. Answering is nil
-// unless this node leads.
+// participation combines a node's own status with the list of nodes that have just responded in Raft. answering
+// is nil unless this node leads.
 func participation(n *witnessv1.NodeStatus, witness string, answering []string) witnessv1.Participation {
 	active := slices.Contains(answering, n.GetId())
 	switch {

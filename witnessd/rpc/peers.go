@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// peers keeps a connection to each node that this one has passed something on to.
+// peers is a pool with one gRPC connection to each other node.
 type peers struct {
 	address     func(node string) string
 	dial        func(ctx context.Context, address string) (net.Conn, error)
@@ -31,7 +31,7 @@ type peers struct {
 	closed bool
 }
 
-// peerConn is a connection that comes about again and again, and why it does not at the moment.
+// peerConn is a reconnecting connection and its latest connection error.
 type peerConn struct {
 	*grpc.ClientConn
 	obstacle *identity.Obstacle
@@ -45,12 +45,12 @@ func (s *Server) newPeers(o Options) *peers {
 }
 
 var (
-	// errClosing: this node is being stopped, or the other one was removed.
+	// errClosing means that this node is stopping or the peer was removed.
 	errClosing = errors.New("the connection is being closed")
-	errNoTLS   = errors.New("it speaks no TLS: was it started with --insecure?")
+	errNoTLS   = errors.New("the node does not use TLS: was it started with --insecure?")
 )
 
-// judge says what a handshake that failed means.
+// judge recognizes the handshake error of a peer that does not use TLS.
 func judge(err error) error {
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 		return errNoTLS
@@ -58,17 +58,19 @@ func judge(err error) error {
 	return err
 }
 
-// MaxAnswer is how long an answer is passed on, in bytes: that of some ten thousand pairs, as witnessctl takes it.
+// MaxAnswer is the size limit of a forwarded response, in bytes. It fits tens of thousands of pairs and matches
+// witnessctl's limit.
 const MaxAnswer = 64 << 20
 
-// reach bounds how long one attempt to reach a node may take: a call that waits for a leader tries again.
+// reach limits one attempt to reach a node. A call that waits for a leader retries.
 const reach = 500 * time.Millisecond
 
-// queue is how long a connection may take to come about with a node that is there: a crowd of agents may be before this
-// one, and whoever begins anew stands behind them again.
+// queue limits connection setup with a reachable node. The handshake may be queued behind those of many agents,
+// and a new attempt would go to the back of that queue.
 const queue = 5 * time.Second
 
-// ready returns a connection that is up, so that a call on it that fails is known to have been sent or not.
+// ready returns an established connection, so that the caller can tell a call that was never sent from one that
+// failed later.
 func (p *peers) ready(ctx context.Context, node string) (*grpc.ClientConn, error) {
 	conn, err := p.conn(p.address(node))
 	if err != nil {
@@ -111,7 +113,7 @@ func (p *peers) conn(address string) (*peerConn, error) {
 			return c, err
 		}),
 		grpc.WithDisableServiceConfig(),
-		// The default of a second and more would be most of a lease.
+		// The default backoff of a second or more would use up most of a lease.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: reach},
 			MinConnectTimeout: queue,
@@ -126,7 +128,7 @@ func (p *peers) conn(address string) (*peerConn, error) {
 	return p.conns[address], nil
 }
 
-// keep closes the connections to nodes that are no longer there.
+// keep closes the connections to all other addresses.
 func (p *peers) keep(addresses map[string]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 
 func toPlace(texts []string) pair.Place { return pair.Place(strings.Join(texts, ",")) }
 
-// SharedPlaces asks all nodes where they stand.
+// SharedPlaces queries all nodes and returns the failure domains that they share.
 func (s *Server) SharedPlaces(ctx context.Context) []*witnessv1.SharedPlace {
 	return sharedPlaces(witnessService{Server: s}.askNodes(ctx))
 }
 
-// sharedPlaces is what nodes may be lost with: whatever two of them have in common, but for a site. Of sites only one
-// counts without which the nodes at others are too few.
+// sharedPlaces returns the failure domains that contain two or more nodes. A site counts only if there are nodes
+// at other sites, and they are not a majority.
 func sharedPlaces(nodes []*witnessv1.NodeStatus) []*witnessv1.SharedPlace {
 	sited := 0
 	for _, n := range nodes {
@@ -38,7 +38,7 @@ func sharedPlaces(nodes []*witnessv1.NodeStatus) []*witnessv1.SharedPlace {
 			if pair.IsSite(text) {
 				many = len(s.GetNodes()) < sited && len(nodes)-len(s.GetNodes()) <= len(nodes)/2
 			}
-			if many && s.GetNodes()[0] == n.GetId() { // else it is in the list already
+			if many && s.GetNodes()[0] == n.GetId() { // list each place once
 				shared = append(shared, s)
 			}
 		}

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	maxLost   = 1000 // things of one question
+	maxLost   = 1000 // per request
 	manyKnown = 5    // names that a refusal lists
 	// nodeContactTimeout is how long the leader may have had no contact with a node that counts as up.
 	nodeContactTimeout = 2 * time.Second
 )
 
-// ListPredictions says what would become of each pair if hosts and nodes were lost now.
+// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
 func (a adminService) ListPredictions(
 	ctx context.Context, req *witnessv1.ListPredictionsRequest,
 ) (*witnessv1.ListPredictionsResponse, error) {
@@ -63,7 +63,7 @@ func (a adminService) ListPredictions(
 	for _, one := range all {
 		p := fromPrediction(one.Record, pair.Predict(one.Record, one.Watch, one.Now, l))
 		if c, drained := a.ledger.Drain(one.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
-			p.Detail = string(one.Record.Mirror) + " is drained (" + c.Why() + "), and takes over all the same"
+			p.Detail = string(one.Record.Mirror) + " is drained (" + c.Why() + "), but still takes over"
 		}
 		m.Pairs = append(m.Pairs, p)
 	}
@@ -82,7 +82,7 @@ func toNodes(list []*witnessv1.NodeStatus) []pair.Node {
 	return nodes
 }
 
-// takesPart goes by the leader's last contact unless the node's participation has just been probed.
+// takesPart reports whether a node is up, by its probed participation or else by the leader's last contact.
 func takesPart(n *witnessv1.NodeStatus) bool {
 	if n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED {
 		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
@@ -97,22 +97,22 @@ func (s *Server) Nodes() []pair.Node {
 	return toNodes(witnessService{Server: s}.members(status))
 }
 
-// A machine's own name is a part of where it stands, in keys that no place can have.
+// Prefixes that select a machine by name. No configured place may use these keys.
 const (
 	hostIs = "host="
 	nodeIs = "node="
 )
 
-// chosen are the machines that a question is about, each by its own name. What names nothing is refused: it may be
-// misspelt, and the answer would be that all is well.
+// chosen resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's place
+// by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
 func chosen(
 	lost []string, all []arbiter.Live, nodes []*witnessv1.NodeStatus,
 ) (map[string]bool, *pair.Refusal) {
 	if len(lost) == 0 || len(lost) > maxLost {
-		return nil, badRequest("name hosts, nodes or places, such as host=db1, node=n1, site=north",
-			"%d things are to be lost, and 1 to %d are taken", len(lost), maxLost)
+		return nil, badRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",
+			"%d hosts, nodes or places were specified; 1 to %d are allowed", len(lost), maxLost)
 	}
-	places, there := map[string]pair.Place{}, map[string][]string{} // by machine, and the machines by KEY=VALUE
+	places, there := map[string]pair.Place{}, map[string][]string{} // by machine; machines by KEY=VALUE
 	add := func(name string, place []string) {
 		if _, known := places[name]; known {
 			return // a host of several pairs
@@ -146,25 +146,25 @@ func chosen(
 			return nil, unknownPlace(where, slices.Sorted(maps.Keys(there)))
 		case where == rarest && len(sites) > 1:
 			list := slices.Sorted(maps.Keys(sites))
-			return nil, badRequest("name those that you mean: "+strings.Join(list[:min(len(list), manyKnown)], "/"+where+", ")+
-				"/"+where, "%s is something else at each of %d sites", where, len(list))
+			return nil, badRequest("specify which: "+strings.Join(list[:min(len(list), manyKnown)], "/"+where+", ")+
+				"/"+where, "%s is ambiguous: it exists at %d sites", where, len(list))
 		}
 	}
 	return found, nil
 }
 
-// unknownPlace names what has the same key.
+// unknownPlace refuses a selector without a match, and suggests known values of the same key.
 func unknownPlace(where string, known []string) *pair.Refusal {
 	key, _, _ := strings.Cut(where, "=")
 	known = slices.DeleteFunc(known, func(text string) bool { return !strings.HasPrefix(text, key+"=") })
-	do := "write KEY=VALUE: host=db7, node=w2, or a place that the machines' configurations name"
+	do := "use KEY=VALUE: host=db7, node=w2, or a place from the machines' configurations"
 	if len(known) > 0 {
-		do = "known are " + strings.Join(known[:min(len(known), manyKnown)], ", ")
+		do = "known values: " + strings.Join(known[:min(len(known), manyKnown)], ", ")
 	}
 	if more := len(known) - manyKnown; more > 0 {
 		do += fmt.Sprintf(" and %d more", more)
 	}
-	return badRequest(do, "no host of a pair and no node is in %s", cutTo(oneLine(where), maxWord))
+	return badRequest(do, "no paired host or node matches %s", cutTo(oneLine(where), maxWord))
 }
 
 func fromPrediction(r pair.Record, p pair.Prediction) *witnessv1.Prediction {

@@ -7,53 +7,51 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// quotaRate bounds how often something is done: at first many times at once, then perSecond.
+// quotaRate configures a token bucket.
 type quotaRate struct {
 	burst     int
 	perSecond rate.Limit
 }
 
-// What one peer can make a node do, beside what a single message costs. Honest peers are far from all of them.
-
-// enrolmentRate: signing is work. Only the holder of a token that is good gets so far.
+// enrolmentRate limits signing, which is expensive. Only callers with a valid token count.
 func enrolmentRate() quotaRate { return quotaRate{burst: 20, perSecond: 2} }
 
-// renewalRate: an agent renews once in weeks, and tries again after minutes.
+// renewalRate limits renewals per host. An agent renews every few weeks and retries after minutes.
 func renewalRate() quotaRate { return quotaRate{burst: 5, perSecond: 1.0 / 60} }
 
-// refusalRate: refusals are written down, but must not push everything else out of the history or the log.
+// refusalRate keeps one caller's refusals from flooding the history and the log.
 func refusalRate() quotaRate { return quotaRate{burst: 20, perSecond: 1.0 / 10} }
 
-// heartbeatRate is one host's. An agent leaves 5 ms between two heartbeats, so it sends up to 200 a second on a session
-// while hundreds of instances change at once, and twice that to a node that it reaches by two endpoints. The rate must
-// be above that: a session that is ended costs a primary its leases.
+// heartbeatRate limits heartbeats per host. An agent sends up to 200 a second on a session while hundreds of
+// instances change, and twice that to a node that it reaches through two endpoints. The limit must be higher,
+// because ending a session costs a primary its leases.
 func heartbeatRate() quotaRate { return quotaRate{burst: 1000, perSecond: 500} }
 
-// beatBytesRate is one host's, in bytes of heartbeats: the largest every 50 ms, which is as often as a policy may want,
-// on two sessions. An agent whose instances all change at once can be above it for a moment, and only has to wait.
+// beatBytesRate limits heartbeat bytes per host: the largest heartbeat every 50 ms (the shortest interval of any
+// policy) on two sessions. An agent may exceed it briefly when all its instances change, and is then only delayed.
 func beatBytesRate() quotaRate { return quotaRate{burst: 64 * maxBeat, perSecond: 40 * maxBeat} }
 
-// quota is one rate for each of many peers.
+// quota is a rate limiter with one token bucket per peer.
 type quota struct {
 	quotaRate
 
 	mu    sync.Mutex
 	of    map[string]*rate.Limiter
-	swept time.Duration // when it was looked for those that can be forgotten
+	swept time.Duration // time of the last eviction
 }
 
-// maxQuotas bounds how many peers a quota remembers: strangers can have as many addresses as they like.
+// maxQuotas limits the peers that a quota tracks: anonymous clients can use any number of addresses.
 const maxQuotas = 200_000
 
-// take says whether a peer may once more. now is the time since the node's start.
+// take takes one token from a peer's bucket and reports whether there was one. now is the node's uptime.
 func (q *quota) take(who string, now time.Duration) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bucket(who, now).AllowN(limiterTime(now), 1)
 }
 
-// wait says how long a peer has to wait with something of that cost. Debt is bounded by the burst: an agent that
-// comes after others have used up the quota of its host must not wait forever.
+// wait takes cost tokens and returns how long the peer must wait. Debt is bounded by the burst, so that an agent
+// does not wait forever after others have used up its host's quota.
 func (q *quota) wait(who string, cost int, now time.Duration) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -63,7 +61,7 @@ func (q *quota) wait(who string, cost int, now time.Duration) time.Duration {
 
 func limiterTime(uptime time.Duration) time.Time { return time.Unix(0, int64(uptime)) }
 
-// bucket is a peer's. Called with mu held.
+// bucket returns a peer's bucket, creating it if necessary.
 func (q *quota) bucket(who string, now time.Duration) *rate.Limiter {
 	b := q.of[who]
 	if b == nil {
@@ -80,7 +78,7 @@ func (q *quota) bucket(who string, now time.Duration) *rate.Limiter {
 	return b
 }
 
-// forget lets go of those whose bucket is full again: they are as good as new.
+// forget deletes full buckets, which are equivalent to new ones.
 func (q *quota) forget(now time.Duration) {
 	for who, b := range q.of {
 		if b.TokensAt(limiterTime(now)) >= float64(q.burst) {
@@ -89,13 +87,13 @@ func (q *quota) forget(now time.Duration) {
 	}
 }
 
-// counts are how many of something there are of each of many. The zero value has none.
+// counts limits concurrent use per key. The zero value is ready to use.
 type counts struct {
 	mu sync.Mutex
 	of map[string]int
 }
 
-// enter counts one more, unless there are as many as may be.
+// enter increments a key's count and returns true, unless the count has reached the limit.
 func (c *counts) enter(who string, most int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +107,7 @@ func (c *counts) enter(who string, most int) bool {
 	return true
 }
 
-// leave counts one off, and forgets whoever has none.
+// leave decrements a key's count and deletes the key at zero.
 func (c *counts) leave(who string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

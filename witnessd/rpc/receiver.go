@@ -11,15 +11,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// receiver takes a session's heartbeats and sends them by the present route to the leader.
+// receiver reads a session's heartbeats and passes them to the leader over the current route.
 type receiver struct {
 	*Server
 	stream  agentStream
 	session *session
 
 	by       route
-	there    leaderSession        // by that route; nil: it has not begun
-	lastFull *witnessv1.Heartbeat // what a short heartbeat repeats
+	there    leaderSession        // nil until the first heartbeat on this route
+	lastFull *witnessv1.Heartbeat // the base of short heartbeats
 }
 
 // run receives heartbeats until the session ends.
@@ -39,7 +39,7 @@ func (r *receiver) run() {
 
 func (r *receiver) take(m *witnessv1.Heartbeat) error {
 	if m == nil {
-		return badRequest("", "after the hello a session takes heartbeats only")
+		return badRequest("", "a session accepts only heartbeats after the hello")
 	}
 	if bad := r.expand(m); bad != nil {
 		return bad
@@ -57,7 +57,7 @@ func (r *receiver) take(m *witnessv1.Heartbeat) error {
 		r.by, r.there = now, nil
 	}
 	if r.by == nil {
-		return nil // nobody leads: not answered
+		return nil // no leader: the heartbeat goes unanswered
 	}
 	if r.there == nil {
 		r.there = r.by.enter(r.session)
@@ -89,8 +89,8 @@ func (r *receiver) leave() {
 	}
 }
 
-// enforceQuotas ends the session of a host that sends too many heartbeats, and holds one up that sends too much:
-// what comes meanwhile waits with the agent, which keeps the newest only.
+// enforceQuotas ends the session of a host that sends too many heartbeats, and delays a host that sends too many
+// bytes. During the delay the agent keeps only its newest heartbeat.
 func (r *receiver) enforceQuotas(m *witnessv1.Heartbeat) error {
 	host, now := string(r.session.agent.Host), r.uptime()
 	if !r.beats.take(host, now) {
@@ -104,7 +104,7 @@ func (r *receiver) enforceQuotas(m *witnessv1.Heartbeat) error {
 	r.turned(turnedHeartbeats)
 	ctx := r.stream.Context()
 	if c := callerOf(ctx); r.refusals.take(c.key(), now) {
-		r.log.WarnContext(ctx, "heartbeats have to wait: their host sends too much", "host", host, "from", c.from,
+		r.log.WarnContext(ctx, "delaying heartbeats: host exceeds its bandwidth limit", "host", host, "from", c.from,
 			"bytes_per_second", int(r.beatBytes.perSecond))
 	}
 	select {

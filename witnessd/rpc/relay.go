@@ -12,15 +12,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// relay carries the sessions of this node to the leader, for as long as its stream lasts. Whatever waits
-// when the stream is ready goes in one message, so batches grow with the load and nothing waits for a timer.
+// relay carries this node's sessions to the leader over one stream. All pending updates go into one message as
+// soon as the stream is ready, so batches grow with the load and need no timer.
 type relay struct {
 	done  chan struct{} // closed when the stream has ended
-	ready chan struct{} // has room for one: there is news
+	ready chan struct{} // capacity 1: signals pending updates
 
 	mu       sync.Mutex
 	sessions map[uint64]*relayedSession
-	line     list.List // of the sessions with news, in the order in which they first had some
+	line     list.List // sessions with pending updates, oldest first
 }
 
 // relayedSession is a session in one relay.
@@ -29,9 +29,9 @@ type relayedSession struct {
 	relay *relay
 
 	// Guarded by relay.mu.
-	place *list.Element        // in the line; nil: there is no news
-	begun bool                 // the leader has been told of the session
-	news  *witnessv1.Heartbeat // that it has not been told; nil: none
+	place *list.Element        // in relay.pending; nil if nothing is pending
+	begun bool                 // the hello was sent to the leader
+	news  *witnessv1.Heartbeat // not sent yet; may be nil
 	left  bool
 }
 
@@ -50,8 +50,8 @@ func (r *relay) enter(s *session) leaderSession {
 	return relayed
 }
 
-// heartbeat takes the place of an older one that the leader has not been told yet: it says all that one said. So what
-// waits is bounded by the sessions, however slowly the leader reads, and nobody's heartbeat gives way to another's.
+// heartbeat replaces an unsent older heartbeat, which the new one supersedes. The queue is therefore bounded by
+// the number of sessions however slowly the leader reads, and no session displaces another.
 func (s *relayedSession) heartbeat(h *witnessv1.Heartbeat, _ arbiter.Heartbeat) {
 	s.relay.mu.Lock()
 	defer s.relay.mu.Unlock()
@@ -59,7 +59,8 @@ func (s *relayedSession) heartbeat(h *witnessv1.Heartbeat, _ arbiter.Heartbeat) 
 	s.lineUp()
 }
 
-// leave tells nothing of a session that the leader has not heard of: else one agent could pile up as many as it likes.
+// leave ends the session. A session whose hello was never sent is dropped silently, or one agent could grow the
+// queue without limit.
 func (s *relayedSession) leave() {
 	r := s.relay
 	r.mu.Lock()
@@ -73,7 +74,7 @@ func (s *relayedSession) leave() {
 	s.lineUp()
 }
 
-// lineUp says that the session has news. Called with relay.mu held.
+// lineUp marks the session as having a pending update. relay.mu must be held.
 func (s *relayedSession) lineUp() {
 	if s.place == nil {
 		s.place = s.relay.line.PushBack(s)
@@ -81,7 +82,7 @@ func (s *relayedSession) lineUp() {
 	}
 }
 
-// ring never waits.
+// ring signals a channel without blocking.
 func ring(ready chan<- struct{}) {
 	select {
 	case ready <- struct{}{}:
@@ -89,7 +90,7 @@ func ring(ready chan<- struct{}) {
 	}
 }
 
-// take is all news.
+// take removes and returns all pending updates.
 func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,8 +114,8 @@ func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 	return batch
 }
 
-// run carries until the stream ends; its error is only for the log. It closes accepted when the leader says
-// that it hears this relay, which it does by an empty batch.
+// run relays until the stream ends; the error is only logged. It closes accepted when the leader acknowledges the
+// relay with an empty batch.
 func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node string, accepted chan<- struct{}) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -133,7 +134,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 	defer sender.Wait()
 	defer cancel()
 	sender.Go(func() {
-		defer cancel() // a stream that cannot be sent on is of no use
+		defer cancel() // a failed send also ends the receive loop
 		for {
 			select {
 			case <-r.ready:
@@ -164,7 +165,7 @@ func (r *relay) deliver(m *witnessv1.RelayedResponse) {
 	s := r.sessions[m.GetSession()]
 	r.mu.Unlock()
 	if s == nil {
-		return // it has left meanwhile
+		return // the session has ended
 	}
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedResponse_Answer:

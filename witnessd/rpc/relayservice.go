@@ -21,24 +21,25 @@ type relayService struct {
 	*Server
 }
 
-// carried is one relay's stream at the leader. Its receiver owns the sessions.
+// carried is the leader's end of one relay stream. Its receiving goroutine owns the sessions.
 type carried struct {
 	term     Term
 	sessions map[uint64]*carriedSession
 
 	mu    sync.Mutex
 	batch []*carriedResponse
-	ready chan struct{} // has room for one: the batch is not empty
+	ready chan struct{} // capacity 1: signals a non-empty batch
 }
 
-// carriedResponse is turned into a message by the sender: the leader's loop must not be kept waiting.
+// carriedResponse is a queued response. The sending goroutine converts it, to keep that work off the arbiter's
+// loop.
 type carriedResponse struct {
 	session *carriedSession
 	answer  *arbiter.Answer
-	end     *pair.Refusal // neither: a nudge
+	end     *pair.Refusal // if both are nil, the response is a nudge
 }
 
-// Relay lasts as long as the term does to which it brings its sessions.
+// Relay serves a follower's sessions on the leader until the term ends.
 func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayRequest, witnessv1.RelayResponse]) error {
 	term, _ := r.leading()
 	if term == nil {
@@ -46,7 +47,7 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	}
 	first, err := stream.Recv()
 	if errors.Is(err, io.EOF) {
-		return nil // it left before it relayed anything
+		return nil // the follower disconnected before its first message
 	}
 	if err != nil {
 		return err
@@ -100,18 +101,18 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	}
 }
 
-// lookAtMembers is how soon a node that was removed speaks for nobody any more.
+// lookAtMembers bounds how long a removed node can keep relaying.
 const lookAtMembers = time.Second
 
-// mayRelay refuses a node that has been removed, or never was one of the witness: it would speak for any host. The
-// leader's term has begun, so this node has applied all that made somebody a member before.
+// mayRelay refuses a node that is not a member, because a relay can report for any host. The leader's term has
+// begun, so it has applied all earlier membership changes.
 func (r relayService) mayRelay(ctx context.Context, node string) *pair.Refusal {
 	switch who, proven := identity.PeerOf(ctx); {
 	case proven && who.Name != node:
 		return badRequest("", "%v relays as %s", who, node)
 	case proven && !r.isMember(node):
 		return r.denied(ctx, callerOf(ctx), witnessv1.RelayService_Relay_FullMethodName,
-			who.String()+" is no node of the witness: revoke its certificate")
+			who.String()+" is not a member of the witness: revoke its certificate")
 	}
 	return nil
 }
@@ -146,7 +147,7 @@ func (r *carriedResponse) message() *witnessv1.RelayedResponse {
 	return m
 }
 
-// hear takes one message of one session. Its receipt is now, whenever the agent sent it.
+// hear handles one relayed message. Its receipt time is now, regardless of when the agent sent it.
 func (c *carried) hear(m *witnessv1.RelayedRequest) {
 	s := c.sessions[m.GetSession()]
 	switch said := m.GetMessage().(type) {
@@ -203,12 +204,12 @@ func (c *carried) put(r *carriedResponse) {
 	ring(c.ready)
 }
 
-// carriedSession is the arbiter.Sender of a session that another node carries.
+// carriedSession is the arbiter.Sender of a relayed session.
 type carriedSession struct {
 	number uint64
 	agent  arbiter.Agent
 	of     *carried
-	joined arbiter.Session // nil: it was refused
+	joined arbiter.Session // nil if the hello was refused
 }
 
 func (s *carriedSession) Answer(a arbiter.Answer) { s.of.put(&carriedResponse{session: s, answer: &a}) }

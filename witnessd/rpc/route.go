@@ -9,18 +9,18 @@ import (
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 )
 
-// route is the way to the leader for the sessions of this node, for as long as that one leads. Only a session's
-// receiver calls enter, heartbeat and leave for it.
+// route connects this node's sessions to one leader. A session uses it only from its receiver goroutine.
 type route interface {
-	// enter begins the session at the leader.
+	// enter opens the session on the leader.
 	enter(*session) leaderSession
-	// gone is closed when the route is no more.
+	// gone returns a channel that is closed when the route ends.
 	gone() <-chan struct{}
 }
 
-// leaderSession is a session as the leader has it, by one route.
+// leaderSession is a session's handle on the leader, through one route.
 type leaderSession interface {
-	// heartbeat passes one on: as a message, if it has to be sent, or as it was understood.
+	// heartbeat takes both forms of a heartbeat: a relay sends the message, and the local term uses the converted
+	// value.
 	heartbeat(*witnessv1.Heartbeat, arbiter.Heartbeat)
 	leave()
 }
@@ -37,8 +37,8 @@ type localSession struct{ arbiter.Session }
 func (s localSession) heartbeat(_ *witnessv1.Heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
 func (s localSession) leave()                                                 { s.Leave() }
 
-// keepRoute finds, again and again, where the sessions of this node are heard: here while this node leads,
-// else at the leader. Runs until ctx ends.
+// keepRoute routes this node's sessions to the local term while it leads, and through a relay otherwise, until
+// ctx ends.
 func (s *Server) keepRoute(ctx context.Context) {
 	for ctx.Err() == nil {
 		term, changed := s.leading()
@@ -57,9 +57,9 @@ func (s *Server) keepRoute(ctx context.Context) {
 	}
 }
 
-// use sends the sessions by a route until it is gone.
+// use makes r the current route until it ends.
 func (s *Server) use(ctx context.Context, r route) {
-	s.log.DebugContext(ctx, "sessions moved", "sessions", s.sessions.count())
+	s.log.DebugContext(ctx, "sessions rerouted", "sessions", s.sessions.count())
 	s.sessions.move(r)
 	select {
 	case <-r.gone():
@@ -68,8 +68,8 @@ func (s *Server) use(ctx context.Context, r route) {
 	s.sessions.move(nil)
 }
 
-// relayTo carries the sessions to a leader for as long as it leads. Whoever calls a leader that has died must hear at
-// once that there is another, perhaps this node itself.
+// relayTo relays the sessions to a leader for as long as it leads. Dialing a dead leader stops as soon as another
+// node, possibly this one, is elected.
 func (s *Server) relayTo(ctx context.Context, leader string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var parts sync.WaitGroup
@@ -78,7 +78,7 @@ func (s *Server) relayTo(ctx context.Context, leader string) {
 	parts.Go(func() { s.watchLeader(ctx, cancel, leader) })
 	conn, err := s.relays.ready(ctx, leader)
 	if err != nil {
-		s.log.DebugContext(ctx, "leader not reached", "leader", leader, "error", err)
+		s.log.DebugContext(ctx, "leader unreachable", "leader", leader, "error", err)
 		return
 	}
 	r := newRelay()
@@ -92,12 +92,12 @@ func (s *Server) relayTo(ctx context.Context, leader string) {
 	case <-accepted:
 		s.use(ctx, r)
 	case <-r.done:
-	case <-time.After(reach): // it does not answer: look again who leads
+	case <-time.After(reach): // no response: look the leader up again
 	case <-ctx.Done():
 	}
 }
 
-// watchLeader ends a relay when another node leads. That none is known is no reason: the relay may still work.
+// watchLeader calls end when another node becomes the leader. While no leader is known, the relay may still work.
 func (s *Server) watchLeader(ctx context.Context, end func(), leader string) {
 	defer end()
 	for {
@@ -113,12 +113,12 @@ func (s *Server) watchLeader(ctx context.Context, end func(), leader string) {
 	}
 }
 
-// lookAtPeers is how often a node sees to it that it has a connection to each other one.
+// lookAtPeers is how often a node checks that it is connected to every other node.
 const lookAtPeers = 10 * time.Second
 
-// keepPeers has the connections ready by which sessions are carried to any node that comes to lead: the leases of
-// thousands of agents must not wait for a handshake, perhaps behind those of thousands of others. Connections to nodes
-// that have been removed or have moved are closed. Runs until ctx ends.
+// keepPeers keeps a relay connection open to every node that could become the leader, so that thousands of leases
+// do not wait for a handshake that may be queued behind thousands of others. It closes connections to removed or
+// moved nodes, and runs until ctx ends.
 func (s *Server) keepPeers(ctx context.Context) {
 	for {
 		there := make(map[string]bool)

@@ -24,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Options say what a server answers from. All but Identity and Log are needed.
+// Options configure a Server. Identity, Place, Authority, TurnedAway and Log are optional.
 type Options struct {
 	Node    string // this node's name
 	Version string
@@ -33,19 +33,19 @@ type Options struct {
 	Leading func() (Term, <-chan struct{})
 	Group   Group
 	Ledger  *ledger.Ledger
-	// Known are the nodes by the configuration, for as long as the ledger does not name them.
+	// Known lists the configured nodes, which are used until the ledger has a node list.
 	Known []ledger.Node
 	// Dial connects to another node's API.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Identity is who this node is; nil: nobody proves anything, and everybody may do everything (--insecure).
+	// Identity holds this node's certificate. Nil disables authentication and authorization (--insecure).
 	Identity *identity.Keeper
-	// Place is where this node stands, KEY=VALUE each.
+	// Place lists this node's failure domains as KEY=VALUE.
 	Place []string
-	// Authority signs certificates of hosts; nil: this node holds no key for that.
+	// Authority signs host certificates; nil if this node has no CA key.
 	Authority Authority
-	// TurnedAway counts whom this node has turned away, by reason; nil: nobody counts.
+	// TurnedAway is called with the reason of each rejected connection or call.
 	TurnedAway func(why string)
-	// Wall is the wall clock in milliseconds, and Uptime how long this node has been running; both for people.
+	// Wall returns Unix milliseconds, and Uptime how long this node has been running. No lease depends on either.
 	Wall   func() int64
 	Uptime func() time.Duration
 	Log    *slog.Logger
@@ -123,14 +123,14 @@ func New(o Options) *Server {
 	return s
 }
 
-// newServer is one that answers all calls; who may do what is said in rights.go.
+// newServer returns a gRPC server with all services and interceptors.
 func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StatsHandler(tooLarge{s.turned}),
 		grpc.ConnectionTimeout(greetTime),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: alive / 4, PermitWithoutStream: true}),
-		grpc.WaitForHandlers(true), // what they use is closed after Stop
+		grpc.WaitForHandlers(true), // the handlers' resources are closed after Stop
 		grpc.ChainUnaryInterceptor(s.admitUnary, s.unary),
 		grpc.ChainStreamInterceptor(s.admitStream, s.stream),
 	)...)
@@ -144,7 +144,7 @@ func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 	return g
 }
 
-// Serve takes calls until Stop, and then returns nil, at once if Stop was first. Call it once.
+// Serve accepts calls until Stop and then returns nil, immediately if Stop was already called. Call it only once.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	serve := s.open(ctx, l)
 	if serve == nil {
@@ -154,7 +154,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	return serve()
 }
 
-// open starts what works beside the caller of Serve, and returns the caller's part; nil after Stop.
+// open starts the background goroutines and returns the accept loop for Serve to run, or nil after Stop.
 func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,7 +170,7 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 	s.work.Go(func() { s.watchMembership(ctx) })
 	if s.identity == nil {
 		return func() error {
-			if err := s.servers[""].Serve(l); !errors.Is(err, grpc.ErrServerStopped) { // so it says when Stop was first
+			if err := s.servers[""].Serve(l); !errors.Is(err, grpc.ErrServerStopped) { // returned if Stop came first
 				return err
 			}
 			return nil
@@ -183,12 +183,12 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 	})
 	for _, h := range s.servers {
 		h.address = l.Addr()
-		s.work.Go(func() { _ = h.Serve(h) }) // ends with Stop, and its listener has no other error
+		s.work.Go(func() { _ = h.Serve(h) }) // fails only after Stop
 	}
 	return func() error { return s.distribute(d) }
 }
 
-// Stop ends all streams with a reason that sends their callers to another node, and waits until all has ended.
+// Stop ends all streams with a reason that sends clients to another node, and waits for all goroutines.
 func (s *Server) Stop() {
 	s.once.Do(func() {
 		s.mu.Lock()
@@ -207,7 +207,7 @@ func (s *Server) Stop() {
 	})
 }
 
-// end waits until the calls of a server have ended, but not for long.
+// end waits briefly for a server's calls to finish, and then cancels them.
 func end(g *grpc.Server) {
 	hurry := time.AfterFunc(patience, g.Stop)
 	defer hurry.Stop()
@@ -222,10 +222,10 @@ func (s *Server) ReportInterval() time.Duration {
 	return s.latestAnswer.Load().GetReportInterval().AsDuration()
 }
 
-// Ready says whether agents and operators get answers by this node.
+// Ready reports whether this node can serve agents and clients, which requires a route to the leader.
 func (s *Server) Ready() bool { return s.sessions.current() != nil && s.group.Leader() != "" }
 
-// untilStop is ctx, but it ends when this node is being stopped.
+// untilStop returns a context that is also canceled when this node stops.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	s.work.Go(func() {
@@ -241,10 +241,10 @@ func (s *Server) untilStop(ctx context.Context) (context.Context, context.Cancel
 func (s *Server) stopped() error { return s.refused(s.farewell(), "") }
 
 func (s *Server) farewell() *pair.Refusal {
-	return &pair.Refusal{Reason: reasonStopping, Detail: "node " + s.node + " is being stopped", Do: "use another node"}
+	return &pair.Refusal{Reason: reasonStopping, Detail: "node " + s.node + " is shutting down", Do: "use another node"}
 }
 
-// nodes are all nodes of the witness by id, as the ledger has them, and at first as the configuration has.
+// nodes returns the witness's nodes from the ledger, or from the configuration while the ledger has none.
 func (s *Server) nodes() []ledger.Node {
 	all := s.ledger.Nodes()
 	if len(all) > 0 {
@@ -262,7 +262,7 @@ func (s *Server) apiAddress(node string) string {
 	return ""
 }
 
-// asOf says where an answer comes from.
+// asOf describes the source and freshness of a response.
 func (s *Server) asOf(stale bool) *witnessv1.AsOf {
 	st := s.group.Status()
 	m := &witnessv1.AsOf{
@@ -275,8 +275,7 @@ func (s *Server) asOf(stale bool) *witnessv1.AsOf {
 	return m
 }
 
-// report tells health checkers whether agents and operators get answers by this node. The service of the
-// witness itself answers always.
+// report publishes this node's readiness to gRPC health checks. WitnessService is always serving.
 func (s *Server) report(ready bool) {
 	status := healthv1.HealthCheckResponse_NOT_SERVING
 	if ready {
@@ -288,7 +287,7 @@ func (s *Server) report(ready bool) {
 	s.health.SetServingStatus(witnessv1.WitnessService_ServiceDesc.ServiceName, healthv1.HealthCheckResponse_SERVING)
 }
 
-// watchHealth keeps that report true until ctx ends.
+// watchHealth keeps the published readiness current until ctx ends.
 func (s *Server) watchHealth(ctx context.Context) {
 	for said := false; ; {
 		leader := s.group.LeaderChanged()

@@ -17,33 +17,34 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// session is one agent's stream on this node. Its receiver sends heartbeats by the present route to the leader, which
-// is this node itself or a relay; what comes back waits here for its sender.
+// session is one agent's stream on this node. Its receiver passes heartbeats to the leader, and responses wait in
+// its outbox for the sending goroutine.
 type session struct {
 	number uint64
 	agent  arbiter.Agent
 
-	needsLease atomic.Bool // by its latest heartbeat
+	needsLease atomic.Bool // according to the latest heartbeat
 
 	mu      sync.Mutex
 	waiting mail
-	ready   chan struct{} // has room for one: mail is waiting
+	ready   chan struct{} // capacity 1: signals a non-empty outbox
 
-	// Of the sender.
-	leader string        // as the agent was told last
+	// Owned by the sending goroutine.
+	leader string        // in the last Welcome
 	nodes  []ledger.Node // likewise
 }
 
-// mail is what waits for a session's sender, which makes messages of it: the leader's loop must not be kept waiting.
+// mail holds a session's unsent responses. The sending goroutine converts them, to keep that work off the
+// arbiter's loop.
 type mail struct {
 	answers       []answer
 	nudge         bool
 	leaderChanged bool
 	welcome       bool  // the nodes may have changed
-	end           error // the first reason to end the session: a *pair.Refusal, or what has ended its receiver
+	end           error // the first reason to end the session: a *pair.Refusal or the receiver's error
 }
 
-// answer is one of this node's own term, or one that the leader has sent through a relay.
+// answer comes either from the local term or, already converted, through a relay.
 type answer struct {
 	arbiter.Answer
 	relayed *witnessv1.Answer
@@ -67,7 +68,7 @@ func (s *session) post(add func(*mail)) {
 	ring(s.ready)
 }
 
-// take returns all mail that waits.
+// take empties the outbox and returns its contents.
 func (s *session) take() (m mail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +76,7 @@ func (s *session) take() (m mail) {
 	return m
 }
 
-// answer drops what finds no room: an agent that does not read will ask again when it does.
+// answer queues an answer, or drops it if the outbox is full. The agent will send another heartbeat.
 func (s *session) answer(a answer) {
 	s.post(func(m *mail) {
 		if len(m.answers) < sessionRoom {
@@ -86,27 +87,27 @@ func (s *session) answer(a answer) {
 
 func (s *session) end(why error) { s.post(func(m *mail) { m.end = cmp.Or(m.end, why) }) }
 
-// Answer, Nudge and End make it an arbiter.Sender.
+// Answer, Nudge and End implement arbiter.Sender.
 func (s *session) Answer(a arbiter.Answer) { s.answer(answer{Answer: a}) }
 func (s *session) Nudge()                  { s.post(func(m *mail) { m.nudge = true }) }
 func (s *session) End(why *pair.Refusal)   { s.end(why) }
 
-// sessions is all sessions of this node, and where they are heard now.
+// sessions holds this node's sessions and their current route.
 type sessions struct {
 	mu       sync.Mutex
 	sessions map[uint64]*session
 	of       counts // sessions by host
 	next     uint64
-	route    route         // nil: there is no leader, or it is being looked for
+	route    route         // nil without a connection to a leader
 	moved    chan struct{} // closed when the route changes
-	stopped  *pair.Refusal // why there are none any more; nil: there may be
+	stopped  *pair.Refusal // set once the node is stopping
 }
 
 func newSessions() *sessions {
 	return &sessions{sessions: make(map[uint64]*session), moved: make(chan struct{})}
 }
 
-// admit takes a session in, if there is room.
+// admit registers a new session, within the limits per node and per host.
 func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -119,7 +120,8 @@ func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 	}
 	if !a.of.enter(string(agent.Host), maxOfHost) {
 		return nil, &pair.Refusal{Reason: arbiter.ReasonTooManySessions,
-			Detail: fmt.Sprintf("host %s has %d sessions on this node", agent.Host, maxOfHost), Do: "run one agent"}
+			Detail: fmt.Sprintf("host %s has %d sessions on this node", agent.Host, maxOfHost), Do: "run only one agent " +
+				"per host"}
 	}
 	a.next++
 	s := newSession(a.next, agent)
@@ -161,16 +163,16 @@ func (a *sessions) current() route {
 	return now
 }
 
-// watch is the present route, and a channel that is closed when there is another one, or none.
+// watch returns the current route and a channel that is closed when it changes.
 func (a *sessions) watch() (route, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.route, a.moved
 }
 
-// move makes another route the present one. All agents are asked for a heartbeat: the new leader knows nothing yet, and
-// counts what it hears only from agents that have heard it (rule R5). Primaries that need a lease are asked at once,
-// and the others at the usual rate of reports, or their messages would delay those leases.
+// move switches to another route and requests a heartbeat from every agent: a new leader has no reports, and
+// counts only those from agents that have seen its term (rule R5). Primaries that need a lease are notified
+// immediately. The others are spread over a report interval, so that they do not delay those leases.
 func (a *sessions) move(r route) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// What one host may say of what is set for both: it is in the leader's memory, and in each answer about the pair.
+// Limits on a host's report about shared settings, which the leader keeps in memory and includes in responses.
 const (
 	maxSentences = 16
 	maxPending   = 64
@@ -40,11 +40,11 @@ func sentences(said []string, most int) []string {
 	return list
 }
 
-// Configure changes what is set for both hosts.
+// Configure changes the settings and pg_hba.conf rules that both hosts share.
 func (a adminService) Configure(
 	ctx context.Context, req *witnessv1.ConfigureRequest,
 ) (*witnessv1.ConfigureResponse, error) {
-	if bad := a.tooOld(a.ledger.Shares(), "settings and login rules for both hosts of a pair"); bad != nil {
+	if bad := a.tooOld(a.ledger.Shares(), "shared settings and pg_hba.conf rules"); bad != nil {
 		return nil, a.refused(bad, req.GetPair())
 	}
 	var set []pair.Setting
@@ -62,9 +62,9 @@ func (a adminService) Configure(
 	return &witnessv1.ConfigureResponse{Pair: m}, nil
 }
 
-// Restart starts both databases anew.
+// Restart restarts both databases of a pair.
 func (a adminService) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*witnessv1.RestartResponse, error) {
-	if bad := a.tooOld(a.ledger.Shares(), "a restart of pairs"); bad != nil {
+	if bad := a.tooOld(a.ledger.Shares(), "pair restart"); bad != nil {
 		return nil, a.refused(bad, req.GetPair())
 	}
 	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishRestart{
@@ -76,10 +76,10 @@ func (a adminService) Restart(ctx context.Context, req *witnessv1.RestartRequest
 	return &witnessv1.RestartResponse{Pair: m, Procedure: procedure}, nil
 }
 
-// tooOld refuses what a node of an older release could not read in the log. known says whether every node can.
+// tooOld refuses a feature whose log entries an older node could not read. known is true if every node can.
 func (s *Server) tooOld(known bool, what string) *pair.Refusal {
 	if known {
 		return nil
 	}
-	return NodeBehind("not every node is of a release that knows "+what, "upgrade all nodes; see witnessctl status")
+	return NodeBehind("not every node runs a release that supports "+what, "upgrade all nodes; see witnessctl status")
 }

@@ -25,7 +25,7 @@ func fromCost(c *pair.Cost) *witnessv1.Cost {
 	}
 }
 
-// policyTooOld refuses targets and drills of a pair's own while a node could not read them in the log.
+// policyTooOld refuses custom targets and drill windows until every node can read them.
 func (a adminService) policyTooOld(p pair.Policy) *pair.Refusal {
 	switch {
 	case p.Drills != (pair.Window{}) && !a.ledger.Drills():
@@ -33,5 +33,5 @@ func (a adminService) policyTooOld(p pair.Policy) *pair.Refusal {
 	case p.Targets == pair.DefaultTargets():
 		return nil
 	}
-	return a.tooOld(a.ledger.Shares(), "targets of pairs")
+	return a.tooOld(a.ledger.Shares(), "RTO and RPO targets")
 }

@@ -5,11 +5,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// trimmer makes a message fit to be kept, whatever fields it has.
+// trimmer sanitizes any protobuf message for storage or display.
 type trimmer struct {
-	without func(field string) bool // fields to leave out; nil: none
-	text    func(string) string     // what becomes of each text
-	list    int                     // how long a list may be
+	without func(field string) bool // selects fields to clear; may be nil
+	text    func(string) string     // applied to every string
+	list    int                     // maximum list length
 }
 
 func (t trimmer) trim(m protoreflect.Message) {
@@ -30,7 +30,7 @@ func (t trimmer) trim(m protoreflect.Message) {
 			}
 		case f.Message() != nil:
 			if d, ok := v.Message().Interface().(*durationpb.Duration); ok && !d.IsValid() {
-				// Nobody could print it as JSON, nor anything that it is a part of.
+				// An invalid duration would make the whole response fail to marshal as JSON.
 				m.Set(f, protoreflect.ValueOfMessage(durationpb.New(d.AsDuration()).ProtoReflect()))
 				return true
 			}

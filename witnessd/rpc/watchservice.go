@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// notice is how soon a stream of pairs, procedures or events shows a change.
+	// notice is how often a watch checks the ledger for changes.
 	notice = 100 * time.Millisecond
-	// refresh is how old what a stream of pairs shows of the agents can be.
+	// refresh is how often a watch resends the hosts' state.
 	refresh = time.Second
 )
 
-// pace calls look at once, again soon after each change of the ledger, and at least every refresh, until the
-// client leaves, look is through or fails, or this node stops.
+// pace calls poll immediately, soon after each ledger change, and at least every refreshInterval. It returns when
+// the client disconnects, poll finishes or fails, or this node stops.
 func (s *Server) pace(ctx context.Context, look func(refreshed bool) (through bool, err error)) error {
 	ticker := time.NewTicker(notice)
 	defer ticker.Stop()
@@ -76,11 +76,11 @@ func (a adminService) WatchPairs(
 			return true, a.failure(arbiter.ErrUnknownPair, name)
 		}
 		if name != "" {
-			name = string(all[0].Record.ID) // from here on that very pair, whatever will have its name
+			name = string(all[0].Record.ID) // follow this pair even if its name is reused
 		}
 		done, err := a.overview(ctx, name)
 		if reasonOf(err) == reasonBusy && !reset {
-			return false, nil // to come anew would cost more than what is shown now
+			return false, nil // skip this update: a reconnect would cost more
 		}
 		if err != nil {
 			return true, err
@@ -112,7 +112,7 @@ func (a adminService) WatchPairs(
 	})
 }
 
-// sendNoNews shows, if that is due, that this node still leads.
+// sendNoNews sends an empty update, if one is due, to show that this node still leads.
 func (a adminService) sendNoNews(stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse], due bool) error {
 	if !due {
 		return nil
@@ -123,7 +123,7 @@ func (a adminService) sendNoNews(stream grpc.ServerStreamingServer[witnessv1.Wat
 	return sendView(stream, &witnessv1.WatchPairsResponse{AsOf: a.asOf(false)})
 }
 
-// vanished are the pairs that were shown and are not there any more.
+// vanished returns the previously sent pairs that are missing from all.
 func vanished(shown map[pair.ID]pair.Revision, all []arbiter.Live) []string {
 	there := make(map[pair.ID]bool, len(all))
 	for _, l := range all {
@@ -153,8 +153,8 @@ func sendView(
 	}
 }
 
-// WatchEvents sends events as they happen, from this node's own ledger. A node that knows of no leader for
-// long may be cut off, and says so instead of saying nothing.
+// WatchEvents streams events from this node's ledger. A node without a leader may be partitioned, so after a
+// timeout it fails the stream instead of staying silent.
 func (a adminService) WatchEvents(
 	req *witnessv1.WatchEventsRequest, stream grpc.ServerStreamingServer[witnessv1.WatchEventsResponse],
 ) error {
@@ -177,8 +177,8 @@ func (a adminService) WatchEvents(
 				leaderless = 0
 			} else if time.Duration(leaderless)*refresh > 2*patience {
 				return true, a.refused(&pair.Refusal{Reason: reasonNoLeader,
-					Detail: "node " + a.node + " knows of no leader and may have missed events",
-					Do:     "go on with another node"}, "")
+					Detail: "node " + a.node + " has no leader and may have missed events",
+					Do:     "continue on another node"}, "")
 			}
 		}
 		for {
@@ -187,7 +187,7 @@ func (a adminService) WatchEvents(
 				filter.Among = a.among(stream.Context()) // labels may have changed
 			}
 			events := a.ledger.Events(filter)
-			// After the look, so that nothing is sent from after the labels that allowed it were taken away.
+			// Check labels after reading, so that no event is sent that happened after access was revoked.
 			its := a.among(stream.Context())
 			if filter.Pair != "" && its != nil && !its[filter.Pair] {
 				return true, a.failure(arbiter.ErrUnknownPair, req.GetPair())
@@ -216,7 +216,7 @@ func (a adminService) WatchEvents(
 	})
 }
 
-// GetProcedure returns a procedure, under way or ended.
+// GetProcedure returns a running or finished procedure.
 func (a adminService) GetProcedure(
 	ctx context.Context, req *witnessv1.GetProcedureRequest,
 ) (*witnessv1.GetProcedureResponse, error) {
@@ -227,7 +227,7 @@ func (a adminService) GetProcedure(
 	return &witnessv1.GetProcedureResponse{State: state}, nil
 }
 
-// WatchProcedure ends with the procedure's outcome, whichever leader comes to it (rule R13).
+// WatchProcedure streams a procedure's progress until it has an outcome, across leader changes (rule R13).
 func (a adminService) WatchProcedure(
 	req *witnessv1.WatchProcedureRequest, stream grpc.ServerStreamingServer[witnessv1.WatchProcedureResponse],
 ) error {
@@ -269,7 +269,7 @@ func (s *Server) procedure(ctx context.Context, id string) (*witnessv1.Procedure
 			return nil, err
 		}
 		if p := one.Record.Procedure; p != nil && p.ID == id {
-			m.Procedure = fromProcedure(p) // of the same moment as what it waits for
+			m.Procedure = fromProcedure(p) // consistent with WaitsFor
 		}
 		m.WaitsFor = waitsFor(one, id)
 	case record.Last != nil && record.Last.Procedure.ID == id:
@@ -306,7 +306,7 @@ func (s *Server) procedureOf(id string) (record pair.Record, ended ledger.Event)
 	return record, ended
 }
 
-// waitsFor says what a procedure waits for, for people.
+// waitsFor describes what a procedure is waiting for.
 func waitsFor(l arbiter.Live, id string) string {
 	r := l.Record
 	p := r.Procedure
@@ -315,17 +315,17 @@ func waitsFor(l arbiter.Live, id string) string {
 	}
 	switch p.Step {
 	case pair.StepRelease:
-		return string(r.Primary) + " stops and releases its epoch"
+		return string(r.Primary) + " stops and steps down"
 	case pair.StepWithhold:
-		return "the leases of " + string(r.Primary) + " run out"
+		return "the leases of " + string(r.Primary) + " expire"
 	case pair.StepFence:
 		return "the fencing command cuts " + string(r.Primary) + " off"
 	case pair.StepPromote:
-		return string(r.Primary) + " begins to serve"
+		return string(r.Primary) + " starts accepting writes"
 	case pair.StepUnmanage:
-		return "the agent of " + string(r.Primary) + " lets go of its instance"
+		return "the agent of " + string(r.Primary) + " stops managing its instance"
 	case pair.StepRestart:
-		return "the database of " + string(p.Target) + " ends and starts anew"
+		return "the database of " + string(p.Target) + " restarts"
 	default:
 		return p.Step.String()
 	}

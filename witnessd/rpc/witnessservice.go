@@ -26,8 +26,8 @@ type witnessService struct {
 	*Server
 }
 
-// GetStatus is this node's own view, with what the other nodes say of themselves unless only this node's
-// word was asked for.
+// GetStatus returns this node's view of the witness and, unless the request is local, each other node's own
+// status.
 func (w witnessService) GetStatus(
 	ctx context.Context, req *witnessv1.GetStatusRequest,
 ) (*witnessv1.GetStatusResponse, error) {
@@ -44,7 +44,7 @@ func (w witnessService) GetStatus(
 		Ready: term != nil || leader != "" && leader != w.node,
 	}
 	if st.LastCommitted != nil {
-		if index, err := st.LastCommitted(); err == nil { // a log that cannot be read ends the node
+		if index, err := st.LastCommitted(); err == nil { // an unreadable log stops the node anyway
 			m.CommitIndex = index
 		}
 	}
@@ -62,7 +62,7 @@ func (w witnessService) GetStatus(
 	return m, nil
 }
 
-// countPairs counts those that the caller may see.
+// countPairs counts the pairs that the caller may see.
 func (w witnessService) countPairs(ctx context.Context) (n uint32) {
 	its := w.among(ctx)
 	if its == nil {
@@ -76,7 +76,8 @@ func (w witnessService) countPairs(ctx context.Context) (n uint32) {
 	return n
 }
 
-// members are the nodes of the log and of the ledger; a node that is being added can be in one only.
+// members merges the nodes of the Raft configuration and of the ledger. A node that is being added may be in only
+// one.
 func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	byID := make(map[string]*witnessv1.NodeStatus)
 	of := func(id string) *witnessv1.NodeStatus {
@@ -126,8 +127,8 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	return all
 }
 
-// askNodes are the members with what only they themselves know and, on the leader, whether they take part in Raft now.
-// A node whose API does not answer soon is unreachable.
+// askNodes returns the members with their self-reported status and, on the leader, their Raft participation. A
+// node whose API does not respond in time is unreachable.
 func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	led := w.group.Leader() == w.node
 	st := w.group.Status()
@@ -178,8 +179,8 @@ func (w witnessService) askNode(ctx context.Context, n *witnessv1.NodeStatus) {
 	}
 }
 
-// certWarnings are the hosts whose certificates want a person, of the pairs that the caller may see. The last word of a
-// host counts that is not heard any more, for its certificate may be the reason.
+// certWarnings returns the hosts of the caller's pairs that have a certificate warning. The last report of an
+// unreachable host counts too, because the certificate may be the cause.
 func (w witnessService) certWarnings(ctx context.Context) []string {
 	o, err := w.term()
 	if err != nil {
@@ -187,7 +188,7 @@ func (w witnessService) certWarnings(ctx context.Context) []string {
 	}
 	all, err := o.Look(ctx, "")
 	if err != nil {
-		return nil // without a quorum the witness has worse to tell
+		return nil // the lost quorum is reported instead
 	}
 	hosts := make(map[string]bool)
 	for _, l := range w.visible(ctx, all) {
@@ -201,7 +202,7 @@ func (w witnessService) certWarnings(ctx context.Context) []string {
 	return slices.Sorted(maps.Keys(hosts))
 }
 
-// AddNode takes a node in. It returns when the node has all entries and a vote.
+// AddNode adds a node. It returns when the node has caught up and is a voter.
 func (w witnessService) AddNode(
 	ctx context.Context, req *witnessv1.AddNodeRequest,
 ) (*witnessv1.AddNodeResponse, error) {
@@ -228,8 +229,8 @@ func (w witnessService) AddNode(
 	return &witnessv1.AddNodeResponse{}, nil
 }
 
-// reachAPI looks whether a new node listens for agents and clients: they will be told to. A member with a
-// vote is not asked, for where it moves to may be told before it runs there.
+// reachAPI checks that a new node's API address accepts connections before it is advertised. Existing voters are
+// skipped, because a new address may be registered before the node moves there.
 func (w witnessService) reachAPI(ctx context.Context, n ledger.Node) *pair.Refusal {
 	for _, m := range w.group.Status().Members {
 		if m.ID == n.ID && m.Voter {
@@ -240,14 +241,14 @@ func (w witnessService) reachAPI(ctx context.Context, n ledger.Node) *pair.Refus
 	defer cancel()
 	conn, err := w.peers.dial(ctx, n.APIAddress)
 	if err != nil {
-		w.log.InfoContext(ctx, "new node does not answer", "node", n.ID, "address", n.APIAddress, "error", err)
+		w.log.InfoContext(ctx, "new node is unreachable", "node", n.ID, "address", n.APIAddress, "error", err)
 		return NodeUnreachable(n.ID, n.APIAddress)
 	}
-	_ = conn.Close() // that it was accepted is all there was to know
+	_ = conn.Close()
 	return nil
 }
 
-// RemoveNode takes a node out.
+// RemoveNode removes a node from the witness.
 func (w witnessService) RemoveNode(
 	ctx context.Context, req *witnessv1.RemoveNodeRequest,
 ) (*witnessv1.RemoveNodeResponse, error) {
@@ -260,7 +261,7 @@ func (w witnessService) RemoveNode(
 	return &witnessv1.RemoveNodeResponse{}, nil
 }
 
-// TransferLeadership has another node elected and says which.
+// TransferLeadership hands the leadership to another node and returns the new leader.
 func (w witnessService) TransferLeadership(
 	ctx context.Context, req *witnessv1.TransferLeadershipRequest,
 ) (*witnessv1.TransferLeadershipResponse, error) {
@@ -269,10 +270,9 @@ func (w witnessService) TransferLeadership(
 		err = w.group.Transfer(ctx, req.GetTo())
 	}
 	if errors.Is(err, arbiter.ErrNotLeading) && req.GetTo() == "" {
-		// What was asked for comes true without this call. Repeated at the next leader, it would move the leadership on,
-		// perhaps back.
+		// The leadership is already moving. A retry on the next leader would move it again, possibly back.
 		return nil, w.refused(&pair.Refusal{Reason: reasonGroup, Do: "see witnessctl status",
-			Detail: "node " + w.node + " is handing over its leadership already"}, "")
+			Detail: "node " + w.node + " is already transferring its leadership"}, "")
 	}
 	if err != nil {
 		return nil, w.groupFailure(err)
@@ -293,11 +293,11 @@ func (w witnessService) TransferLeadership(
 	}
 }
 
-// groupFailure says what kept the nodes from being changed.
+// groupFailure converts the error of a membership or leadership change to a gRPC status.
 func (w witnessService) groupFailure(err error) error {
 	if errors.Is(err, arbiter.ErrOutcomeUnknown) {
 		return w.refused(&pair.Refusal{Reason: reasonOutcomeUnknown,
-			Detail: "the leader was lost, and whether the nodes were changed is not known",
+			Detail: "the leader was lost; the membership change may or may not have been applied",
 			Do:     "see witnessctl status before trying again"}, "")
 	}
 	for _, known := range []error{arbiter.ErrNotLeading, arbiter.ErrBusy, context.Canceled, context.DeadlineExceeded} {
@@ -311,7 +311,7 @@ func (w witnessService) groupFailure(err error) error {
 	return w.refused(&pair.Refusal{Reason: reasonGroup, Detail: err.Error()}, "")
 }
 
-// Snapshot streams a backup of all that was accepted before the call.
+// Snapshot streams a backup of everything committed before the call.
 func (w witnessService) Snapshot(
 	_ *witnessv1.SnapshotRequest, stream grpc.ServerStreamingServer[witnessv1.SnapshotResponse],
 ) error {
@@ -325,7 +325,7 @@ func (w witnessService) Snapshot(
 	return out.Flush()
 }
 
-// chunks writes each piece as one message.
+// chunks is an io.Writer that sends a snapshot in messages of bounded size.
 type chunks struct {
 	stream grpc.ServerStreamingServer[witnessv1.SnapshotResponse]
 }

@@ -15,30 +15,30 @@ import (
 )
 
 const (
-	// retryFirst doubles with each failure, up to retryLimit.
+	// retryFirst doubles with each failure, up to maxRetryDelay.
 	retryFirst = time.Second
 	retryLimit = time.Minute
-	// refusedDelay is for an answer that another call will hardly change, goneDelay for a receiver that says that
-	// it is gone. Both are called again all the same, for receivers are mended, and no event may be lost in silence.
+	// refusedDelay applies to a response that a retry is unlikely to change, and goneDelay to 410 Gone. Both are
+	// still retried, because receivers get fixed and no event may be dropped silently.
 	refusedDelay = 5 * time.Minute
 	goneDelay    = time.Hour
-	// askedLimit bounds what a receiver may ask for with Retry-After.
+	// askedLimit caps a receiver's Retry-After header.
 	askedLimit = 10 * time.Minute
-	// answerLimit bounds what is read of an answer, in bytes, saidLimit what the log has of it.
+	// Limits on how much of a response body is read and logged.
 	answerLimit = 4096
 	saidLimit   = 200
 )
 
-// failure is why a call did not deliver.
+// failure describes a failed delivery attempt.
 type failure struct {
-	status int // of the answer; 0: there was none
+	status int // HTTP status; 0 if there was no response
 	asked  time.Duration
 	why    string
 }
 
 func (f *failure) Error() string { return f.why }
 
-// refused says whether the receiver does not want the message, rather than cannot take it now.
+// refused reports whether the receiver rejected the message, as opposed to failing temporarily.
 func (f *failure) refused() bool {
 	switch f.status {
 	case 0, http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
@@ -48,7 +48,8 @@ func (f *failure) refused() bool {
 	}
 }
 
-// delay is how long to wait after so many failures in a row. Jitter keeps webhooks of one receiver apart.
+// delay returns the backoff after a number of consecutive failures. Jitter spreads out webhooks that share a
+// receiver.
 func (f *failure) delay(failures int) time.Duration {
 	d := max(f.asked, min(retryFirst<<min(failures-1, 10), retryLimit))
 	switch {
@@ -60,7 +61,7 @@ func (f *failure) delay(failures int) time.Duration {
 	return time.Duration(float64(d) * (0.8 + 0.4*rand.Float64()))
 }
 
-// call delivers a message or says why not.
+// call makes one delivery attempt, and returns nil on success.
 func (s *Sender) call(ctx context.Context, h Hook, m message) *failure {
 	req, err := s.request(ctx, h, m)
 	if err != nil {
@@ -75,15 +76,15 @@ func (s *Sender) call(ctx context.Context, h Hook, m message) *failure {
 	answer, err := client.Do(req.WithContext(ctx))
 	if err != nil {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return &failure{why: fmt.Sprintf("no answer within %v", h.Timeout)}
+			return &failure{why: fmt.Sprintf("no response within %v", h.Timeout)}
 		}
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
-			err = wrapped.Err // what it adds is the URL, which may hold a password
+			err = wrapped.Err // drop the URL, which may contain a password
 		}
 		return &failure{why: err.Error()}
 	}
 	defer answer.Body.Close()
-	said, _ := io.ReadAll(io.LimitReader(answer.Body, answerLimit)) // the status alone counts
+	said, _ := io.ReadAll(io.LimitReader(answer.Body, answerLimit)) // only the status matters
 	if answer.StatusCode >= 200 && answer.StatusCode < 300 {
 		return nil
 	}
@@ -94,7 +95,7 @@ func (s *Sender) call(ctx context.Context, h Hook, m message) *failure {
 	return f
 }
 
-// request is a message with its headers, signed for this very call.
+// request builds and signs the HTTP request for one attempt.
 func (s *Sender) request(ctx context.Context, h Hook, m message) (*http.Request, error) {
 	keys, err := ReadKeys(h.SecretFile)
 	if err != nil {
@@ -117,7 +118,7 @@ func (s *Sender) request(ctx context.Context, h Hook, m message) (*http.Request,
 	return req, nil
 }
 
-// askedFor is how long the receiver asks to be left alone.
+// askedFor returns the delay in a Retry-After header, or 0.
 func askedFor(h http.Header) time.Duration {
 	seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Hook is one webhook, as it is configured.
+// Hook is the configuration of one webhook.
 type Hook struct {
-	Name       string        // names it in the log, in metrics and for its place in the history
-	URL        string        // what is called, by POST
+	Name       string        // identifies it in logs and metrics, and keys its cursor
+	URL        string        // receives POST requests
 	SecretFile string        // see [ReadKeys]
 	Events     []string      // kinds of events, such as PROMOTED; empty: all
 	Pairs      []string      // names of pairs, in which * stands for anything; empty: all
@@ -22,13 +22,13 @@ type Hook struct {
 }
 
 const (
-	// DefaultTimeout is that of a webhook that sets none.
+	// DefaultTimeout applies to a webhook that sets no timeout.
 	DefaultTimeout = 5 * time.Second
 	maxTimeout     = time.Minute
 	maxName        = 63
 )
 
-// Validate says, in sentences, what cannot work.
+// Validate returns one message for each problem in the configuration.
 func (h Hook) Validate() []string {
 	var bad []string
 	check := func(ok bool, format string, args ...any) {
@@ -41,20 +41,20 @@ func (h Hook) Validate() []string {
 	u, err := url.Parse(h.URL)
 	check(err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
 		"url must begin with https:// and name a host")
-	check(h.SecretFile != "", "secret_file must name the file with the key that signs")
+	check(h.SecretFile != "", "secret_file must name the file with the signing key")
 	for _, kind := range h.Events {
-		check(slices.Contains(pair.FactKinds(), pair.FactKind(kind)), "events: there is no kind %q; the kinds are %v", kind,
+		check(slices.Contains(pair.FactKinds(), pair.FactKind(kind)), "events: unknown kind %q; valid kinds are %v", kind,
 			pair.FactKinds())
 	}
 	for _, pattern := range h.Pairs {
-		check(pattern != "" && plain(pattern, "*"), "pairs: %q is no name of a pair, nor one with *", pattern)
+		check(pattern != "" && plain(pattern, "*"), "pairs: %q is not a pair name or a pattern with *", pattern)
 	}
 	check(h.Timeout >= time.Second && h.Timeout <= maxTimeout, "timeout (%v) must be between 1s and %v", h.Timeout,
 		maxTimeout)
 	return bad
 }
 
-// plain says whether s has nothing but the characters of a name and these.
+// plain reports whether s consists only of name characters and those in others.
 func plain(s, others string) bool {
 	return !strings.ContainsFunc(s, func(c rune) bool {
 		switch {
@@ -65,7 +65,7 @@ func plain(s, others string) bool {
 	})
 }
 
-// wants says whether the webhook is called for an event.
+// wants reports whether the webhook subscribes to an event.
 func (h Hook) wants(e ledger.Event) bool {
 	return (len(h.Events) == 0 || slices.Contains(h.Events, string(e.Fact.Kind))) &&
 		(len(h.Pairs) == 0 || slices.ContainsFunc(h.Pairs, func(p string) bool { return matches(p, e.Fact.PairName) }))

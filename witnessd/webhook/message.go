@@ -9,11 +9,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// message is what a webhook is called with; a repetition is the same but for its time and signature.
+// message is one webhook payload. Retries differ only in the timestamp and signature headers.
 type message struct {
 	id   string
 	kind string
-	at   int64 // milliseconds, of what it tells
+	at   int64 // time of the event, in Unix milliseconds
 	body []byte
 }
 
@@ -24,7 +24,7 @@ type envelope struct {
 	Data      any    `json:"data"`
 }
 
-// told is an event with the names and forms that `witnessctl events -o json` has.
+// told is an event in the format of `witnessctl events -o json`.
 type told struct {
 	Sequence  string `json:"sequence"`
 	At        string `json:"at"`
@@ -45,10 +45,10 @@ type told struct {
 	Hash      []byte `json:"hash"`
 }
 
-// Missed is the type of the message that stands for events which the history does not hold any more.
+// Missed is the type of the message that reports events pruned from the history before delivery.
 const Missed = "missed"
 
-// gap is what is known of them: their numbers. They are events of all pairs and kinds, whatever the webhook chooses.
+// gap is the sequence range of missed events. It covers all pairs and kinds, regardless of the webhook's filters.
 type gap struct {
 	Webhook string `json:"webhook"`
 	Count   string `json:"count"`
@@ -56,8 +56,8 @@ type gap struct {
 	Last    string `json:"last_sequence"`
 }
 
-// tell makes an event's message. Its id is the same whichever node sends it, and whenever. After a restore of the
-// witness sequences come again, with other events; the time tells them apart.
+// tell builds an event's message. The id is the same on every node and attempt. It includes the event's time,
+// because sequence numbers are reused after a restore.
 func tell(e ledger.Event) message {
 	f := e.Fact
 	return compose(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, told{
@@ -69,7 +69,7 @@ func tell(e ledger.Event) message {
 	})
 }
 
-// tellMissed makes the message for a gap of the history before an event.
+// tellMissed builds the message for a gap in the history before next.
 func tellMissed(webhook string, first uint64, next ledger.Event) message {
 	last := next.Sequence - 1
 	return compose(fmt.Sprintf("missed_%d_%d_%d", first, last, next.At), Missed, next.At, gap{
@@ -87,7 +87,7 @@ func compose(id, kind string, at int64, data any) message {
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// timestamp is a wall clock in milliseconds as JSON has it: with a fraction if there is one.
+// timestamp formats Unix milliseconds like protojson, with a fraction only if it is not zero.
 func timestamp(ms int64) string {
 	t := time.UnixMilli(ms).UTC()
 	if ms%1000 == 0 {

@@ -7,25 +7,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics tell how each webhook does on this node. A node that does not lead calls nobody, and has nothing
-// undelivered.
+// metrics tracks each webhook on this node. A follower sends nothing and has no backlog.
 type metrics struct {
 	delivered *prometheus.CounterVec
 	failed    *prometheus.CounterVec
 
 	mu     sync.Mutex
-	oldest map[string]int64 // by webhook: when that happened, in milliseconds, which is being delivered
+	oldest map[string]int64 // by webhook: time of the event being delivered, in Unix milliseconds
 }
 
 func newMetrics(hooks []Hook, now func() time.Time, registry prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		delivered: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_webhook_delivered_total",
-			Help: "Messages that a webhook's receiver has taken from this node.",
+			Help: "Webhook messages that this node has delivered.",
 		}, []string{"webhook"}),
 		failed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_webhook_failed_total",
-			Help: "Calls of a webhook by this node that did not deliver; each is repeated.",
+			Help: "Failed webhook delivery attempts on this node; each is retried.",
 		}, []string{"webhook"}),
 		oldest: make(map[string]int64),
 	}
@@ -34,11 +33,11 @@ func newMetrics(hooks []Hook, now func() time.Time, registry prometheus.Register
 	}
 	all := []prometheus.Collector{m.delivered, m.failed}
 	for _, h := range hooks {
-		m.delivered.WithLabelValues(h.Name) // a rate over a series that appears with its first count misses that count
+		m.delivered.WithLabelValues(h.Name) // start at zero, or rate() would miss the first increment
 		m.failed.WithLabelValues(h.Name)
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name:        "witnessd_webhook_oldest_undelivered_seconds",
-			Help:        "Age of the oldest event that a webhook's receiver has not taken yet; 0: there is none.",
+			Help:        "Age of the oldest undelivered event of a webhook; 0 if there is none.",
 			ConstLabels: prometheus.Labels{"webhook": h.Name},
 		}, func() float64 { return m.age(h.Name, now()) }))
 	}

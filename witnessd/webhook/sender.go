@@ -13,13 +13,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// Options say what a sender works with. Hooks, Ledger and Propose are needed.
+// Options configure a Sender. Hooks, Ledger and Propose are required.
 type Options struct {
 	Hooks  []Hook
 	Ledger *ledger.Ledger
 	// Propose puts an entry into the log and returns when it is applied on this node.
 	Propose func(ctx context.Context, entry []byte) error
-	// Transport makes the calls; nil: over the network, by the proxy that the environment names, if any.
+	// Transport sends the requests. The default honors the proxy environment variables.
 	Transport http.RoundTripper
 	// Now is the wall clock, for signatures and metrics.
 	Now      func() time.Time
@@ -38,7 +38,7 @@ type Sender struct {
 	metrics   *metrics
 }
 
-// New returns a sender that has read every secret once: a node whose webhooks cannot work says so at its start.
+// New returns a sender. It reads every secret once, so that a misconfigured node fails at startup.
 func New(o Options) (*Sender, error) {
 	s := &Sender{
 		hooks: o.Hooks, ledger: o.Ledger, propose: o.Propose, transport: o.Transport, now: o.Now, log: o.Log,
@@ -65,8 +65,8 @@ func New(o Options) (*Sender, error) {
 	return s, err
 }
 
-// Run calls the webhooks for as long as this node leads, which is until ctx ends. It must be called after a barrier
-// of the term was applied, and returns when everything of it has ended.
+// Run delivers events until ctx ends with the leader's term. It must be called after the term's barrier was
+// applied, and returns when all its goroutines have exited.
 func (s *Sender) Run(ctx context.Context) {
 	if len(s.hooks) == 0 {
 		return

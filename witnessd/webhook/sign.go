@@ -14,20 +14,20 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// secretPrefix begins a key that is written in base64, as the specification has it.
+// secretPrefix marks a base64-encoded key, as in the specification.
 const secretPrefix = "whsec_"
 
 // minKey is the shortest key, in bytes, that the specification allows.
 const minKey = 24
 
-// ReadKeys reads the keys that sign: "whsec_" and base64, or else the file's bytes as they are but for a line's end.
-// Of several whsec_ keys, one to a line, each signs, so that a receiver can change from one to the next.
+// ReadKeys reads the signing keys: "whsec_" followed by base64, or else the raw file without its trailing
+// newline. With several whsec_ keys, one per line, each signs, so that a receiver can rotate keys.
 func ReadKeys(file string) ([][]byte, error) {
 	raw, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, fmt.Errorf("read secret_file: %w", err)
 	}
-	// A key of random bytes may begin like a byte-order mark by chance; such a key is no ASCII then.
+	// A random binary key can start like a byte-order mark, but then does not decode to ASCII.
 	if text := textfile.Decode(raw); !bytes.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
 		raw = text
 	}
@@ -37,7 +37,7 @@ func ReadKeys(file string) ([][]byte, error) {
 			text, prefixed := strings.CutPrefix(word, secretPrefix)
 			key, err := base64.StdEncoding.DecodeString(text)
 			if err != nil || !prefixed {
-				return nil, fmt.Errorf("read secret_file %s: a key is %s and base64, each on a line of its own", file, secretPrefix)
+				return nil, fmt.Errorf("read secret_file %s: each line must be %s followed by base64", file, secretPrefix)
 			}
 			keys = append(keys, key)
 		}
@@ -53,7 +53,7 @@ func ReadKeys(file string) ([][]byte, error) {
 	return keys, nil
 }
 
-// sign is the value of webhook-signature.
+// sign returns the value of the webhook-signature header.
 func sign(keys [][]byte, id string, seconds int64, body []byte) (string, error) {
 	if len(keys) == 0 {
 		return "", errors.New("there is no key to sign with")

@@ -8,22 +8,22 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// term is the work of one leader.
+// term is the sender's state during one leader term.
 type term struct {
 	*Sender
 	walks []*walk
 	bell  *bell
-	moved chan struct{} // has one token while a walk has moved and the log does not say so
+	moved chan struct{} // capacity 1: signals an unsaved cursor
 }
 
-// recordEvery is how often the log is told, at most, how far webhooks have come: what was delivered since is
-// delivered again if the leader is lost.
+// recordEvery is the minimum time between cursor writes. Events delivered since the last write are sent again if
+// the leader is lost.
 const recordEvery = time.Second
 
-// listen rings when the history has grown.
+// listen wakes the workers when there are new events.
 func (t *term) listen(ctx context.Context) {
 	for w := t.ledger.Watch(ctx); ctx.Err() == nil; w = t.ledger.Watch(ctx) {
-		t.bell.ring() // what came before the watch began
+		t.bell.ring() // for events from before the watch started
 		for c := range w.Changes() {
 			if len(c.Events) > 0 {
 				t.bell.ring()
@@ -32,7 +32,7 @@ func (t *term) listen(ctx context.Context) {
 	}
 }
 
-// record writes into the log how far the webhooks have come, all of them in one entry.
+// record writes the changed cursors to the Raft log, batched into one entry.
 func (t *term) record(ctx context.Context) {
 	for {
 		select {
@@ -47,13 +47,13 @@ func (t *term) record(ctx context.Context) {
 			}
 		}
 		if len(cursors) == 0 {
-			continue // the token came while the log was being told
+			continue // already saved by the previous write
 		}
 		if err := t.propose(ctx, ledger.EncodeDelivered(cursors...)); err != nil {
 			if ctx.Err() != nil {
 				return
 			}
-			t.log.WarnContext(ctx, "how far webhooks have come is not recorded", "error", err)
+			t.log.WarnContext(ctx, "cannot save webhook progress", "error", err)
 			for _, w := range t.walks {
 				w.again()
 			}
@@ -64,7 +64,7 @@ func (t *term) record(ctx context.Context) {
 	}
 }
 
-// bell wakes all that wait for the next ring.
+// bell wakes all waiting goroutines at once.
 type bell struct {
 	mu   sync.Mutex
 	next chan struct{}
@@ -79,7 +79,7 @@ func (b *bell) ring() {
 	b.next = make(chan struct{})
 }
 
-// rung is closed at the next ring.
+// rung returns a channel that the next broadcast closes.
 func (b *bell) rung() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()

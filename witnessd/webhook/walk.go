@@ -9,27 +9,27 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// walk is one webhook's way through the history, in one term.
+// walk delivers the history to one webhook during one term.
 type walk struct {
 	*term
 	hook Hook
 	log  *slog.Logger
 
-	mu       sync.Mutex // guards what is below, which the recorder reads
-	through  uint64     // the last event that it is through with
-	recorded uint64     // the last of these that the log was told of
-	dirty    bool       // the log is to be told
+	mu       sync.Mutex // guards the fields below, which saveCursors reads
+	through  uint64     // sequence of the last handled event
+	recorded uint64     // last cursor handed to the Raft log
+	dirty    bool       // the cursor needs saving
 }
 
 const (
-	// readAtOnce bounds the events that a walk holds.
+	// readAtOnce limits the events that a worker holds in memory.
 	readAtOnce = 100
-	// farBehind is after how many events that the webhook does not want the log is told all the same. The history
-	// holds 10,000: a cursor that fell out of it would make the next leader tell of events missed that nobody wanted.
+	// farBehind is the number of filtered-out events after which the cursor is saved anyway. The history holds
+	// 10,000 events, and an older cursor would make the next leader report irrelevant events as missed.
 	farBehind = 1000
-	// beginAgain is how soon a webhook that cannot begin tries again.
+	// beginAgain is how often a webhook retries creating its cursor.
 	beginAgain = time.Second
-	// loggedEvery is how many failures in a row are worth another line of the log.
+	// loggedEvery is the number of consecutive failures between warnings.
 	loggedEvery = 10
 )
 
@@ -41,7 +41,7 @@ func (w *walk) run(ctx context.Context) {
 	}
 	w.from(at)
 	for {
-		rung := w.bell.rung() // taken first, so that nothing that comes while we read is slept through
+		rung := w.bell.rung() // before reading, so that no wakeup is missed
 		events := w.ledger.Events(ledger.EventFilter{After: w.through, Limit: readAtOnce})
 		if len(events) == 0 {
 			select {
@@ -57,22 +57,22 @@ func (w *walk) run(ctx context.Context) {
 	}
 }
 
-// begin finds where the webhook goes on; a new one begins at the end of the history, and not before the log says so:
-// the next leader must not begin later.
+// begin returns the webhook's cursor. A new webhook starts at the end of the history, and commits that cursor
+// first so that the next leader cannot start later.
 func (w *walk) begin(ctx context.Context) (uint64, bool) {
 	for ; ctx.Err() == nil; sleep(ctx, beginAgain) {
 		if w.ledger.Level() < 1 {
-			continue // not every node reads what the log is to be told
+			continue // not every node can read cursor entries yet
 		}
 		if at, begun := w.ledger.Delivered(w.hook.Name); begun {
 			return at, true
 		}
 		first := ledger.Cursor{Webhook: w.hook.Name, Sequence: w.ledger.LastSequence()}
 		if err := w.propose(ctx, ledger.EncodeDelivered(first)); err != nil {
-			w.log.DebugContext(ctx, "webhook not begun", "error", err)
+			w.log.DebugContext(ctx, "cannot start webhook", "error", err)
 			continue
 		}
-		w.log.InfoContext(ctx, "webhook begins", "after_sequence", first.Sequence)
+		w.log.InfoContext(ctx, "webhook started", "after_sequence", first.Sequence)
 		if at, begun := w.ledger.Delivered(w.hook.Name); begun {
 			return at, true
 		}
@@ -80,10 +80,10 @@ func (w *walk) begin(ctx context.Context) (uint64, bool) {
 	return 0, false
 }
 
-// passAll takes the webhook through events that follow each other; false if ctx has ended.
+// passAll delivers consecutive events. It returns false if ctx has ended.
 func (w *walk) passAll(ctx context.Context, events []ledger.Event) bool {
 	if next := events[0]; next.Sequence > w.through+1 {
-		w.log.ErrorContext(ctx, "webhook has missed events: the history does not hold them any more",
+		w.log.ErrorContext(ctx, "webhook has missed events that were pruned from the history",
 			"first_sequence", w.through+1, "count", next.Sequence-w.through-1)
 		if !w.deliver(ctx, tellMissed(w.hook.Name, w.through+1, next)) {
 			return false
@@ -100,7 +100,7 @@ func (w *walk) passAll(ctx context.Context, events []ledger.Event) bool {
 	return true
 }
 
-// deliver calls until the receiver has taken the message; false if ctx has ended before.
+// deliver retries until the receiver accepts the message. It returns false if ctx ends first.
 func (w *walk) deliver(ctx context.Context, m message) bool {
 	w.metrics.waits(w.hook.Name, m.at)
 	defer w.metrics.idle(w.hook.Name)
@@ -109,7 +109,7 @@ func (w *walk) deliver(ctx context.Context, m message) bool {
 		if f == nil {
 			w.metrics.delivered.WithLabelValues(w.hook.Name).Inc()
 			if failures > 0 {
-				w.log.InfoContext(ctx, "webhook delivered again", "id", m.id, "failures", failures)
+				w.log.InfoContext(ctx, "webhook delivery recovered", "id", m.id, "failures", failures)
 			}
 			return true
 		}
@@ -127,7 +127,8 @@ func (w *walk) deliver(ctx context.Context, m message) bool {
 	return false
 }
 
-// complain logs a failure. One that a person must mend is said each time; it comes seldom.
+// complain logs a failed attempt. Rejections need an operator and are retried rarely, so each is logged as an
+// error.
 func (w *walk) complain(ctx context.Context, m message, f *failure, failures int, delay time.Duration) {
 	level := slog.LevelDebug
 	switch {
@@ -136,18 +137,18 @@ func (w *walk) complain(ctx context.Context, m message, f *failure, failures int
 	case failures == 1, failures%loggedEvery == 0:
 		level = slog.LevelWarn
 	}
-	w.log.Log(ctx, level, "webhook not delivered", "id", m.id, "type", m.kind, "error", f.why, "status", f.status,
+	w.log.Log(ctx, level, "webhook delivery failed", "id", m.id, "type", m.kind, "error", f.why, "status", f.status,
 		"failures", failures, "next_in", delay.Round(time.Millisecond).String())
 }
 
-// from sets the walk's beginning, which the log knows.
+// from sets the cursor to its saved position.
 func (w *walk) from(at uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.through, w.recorded = at, at
 }
 
-// passed notes that the webhook is through with an event.
+// passed moves the cursor past an event.
 func (w *walk) passed(at uint64, delivered bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -158,7 +159,7 @@ func (w *walk) passed(at uint64, delivered bool) {
 	}
 }
 
-// due is what the log is to be told, if anything; the walk counts as recorded then.
+// due returns the cursor and whether it needs saving, and marks it as saved.
 func (w *walk) due() (uint64, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -170,7 +171,7 @@ func (w *walk) due() (uint64, bool) {
 	return w.through, due
 }
 
-// again has the log told once more: it was not.
+// again requests another save after a failed one.
 func (w *walk) again() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

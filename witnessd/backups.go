@@ -86,8 +86,8 @@ func (b *backups) run(ctx context.Context) {
 	if b.config.Interval == 0 {
 		return
 	}
-	times, err := b.list()
-	b.state.Store(&backupState{last: b.newest(times), err: err})
+	times, err := b.listBackups()
+	b.state.Store(&backupState{last: b.newestTime(times), err: err})
 	for delay := backupStartDelay; ; delay = min(backupCheckInterval, b.config.Interval) {
 		select {
 		case <-ctx.Done():
@@ -101,12 +101,12 @@ func (b *backups) run(ctx context.Context) {
 // writeIfDue writes a backup if one is due. It skips a state that may be outdated or partial, which would
 // displace better backups.
 func (b *backups) writeIfDue(ctx context.Context) {
-	times, err := b.list()
-	now, last := b.now().Truncate(time.Second), b.newest(times)
+	times, err := b.listBackups()
+	now, last := b.now().Truncate(time.Second), b.newestTime(times)
 	due := now.Sub(last) >= b.config.Interval || b.lastEmpty && b.pairs() > 0
 	if err == nil && due && b.current() {
-		if err = b.write(ctx, now); err == nil {
-			last, err = now, b.prune(slices.DeleteFunc(times, now.Equal))
+		if err = b.writeBackup(ctx, now); err == nil {
+			last, err = now, b.pruneOldest(slices.DeleteFunc(times, now.Equal))
 		}
 	}
 	if former := b.state.Swap(&backupState{last, err}); err != nil && former.err == nil && ctx.Err() == nil {
@@ -114,22 +114,22 @@ func (b *backups) writeIfDue(ctx context.Context) {
 	}
 }
 
-func (b *backups) prefix() string { return "witnessd-" + b.node + "-" }
+func (b *backups) filePrefix() string { return "witnessd-" + b.node + "-" }
 
-func (b *backups) path(at time.Time) string {
-	return filepath.Join(b.config.Dir, b.prefix()+at.UTC().Format(backupTimeFormat)+backupSuffix)
+func (b *backups) filePath(at time.Time) string {
+	return filepath.Join(b.config.Dir, b.filePrefix()+at.UTC().Format(backupTimeFormat)+backupSuffix)
 }
 
-// list returns the times of this node's backups, oldest first, and removes those that a crash has left unfinished.
+// listBackups returns the times of this node's backups, oldest first, and removes those that a crash has left unfinished.
 // Other files in the directory are never touched.
-func (b *backups) list() ([]time.Time, error) {
+func (b *backups) listBackups() ([]time.Time, error) {
 	entries, err := os.ReadDir(b.config.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	var times []time.Time
 	for _, e := range entries {
-		rest, own := strings.CutPrefix(e.Name(), b.prefix())
+		rest, own := strings.CutPrefix(e.Name(), b.filePrefix())
 		stamp, ending, found := strings.Cut(rest, backupSuffix)
 		at, bad := time.Parse(backupTimeFormat, stamp)
 		switch {
@@ -143,8 +143,8 @@ func (b *backups) list() ([]time.Time, error) {
 	return times, err
 }
 
-// newest ignores backups from the future: a clock that was wrong once must not suspend backups.
-func (b *backups) newest(times []time.Time) (last time.Time) {
+// newestTime ignores backups from the future: a clock that was wrong once must not suspend backups.
+func (b *backups) newestTime(times []time.Time) (last time.Time) {
 	for _, at := range times {
 		if !at.After(b.now()) {
 			last = at
@@ -153,7 +153,7 @@ func (b *backups) newest(times []time.Time) (last time.Time) {
 	return last
 }
 
-func (b *backups) write(ctx context.Context, at time.Time) error {
+func (b *backups) writeBackup(ctx context.Context, at time.Time) error {
 	if err := os.MkdirAll(b.config.Dir, 0o700); err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (b *backups) write(ctx context.Context, at time.Time) error {
 	if err := b.checkSpace(b.config.Dir); err != nil {
 		return err
 	}
-	if err := raftstore.WriteFile(b.path(at), content.Bytes()); err != nil {
+	if err := raftstore.WriteFile(b.filePath(at), content.Bytes()); err != nil {
 		return err
 	}
 	b.lastEmpty = empty
@@ -184,10 +184,10 @@ func (b *backups) checkSpace(dir string) error {
 	return nil
 }
 
-// prune removes the oldest of the earlier backups after a new one was written.
-func (b *backups) prune(earlier []time.Time) (err error) {
+// pruneOldest removes the oldest of the earlier backups after a new one was written.
+func (b *backups) pruneOldest(earlier []time.Time) (err error) {
 	for _, at := range earlier[:max(0, len(earlier)+1-b.config.Keep)] {
-		err = errors.Join(err, os.Remove(b.path(at)))
+		err = errors.Join(err, os.Remove(b.filePath(at)))
 	}
 	return err
 }

@@ -131,8 +131,8 @@ func ParseConfig(raw []byte) (Config, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
-	c.takeWords()
-	c.advertise()
+	c.normalizeEnums()
+	c.fillAdvertise()
 	c.completeWebhooks()
 	if len(c.Place) == 0 {
 		c.Place = nil // an empty map and none mean the same
@@ -147,11 +147,11 @@ func ParseConfig(raw []byte) (Config, error) {
 func logLevels() []string  { return []string{"debug", "info", "warn", "error"} }
 func logFormats() []string { return []string{"text", "json"} }
 
-// takeWords converts enum values to their canonical case: INFO becomes info.
-func (c *Config) takeWords() {
+// normalizeEnums converts enum values to their canonical case: INFO becomes info.
+func (c *Config) normalizeEnums() {
 	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
 	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)
-	c.Raft.Profile = textfile.Word(c.Raft.Profile, slices.Collect(maps.Keys(timings()))...)
+	c.Raft.Profile = textfile.Word(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
 	var kinds []string
 	for _, kind := range pair.FactKinds() {
 		kinds = append(kinds, string(kind))
@@ -163,8 +163,8 @@ func (c *Config) takeWords() {
 	}
 }
 
-// advertise fills in omitted advertise addresses from the node list.
-func (c *Config) advertise() {
+// fillAdvertise fills in omitted advertise addresses from the node list.
+func (c *Config) fillAdvertise() {
 	i := slices.IndexFunc(c.Nodes, func(n NodeConfig) bool { return n.ID == c.Node })
 	if i >= 0 && c.Raft.Advertise == "" {
 		c.Raft.Advertise = c.Nodes[i].Raft
@@ -208,24 +208,24 @@ func (c Config) Validate() []string {
 			bad = append(bad, fmt.Sprintf(format, args...))
 		}
 	}
-	check(nodeName(c.Node), "node (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", c.Node)
+	check(isNodeName(c.Node), "node (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", c.Node)
 	check(c.DataDir != "", "data_dir must name a directory")
 	if err := place.Check(c.Place.Texts()); err != nil {
 		bad = append(bad, err.Error())
 	}
-	check(listens(c.Raft.Listen), "raft.listen (%q) must be host:port or :port", c.Raft.Listen)
-	check(dials(c.Raft.Advertise), "raft.advertise (%q) must be host:port as the other nodes dial it", c.Raft.Advertise)
-	_, known := timings()[c.Raft.Profile]
+	check(isListenAddress(c.Raft.Listen), "raft.listen (%q) must be host:port or :port", c.Raft.Listen)
+	check(isDialAddress(c.Raft.Advertise), "raft.advertise (%q) must be host:port as the other nodes dial it", c.Raft.Advertise)
+	_, known := raftProfiles()[c.Raft.Profile]
 	check(known, "raft.profile (%q) must be local or wide", c.Raft.Profile)
-	check(listens(c.API.Listen), "api.listen (%q) must be host:port or :port", c.API.Listen)
-	check(dials(c.API.Advertise), "api.advertise (%q) must be host:port as agents and the other nodes dial it",
+	check(isListenAddress(c.API.Listen), "api.listen (%q) must be host:port or :port", c.API.Listen)
+	check(isDialAddress(c.API.Advertise), "api.advertise (%q) must be host:port as agents and the other nodes dial it",
 		c.API.Advertise)
 	for key, file := range map[string]string{"cert": c.TLS.Cert, "key": c.TLS.Key, "ca": c.TLS.CA} {
 		check(file != "", "tls.%s must name a file", key)
 	}
 	check((c.Authority.Cert == "") == (c.Authority.Key == ""), "authority.cert and authority.key must be set together")
 	check(c.Authority.Days > 0, "authority.days (%d) must be above zero", c.Authority.Days)
-	check(c.HTTP.Listen == "" || listens(c.HTTP.Listen),
+	check(c.HTTP.Listen == "" || isListenAddress(c.HTTP.Listen),
 		"http.listen (%q) must be host:port, :port or empty", c.HTTP.Listen)
 	check(!c.HTTP.Console || c.HTTP.Listen != "", "http.console needs http.listen")
 	check(c.Fencing.Timeout >= time.Second && c.Fencing.Timeout <= time.Minute,
@@ -264,9 +264,9 @@ func (c Config) validateNodes() []string {
 		"nodes must list the initial nodes of the witness; a node that is added later sets join: true instead")
 	seen := map[string]bool{}
 	for _, n := range c.Nodes {
-		check(nodeName(n.ID), "nodes: id (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", n.ID)
-		check(dials(n.Raft), "nodes: raft (%q) of %s must be host:port", n.Raft, n.ID)
-		check(dials(n.API), "nodes: api (%q) of %s must be host:port", n.API, n.ID)
+		check(isNodeName(n.ID), "nodes: id (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", n.ID)
+		check(isDialAddress(n.Raft), "nodes: raft (%q) of %s must be host:port", n.Raft, n.ID)
+		check(isDialAddress(n.API), "nodes: api (%q) of %s must be host:port", n.API, n.ID)
 		for _, key := range []string{"id " + n.ID, "address " + n.Raft, "address " + n.API} {
 			check(!seen[key], "nodes: %s is given twice", key)
 			seen[key] = true
@@ -282,12 +282,12 @@ func (c Config) validateNodes() []string {
 	return bad
 }
 
-// timings returns the Raft timing profiles by name.
-func timings() map[string]raftstore.Timing {
+// raftProfiles returns the Raft timing profiles by name.
+func raftProfiles() map[string]raftstore.Timing {
 	return map[string]raftstore.Timing{"local": raftstore.DefaultTiming(), "wide": raftstore.WideTiming()}
 }
 
-func nodeName(s string) bool {
+func isNodeName(s string) bool {
 	if s == "" || len(s) > 63 || s[0] == '.' || s[0] == '-' {
 		return false
 	}
@@ -300,12 +300,12 @@ func nodeName(s string) bool {
 	})
 }
 
-func listens(address string) bool {
+func isListenAddress(address string) bool {
 	_, port, err := net.SplitHostPort(address)
 	return err == nil && port != ""
 }
 
-func dials(address string) bool {
+func isDialAddress(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified())

@@ -1,76 +1,102 @@
 package witnessd_test
 
 import (
+	"bufio"
 	"context"
+	"html"
+	"io"
+	"net"
 	"net/http"
-	"net/http/httptest"
-	"net/url"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/console"
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestConsoleChanges drains a host and drills a pair from a browser's forms: what the console asks for is what a witness
-// takes.
-func TestConsoleChanges(t *testing.T) {
+// TestWallScreen looks at a follower's console: it shows what the leader knows, changes nothing, and lets no other site
+// read it. Without http.console there is none.
+func TestWallScreen(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w, a, b := armedPair(t)
-		for _, h := range []*host{a, b} {
-			h.set(func(r *witnessv1.PairReport) {
-				r.Drill, r.Engine.Following = &witnessv1.DrillState{}, true
-			})
-		}
-		time.Sleep(3 * time.Second) // until all nodes are known to read campaigns
-		c := console.New(console.Options{Witness: w.conn(w.follower()), By: "ann", Zone: time.UTC})
-		c.Look()
-		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		running.Go(func() { c.Run(ctx) })
-		defer running.Wait()
-		defer cancel()
-		do := func(method, path string, form url.Values) *httptest.ResponseRecorder {
-			r := httptest.NewRequestWithContext(ctx, method, "http://localhost"+path, strings.NewReader(form.Encode()))
-			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-			answer := httptest.NewRecorder()
-			c.ServeHTTP(answer, r)
-			return answer
-		}
-		// confirm fills in the form of a change as a browser does, and returns the page that comes next.
-		confirm := func(path, typed string) string {
-			t.Helper()
-			page := do(http.MethodGet, path, nil).Body.String()
-			form := url.Values{"typed": {typed}}
-			for _, field := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
-				form.Set(field[1], field[2])
+		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
+		w.leader()
+		follower := w.follower()
+		client := &http.Client{Transport: &http.Transport{
+			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				return w.net.Host("wall").Dial(ctx, follower+address[strings.LastIndex(address, ":"):])
+			},
+		}}
+		defer client.CloseIdleConnections()
+		get := func(host, path string) (int, string) {
+			r, err := client.Get("http://" + host + ":7402" + path)
+			if err != nil {
+				t.Fatal(err)
 			}
-			answer := do(http.MethodPost, path, form)
-			if answer.Code != http.StatusSeeOther {
-				t.Fatalf("%s: status %d\n%s", path, answer.Code, answer.Body)
+			defer r.Body.Close()
+			body, err := io.ReadAll(r.Body)
+			if err != nil {
+				t.Fatal(err)
 			}
-			return answer.Header().Get("Location")
+			return r.StatusCode, string(body)
 		}
-		confirm("/pairs/sales/drill", "a")
-		if d := w.pair(w.leader()).GetDrill(); d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER || d.GetBy() != "ann" {
-			t.Fatalf("drilled is %v", d)
+		if code, _ := get(follower, "/"); code != http.StatusNotFound {
+			t.Errorf("without http.console: status %d", code)
 		}
-		confirm("/pairs/sales/stop-drill", "")
-		id := w.pair(w.leader()).GetDrill().GetId()
-		b.set(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: id, Counted: true} })
-		w.until("the drill has ended", 10*time.Second, func() bool { return w.pair(w.leader()).GetDrill() == nil })
+		client.CloseIdleConnections()
+		w.stop(follower)
+		c := w.config(follower)
+		c.HTTP.Console = true
+		w.run(follower, c)
+		time.Sleep(5 * time.Second)
+		if code, page := get(follower, "/"); code != http.StatusOK || !strings.Contains(page, "3 of 3 voting nodes answer") {
+			t.Errorf("status %d:\n%s", code, page)
+		}
+		if code, _ := get("evil.example", "/"); code != http.StatusMisdirectedRequest {
+			t.Errorf("by another name: status %d", code)
+		}
+		if code, body := get(follower, "/metrics"); code != http.StatusOK || !strings.Contains(body, "witnessd_term") {
+			t.Errorf("metrics: status %d", code)
+		}
 
-		campaign := confirm("/hosts/a/drain", "")
-		w.until("b is primary", 30*time.Second, func() bool { return w.pair(w.leader()).GetPrimary() == "b" })
-		if page := do(http.MethodGet, campaign, nil).Body.String(); !strings.Contains(page, "drain of a") {
-			t.Errorf("%s is\n%s", campaign, page)
+		if code, page := get(follower, "/campaigns"); code != http.StatusOK || !strings.Contains(page, "No campaign is under way") {
+			t.Errorf("campaigns: status %d:\n%s", code, page)
 		}
-		if page := do(http.MethodGet, "/hosts/a", nil).Body.String(); !strings.Contains(page, "/hosts/a/undrain") {
-			t.Errorf("a is not drained:\n%s", page)
+		if code, _ := get(follower, "/hosts/a/drain"); code != http.StatusNotFound {
+			t.Errorf("a host can be drained from the wall: status %d", code)
+		}
+
+		w.createSales(follower)
+		a, b := w.host("a", w.ids...), w.host("b", w.ids...)
+		w.untilArmed()
+		a.silent(true)
+		w.until("b serves", 10*time.Second, func() bool { return b.granted() > 0 })
+		time.Sleep(2 * time.Second)
+		_, list := get(follower, "/")
+		link := regexp.MustCompile(`href="(/incidents/[^"]+)">failover to b<`).FindStringSubmatch(list)
+		if link == nil {
+			t.Fatalf("no account of the failover:\n%s", list)
+		}
+		_, account := get(follower, html.UnescapeString(link[1]))
+		for _, text := range []string{
+			"b became primary of sales", "lease of a ended", "R5: every lease", "s without a primary, nothing lost",
+			"b is synchronized; armed", "PROCEDURE_DONE",
+		} {
+			if !strings.Contains(account, text) {
+				t.Errorf("%q is not in the account of the failover:\n%s", text, account)
+			}
+		}
+
+		r, err := client.Get("http://" + follower + ":7402/changes")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		lines, start := bufio.NewReader(r.Body), time.Now()
+		for time.Since(start) < time.Minute {
+			if _, err := lines.ReadString('\n'); err != nil {
+				t.Fatalf("the news ended after %v: %v", time.Since(start), err)
+			}
 		}
 	})
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// saidLimit limits the bytes of a fencing command's output that go into the history.
-const saidLimit = 200
+// maxFenceOutput limits the bytes of a fencing command's output that go into the history.
+const maxFenceOutput = 200
 
-// fence returns a function that runs the fencing command, or nil if none is configured. The command gets the
+// newRunner returns a function that runs the fencing command, or nil if none is configured. The command gets the
 // host's name as its last argument. Exit status 0 asserts that the host's clients are cut off (rule R14).
-func (f Fencing) fence(log *slog.Logger) func(context.Context, pair.HostID, pair.Procedure) error {
+func (f Fencing) newRunner(log *slog.Logger) func(context.Context, pair.HostID, pair.Procedure) error {
 	if len(f.Command) == 0 {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (f Fencing) fence(log *slog.Logger) func(context.Context, pair.HostID, pair
 			fmt.Sprintf("WITNESS_EPOCH=%d", p.Epoch))
 		cmd.WaitDelay = time.Second // child processes may keep the output pipe open
 		out, err := cmd.CombinedOutput()
-		said := strings.Join(strings.Fields(string(out[:min(len(out), saidLimit)])), " ")
+		said := strings.Join(strings.Fields(string(out[:min(len(out), maxFenceOutput)])), " ")
 		log.InfoContext(ctx, "fencing command output", "host", string(host), "procedure", p.ID, "output", said)
 		switch {
 		case err == nil:

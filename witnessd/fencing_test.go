@@ -26,7 +26,7 @@ func TestFencingCommand(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			f := Fencing{Command: []string{"sh", "-c", tt.script, "fence", "--off"}, Timeout: time.Second}
 			start := time.Now()
-			err := f.fence(slog.New(slog.DiscardHandler))(t.Context(), "db1", pair.Procedure{ID: "p-1", Epoch: 4})
+			err := f.newRunner(slog.New(slog.DiscardHandler))(t.Context(), "db1", pair.Procedure{ID: "p-1", Epoch: 4})
 			switch {
 			case tt.want == "" && err != nil, tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 				t.Errorf("got %v, want %q", err, tt.want)
@@ -38,7 +38,7 @@ func TestFencingCommand(t *testing.T) {
 	if got, err := os.ReadFile(said); err != nil || string(got) != "--off db1 db1 p-1 4\n" {
 		t.Errorf("the command was called with %q, %v", got, err)
 	}
-	if f := (Fencing{}).fence(nil); f != nil {
+	if f := (Fencing{}).newRunner(nil); f != nil {
 		t.Error("a fencing command where none is configured")
 	}
 }

@@ -34,13 +34,13 @@ func (g group) Status() rpc.Status {
 	s := rpc.Status{
 		Term: st.Term, Committed: st.Committed, Applied: st.Applied,
 		DiskFree:   func() uint64 { return diskFree(g.config.DataDir) },
-		CommitTime: time.Duration(g.committed.Load()),
+		CommitTime: time.Duration(g.commitLatency.Load()),
 		WitnessID:  st.Group, Empty: st.Empty, CatchingUp: st.CatchingUp,
 		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,
 		Describe: func(self *witnessv1.NodeStatus) { describeNode(self, g.backups, g.identity) },
 	}
 	if st.Role != raftstore.Leader {
-		s.LeaderHeard = age(st.LastContact)
+		s.LeaderHeard = elapsedSince(st.LastContact)
 	}
 	heard := make(map[string]raftstore.Peer)
 	for _, p := range st.Peers {
@@ -49,7 +49,7 @@ func (g group) Status() rpc.Status {
 	for _, m := range g.store.Servers() {
 		member := rpc.Member{ID: m.ID, RaftAddress: m.Address, Voter: !m.Nonvoter, Heard: -1}
 		if p, ok := heard[m.ID]; ok && st.Role == raftstore.Leader {
-			member.Heard = age(p.Heard)
+			member.Heard = elapsedSince(p.Heard)
 		}
 		s.Members = append(s.Members, member)
 	}
@@ -69,31 +69,31 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	}
 	server := raftstore.Server{ID: n.ID, Address: n.RaftAddress}
 	if err := g.store.Reach(ctx, server); err != nil {
-		return g.notAdded(ctx, n, err)
+		return g.addNodeError(ctx, n, err)
 	}
-	if err := g.propose(ctx, ledger.EncodeSetNode(n)); err != nil {
+	if err := g.proposeEntry(ctx, ledger.EncodeSetNode(n)); err != nil {
 		return err
 	}
 	err := g.store.AddServer(ctx, server)
 	if err == nil {
 		return nil
 	}
-	if g.store.State() == raftstore.Leader && !g.member(n.ID) {
-		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), handover)
+	if g.store.State() == raftstore.Leader && !g.isRaftMember(n.ID) {
+		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
 		defer cancel()
-		if failed := g.propose(undo, ledger.EncodeRemoveNode(n.ID)); failed != nil {
+		if failed := g.proposeEntry(undo, ledger.EncodeRemoveNode(n.ID)); failed != nil {
 			g.log.WarnContext(ctx, "node is still advertised but is not a Raft member", "node", n.ID, "error", failed)
 		}
 	}
-	err = g.notAdded(ctx, n, err)
+	err = g.addNodeError(ctx, n, err)
 	if errors.Is(err, arbiter.ErrNotLeading) {
 		return fmt.Errorf("%w: %s", arbiter.ErrOutcomeUnknown, err.Error())
 	}
 	return err
 }
 
-// notAdded logs why a node could not be added and converts the error for the client.
-func (g group) notAdded(ctx context.Context, n ledger.Node, err error) error {
+// addNodeError logs why a node could not be added and converts the error for the client.
+func (g group) addNodeError(ctx context.Context, n ledger.Node, err error) error {
 	g.log.InfoContext(ctx, "cannot add node", "node", n.ID, "error", err)
 	switch {
 	case errors.Is(err, raftstore.ErrUnreachable):
@@ -111,7 +111,7 @@ func (g group) notAdded(ctx context.Context, n ledger.Node, err error) error {
 	}
 }
 
-func (g group) member(id string) bool {
+func (g group) isRaftMember(id string) bool {
 	return slices.ContainsFunc(g.store.Servers(), func(m raftstore.Server) bool { return m.ID == id })
 }
 
@@ -132,13 +132,13 @@ func (g group) RemoveNode(ctx context.Context, id string) error {
 	}
 	if err := g.store.RemoveServer(ctx, id); err != nil && !errors.Is(err, raftstore.ErrUnknownServer) {
 		return groupError(err)
-	} else if err != nil && !g.named(id) {
+	} else if err != nil && !g.isAdvertised(id) {
 		return &pair.Refusal{Reason: "UNKNOWN_NODE", Detail: "there is no node " + id, Do: "see witnessctl status"}
 	}
-	return g.propose(ctx, ledger.EncodeRemoveNode(id))
+	return g.proposeEntry(ctx, ledger.EncodeRemoveNode(id))
 }
 
-func (g group) named(id string) bool {
+func (g group) isAdvertised(id string) bool {
 	for _, n := range g.ledger.Nodes() {
 		if n.ID == id {
 			return true
@@ -154,9 +154,9 @@ func (g group) Transfer(ctx context.Context, to string) error {
 func (g group) Backup(ctx context.Context, w io.Writer) error { return g.store.Backup(ctx, w) }
 
 // Record commits a ledger entry.
-func (g group) Record(ctx context.Context, entry []byte) error { return g.propose(ctx, entry) }
+func (g group) Record(ctx context.Context, entry []byte) error { return g.proposeEntry(ctx, entry) }
 
-func (g group) propose(ctx context.Context, entry []byte) error {
+func (g group) proposeEntry(ctx context.Context, entry []byte) error {
 	result, err := g.store.Propose(ctx, entry)
 	if err != nil {
 		return groupError(err)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// lookAtFiles is how soon replaced certificates and new revocations take effect.
-	lookAtFiles = 2 * time.Second
-	tlsDir      = "/etc/witnessd/tls/"
+	// tlsReloadInterval is how soon replaced certificates and new revocations take effect.
+	tlsReloadInterval = 2 * time.Second
+	tlsDir            = "/etc/witnessd/tls/"
 )
 
 func defaultTLS() identity.Files {
@@ -48,7 +48,7 @@ func (n *Node) identityMetrics() []prometheus.Collector {
 	}
 	all := []prometheus.Collector{
 		gauge("insecure", "1 if the node runs with --insecure and accepts calls from anyone.",
-			func() float64 { return flag(k == nil) }),
+			func() float64 { return boolValue(k == nil) }),
 		gauge("certificate_expires_seconds",
 			"Unix time at which this node's certificate expires; 0 with --insecure.", func() float64 {
 				if k == nil {
@@ -70,7 +70,7 @@ func (n *Node) identityMetrics() []prometheus.Collector {
 			"unknown.",
 			func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.RenewBy }) }),
 		gauge("certificate_trouble", "1 if some of the TLS files on disk could not be loaded; see witnessctl status.",
-			func() float64 { return flag(k.Broken()) }))
+			func() float64 { return boolValue(k.Broken()) }))
 }
 
 // caTime returns a Unix time of the first CA certificate to expire, or 0 if none is known.
@@ -82,15 +82,15 @@ func caTime(k *identity.Keeper, which func(identity.CAExpiry) time.Time) float64
 	return float64(which(ca).Unix())
 }
 
-func flag(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// sayIdentity logs this node's identity and any security warnings at startup.
-func (n *Node) sayIdentity(ctx context.Context) {
+// logIdentity logs this node's identity and any security warnings at startup.
+func (n *Node) logIdentity(ctx context.Context) {
 	if err := identity.Closed(n.config.File); err != nil {
 		n.log.WarnContext(ctx, "other users can modify the configuration file and thereby control this node", "error", err)
 	}

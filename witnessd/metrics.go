@@ -26,13 +26,13 @@ type metrics struct {
 	commits    prometheus.Histogram
 	proposals  *prometheus.CounterVec
 	pairs      *prometheus.GaugeVec
-	turned     *prometheus.CounterVec
-	putOff     *prometheus.CounterVec
+	rejected   *prometheus.CounterVec
+	deferred   *prometheus.CounterVec
 }
 
 func newMetrics() *metrics {
 	m := &metrics{
-		putOff: prometheus.NewCounterVec(prometheus.CounterOpts{
+		deferred: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_changes_put_off_total",
 			Help: "Times that a change had to wait because too many pairs changed at once, by kind (exposure, failover).",
 		}, []string{"kind"}),
@@ -59,7 +59,7 @@ func newMetrics() *metrics {
 			Help: "Pairs in this node's ledger, by state.",
 		}, []string{"state"}),
 	}
-	m.turned = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witnessd_turned_away_total",
 		Help: "Connections and calls that this node rejected " +
 			"or delayed, by reason (" + strings.Join(rpc.TurnedAway(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
@@ -67,10 +67,10 @@ func newMetrics() *metrics {
 	// Create all series at zero, or rate() would miss their first increment.
 	m.taken = m.heartbeats.WithLabelValues("taken")
 	m.heartbeats.WithLabelValues("dropped")
-	m.putOff.WithLabelValues("exposure")
-	m.putOff.WithLabelValues("failover")
+	m.deferred.WithLabelValues("exposure")
+	m.deferred.WithLabelValues("failover")
 	for _, reason := range append(rpc.TurnedAway(), turnedRaft, admission.Web) {
-		m.turned.WithLabelValues(reason)
+		m.rejected.WithLabelValues(reason)
 	}
 	for _, outcome := range []string{"applied", "refused", "dropped", "unknown"} {
 		m.proposals.WithLabelValues(outcome)
@@ -82,9 +82,9 @@ func (m *metrics) HeartbeatTaken()               { m.taken.Inc() }
 func (m *metrics) HeartbeatDropped()             { m.heartbeats.WithLabelValues("dropped").Inc() }
 func (m *metrics) Answered(after time.Duration)  { m.answers.Observe(after.Seconds()) }
 func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Seconds()) }
-func (m *metrics) TurnedAway(why string)         { m.turned.WithLabelValues(why).Inc() }
+func (m *metrics) TurnedAway(why string)         { m.rejected.WithLabelValues(why).Inc() }
 func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
-func (m *metrics) PutOff(kind string)            { m.putOff.WithLabelValues(kind).Inc() }
+func (m *metrics) PutOff(kind string)            { m.deferred.WithLabelValues(kind).Inc() }
 
 // register adds these metrics and the node's gauges to a registry.
 func (m *metrics) register(n *Node) error {
@@ -92,17 +92,17 @@ func (m *metrics) register(n *Node) error {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	for _, c := range append(n.identityMetrics(),
-		m.heartbeats, m.answers, m.commits, m.proposals, m.turned, m.putOff,
+		m.heartbeats, m.answers, m.commits, m.proposals, m.rejected, m.deferred,
 		pairStates{m.pairs, n}, newCampaignMetrics(n),
 		gauge("witnessd_leader", "1 if this node is the Raft leader.", func() float64 {
-			return flag(n.store.State() == raftstore.Leader)
+			return boolValue(n.store.State() == raftstore.Leader)
 		}),
 		gauge("witnessd_voting", "1 if this node is a voter and has a leader.", func() float64 {
 			st := n.store.Status()
 			voter := slices.ContainsFunc(n.store.Servers(), func(s raftstore.Server) bool {
 				return s.ID == n.config.Node && !s.Nonvoter
 			})
-			return flag(voter && st.Leader != "" && !st.Empty && !st.CatchingUp)
+			return boolValue(voter && st.Leader != "" && !st.Empty && !st.CatchingUp)
 		}),
 		gauge("witnessd_term", "Current Raft term.", func() float64 { return float64(n.store.CurrentTerm()) }),
 		gauge("witnessd_applied_index", "Index of the last Raft log entry applied on this node.", func() float64 {
@@ -167,8 +167,8 @@ func (n *Node) httpServer(m *metrics) *http.Server {
 		}
 		_, _ = w.Write([]byte("ok\n"))
 	})
-	if n.screen != nil {
-		mux.Handle("/", n.screen)
+	if n.console != nil {
+		mux.Handle("/", n.console)
 	}
 	return admission.NewWeb(mux, m.TurnedAway, n.log)
 }

@@ -50,7 +50,7 @@ type Options struct {
 	Wall   func() int64
 }
 
-func (o *Options) complete() {
+func (o *Options) setDefaults() {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -79,8 +79,8 @@ type Node struct {
 	identity *identity.Keeper
 	signer   *signer // nil: this node signs no certificates
 
-	// committed is the latency of this node's last commit as the leader, in nanoseconds.
-	committed atomic.Int64
+	// commitLatency is the latency of this node's last commit as the leader, in nanoseconds.
+	commitLatency atomic.Int64
 
 	ledger   *ledger.Ledger
 	store    *raftstore.Store
@@ -96,13 +96,13 @@ type Node struct {
 	api  net.Listener
 	http net.Listener // nil: not served
 	web  *http.Server // metrics and health checks
-	// screen is nil unless http.console is set.
-	screen *wallScreen
+	// console is nil unless http.console is set.
+	console *readOnlyConsole
 }
 
 // New opens a node: its disk and its listeners. It serves nothing before Run.
 func New(c Config, o Options) (*Node, error) {
-	o.complete()
+	o.setDefaults()
 	n := &Node{
 		config: c, log: o.Log, onFault: o.OnFault, ledger: ledger.New(), registry: prometheus.NewRegistry(),
 		api: o.API, http: o.HTTP,
@@ -111,16 +111,16 @@ func New(c Config, o Options) (*Node, error) {
 		return nil, err
 	}
 	metrics := newMetrics()
-	if err := n.listen(&o, metrics); err != nil {
+	if err := n.openListeners(&o, metrics); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
-	if err := n.open(o, metrics); err != nil {
+	if err := n.openComponents(o, metrics); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
 	return n, nil
 }
 
-func (n *Node) listen(o *Options, m *metrics) (err error) {
+func (n *Node) openListeners(o *Options, m *metrics) (err error) {
 	if n.api == nil {
 		if n.api, err = net.Listen("tcp", n.config.API.Listen); err != nil {
 			return fmt.Errorf("listen for agents and clients: %w", err)
@@ -138,7 +138,7 @@ func (n *Node) listen(o *Options, m *metrics) (err error) {
 		}
 	}
 	if n.identity != nil {
-		o.Stream = newPort(o.Stream, n, m.TurnedAway)
+		o.Stream = newRaftListener(o.Stream, n, m.TurnedAway)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (n *Node) closeListeners() error {
 	return err
 }
 
-func (n *Node) open(o Options, metrics *metrics) (err error) {
+func (n *Node) openComponents(o Options, metrics *metrics) (err error) {
 	if n.journal, err = journal.New(n.log, n.registry); err != nil {
 		return fmt.Errorf("prepare the journal: %w", err)
 	}
@@ -165,7 +165,7 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 	}
 	n.store, err = raftstore.Open(raftstore.Options{
 		ID: n.config.Node, Dir: n.config.DataDir, Stream: o.Stream, Machine: n.ledger, Logger: n.log,
-		Bootstrap: first, Timing: timings()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
+		Bootstrap: first, Timing: raftProfiles()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
 		Insecure: n.config.Insecure,
 		CheckAPI: func(ctx context.Context, node string) error { return n.rpc.CheckAPI(ctx, node) },
 	})
@@ -176,26 +176,26 @@ func (n *Node) open(o Options, metrics *metrics) (err error) {
 	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
-			n.committed.Store(int64(after))
+			n.commitLatency.Store(int64(after))
 			metrics.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
-		NewID: newID, Fence: n.config.Fencing.fence(n.log), Observer: metrics, Logger: n.log,
+		NewID: newID, Fence: n.config.Fencing.newRunner(n.log), Observer: metrics, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
-	signs, err := n.openAuthority(o.Wall)
+	signs, err := n.openCA(o.Wall)
 	if err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	n.rpc = rpc.New(rpc.Options{
-		Node: n.config.Node, Version: o.Version, Place: n.config.Place.Texts(), Leading: n.leading,
+		Node: n.config.Node, Version: o.Version, Place: n.config.Place.Texts(), Leading: n.currentTerm,
 		Group: group{n}, Ledger: n.ledger,
-		Known: n.config.known(), Dial: o.DialAPI, Identity: n.identity, Authority: signs, TurnedAway: metrics.TurnedAway,
-		Wall: o.Wall, Uptime: stopwatch(), Log: n.log,
+		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs, TurnedAway: metrics.TurnedAway,
+		Wall: o.Wall, Uptime: startStopwatch(), Log: n.log,
 	})
-	if n.screen, err = n.newWallScreen(o); err != nil {
+	if n.console, err = n.newConsole(o); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	n.web = n.httpServer(metrics)
@@ -217,8 +217,8 @@ func (n *Node) newWebhooks(o Options) (*webhook.Sender, error) {
 	})
 }
 
-// known returns the nodes listed in the configuration.
-func (c Config) known() []ledger.Node {
+// configuredNodes returns the nodes listed in the configuration.
+func (c Config) configuredNodes() []ledger.Node {
 	var all []ledger.Node
 	for _, n := range c.Nodes {
 		all = append(all, ledger.Node{ID: n.ID, RaftAddress: n.Raft, APIAddress: n.API})
@@ -234,8 +234,8 @@ func newID() pair.ID {
 	return pair.ID(fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]))
 }
 
-// handover limits how long a node waits for a leadership transfer.
-const handover = 3 * time.Second
+// transferTimeout limits how long a node waits for a leadership transfer.
+const transferTimeout = 3 * time.Second
 
 // Run serves until ctx ends, transfers the leadership if this node has it, and returns after a full shutdown.
 func (n *Node) Run(ctx context.Context) error {
@@ -251,7 +251,7 @@ func (n *Node) Run(ctx context.Context) error {
 		})
 	}
 	run("lead", func() error {
-		if err := n.store.Lead(work, n.lead); !errors.Is(err, raftstore.ErrClosed) && work.Err() == nil {
+		if err := n.store.Lead(work, n.runLeader); !errors.Is(err, raftstore.ErrClosed) && work.Err() == nil {
 			return err
 		}
 		return nil
@@ -268,16 +268,16 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.store.Supervise(work) })
 	parts.Go(func() { n.backups.run(work) })
 	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })
-	if n.screen != nil {
-		parts.Go(func() { n.screen.Run(work) })
+	if n.console != nil {
+		parts.Go(func() { n.console.Run(work) })
 	}
-	n.sayIdentity(ctx)
+	n.logIdentity(ctx)
 	if n.identity != nil {
 		var others []func(context.Context)
 		if n.signer != nil {
 			others = append(others, n.signer.reload)
 		}
-		parts.Go(func() { n.identity.Keep(work, lookAtFiles, others...) })
+		parts.Go(func() { n.identity.Keep(work, tlsReloadInterval, others...) })
 	}
 	n.log.InfoContext(ctx, "node started", "node", n.config.Node,
 		"api", n.api.Addr().String(), "data_dir", n.config.DataDir)
@@ -286,25 +286,25 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	case err = <-failed:
 	}
-	n.handOver(work)
+	n.transferLeadership(work)
 	n.rpc.Stop()
 	err = errors.Join(err, n.web.Close())
 	stop()
 	err = errors.Join(err, n.store.Close())
 	parts.Wait()
-	if n.screen != nil {
-		err = errors.Join(err, n.screen.api.Close())
+	if n.console != nil {
+		err = errors.Join(err, n.console.api.Close())
 	}
 	n.log.InfoContext(ctx, "node stopped", "node", n.config.Node)
 	return err
 }
 
-// handOver transfers the leadership before shutdown, which avoids waiting for an election timeout.
-func (n *Node) handOver(ctx context.Context) {
+// transferLeadership transfers the leadership before shutdown, which avoids waiting for an election timeout.
+func (n *Node) transferLeadership(ctx context.Context) {
 	if n.store.State() != raftstore.Leader || len(n.store.Servers()) < 2 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, handover)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := n.store.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, raftstore.ErrNotLeader) {
 		n.log.WarnContext(ctx, "leadership transfer failed", "error", err)

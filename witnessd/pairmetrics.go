@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// pairPatience limits how long a scrape waits for the pairs, which are unavailable without a quorum.
-const pairPatience = 2 * time.Second
+// scrapeTimeout limits how long a scrape waits for the pairs, which are unavailable without a quorum.
+const scrapeTimeout = 2 * time.Second
 
 const onlyLeader = "Only the leader exports it: scrape all nodes."
 
@@ -26,14 +26,14 @@ const onlyLeader = "Only the leader exports it: scrape all nodes."
 type pairMetrics struct {
 	all []*dto.MetricFamily
 
-	armed, ready, blocked, held, lag        *family // of a pair
-	rto, rpo, outage, loss                  *family // its targets, and what a failover would cost
-	since, lasted, lost                     *family // its last change of primary
-	drilled, drillDone                      *family // its last drill
-	shared, nodesShared                     *family // failure domains shared by hosts, and by nodes
-	primary, heard, serving, fence, restart *family // of each of its hosts
-	warning                                 *family // of each of their warnings
-	duplicate                               *family // of a host that has a copy
+	armed, ready, blocked, held, lag            *family // of a pair
+	rto, rpo, outage, loss                      *family // its targets, and what a failover would cost
+	since, lasted, lost                         *family // its last change of primary
+	drilled, drillDone                          *family // its last drill
+	shared, nodesShared                         *family // failure domains shared by hosts, and by nodes
+	primary, reporting, serving, fence, restart *family // of each of its hosts
+	warning                                     *family // of each of their warnings
+	duplicate                                   *family // of a host that has a copy
 }
 
 // family is the series of one gauge.
@@ -50,7 +50,7 @@ func (f *family) add(value float64, labels []*dto.LabelPair) {
 	f.Metric = append(f.Metric, &series.metric)
 }
 
-func label(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &name, Value: &value} }
+func newLabel(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &name, Value: &value} }
 
 func newPairMetrics() *pairMetrics {
 	var all []*dto.MetricFamily
@@ -89,10 +89,10 @@ func newPairMetrics() *pairMetrics {
 			"not count."),
 		nodesShared: gauge("shared_place_info", "1 for each failure domain that several nodes share. A site counts only "+
 			"if losing it would cost the quorum."),
-		primary: desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
-		heard:   desc("host_heard", "1 if the host's agent is reporting, 0 if its report is overdue."),
-		serving: desc("host_serving", "1 if the host accepts writes as the primary; absent while it is unreachable."),
-		fence:   desc("host_fence_info", "1 for the fence level in the host's last report."),
+		primary:   desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
+		reporting: desc("host_heard", "1 if the host's agent is reporting, 0 if its report is overdue."),
+		serving:   desc("host_serving", "1 if the host accepts writes as the primary; absent while it is unreachable."),
+		fence:     desc("host_fence_info", "1 for the fence level in the host's last report."),
 		restart: desc("host_restart_pending_settings",
 			"Settings that need a database restart, according to the host's last report."),
 		warning:   desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
@@ -104,7 +104,7 @@ func newPairMetrics() *pairMetrics {
 
 // gatherPairs returns the per-pair metrics of one scrape, or nil unless this node is the confirmed leader.
 func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
-	ctx, cancel := context.WithTimeout(ctx, pairPatience)
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	pairs, err := s.Pairs(ctx)
 	if err != nil {
@@ -114,28 +114,28 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 	told := map[string]bool{} // racks at two sites can have the same name
 	for _, shared := range s.SharedPlaces(ctx) {
 		if !told[shared.GetPlace()] {
-			m.nodesShared.add(1, []*dto.LabelPair{label("place", shared.GetPlace())})
+			m.nodesShared.add(1, []*dto.LabelPair{newLabel("place", shared.GetPlace())})
 		}
 		told[shared.GetPlace()] = true
 	}
 	for p := range pairs {
-		name := label("pair", p.GetName())
-		m.pair(name, p)
+		name := newLabel("pair", p.GetName())
+		m.addPair(name, p)
 		for _, h := range p.GetHosts() {
-			m.host(name, p, h)
+			m.addHost(name, p, h)
 		}
 	}
 	return slices.DeleteFunc(m.all, func(f *dto.MetricFamily) bool { return len(f.GetMetric()) == 0 })
 }
 
-func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {
+func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 	labels := []*dto.LabelPair{name}
 	gauge := func(f *family, v float64) { f.add(v, labels) }
-	gauge(m.armed, flag(p.GetStage() == witnessv1.Stage_STAGE_READY && p.GetRight() == witnessv1.Right_RIGHT_LEASED &&
+	gauge(m.armed, boolValue(p.GetStage() == witnessv1.Stage_STAGE_READY && p.GetRight() == witnessv1.Right_RIGHT_LEASED &&
 		p.GetMode() == witnessv1.Mode_MODE_AUTOMATIC))
-	gauge(m.ready, flag(p.GetFailoverReady()))
+	gauge(m.ready, boolValue(p.GetFailoverReady()))
 	if why := p.GetFailoverBlocked(); why != nil {
-		m.blocked.add(1, []*dto.LabelPair{name, label("reason", why.GetReason())})
+		m.blocked.add(1, []*dto.LabelPair{name, newLabel("reason", why.GetReason())})
 	}
 	// Unknown values are omitted, but a lower bound is exported.
 	told := func(f *family, v *durationpb.Duration, open bool) {
@@ -152,11 +152,11 @@ func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {
 	if at := p.GetDrilled(); at != nil {
 		gauge(m.drilled, float64(at.AsTime().UnixMilli())/1000)
 		if p.GetDrill() == nil {
-			gauge(m.drillDone, flag(p.GetDrillDone()))
+			gauge(m.drillDone, boolValue(p.GetDrillDone()))
 		}
 	}
 	for _, place := range p.GetSharedPlaces() {
-		m.shared.add(1, []*dto.LabelPair{name, label("place", place)})
+		m.shared.add(1, []*dto.LabelPair{name, newLabel("place", place)})
 	}
 	if c := p.GetCost(); c != nil {
 		gauge(m.since, float64(c.GetAt().AsTime().UnixMilli())/1000)
@@ -171,41 +171,41 @@ func (m *pairMetrics) pair(name *dto.LabelPair, p *witnessv1.Pair) {
 	}
 	e := p.GetHosts()[i].GetReport().GetEngine()
 	if said := e.GetCommits(); said == "held" || said == "alone" {
-		gauge(m.held, flag(said == "held"))
+		gauge(m.held, boolValue(said == "held"))
 	}
 	if e.GetPosition() > 0 && e.GetMirrorAttached() {
 		gauge(m.lag, float64(max(e.GetPosition(), e.GetMirrorFlushed())-e.GetMirrorFlushed()))
 	}
 }
 
-func (m *pairMetrics) host(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.HostState) {
-	host := label("host", h.GetHost())
+func (m *pairMetrics) addHost(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.HostState) {
+	host := newLabel("host", h.GetHost())
 	labels := []*dto.LabelPair{host, name}
-	m.primary.add(flag(h.GetHost() == p.GetPrimary()), labels)
-	m.heard.add(flag(h.GetFresh()), labels)
+	m.primary.add(boolValue(h.GetHost() == p.GetPrimary()), labels)
+	m.reporting.add(boolValue(h.GetFresh()), labels)
 	if h.GetFresh() {
-		m.serving.add(flag(h.GetReport().GetServing()), labels)
-		m.warnings(name, host, h.GetReport().GetEngine().GetWarnings())
+		m.serving.add(boolValue(h.GetReport().GetServing()), labels)
+		m.addWarnings(name, host, h.GetReport().GetEngine().GetWarnings())
 	}
 	if d := h.GetDuplicate(); d != nil {
 		m.duplicate.add(1, []*dto.LabelPair{
-			label("address", d.GetIncumbentAddress()), label("copy_address", d.GetAddress()), host, name,
+			newLabel("address", d.GetIncumbentAddress()), newLabel("copy_address", d.GetAddress()), host, name,
 		})
 	}
 	if h.GetHeard() {
-		m.fence.add(1, []*dto.LabelPair{host, label("level", fenceLevel(h.GetReport().GetFenceLevel())), name})
+		m.fence.add(1, []*dto.LabelPair{host, newLabel("level", fenceLevel(h.GetReport().GetFenceLevel())), name})
 		m.restart.add(float64(len(h.GetReport().GetShared().GetRestartPending())), labels)
 	}
 }
 
-func (m *pairMetrics) warnings(name, host *dto.LabelPair, list []*witnessv1.Warning) {
+func (m *pairMetrics) addWarnings(name, host *dto.LabelPair, list []*witnessv1.Warning) {
 	for i, w := range list {
 		sameSeries := func(other *witnessv1.Warning) bool {
 			return other.GetCode() == w.GetCode() && other.GetSeverity() == w.GetSeverity()
 		}
 		if !slices.ContainsFunc(list[:i], sameSeries) {
 			severity := strings.ToLower(strings.TrimPrefix(w.GetSeverity().String(), "SEVERITY_"))
-			m.warning.add(1, []*dto.LabelPair{label("code", w.GetCode()), host, name, label("severity", severity)})
+			m.warning.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), host, name, newLabel("severity", severity)})
 		}
 	}
 }

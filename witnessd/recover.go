@@ -117,7 +117,7 @@ func (c Config) configuredNode(id string) (ledger.Node, bool) {
 	if id == c.Node {
 		return ledger.Node{ID: id, RaftAddress: c.Raft.Advertise, APIAddress: c.API.Advertise}, true
 	}
-	for _, n := range c.known() {
+	for _, n := range c.configuredNodes() {
 		if n.ID == id {
 			return n, true
 		}
@@ -180,7 +180,7 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 		}
 	}
 	defaults := Options{DialAPI: r.options.DialAPI}
-	defaults.complete()
+	defaults.setDefaults()
 	probe := nodeProbe{dial: defaults.DialAPI}
 	if !c.Insecure {
 		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err == nil {
@@ -190,7 +190,7 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 			return fmt.Errorf("cannot contact the other nodes, so nothing was changed: %w", err)
 		}
 	}
-	answers, unclear := probe.ask(ctx, c.Node, slices.Concat(r.state.Nodes(), c.known()))
+	answers, unclear := probe.queryNodes(ctx, c.Node, slices.Concat(r.state.Nodes(), c.configuredNodes()))
 	if err := r.checkAnswers(answers); err != nil {
 		return err
 	}

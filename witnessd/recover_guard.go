@@ -26,8 +26,8 @@ const (
 	probeTimeout = 2 * time.Second
 	// duplicateInterval is how often a recovered node that is still alone asks its former peers.
 	duplicateInterval = time.Second
-	// sameStart is the smallest difference in uptime that shows which node started first.
-	sameStart = 2 * time.Second
+	// uptimeTolerance is the smallest difference in uptime that shows which node started first.
+	uptimeTolerance = 2 * time.Second
 
 	// duplicateFile keeps a node from starting again after it has given way to another witness. It holds the reason.
 	duplicateFile = "recovery-duplicate"
@@ -39,9 +39,9 @@ type nodeProbe struct {
 	dial     func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// ask returns the status of the nodes other than self. unclear describes nodes that accept a connection but fail
+// queryNodes returns the status of the nodes other than self. unclear describes nodes that accept a connection but fail
 // the call.
-func (p nodeProbe) ask(
+func (p nodeProbe) queryNodes(
 	ctx context.Context, self string, nodes []ledger.Node,
 ) (answers []*witnessv1.GetStatusResponse, unclear error) {
 	var asking sync.WaitGroup
@@ -54,7 +54,7 @@ func (p nodeProbe) ask(
 		asked[n.APIAddress] = true
 		asking.Go(func() {
 			var connected atomic.Bool
-			answer, err := p.status(ctx, n.APIAddress, &connected)
+			answer, err := p.getStatus(ctx, n.APIAddress, &connected)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -69,7 +69,7 @@ func (p nodeProbe) ask(
 	return answers, unclear
 }
 
-func (p nodeProbe) status(
+func (p nodeProbe) getStatus(
 	ctx context.Context, address string, connected *atomic.Bool,
 ) (*witnessv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -105,9 +105,9 @@ func isVoter(answer *witnessv1.GetStatusResponse, id string) bool {
 	})
 }
 
-// givesWay reports whether a recovered node that is alone must stop for the node that has answered, because that one
+// mustYield reports whether a recovered node that is alone must stop for the node that has answered, because that one
 // belongs to another recovered witness. The witness that ran first stays: agents may be using it.
-func givesWay(self string, uptime time.Duration, other *witnessv1.GetStatusResponse) bool {
+func mustYield(self string, uptime time.Duration, other *witnessv1.GetStatusResponse) bool {
 	if other.GetGeneration() == 0 || other.GetLeader() == self || isVoter(other, self) ||
 		!isVoter(other, other.GetNode()) {
 		return false // a node of the old witness, or one that waits to be added
@@ -120,21 +120,21 @@ func givesWay(self string, uptime time.Duration, other *witnessv1.GetStatusRespo
 			return other.GetLeader() != "" // it has grown already
 		}
 	}
-	return lead > sameStart || lead > -sameStart && other.GetNode() < self
+	return lead > uptimeTolerance || lead > -uptimeTolerance && other.GetNode() < self
 }
 
 // stopIfDuplicate stops this node if recover or restore was run on several nodes, each of which then leads its
 // own witness. The first probe runs at startup, while rule R15 still keeps this node from deciding.
 func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
-	uptime := stopwatch()
+	uptime := startStopwatch()
 	alone := func() bool {
 		members := n.store.Servers()
 		return len(members) == 1 && members[0].ID == n.config.Node
 	}
 	for n.ledger.Generation() > 0 && alone() && len(n.ledger.Nodes()) > 1 {
-		answers, _ := probe.ask(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.known())) // retried
+		answers, _ := probe.queryNodes(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.configuredNodes())) // retried
 		for _, other := range answers {
-			if !givesWay(n.config.Node, uptime(), other) {
+			if !mustYield(n.config.Node, uptime(), other) {
 				continue
 			}
 			reason := fmt.Sprintf("node %s was recovered or restored too, and two witnesses must not run. Join that one: "+

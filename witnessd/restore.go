@@ -32,8 +32,8 @@ func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (R
 		return Restored{}, err
 	}
 	if len(there) > 0 && !replacement.Interrupted() { // stageRestore reports that
-		if len(there) > namedFiles {
-			there = append(there[:namedFiles], "and more")
+		if len(there) > maxListedFiles {
+			there = append(there[:maxListedFiles], "and more")
 		}
 		return Restored{}, fmt.Errorf("data directory %s is not empty (%s): a restore begins a new witness; "+
 			"make sure that the old one is not running, and move these files away", c.DataDir, strings.Join(there, ", "))
@@ -46,8 +46,8 @@ func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (R
 	return restored, err
 }
 
-// namedFiles limits the files listed in the error about a non-empty directory.
-const namedFiles = 10
+// maxListedFiles limits the files listed in the error about a non-empty directory.
+const maxListedFiles = 10
 
 // stageRestore prepares the new witness in a subdirectory of the data directory, and leaves all other files alone.
 func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (Restored, error) {
@@ -70,15 +70,15 @@ func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logge
 	return Restored{Generation: state.Generation(), Pairs: state.Count()}, nil
 }
 
-// clocksDiffer is the tolerated difference between two machines' clocks.
-const clocksDiffer = time.Minute
+// maxClockSkew is the tolerated difference between two machines' clocks.
+const maxClockSkew = time.Minute
 
 // restoreEntry returns the entry that starts the new generation. It refuses a clock that is behind the backup,
 // which could reuse a generation.
 func restoreEntry(backup *ledger.Ledger, generation uint64, now time.Time) ([]byte, error) {
 	if generation == 0 {
 		for _, last := range backup.Events(ledger.EventFilter{Limit: 1, Newest: true}) {
-			if at := time.UnixMilli(last.At); at.After(now.Add(clocksDiffer)) {
+			if at := time.UnixMilli(last.At); at.After(now.Add(maxClockSkew)) {
 				return nil, fmt.Errorf("this machine's clock shows %s, but the backup has an event at %s: set the clock, or "+
 					"pass --generation if the event's time is wrong; see --help",
 					now.UTC().Format(time.RFC3339), at.UTC().Format(time.RFC3339))

@@ -10,16 +10,16 @@ import (
 
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "config", Short: "check the configuration or print example files", Args: usage(cobra.NoArgs),
+		Use: "config", Short: "check the configuration or print example files", Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	var path string
 	check := &cobra.Command{
 		Use:   "check",
 		Short: "validate the configuration file and print it with defaults filled in",
-		Args:  usage(cobra.NoArgs),
+		Args:  usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := load(path)
+			c, err := loadConfig(path)
 			if err != nil {
 				return err
 			}
@@ -34,15 +34,15 @@ func configCommand() *cobra.Command {
 	}
 	check.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.AddCommand(check,
-		prints("example", "print an annotated configuration with every key and its default", deploy.NodeConfig),
-		prints("unit", "print the systemd unit for a node", deploy.NodeUnit))
+		printCommand("example", "print an annotated configuration with every key and its default", deploy.NodeConfig),
+		printCommand("unit", "print the systemd unit for a node", deploy.NodeUnit))
 	return cmd
 }
 
-// prints returns a command that prints a fixed text.
-func prints(use, short, text string) *cobra.Command {
+// printCommand returns a command that prints a fixed text.
+func printCommand(use, short, text string) *cobra.Command {
 	return &cobra.Command{
-		Use: use, Short: short, Args: usage(cobra.NoArgs),
+		Use: use, Short: short, Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 			return err

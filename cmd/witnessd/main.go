@@ -25,7 +25,7 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	err := root().ExecuteContext(ctx)
+	err := rootCommand().ExecuteContext(ctx)
 	if err == nil {
 		return
 	}
@@ -41,7 +41,7 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-func root() *cobra.Command {
+func rootCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "witnessd",
 		Short: "run one node of a Raft witness for automatic database failover",
@@ -56,7 +56,7 @@ Exit codes:
 		Version:       version.Line("witnessd"),
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Args: usage(func(_ *cobra.Command, args []string) error {
+		Args: usageArgs(func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return fmt.Errorf("unknown command %q; see witnessd --help", args[0])
 			}
@@ -75,8 +75,8 @@ Exit codes:
 	return cmd
 }
 
-// usage makes an argument check fail with the exit code for usage errors.
-func usage(check cobra.PositionalArgs) cobra.PositionalArgs {
+// usageArgs makes an argument check fail with the exit code for usage errors.
+func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
 			return &configError{err}

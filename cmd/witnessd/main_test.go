@@ -41,7 +41,7 @@ func TestCommands(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer
-			cmd := root()
+			cmd := rootCommand()
 			cmd.SetArgs(append([]string{}, tt.args...))
 			cmd.SetOut(&out)
 			cmd.SetErr(&out)

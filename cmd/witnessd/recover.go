@@ -38,7 +38,7 @@ func recoverCommand() *cobra.Command {
 		Use:   "recover [--alone | --backup file]",
 		Short: "recover a stopped node after quorum loss or an address change",
 		Long:  recoverHelp,
-		Args:  usage(cobra.NoArgs),
+		Args:  usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
@@ -46,7 +46,7 @@ func recoverCommand() *cobra.Command {
 			case options.Generation != 0 && !options.Alone:
 				return &configError{errors.New("--generation needs --alone")}
 			}
-			c, err := load(path)
+			c, err := loadConfig(path)
 			if err != nil {
 				return err
 			}

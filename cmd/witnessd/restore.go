@@ -11,9 +11,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// restored lists the next steps. Their order matters: an old node that restarts in between still has the old
+// afterRestore lists the next steps. Their order matters: an old node that restarts in between still has the old
 // history.
-const restored = `restored %d pairs into %s, generation %d
+const afterRestore = `restored %d pairs into %s, generation %d
 next:
   1. On every other node: systemctl disable --now witnessd, and move its data directory away. With its old data it
      would resume the old witness.
@@ -48,12 +48,12 @@ restore again with a --generation above the first part of the agent's revision.
 
 The backup may predate some failovers. The witness therefore makes no decision for a pair until its longest lease has
 expired and both agents have reported their state; see "witnessctl pair explain".`,
-		Args: usage(cobra.NoArgs),
+		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot == "" {
 				return &configError{errors.New("specify the backup with --snapshot FILE")}
 			}
-			c, err := load(path)
+			c, err := loadConfig(path)
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), restored, r.Pairs, c.DataDir, r.Generation, c.Node)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), afterRestore, r.Pairs, c.DataDir, r.Generation, c.Node)
 			return err
 		},
 	}

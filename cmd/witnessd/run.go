@@ -21,7 +21,7 @@ type configError struct{ err error }
 func (e *configError) Error() string { return e.err.Error() }
 func (e *configError) Unwrap() error { return e.err }
 
-func load(path string) (witnessd.Config, error) {
+func loadConfig(path string) (witnessd.Config, error) {
 	c, err := witnessd.LoadConfig(path)
 	if err != nil {
 		return c, &configError{err}
@@ -42,10 +42,10 @@ SIGHUP is ignored. Certificates and revocation lists are reloaded automatically;
 
 A data directory that was created with --insecure can only be opened with --insecure, and vice versa. To move a witness
 to TLS, see docs/operations.md.`,
-		Args: usage(cobra.NoArgs),
+		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Outlive()
-			c, err := load(path)
+			c, err := loadConfig(path)
 			if err != nil {
 				return err
 			}
@@ -54,7 +54,7 @@ to TLS, see docs/operations.md.`,
 				return &configError{err}
 			}
 			n, err := witnessd.New(c, witnessd.Options{
-				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.This().String(), OnFault: fault,
+				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.This().String(), OnFault: exitOnFault,
 			})
 			if err != nil {
 				return err
@@ -68,8 +68,8 @@ to TLS, see docs/operations.md.`,
 	return cmd
 }
 
-// fault exits without closing anything, because closing would wait for the hung disk.
-func fault(err error) {
+// exitOnFault exits without closing anything, because closing would wait for the hung disk.
+func exitOnFault(err error) {
 	fmt.Fprintln(os.Stderr, "witnessd: this node cannot continue:", err)
 	os.Exit(exitDisk)
 }

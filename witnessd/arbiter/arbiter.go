@@ -89,7 +89,7 @@ type Arbiter struct {
 // New returns an arbiter that does not lead.
 func New(o Options) *Arbiter {
 	if o.Observer == nil {
-		o.Observer = blind{}
+		o.Observer = nopObserver{}
 	}
 	o.ChangesAtOnce = cmp.Or(o.ChangesAtOnce, math.MaxInt)
 	if o.Logger == nil {
@@ -104,18 +104,18 @@ func New(o Options) *Arbiter {
 func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t := begin(ctx, a.options, number)
-	a.set(t)
+	t := newTerm(ctx, a.options, number)
+	a.setTerm(t)
 	a.options.Logger.InfoContext(ctx, "leader term started", "term", uint64(number), "pairs", len(t.pairs))
 	err := t.run()
-	a.set(nil)
+	a.setTerm(nil)
 	cancel()
 	t.close()
 	a.options.Logger.InfoContext(ctx, "leader term ended", "term", uint64(number))
 	return err
 }
 
-func (a *Arbiter) set(t *Term) {
+func (a *Arbiter) setTerm(t *Term) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.term = t
@@ -130,11 +130,11 @@ func (a *Arbiter) Term() (*Term, <-chan struct{}) {
 	return a.term, a.changed
 }
 
-// blind is the default Observer.
-type blind struct{}
+// nopObserver is the default Observer.
+type nopObserver struct{}
 
-func (blind) HeartbeatTaken()        {}
-func (blind) HeartbeatDropped()      {}
-func (blind) Answered(time.Duration) {}
-func (blind) Proposed(string)        {}
-func (blind) PutOff(string)          {}
+func (nopObserver) HeartbeatTaken()        {}
+func (nopObserver) HeartbeatDropped()      {}
+func (nopObserver) Answered(time.Duration) {}
+func (nopObserver) Proposed(string)        {}
+func (nopObserver) PutOff(string)          {}

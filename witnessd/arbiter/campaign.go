@@ -9,69 +9,69 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// campaignGap is how often running campaigns are evaluated. Each step adds campaignStepDelay, so that large
+// campaignInterval is how often running campaigns are evaluated. Each step adds campaignStepDelay, so that large
 // campaigns leave time for leases.
-const campaignGap, stepGap = pair.Instant(100 * time.Millisecond), pair.Instant(200 * time.Microsecond)
+const campaignInterval, campaignStepDelay = pair.Instant(100 * time.Millisecond), pair.Instant(200 * time.Microsecond)
 
 // campaigns is a term's in-memory state of running campaigns. Everything that the next leader needs is in the
 // ledger.
 type campaigns struct {
 	watches map[string]campaign.Watch
 	// proposed holds the campaigns with a proposal in flight.
-	proposed map[string]bool
-	look     pair.Instant // pair.Never if no campaign is running
+	proposed  map[string]bool
+	nextCheck pair.Instant // pair.Never if no campaign is running
 }
 
-// campaign evaluates each running campaign and executes its next actions.
-func (t *Term) campaign() {
+// advanceCampaigns evaluates each running campaign and executes its next actions.
+func (t *Term) advanceCampaigns() {
 	all := t.Ledger.Campaigns()
-	t.campaigns.look = pair.Never
+	t.campaigns.nextCheck = pair.Never
 	for _, c := range all {
 		if !c.UnderWay() {
 			delete(t.campaigns.watches, c.ID)
 			continue
 		}
-		t.campaigns.look = min(t.campaigns.look, t.now+campaignGap+stepGap*pair.Instant(len(c.Steps)))
+		t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now+campaignInterval+campaignStepDelay*pair.Instant(len(c.Steps)))
 		if t.campaigns.proposed[c.ID] {
 			continue
 		}
-		watch, acts := campaign.Next(c, t.campaigns.watches[c.ID], t.sight(c))
+		watch, acts := campaign.Next(c, t.campaigns.watches[c.ID], t.observeCampaign(c))
 		t.campaigns.watches[c.ID] = watch
 		for _, act := range acts {
-			t.act(c, act)
+			t.runCampaignAction(c, act)
 		}
 	}
 }
 
-func (t *Term) act(c campaign.Campaign, act campaign.Action) {
+func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 	switch a := act.(type) {
 	case campaign.Ask:
 		if ps := t.pairs[a.Pair]; ps != nil {
-			t.step(ps, pair.Ask{Wish: a.Wish})
+			t.stepPair(ps, pair.Ask{Wish: a.Wish})
 		}
 	case campaign.Refresh:
 		if ps := t.pairs[a.Pair]; ps != nil {
-			t.step(ps, pair.Refresh{})
+			t.stepPair(ps, pair.Refresh{})
 			// The next check must come while the new reports are current, however many steps the campaign has.
-			t.campaigns.look = min(t.campaigns.look, t.now.Add(ps.record.Policy.Lease/6))
+			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now.Add(ps.record.Policy.Lease/6))
 		}
 	case campaign.Move:
-		t.proposeFor(c, ledger.EncodeStepCampaign(c.ID, a.Step))
+		t.proposeCampaignEntry(c, ledger.EncodeStepCampaign(c.ID, a.Step))
 	case campaign.Finish:
 		a.Outcome.Ended = t.Wall()
-		t.proposeFor(c, ledger.EncodeEndCampaign(c.ID, a.Outcome, a.Left))
+		t.proposeCampaignEntry(c, ledger.EncodeEndCampaign(c.ID, a.Outcome, a.Left))
 	default:
 		panic(fmt.Sprintf("arbiter: unknown action %T", act))
 	}
 }
 
-func (t *Term) proposeFor(c campaign.Campaign, entry []byte) {
+func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 	t.campaigns.proposed[c.ID] = true
-	t.submit(outcome{campaign: c.ID}, entry)
+	t.submitEntry(proposalOutcome{campaign: c.ID}, entry)
 }
 
-// sight collects the current state of the pairs and hosts that a campaign affects.
-func (t *Term) sight(c campaign.Campaign) campaign.Sight {
+// observeCampaign collects the current state of the pairs and hosts that a campaign affects.
+func (t *Term) observeCampaign(c campaign.Campaign) campaign.Sight {
 	s := campaign.Sight{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
 	seen := map[pair.ID]bool{}
 	add := func(ps *pairState) {
@@ -93,7 +93,7 @@ func (t *Term) sight(c campaign.Campaign) campaign.Sight {
 			continue
 		}
 		of(step.Host)
-		if h := t.hosts[step.Host]; h != nil && h.heard != 0 && h.reporting(t.now) {
+		if h := t.hosts[step.Host]; h != nil && h.lastHeartbeat != 0 && h.isReporting(t.now) {
 			s.Programs[step.Host] = h.program
 		}
 	}

@@ -9,72 +9,72 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// question is a heartbeat or an admin call that waits for a quorum to confirm the leadership (rule R2).
-type question struct {
-	mark    uint64
-	inquiry *inquiry // nil for a heartbeat
-	urgent  bool     // clients or an operator wait for the answer
+// pendingRequest is a heartbeat or an admin call that waits for a quorum to confirm the leadership (rule R2).
+type pendingRequest struct {
+	mark   uint64
+	admin  *adminCall // nil for a heartbeat
+	urgent bool       // clients or an operator wait for the answer
 	request
 	// changing is the pair whose pending change the host waits for, or nil. proposal is that change's number.
 	changing *pairState
 	proposal uint64
 }
 
-// changeTime bounds how long an answer waits for a change.
-const changeTime = 500 * time.Millisecond
+// changeWaitTimeout bounds how long an answer waits for a change.
+const changeWaitTimeout = 500 * time.Millisecond
 
-// early reports whether an answer should wait for a pending exposure or promotion. That change commits in the
+// waitsForChange reports whether an answer should wait for a pending exposure or promotion. That change commits in the
 // next quorum round, like the confirmation, and clients are blocked on it. Answering without it would cost the
 // agent two more round trips.
-func (t *Term) early(q *question) bool {
-	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeTime &&
+func (t *Term) waitsForChange(q *pendingRequest) bool {
+	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeWaitTimeout &&
 		q.changing.proposal == q.proposal
 }
 
 // request is the part of a heartbeat that is to be answered.
 type request struct {
-	session  *session
-	sequence uint64
-	receipt  pair.Instant
-	asks     []pair.ID // pairs for which a lease is requested
-	strays   []pair.ID // reported pairs that may no longer include the host
+	session        *session
+	sequence       uint64
+	receipt        pair.Instant
+	leaseRequests  []pair.ID // pairs for which a lease is requested
+	unmatchedPairs []pair.ID // reported pairs that may no longer include the host
 }
 
-// wait queues a request for confirmation, at most two per session. The older one keeps its position, or
+// awaitConfirmation queues a request for confirmation, at most two per session. The older one keeps its position, or
 // heartbeats that outpace confirmations would never be answered. The newer one is replaced by the next heartbeat.
-func (t *Term) wait(q *question) {
+func (t *Term) awaitConfirmation(q *pendingRequest) {
 	if q.urgent {
 		t.urgentMark = max(t.urgentMark, q.mark)
 	}
 	switch s := q.session; {
-	case s == nil && t.inquiries >= inquiryRoom:
-		q.inquiry.reply(Reply{}, ErrBusy)
+	case s == nil && t.adminCalls >= maxAdminCalls:
+		q.admin.sendReply(Reply{}, ErrBusy)
 		return
 	case s == nil:
-		t.inquiries++
-	case s.waits == 2:
+		t.adminCalls++
+	case s.unconfirmed == 2:
 		*s.newest = *q
 		return
 	default:
-		s.waits++
+		s.unconfirmed++
 		s.newest = q
 	}
 	t.waiting = append(t.waiting, q)
-	t.oldest = min(t.oldest, q.mark)
+	t.oldestMark = min(t.oldestMark, q.mark)
 }
 
-// hurry starts a confirmation round for urgent requests instead of waiting for Raft's next heartbeat. Only one
+// expediteConfirmation starts a confirmation round for urgent requests instead of waiting for Raft's next heartbeat. Only one
 // such round is in flight, so under load each serves many requests.
-func (t *Term) hurry(confirmed uint64) {
+func (t *Term) expediteConfirmation(confirmed uint64) {
 	if t.urgentMark > confirmed && t.hurriedMark <= confirmed {
 		t.hurriedMark = t.urgentMark
 		t.Log.Hurry()
 	}
 }
 
-// confirm handles all requests whose marks are confirmed; one quorum round serves them all. It returns false if
+// answerConfirmed handles all requests whose marks are confirmed; one quorum round serves them all. It returns false if
 // this node is no longer the leader.
-func (t *Term) confirm() bool {
+func (t *Term) answerConfirmed() bool {
 	if len(t.waiting) == 0 {
 		return true
 	}
@@ -82,48 +82,48 @@ func (t *Term) confirm() bool {
 	if !leading {
 		return false
 	}
-	t.hurry(mark)
-	if t.oldest > mark {
+	t.expediteConfirmation(mark)
+	if t.oldestMark > mark {
 		return true
 	}
 	// Marks are taken concurrently, so the queue is only roughly sorted.
-	t.oldest, t.held = math.MaxUint64, false
-	var ready []*question
-	t.waiting = slices.DeleteFunc(t.waiting, func(q *question) bool {
+	t.oldestMark, t.held = math.MaxUint64, false
+	var ready []*pendingRequest
+	t.waiting = slices.DeleteFunc(t.waiting, func(q *pendingRequest) bool {
 		switch {
 		case q.mark > mark:
-			t.oldest = min(t.oldest, q.mark)
+			t.oldestMark = min(t.oldestMark, q.mark)
 			return false
-		case t.early(q): // checked again after the next change, and with every later request
+		case t.waitsForChange(q): // checked again after the next change, and with every later request
 			t.held = true
 			return false
 		}
 		ready = append(ready, q)
 		return true
 	})
-	t.overview = nil
-	t.read()
+	t.allPairs = nil
+	t.updateNow()
 	for _, q := range ready {
-		if q.inquiry != nil {
-			t.inquiries--
-			if q.inquiry.take() {
-				q.inquiry.hear(q.inquiry)
+		if q.admin != nil {
+			t.adminCalls--
+			if q.admin.tryClaim() {
+				q.admin.handle(q.admin)
 			}
 			continue
 		}
-		q.session.waits--
-		t.answer(&q.request)
+		q.session.unconfirmed--
+		t.answerHeartbeat(&q.request)
 	}
-	t.overview = nil
+	t.allPairs = nil
 	return true
 }
 
-// answer sends an agent the records of its pairs and the leases that can be granted now.
-func (t *Term) answer(q *request) {
+// answerHeartbeat sends an agent the records of its pairs and the leases that can be granted now.
+func (t *Term) answerHeartbeat(q *request) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
-	speaks := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
-	if !speaks && (incarnation == "" || incarnation == h.agent.Incarnation) {
+	active := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
+	if !active && (incarnation == "" || incarnation == h.agent.Incarnation) {
 		return // a newer start of the agent has replaced this one
 	}
 	a := Answer{
@@ -135,10 +135,10 @@ func (t *Term) answer(q *request) {
 		run = ProgramOrder{Campaign: c.ID, Program: c.Program}
 	}
 	for _, ps := range h.pairs {
-		said := t.step(ps, pair.Confirmed{
-			Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.asks, ps.record.ID),
+		said := t.stepPair(ps, pair.Confirmed{
+			Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.leaseRequests, ps.record.ID),
 		})
-		report := &ps.watch.Seen[ps.member(host)].Report
+		report := &ps.watch.Seen[ps.memberIndex(host)].Report
 		a.Pairs = append(a.Pairs, PairAnswer{
 			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
@@ -146,8 +146,8 @@ func (t *Term) answer(q *request) {
 			IncumbentAge: said.IncumbentAge, PartnerIncarnation: said.PartnerIncarnation, Challenge: said.Challenge,
 		})
 	}
-	for _, id := range q.strays {
-		if t.gone(id, host) {
+	for _, id := range q.unmatchedPairs {
+		if t.hostLeftPair(id, host) {
 			a.Removed = append(a.Removed, id)
 		}
 	}
@@ -155,9 +155,9 @@ func (t *Term) answer(q *request) {
 	t.Observer.Answered(time.Duration(t.now - q.receipt))
 }
 
-// gone reports whether a host is known to have left a pair. It returns false for an unknown pair, which the
+// hostLeftPair reports whether a host is known to have left a pair. It returns false for an unknown pair, which the
 // witness may have lost in a restore.
-func (t *Term) gone(id pair.ID, h pair.HostID) bool {
+func (t *Term) hostLeftPair(id pair.ID, h pair.HostID) bool {
 	if ps := t.pairs[id]; ps != nil {
 		_, member := ps.record.Member(h)
 		return !member && ps.record.Stage == pair.StageReady

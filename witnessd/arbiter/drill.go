@@ -2,19 +2,19 @@ package arbiter
 
 import "github.com/witnessd/witnessd/witnessd/pair"
 
-// mayDrill refuses a drill that conflicts with a drain or another drill, and otherwise reserves the pair's site
+// reserveDrill refuses a drill that conflicts with a drain or another drill, and otherwise reserves the pair's site
 // until the drill is recorded.
-func (t *Term) mayDrill(ps *pairState) *pair.Refusal {
+func (t *Term) reserveDrill(ps *pairState) *pair.Refusal {
 	if bad := Drained(t.Ledger, ps.record.Primary, ps.record.Mirror); bad != nil {
 		return bad
 	}
 	for _, other := range t.pairs {
-		if other != ps && (other.record.Drill != nil || other.drills) {
+		if other != ps && (other.record.Drill != nil || other.startsDrill) {
 			if bad := ps.record.Clash(*other.record); bad != nil {
 				return bad
 			}
 		}
 	}
-	ps.drills = true
+	ps.startsDrill = true
 	return nil
 }

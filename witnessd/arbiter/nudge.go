@@ -6,8 +6,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// nudge requests a heartbeat on all sessions of a host.
-func (t *Term) nudge(id pair.HostID) {
+// nudgeHost requests a heartbeat on all sessions of a host.
+func (t *Term) nudgeHost(id pair.HostID) {
 	if h := t.hosts[id]; h != nil {
 		for _, s := range h.sessions {
 			s.out.Nudge()
@@ -19,10 +19,10 @@ func (t *Term) nudge(id pair.HostID) {
 // host is pending, or if the host is unreachable: one that returns reports by itself.
 func (t *Term) needsNudge(ps *pairState, id pair.HostID) bool {
 	h := t.hosts[id]
-	if h == nil || h == t.reporter || slices.ContainsFunc(h.sessions, func(s *session) bool { return s.waits > 0 }) {
+	if h == nil || h == t.reporter || slices.ContainsFunc(h.sessions, func(s *session) bool { return s.unconfirmed > 0 }) {
 		return false
 	}
-	return !ps.watch.Seen[ps.member(id)].Heard || ps.watch.Fresh(*ps.record, id, t.now)
+	return !ps.watch.Seen[ps.memberIndex(id)].Heard || ps.watch.Fresh(*ps.record, id, t.now)
 }
 
 // recordsNote reports whether an event is the commit of a note. A note leaves the revision as it is, so only a nudge

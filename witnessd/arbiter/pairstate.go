@@ -15,24 +15,24 @@ import (
 type pairState struct {
 	record *pair.Record // never changed in place: answers share it
 	watch  pair.Watch
-	// decides is when the passage of time alone can next change a decision.
-	decides pair.Instant
-	// appointed is the time of the pair's earliest timer; see timerHeap.
-	appointed pair.Instant
+	// decisionDue is when the passage of time alone can next change a decision.
+	decisionDue pair.Instant
+	// timerAt is the time of the pair's earliest timer; see timerHeap.
+	timerAt   pair.Instant
 	forgotten bool // dropped from the term; timers may still refer to it
 
 	// proposal numbers the pair's proposals, so that a late outcome is not mistaken for the current one.
 	proposal uint64
 	// applied is the index of the last proposal's entry, once it is known to have been applied; else 0.
 	applied uint64
-	// asked is the admin call that is being handled. waiter is the call that waits for the pending change.
-	asked  *inquiry
-	waiter *inquiry
+	// currentCall is the admin call that is being handled. waiter is the call that waits for the pending change.
+	currentCall *adminCall
+	waiter      *adminCall
 	// claimed is the instance that the pending change would add to the pair, if any.
-	claimed place
-	drills  bool // the pending change would start a drill
-	// doubt is when the outcome of the pending change became unknown, or zero.
-	doubt pair.Instant
+	claimed     instanceKey
+	startsDrill bool // the pending change would start a drill
+	// unknownSince is when the outcome of the pending change became unknown, or zero.
+	unknownSince pair.Instant
 	// dropAt is when to notify the pair that its change was dropped. Repeated drops back off, or a bug in the
 	// rules could fill the log at disk speed.
 	dropAt pair.Instant
@@ -43,33 +43,33 @@ type pairState struct {
 
 const (
 	// dropDelay doubles with each consecutive drop, up to maxDropDelay.
-	dropDelay = 25 * time.Millisecond
-	dropLimit = 500 * time.Millisecond
+	dropDelay    = 25 * time.Millisecond
+	maxDropDelay = 500 * time.Millisecond
 )
 
 // newPairState begins to watch a pair whose hosts may take one report interval to report.
 func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
-	ps := &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), appointed: pair.Never}
+	ps := &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never}
 	for i := range ps.changeQuotas {
-		ps.changeQuotas[i] = rate.NewLimiter(rate.Every(changeGap), changeBurst)
+		ps.changeQuotas[i] = rate.NewLimiter(rate.Every(minChangeInterval), changeBurst)
 	}
 	return ps
 }
 
-// enter adds a pair to the term's indexes.
-func (t *Term) enter(ps *pairState) {
+// addPair adds a pair to the term's indexes.
+func (t *Term) addPair(ps *pairState) {
 	t.pairs[ps.record.ID] = ps
 	t.names[ps.record.Name] = ps
-	t.index(ps)
+	t.indexHosts(ps)
 	for _, m := range ps.record.Members {
-		t.claims[place{m.Host, m.Instance}] = ps.record.Name
+		t.claims[instanceKey{m.Host, m.Instance}] = ps.record.Name
 	}
 }
 
-// index adds a pair to its hosts. Entries for hosts without an agent are small and bounded by the number of pairs.
-func (t *Term) index(ps *pairState) {
+// indexHosts adds a pair to its hosts. Entries for hosts without an agent are small and bounded by the number of pairs.
+func (t *Term) indexHosts(ps *pairState) {
 	for _, m := range ps.record.Members {
-		h := t.host(m.Host)
+		h := t.ensureHost(m.Host)
 		if len(h.pairs) == 0 {
 			t.pairedHosts++
 		}
@@ -77,25 +77,25 @@ func (t *Term) index(ps *pairState) {
 	}
 }
 
-// unindex removes a pair from the hosts and instance claims of record r.
-func (t *Term) unindex(ps *pairState, r pair.Record) {
+// unindexHosts removes a pair from the hosts and instance claims of record r.
+func (t *Term) unindexHosts(ps *pairState, r pair.Record) {
 	for _, m := range r.Members {
 		if h := t.hosts[m.Host]; h != nil && len(h.pairs) > 0 {
-			if h.pairs = without(h.pairs, ps); len(h.pairs) == 0 {
+			if h.pairs = withoutPair(h.pairs, ps); len(h.pairs) == 0 {
 				t.pairedHosts--
 			}
 		}
-		delete(t.claims, place{m.Host, m.Instance})
+		delete(t.claims, instanceKey{m.Host, m.Instance})
 	}
 }
 
-// follow applies one ledger change to the record, the indexes and the watch together.
-func (t *Term) follow(c *ledger.Change) {
+// applyChange applies one ledger change to the record, the indexes and the watch together.
+func (t *Term) applyChange(c *ledger.Change) {
 	if c.Body == nil {
-		t.campaigns.look = 0 // a campaign may have started; node changes do not matter here
+		t.campaigns.nextCheck = 0 // a campaign may have started; node changes do not matter here
 		return
 	}
-	t.read()
+	t.updateNow()
 	ps := t.pairs[c.After.ID]
 	switch {
 	case ps == nil && c.After.Stage == pair.StageRemoved:
@@ -109,23 +109,23 @@ func (t *Term) follow(c *ledger.Change) {
 		panic(fmt.Sprintf("arbiter: pair %s goes from revision %v to %v, the term holds %v",
 			c.After.Name, c.Before.Revision, c.After.Revision, ps.record.Revision))
 	default:
-		t.unindex(ps, *ps.record)
-		t.unclaim(ps)
+		t.unindexHosts(ps, *ps.record)
+		t.releaseClaims(ps)
 	}
-	ps.record, ps.drops, ps.dropAt, ps.doubt = new(c.After), 0, 0, 0
+	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
 	if t.held { // an answer may be waiting for this change
-		t.oldest = 0
+		t.oldestMark = 0
 	}
-	t.enter(ps)
+	t.addPair(ps)
 	waiter := ps.waiter
 	ps.waiter = nil
-	t.step(ps, pair.Applied{Before: c.Before, Body: c.Body})
+	t.stepPair(ps, pair.Applied{Before: c.Before, Body: c.Body})
 	if create, ok := c.Body.(pair.Create); ok {
-		waiter = t.created(create.Name)
+		waiter = t.takeCreateCall(create.Name)
 	}
-	waiter.reply(Reply{Live: t.live(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
+	waiter.sendReply(Reply{Live: t.snapshotPair(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
 	if c.After.Stage == pair.StageRemoved {
-		t.letGo(ps)
+		t.forgetPair(ps)
 	}
 }
 
@@ -137,9 +137,9 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// step runs pair.Step and executes its actions. It is the only place where a watch changes. For a confirmed
+// stepPair runs pair.Step and executes its actions. It is the only place where a watch changes. For a confirmed
 // heartbeat it returns the answer.
-func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
+func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	waited := ps.watch.Waiting()
 	actions := t.queue.Step(ps, ps.record, &ps.watch, ev, t.now)
 	if waits := ps.watch.Waiting(); waits != waited {
@@ -150,15 +150,15 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.Answer:
 			answer = a
 		case pair.Propose:
-			t.propose(ps, a)
+			t.proposeCommand(ps, a)
 		case pair.Reply:
-			t.replyTo(ps, a)
+			t.deliverReply(ps, a)
 		case pair.Nudge:
 			if recordsNote(ev) || t.needsNudge(ps, a.Host) {
-				t.nudge(a.Host)
+				t.nudgeHost(a.Host)
 			}
 		case pair.RunFence:
-			t.fence(ps, a)
+			t.startFence(ps, a)
 		default:
 			panic(fmt.Sprintf("arbiter: unknown action %T", action))
 		}
@@ -166,8 +166,8 @@ func (t *Term) step(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	switch ev.(type) {
 	case pair.Confirmed, pair.Ask: // these evaluate only the request, so an expired deadline is still due
 	default:
-		ps.decides = pair.Due(*ps.record, ps.watch, t.now)
-		t.appoint(ps)
+		ps.decisionDue = pair.Due(*ps.record, ps.watch, t.now)
+		t.scheduleTimer(ps)
 	}
 	return answer
 }
@@ -184,7 +184,7 @@ func insertByID(pairs []*pairState, ps *pairState) []*pairState {
 	return append(pairs, ps)
 }
 
-func without(pairs []*pairState, ps *pairState) []*pairState {
+func withoutPair(pairs []*pairState, ps *pairState) []*pairState {
 	var kept []*pairState
 	for _, other := range pairs {
 		if other != ps {

@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// outcome is the result of Log.Propose. The applied change itself arrives through the ledger watch, in log order.
-type outcome struct {
+// proposalOutcome is the result of Log.Propose. The applied change itself arrives through the ledger watch, in log order.
+type proposalOutcome struct {
 	pair     pair.ID
 	campaign string // set instead of pair for a campaign's entry
 	proposal uint64
@@ -19,9 +19,9 @@ type outcome struct {
 	err      error
 }
 
-// propose appends a decision to the log asynchronously, because the disk may be slow. Each pair has at most one
+// proposeCommand appends a decision to the log asynchronously, because the disk may be slow. Each pair has at most one
 // proposal in flight, which its watch marks as pending (rule R3).
-func (t *Term) propose(ps *pairState, p pair.Propose) {
+func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 	c := p.Command
 	c.At = t.Wall()
 	switch b := c.Body.(type) {
@@ -41,7 +41,7 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 		c.Body = b
 	case pair.Promote:
 		if t.hosts[b.To] != t.reporter { // else the answer to this heartbeat waits for the promotion
-			t.nudge(b.To) // its next heartbeat comes while this is recorded
+			t.nudgeHost(b.To) // its next heartbeat comes while this is recorded
 		}
 		// An older node would forget the last cost at a drill's promotion without a toll.
 		if !t.Ledger.Shares() || t.Ledger.Outages() && ps.record.MeasuredByDrill() {
@@ -51,22 +51,22 @@ func (t *Term) propose(ps *pairState, p pair.Propose) {
 	}
 	ps.waiter = nil
 	if p.Token != 0 {
-		ps.waiter = ps.asked
+		ps.waiter = ps.currentCall
 	}
 	ps.proposal++
 	ps.applied = 0
-	t.submit(outcome{pair: c.Pair, proposal: ps.proposal}, ledger.EncodeCommand(c))
+	t.submitEntry(proposalOutcome{pair: c.Pair, proposal: ps.proposal}, ledger.EncodeCommand(c))
 }
 
-// submit proposes an entry and hands its outcome to the loop.
-func (t *Term) submit(out outcome, entry []byte) {
+// submitEntry proposes an entry and hands its outcome to the loop.
+func (t *Term) submitEntry(out proposalOutcome, entry []byte) {
 	t.work.Go(func() {
 		result, err := t.Log.Propose(t.ctx, entry)
 		out.err = err
 		if r, ok := result.(ledger.Result); ok {
 			out.index, out.refusal = r.Index, r.Refusal
 		}
-		t.Observer.Proposed(out.word())
+		t.Observer.Proposed(out.metricLabel())
 		select {
 		case t.outcomes <- out:
 		case <-t.ctx.Done():
@@ -74,7 +74,7 @@ func (t *Term) submit(out outcome, entry []byte) {
 	})
 }
 
-func (out outcome) word() string {
+func (out proposalOutcome) metricLabel() string {
 	switch {
 	case out.err == nil && out.refusal == nil:
 		return "applied"
@@ -87,10 +87,10 @@ func (out outcome) word() string {
 	}
 }
 
-// settle handles a proposal's outcome. If the outcome is unknown, the change stays pending until the ledger
+// handleOutcome handles a proposal's outcome. If the outcome is unknown, the change stays pending until the ledger
 // delivers it or the term ends. Treating it as dropped could grant a lease for a past epoch (rule R3).
-func (t *Term) settle(out outcome) {
-	t.read()
+func (t *Term) handleOutcome(out proposalOutcome) {
+	t.updateNow()
 	if out.campaign != "" {
 		delete(t.campaigns.proposed, out.campaign) // a failed step is decided again
 		return
@@ -98,7 +98,7 @@ func (t *Term) settle(out outcome) {
 	ps := t.pairs[out.pair]
 	switch {
 	case ps == nil && out.create != "":
-		t.settleCreate(out)
+		t.handleCreateOutcome(out)
 		return
 	case ps == nil, ps.proposal != out.proposal:
 		return
@@ -107,33 +107,33 @@ func (t *Term) settle(out outcome) {
 	switch {
 	case out.err == nil && out.refusal == nil:
 		ps.applied = out.index
-		t.overlook(ps)
+		t.dropMissedProposal(ps)
 	case out.err == nil:
 		log.Warn("change refused", "reason", string(out.refusal.Reason), "error", out.refusal)
-		ps.waiter.reply(Reply{}, out.refusal)
-		t.drop(ps)
+		ps.waiter.sendReply(Reply{}, out.refusal)
+		t.dropProposal(ps)
 	case errors.Is(out.err, ErrNotProposed):
 		log.Warn("cannot propose change", "error", out.err)
-		ps.waiter.reply(Reply{}, ErrBusy)
-		t.drop(ps)
+		ps.waiter.sendReply(Reply{}, ErrBusy)
+		t.dropProposal(ps)
 	case t.ctx.Err() == nil:
 		log.Warn("outcome of a change is unknown", "error", out.err)
-		ps.waiter.reply(Reply{}, ErrOutcomeUnknown)
-		ps.doubt = t.now
-		t.appoint(ps)
+		ps.waiter.sendReply(Reply{}, ErrOutcomeUnknown)
+		ps.unknownSince = t.now
+		t.scheduleTimer(ps)
 	}
 }
 
-// drop notifies the pair that its change will never be applied, with backoff after repeated drops.
-func (t *Term) drop(ps *pairState) {
+// dropProposal notifies the pair that its change will never be applied, with backoff after repeated drops.
+func (t *Term) dropProposal(ps *pairState) {
 	ps.waiter = nil
-	t.unclaim(ps)
+	t.releaseClaims(ps)
 	ps.drops++
 	if ps.drops == 1 {
-		t.step(ps, pair.Dropped{})
+		t.stepPair(ps, pair.Dropped{})
 		return
 	}
-	delay := min(dropDelay<<min(ps.drops, 10), dropLimit)
+	delay := min(dropDelay<<min(ps.drops, 10), maxDropDelay)
 	ps.dropAt = t.now.Add(delay)
-	t.appoint(ps)
+	t.scheduleTimer(ps)
 }

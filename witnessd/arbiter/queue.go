@@ -20,9 +20,9 @@ func (t *Term) enqueueArrivals(first *session) {
 
 // runQueue does one batch of the queue's work, so that answers and commits are not held up behind all of it.
 func (t *Term) runQueue() {
-	t.read()
-	for range burst {
-		if !t.queue.RunNext(t.take, func(ps *pairState) { t.step(ps, pair.Admitted{}) }) {
+	t.updateNow()
+	for range batchSize {
+		if !t.queue.RunNext(t.dequeueHeartbeat, func(ps *pairState) { t.stepPair(ps, pair.Admitted{}) }) {
 			return
 		}
 	}

@@ -11,26 +11,26 @@ import (
 const (
 	// refreshRetryInterval is how often an operator's request checks whether the hosts' reports have arrived.
 	refreshRetryInterval = 50 * time.Millisecond
-	// lookRefreshTimeout bounds that wait for a read. A host that has not answered is shown with its report's age.
-	lookRefreshTimeout = 500 * time.Millisecond
+	// readRefreshTimeout bounds that wait for a read. A host that has not answered is shown with its report's age.
+	readRefreshTimeout = 500 * time.Millisecond
 )
 
 // errReportsPending is the reply of a request that waits for reports. It does not leave the package.
 var errReportsPending = errors.New("waiting for the hosts' reports")
 
-// refresh reports whether the pair's reports are current, and asks its hosts for new ones if not.
-func (t *Term) refresh(ps *pairState) bool {
+// refreshReports reports whether the pair's reports are current, and asks its hosts for new ones if not.
+func (t *Term) refreshReports(ps *pairState) bool {
 	if ps.watch.ReportsCurrent(*ps.record, t.now) {
 		return true
 	}
-	t.step(ps, pair.Refresh{})
+	t.stepPair(ps, pair.Refresh{})
 	return false
 }
 
-// askUntilRefreshed repeats a request for as long as it waits for reports.
-func (t *Term) askUntilRefreshed(ctx context.Context, handle func(*inquiry)) (replied, error) {
+// runWithFreshReports repeats a request for as long as it waits for reports.
+func (t *Term) runWithFreshReports(ctx context.Context, handle func(*adminCall)) (adminResult, error) {
 	for {
-		r, err := t.ask(ctx, handle)
+		r, err := t.runConfirmed(ctx, handle)
 		if !errors.Is(err, errReportsPending) {
 			return r, err
 		}

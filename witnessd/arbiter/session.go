@@ -115,15 +115,15 @@ const (
 )
 
 const (
-	// claimTime is how long an unreachable agent keeps its host name against another agent: long enough for any
+	// hostClaimTimeout is how long an unreachable agent keeps its host name against another agent: long enough for any
 	// reconnect, and short enough for a rebuilt host.
-	claimTime = 10 * time.Second
-	// sessionsPerHost allows two sessions through every node.
-	sessionsPerHost = 16
-	// hostsLimit bounds the memory that unknown hosts can use.
-	hostsLimit = 200_000
-	// forgetTime is when a host without a session and without a pair is forgotten.
-	forgetTime = time.Minute
+	hostClaimTimeout = 10 * time.Second
+	// maxSessionsPerHost allows two sessions through every node.
+	maxSessionsPerHost = 16
+	// maxHosts bounds the memory that unknown hosts can use.
+	maxHosts = 200_000
+	// idleHostTimeout is when a host without a session and without a pair is forgotten.
+	idleHostTimeout = time.Minute
 )
 
 // host is the term's state of one host and its agent.
@@ -131,18 +131,20 @@ type host struct {
 	pairs    []*pairState // the pairs that name the host, by id
 	sessions []*session
 	// agent is the active agent: the newest start that has sent a heartbeat. It is zero until then.
-	agent    Agent
-	order    uint64 // of the first session of that start
-	heard    pair.Instant
-	interval time.Duration // announced in the last heartbeat
-	said     []Report      // of the last heartbeat
+	agent         Agent
+	order         uint64 // of the first session of that start
+	lastHeartbeat pair.Instant
+	interval      time.Duration // announced in the last heartbeat
+	lastReports   []Report      // of the last heartbeat
 	// program is the reported state of the host's last campaign program.
 	program        campaign.Program
 	heartbeatQuota *rate.Limiter // see minHeartbeatInterval
 }
 
-// reporting reports whether the host's last heartbeat is recent enough to keep its claim on the name.
-func (h *host) reporting(now pair.Instant) bool { return now.Sub(h.heard) < h.interval+claimTime }
+// isReporting reports whether the host's last heartbeat is recent enough to keep its claim on the name.
+func (h *host) isReporting(now pair.Instant) bool {
+	return now.Sub(h.lastHeartbeat) < h.interval+hostClaimTimeout
+}
 
 // Session is an agent's session in a term.
 type Session interface {
@@ -160,19 +162,19 @@ type session struct {
 	host   *host // nil until it has been admitted
 	closed bool  // refused or left; never admitted again
 
-	mu   sync.Mutex
-	said bool // the session is queued with an unhandled heartbeat
-	last beat // that heartbeat
+	mu     sync.Mutex
+	queued bool              // the session is queued with an unhandled heartbeat
+	latest receivedHeartbeat // that heartbeat
 
 	// Owned by the loop: the number of this session's unconfirmed requests, and the newest of them.
-	waits  int
-	newest *question
+	unconfirmed int
+	newest      *pendingRequest
 }
 
-func (t *Term) host(id pair.HostID) *host {
+func (t *Term) ensureHost(id pair.HostID) *host {
 	h := t.hosts[id]
 	if h == nil {
-		h = &host{heartbeatQuota: rate.NewLimiter(rate.Every(beatGap), beatBurst)}
+		h = &host{heartbeatQuota: rate.NewLimiter(rate.Every(minHeartbeatInterval), heartbeatBurst)}
 		t.hosts[id] = h
 	}
 	return h
@@ -184,10 +186,10 @@ func (t *Term) Join(agent Agent, out Sender) Session {
 	return &session{term: t, agent: agent, out: out}
 }
 
-// admit registers a session with its host on first use, or ends it. It reports whether the session was admitted.
-func (t *Term) admit(s *session) bool {
+// admitSession registers a session with its host on first use, or ends it. It reports whether the session was admitted.
+func (t *Term) admitSession(s *session) bool {
 	if s.host == nil && !s.closed {
-		if bad := t.join(s); bad != nil {
+		if bad := t.registerSession(s); bad != nil {
 			s.closed = true
 			s.out.End(bad)
 		}
@@ -195,71 +197,71 @@ func (t *Term) admit(s *session) bool {
 	return s.host != nil
 }
 
-func (t *Term) join(s *session) *pair.Refusal {
+func (t *Term) registerSession(s *session) *pair.Refusal {
 	h := t.hosts[s.agent.Host]
 	switch {
-	case h == nil && len(t.hosts) >= hostsLimit:
+	case h == nil && len(t.hosts) >= maxHosts:
 		return &pair.Refusal{Reason: ReasonTooManySessions, Detail: "the witness has too many hosts",
 			Do: "stop the agents of hosts that are in no pair"}
 	case h == nil:
-		h = t.host(s.agent.Host)
-	case len(h.sessions) >= sessionsPerHost:
+		h = t.ensureHost(s.agent.Host)
+	case len(h.sessions) >= maxSessionsPerHost:
 		return &pair.Refusal{Reason: ReasonTooManySessions,
 			Detail: fmt.Sprintf("host %s has %d sessions", s.agent.Host, len(h.sessions)), Do: "run only one agent per host"}
 	}
-	if bad := h.claimed(s.agent, t.now); bad != nil {
+	if bad := h.checkClaim(s.agent, t.now); bad != nil {
 		return bad
 	}
-	t.joined++
-	s.order, s.host = t.joined, h
+	t.lastSession++
+	s.order, s.host = t.lastSession, h
 	h.sessions = append(h.sessions, s)
 	return nil
 }
 
-// claimed refuses an agent while another one is active for the host. Otherwise one could report a promise that
+// checkClaim refuses an agent while another one is active for the host. Otherwise one could report a promise that
 // the other does not keep.
-func (h *host) claimed(agent Agent, now pair.Instant) *pair.Refusal {
-	if h.agent.ID == "" || h.agent.ID == agent.ID || !h.reporting(now) {
+func (h *host) checkClaim(agent Agent, now pair.Instant) *pair.Refusal {
+	if h.agent.ID == "" || h.agent.ID == agent.ID || !h.isReporting(now) {
 		return nil
 	}
 	return &pair.Refusal{
 		Reason: ReasonHostClaimed,
 		Detail: fmt.Sprintf("another agent (id %s) is reporting for host %s", h.agent.ID, agent.Host),
 		Do: "give each agent a unique host name, or stop the other agent and wait " +
-			(h.interval + claimTime).String(),
+			(h.interval + hostClaimTimeout).String(),
 	}
 }
 
 // Leave closes the session after the agent has disconnected.
 func (s *session) Leave() {
-	s.term.send(s.term.ctx, func() { s.term.leave(s) })
+	s.term.postToLoop(s.term.ctx, func() { s.term.removeSession(s) })
 }
 
-func (t *Term) leave(s *session) {
+func (t *Term) removeSession(s *session) {
 	s.closed = true
 	if s.host != nil {
 		s.host.sessions = slices.DeleteFunc(s.host.sessions, func(other *session) bool { return other == s })
 	}
 }
 
-// speaks makes the newest start the host's active agent, and reports whether the heartbeat comes from it. Of two
+// activateAgent makes the newest start the host's active agent, and reports whether the heartbeat comes from it. Of two
 // starts, the one whose session joined later is the newer.
-func (t *Term) speaks(h *host, b beat) bool {
+func (t *Term) activateAgent(h *host, b receivedHeartbeat) bool {
 	s := b.session
 	switch {
 	case h.agent.ID == s.agent.ID && h.agent.Start == s.agent.Start:
 		return true
 	case !slices.Contains(h.sessions, s):
 		return false // already ended
-	case h.claimed(s.agent, b.receipt) != nil:
-		t.end(h, h.claimed(s.agent, b.receipt), func(other *session) bool { return other == s })
+	case h.checkClaim(s.agent, b.receipt) != nil:
+		t.endSessions(h, h.checkClaim(s.agent, b.receipt), func(other *session) bool { return other == s })
 		return false
 	case h.agent.ID == s.agent.ID && s.order < h.order:
-		t.end(h, replaced(s.agent.Host), func(other *session) bool { return other == s })
+		t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool { return other == s })
 		return false
 	}
 	h.agent, h.order = s.agent, s.order
-	t.end(h, replaced(s.agent.Host), func(other *session) bool {
+	t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool {
 		return other.order < s.order && (other.agent.ID != s.agent.ID || other.agent.Start != s.agent.Start)
 	})
 	return true
@@ -267,15 +269,15 @@ func (t *Term) speaks(h *host, b beat) bool {
 
 // isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs admits (rule
 // R17). Such an agent does not become active, and ends none of the incumbent's sessions.
-func (t *Term) isRival(h *host, b *beat) bool {
+func (t *Term) isRival(h *host, b *receivedHeartbeat) bool {
 	agent := b.session.agent
 	if agent.Incarnation == "" || agent.Incarnation == h.agent.Incarnation {
 		return false
 	}
 	rival := false
 	for i := range b.Reports {
-		if ps := h.find(agent.Host, &b.Reports[i]); ps != nil {
-			if report := heardAs(b, i, ps.record.ID); pair.Admits(*ps.record, &ps.watch, &report, b.receipt) {
+		if ps := h.findPair(agent.Host, &b.Reports[i]); ps != nil {
+			if report := reportForPair(b, i, ps.record.ID); pair.Admits(*ps.record, &ps.watch, &report, b.receipt) {
 				return false
 			}
 			rival = true
@@ -284,14 +286,14 @@ func (t *Term) isRival(h *host, b *beat) bool {
 	return rival
 }
 
-func replaced(host pair.HostID) *pair.Refusal {
+func replacedRefusal(host pair.HostID) *pair.Refusal {
 	return &pair.Refusal{
 		Reason: ReasonSessionReplaced, Detail: fmt.Sprintf("a newer start of the agent is reporting for host %s", host),
 	}
 }
 
-// end ends the selected sessions of a host.
-func (t *Term) end(h *host, why *pair.Refusal, which func(*session) bool) {
+// endSessions ends the selected sessions of a host.
+func (t *Term) endSessions(h *host, why *pair.Refusal, which func(*session) bool) {
 	h.sessions = slices.DeleteFunc(h.sessions, func(s *session) bool {
 		if !which(s) {
 			return false
@@ -303,10 +305,10 @@ func (t *Term) end(h *host, why *pair.Refusal, which func(*session) bool) {
 	})
 }
 
-// sweep forgets hosts that are in no pair and have no agent.
-func (t *Term) sweep(now pair.Instant) {
+// forgetIdleHosts forgets hosts that are in no pair and have no agent.
+func (t *Term) forgetIdleHosts(now pair.Instant) {
 	for id, h := range t.hosts {
-		if len(h.pairs) == 0 && len(h.sessions) == 0 && now.Sub(h.heard) >= forgetTime {
+		if len(h.pairs) == 0 && len(h.sessions) == 0 && now.Sub(h.lastHeartbeat) >= idleHostTimeout {
 			delete(t.hosts, id)
 		}
 	}

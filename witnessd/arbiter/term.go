@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// lateGap is how soon rate-limited heartbeats are retried.
-	lateGap = pair.Instant(25 * time.Millisecond)
-	// sweepEvery is how often idle hosts are forgotten.
-	sweepEvery = pair.Instant(10 * time.Second)
-	// longestRest limits how long the loop sleeps: Go timers do not count suspend, but the term's clock does.
-	longestRest = pair.Instant(time.Second)
-	// beatRoom fits two sessions for each of 50,000 hosts.
-	beatRoom = 100_000
-	// callRoom bounds queued admin calls and session closures.
-	callRoom = 1024
-	// inquiryRoom bounds the admin calls that wait for confirmation.
-	inquiryRoom = 10_000
-	// burst is how many queue items one loop iteration handles.
-	burst = 256
-	// doubtLimit is how long a term may continue with a change whose outcome is unknown. Raft ends a term when it
+	// throttleRetryDelay is how soon rate-limited heartbeats are retried.
+	throttleRetryDelay = pair.Instant(25 * time.Millisecond)
+	// sweepInterval is how often idle hosts are forgotten.
+	sweepInterval = pair.Instant(10 * time.Second)
+	// maxSleepInterval limits how long the loop sleeps: Go timers do not count suspend, but the term's clock does.
+	maxSleepInterval = pair.Instant(time.Second)
+	// heartbeatQueueSize fits two sessions for each of 50,000 hosts.
+	heartbeatQueueSize = 100_000
+	// callQueueSize bounds queued admin calls and session closures.
+	callQueueSize = 1024
+	// maxAdminCalls bounds the admin calls that wait for confirmation.
+	maxAdminCalls = 10_000
+	// batchSize is how many queue items one loop iteration handles.
+	batchSize = 256
+	// unknownOutcomeTimeout is how long a term may continue with a change whose outcome is unknown. Raft ends a term when it
 	// loses track of an entry, so only a serious fault reaches this limit.
-	doubtLimit = pair.Instant(5 * time.Second)
+	unknownOutcomeTimeout = pair.Instant(5 * time.Second)
 )
 
 // Term is the leader's state during one Raft term. The loop in run owns it; other goroutines use its channels.
@@ -43,7 +43,7 @@ type Term struct {
 
 	arrivals chan *session // with a heartbeat that is not in the queue yet, each once
 	calls    chan func()
-	outcomes chan outcome
+	outcomes chan proposalOutcome
 	watch    *ledger.Watch
 	work     sync.WaitGroup // proposals and fencing commands
 
@@ -51,64 +51,64 @@ type Term struct {
 
 	// now is the latest clock reading. It is taken after the events being handled have arrived, so that no lease
 	// is counted from before its request (rule R1).
-	now      pair.Instant
-	pairs    map[pair.ID]*pairState
-	names    map[string]*pairState
-	hosts    map[pair.HostID]*host
-	claims   map[place]string // pair that has, or is about to have, an instance
-	late     []*session       // deferred by the rate limit
-	reporter *host            // whose heartbeat is being handled; nil: none
-	said     pair.Heard       // reused for each report, to avoid an allocation
-	queue    *workqueue.Queue[*session, *pairState]
+	now         pair.Instant
+	pairs       map[pair.ID]*pairState
+	names       map[string]*pairState
+	hosts       map[pair.HostID]*host
+	claims      map[instanceKey]string // pair that has, or is about to have, an instance
+	throttled   []*session             // deferred by the rate limit
+	reporter    *host                  // whose heartbeat is being handled; nil: none
+	reportEvent pair.Heard             // reused for each report, to avoid an allocation
+	queue       *workqueue.Queue[*session, *pairState]
 	// pairedHosts counts the hosts that are in a pair. It follows from the ledger, so a new leader knows the report
 	// interval that its predecessor has named.
 	pairedHosts     int
 	nextOverloadLog pair.Instant
-	appointments    appointments
-	waiting         []*question
-	oldest          uint64 // lower bound of their marks; saves scanning them in every iteration
+	timers          timerHeap
+	waiting         []*pendingRequest
+	oldestMark      uint64 // lower bound of their marks; saves scanning them in every iteration
 	held            bool   // one of them waits for a change; see waitsForChange
 	urgentMark      uint64 // of the latest urgent one
 	hurriedMark     uint64 // urgentMark at the last call of Log.Hurry
-	// inquiries counts the admin calls among them.
-	inquiries int
-	// overview caches the snapshot of all pairs during one confirmation round.
-	overview []Live
+	// adminCalls counts the admin calls among them.
+	adminCalls int
+	// allPairs caches the snapshot of all pairs during one confirmation round.
+	allPairs []Live
 	// creating holds the calls that wait for a new pair, by its name.
-	creating  map[string]*inquiry
-	campaigns campaigns
-	swept     pair.Instant
-	joined    uint64 // numbers the sessions
-	asked     uint64 // numbers the admin requests
+	creating    map[string]*adminCall
+	campaigns   campaigns
+	swept       pair.Instant
+	lastSession uint64 // numbers the sessions
+	lastToken   uint64 // numbers the admin requests
 }
 
-// place is a database instance on a host; it belongs to one pair at most.
-type place struct {
+// instanceKey is a database instance on a host; it belongs to one pair at most.
+type instanceKey struct {
 	host     pair.HostID
 	instance string
 }
 
-func begin(ctx context.Context, options Options, number pair.Term) *Term {
+func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 	t := &Term{
 		Options: options, number: number, ctx: ctx, done: make(chan struct{}),
-		arrivals: make(chan *session, beatRoom),
-		calls:    make(chan func(), callRoom), outcomes: make(chan outcome),
+		arrivals: make(chan *session, heartbeatQueueSize),
+		calls:    make(chan func(), callQueueSize), outcomes: make(chan proposalOutcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),
-		hosts: make(map[pair.HostID]*host), claims: make(map[place]string),
+		hosts: make(map[pair.HostID]*host), claims: make(map[instanceKey]string),
 		queue:     workqueue.New[*session, *pairState](options.ChangesAtOnce),
-		creating:  make(map[string]*inquiry),
+		creating:  make(map[string]*adminCall),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
 	// Watch before reading, so that no change is missed.
 	t.watch = options.Ledger.Watch(ctx)
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
-	t.read()
+	t.updateNow()
 	interval := reporting.Interval(countHosts(records))
 	for _, r := range records {
 		ps := t.newPairState(r, interval)
-		t.enter(ps)
-		t.appoint(ps)
+		t.addPair(ps)
+		t.scheduleTimer(ps)
 	}
 	return t
 }
@@ -126,8 +126,8 @@ func (t *Term) reportInterval() time.Duration { return reporting.Interval(t.pair
 // Done is closed when the term has ended.
 func (t *Term) Done() <-chan struct{} { return t.done }
 
-// read reads the clock. That is a system call, so it is done once per batch of events.
-func (t *Term) read() { t.now = t.Clock() }
+// updateNow reads the clock. That is a system call, so it is done once per batch of events.
+func (t *Term) updateNow() { t.now = t.Clock() }
 
 func (t *Term) run() error {
 	timer := time.NewTimer(0)
@@ -138,12 +138,12 @@ func (t *Term) run() error {
 	for {
 		// Get the channel before calling Confirmed, so that no confirmation is missed.
 		confirmed := t.confirmChanged()
-		if !t.confirm() {
+		if !t.answerConfirmed() {
 			return nil
 		}
 		// An early timer is harmless, so it is not reset for every heartbeat.
-		if next := t.next(); wakes == 0 || next < wakes {
-			t.read()
+		if next := t.nextWakeup(); wakes == 0 || next < wakes {
+			t.updateNow()
 			timer.Reset(next.Sub(t.now))
 			wakes = next
 		}
@@ -157,21 +157,21 @@ func (t *Term) run() error {
 			return nil
 		case c, ok := <-t.watch.Changes():
 			if !ok {
-				if err := t.lost(); err != nil || t.ctx.Err() != nil {
+				if err := t.handleWatchEnd(); err != nil || t.ctx.Err() != nil {
 					return err
 				}
 				continue
 			}
-			doBatch(c, t.watch.Changes(), t.follow)
+			doBatch(c, t.watch.Changes(), t.applyChange)
 		case s := <-arrivals:
 			t.enqueueArrivals(s)
 			t.runQueue()
 		case <-queued:
 			t.runQueue()
 		case call := <-t.calls:
-			doBatch(call, t.calls, t.call)
+			doBatch(call, t.calls, t.runCall)
 		case out := <-t.outcomes:
-			doBatch(out, t.outcomes, t.settle)
+			doBatch(out, t.outcomes, t.handleOutcome)
 		case <-confirmed:
 		case <-timer.C:
 			wakes = 0
@@ -186,7 +186,7 @@ func (t *Term) run() error {
 // of heartbeats, so a channel served one item at a time would never catch up.
 func doBatch[T any](first T, more <-chan T, do func(T)) {
 	do(first)
-	for range 4 * burst { // one heartbeat can cause changes of several pairs
+	for range 4 * batchSize { // one heartbeat can cause changes of several pairs
 		select {
 		case next, ok := <-more:
 			if !ok {
@@ -199,8 +199,8 @@ func doBatch[T any](first T, more <-chan T, do func(T)) {
 	}
 }
 
-func (t *Term) call(f func()) {
-	t.read()
+func (t *Term) runCall(f func()) {
+	t.updateNow()
 	f()
 }
 
@@ -212,11 +212,11 @@ func (t *Term) confirmChanged() <-chan struct{} {
 	return t.Log.ConfirmChanged()
 }
 
-// lost handles the end of the ledger watch. If the watch only fell behind, the term resyncs and continues.
-func (t *Term) lost() error {
+// handleWatchEnd handles the end of the ledger watch. If the watch only fell behind, the term resyncs and continues.
+func (t *Term) handleWatchEnd() error {
 	switch err := t.watch.Err(); {
 	case errors.Is(err, ledger.ErrLagged):
-		t.readAnew()
+		t.resyncLedger()
 		return nil
 	case !errors.Is(err, context.Canceled) && t.ctx.Err() == nil:
 		return fmt.Errorf("watch the ledger: %w", err)
@@ -230,9 +230,9 @@ func (t *Term) close() {
 	close(t.done)
 }
 
-// send queues a function for the loop, blocking while the queue is full. It returns false if the term or ctx ends
+// postToLoop queues a function for the loop, blocking while the queue is full. It returns false if the term or ctx ends
 // first.
-func (t *Term) send(ctx context.Context, call func()) bool {
+func (t *Term) postToLoop(ctx context.Context, call func()) bool {
 	select {
 	case t.calls <- call:
 		return true

@@ -19,8 +19,8 @@ type adminService struct {
 	*Server
 }
 
-// look returns the leader's view of one pair, or of all pairs if nameOrID is empty.
-func (s *Server) look(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
+// readPairs returns the leader's view of one pair, or of all pairs if nameOrID is empty.
+func (s *Server) readPairs(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
 	o, err := s.term()
 	if err == nil {
 		var all []arbiter.Live
@@ -34,17 +34,17 @@ func (s *Server) look(ctx context.Context, nameOrID string) ([]arbiter.Live, err
 	return nil, s.failure(err, nameOrID)
 }
 
-// order is an API request that changes a pair.
-type order interface {
+// changeRequest is an API request that changes a pair.
+type changeRequest interface {
 	GetPair() string
 	GetBy() string
 	GetExpectedRevision() uint64
 }
 
-// ask passes an admin request to the arbiter and waits for the result. read is the record on which the request is
+// submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request is
 // based; if it is zero, the expected revision in req applies.
-func (s *Server) ask(
-	ctx context.Context, req order, read pair.Record, wish pair.Wish,
+func (s *Server) submitChange(
+	ctx context.Context, req changeRequest, read pair.Record, wish pair.Wish,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
 	a := arbiter.Ask{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
 		Limits: callerOf(ctx).who.Labels}
@@ -58,7 +58,7 @@ func (s *Server) ask(
 	if m, ok := req.(interface{ GetReason() string }); ok {
 		reason = m.GetReason()
 	}
-	if err := s.checkWords(req.GetBy(), reason); err != nil {
+	if err := s.checkByAndReason(req.GetBy(), reason); err != nil {
 		return nil, "", err
 	}
 	t, err := s.term()
@@ -67,15 +67,15 @@ func (s *Server) ask(
 	}
 	reply, err := t.Ask(ctx, a)
 	if reply.BasedOn != 0 {
-		askedOf(ctx).basedOn = reply.BasedOn
+		auditedCallOf(ctx).basedOn = reply.BasedOn
 	}
 	if err != nil {
 		return nil, "", s.failure(err, req.GetPair())
 	}
-	return s.shown(reply.Live, s.asOf(false)), reply.Procedure, nil
+	return s.pairMessage(reply.Live, s.asOf(false)), reply.Procedure, nil
 }
 
-func (s *Server) checkWords(by, reason string) error {
+func (s *Server) checkByAndReason(by, reason string) error {
 	for what, word := range map[string]string{"by": by, "reason": reason} {
 		if bad := checkLength(what, word, maxText); bad != nil {
 			return s.refused(bad, "")
@@ -88,7 +88,7 @@ func (s *Server) checkWords(by, reason string) error {
 func (a adminService) CreatePair(
 	ctx context.Context, req *witnessv1.CreatePairRequest,
 ) (*witnessv1.CreatePairResponse, error) {
-	if err := a.checkWords(req.GetBy(), ""); err != nil {
+	if err := a.checkByAndReason(req.GetBy(), ""); err != nil {
 		return nil, err
 	}
 	members, bad := toMembers(req.GetMembers())
@@ -97,7 +97,7 @@ func (a adminService) CreatePair(
 	}
 	policy, bad := toPolicy(pair.DefaultPolicy(), req.GetPolicy())
 	if bad == nil {
-		bad = a.policyTooOld(policy)
+		bad = a.checkPolicySupport(policy)
 	}
 	if bad != nil {
 		return nil, a.refused(bad, req.GetName())
@@ -119,7 +119,7 @@ func (a adminService) CreatePair(
 		return nil, a.failure(err, req.GetName())
 	}
 	return &witnessv1.CreatePairResponse{
-		Pair: a.arrivals(ctx, a.shown(reply.Live, a.asOf(false))), Created: reply.Created,
+		Pair: a.addArrivals(ctx, a.pairMessage(reply.Live, a.asOf(false))), Created: reply.Created,
 	}, nil
 }
 
@@ -130,15 +130,15 @@ func (a adminService) GetPair(ctx context.Context, req *witnessv1.GetPairRequest
 		if !ok {
 			return nil, a.failure(arbiter.ErrUnknownPair, req.GetPair())
 		}
-		m := a.recordedPair(r)
+		m := a.stalePairMessage(r)
 		m.AsOf = a.asOf(true)
 		return a.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: m})
 	}
-	one, err := a.one(ctx, req.GetPair())
+	live, err := a.readPair(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	return a.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: a.arrivals(ctx, a.shown(one, a.asOf(false)))})
+	return a.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: a.addArrivals(ctx, a.pairMessage(live, a.asOf(false)))})
 }
 
 // withWitness adds the witness's status if it was requested: even an armed pair cannot fail over without a quorum.
@@ -151,11 +151,11 @@ func (a adminService) withWitness(
 	return m, err
 }
 
-func (s *Server) one(ctx context.Context, nameOrID string) (arbiter.Live, error) {
+func (s *Server) readPair(ctx context.Context, nameOrID string) (arbiter.Live, error) {
 	if nameOrID == "" {
 		return arbiter.Live{}, s.refused(badRequest("", "no pair was specified"), "")
 	}
-	all, err := s.look(ctx, nameOrID)
+	all, err := s.readPairs(ctx, nameOrID)
 	if err != nil {
 		return arbiter.Live{}, err
 	}
@@ -185,35 +185,35 @@ func (a adminService) ListPairs(
 			if !a.mayTouch(callerOf(ctx), r.ID) {
 				continue
 			}
-			m.Pairs = append(m.Pairs, a.recordedPair(r))
+			m.Pairs = append(m.Pairs, a.stalePairMessage(r))
 		}
 		return m, nil
 	}
-	all, err := a.look(ctx, "")
+	all, err := a.readPairs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	done, err := a.overview(ctx, "")
+	done, err := a.acquireListSlot(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	m.AsOf = a.asOf(false)
-	for _, l := range a.visible(ctx, all) {
-		m.Pairs = append(m.Pairs, a.shown(l, nil))
+	for _, l := range a.visiblePairs(ctx, all) {
+		m.Pairs = append(m.Pairs, a.pairMessage(l, nil))
 	}
 	return m, nil
 }
 
 // Pairs returns all pairs as ListPairs shows them, converted lazily. It fails if this node is not the leader.
 func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
-	all, err := s.look(ctx, "")
+	all, err := s.readPairs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	return func(yield func(*witnessv1.Pair) bool) {
 		for i := range all {
-			if !yield(s.shown(all[i], nil)) {
+			if !yield(s.pairMessage(all[i], nil)) {
 				return
 			}
 		}
@@ -224,13 +224,13 @@ func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 func (a adminService) ExplainPair(
 	ctx context.Context, req *witnessv1.ExplainPairRequest,
 ) (*witnessv1.ExplainPairResponse, error) {
-	one, err := a.one(ctx, req.GetPair())
+	live, err := a.readPair(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	m := &witnessv1.ExplainPairResponse{Pair: a.arrivals(ctx, a.shown(one, a.asOf(false)))}
-	for _, v := range pair.Explain(one.Record, one.Watch, one.Now) {
-		m.Verdicts = append(m.Verdicts, fromVerdict(a.explainDrain(one.Record, v)))
+	m := &witnessv1.ExplainPairResponse{Pair: a.addArrivals(ctx, a.pairMessage(live, a.asOf(false)))}
+	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
+		m.Verdicts = append(m.Verdicts, fromVerdict(a.explainDrain(live.Record, v)))
 	}
 	return m, nil
 }
@@ -239,7 +239,7 @@ func (a adminService) ExplainPair(
 func (a adminService) Switchover(
 	ctx context.Context, req *witnessv1.SwitchoverRequest,
 ) (*witnessv1.SwitchoverResponse, error) {
-	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishSwitchover{
+	m, procedure, err := a.submitChange(ctx, req, pair.Record{}, pair.WishSwitchover{
 		Target: pair.HostID(req.GetTarget()), By: req.GetBy(), Reason: req.GetReason(),
 		AcceptWarnings: req.GetAcceptWarnings(),
 	})
@@ -258,7 +258,7 @@ func (a adminService) ForceFailover(
 			Detail: "a forced failover must specify the current epoch",
 			Do:     "get the pair and pass its epoch as the expected epoch"}, req.GetPair())
 	}
-	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishForce{
+	m, procedure, err := a.submitChange(ctx, req, pair.Record{}, pair.WishForce{
 		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
 		By: req.GetBy(), Reason: req.GetReason(),
 	})
@@ -275,7 +275,7 @@ func (a adminService) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*
 		return nil, a.refused(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "use manual or observe, or resume",
 			Detail: "a pair can only be paused in mode manual or observe"}, req.GetPair())
 	}
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
 		Mode: mode, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
 	}})
 	if err != nil {
@@ -286,7 +286,7 @@ func (a adminService) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*
 
 // Resume turns automatic failover back on.
 func (a adminService) Resume(ctx context.Context, req *witnessv1.ResumeRequest) (*witnessv1.ResumeResponse, error) {
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
 		Mode: pair.ModeAutomatic, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
 	}})
 	if err != nil {
@@ -299,10 +299,10 @@ func (a adminService) Resume(ctx context.Context, req *witnessv1.ResumeRequest) 
 func (a adminService) SetPolicy(
 	ctx context.Context, req *witnessv1.SetPolicyRequest,
 ) (*witnessv1.SetPolicyResponse, error) {
-	m, err := a.adjust(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
+	m, err := a.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
 		policy, bad := toPolicy(r.Policy, req.GetPolicy())
 		if bad == nil {
-			bad = a.policyTooOld(policy)
+			bad = a.checkPolicySupport(policy)
 		}
 		return pair.SetPolicy{Policy: policy, By: req.GetBy()}, bad
 	})
@@ -312,35 +312,35 @@ func (a adminService) SetPolicy(
 	return &witnessv1.SetPolicyResponse{Pair: m}, nil
 }
 
-// tries limits how often an update is retried after a concurrent change.
-const tries = 5
+// maxUpdateAttempts limits how often an update is retried after a concurrent change.
+const maxUpdateAttempts = 5
 
-// adjust does a read-modify-write of a pair's record. The command is bound to the record that was read; otherwise
+// updateRecord does a read-modify-write of a pair's record. The command is bound to the record that was read; otherwise
 // it could overwrite a concurrent change, or a new pair with the same name.
-func (s *Server) adjust(
-	ctx context.Context, req order, decide func(pair.Record) (pair.Body, *pair.Refusal),
+func (s *Server) updateRecord(
+	ctx context.Context, req changeRequest, decide func(pair.Record) (pair.Body, *pair.Refusal),
 ) (*witnessv1.Pair, error) {
 	name, expected := req.GetPair(), pair.Revision(req.GetExpectedRevision())
-	for range tries {
-		one, err := s.one(ctx, name)
+	for range maxUpdateAttempts {
+		live, err := s.readPair(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		if expected != 0 && expected != one.Record.Revision {
-			return nil, s.refused(pair.StaleRevision(one.Record, expected), name)
+		if expected != 0 && expected != live.Record.Revision {
+			return nil, s.refused(pair.StaleRevision(live.Record, expected), name)
 		}
-		body, bad := decide(one.Record)
+		body, bad := decide(live.Record)
 		if bad != nil {
 			return nil, s.refused(bad, name)
 		}
-		m, _, err := s.ask(ctx, req, one.Record, pair.WishCommand{Body: body})
+		m, _, err := s.submitChange(ctx, req, live.Record, pair.WishCommand{Body: body})
 		if err == nil {
 			return m, nil
 		}
 		// Retry if the revision has changed or the pair was removed after the read. If the pair was already removed
 		// when it was read, a retry would give the same result.
 		r := reasonOf(err)
-		if r != pair.ReasonStaleRevision && (r != pair.ReasonRemoved || one.Record.Stage == pair.StageRemoved) {
+		if r != pair.ReasonStaleRevision && (r != pair.ReasonRemoved || live.Record.Stage == pair.StageRemoved) {
 			return nil, err
 		}
 	}
@@ -359,20 +359,20 @@ func (a adminService) ReplaceMirror(
 	if bad != nil {
 		return nil, a.refused(bad, req.GetPair())
 	}
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishCommand{
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishCommand{
 		Body: pair.ReplaceMirror{Member: member, By: req.GetBy()},
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &witnessv1.ReplaceMirrorResponse{Pair: a.arrivals(ctx, m)}, nil
+	return &witnessv1.ReplaceMirrorResponse{Pair: a.addArrivals(ctx, m)}, nil
 }
 
 // RemovePair stops managing a pair.
 func (a adminService) RemovePair(
 	ctx context.Context, req *witnessv1.RemovePairRequest,
 ) (*witnessv1.RemovePairResponse, error) {
-	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishRemove{
+	m, procedure, err := a.submitChange(ctx, req, pair.Record{}, pair.WishRemove{
 		HostOff: pair.HostID(req.GetHostOff()), By: req.GetBy(), Reason: req.GetReason(),
 	})
 	if err != nil {
@@ -385,7 +385,7 @@ func (a adminService) RemovePair(
 func (a adminService) AdoptPair(
 	ctx context.Context, req *witnessv1.AdoptPairRequest,
 ) (*witnessv1.AdoptPairResponse, error) {
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishSpeak{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishSpeak{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
 	if err != nil {
 		return nil, err
 	}
@@ -401,7 +401,7 @@ func (a adminService) ListEvents(
 			return nil, a.failure(err, "")
 		}
 	}
-	filter, err := a.filter(ctx, req.GetPair())
+	filter, err := a.eventFilter(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
@@ -415,21 +415,21 @@ func (a adminService) ListEvents(
 	for _, e := range a.ledger.Events(filter) {
 		m.Events = append(m.Events, fromEvent(e))
 	}
-	m.Oldest, m.Newest = a.bounds()
+	m.Oldest, m.Newest = a.eventRange()
 	return m, nil
 }
 
-// filter selects the events of a pair by id or name, including the last name of a removed pair. Pairs that the
+// eventFilter selects the events of a pair by id or name, including the last name of a removed pair. Pairs that the
 // caller may not see are reported as unknown.
-func (s *Server) filter(ctx context.Context, nameOrID string) (ledger.EventFilter, error) {
-	its := s.among(ctx)
+func (s *Server) eventFilter(ctx context.Context, nameOrID string) (ledger.EventFilter, error) {
+	visible := s.visiblePairIDs(ctx)
 	if nameOrID == "" {
-		return ledger.EventFilter{Among: its}, nil
+		return ledger.EventFilter{Among: visible}, nil
 	}
-	if r, ok := s.recorded(nameOrID); ok && (its == nil || its[r.ID]) {
+	if r, ok := s.recorded(nameOrID); ok && (visible == nil || visible[r.ID]) {
 		return ledger.EventFilter{Pair: r.ID}, nil
 	}
-	for _, e := range slices.Backward(s.ledger.Events(ledger.EventFilter{Among: its})) {
+	for _, e := range slices.Backward(s.ledger.Events(ledger.EventFilter{Among: visible})) {
 		// A call that named an unknown pair leaves an event with a name but no pair id.
 		if e.Fact.PairName == nameOrID && e.Fact.Pair != "" {
 			return ledger.EventFilter{Pair: e.Fact.Pair}, nil
@@ -438,8 +438,8 @@ func (s *Server) filter(ctx context.Context, nameOrID string) (ledger.EventFilte
 	return ledger.EventFilter{}, s.failure(arbiter.ErrUnknownPair, nameOrID)
 }
 
-// bounds returns the sequence numbers of the oldest and newest retained events.
-func (s *Server) bounds() (oldest, newest uint64) {
+// eventRange returns the sequence numbers of the oldest and newest retained events.
+func (s *Server) eventRange() (oldest, newest uint64) {
 	for _, e := range s.ledger.Events(ledger.EventFilter{Limit: 1}) {
 		oldest = e.Sequence
 	}

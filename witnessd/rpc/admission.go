@@ -11,15 +11,15 @@ import (
 
 // Limits on connections and calls. A peer that reaches a limit is rejected without affecting other peers.
 const (
-	shakesFromOne  = 256              // high, because all agents may connect through one load balancer
-	shakesAtOnce   = 1024             // in progress, from all addresses
-	strangers      = 1024             // connections without a certificate
-	callsOfOne     = 128              // concurrent, across all of the user's connections
-	shakeTime      = 10 * time.Second // hosts are slow right after boot
-	greetTime      = 3 * time.Second  // for the HTTP/2 preface; a stopping node waits this long
-	chance         = time.Second      // enough for a thousand agents that connect at once
-	idleTime       = 5 * time.Minute
-	maxHeaderBytes = 16 << 10
+	maxHandshakesPerAddress = 256              // high, because all agents may connect through one load balancer
+	maxHandshakes           = 1024             // in progress, from all addresses
+	maxAnonymousConns       = 1024             // connections without a certificate
+	maxCallsPerUser         = 128              // concurrent, across all of the user's connections
+	handshakeTimeout        = 10 * time.Second // hosts are slow right after boot
+	prefaceTimeout          = 3 * time.Second  // for the HTTP/2 preface; a stopping node waits this long
+	handshakeEvictionDelay  = time.Second      // enough for a thousand agents that connect at once
+	idleTimeout             = 5 * time.Minute
+	maxHeaderBytes          = 16 << 10
 )
 
 // Values of the reason label of witnessd_turned_away_total, in addition to those of package admission.
@@ -47,14 +47,14 @@ func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 	return admission.Listen(l, admission.Options{
 		Identity: s.identity, Protocols: []string{identity.HTTP2}, Turned: s.turned, Log: s.log,
 		Limits: admission.Limits{
-			Shake: shakeTime, Chance: chance, ShakesOfOne: shakesFromOne, Shakes: shakesAtOnce, Strangers: strangers,
-			OpenOf: func(who identity.Identity) int { return allowed(who.Kind).conns },
+			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes, Strangers: maxAnonymousConns,
+			OpenOf: func(who identity.Identity) int { return limitsFor(who.Kind).conns },
 		},
 	})
 }
 
-// distribute hands each connection to the gRPC server for its kind of peer, until Stop.
-func (s *Server) distribute(d *admission.Listener) error {
+// dispatchConns hands each connection to the gRPC server for its kind of peer, until Stop.
+func (s *Server) dispatchConns(d *admission.Listener) error {
 	for {
 		conn, err := d.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -71,7 +71,7 @@ func (s *Server) distribute(d *admission.Listener) error {
 			continue
 		}
 		g, ok := conn.(*admission.Conn)
-		if !ok || !s.servers[g.Info.Peer.Kind].enter(g) {
+		if !ok || !s.servers[g.Info.Peer.Kind].offerConn(g) {
 			_ = conn.Close()
 		}
 	}

@@ -60,7 +60,7 @@ func newHouse(t *testing.T) *house {
 	t.Cleanup(func() {
 		begun := time.Now()
 		s.Stop() // also with guests that have said nothing since their handshake
-		if took := time.Since(begun); took > greetTime+2*patience {
+		if took := time.Since(begun); took > prefaceTimeout+2*patience {
 			t.Errorf("stopped after %v", took)
 		}
 		if err := <-served; err != nil {
@@ -98,7 +98,7 @@ func (h *house) count(why string) int {
 // counts waits until so many have been turned away: the node counts after it has told them, and may give them time.
 func (h *house) counts(why string, least int) {
 	h.t.Helper()
-	for end := time.Now().Add(2 * shakeTime); h.count(why) < least; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(2 * handshakeTimeout); h.count(why) < least; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			h.t.Errorf("%d turned away as %q, want %d", h.count(why), why, least)
 			return
@@ -128,7 +128,7 @@ func TestAbuse(t *testing.T) {
 
 	t.Run("half-open connections and a slow handshake", func(t *testing.T) {
 		var all []net.Conn
-		for i := range shakesFromOne + 40 {
+		for i := range maxHandshakesPerAddress + 40 {
 			c, err := net.Dial("tcp", h.address)
 			if err != nil {
 				t.Fatal(err)
@@ -138,7 +138,7 @@ func TestAbuse(t *testing.T) {
 				_, _ = c.Write([]byte{0x16, 3, 1}) // the beginning of a hello, and no more
 			}
 		}
-		_ = all[0].SetReadDeadline(time.Now().Add(2 * shakeTime))
+		_ = all[0].SetReadDeadline(time.Now().Add(2 * handshakeTimeout))
 		if _, err := all[0].Read(make([]byte, 64)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("a handshake that does not go on: %v", err)
 		}
@@ -149,7 +149,7 @@ func TestAbuse(t *testing.T) {
 	t.Run("a certificate on many connections", func(t *testing.T) {
 		who := h.Keeper(identity.Host, "db1")
 		var refused int
-		for range allowed(identity.Host).conns + 10 {
+		for range limitsFor(identity.Host).conns + 10 {
 			raw, err := net.Dial("tcp", h.address)
 			if err != nil {
 				t.Fatal(err)
@@ -202,7 +202,7 @@ func TestAbuse(t *testing.T) {
 		h.counts(admission.Message, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
-		opened, calls := 0, int(allowed(identity.Host).calls)
+		opened, calls := 0, int(limitsFor(identity.Host).calls)
 		for range calls + 20 {
 			if _, err := witnessv1.NewAgentServiceClient(c).Session(ctx); err == nil {
 				opened++
@@ -297,9 +297,9 @@ func TestAbuse(t *testing.T) {
 	t.Run("a user with too many calls", func(t *testing.T) {
 		who := h.viewer("dashboard")
 		var last error
-		for range callsOfOne/int(allowed(identity.User).calls) + 1 {
+		for range maxCallsPerUser/int(limitsFor(identity.User).calls) + 1 {
 			c := h.dial(who.Dialer(identity.Only(identity.Node)))
-			for range allowed(identity.User).calls {
+			for range limitsFor(identity.User).calls {
 				if last != nil {
 					break
 				}
@@ -311,7 +311,7 @@ func TestAbuse(t *testing.T) {
 			}
 		}
 		if reasonOf(last) != reasonTooManyCalls || h.count(admission.Calls) == 0 {
-			t.Errorf("after %d calls: %v", callsOfOne, last)
+			t.Errorf("after %d calls: %v", maxCallsPerUser, last)
 		}
 		h.works("after many calls", good)
 	})

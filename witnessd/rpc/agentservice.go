@@ -33,27 +33,27 @@ func (a agentService) Session(stream agentStream) error {
 		return err
 	}
 	if first.GetHello() == nil {
-		return a.refuse(stream.Context(), badRequest("", "the first message of a session must be a hello"))
+		return a.refuseSession(stream.Context(), badRequest("", "the first message of a session must be a hello"))
 	}
 	agent, bad := toAgent(first.GetHello())
 	if bad != nil {
-		return a.refuse(stream.Context(), bad)
+		return a.refuseSession(stream.Context(), bad)
 	}
 	if c := callerOf(stream.Context()); c.proven && c.who.Name != string(agent.Host) {
 		return a.refused(a.denied(stream.Context(), c, witnessv1.AgentService_Session_FullMethodName,
 			c.who.String()+" cannot report for host "+string(agent.Host)), "")
 	}
 	agent.Address, _, _ = net.SplitHostPort(callerOf(stream.Context()).from) // empty if it is not known
-	s, bad := a.sessions.admit(agent)
+	s, bad := a.sessions.addSession(agent)
 	if bad != nil {
-		return a.refuse(stream.Context(), bad)
+		return a.refuseSession(stream.Context(), bad)
 	}
-	defer a.sessions.dismiss(s)
+	defer a.sessions.removeSession(s)
 	// Returning closes the stream, which unblocks the receiver.
 	a.work.Go((&receiver{Server: a.Server, stream: stream, session: s}).run)
-	err = a.send(stream, s)
+	err = a.runSender(stream, s)
 	if why, ok := errors.AsType[*pair.Refusal](err); ok {
-		return a.refuse(stream.Context(), why)
+		return a.refuseSession(stream.Context(), why)
 	}
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -61,8 +61,8 @@ func (a agentService) Session(stream agentStream) error {
 	return err
 }
 
-// welcome builds the message that names this node, the leader and all nodes.
-func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
+// newWelcome builds the message that names this node, the leader and all nodes.
+func (a agentService) newWelcome(s *session) *witnessv1.SessionResponse {
 	s.leader, s.nodes = a.group.Leader(), a.namedNodes(a.group.Status())
 	latest := a.latestAnswer.Load()
 	m := &witnessv1.Welcome{
@@ -75,27 +75,27 @@ func (a agentService) welcome(s *session) *witnessv1.SessionResponse {
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{Welcome: m}}
 }
 
-// send sends a session's outbox to the agent until the session ends, and returns the reason.
-func (a agentService) send(stream agentStream, s *session) error {
-	err := stream.Send(a.welcome(s))
+// runSender sends a session's outbox to the agent until the session ends, and returns the reason.
+func (a agentService) runSender(stream agentStream, s *session) error {
+	err := stream.Send(a.newWelcome(s))
 	for err == nil {
 		<-s.ready
-		m := s.take()
-		err = cmp.Or(m.end, a.deliver(stream, s, m))
+		m := s.takeOutbox()
+		err = cmp.Or(m.end, a.sendOutbox(stream, s, m))
 	}
 	return err
 }
 
-func (a agentService) deliver(stream agentStream, s *session, m mail) error {
+func (a agentService) sendOutbox(stream agentStream, s *session, m outbox) error {
 	for _, answer := range m.answers {
-		message := &witnessv1.SessionResponse_Answer{Answer: answer.message(s.agent.Host)}
+		message := &witnessv1.SessionResponse_Answer{Answer: answer.toMessage(s.agent.Host)}
 		a.latestAnswer.Store(message.Answer)
 		if err := stream.Send(&witnessv1.SessionResponse{Message: message}); err != nil {
 			return err
 		}
 	}
 	if m.welcome && !slices.Equal(s.nodes, a.namedNodes(a.group.Status())) {
-		if err := stream.Send(a.welcome(s)); err != nil {
+		if err := stream.Send(a.newWelcome(s)); err != nil {
 			return err
 		}
 	}
@@ -103,7 +103,7 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 		return nil
 	}
 	if leader := a.group.Leader(); leader != "" && leader != s.leader {
-		if err := stream.Send(a.welcome(s)); err != nil {
+		if err := stream.Send(a.newWelcome(s)); err != nil {
 			return err
 		}
 	}
@@ -111,8 +111,8 @@ func (a agentService) deliver(stream agentStream, s *session, m mail) error {
 	return stream.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{Nudge: nudge}})
 }
 
-// refuse returns the error that ends a session. It logs the agent if a limit was the cause.
-func (a agentService) refuse(ctx context.Context, why *pair.Refusal) error {
+// refuseSession returns the error that ends a session. It logs the agent if a limit was the cause.
+func (a agentService) refuseSession(ctx context.Context, why *pair.Refusal) error {
 	if turnedBy(why.Reason) != "" {
 		a.logRefusal(ctx, callerOf(ctx), witnessv1.AgentService_Session_FullMethodName, why.Error())
 	}

@@ -22,8 +22,8 @@ const (
 	reasonHostUnknown pair.Reason = "HOST_UNKNOWN" // the name may be misspelled
 )
 
-// acquaintance is the witness's evidence that a host exists.
-type acquaintance struct {
+// knownHost is the witness's evidence that a host exists.
+type knownHost struct {
 	present   bool    // its agent has a session
 	pair      pair.ID // a pair that it has reported for; empty if none
 	name      string  // of that pair
@@ -31,18 +31,18 @@ type acquaintance struct {
 	token     int64   // when its token expires, in Unix milliseconds
 }
 
-// acquaintances caches all known hosts by name. Collecting them takes time proportional to the fleet, and
+// hostCache caches all known hosts by name. Collecting them takes time proportional to the fleet, and
 // creating thousands of pairs would do it for each. A result is therefore reused for ten times as long as it took
 // to compute.
-type acquaintances struct {
+type hostCache struct {
 	mu    sync.Mutex
-	known map[string]*acquaintance // immutable
-	until time.Duration            // expiry, as node uptime
+	known map[string]*knownHost // immutable
+	until time.Duration         // expiry, as node uptime
 }
 
-func (a *acquaintances) look(
-	uptime func() time.Duration, search func() map[string]*acquaintance,
-) map[string]*acquaintance {
+func (a *hostCache) getOrLoad(
+	uptime func() time.Duration, search func() map[string]*knownHost,
+) map[string]*knownHost {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if begun := uptime(); a.known == nil || begun >= a.until {
@@ -53,31 +53,31 @@ func (a *acquaintances) look(
 	return a.known
 }
 
-// arrivals adds a diagnosis for each host that has never reported for the pair. Without it, an operator would
+// addArrivals adds a diagnosis for each host that has never reported for the pair. Without it, an operator would
 // wait forever for a misspelled host.
-func (s *Server) arrivals(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
-	var known map[string]*acquaintance
+func (s *Server) addArrivals(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
+	var known map[string]*knownHost
 	for _, m := range p.GetMembers() {
 		i := slices.IndexFunc(p.GetHosts(), func(h *witnessv1.HostState) bool { return h.GetHost() == m.GetHost() })
 		if i < 0 || m.GetEngine() != "" || p.GetStage() == witnessv1.Stage_STAGE_REMOVED {
 			continue // removed, or announced
 		}
 		if known == nil {
-			known = s.known.look(s.uptime, func() map[string]*acquaintance { return s.acquaintances(ctx) })
+			known = s.hosts.getOrLoad(s.uptime, func() map[string]*knownHost { return s.collectKnownHosts(ctx) })
 		}
-		a := s.arrival(ctx, p, m.GetHost(), known[m.GetHost()])
+		a := s.describeArrival(ctx, p, m.GetHost(), known[m.GetHost()])
 		switch {
 		case len(callerOf(ctx).who.Labels) > 0:
 			a.TokenExpires = nil // users limited by labels must not learn about other pairs' hosts
 		case a.GetReason() == string(reasonHostUnknown):
-			a.Similar = similar(m.GetHost(), known)
+			a.Similar = similarNames(m.GetHost(), known)
 		}
 		p.GetHosts()[i].Arrival = a
 	}
 	return p
 }
 
-func (s *Server) arrival(ctx context.Context, p *witnessv1.Pair, host string, a *acquaintance) *witnessv1.Arrival {
+func (s *Server) describeArrival(ctx context.Context, p *witnessv1.Pair, host string, a *knownHost) *witnessv1.Arrival {
 	if a == nil {
 		again := "witnessctl pair remove " + p.GetName() + ", and create it again"
 		if p.GetStage() != witnessv1.Stage_STAGE_FORMING {
@@ -110,11 +110,11 @@ func (s *Server) arrival(ctx context.Context, p *witnessv1.Pair, host string, a 
 	return m
 }
 
-func (s *Server) acquaintances(ctx context.Context) map[string]*acquaintance {
-	known := map[string]*acquaintance{}
-	of := func(host string) *acquaintance {
+func (s *Server) collectKnownHosts(ctx context.Context) map[string]*knownHost {
+	known := map[string]*knownHost{}
+	of := func(host string) *knownHost {
 		if known[host] == nil {
-			known[host] = &acquaintance{}
+			known[host] = &knownHost{}
 		}
 		return known[host]
 	}
@@ -138,15 +138,15 @@ func (s *Server) acquaintances(ctx context.Context) map[string]*acquaintance {
 		}
 	}
 	for _, e := range s.ledger.Events(ledger.EventFilter{}) {
-		if host := certifiedBy(e); host != "" {
+		if host := certifiedHost(e); host != "" {
 			of(host).certified = e.At
 		}
 	}
 	return known
 }
 
-// certifiedBy returns the host to which an event records issuing a certificate, or "".
-func certifiedBy(e ledger.Event) string {
+// certifiedHost returns the host to which an event records issuing a certificate, or "".
+func certifiedHost(e ledger.Event) string {
 	if e.Asked.Outcome != ledger.OutcomeOK {
 		return ""
 	}
@@ -165,11 +165,11 @@ func certifiedBy(e ledger.Event) string {
 	}
 }
 
-// manySimilar limits the number of suggested host names.
-const manySimilar = 3
+// maxSuggestions limits the number of suggested host names.
+const maxSuggestions = 3
 
-// similar returns the known hosts whose names resemble name, closest first.
-func similar(name string, known map[string]*acquaintance) []string {
+// similarNames returns the known hosts whose names resemble name, closest first.
+func similarNames(name string, known map[string]*knownHost) []string {
 	likeness := map[string]int{}
 	for host := range known {
 		a, b := strings.ToLower(name), strings.ToLower(host)
@@ -188,5 +188,5 @@ func similar(name string, known map[string]*acquaintance) []string {
 	slices.SortFunc(names, func(a, b string) int {
 		return cmp.Or(cmp.Compare(likeness[a], likeness[b]), cmp.Compare(a, b))
 	})
-	return names[:min(len(names), manySimilar)]
+	return names[:min(len(names), maxSuggestions)]
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// asked is a call on the leader, with the details that its audit record needs.
-type asked struct {
+// auditedCall is a call on the leader, with the details that its audit record needs.
+type auditedCall struct {
 	method   string
 	req      any
 	pair     pair.ID // resolved on arrival, because the call may remove the pair
@@ -29,25 +29,25 @@ type asked struct {
 	recorded bool
 }
 
-type askedKey struct{}
+type auditedCallKey struct{}
 
-func (s *Server) asks(ctx context.Context, method string, req any) (context.Context, *asked) {
+func (s *Server) startAudit(ctx context.Context, method string, req any) (context.Context, *auditedCall) {
 	r, name := s.pairOf(req)
-	a := &asked{method: method, req: req, pair: r.ID, pairName: name, basedOn: r.Revision}
-	return context.WithValue(ctx, askedKey{}, a), a
+	a := &auditedCall{method: method, req: req, pair: r.ID, pairName: name, basedOn: r.Revision}
+	return context.WithValue(ctx, auditedCallKey{}, a), a
 }
 
-// askedOf returns the call that the current handler serves.
-func askedOf(ctx context.Context) *asked {
-	a, _ := ctx.Value(askedKey{}).(*asked)
+// auditedCallOf returns the call that the current handler serves.
+func auditedCallOf(ctx context.Context) *auditedCall {
+	a, _ := ctx.Value(auditedCallKey{}).(*auditedCall)
 	return a
 }
 
-// change commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
+// commitAudited commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
 // With a nil entry it commits only the record, before the response is sent. Changes that package pair decides
 // have their own events that name the caller, and are audited afterwards.
-func (s *Server) change(ctx context.Context, answer any, entry []byte) error {
-	a := askedOf(ctx)
+func (s *Server) commitAudited(ctx context.Context, answer any, entry []byte) error {
+	a := auditedCallOf(ctx)
 	record := s.toAudit(ctx, a, answer, ledger.OutcomeOK)
 	a.recorded = true
 	if entry == nil {
@@ -56,18 +56,18 @@ func (s *Server) change(ctx context.Context, answer any, entry []byte) error {
 	return s.group.Record(ctx, record.With(entry))
 }
 
-// announce audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
+// auditIntent audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
 // may cost this node the leadership that it needs to write the record.
-func (s *Server) announce(ctx context.Context) error {
+func (s *Server) auditIntent(ctx context.Context) error {
 	if !s.ledger.Audits() {
 		return nil
 	}
-	return s.group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, askedOf(ctx), nil, ledger.OutcomeStarted)))
+	return s.group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, auditedCallOf(ctx), nil, ledger.OutcomeStarted)))
 }
 
-// audit records a requested change before the caller gets the response, including changes that were refused or
+// finishAudit records a requested change before the caller gets the response, including changes that were refused or
 // have an unknown outcome.
-func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
+func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, err error) {
 	r := s.rights[a.method]
 	if !r.change || unheard(err) {
 		return
@@ -77,9 +77,9 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 		outcome = ledger.OutcomeStarted // the hosts may still refuse it; CONFIGURATION_KEPT or _TAKEN_BACK follows
 	}
 	refused := err != nil && outcome != ledger.OutcomeUnknown
-	if refused && !a.recorded && !s.keepsRefusal(ctx, r, err) {
+	if refused && !a.recorded && !s.shouldAuditRefusal(ctx, r, err) {
 		if reasonOf(err) != reasonNoAuthority { // routine: every host checks daily whether the witness has a CA
-			s.unrecorded(ctx, a.method, err)
+			s.logUnaudited(ctx, a.method, err)
 		}
 		return
 	}
@@ -90,7 +90,7 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 	s.log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
 	// A node of an older release would stop at the entry, and a former leader cannot write it.
-	if a.recorded || !s.ledger.Audits() || err == nil && s.unseats(a.req) {
+	if a.recorded || !s.ledger.Audits() || err == nil && s.endsLeadership(a.req) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
@@ -101,8 +101,8 @@ func (s *Server) audit(ctx context.Context, a *asked, answer any, err error) {
 	}
 }
 
-// unseats reports whether a successful request ends this node's leadership.
-func (s *Server) unseats(req any) bool {
+// endsLeadership reports whether a successful request ends this node's leadership.
+func (s *Server) endsLeadership(req any) bool {
 	switch m := req.(type) {
 	case *witnessv1.TransferLeadershipRequest:
 		return true
@@ -113,9 +113,9 @@ func (s *Server) unseats(req any) bool {
 	}
 }
 
-// keepsRefusal reports whether a refusal goes into the history, which is bounded. Guessed tokens and failed
+// shouldAuditRefusal reports whether a refusal goes into the history, which is bounded. Guessed tokens and failed
 // renewals are only logged and counted. Refusals of users are recorded up to a rate limit.
-func (s *Server) keepsRefusal(ctx context.Context, r right, err error) bool {
+func (s *Server) shouldAuditRefusal(ctx context.Context, r right, err error) bool {
 	switch reason := reasonOf(err); {
 	case r.kind == identity.User, reason == ledger.ReasonTokenExpired, reason == ledger.ReasonTokenHost:
 		return s.refusals.take("kept "+callerOf(ctx).key(), s.uptime())
@@ -124,10 +124,10 @@ func (s *Server) keepsRefusal(ctx context.Context, r right, err error) bool {
 	}
 }
 
-func (s *Server) toAudit(ctx context.Context, a *asked, answer any, outcome string) ledger.Audit {
+func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcome string) ledger.Audit {
 	c := callerOf(ctx)
-	m := ledger.Audit{At: s.wall(), By: c.name(a.req), Asked: ledger.Asked{
-		Call: short(a.method), From: cutTo(c.from, maxWord), Request: compact(a.req, answer),
+	m := ledger.Audit{At: s.wall(), By: c.auditName(a.req), Asked: ledger.Asked{
+		Call: short(a.method), From: cutTo(c.from, maxWord), Request: requestJSON(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
 	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
@@ -137,8 +137,8 @@ func (s *Server) toAudit(ctx context.Context, a *asked, answer any, outcome stri
 	return m
 }
 
-// name returns the caller's name for the history. Without authentication it is the name given in the request.
-func (c caller) name(req any) string {
+// auditName returns the caller's name for the history. Without authentication it is the name given in the request.
+func (c caller) auditName(req any) string {
 	said := ""
 	if m, ok := req.(interface{ GetBy() string }); ok {
 		said = m.GetBy()
@@ -180,9 +180,9 @@ func (s *Server) pairOf(req any) (r pair.Record, name string) {
 	return r, cmp.Or(r.Name, cutTo(name, maxWord))
 }
 
-// compact returns a request as one line of JSON, without secrets and certificate requests, and with the id of any
+// requestJSON returns a request as one line of JSON, without secrets and certificate requests, and with the id of any
 // credential that it created. The output is compacted because protojson randomizes its whitespace.
-func compact(req, answer any) string {
+func requestJSON(req, answer any) string {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return ""
@@ -190,13 +190,13 @@ func compact(req, answer any) string {
 	m = proto.Clone(m)
 	// Truncate each string separately, so that a long junk value cannot hide later fields. Accepted values fit the
 	// limit.
-	trimmer{without: secretField, text: cut, list: math.MaxInt}.trim(m.ProtoReflect())
+	trimmer{without: isSecretField, text: cut, list: math.MaxInt}.trim(m.ProtoReflect())
 	raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	var b bytes.Buffer
 	if err != nil || json.Compact(&b, raw) != nil {
 		return ""
 	}
-	if what, id := broughtBy(answer); id != "" {
+	if what, id := createdCredential(answer); id != "" {
 		comma := ","
 		if b.Len() == len("{}") {
 			comma = ""
@@ -207,12 +207,12 @@ func compact(req, answer any) string {
 	return b.String()
 }
 
-// secretField reports whether a request field must be left out of audit records.
-func secretField(name string) bool { return strings.Contains(name, "token") || name == "request" }
+// isSecretField reports whether a request field must be left out of audit records.
+func isSecretField(name string) bool { return strings.Contains(name, "token") || name == "request" }
 
-// broughtBy identifies the revocable credential in a response: a certificate by its serial number, a token by its
+// createdCredential identifies the revocable credential in a response: a certificate by its serial number, a token by its
 // id.
-func broughtBy(answer any) (what, id string) {
+func createdCredential(answer any) (what, id string) {
 	switch m := answer.(type) {
 	case interface{ GetSerial() string }:
 		return "serial", m.GetSerial()

@@ -32,8 +32,8 @@ const (
 const (
 	callerIdentity = "witness-caller"
 	callerAddress  = "witness-caller-address"
-	// nobody is the identity of a caller without a certificate.
-	nobody = "nobody"
+	// anonymousCaller is the identity of a caller without a certificate.
+	anonymousCaller = "nobody"
 )
 
 // caller identifies the client that makes a call.
@@ -54,13 +54,13 @@ func (c caller) key() string {
 	return c.who.URI().String()
 }
 
-// expired reports whether a user's certificate has expired. Connections outlive certificates so that an expiry
+// certExpired reports whether a user's certificate has expired. Connections outlive certificates so that an expiry
 // cannot stop a primary, but a user needs a valid certificate for every call.
-func (c caller) expired(wall func() int64) bool {
+func (c caller) certExpired(wall func() int64) bool {
 	return c.who.Kind == identity.User && c.shown != nil && wall() > c.shown.NotAfter.UnixMilli()
 }
 
-func (c caller) overSince() string {
+func (c caller) expiryMessage() string {
 	return "the certificate of " + c.who.String() + " expired on " + c.shown.NotAfter.UTC().Format(time.DateOnly)
 }
 
@@ -72,14 +72,14 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-// words returns the key-value pairs that identify a caller to the leader.
-func (c caller) words() []string {
+// callerMetadata returns the key-value pairs that identify a caller to the leader.
+func (c caller) callerMetadata() []string {
 	var w []string
 	switch {
 	case !c.who.IsZero():
 		w = append(w, callerIdentity, c.who.URI().String())
 	case c.proven:
-		w = append(w, callerIdentity, nobody)
+		w = append(w, callerIdentity, anonymousCaller)
 	}
 	if c.from != "" {
 		w = append(w, callerAddress, c.from)
@@ -87,8 +87,8 @@ func (c caller) words() []string {
 	return w
 }
 
-// connected returns the peer at the other end of the connection.
-func connected(ctx context.Context) caller {
+// connectionPeer returns the peer at the other end of the connection.
+func connectionPeer(ctx context.Context) caller {
 	var c caller
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -106,9 +106,9 @@ func connected(ctx context.Context) caller {
 	return c
 }
 
-// seen returns the connection's peer or, if a node forwarded the call, the original caller.
-func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
-	c := connected(ctx)
+// identifyCaller returns the connection's peer or, if a node forwarded the call, the original caller.
+func (s *Server) identifyCaller(ctx context.Context) (caller, *pair.Refusal) {
+	c := connectionPeer(ctx)
 	if c.proven && c.who.Kind != identity.Node {
 		return c, nil
 	}
@@ -125,7 +125,7 @@ func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
 			c.who)
 	}
 	c.shown = nil
-	if told[0] == nobody {
+	if told[0] == anonymousCaller {
 		c.who, c.passed = identity.Identity{}, true
 		return c, nil
 	}
@@ -144,10 +144,10 @@ func (s *Server) seen(ctx context.Context) (caller, *pair.Refusal) {
 	return c, nil
 }
 
-// admit identifies the caller, checks its right to the method, and returns a context that carries the caller.
-func (s *Server) admit(ctx context.Context, method string) (context.Context, error) {
+// authorizeCall identifies the caller, checks its right to the method, and returns a context that carries the caller.
+func (s *Server) authorizeCall(ctx context.Context, method string) (context.Context, error) {
 	r, known := s.rights[method]
-	c, bad := s.seen(ctx)
+	c, bad := s.identifyCaller(ctx)
 	switch {
 	case bad != nil:
 		return nil, s.refused(bad, "")
@@ -155,28 +155,28 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 		return context.WithValue(ctx, callerKey{}, c), nil
 	case !known:
 		return nil, s.refused(s.denied(ctx, c, method, short(method)+" is not permitted for any caller"), "")
-	case c.expired(s.wall):
-		return nil, s.refused(s.denied(ctx, c, method, c.overSince()), "")
+	case c.certExpired(s.wall):
+		return nil, s.refused(s.denied(ctx, c, method, c.expiryMessage()), "")
 	}
-	if why := r.admits(c.who); why != "" {
+	if why := r.denialReason(c.who); why != "" {
 		return nil, s.refused(s.denied(ctx, c, method, why), "")
 	}
 	return context.WithValue(ctx, callerKey{}, c), nil
 }
 
-// begin enforces the limit on a user's concurrent calls, on the node that the user called. Every stream adds load
+// acquireCallSlot enforces the limit on a user's concurrent calls, on the node that the user called. Every stream adds load
 // on the leader.
-func (s *Server) begin(ctx context.Context) error {
+func (s *Server) acquireCallSlot(ctx context.Context) error {
 	c := callerOf(ctx)
-	if c.who.Kind != identity.User || c.passed || s.calls.enter(c.key(), callsOfOne) {
+	if c.who.Kind != identity.User || c.passed || s.calls.enter(c.key(), maxCallsPerUser) {
 		return nil
 	}
 	return s.refused(&pair.Refusal{Reason: reasonTooManyCalls, Do: "close some of them, or share one watch between " +
 		"clients",
-		Detail: fmt.Sprintf("%v has %d calls in progress on this node", c.who, callsOfOne)}, "")
+		Detail: fmt.Sprintf("%v has %d calls in progress on this node", c.who, maxCallsPerUser)}, "")
 }
 
-func (s *Server) ended(ctx context.Context) {
+func (s *Server) releaseCallSlot(ctx context.Context) {
 	if c := callerOf(ctx); c.who.Kind == identity.User && !c.passed {
 		s.calls.leave(c.key())
 	}
@@ -194,38 +194,38 @@ func (s *Server) denied(ctx context.Context, c caller, method, why string) *pair
 	s.logRefusal(ctx, c, method, why)
 	refusal := &pair.Refusal{Reason: reasonPermissionDenied, Detail: short(method) + ": " + why,
 		Do: "use a certificate that permits this call; see docs/security.md"}
-	if c.who.IsZero() || c.expired(s.wall) {
+	if c.who.IsZero() || c.certExpired(s.wall) {
 		refusal.Reason = reasonUnauthenticated
 	}
 	return refusal
 }
 
-// admitUnary is the interceptor that authorizes a call and sets its "by" field from the caller's certificate.
-func (s *Server) admitUnary(
+// authorizeUnary is the interceptor that authorizes a call and sets its "by" field from the caller's certificate.
+func (s *Server) authorizeUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
-	ctx, err := s.admit(ctx, info.FullMethod)
+	ctx, err := s.authorizeCall(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.begin(ctx); err != nil {
+	if err := s.acquireCallSlot(ctx); err != nil {
 		return nil, err
 	}
-	defer s.ended(ctx)
+	defer s.releaseCallSlot(ctx)
 	if m, ok := req.(proto.Message); ok {
-		callerOf(ctx).sign(m)
+		callerOf(ctx).setByField(m)
 	}
 	if renewal, ok := req.(*witnessv1.RenewRequest); ok {
-		if err := s.admitKey(ctx, renewal); err != nil {
+		if err := s.checkRenewalKey(ctx, renewal); err != nil {
 			return nil, err
 		}
 	}
 	return handler(ctx, req)
 }
 
-// sign overwrites the request's "by" field with the authenticated name. If the field names another person, on
+// setByField overwrites the request's "by" field with the authenticated name. If the field names another person, on
 // whose behalf a program acts, the result is "program for person".
-func (c caller) sign(m proto.Message) {
+func (c caller) setByField(m proto.Message) {
 	if !c.proven || c.passed || c.who.Kind != identity.User {
 		return
 	}
@@ -240,9 +240,9 @@ func (c caller) sign(m proto.Message) {
 	m.ProtoReflect().Set(field, protoreflect.ValueOfString(cutTo(name, maxText)))
 }
 
-// admitPair refuses a user whose labels do not match the requested pair. It runs on the node that serves the
+// authorizePair refuses a user whose labels do not match the requested pair. It runs on the node that serves the
 // call, because a follower's labels may be stale.
-func (s *Server) admitPair(ctx context.Context, method string, req any) error {
+func (s *Server) authorizePair(ctx context.Context, method string, req any) error {
 	c := callerOf(ctx)
 	if s.rights[method].scope != scopePair || len(c.who.Labels) == 0 {
 		return nil
@@ -259,22 +259,22 @@ func (s *Server) admitPair(ctx context.Context, method string, req any) error {
 	return s.failure(arbiter.ErrUnknownPair, named.GetPair())
 }
 
-// admitStream is the interceptor that authorizes a stream.
-func (s *Server) admitStream(
+// authorizeStream is the interceptor that authorizes a stream.
+func (s *Server) authorizeStream(
 	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
 ) error {
-	ctx, err := s.admit(ss.Context(), info.FullMethod)
+	ctx, err := s.authorizeCall(ss.Context(), info.FullMethod)
 	if err != nil {
 		return err
 	}
-	if err := s.begin(ctx); err != nil {
+	if err := s.acquireCallSlot(ctx); err != nil {
 		return err
 	}
-	defer s.ended(ctx)
-	return handler(srv, &admitted{ServerStream: ss, ctx: ctx, caller: callerOf(ctx), server: s, method: info.FullMethod})
+	defer s.releaseCallSlot(ctx)
+	return handler(srv, &authorizedStream{ServerStream: ss, ctx: ctx, caller: callerOf(ctx), server: s, method: info.FullMethod})
 }
 
-type admitted struct {
+type authorizedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
 	caller caller
@@ -282,12 +282,12 @@ type admitted struct {
 	method string
 }
 
-func (a *admitted) Context() context.Context { return a.ctx }
+func (a *authorizedStream) Context() context.Context { return a.ctx }
 
 // SendMsg fails once the caller's certificate has expired.
-func (a *admitted) SendMsg(m any) error {
-	if c := a.caller; c.expired(a.server.wall) {
-		return a.server.refused(a.server.denied(a.ctx, c, a.method, c.overSince()), "")
+func (a *authorizedStream) SendMsg(m any) error {
+	if c := a.caller; c.certExpired(a.server.wall) {
+		return a.server.refused(a.server.denied(a.ctx, c, a.method, c.expiryMessage()), "")
 	}
 	return a.ServerStream.SendMsg(m)
 }

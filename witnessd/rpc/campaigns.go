@@ -19,15 +19,15 @@ import (
 
 const (
 	defaultAtOnce = 4
-	mostAtOnce    = 100
-	mostSteps     = 5000 // the most that fit into one log entry
+	maxAtOnce     = 100
+	maxSteps      = 5000 // the most that fit into one log entry
 )
 
 // ExplainCampaign is a dry run: it returns a campaign's steps and marks those that could not start now.
 func (a adminService) ExplainCampaign(
 	ctx context.Context, req *witnessv1.ExplainCampaignRequest,
 ) (*witnessv1.ExplainCampaignResponse, error) {
-	c, all, err := a.plan(ctx, req.GetOrder())
+	c, all, err := a.planCampaign(ctx, req.GetOrder())
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (a adminService) ExplainCampaign(
 		}
 		c.Steps = append(slices.Clip(planned), c.RisksAfter(sight)...)
 	}
-	m := a.shownCampaign(c)
+	m := a.campaignMessage(c)
 	for i, step := range planned {
 		j := slices.IndexFunc(all, func(l arbiter.Live) bool { return l.Record.ID == step.Pair })
 		if j < 0 {
@@ -67,36 +67,36 @@ func (a adminService) ExplainCampaign(
 func (a adminService) StartCampaign(
 	ctx context.Context, req *witnessv1.StartCampaignRequest,
 ) (*witnessv1.StartCampaignResponse, error) {
-	if err := a.checkWords(req.GetBy(), req.GetReason()); err != nil {
+	if err := a.checkByAndReason(req.GetBy(), req.GetReason()); err != nil {
 		return nil, err
 	}
-	c, _, err := a.plan(ctx, req.GetOrder())
+	c, _, err := a.planCampaign(ctx, req.GetOrder())
 	if err != nil {
 		return nil, err
 	}
 	c.ID = c.Kind.String() + "-" + strings.ToLower(rand.Text()[:8])
 	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), a.wall()
-	if err := a.change(ctx, nil, ledger.EncodeStartCampaign(c)); err != nil {
+	if err := a.commitAudited(ctx, nil, ledger.EncodeStartCampaign(c)); err != nil {
 		return nil, a.failure(err, "")
 	}
-	return &witnessv1.StartCampaignResponse{Campaign: a.shownCampaign(c)}, nil
+	return &witnessv1.StartCampaignResponse{Campaign: a.campaignMessage(c)}, nil
 }
 
 // StopCampaign ends a campaign early.
 func (a adminService) StopCampaign(
 	ctx context.Context, req *witnessv1.StopCampaignRequest,
 ) (*witnessv1.StopCampaignResponse, error) {
-	if err := a.checkWords(req.GetBy(), ""); err != nil {
+	if err := a.checkByAndReason(req.GetBy(), ""); err != nil {
 		return nil, err
 	}
 	if bad := a.tooOld(a.ledger.Drills(), "campaigns"); bad != nil {
 		return nil, a.refused(bad, "")
 	}
 	end := campaign.Outcome{Reason: pair.ReasonAborted, Detail: "stopped by " + req.GetBy(), Ended: a.wall()}
-	if err := a.change(ctx, nil, ledger.EncodeEndCampaign(req.GetCampaign(), end, nil)); err != nil {
+	if err := a.commitAudited(ctx, nil, ledger.EncodeEndCampaign(req.GetCampaign(), end, nil)); err != nil {
 		return nil, a.failure(err, "")
 	}
-	c, err := a.campaign(ctx, req.GetCampaign())
+	c, err := a.readCampaign(ctx, req.GetCampaign())
 	return &witnessv1.StopCampaignResponse{Campaign: c}, err
 }
 
@@ -105,13 +105,13 @@ func (a adminService) ListCampaigns(
 	ctx context.Context, req *witnessv1.ListCampaignsRequest,
 ) (*witnessv1.ListCampaignsResponse, error) {
 	if id := req.GetCampaign(); id != "" {
-		c, err := a.campaign(ctx, id)
+		c, err := a.readCampaign(ctx, id)
 		if err != nil {
 			return nil, err
 		}
 		return &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{c}}, nil
 	}
-	done, err := a.overview(ctx, "")
+	done, err := a.acquireListSlot(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (a adminService) ListCampaigns(
 		if !c.UnderWay() {
 			c.Steps = nil // there may be thousands
 		}
-		shown := a.shownCampaign(c)
+		shown := a.campaignMessage(c)
 		shown.Title = title
 		m.Campaigns = append(m.Campaigns, shown)
 	}
@@ -134,12 +134,12 @@ func (a adminService) ListCampaigns(
 	for _, host := range slices.Sorted(maps.Keys(drained)) {
 		m.Drained = append(m.Drained, fromDrain(host, drained[host]))
 	}
-	m.Free = a.free(ctx)
+	m.Free = a.unpairedHosts(ctx)
 	return m, nil
 }
 
-// free returns the hosts that have a connected agent but no pair.
-func (s *Server) free(ctx context.Context) []string {
+// unpairedHosts returns the hosts that have a connected agent but no pair.
+func (s *Server) unpairedHosts(ctx context.Context) []string {
 	t, err := s.term()
 	if err != nil {
 		return nil // the new leader has no reports from them yet
@@ -162,8 +162,8 @@ func (s *Server) free(ctx context.Context) []string {
 func (a adminService) WatchCampaign(
 	req *witnessv1.WatchCampaignRequest, stream grpc.ServerStreamingServer[witnessv1.WatchCampaignResponse],
 ) error {
-	return a.pace(stream.Context(), func(bool) (bool, error) {
-		c, err := a.campaign(stream.Context(), req.GetCampaign())
+	return a.pollLedger(stream.Context(), func(bool) (bool, error) {
+		c, err := a.readCampaign(stream.Context(), req.GetCampaign())
 		if err != nil {
 			return true, err
 		}
@@ -171,7 +171,7 @@ func (a adminService) WatchCampaign(
 	})
 }
 
-func (s *Server) campaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
+func (s *Server) readCampaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
 	if err := s.group.Read(ctx); err != nil {
 		return nil, s.failure(err, "")
 	}
@@ -181,15 +181,15 @@ func (s *Server) campaign(ctx context.Context, id string) (*witnessv1.Campaign, 
 		return nil, s.refused(&pair.Refusal{Reason: campaign.ReasonUnknown, Do: "see witnessctl fleet list",
 			Detail: "there is no campaign " + cutTo(oneLine(id), maxWord)}, "")
 	}
-	return s.shownCampaign(all[i]), nil
+	return s.campaignMessage(all[i]), nil
 }
 
-// plan is the campaign that an order would begin, and all pairs at that moment.
-func (s *Server) plan(ctx context.Context, m *witnessv1.CampaignOrder) (campaign.Campaign, []arbiter.Live, error) {
+// planCampaign is the campaign that an order would begin, and all pairs at that moment.
+func (s *Server) planCampaign(ctx context.Context, m *witnessv1.CampaignOrder) (campaign.Campaign, []arbiter.Live, error) {
 	if bad := s.tooOld(s.ledger.Drills(), "campaigns"); bad != nil {
 		return campaign.Campaign{}, nil, s.refused(bad, "")
 	}
-	all, err := s.look(ctx, "")
+	all, err := s.readPairs(ctx, "")
 	if err != nil {
 		return campaign.Campaign{}, nil, err
 	}
@@ -207,8 +207,8 @@ func (s *Server) plan(ctx context.Context, m *witnessv1.CampaignOrder) (campaign
 		records[i] = l.Record
 	}
 	c, bad := campaign.Plan(o, records, earlier)
-	if bad == nil && len(c.Steps) > mostSteps {
-		bad = badRequest("choose some of them", "%d pairs at once, at most %d are taken", len(c.Steps), mostSteps)
+	if bad == nil && len(c.Steps) > maxSteps {
+		bad = badRequest("choose some of them", "%d pairs at once, at most %d are taken", len(c.Steps), maxSteps)
 	}
 	if bad != nil {
 		return c, nil, s.refused(bad, "")
@@ -233,12 +233,12 @@ func toOrder(m *witnessv1.CampaignOrder, all []arbiter.Live) (campaign.Order, *p
 	switch {
 	case o.Kind < campaign.Drain || o.Kind > campaign.Run:
 		return o, badRequest("", "the campaign kind is missing or unknown")
-	case o.AtOnce > mostAtOnce:
-		return o, badRequest("", "%d pairs at once, at most %d are taken", o.AtOnce, mostAtOnce)
+	case o.AtOnce > maxAtOnce:
+		return o, badRequest("", "%d pairs at once, at most %d are taken", o.AtOnce, maxAtOnce)
 	case o.Kind == campaign.Run && checkName("program", o.Program) != nil:
 		return o, checkName("program", o.Program)
 	case o.Kind == campaign.Restart:
-		return restarts(o, m.GetPairs(), all)
+		return resolvePairs(o, m.GetPairs(), all)
 	}
 	hosts, bad := chosen(m.GetWhere(), all, nil)
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
@@ -247,8 +247,8 @@ func toOrder(m *witnessv1.CampaignOrder, all []arbiter.Live) (campaign.Order, *p
 	return o, bad
 }
 
-// restarts adds the pairs with the given names or ids to an order.
-func restarts(o campaign.Order, names []string, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
+// resolvePairs adds the pairs with the given names or ids to an order.
+func resolvePairs(o campaign.Order, names []string, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
 	if len(names) == 0 {
 		return o, badRequest("specify at least one pair", "no pairs were specified")
 	}
@@ -267,7 +267,7 @@ func restarts(o campaign.Order, names []string, all []arbiter.Live) (campaign.Or
 	return o, nil
 }
 
-func (s *Server) shownCampaign(c campaign.Campaign) *witnessv1.Campaign {
+func (s *Server) campaignMessage(c campaign.Campaign) *witnessv1.Campaign {
 	m := &witnessv1.Campaign{
 		Id: c.ID, Kind: witnessv1.CampaignKind(c.Kind), Title: c.Title(), Program: c.Program, AtOnce: uint32(c.AtOnce),
 		By: c.By, Reason: c.Reason, Started: timestamp(c.Started),
@@ -289,8 +289,8 @@ func (s *Server) shownCampaign(c campaign.Campaign) *witnessv1.Campaign {
 	return m
 }
 
-// drains returns the drains of a pair's hosts.
-func (s *Server) drains(r pair.Record) (drained []*witnessv1.HostDrain) {
+// hostDrains returns the drains of a pair's hosts.
+func (s *Server) hostDrains(r pair.Record) (drained []*witnessv1.HostDrain) {
 	for _, m := range r.Members {
 		if c, ok := s.ledger.Drain(m.Host); ok {
 			drained = append(drained, fromDrain(m.Host, c))

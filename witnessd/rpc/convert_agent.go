@@ -90,12 +90,12 @@ func shownReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 			FenceNote: said.GetFenceNote(), Watchdog: said.GetWatchdog(), Member: said.GetMember(), Engine: said.GetEngine()}
 	}
 	said.Pair, said.Hooks = string(id), nil
-	sayNone(said)
+	fillZeroDurations(said)
 	return said
 }
 
-// sayNone sets omitted durations to zero, because clients expect "0s" instead of a missing field.
-func sayNone(m *witnessv1.PairReport) {
+// fillZeroDurations sets omitted durations to zero, because clients expect "0s" instead of a missing field.
+func fillZeroDurations(m *witnessv1.PairReport) {
 	for _, d := range []**durationpb.Duration{&m.LongestLease, &m.Promise, &m.ServesFor} {
 		if *d == nil {
 			*d = durationpb.New(0)
@@ -123,9 +123,9 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	if place.Check(m.GetMember().GetPlace()) != nil {
 		m.Member.Place = nil // no failover depends on it, so keep the rest of the report
 	}
-	forScreens().trim(m.ProtoReflect())
+	displayTrimmer().trim(m.ProtoReflect())
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
-	sayNone(m)
+	fillZeroDurations(m)
 	program := toProgram(m.GetProgram())
 	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{
 		Member:                    toMember(m.GetMember()),
@@ -208,8 +208,8 @@ func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 	return hooks
 }
 
-// forScreens returns a trimmer that makes an agent's strings and lists safe to display.
-func forScreens() trimmer {
+// displayTrimmer returns a trimmer that makes an agent's strings and lists safe to display.
+func displayTrimmer() trimmer {
 	return trimmer{text: func(s string) string { return cut(oneLine(s)) }, list: maxList}
 }
 

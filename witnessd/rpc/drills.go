@@ -18,29 +18,29 @@ import (
 func (a adminService) ExplainDrill(
 	ctx context.Context, req *witnessv1.ExplainDrillRequest,
 ) (*witnessv1.ExplainDrillResponse, error) {
-	one, err := a.one(ctx, req.GetPair())
+	live, err := a.readPair(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	away, home := pair.DrillEstimate(one.Record, one.Watch, pair.Degree(req.GetDegree()))
+	away, home := pair.DrillEstimate(live.Record, live.Watch, pair.Degree(req.GetDegree()))
 	m := &witnessv1.ExplainDrillResponse{
-		Pair: a.shown(one, a.asOf(false)), Verdict: fromVerdict(a.drillVerdict(ctx, one)), Away: durationpb.New(away),
+		Pair: a.pairMessage(live, a.asOf(false)), Verdict: fromVerdict(a.drillVerdict(ctx, live)), Away: durationpb.New(away),
 		Home: durationpb.New(home),
 	}
 	if pair.Degree(req.GetDegree()) == pair.DegreePlug {
-		m.Silence = durationpb.New(one.Record.Silence())
+		m.Silence = durationpb.New(live.Record.Silence())
 	}
 	return m, nil
 }
 
 // drillVerdict adds what a pair by itself cannot know. What can change between the question and the order is looked at
 // once more where the order is decided.
-func (s *Server) drillVerdict(ctx context.Context, one arbiter.Live) pair.Verdict {
-	v := pair.DrillVerdict(one.Record, one.Watch, one.Now)
+func (s *Server) drillVerdict(ctx context.Context, live arbiter.Live) pair.Verdict {
+	v := pair.DrillVerdict(live.Record, live.Watch, live.Now)
 	var clash *pair.Refusal
 	for r := range s.ledger.All() {
-		if r.Drill != nil && r.ID != one.Record.ID && clash == nil {
-			if clash = one.Record.Clash(r); clash != nil && !s.mayTouch(callerOf(ctx), r.ID) {
+		if r.Drill != nil && r.ID != live.Record.ID && clash == nil {
+			if clash = live.Record.Clash(r); clash != nil && !s.mayTouch(callerOf(ctx), r.ID) {
 				clash.Detail = "another pair is being drilled there"
 			}
 		}
@@ -50,7 +50,7 @@ func (s *Server) drillVerdict(ctx context.Context, one arbiter.Live) pair.Verdic
 		bad        *pair.Refusal
 	}{
 		{"every node reads drills", "all do", s.tooOld(s.ledger.Drills(), "drills")},
-		{"no host is drained", "neither is", arbiter.Drained(s.ledger, one.Record.Primary, one.Record.Mirror)},
+		{"no host is drained", "neither is", arbiter.Drained(s.ledger, live.Record.Primary, live.Record.Mirror)},
 		{"no other drill in the site", "there is none", clash},
 		{"witness is well", "every node answers", s.unwell(ctx)},
 	} {
@@ -67,7 +67,7 @@ func (s *Server) drillVerdict(ctx context.Context, one arbiter.Live) pair.Verdic
 // but losing another node during it could cost the quorum.
 func (s *Server) unwell(ctx context.Context) *pair.Refusal {
 	var wrong []string
-	for _, n := range (witnessService{Server: s}).askNodes(ctx) {
+	for _, n := range (witnessService{Server: s}).queryNodes(ctx) {
 		switch {
 		case !n.GetReachable():
 			wrong = append(wrong, n.GetId()+" is unreachable")
@@ -85,15 +85,15 @@ func (s *Server) unwell(ctx context.Context) *pair.Refusal {
 func (a adminService) StartDrill(
 	ctx context.Context, req *witnessv1.StartDrillRequest,
 ) (*witnessv1.StartDrillResponse, error) {
-	one, err := a.one(ctx, req.GetPair())
+	live, err := a.readPair(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	if bad := a.drillVerdict(ctx, one).Refusal(); bad != nil {
-		bad.Do = "fix that first; see witnessctl pair drill " + one.Record.Name
-		return nil, a.refused(bad, one.Record.Name)
+	if bad := a.drillVerdict(ctx, live).Refusal(); bad != nil {
+		bad.Do = "fix that first; see witnessctl pair drill " + live.Record.Name
+		return nil, a.refused(bad, live.Record.Name)
 	}
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishDrill{
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishDrill{
 		Degree: pair.Degree(req.GetDegree()), By: req.GetBy(), Reason: req.GetReason(),
 	})
 	if err != nil {
@@ -106,7 +106,7 @@ func (a adminService) StartDrill(
 func (a adminService) StopDrill(
 	ctx context.Context, req *witnessv1.StopDrillRequest,
 ) (*witnessv1.StopDrillResponse, error) {
-	m, _, err := a.ask(ctx, req, pair.Record{}, pair.WishStopDrill{By: req.GetBy()})
+	m, _, err := a.submitChange(ctx, req, pair.Record{}, pair.WishStopDrill{By: req.GetBy()})
 	if err != nil {
 		return nil, err
 	}
@@ -207,8 +207,8 @@ func toDrilled(m *witnessv1.DrillState) pair.Drilled {
 	}
 	d := pair.Drilled{
 		Knows: true, Unable: cutTo(m.GetUnable(), maxHookText), Drill: cutTo(m.GetDrill(), maxWord), Writing: m.GetWriting(),
-		Counted: m.GetCounted(), Trouble: cutTo(oneLine(m.GetTrouble()), maxHookText), Rows: count(m.GetRows()),
-		Lost: count(m.GetLost()), Twice: count(m.GetTwice()), Loss: m.GetLoss().AsDuration(),
+		Counted: m.GetCounted(), Trouble: cutTo(oneLine(m.GetTrouble()), maxHookText), Rows: clampCount(m.GetRows()),
+		Lost: clampCount(m.GetLost()), Twice: clampCount(m.GetTwice()), Loss: m.GetLoss().AsDuration(),
 	}
 	if outages := m.GetOutages(); len(outages) > 0 {
 		d.Away = outages[0].AsDuration()
@@ -219,8 +219,8 @@ func toDrilled(m *witnessv1.DrillState) pair.Drilled {
 	return d
 }
 
-// count limits an untrusted number to a range that can be stored.
-func count(n uint64) int { return int(min(n, 1<<40)) }
+// clampCount limits an untrusted number to a range that can be stored.
+func clampCount(n uint64) int { return int(min(n, 1<<40)) }
 
 func fromWindow(w pair.Window) *witnessv1.DrillWindow {
 	if w == (pair.Window{}) {

@@ -29,9 +29,9 @@ type Authority interface {
 
 const (
 	// Lifetimes of enrollment tokens.
-	defaultToken = time.Hour
-	maxToken     = 24 * time.Hour
-	maxRequest   = 16 << 10
+	defaultTokenLifetime = time.Hour
+	maxTokenLifetime     = 24 * time.Hour
+	maxRequest           = 16 << 10
 )
 
 // Reasons for refusing an enrollment.
@@ -46,7 +46,7 @@ type enrollService struct {
 	*Server
 }
 
-func (e enrollService) mine() (Authority, error) {
+func (e enrollService) requireCA() (Authority, error) {
 	switch {
 	case e.authority == nil || e.identity == nil:
 		return nil, e.refused(&pair.Refusal{Reason: reasonNoAuthority,
@@ -63,30 +63,30 @@ func (e enrollService) mine() (Authority, error) {
 func (e enrollService) CreateToken(
 	ctx context.Context, req *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
-	a, err := e.mine()
+	a, err := e.requireCA()
 	if err != nil {
 		return nil, err
 	}
 	if bad := checkName("host name", req.GetHost()); bad != nil {
 		return nil, e.refused(bad, "")
 	}
-	valid := cmp.Or(req.GetValid().AsDuration(), defaultToken)
-	if valid < time.Second || valid > maxToken {
+	valid := cmp.Or(req.GetValid().AsDuration(), defaultTokenLifetime)
+	if valid < time.Second || valid > maxTokenLifetime {
 		return nil, e.refused(badRequest("use a value between 1s and 24h", "token lifetime %v is out of range", valid), "")
 	}
-	token := identity.Token{ID: words(6), Secret: words(32), Authority: a.Fingerprint()}
+	token := identity.Token{ID: randomText(6), Secret: randomText(32), Authority: a.Fingerprint()}
 	kept := ledger.Token{
 		ID: token.ID, Hash: token.Hash(), Host: pair.HostID(req.GetHost()), Expires: e.wall() + valid.Milliseconds(),
 	}
 	answer := &witnessv1.CreateTokenResponse{Token: token.String(), Kept: fromToken(kept)}
-	if err := e.change(ctx, answer, ledger.EncodeCreateToken(kept, e.wall())); err != nil {
+	if err := e.commitAudited(ctx, answer, ledger.EncodeCreateToken(kept, e.wall())); err != nil {
 		return nil, e.failure(err, "")
 	}
 	return answer, nil
 }
 
-// words returns n random bytes, encoded without dots.
-func words(n int) string {
+// randomText returns n random bytes, encoded without dots.
+func randomText(n int) string {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return base64.RawURLEncoding.EncodeToString(b)
@@ -122,7 +122,7 @@ func (e enrollService) RevokeToken(
 	if !e.ledger.Audits() {
 		return nil, e.refused(&pair.Refusal{Reason: ledger.ReasonTokenUnknown, Detail: "there are no tokens"}, "")
 	}
-	if err := e.change(ctx, nil, ledger.EncodeRevokeToken(req.GetId())); err != nil {
+	if err := e.commitAudited(ctx, nil, ledger.EncodeRevokeToken(req.GetId())); err != nil {
 		return nil, e.failure(err, "")
 	}
 	return &witnessv1.RevokeTokenResponse{}, nil
@@ -131,7 +131,7 @@ func (e enrollService) RevokeToken(
 // Enroll issues a host's first certificate. The token is consumed before the certificate is returned, so losing
 // the leader in between wastes a token but never yields two certificates.
 func (e enrollService) Enroll(ctx context.Context, req *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
-	a, err := e.mine()
+	a, err := e.requireCA()
 	if err != nil {
 		return nil, err
 	}
@@ -144,8 +144,8 @@ func (e enrollService) Enroll(ctx context.Context, req *witnessv1.EnrollRequest)
 	if refusal := e.ledger.CheckToken(use, e.wall()); refusal != nil {
 		return nil, e.refused(refusal, "")
 	}
-	if !e.enrolments.take("", e.uptime()) {
-		return nil, e.tooFast("too many hosts are enrolling at once", "try again in a few seconds")
+	if !e.enrollments.take("", e.uptime()) {
+		return nil, e.rateLimitError("too many hosts are enrolling at once", "try again in a few seconds")
 	}
 	// Sign first: an invalid request must not consume the token.
 	who := identity.Identity{Kind: identity.Host, Name: req.GetHost()}
@@ -156,25 +156,25 @@ func (e enrollService) Enroll(ctx context.Context, req *witnessv1.EnrollRequest)
 	answer := &witnessv1.EnrollResponse{
 		Certificate: string(certificate), Authority: string(a.Trusted()), Serial: serialOf(certificate),
 	}
-	if err := e.change(ctx, answer, ledger.EncodeUseToken(use, e.wall())); err != nil {
+	if err := e.commitAudited(ctx, answer, ledger.EncodeUseToken(use, e.wall())); err != nil {
 		return nil, e.failure(err, "")
 	}
 	return answer, nil
 }
 
-func (e enrollService) tooFast(detail, do string) error {
+func (e enrollService) rateLimitError(detail, do string) error {
 	return e.refused(&pair.Refusal{Reason: reasonTooFast, Detail: detail, Do: do}, "")
 }
 
 // Renew issues a new certificate for the calling host only.
 func (e enrollService) Renew(ctx context.Context, req *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
-	a, err := e.mine()
+	a, err := e.requireCA()
 	if err != nil {
 		return nil, err
 	}
 	who := identity.Identity{Kind: identity.Host, Name: callerOf(ctx).who.Name}
 	if !e.renewals.take(who.Name, e.uptime()) {
-		return nil, e.tooFast(who.String()+" renews its certificate too often", "try again in a few minutes")
+		return nil, e.rateLimitError(who.String()+" renews its certificate too often", "try again in a few minutes")
 	}
 	certificate, err := a.Issue([]byte(req.GetRequest()), who)
 	if err != nil {
@@ -182,16 +182,16 @@ func (e enrollService) Renew(ctx context.Context, req *witnessv1.RenewRequest) (
 	}
 	answer := &witnessv1.RenewResponse{Certificate: string(certificate), Serial: serialOf(certificate)}
 	// Record the serial number before returning the certificate: revocation needs it.
-	if err := e.change(ctx, answer, nil); err != nil {
+	if err := e.commitAudited(ctx, answer, nil); err != nil {
 		return nil, e.failure(err, "")
 	}
 	return answer, nil
 }
 
-// admitKey refuses a renewal for any key but the one that authenticated the connection. Otherwise a thief could
+// checkRenewalKey refuses a renewal for any key but the one that authenticated the connection. Otherwise a thief could
 // obtain a certificate for a new key and survive the revocation of the stolen one. It runs on the node that the
 // host called.
-func (s *Server) admitKey(ctx context.Context, req *witnessv1.RenewRequest) error {
+func (s *Server) checkRenewalKey(ctx context.Context, req *witnessv1.RenewRequest) error {
 	c := callerOf(ctx)
 	if len(req.GetRequest()) > maxRequest {
 		return s.refused(badRequest("", "the certificate request is too large (%d bytes)", len(req.GetRequest())), "")

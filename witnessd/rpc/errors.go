@@ -164,8 +164,8 @@ func (s *Server) refused(r *pair.Refusal, name string) error {
 	return st.Err()
 }
 
-// unrecorded counts and logs a refused change that is not recorded in the history.
-func (s *Server) unrecorded(ctx context.Context, method string, err error) {
+// logUnaudited counts and logs a refused change that is not recorded in the history.
+func (s *Server) logUnaudited(ctx context.Context, method string, err error) {
 	if turnedBy(reasonOf(err)) == "" { // otherwise it was already counted
 		s.turned(turnedRefusals)
 	}

@@ -159,10 +159,10 @@ func TestForLeader(t *testing.T) {
 		"/grpc.health.v1.Health/Check":            {false, false},
 		"/witness.v1.AdminServiceOfAnother/Pause": {false, false},
 	} {
-		if got := forLeader(method, nil); got != want.leader {
+		if got := needsLeader(method, nil); got != want.leader {
 			t.Errorf("forLeader(%s) = %v", method, got)
 		}
-		if got := reads(method); got != want.reads {
+		if got := isReadOnly(method); got != want.reads {
 			t.Errorf("reads(%s) = %v", method, got)
 		}
 	}

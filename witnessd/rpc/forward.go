@@ -22,12 +22,12 @@ import (
 
 // This file forwards calls to the leader. It matches services by name, so a new method needs no change here.
 
-// passedOn is the metadata key that marks a forwarded call. Such a call is never forwarded again, or it would
+// forwardedByKey is the metadata key that marks a forwarded call. Such a call is never forwarded again, or it would
 // loop between two nodes that each consider the other the leader.
-const passedOn = "witness-passed-on-by"
+const forwardedByKey = "witness-passed-on-by"
 
-// forLeader reports whether a call must be served by the leader.
-func forLeader(method string, req any) bool {
+// needsLeader reports whether a call must be served by the leader.
+func needsLeader(method string, req any) bool {
 	switch {
 	case strings.HasPrefix(method, "/"+witnessv1.AdminService_ServiceDesc.ServiceName+"/"):
 	case strings.HasPrefix(method, "/"+witnessv1.WitnessService_ServiceDesc.ServiceName+"/"):
@@ -45,8 +45,8 @@ func forLeader(method string, req any) bool {
 	return method != witnessv1.AdminService_WatchEvents_FullMethodName
 }
 
-// reads reports whether a method changes nothing, and so can be retried after any transport failure.
-func reads(method string) bool {
+// isReadOnly reports whether a method changes nothing, and so can be retried after any transport failure.
+func isReadOnly(method string) bool {
 	for _, prefix := range []string{"Get", "List", "Watch", "Explain", "Snapshot"} {
 		if strings.HasPrefix(short(method), prefix) {
 			return true
@@ -55,24 +55,24 @@ func reads(method string) bool {
 	return false
 }
 
-// unary is the interceptor that forwards a call, unless this node leads or the call does not need the leader.
-func (s *Server) unary(
+// forwardUnary is the interceptor that forwards a call, unless this node leads or the call does not need the leader.
+func (s *Server) forwardUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
-	if !forLeader(info.FullMethod, req) {
-		if err := s.admitPair(ctx, info.FullMethod, req); err != nil {
+	if !needsLeader(info.FullMethod, req) {
+		if err := s.authorizePair(ctx, info.FullMethod, req); err != nil {
 			return nil, err
 		}
 		return handler(ctx, req)
 	}
 	var answer any
-	err := s.atLeader(ctx, info.FullMethod, func() (err error) {
-		if err := s.admitPair(ctx, info.FullMethod, req); err != nil {
+	err := s.runOnLeader(ctx, info.FullMethod, func() (err error) {
+		if err := s.authorizePair(ctx, info.FullMethod, req); err != nil {
 			return err
 		}
-		ctx, a := s.asks(ctx, info.FullMethod, req)
+		ctx, a := s.startAudit(ctx, info.FullMethod, req)
 		answer, err = handler(ctx, req)
-		s.audit(ctx, a, answer, err)
+		s.finishAudit(ctx, a, answer, err)
 		return err
 	}, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		out, err := messageOf(info.FullMethod, protoreflect.MethodDescriptor.Output)
@@ -91,9 +91,9 @@ func (s *Server) unary(
 	return answer, nil
 }
 
-// stream is the forwarding interceptor for server streams. If the leader is lost, the call restarts on the next
+// forwardStream is the forwarding interceptor for server streams. If the leader is lost, the call restarts on the next
 // leader while the caller's stream stays open.
-func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if info.IsClientStream {
 		return handler(srv, ss)
 	}
@@ -104,8 +104,8 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if err := ss.RecvMsg(req); err != nil {
 		return err
 	}
-	replay := &replayed{ServerStream: ss, request: req}
-	if !forLeader(info.FullMethod, req) {
+	replay := &replayStream{ServerStream: ss, request: req}
+	if !needsLeader(info.FullMethod, req) {
 		return handler(srv, replay)
 	}
 	ctx, cancel := s.untilStop(ss.Context())
@@ -120,13 +120,13 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	}
 	for {
 		sent := replay.sent
-		err := s.atLeader(ctx, info.FullMethod, func() error {
+		err := s.runOnLeader(ctx, info.FullMethod, func() error {
 			err := whole(handler(srv, replay))
-			_, a := s.asks(ctx, info.FullMethod, req)
-			s.audit(ctx, a, nil, err)
+			_, a := s.startAudit(ctx, info.FullMethod, req)
+			s.finishAudit(ctx, a, nil, err)
 			return err
 		}, func(ctx context.Context, conn *grpc.ClientConn) error {
-			return whole(proxy(ctx, conn, info.FullMethod, replay))
+			return whole(proxyStream(ctx, conn, info.FullMethod, replay))
 		})
 		select {
 		case <-s.stopping:
@@ -140,16 +140,16 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	}
 }
 
-// atLeader serves a call locally if this node leads, and remotely otherwise. It waits briefly for a leader, and
+// runOnLeader serves a call locally if this node leads, and remotely otherwise. It waits briefly for a leader, and
 // retries calls that are known not to have reached one.
-func (s *Server) atLeader(
+func (s *Server) runOnLeader(
 	ctx context.Context, method string, here func() error, there func(context.Context, *grpc.ClientConn) error,
 ) error {
 	giveUp := time.NewTimer(patience)
 	defer giveUp.Stop()
 	for {
 		term, changed := s.leading()
-		if term == nil && !isPassedOn(ctx) {
+		if term == nil && !isForwarded(ctx) {
 			if st := s.group.Status(); s.noMember(st) {
 				return s.refused(s.noMemberRefusal(st, reasonNoLeader), "")
 			}
@@ -159,12 +159,12 @@ func (s *Server) atLeader(
 		switch leader := s.group.Leader(); {
 		case term != nil:
 			err = here()
-		case isPassedOn(ctx):
+		case isForwarded(ctx):
 			return s.failure(arbiter.ErrNotLeading, "")
 		case leader != "" && leader != s.node:
-			err = s.pass(ctx, leader, method, there)
+			err = s.callLeader(ctx, leader, method, there)
 		}
-		if err == nil || !unheard(err) || isPassedOn(ctx) {
+		if err == nil || !unheard(err) || isForwarded(ctx) {
 			return err
 		}
 		select {
@@ -180,9 +180,9 @@ func (s *Server) atLeader(
 	}
 }
 
-// pass makes a call on the leader. A transport error becomes NO_LEADER if a retry is safe, and OUTCOME_UNKNOWN
+// callLeader makes a call on the leader. A transport error becomes NO_LEADER if a retry is safe, and OUTCOME_UNKNOWN
 // otherwise.
-func (s *Server) pass(
+func (s *Server) callLeader(
 	ctx context.Context, leader, method string, there func(context.Context, *grpc.ClientConn) error,
 ) error {
 	conn, err := s.peers.ready(ctx, leader)
@@ -190,11 +190,11 @@ func (s *Server) pass(
 		return s.refused(&pair.Refusal{Reason: reasonNoLeader,
 			Detail: "the leader " + leader + " cannot be reached from node " + s.node, Do: "try another node"}, "")
 	}
-	err = there(metadata.AppendToOutgoingContext(ctx, append(callerOf(ctx).words(), passedOn, s.node)...), conn)
+	err = there(metadata.AppendToOutgoingContext(ctx, append(callerOf(ctx).callerMetadata(), forwardedByKey, s.node)...), conn)
 	switch {
 	case err == nil, reasonOf(err) != "", ctx.Err() != nil, status.Code(err) != codes.Unavailable:
 		return err
-	case reads(method):
+	case isReadOnly(method):
 		return s.refused(&pair.Refusal{Reason: reasonNoLeader,
 			Detail: "the leader " + leader + " was lost", Do: "try again"}, "")
 	default:
@@ -202,12 +202,12 @@ func (s *Server) pass(
 	}
 }
 
-func isPassedOn(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, passedOn)) > 0
+func isForwarded(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, forwardedByKey)) > 0
 }
 
-// proxy copies the leader's response stream to the caller.
-func proxy(ctx context.Context, conn *grpc.ClientConn, method string, replay *replayed) error {
+// proxyStream copies the leader's response stream to the caller.
+func proxyStream(ctx context.Context, conn *grpc.ClientConn, method string, replay *replayStream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	up, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
@@ -236,14 +236,14 @@ func proxy(ctx context.Context, conn *grpc.ClientConn, method string, replay *re
 	}
 }
 
-// replayed replays an already received request on each attempt of the handler.
-type replayed struct {
+// replayStream replays an already received request on each attempt of the handler.
+type replayStream struct {
 	grpc.ServerStream
 	request proto.Message
 	sent    int
 }
 
-func (r *replayed) RecvMsg(m any) error {
+func (r *replayStream) RecvMsg(m any) error {
 	into, ok := m.(proto.Message)
 	if !ok {
 		return status.Errorf(codes.Internal, "%T is not a message", m)
@@ -252,7 +252,7 @@ func (r *replayed) RecvMsg(m any) error {
 	return nil
 }
 
-func (r *replayed) SendMsg(m any) error {
+func (r *replayStream) SendMsg(m any) error {
 	r.sent++
 	return r.ServerStream.SendMsg(m)
 }

@@ -93,7 +93,7 @@ func (b *bench) neighbour(f *testing.F) *neighbour {
 	if err != nil {
 		f.Fatal(err)
 	}
-	for b.sessions.current() == nil {
+	for b.sessions.currentRoute() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	return &neighbour{stream: stream}

@@ -261,7 +261,7 @@ func FuzzCall(f *testing.F) {
 			t.Fatalf("%s took %v: %v", method, took, err)
 		}
 		checkRefusal(t, err)
-		if changed := !reflect.DeepEqual(before, b.term.ledger.Pairs()); changed && (err != nil || reads(method)) {
+		if changed := !reflect.DeepEqual(before, b.term.ledger.Pairs()); changed && (err != nil || isReadOnly(method)) {
 			t.Fatalf("%s changed something and answered %v", method, err)
 		}
 	})

@@ -17,8 +17,8 @@ const maxLabels = 16
 // entirely.
 func (s *Server) mayTouch(c caller, id pair.ID) bool { return s.ledger.Carries(id, c.who.Labels) }
 
-// visible leaves out the pairs that the caller may not see.
-func (s *Server) visible(ctx context.Context, all []arbiter.Live) []arbiter.Live {
+// visiblePairs leaves out the pairs that the caller may not see.
+func (s *Server) visiblePairs(ctx context.Context, all []arbiter.Live) []arbiter.Live {
 	c := callerOf(ctx)
 	if len(c.who.Labels) == 0 {
 		return all
@@ -26,24 +26,24 @@ func (s *Server) visible(ctx context.Context, all []arbiter.Live) []arbiter.Live
 	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.Live) bool { return !s.mayTouch(c, l.Record.ID) })
 }
 
-// among returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
-func (s *Server) among(ctx context.Context) map[pair.ID]bool {
+// visiblePairIDs returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
+func (s *Server) visiblePairIDs(ctx context.Context) map[pair.ID]bool {
 	c := callerOf(ctx)
 	if len(c.who.Labels) == 0 {
 		return nil
 	}
-	its := make(map[pair.ID]bool)
+	visible := make(map[pair.ID]bool)
 	for _, id := range s.ledger.Labelled() { // including removed pairs
-		its[id] = s.mayTouch(c, id)
+		visible[id] = s.mayTouch(c, id)
 	}
-	return its
+	return visible
 }
 
 // SetLabels replaces the labels of a pair.
 func (a adminService) SetLabels(
 	ctx context.Context, req *witnessv1.SetLabelsRequest,
 ) (*witnessv1.SetLabelsResponse, error) {
-	one, err := a.one(ctx, req.GetPair())
+	live, err := a.readPair(ctx, req.GetPair())
 	if err != nil {
 		return nil, err
 	}
@@ -60,22 +60,22 @@ func (a adminService) SetLabels(
 		return nil, a.refused(NodeBehind("not every node runs a release that supports labels",
 			"upgrade all nodes; see witnessctl status"), req.GetPair())
 	}
-	if err := a.change(ctx, nil, ledger.EncodeSetLabels(one.Record.ID, req.GetLabels())); err != nil {
+	if err := a.commitAudited(ctx, nil, ledger.EncodeSetLabels(live.Record.ID, req.GetLabels())); err != nil {
 		return nil, a.failure(err, req.GetPair())
 	}
-	return &witnessv1.SetLabelsResponse{Pair: a.shown(one, a.asOf(false))}, nil
+	return &witnessv1.SetLabelsResponse{Pair: a.pairMessage(live, a.asOf(false))}, nil
 }
 
-// shown converts the leader's view of a pair and adds its labels and drains.
-func (s *Server) shown(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
+// pairMessage converts the leader's view of a pair and adds its labels and drains.
+func (s *Server) pairMessage(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m := fromLive(l, asOf)
-	m.Labels, m.Drained = s.ledger.Labels(l.Record.ID), s.drains(l.Record)
+	m.Labels, m.Drained = s.ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
 	return m
 }
 
-// recordedPair converts a pair from this node's ledger and adds its labels and drains.
-func (s *Server) recordedPair(r pair.Record) *witnessv1.Pair {
+// stalePairMessage converts a pair from this node's ledger and adds its labels and drains.
+func (s *Server) stalePairMessage(r pair.Record) *witnessv1.Pair {
 	m := fromRecord(r)
-	m.Labels, m.Drained = s.ledger.Labels(r.ID), s.drains(r)
+	m.Labels, m.Drained = s.ledger.Labels(r.ID), s.hostDrains(r)
 	return m
 }

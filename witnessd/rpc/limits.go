@@ -87,8 +87,8 @@ func checkAddress(what, s string) *pair.Refusal {
 	return nil
 }
 
-// batches sends messages in batches of about limits.BatchBytes, and stops at the first error.
-func batches[M proto.Message](all []M, send func([]M) error) error {
+// sendBatches sends messages in batches of about limits.BatchBytes, and stops at the first error.
+func sendBatches[M proto.Message](all []M, send func([]M) error) error {
 	start, size := 0, 0
 	for i, m := range all {
 		size += proto.Size(m)

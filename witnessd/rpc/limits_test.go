@@ -43,7 +43,7 @@ func TestBatches(t *testing.T) {
 	}
 	var got []*witnessv1.SessionEnd
 	pieces := 0
-	err := batches(all, func(piece []*witnessv1.SessionEnd) error {
+	err := sendBatches(all, func(piece []*witnessv1.SessionEnd) error {
 		size := 0
 		for _, m := range piece {
 			size += len(m.GetDetail())
@@ -63,10 +63,10 @@ func TestBatches(t *testing.T) {
 		}
 	}
 	full := errors.New("full")
-	if err := batches(all, func([]*witnessv1.SessionEnd) error { return full }); !errors.Is(err, full) {
+	if err := sendBatches(all, func([]*witnessv1.SessionEnd) error { return full }); !errors.Is(err, full) {
 		t.Errorf("got %v, want %v", err, full)
 	}
-	if err := batches(nil, func([]*witnessv1.SessionEnd) error { return full }); err != nil {
+	if err := sendBatches(nil, func([]*witnessv1.SessionEnd) error { return full }); err != nil {
 		t.Errorf("nothing to send: %v", err)
 	}
 }
@@ -80,7 +80,7 @@ func TestSlowSession(t *testing.T) {
 	}
 	s.End(&pair.Refusal{Reason: "FIRST"})
 	s.End(&pair.Refusal{Reason: "SECOND"})
-	m := s.take()
+	m := s.takeOutbox()
 	why, ok := errors.AsType[*pair.Refusal](m.end)
 	if len(m.answers) != sessionRoom || !m.nudge || !ok || why.Reason != "FIRST" {
 		t.Errorf("%d answers wait, a nudge: %t, ended by %v", len(m.answers), m.nudge, m.end)
@@ -108,14 +108,14 @@ func TestSlowRelay(t *testing.T) {
 			number, _ := strconv.ParseUint(strings.TrimLeft(step, "+-|"), 10, 64)
 			switch step[0] {
 			case '+':
-				joined[step[1:]] = r.enter(newSession(number, arbiter.Agent{Host: "a", ID: "i", Start: "1"}))
+				joined[step[1:]] = r.openSession(newSession(number, arbiter.Agent{Host: "a", ID: "i", Start: "1"}))
 			case '-':
-				joined[step[1:]].leave()
+				joined[step[1:]].closeSession()
 			case '|':
-				told = append(told, relayedSteps(r.take()))
+				told = append(told, relayedSteps(r.takeBatch()))
 			default:
 				m := &witnessv1.Heartbeat{Sequence: uint64(i + 1)}
-				joined[step].heartbeat(m, arbiter.Heartbeat{})
+				joined[step].passHeartbeat(m, arbiter.Heartbeat{})
 			}
 		}
 		if got := strings.Join(told, " | "); got != tt.want {

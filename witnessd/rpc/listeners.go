@@ -16,27 +16,27 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// allowance are the resource limits for one kind of peer. gRPC reads a whole message before the call is
+// peerLimits are the resource limits for one kind of peer. gRPC reads a whole message before the call is
 // authorized, and waits forever for an incomplete one. One certificate or anonymous address can therefore occupy
 // conns * calls * message bytes.
-type allowance struct {
+type peerLimits struct {
 	conns   int    // per certificate or address
 	calls   uint32 // concurrent, per connection
 	message int    // bytes
 	age     time.Duration
 }
 
-// allowed returns the limits for a kind of peer. The zero kind stands for peers without a certificate.
-func allowed(kind identity.Kind) allowance {
+// limitsFor returns the limits for a kind of peer. The zero kind stands for peers without a certificate.
+func limitsFor(kind identity.Kind) peerLimits {
 	switch kind {
 	case identity.Node: // carries forwarded calls and relayed heartbeats
-		return allowance{conns: 64, calls: 1 << 20, message: maxMessage}
+		return peerLimits{conns: 64, calls: 1 << 20, message: maxMessage}
 	case identity.Host: // an agent has one connection, plus replacements for dead ones
-		return allowance{conns: 16, calls: 4, message: maxBeat + 1024}
+		return peerLimits{conns: 16, calls: 4, message: maxBeat + 1024}
 	case identity.User:
-		return allowance{conns: 32, calls: 32, message: 64 << 10}
+		return peerLimits{conns: 32, calls: 32, message: 64 << 10}
 	default: // health checks, and hosts that enroll
-		return allowance{conns: 32, calls: 4, message: 64 << 10, age: time.Minute}
+		return peerLimits{conns: 32, calls: 4, message: 64 << 10, age: time.Minute}
 	}
 }
 
@@ -50,8 +50,8 @@ type peerServer struct {
 }
 
 func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
-	a := allowed(kind)
-	ping := pings()
+	a := limitsFor(kind)
+	ping := keepaliveParams()
 	if kind == identity.Host { // there are thousands, mostly idle standby connections
 		ping.Time, ping.Timeout = hostPingTime, alive
 	}
@@ -70,26 +70,26 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	return p
 }
 
-// pings returns the settings that close dead and idle connections.
-func pings() keepalive.ServerParameters {
-	return keepalive.ServerParameters{Time: alive, Timeout: alive / 2, MaxConnectionIdle: idleTime}
+// keepaliveParams returns the settings that close dead and idle connections.
+func keepaliveParams() keepalive.ServerParameters {
+	return keepalive.ServerParameters{Time: alive, Timeout: alive / 2, MaxConnectionIdle: idleTimeout}
 }
 
-// tooLarge counts the calls that gRPC itself rejects because a message is too large.
-type tooLarge struct{ turned func(why string) }
+// oversizeCounter counts the calls that gRPC itself rejects because a message is too large.
+type oversizeCounter struct{ count func(why string) }
 
-func (t tooLarge) HandleRPC(_ context.Context, s stats.RPCStats) {
+func (t oversizeCounter) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted && reasonOf(end.Error) == "" {
-		t.turned(admission.Message)
+		t.count(admission.Message)
 	}
 }
 
-func (tooLarge) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
-func (tooLarge) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (tooLarge) HandleConn(context.Context, stats.ConnStats)                       {}
+func (oversizeCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (oversizeCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (oversizeCounter) HandleConn(context.Context, stats.ConnStats)                       {}
 
-// enter passes a connection to the server. It returns false if the server is closed.
-func (p *peerServer) enter(g *admission.Conn) bool {
+// offerConn passes a connection to the server. It returns false if the server is closed.
+func (p *peerServer) offerConn(g *admission.Conn) bool {
 	select {
 	case p.conns <- g:
 		return true

@@ -72,7 +72,7 @@ func (s *Server) watchMembership(ctx context.Context) {
 		if now := s.namedNodes(st); !slices.Equal(now, named) {
 			named = now
 			for _, session := range s.sessions.all() {
-				session.post(func(m *mail) { m.welcome = true })
+				session.updateOutbox(func(m *outbox) { m.welcome = true })
 			}
 		}
 		member := healthv1.HealthCheckResponse_SERVING

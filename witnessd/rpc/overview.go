@@ -8,23 +8,23 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// overviews is a semaphore for responses that list all pairs. With thousands of pairs, one costs as much as
+// listSlots is a semaphore for responses that list all pairs. With thousands of pairs, one costs as much as
 // hundreds of heartbeats. Leases depend on heartbeats, so listings may use only half of the CPUs.
-type overviews chan struct{}
+type listSlots chan struct{}
 
-func newOverviews() overviews { return make(overviews, max(1, runtime.GOMAXPROCS(0)/2)) }
+func newListSlots() listSlots { return make(listSlots, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-// overview waits for a free slot, which is held until done is called. On timeout it returns BUSY with a retry
+// acquireListSlot waits for a free slot, which is held until done is called. On timeout it returns BUSY with a retry
 // delay. A request for a single pair needs no slot.
-func (s *Server) overview(ctx context.Context, name string) (done func(), err error) {
+func (s *Server) acquireListSlot(ctx context.Context, name string) (done func(), err error) {
 	if name != "" {
 		return func() {}, nil
 	}
 	late := time.NewTimer(patience)
 	defer late.Stop()
 	select {
-	case s.overviews <- struct{}{}:
-		return func() { <-s.overviews }, nil
+	case s.listSlots <- struct{}{}:
+		return func() { <-s.listSlots }, nil
 	case <-late.C:
 		return nil, s.refused(&pair.Refusal{Reason: reasonBusy, Detail: "too many requests are listing all pairs",
 			Do: "retry in a few seconds, or request a single pair"}, "")

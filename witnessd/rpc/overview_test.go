@@ -15,16 +15,16 @@ import (
 func TestOverviewsTakeTurns(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := server("")
-		s.overviews = make(overviews, 1)
-		done, err := s.overview(t.Context(), "")
+		s.listSlots = make(listSlots, 1)
+		done, err := s.acquireListSlot(t.Context(), "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if _, err := s.overview(t.Context(), "sales"); err != nil || time.Since(began) != 0 {
+		if _, err := s.acquireListSlot(t.Context(), "sales"); err != nil || time.Since(began) != 0 {
 			t.Errorf("whoever asks for one pair waits for %v: %v", time.Since(began), err)
 		}
-		_, err = s.overview(t.Context(), "")
+		_, err = s.acquireListSlot(t.Context(), "")
 		if reasonOf(err) != reasonBusy || time.Since(began) != patience {
 			t.Errorf("after %v: %v, want BUSY after %v", time.Since(began), err, patience)
 		}
@@ -38,7 +38,7 @@ func TestOverviewsTakeTurns(t *testing.T) {
 			t.Errorf("no time to come back in %v", err)
 		}
 		time.AfterFunc(time.Second, done)
-		if done, err = s.overview(t.Context(), ""); err != nil {
+		if done, err = s.acquireListSlot(t.Context(), ""); err != nil {
 			t.Errorf("whoever waits for a second: %v", err)
 		} else {
 			done()

@@ -40,9 +40,9 @@ func ownParticipation(st Status) witnessv1.Participation {
 	}
 }
 
-// participation combines a node's own status with the list of nodes that have just responded in Raft. answering
+// mergeParticipation combines a node's own status with the list of nodes that have just responded in Raft. answering
 // is nil unless this node leads.
-func participation(n *witnessv1.NodeStatus, witness string, answering []string) witnessv1.Participation {
+func mergeParticipation(n *witnessv1.NodeStatus, witness string, answering []string) witnessv1.Participation {
 	active := slices.Contains(answering, n.GetId())
 	switch {
 	case !active && witness != "" && n.GetWitnessId() != "" && n.GetWitnessId() != witness:

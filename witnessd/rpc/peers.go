@@ -50,8 +50,8 @@ var (
 	errNoTLS   = errors.New("the node does not use TLS: was it started with --insecure?")
 )
 
-// judge recognizes the handshake error of a peer that does not use TLS.
-func judge(err error) error {
+// classifyHandshakeError recognizes the handshake error of a peer that does not use TLS.
+func classifyHandshakeError(err error) error {
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 		return errNoTLS
 	}
@@ -65,9 +65,9 @@ const MaxAnswer = 64 << 20
 // reach limits one attempt to reach a node. A call that waits for a leader retries.
 const reach = 500 * time.Millisecond
 
-// queue limits connection setup with a reachable node. The handshake may be queued behind those of many agents,
+// connectTimeout limits connection setup with a reachable node. The handshake may be queued behind those of many agents,
 // and a new attempt would go to the back of that queue.
-const queue = 5 * time.Second
+const connectTimeout = 5 * time.Second
 
 // ready returns an established connection, so that the caller can tell a call that was never sent from one that
 // failed later.
@@ -103,7 +103,7 @@ func (p *peers) conn(address string) (*peerConn, error) {
 	}
 	obstacle := &identity.Obstacle{}
 	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), // gRPC parses a URL, and an IPv6 zone has a %
-		grpc.WithTransportCredentials(obstacle.Noting(p.credentials, judge)),
+		grpc.WithTransportCredentials(obstacle.Noting(p.credentials, classifyHandshakeError)),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
@@ -116,7 +116,7 @@ func (p *peers) conn(address string) (*peerConn, error) {
 		// The default backoff of a second or more would use up most of a lease.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: reach},
-			MinConnectTimeout: queue,
+			MinConnectTimeout: connectTimeout,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: alive, Timeout: alive / 5, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxAnswer)),

@@ -13,7 +13,7 @@ func toPlace(texts []string) pair.Place { return pair.Place(strings.Join(texts, 
 
 // SharedPlaces queries all nodes and returns the failure domains that they share.
 func (s *Server) SharedPlaces(ctx context.Context) []*witnessv1.SharedPlace {
-	return sharedPlaces(witnessService{Server: s}.askNodes(ctx))
+	return sharedPlaces(witnessService{Server: s}.queryNodes(ctx))
 }
 
 // sharedPlaces returns the failure domains that contain two or more nodes. A site counts only if there are nodes

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxLost   = 1000 // per request
-	manyKnown = 5    // names that a refusal lists
+	maxSelectors   = 1000 // per request
+	maxListedNames = 5    // names that a refusal lists
 	// nodeContactTimeout is how long the leader may have had no contact with a node that counts as up.
 	nodeContactTimeout = 2 * time.Second
 )
@@ -27,17 +27,17 @@ const (
 func (a adminService) ListPredictions(
 	ctx context.Context, req *witnessv1.ListPredictionsRequest,
 ) (*witnessv1.ListPredictionsResponse, error) {
-	all, err := a.look(ctx, "")
+	all, err := a.readPairs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	all = a.visible(ctx, all)
-	nodes := witnessService{Server: a.Server}.askNodes(ctx)
+	all = a.visiblePairs(ctx, all)
+	nodes := witnessService{Server: a.Server}.queryNodes(ctx)
 	hosts, bad := chosen(req.GetLost(), all, nodes)
 	if bad != nil {
 		return nil, a.refused(bad, "")
 	}
-	done, err := a.overview(ctx, "")
+	done, err := a.acquireListSlot(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -54,16 +54,16 @@ func (a adminService) ListPredictions(
 		}
 	}
 	var members []pair.Member
-	for _, one := range all {
-		members = append(members, l.Members(one.Record)...)
+	for _, live := range all {
+		members = append(members, l.Members(live.Record)...)
 	}
 	loss := pair.LoseNodes(toNodes(nodes), named, members)
 	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
 	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
-	for _, one := range all {
-		p := fromPrediction(one.Record, pair.Predict(one.Record, one.Watch, one.Now, l))
-		if c, drained := a.ledger.Drain(one.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
-			p.Detail = string(one.Record.Mirror) + " is drained (" + c.Why() + "), but still takes over"
+	for _, live := range all {
+		p := fromPrediction(live.Record, pair.Predict(live.Record, live.Watch, live.Now, l))
+		if c, drained := a.ledger.Drain(live.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
+			p.Detail = string(live.Record.Mirror) + " is drained (" + c.Why() + "), but still takes over"
 		}
 		m.Pairs = append(m.Pairs, p)
 	}
@@ -77,13 +77,13 @@ func toNodes(list []*witnessv1.NodeStatus) []pair.Node {
 	nodes := make([]pair.Node, len(list))
 	for i, n := range list {
 		nodes[i] = pair.Node{ID: n.GetId(), Addresses: []string{n.GetRaftAddress(), n.GetApiAddress()},
-			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: takesPart(n)}
+			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: isParticipating(n)}
 	}
 	return nodes
 }
 
-// takesPart reports whether a node is up, by its probed participation or else by the leader's last contact.
-func takesPart(n *witnessv1.NodeStatus) bool {
+// isParticipating reports whether a node is up, by its probed participation or else by the leader's last contact.
+func isParticipating(n *witnessv1.NodeStatus) bool {
 	if n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED {
 		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
 	}
@@ -94,7 +94,7 @@ func takesPart(n *witnessv1.NodeStatus) bool {
 func (s *Server) Nodes() []pair.Node {
 	status := s.group.Status()
 	status.DiskFree = nil // a stalled disk must not block the caller
-	return toNodes(witnessService{Server: s}.members(status))
+	return toNodes(witnessService{Server: s}.listMembers(status))
 }
 
 // Prefixes that select a machine by name. No configured place may use these keys.
@@ -108,9 +108,9 @@ const (
 func chosen(
 	lost []string, all []arbiter.Live, nodes []*witnessv1.NodeStatus,
 ) (map[string]bool, *pair.Refusal) {
-	if len(lost) == 0 || len(lost) > maxLost {
+	if len(lost) == 0 || len(lost) > maxSelectors {
 		return nil, badRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",
-			"%d hosts, nodes or places were specified; 1 to %d are allowed", len(lost), maxLost)
+			"%d hosts, nodes or places were specified; 1 to %d are allowed", len(lost), maxSelectors)
 	}
 	places, there := map[string]pair.Place{}, map[string][]string{} // by machine; machines by KEY=VALUE
 	add := func(name string, place []string) {
@@ -146,7 +146,7 @@ func chosen(
 			return nil, unknownPlace(where, slices.Sorted(maps.Keys(there)))
 		case where == rarest && len(sites) > 1:
 			list := slices.Sorted(maps.Keys(sites))
-			return nil, badRequest("specify which: "+strings.Join(list[:min(len(list), manyKnown)], "/"+where+", ")+
+			return nil, badRequest("specify which: "+strings.Join(list[:min(len(list), maxListedNames)], "/"+where+", ")+
 				"/"+where, "%s is ambiguous: it exists at %d sites", where, len(list))
 		}
 	}
@@ -159,9 +159,9 @@ func unknownPlace(where string, known []string) *pair.Refusal {
 	known = slices.DeleteFunc(known, func(text string) bool { return !strings.HasPrefix(text, key+"=") })
 	do := "use KEY=VALUE: host=db7, node=w2, or a place from the machines' configurations"
 	if len(known) > 0 {
-		do = "known values: " + strings.Join(known[:min(len(known), manyKnown)], ", ")
+		do = "known values: " + strings.Join(known[:min(len(known), maxListedNames)], ", ")
 	}
-	if more := len(known) - manyKnown; more > 0 {
+	if more := len(known) - maxListedNames; more > 0 {
 		do += fmt.Sprintf(" and %d more", more)
 	}
 	return badRequest(do, "no paired host or node matches %s", cutTo(oneLine(where), maxWord))

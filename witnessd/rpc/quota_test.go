@@ -55,8 +55,8 @@ func TestQuotaForgets(t *testing.T) {
 	q := quota{quotaRate: quotaRate{burst: 1, perSecond: 1}}
 	for i := range 3 * maxQuotas {
 		q.take(fmt.Sprint(i), time.Duration(i)*time.Millisecond)
-		if len(q.of) > maxQuotas {
-			t.Fatalf("%d are remembered", len(q.of))
+		if len(q.buckets) > maxQuotas {
+			t.Fatalf("%d are remembered", len(q.buckets))
 		}
 	}
 	last := 3*maxQuotas - 1

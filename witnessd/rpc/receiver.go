@@ -17,31 +17,31 @@ type receiver struct {
 	stream  agentStream
 	session *session
 
-	by       route
-	there    leaderSession        // nil until the first heartbeat on this route
+	route    route
+	upstream leaderSession        // nil until the first heartbeat on this route
 	lastFull *witnessv1.Heartbeat // the base of short heartbeats
 }
 
 // run receives heartbeats until the session ends.
 func (r *receiver) run() {
-	defer r.leave()
+	defer r.leaveRoute()
 	for {
 		m, err := r.stream.Recv()
 		if err == nil {
-			err = r.take(m.GetHeartbeat())
+			err = r.handleHeartbeat(m.GetHeartbeat())
 		}
 		if err != nil {
-			r.session.end(err)
+			r.session.closeWith(err)
 			return
 		}
 	}
 }
 
-func (r *receiver) take(m *witnessv1.Heartbeat) error {
+func (r *receiver) handleHeartbeat(m *witnessv1.Heartbeat) error {
 	if m == nil {
 		return badRequest("", "a session accepts only heartbeats after the hello")
 	}
-	if bad := r.expand(m); bad != nil {
+	if bad := r.expandShort(m); bad != nil {
 		return bad
 	}
 	if err := r.enforceQuotas(m); err != nil {
@@ -52,22 +52,22 @@ func (r *receiver) take(m *witnessv1.Heartbeat) error {
 		return bad
 	}
 	r.session.needsLease.Store(hb.NeedsLease)
-	if now := r.sessions.current(); now != r.by {
-		r.leave()
-		r.by, r.there = now, nil
+	if now := r.sessions.currentRoute(); now != r.route {
+		r.leaveRoute()
+		r.route, r.upstream = now, nil
 	}
-	if r.by == nil {
+	if r.route == nil {
 		return nil // no leader: the heartbeat goes unanswered
 	}
-	if r.there == nil {
-		r.there = r.by.enter(r.session)
+	if r.upstream == nil {
+		r.upstream = r.route.openSession(r.session)
 	}
-	r.there.heartbeat(m, hb)
+	r.upstream.passHeartbeat(m, hb)
 	return nil
 }
 
-// expand restores a short heartbeat, in which an agent of an earlier release sends only what has changed.
-func (r *receiver) expand(m *witnessv1.Heartbeat) *pair.Refusal {
+// expandShort restores a short heartbeat, in which an agent of an earlier release sends only what has changed.
+func (r *receiver) expandShort(m *witnessv1.Heartbeat) *pair.Refusal {
 	pulses, reports := m.GetSame(), r.lastFull.GetPairs()
 	if len(pulses) == 0 {
 		r.lastFull = m
@@ -83,9 +83,9 @@ func (r *receiver) expand(m *witnessv1.Heartbeat) *pair.Refusal {
 	return nil
 }
 
-func (r *receiver) leave() {
-	if r.there != nil {
-		r.there.leave()
+func (r *receiver) leaveRoute() {
+	if r.upstream != nil {
+		r.upstream.closeSession()
 	}
 }
 
@@ -93,11 +93,11 @@ func (r *receiver) leave() {
 // bytes. During the delay the agent keeps only its newest heartbeat.
 func (r *receiver) enforceQuotas(m *witnessv1.Heartbeat) error {
 	host, now := string(r.session.agent.Host), r.uptime()
-	if !r.beats.take(host, now) {
+	if !r.heartbeats.take(host, now) {
 		return &pair.Refusal{Reason: reasonTooOften, Do: "see the agent's log",
-			Detail: fmt.Sprintf("host %s sends more than %.0f heartbeats a second", host, r.beats.perSecond)}
+			Detail: fmt.Sprintf("host %s sends more than %.0f heartbeats a second", host, r.heartbeats.perSecond)}
 	}
-	wait := r.beatBytes.wait(host, proto.Size(m), now)
+	wait := r.heartbeatBytes.wait(host, proto.Size(m), now)
 	if wait == 0 {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (r *receiver) enforceQuotas(m *witnessv1.Heartbeat) error {
 	ctx := r.stream.Context()
 	if c := callerOf(ctx); r.refusals.take(c.key(), now) {
 		r.log.WarnContext(ctx, "delaying heartbeats: host exceeds its bandwidth limit", "host", host, "from", c.from,
-			"bytes_per_second", int(r.beatBytes.perSecond))
+			"bytes_per_second", int(r.heartbeatBytes.perSecond))
 	}
 	select {
 	case <-time.After(wait):

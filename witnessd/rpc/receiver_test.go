@@ -19,17 +19,17 @@ func TestShortHeartbeat(t *testing.T) {
 	}
 	var r receiver
 	first, short := full(1), &witnessv1.Heartbeat{Sequence: 2, Same: []*witnessv1.Pulse{{Position: 2}}}
-	if r.expand(short) == nil {
+	if r.expandShort(short) == nil {
 		t.Error("a short heartbeat is accepted as the first of a session")
 	}
-	if r.expand(first) != nil || r.expand(short) != nil || !proto.Equal(short, full(2)) || !proto.Equal(first, full(1)) {
+	if r.expandShort(first) != nil || r.expandShort(short) != nil || !proto.Equal(short, full(2)) || !proto.Equal(first, full(1)) {
 		t.Errorf("got %v, then %v", first, short)
 	}
 	for name, m := range map[string]*witnessv1.Heartbeat{
 		"of more instances":        {Same: make([]*witnessv1.Pulse, 2)},
 		"with reports beside them": {Same: make([]*witnessv1.Pulse, 1), Pairs: first.GetPairs()},
 	} {
-		if r.expand(m) == nil {
+		if r.expandShort(m) == nil {
 			t.Errorf("a short heartbeat %s is accepted", name)
 		}
 	}

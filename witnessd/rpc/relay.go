@@ -20,7 +20,7 @@ type relay struct {
 
 	mu       sync.Mutex
 	sessions map[uint64]*relayedSession
-	line     list.List // sessions with pending updates, oldest first
+	pending  list.List // sessions with pending updates, oldest first
 }
 
 // relayedSession is a session in one relay.
@@ -29,73 +29,73 @@ type relayedSession struct {
 	relay *relay
 
 	// Guarded by relay.mu.
-	place *list.Element        // in relay.pending; nil if nothing is pending
-	begun bool                 // the hello was sent to the leader
-	news  *witnessv1.Heartbeat // not sent yet; may be nil
-	left  bool
+	element *list.Element        // in relay.pending; nil if nothing is pending
+	begun   bool                 // the hello was sent to the leader
+	latest  *witnessv1.Heartbeat // not sent yet; may be nil
+	left    bool
 }
 
 func newRelay() *relay {
 	return &relay{done: make(chan struct{}), ready: make(chan struct{}, 1), sessions: make(map[uint64]*relayedSession)}
 }
 
-func (r *relay) gone() <-chan struct{} { return r.done }
+func (r *relay) closedChan() <-chan struct{} { return r.done }
 
-func (r *relay) enter(s *session) leaderSession {
+func (r *relay) openSession(s *session) leaderSession {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	relayed := &relayedSession{session: s, relay: r}
 	r.sessions[s.number] = relayed
-	relayed.lineUp()
+	relayed.enqueueLocked()
 	return relayed
 }
 
-// heartbeat replaces an unsent older heartbeat, which the new one supersedes. The queue is therefore bounded by
+// passHeartbeat replaces an unsent older heartbeat, which the new one supersedes. The queue is therefore bounded by
 // the number of sessions however slowly the leader reads, and no session displaces another.
-func (s *relayedSession) heartbeat(h *witnessv1.Heartbeat, _ arbiter.Heartbeat) {
+func (s *relayedSession) passHeartbeat(h *witnessv1.Heartbeat, _ arbiter.Heartbeat) {
 	s.relay.mu.Lock()
 	defer s.relay.mu.Unlock()
-	s.news = h
-	s.lineUp()
+	s.latest = h
+	s.enqueueLocked()
 }
 
-// leave ends the session. A session whose hello was never sent is dropped silently, or one agent could grow the
+// closeSession ends the session. A session whose hello was never sent is dropped silently, or one agent could grow the
 // queue without limit.
-func (s *relayedSession) leave() {
+func (s *relayedSession) closeSession() {
 	r := s.relay
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.sessions, s.number)
 	if !s.begun {
-		r.line.Remove(s.place)
+		r.pending.Remove(s.element)
 		return
 	}
 	s.left = true
-	s.lineUp()
+	s.enqueueLocked()
 }
 
-// lineUp marks the session as having a pending update. relay.mu must be held.
-func (s *relayedSession) lineUp() {
-	if s.place == nil {
-		s.place = s.relay.line.PushBack(s)
-		ring(s.relay.ready)
+// enqueueLocked marks the session as having a pending update. relay.mu must be held.
+func (s *relayedSession) enqueueLocked() {
+	if s.element == nil {
+		s.element = s.relay.pending.PushBack(s)
+		signalReady(s.relay.ready)
 	}
 }
 
-// ring signals a channel without blocking.
-func ring(ready chan<- struct{}) {
+// signalReady signals a channel without blocking.
+func signalReady(ready chan<- struct{}) {
 	select {
 	case ready <- struct{}{}:
 	default:
 	}
 }
 
-// take removes and returns all pending updates.
-func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
+// takeBatch removes and returns all pending updates.
+func (r *relay) takeBatch() (batch []*witnessv1.RelayedRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.line.Len() > 0 {
-		s := r.line.Remove(r.line.Front()).(*relayedSession)
+	for r.pending.Len() > 0 {
+		s := r.pending.Remove(r.pending.Front()).(*relayedSession)
 		add := func() *witnessv1.RelayedRequest {
 			batch = append(batch, &witnessv1.RelayedRequest{Session: s.number})
 			return batch[len(batch)-1]
@@ -103,13 +103,13 @@ func (r *relay) take() (batch []*witnessv1.RelayedRequest) {
 		if !s.begun {
 			add().Message = &witnessv1.RelayedRequest_Hello{Hello: fromAgent(s.agent)}
 		}
-		if s.news != nil {
-			add().Message = &witnessv1.RelayedRequest_Heartbeat{Heartbeat: s.news}
+		if s.latest != nil {
+			add().Message = &witnessv1.RelayedRequest_Heartbeat{Heartbeat: s.latest}
 		}
 		if s.left {
 			add().Message = &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}}
 		}
-		s.place, s.begun, s.news = nil, true, nil
+		s.element, s.begun, s.latest = nil, true, nil
 	}
 	return batch
 }
@@ -141,7 +141,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 			case <-stream.Context().Done():
 				return
 			}
-			err := batches(r.take(), func(batch []*witnessv1.RelayedRequest) error {
+			err := sendBatches(r.takeBatch(), func(batch []*witnessv1.RelayedRequest) error {
 				return stream.Send(&witnessv1.RelayRequest{Requests: batch})
 			})
 			if err != nil {
@@ -155,12 +155,12 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, node str
 			return err
 		}
 		for _, response := range m.GetResponses() {
-			r.deliver(response)
+			r.dispatchResponse(response)
 		}
 	}
 }
 
-func (r *relay) deliver(m *witnessv1.RelayedResponse) {
+func (r *relay) dispatchResponse(m *witnessv1.RelayedResponse) {
 	r.mu.Lock()
 	s := r.sessions[m.GetSession()]
 	r.mu.Unlock()
@@ -169,7 +169,7 @@ func (r *relay) deliver(m *witnessv1.RelayedResponse) {
 	}
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedResponse_Answer:
-		s.answer(answer{relayed: said.Answer})
+		s.queueAnswer(answer{relayed: said.Answer})
 	case *witnessv1.RelayedResponse_Nudge:
 		s.Nudge()
 	case *witnessv1.RelayedResponse_End:

@@ -21,20 +21,20 @@ type relayService struct {
 	*Server
 }
 
-// carried is the leader's end of one relay stream. Its receiving goroutine owns the sessions.
-type carried struct {
+// inboundRelay is the leader's end of one relay stream. Its receiving goroutine owns the sessions.
+type inboundRelay struct {
 	term     Term
-	sessions map[uint64]*carriedSession
+	sessions map[uint64]*inboundSession
 
 	mu    sync.Mutex
-	batch []*carriedResponse
+	batch []*inboundResponse
 	ready chan struct{} // capacity 1: signals a non-empty batch
 }
 
-// carriedResponse is a queued response. The sending goroutine converts it, to keep that work off the arbiter's
+// inboundResponse is a queued response. The sending goroutine converts it, to keep that work off the arbiter's
 // loop.
-type carriedResponse struct {
-	session *carriedSession
+type inboundResponse struct {
+	session *inboundSession
 	answer  *arbiter.Answer
 	end     *pair.Refusal // if both are nil, the response is a nudge
 }
@@ -52,10 +52,10 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	if err != nil {
 		return err
 	}
-	if refusal := r.mayRelay(stream.Context(), first.GetNode()); refusal != nil {
+	if refusal := r.authorizeRelay(stream.Context(), first.GetNode()); refusal != nil {
 		return r.refused(refusal, "")
 	}
-	c := &carried{term: term, sessions: make(map[uint64]*carriedSession), ready: make(chan struct{}, 1)}
+	c := &inboundRelay{term: term, sessions: make(map[uint64]*inboundSession), ready: make(chan struct{}, 1)}
 	if err := stream.Send(&witnessv1.RelayResponse{}); err != nil {
 		return err
 	}
@@ -64,10 +64,10 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	received := make(chan error, 1)
 	r.work.Go(func() {
 		defer cancel()
-		defer c.leave()
+		defer c.leaveAll()
 		for m := first; ; {
 			for _, request := range m.GetRequests() {
-				c.hear(request)
+				c.handleRequest(request)
 			}
 			var err error
 			if m, err = stream.Recv(); err != nil {
@@ -76,12 +76,12 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 			}
 		}
 	})
-	members := time.NewTicker(lookAtMembers)
+	members := time.NewTicker(memberCheckInterval)
 	defer members.Stop()
 	for {
 		select {
 		case <-members.C:
-			if refusal := r.mayRelay(ctx, first.GetNode()); refusal != nil {
+			if refusal := r.authorizeRelay(ctx, first.GetNode()); refusal != nil {
 				return r.refused(refusal, "")
 			}
 		case <-c.ready:
@@ -101,12 +101,12 @@ func (r relayService) Relay(stream grpc.BidiStreamingServer[witnessv1.RelayReque
 	}
 }
 
-// lookAtMembers bounds how long a removed node can keep relaying.
-const lookAtMembers = time.Second
+// memberCheckInterval bounds how long a removed node can keep relaying.
+const memberCheckInterval = time.Second
 
-// mayRelay refuses a node that is not a member, because a relay can report for any host. The leader's term has
+// authorizeRelay refuses a node that is not a member, because a relay can report for any host. The leader's term has
 // begun, so it has applied all earlier membership changes.
-func (r relayService) mayRelay(ctx context.Context, node string) *pair.Refusal {
+func (r relayService) authorizeRelay(ctx context.Context, node string) *pair.Refusal {
 	switch who, proven := identity.PeerOf(ctx); {
 	case proven && who.Name != node:
 		return badRequest("", "%v relays as %s", who, node)
@@ -117,21 +117,21 @@ func (r relayService) mayRelay(ctx context.Context, node string) *pair.Refusal {
 	return nil
 }
 
-func (c *carried) flush(stream grpc.BidiStreamingServer[witnessv1.RelayRequest, witnessv1.RelayResponse]) error {
+func (c *inboundRelay) flush(stream grpc.BidiStreamingServer[witnessv1.RelayRequest, witnessv1.RelayResponse]) error {
 	c.mu.Lock()
 	batch := c.batch
 	c.batch = nil
 	c.mu.Unlock()
 	responses := make([]*witnessv1.RelayedResponse, 0, len(batch))
 	for _, response := range batch {
-		responses = append(responses, response.message())
+		responses = append(responses, response.toMessage())
 	}
-	return batches(responses, func(part []*witnessv1.RelayedResponse) error {
+	return sendBatches(responses, func(part []*witnessv1.RelayedResponse) error {
 		return stream.Send(&witnessv1.RelayResponse{Responses: part})
 	})
 }
 
-func (r *carriedResponse) message() *witnessv1.RelayedResponse {
+func (r *inboundResponse) toMessage() *witnessv1.RelayedResponse {
 	m := &witnessv1.RelayedResponse{Session: r.session.number}
 	switch {
 	case r.answer != nil:
@@ -147,15 +147,15 @@ func (r *carriedResponse) message() *witnessv1.RelayedResponse {
 	return m
 }
 
-// hear handles one relayed message. Its receipt time is now, regardless of when the agent sent it.
-func (c *carried) hear(m *witnessv1.RelayedRequest) {
+// handleRequest handles one relayed message. Its receipt time is now, regardless of when the agent sent it.
+func (c *inboundRelay) handleRequest(m *witnessv1.RelayedRequest) {
 	s := c.sessions[m.GetSession()]
 	switch said := m.GetMessage().(type) {
 	case *witnessv1.RelayedRequest_Hello:
 		if s != nil || len(c.sessions) >= maxSessions {
 			return
 		}
-		c.begin(m.GetSession(), said.Hello)
+		c.joinSession(m.GetSession(), said.Hello)
 	case *witnessv1.RelayedRequest_Heartbeat:
 		if s == nil || s.joined == nil {
 			return
@@ -174,9 +174,9 @@ func (c *carried) hear(m *witnessv1.RelayedRequest) {
 	}
 }
 
-func (c *carried) begin(number uint64, hello *witnessv1.Hello) {
+func (c *inboundRelay) joinSession(number uint64, hello *witnessv1.Hello) {
 	agent, bad := toAgent(hello)
-	s := &carriedSession{number: number, agent: agent, of: c}
+	s := &inboundSession{number: number, agent: agent, relay: c}
 	c.sessions[number] = s
 	if bad != nil {
 		s.End(bad)
@@ -185,8 +185,8 @@ func (c *carried) begin(number uint64, hello *witnessv1.Hello) {
 	s.joined = c.term.Join(agent, s)
 }
 
-// leave ends all sessions when the relay is gone.
-func (c *carried) leave() {
+// leaveAll ends all sessions when the relay is gone.
+func (c *inboundRelay) leaveAll() {
 	for _, s := range c.sessions {
 		if s.joined != nil {
 			s.joined.Leave()
@@ -194,24 +194,28 @@ func (c *carried) leave() {
 	}
 }
 
-func (c *carried) put(r *carriedResponse) {
+func (c *inboundRelay) enqueueResponse(r *inboundResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.end == nil && len(c.batch) >= relayRoom {
 		return
 	}
 	c.batch = append(c.batch, r)
-	ring(c.ready)
+	signalReady(c.ready)
 }
 
-// carriedSession is the arbiter.Sender of a relayed session.
-type carriedSession struct {
+// inboundSession is the arbiter.Sender of a relayed session.
+type inboundSession struct {
 	number uint64
 	agent  arbiter.Agent
-	of     *carried
+	relay  *inboundRelay
 	joined arbiter.Session // nil if the hello was refused
 }
 
-func (s *carriedSession) Answer(a arbiter.Answer) { s.of.put(&carriedResponse{session: s, answer: &a}) }
-func (s *carriedSession) Nudge()                  { s.of.put(&carriedResponse{session: s}) }
-func (s *carriedSession) End(why *pair.Refusal)   { s.of.put(&carriedResponse{session: s, end: why}) }
+func (s *inboundSession) Answer(a arbiter.Answer) {
+	s.relay.enqueueResponse(&inboundResponse{session: s, answer: &a})
+}
+func (s *inboundSession) Nudge() { s.relay.enqueueResponse(&inboundResponse{session: s}) }
+func (s *inboundSession) End(why *pair.Refusal) {
+	s.relay.enqueueResponse(&inboundResponse{session: s, end: why})
+}

@@ -14,11 +14,11 @@ import (
 
 // right defines who may call a method and how a user's labels restrict it. The zero value denies everyone.
 type right struct {
-	anyone bool          // no certificate is required
-	kind   identity.Kind // the required kind of certificate
-	least  identity.Role // the minimum role of a user
-	scope  scope
-	change bool // the call is audited
+	anyone  bool          // no certificate is required
+	kind    identity.Kind // the required kind of certificate
+	minRole identity.Role // the minimum role of a user
+	scope   scope
+	change  bool // the call is audited
 }
 
 // scope defines how a method treats users who are limited to pairs by label.
@@ -35,12 +35,14 @@ const (
 	scopeNone
 )
 
-// rights returns the access rules by method. A method without a row is denied to everyone, and fails a test.
-func rights() map[string]right {
-	viewer := func(s scope) right { return right{kind: identity.User, least: identity.Viewer, scope: s} }
-	operator := right{kind: identity.User, least: identity.Operator, scope: scopePair, change: true}
-	hostOperator := right{kind: identity.User, least: identity.Operator, scope: scopeWitness, change: true}
-	admin := func(s scope) right { return right{kind: identity.User, least: identity.Admin, scope: s, change: true} }
+// rightsTable returns the access rules by method. A method without a row is denied to everyone, and fails a test.
+func rightsTable() map[string]right {
+	viewer := func(s scope) right { return right{kind: identity.User, minRole: identity.Viewer, scope: s} }
+	operator := right{kind: identity.User, minRole: identity.Operator, scope: scopePair, change: true}
+	hostOperator := right{kind: identity.User, minRole: identity.Operator, scope: scopeWitness, change: true}
+	admin := func(s scope) right {
+		return right{kind: identity.User, minRole: identity.Admin, scope: s, change: true}
+	}
 	return map[string]right{
 		// Health checks are open, because load balancers have no certificate.
 		healthv1.Health_Check_FullMethodName: {anyone: true},
@@ -110,9 +112,9 @@ func rights() map[string]right {
 	}
 }
 
-// admits returns why an identity may not make the call, or "" if it may. Labels are checked here only for calls
+// denialReason returns why an identity may not make the call, or "" if it may. Labels are checked here only for calls
 // on the whole witness, and otherwise where the pair is known.
-func (r right) admits(who identity.Identity) string {
+func (r right) denialReason(who identity.Identity) string {
 	switch {
 	case r.anyone:
 		return ""
@@ -122,8 +124,8 @@ func (r right) admits(who identity.Identity) string {
 		return "" // nodes query each other's status
 	case who.Kind != r.kind:
 		return who.String() + " is not a " + string(r.kind)
-	case r.kind == identity.User && !who.Role.Includes(r.least):
-		return who.String() + " needs role " + string(r.least)
+	case r.kind == identity.User && !who.Role.Includes(r.minRole):
+		return who.String() + " needs role " + string(r.minRole)
 	case r.kind == identity.User && r.scope == scopeWitness && len(who.Labels) > 0:
 		return "the call affects the whole witness, but " + who.String() + " is limited to pairs by label"
 	}

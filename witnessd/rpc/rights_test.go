@@ -36,13 +36,13 @@ func served(t *testing.T) map[string]grpc.MethodInfo {
 
 // TestEveryCallHasARow fails when a call is added that nobody has decided about, and when a row is of no call.
 func TestEveryCallHasARow(t *testing.T) {
-	all, table := served(t), rights()
+	all, table := served(t), rightsTable()
 	for m, info := range all {
 		r, ok := table[m]
 		if !ok {
 			t.Errorf("%s has no row in rights.go: say who may", m)
 		}
-		if strings.HasPrefix(m, "/witness.v1.Admin") && r.change == reads(m) {
+		if strings.HasPrefix(m, "/witness.v1.Admin") && r.change == isReadOnly(m) {
 			t.Errorf("%s: change is %t", m, r.change)
 		}
 		if r.scope != scopePair {
@@ -58,7 +58,7 @@ func TestEveryCallHasARow(t *testing.T) {
 			t.Errorf("%s has a row in rights.go, and nobody serves it", m)
 		}
 	}
-	if table["/witness.v1.AdminService/Nothing"].admits(identity.Identity{}) == "" {
+	if table["/witness.v1.AdminService/Nothing"].denialReason(identity.Identity{}) == "" {
 		t.Error("a call without a row is somebody's right")
 	}
 }
@@ -81,13 +81,13 @@ func TestRights(t *testing.T) {
 		fmt.Fprintf(&b, "%-10s", n[2:])
 	}
 	b.WriteString("\n")
-	table := rights()
+	table := rightsTable()
 	for _, m := range slices.Sorted(maps.Keys(served(t))) {
 		r := table[m]
 		fmt.Fprintf(&b, "%-70s", strings.TrimPrefix(m, "/"))
 		for _, n := range names {
 			word := "-"
-			if r.admits(who[n]) == "" {
+			if r.denialReason(who[n]) == "" {
 				word = "yes"
 				if len(who[n].Labels) > 0 && (r.scope == scopePair || r.scope == scopeAnswer) {
 					word = "its pairs"

@@ -11,41 +11,43 @@ import (
 
 // route connects this node's sessions to one leader. A session uses it only from its receiver goroutine.
 type route interface {
-	// enter opens the session on the leader.
-	enter(*session) leaderSession
-	// gone returns a channel that is closed when the route ends.
-	gone() <-chan struct{}
+	// openSession opens the session on the leader.
+	openSession(*session) leaderSession
+	// closedChan returns a channel that is closed when the route ends.
+	closedChan() <-chan struct{}
 }
 
 // leaderSession is a session's handle on the leader, through one route.
 type leaderSession interface {
-	// heartbeat takes both forms of a heartbeat: a relay sends the message, and the local term uses the converted
+	// passHeartbeat takes both forms of a heartbeat: a relay sends the message, and the local term uses the converted
 	// value.
-	heartbeat(*witnessv1.Heartbeat, arbiter.Heartbeat)
-	leave()
+	passHeartbeat(*witnessv1.Heartbeat, arbiter.Heartbeat)
+	closeSession()
 }
 
 // localRoute is the route while this node leads.
 type localRoute struct{ term Term }
 
-func (r localRoute) gone() <-chan struct{} { return r.term.Done() }
+func (r localRoute) closedChan() <-chan struct{} { return r.term.Done() }
 
-func (r localRoute) enter(s *session) leaderSession { return localSession{r.term.Join(s.agent, s)} }
+func (r localRoute) openSession(s *session) leaderSession {
+	return localSession{r.term.Join(s.agent, s)}
+}
 
 type localSession struct{ arbiter.Session }
 
-func (s localSession) heartbeat(_ *witnessv1.Heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
-func (s localSession) leave()                                                 { s.Leave() }
+func (s localSession) passHeartbeat(_ *witnessv1.Heartbeat, hb arbiter.Heartbeat) { s.Heartbeat(hb) }
+func (s localSession) closeSession()                                              { s.Leave() }
 
-// keepRoute routes this node's sessions to the local term while it leads, and through a relay otherwise, until
+// maintainRoute routes this node's sessions to the local term while it leads, and through a relay otherwise, until
 // ctx ends.
-func (s *Server) keepRoute(ctx context.Context) {
+func (s *Server) maintainRoute(ctx context.Context) {
 	for ctx.Err() == nil {
 		term, changed := s.leading()
 		leader := s.group.Leader()
 		switch {
 		case term != nil:
-			s.use(ctx, localRoute{term})
+			s.useRoute(ctx, localRoute{term})
 		case leader != "" && leader != s.node:
 			s.relayTo(ctx, leader)
 		}
@@ -57,15 +59,15 @@ func (s *Server) keepRoute(ctx context.Context) {
 	}
 }
 
-// use makes r the current route until it ends.
-func (s *Server) use(ctx context.Context, r route) {
+// useRoute makes r the current route until it ends.
+func (s *Server) useRoute(ctx context.Context, r route) {
 	s.log.DebugContext(ctx, "sessions rerouted", "sessions", s.sessions.count())
-	s.sessions.move(r)
+	s.sessions.setRoute(r)
 	select {
-	case <-r.gone():
+	case <-r.closedChan():
 	case <-ctx.Done():
 	}
-	s.sessions.move(nil)
+	s.sessions.setRoute(nil)
 }
 
 // relayTo relays the sessions to a leader for as long as it leads. Dialing a dead leader stops as soon as another
@@ -90,7 +92,7 @@ func (s *Server) relayTo(ctx context.Context, leader string) {
 	})
 	select {
 	case <-accepted:
-		s.use(ctx, r)
+		s.useRoute(ctx, r)
 	case <-r.done:
 	case <-time.After(reach): // no response: look the leader up again
 	case <-ctx.Done():
@@ -113,13 +115,13 @@ func (s *Server) watchLeader(ctx context.Context, end func(), leader string) {
 	}
 }
 
-// lookAtPeers is how often a node checks that it is connected to every other node.
-const lookAtPeers = 10 * time.Second
+// peerCheckInterval is how often a node checks that it is connected to every other node.
+const peerCheckInterval = 10 * time.Second
 
-// keepPeers keeps a relay connection open to every node that could become the leader, so that thousands of leases
+// maintainPeers keeps a relay connection open to every node that could become the leader, so that thousands of leases
 // do not wait for a handshake that may be queued behind thousands of others. It closes connections to removed or
 // moved nodes, and runs until ctx ends.
-func (s *Server) keepPeers(ctx context.Context) {
+func (s *Server) maintainPeers(ctx context.Context) {
 	for {
 		there := make(map[string]bool)
 		for _, n := range s.nodes() {
@@ -136,7 +138,7 @@ func (s *Server) keepPeers(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(lookAtPeers):
+		case <-time.After(peerCheckInterval):
 		}
 	}
 }

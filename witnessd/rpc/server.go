@@ -64,23 +64,23 @@ type Server struct {
 	wall     func() int64
 	uptime   func() time.Duration
 	log      *slog.Logger
-	known    acquaintances
+	hosts    hostCache
 
-	rights     map[string]right // by method
-	turned     func(why string)
-	authority  Authority
-	enrolments quota // of all hosts together
-	renewals   quota // by host
-	beats      quota // by host: heartbeats
-	beatBytes  quota // by host: bytes of them
-	refusals   quota // by caller: how many are written down
-	servers    map[identity.Kind]*peerServer
-	health     *health.Server
-	peers      *peers // for calls that are passed on
-	relays     *peers // for heartbeats: calls must not keep them waiting
-	calls      counts // of users, by certificate
-	sessions   *sessions
-	overviews  overviews
+	rights         map[string]right // by method
+	turned         func(why string)
+	authority      Authority
+	enrollments    quota // of all hosts together
+	renewals       quota // by host
+	heartbeats     quota // by host: heartbeats
+	heartbeatBytes quota // by host: bytes of them
+	refusals       quota // by caller: how many are written down
+	servers        map[identity.Kind]*peerServer
+	health         *health.Server
+	peers          *peers // for calls that are passed on
+	relays         *peers // for heartbeats: calls must not keep them waiting
+	calls          counts // of users, by certificate
+	sessions       *sessionTable
+	listSlots      listSlots
 	// latestAnswer is the last one sent to any agent. A Welcome repeats its report interval.
 	latestAnswer atomic.Pointer[witnessv1.Answer]
 
@@ -96,12 +96,12 @@ type Server struct {
 func New(o Options) *Server {
 	s := &Server{
 		node: o.Node, version: o.Version, place: o.Place, leading: o.Leading, group: o.Group, ledger: o.Ledger,
-		first: o.Known, identity: o.Identity, authority: o.Authority, rights: rights(), wall: o.Wall, uptime: o.Uptime,
-		log: o.Log, health: health.NewServer(), sessions: newSessions(), overviews: newOverviews(),
+		first: o.Known, identity: o.Identity, authority: o.Authority, rights: rightsTable(), wall: o.Wall, uptime: o.Uptime,
+		log: o.Log, health: health.NewServer(), sessions: newSessionTable(), listSlots: newListSlots(),
 		stopping: make(chan struct{}), cancel: func() {},
 	}
-	s.enrolments.quotaRate, s.renewals.quotaRate, s.refusals.quotaRate = enrolmentRate(), renewalRate(), refusalRate()
-	s.beats.quotaRate, s.beatBytes.quotaRate = heartbeatRate(), beatBytesRate()
+	s.enrollments.quotaRate, s.renewals.quotaRate, s.refusals.quotaRate = enrollmentRate(), renewalRate(), refusalRate()
+	s.heartbeats.quotaRate, s.heartbeatBytes.quotaRate = heartbeatRate(), heartbeatBytesRate()
 	if s.turned = o.TurnedAway; s.turned == nil {
 		s.turned = func(string) {}
 	}
@@ -112,13 +112,13 @@ func New(o Options) *Server {
 	s.servers = map[identity.Kind]*peerServer{}
 	if s.identity == nil {
 		s.servers[""] = &peerServer{Server: s.newServer(grpc.Creds(insecure.NewCredentials()),
-			grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(maxStreams), grpc.KeepaliveParams(pings()))}
+			grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(maxStreams), grpc.KeepaliveParams(keepaliveParams()))}
 	} else {
 		for _, kind := range []identity.Kind{"", identity.Node, identity.Host, identity.User} {
 			s.servers[kind] = s.newPeerServer(kind)
 		}
 	}
-	s.report(false)
+	s.setHealth(false)
 	s.reportLevels()
 	return s
 }
@@ -127,12 +127,12 @@ func New(o Options) *Server {
 func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.StatsHandler(tooLarge{s.turned}),
-		grpc.ConnectionTimeout(greetTime),
+		grpc.StatsHandler(oversizeCounter{s.turned}),
+		grpc.ConnectionTimeout(prefaceTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: alive / 4, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true), // the handlers' resources are closed after Stop
-		grpc.ChainUnaryInterceptor(s.admitUnary, s.unary),
-		grpc.ChainStreamInterceptor(s.admitStream, s.stream),
+		grpc.ChainUnaryInterceptor(s.authorizeUnary, s.forwardUnary),
+		grpc.ChainStreamInterceptor(s.authorizeStream, s.forwardStream),
 	)...)
 	witnessv1.RegisterAgentServiceServer(g, agentService{Server: s})
 	witnessv1.RegisterAdminServiceServer(g, adminService{Server: s})
@@ -146,7 +146,7 @@ func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 
 // Serve accepts calls until Stop and then returns nil, immediately if Stop was already called. Call it only once.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
-	serve := s.open(ctx, l)
+	serve := s.startWorkers(ctx, l)
 	if serve == nil {
 		_ = l.Close()
 		return nil
@@ -154,8 +154,8 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	return serve()
 }
 
-// open starts the background goroutines and returns the accept loop for Serve to run, or nil after Stop.
-func (s *Server) open(ctx context.Context, l net.Listener) func() error {
+// startWorkers starts the background goroutines and returns the accept loop for Serve to run, or nil after Stop.
+func (s *Server) startWorkers(ctx context.Context, l net.Listener) func() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -164,8 +164,8 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 	default:
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
-	s.work.Go(func() { s.keepRoute(ctx) })
-	s.work.Go(func() { s.keepPeers(ctx) })
+	s.work.Go(func() { s.maintainRoute(ctx) })
+	s.work.Go(func() { s.maintainPeers(ctx) })
 	s.work.Go(func() { s.watchHealth(ctx) })
 	s.work.Go(func() { s.watchMembership(ctx) })
 	if s.identity == nil {
@@ -185,7 +185,7 @@ func (s *Server) open(ctx context.Context, l net.Listener) func() error {
 		h.address = l.Addr()
 		s.work.Go(func() { _ = h.Serve(h) }) // fails only after Stop
 	}
-	return func() error { return s.distribute(d) }
+	return func() error { return s.dispatchConns(d) }
 }
 
 // Stop ends all streams with a reason that sends clients to another node, and waits for all goroutines.
@@ -194,10 +194,10 @@ func (s *Server) Stop() {
 		s.mu.Lock()
 		close(s.stopping)
 		s.mu.Unlock()
-		s.sessions.stop(s.farewell())
+		s.sessions.closeAll(s.farewell())
 		var ends sync.WaitGroup
 		for _, h := range s.servers {
-			ends.Go(func() { end(h.Server) })
+			ends.Go(func() { stopGracefully(h.Server) })
 		}
 		ends.Wait()
 		s.cancel()
@@ -207,8 +207,8 @@ func (s *Server) Stop() {
 	})
 }
 
-// end waits briefly for a server's calls to finish, and then cancels them.
-func end(g *grpc.Server) {
+// stopGracefully waits briefly for a server's calls to finish, and then cancels them.
+func stopGracefully(g *grpc.Server) {
 	hurry := time.AfterFunc(patience, g.Stop)
 	defer hurry.Stop()
 	g.GracefulStop()
@@ -223,7 +223,7 @@ func (s *Server) ReportInterval() time.Duration {
 }
 
 // Ready reports whether this node can serve agents and clients, which requires a route to the leader.
-func (s *Server) Ready() bool { return s.sessions.current() != nil && s.group.Leader() != "" }
+func (s *Server) Ready() bool { return s.sessions.currentRoute() != nil && s.group.Leader() != "" }
 
 // untilStop returns a context that is also canceled when this node stops.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -275,8 +275,8 @@ func (s *Server) asOf(stale bool) *witnessv1.AsOf {
 	return m
 }
 
-// report publishes this node's readiness to gRPC health checks. WitnessService is always serving.
-func (s *Server) report(ready bool) {
+// setHealth publishes this node's readiness to gRPC health checks. WitnessService is always serving.
+func (s *Server) setHealth(ready bool) {
 	status := healthv1.HealthCheckResponse_NOT_SERVING
 	if ready {
 		status = healthv1.HealthCheckResponse_SERVING
@@ -291,16 +291,16 @@ func (s *Server) report(ready bool) {
 func (s *Server) watchHealth(ctx context.Context) {
 	for said := false; ; {
 		leader := s.group.LeaderChanged()
-		_, moved := s.sessions.watch()
+		_, moved := s.sessions.watchRoute()
 		if ready := s.Ready(); ready != said {
-			s.report(ready)
+			s.setHealth(ready)
 			said = ready
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.stopping:
-			s.report(false)
+			s.setHealth(false)
 			return
 		case <-leader:
 		case <-moved:

@@ -25,18 +25,18 @@ type session struct {
 
 	needsLease atomic.Bool // according to the latest heartbeat
 
-	mu      sync.Mutex
-	waiting mail
-	ready   chan struct{} // capacity 1: signals a non-empty outbox
+	mu     sync.Mutex
+	outbox outbox
+	ready  chan struct{} // capacity 1: signals a non-empty outbox
 
 	// Owned by the sending goroutine.
 	leader string        // in the last Welcome
 	nodes  []ledger.Node // likewise
 }
 
-// mail holds a session's unsent responses. The sending goroutine converts them, to keep that work off the
+// outbox holds a session's unsent responses. The sending goroutine converts them, to keep that work off the
 // arbiter's loop.
-type mail struct {
+type outbox struct {
 	answers       []answer
 	nudge         bool
 	leaderChanged bool
@@ -50,7 +50,7 @@ type answer struct {
 	relayed *witnessv1.Answer
 }
 
-func (a answer) message(host pair.HostID) *witnessv1.Answer {
+func (a answer) toMessage(host pair.HostID) *witnessv1.Answer {
 	if a.relayed != nil {
 		return a.relayed
 	}
@@ -61,54 +61,56 @@ func newSession(number uint64, agent arbiter.Agent) *session {
 	return &session{number: number, agent: agent, ready: make(chan struct{}, 1)}
 }
 
-func (s *session) post(add func(*mail)) {
+func (s *session) updateOutbox(add func(*outbox)) {
 	s.mu.Lock()
-	add(&s.waiting)
+	add(&s.outbox)
 	s.mu.Unlock()
-	ring(s.ready)
+	signalReady(s.ready)
 }
 
-// take empties the outbox and returns its contents.
-func (s *session) take() (m mail) {
+// takeOutbox empties the outbox and returns its contents.
+func (s *session) takeOutbox() (m outbox) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m, s.waiting = s.waiting, mail{}
+	m, s.outbox = s.outbox, outbox{}
 	return m
 }
 
-// answer queues an answer, or drops it if the outbox is full. The agent will send another heartbeat.
-func (s *session) answer(a answer) {
-	s.post(func(m *mail) {
+// queueAnswer queues an answer, or drops it if the outbox is full. The agent will send another heartbeat.
+func (s *session) queueAnswer(a answer) {
+	s.updateOutbox(func(m *outbox) {
 		if len(m.answers) < sessionRoom {
 			m.answers = append(m.answers, a)
 		}
 	})
 }
 
-func (s *session) end(why error) { s.post(func(m *mail) { m.end = cmp.Or(m.end, why) }) }
+func (s *session) closeWith(why error) {
+	s.updateOutbox(func(m *outbox) { m.end = cmp.Or(m.end, why) })
+}
 
 // Answer, Nudge and End implement arbiter.Sender.
-func (s *session) Answer(a arbiter.Answer) { s.answer(answer{Answer: a}) }
-func (s *session) Nudge()                  { s.post(func(m *mail) { m.nudge = true }) }
-func (s *session) End(why *pair.Refusal)   { s.end(why) }
+func (s *session) Answer(a arbiter.Answer) { s.queueAnswer(answer{Answer: a}) }
+func (s *session) Nudge()                  { s.updateOutbox(func(m *outbox) { m.nudge = true }) }
+func (s *session) End(why *pair.Refusal)   { s.closeWith(why) }
 
-// sessions holds this node's sessions and their current route.
-type sessions struct {
+// sessionTable holds this node's sessions and their current route.
+type sessionTable struct {
 	mu       sync.Mutex
 	sessions map[uint64]*session
-	of       counts // sessions by host
+	perHost  counts // sessions by host
 	next     uint64
 	route    route         // nil without a connection to a leader
 	moved    chan struct{} // closed when the route changes
 	stopped  *pair.Refusal // set once the node is stopping
 }
 
-func newSessions() *sessions {
-	return &sessions{sessions: make(map[uint64]*session), moved: make(chan struct{})}
+func newSessionTable() *sessionTable {
+	return &sessionTable{sessions: make(map[uint64]*session), moved: make(chan struct{})}
 }
 
-// admit registers a new session, within the limits per node and per host.
-func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
+// addSession registers a new session, within the limits per node and per host.
+func (a *sessionTable) addSession(agent arbiter.Agent) (*session, *pair.Refusal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stopped != nil {
@@ -118,7 +120,7 @@ func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 		return nil, &pair.Refusal{Reason: arbiter.ReasonTooManySessions, Detail: "this node has too many sessions",
 			Do: "use another node"}
 	}
-	if !a.of.enter(string(agent.Host), maxOfHost) {
+	if !a.perHost.enter(string(agent.Host), maxOfHost) {
 		return nil, &pair.Refusal{Reason: arbiter.ReasonTooManySessions,
 			Detail: fmt.Sprintf("host %s has %d sessions on this node", agent.Host, maxOfHost), Do: "run only one agent " +
 				"per host"}
@@ -129,15 +131,15 @@ func (a *sessions) admit(agent arbiter.Agent) (*session, *pair.Refusal) {
 	return s, nil
 }
 
-func (a *sessions) dismiss(s *session) {
+func (a *sessionTable) removeSession(s *session) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.sessions, s.number)
-	a.of.leave(string(s.agent.Host))
+	a.perHost.leave(string(s.agent.Host))
 }
 
-// stop ends all sessions, and refuses new ones.
-func (a *sessions) stop(why *pair.Refusal) {
+// closeAll ends all sessions, and refuses new ones.
+func (a *sessionTable) closeAll(why *pair.Refusal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.stopped = why
@@ -146,34 +148,34 @@ func (a *sessions) stop(why *pair.Refusal) {
 	}
 }
 
-func (a *sessions) all() []*session {
+func (a *sessionTable) all() []*session {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Collect(maps.Values(a.sessions))
 }
 
-func (a *sessions) count() int {
+func (a *sessionTable) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.sessions)
 }
 
-func (a *sessions) current() route {
-	now, _ := a.watch()
+func (a *sessionTable) currentRoute() route {
+	now, _ := a.watchRoute()
 	return now
 }
 
-// watch returns the current route and a channel that is closed when it changes.
-func (a *sessions) watch() (route, <-chan struct{}) {
+// watchRoute returns the current route and a channel that is closed when it changes.
+func (a *sessionTable) watchRoute() (route, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.route, a.moved
 }
 
-// move switches to another route and requests a heartbeat from every agent: a new leader has no reports, and
+// setRoute switches to another route and requests a heartbeat from every agent: a new leader has no reports, and
 // counts only those from agents that have seen its term (rule R5). Primaries that need a lease are notified
 // immediately. The others are spread over a report interval, so that they do not delay those leases.
-func (a *sessions) move(r route) {
+func (a *sessionTable) setRoute(r route) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.route = r
@@ -183,7 +185,7 @@ func (a *sessions) move(r route) {
 		return
 	}
 	for _, s := range a.sessions {
-		notify := func() { s.post(func(m *mail) { m.leaderChanged = true }) }
+		notify := func() { s.updateOutbox(func(m *outbox) { m.leaderChanged = true }) }
 		if s.needsLease.Load() {
 			notify()
 		} else {

@@ -15,10 +15,10 @@ import (
 func TestLeaderChangeIsSpread(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const hosts = 2000
-		all := newSessions()
+		all := newSessionTable()
 		var primary *session
 		for i := range hosts {
-			primary, _ = all.admit(arbiter.Agent{Host: pair.HostID(fmt.Sprint("h", i))})
+			primary, _ = all.addSession(arbiter.Agent{Host: pair.HostID(fmt.Sprint("h", i))})
 		}
 		primary.needsLease.Store(true)
 		notified := func() (n int) {
@@ -27,7 +27,7 @@ func TestLeaderChangeIsSpread(t *testing.T) {
 			}
 			return n
 		}
-		all.move(newRelay())
+		all.setRoute(newRelay())
 		time.Sleep(100 * time.Millisecond)
 		if n := notified(); len(primary.ready) == 0 || n > hosts/10 {
 			t.Errorf("%d are notified at first; the primary: %t", n, len(primary.ready) > 0)

@@ -9,8 +9,8 @@ import (
 
 // Limits on a host's report about shared settings, which the leader keeps in memory and includes in responses.
 const (
-	maxSentences = 16
-	maxPending   = 64
+	maxMessages = 16
+	maxPending  = 64
 )
 
 func fromShared(r pair.Record) *witnessv1.Shared {
@@ -26,13 +26,13 @@ func fromShared(r pair.Record) *witnessv1.Shared {
 
 func toSharedState(m *witnessv1.SharedState) pair.SharedState {
 	return pair.SharedState{
-		Revision: pair.Revision(m.GetRevision()), Refused: sentences(m.GetRefused(), maxSentences),
-		WithoutEffect:  sentences(m.GetWithoutEffect(), maxSentences),
-		RestartPending: sentences(m.GetRestartPending(), maxPending),
+		Revision: pair.Revision(m.GetRevision()), Refused: truncateLines(m.GetRefused(), maxMessages),
+		WithoutEffect:  truncateLines(m.GetWithoutEffect(), maxMessages),
+		RestartPending: truncateLines(m.GetRestartPending(), maxPending),
 	}
 }
 
-func sentences(said []string, most int) []string {
+func truncateLines(said []string, most int) []string {
 	var list []string
 	for _, s := range said[:min(len(said), most)] {
 		list = append(list, cutTo(oneLine(s), maxHookText))
@@ -51,7 +51,7 @@ func (a adminService) Configure(
 	for _, s := range req.GetSet() {
 		set = append(set, pair.Setting{Name: s.GetName(), Value: s.GetValue()})
 	}
-	m, err := a.adjust(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
+	m, err := a.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
 		body, bad := r.Shared.With(set, req.GetUnset(), req.GetAllow(), req.GetDisallow())
 		body.By = req.GetBy()
 		return body, bad
@@ -67,7 +67,7 @@ func (a adminService) Restart(ctx context.Context, req *witnessv1.RestartRequest
 	if bad := a.tooOld(a.ledger.Shares(), "pair restart"); bad != nil {
 		return nil, a.refused(bad, req.GetPair())
 	}
-	m, procedure, err := a.ask(ctx, req, pair.Record{}, pair.WishRestart{
+	m, procedure, err := a.submitChange(ctx, req, pair.Record{}, pair.WishRestart{
 		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
 	})
 	if err != nil {

@@ -25,8 +25,8 @@ func fromCost(c *pair.Cost) *witnessv1.Cost {
 	}
 }
 
-// policyTooOld refuses custom targets and drill windows until every node can read them.
-func (a adminService) policyTooOld(p pair.Policy) *pair.Refusal {
+// checkPolicySupport refuses custom targets and drill windows until every node can read them.
+func (a adminService) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
 	case p.Drills != (pair.Window{}) && !a.ledger.Drills():
 		return a.tooOld(false, "drills")

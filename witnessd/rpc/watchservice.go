@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	// notice is how often a watch checks the ledger for changes.
-	notice = 100 * time.Millisecond
-	// refresh is how often a watch resends the hosts' state.
-	refresh = time.Second
+	// pollInterval is how often a watch checks the ledger for changes.
+	pollInterval = 100 * time.Millisecond
+	// refreshInterval is how often a watch resends the hosts' state.
+	refreshInterval = time.Second
 )
 
-// pace calls poll immediately, soon after each ledger change, and at least every refreshInterval. It returns when
+// pollLedger calls poll immediately, soon after each ledger change, and at least every refreshInterval. It returns when
 // the client disconnects, poll finishes or fails, or this node stops.
-func (s *Server) pace(ctx context.Context, look func(refreshed bool) (through bool, err error)) error {
-	ticker := time.NewTicker(notice)
+func (s *Server) pollLedger(ctx context.Context, poll func(refreshed bool) (finished bool, err error)) error {
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	var index uint64
 	for rounds := 0; ; rounds++ {
-		refreshed := rounds%int(refresh/notice) == 0
+		refreshed := rounds%int(refreshInterval/pollInterval) == 0
 		if now := s.ledger.AppliedIndex(); refreshed || now != index {
 			index = now
-			if through, err := look(refreshed); through || err != nil {
+			if finished, err := poll(refreshed); finished || err != nil {
 				return err
 			}
 		}
@@ -54,31 +54,31 @@ func (a adminService) WatchPairs(
 	shown := make(map[pair.ID]pair.Revision)
 	name := req.GetPair()
 	var nextChanges, nextFull time.Duration // by the node's uptime
-	return a.pace(ctx, func(refreshed bool) (bool, error) {
+	return a.pollLedger(ctx, func(refreshed bool) (bool, error) {
 		if name == "" {
 			now, interval := a.uptime(), a.ReportInterval()
 			if now < nextChanges {
-				return false, a.sendNoNews(stream, refreshed)
+				return false, a.sendKeepalive(stream, refreshed)
 			}
 			nextChanges = now + interval/4
 			if refreshed = now >= nextFull; refreshed {
-				nextFull = now + max(refresh, interval) - notice/2
+				nextFull = now + max(refreshInterval, interval) - pollInterval/2
 			}
 		}
-		all, err := a.look(ctx, name)
+		all, err := a.readPairs(ctx, name)
 		if reasonOf(err) == reasonBusy && !reset {
 			return false, nil
 		}
 		if err != nil {
 			return true, err
 		}
-		if all = a.visible(ctx, all); name != "" && len(all) == 0 {
+		if all = a.visiblePairs(ctx, all); name != "" && len(all) == 0 {
 			return true, a.failure(arbiter.ErrUnknownPair, name)
 		}
 		if name != "" {
 			name = string(all[0].Record.ID) // follow this pair even if its name is reused
 		}
-		done, err := a.overview(ctx, name)
+		done, err := a.acquireListSlot(ctx, name)
 		if reasonOf(err) == reasonBusy && !reset {
 			return false, nil // skip this update: a reconnect would cost more
 		}
@@ -97,10 +97,10 @@ func (a adminService) WatchPairs(
 				}
 				continue
 			case refreshed || !known || before != r.Revision:
-				view.Pairs = append(view.Pairs, a.shown(l, nil))
+				view.Pairs = append(view.Pairs, a.pairMessage(l, nil))
 			}
 		}
-		view.Removed = append(view.Removed, vanished(shown, all)...)
+		view.Removed = append(view.Removed, removedPairs(shown, all)...)
 		clear(shown)
 		for _, l := range all {
 			if l.Record.Stage != pair.StageRemoved {
@@ -112,8 +112,8 @@ func (a adminService) WatchPairs(
 	})
 }
 
-// sendNoNews sends an empty update, if one is due, to show that this node still leads.
-func (a adminService) sendNoNews(stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse], due bool) error {
+// sendKeepalive sends an empty update, if one is due, to show that this node still leads.
+func (a adminService) sendKeepalive(stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse], due bool) error {
 	if !due {
 		return nil
 	}
@@ -123,8 +123,8 @@ func (a adminService) sendNoNews(stream grpc.ServerStreamingServer[witnessv1.Wat
 	return sendView(stream, &witnessv1.WatchPairsResponse{AsOf: a.asOf(false)})
 }
 
-// vanished returns the previously sent pairs that are missing from all.
-func vanished(shown map[pair.ID]pair.Revision, all []arbiter.Live) []string {
+// removedPairs returns the previously sent pairs that are missing from all.
+func removedPairs(shown map[pair.ID]pair.Revision, all []arbiter.Live) []string {
 	there := make(map[pair.ID]bool, len(all))
 	for _, l := range all {
 		there[l.Record.ID] = true
@@ -158,11 +158,11 @@ func sendView(
 func (a adminService) WatchEvents(
 	req *witnessv1.WatchEventsRequest, stream grpc.ServerStreamingServer[witnessv1.WatchEventsResponse],
 ) error {
-	filter, err := a.filter(stream.Context(), req.GetPair())
+	filter, err := a.eventFilter(stream.Context(), req.GetPair())
 	if err != nil {
 		return err
 	}
-	oldest, newest := a.bounds()
+	oldest, newest := a.eventRange()
 	filter.After, filter.Limit = newest, maxEvents
 	missed := false
 	if req.After != nil {
@@ -171,25 +171,25 @@ func (a adminService) WatchEvents(
 	}
 	leaderless := 0
 	first := true
-	return a.pace(stream.Context(), func(refreshed bool) (bool, error) {
+	return a.pollLedger(stream.Context(), func(refreshed bool) (bool, error) {
 		if refreshed {
 			if leaderless++; a.group.Leader() != "" {
 				leaderless = 0
-			} else if time.Duration(leaderless)*refresh > 2*patience {
+			} else if time.Duration(leaderless)*refreshInterval > 2*patience {
 				return true, a.refused(&pair.Refusal{Reason: reasonNoLeader,
 					Detail: "node " + a.node + " has no leader and may have missed events",
 					Do:     "continue on another node"}, "")
 			}
 		}
 		for {
-			_, newest := a.bounds()
+			_, newest := a.eventRange()
 			if filter.Pair == "" {
-				filter.Among = a.among(stream.Context()) // labels may have changed
+				filter.Among = a.visiblePairIDs(stream.Context()) // labels may have changed
 			}
 			events := a.ledger.Events(filter)
 			// Check labels after reading, so that no event is sent that happened after access was revoked.
-			its := a.among(stream.Context())
-			if filter.Pair != "" && its != nil && !its[filter.Pair] {
+			visible := a.visiblePairIDs(stream.Context())
+			if filter.Pair != "" && visible != nil && !visible[filter.Pair] {
 				return true, a.failure(arbiter.ErrUnknownPair, req.GetPair())
 			}
 			m := &witnessv1.WatchEventsResponse{Missed: missed, Through: max(newest, filter.After)}
@@ -198,7 +198,7 @@ func (a adminService) WatchEvents(
 				m.Through = events[len(events)-1].Sequence
 			}
 			for _, e := range events {
-				if its == nil || its[e.Fact.Pair] {
+				if visible == nil || visible[e.Fact.Pair] {
 					m.Events = append(m.Events, fromEvent(e))
 				}
 				m.Through = max(m.Through, e.Sequence)
@@ -220,7 +220,7 @@ func (a adminService) WatchEvents(
 func (a adminService) GetProcedure(
 	ctx context.Context, req *witnessv1.GetProcedureRequest,
 ) (*witnessv1.GetProcedureResponse, error) {
-	state, err := a.procedure(ctx, req.GetProcedure())
+	state, err := a.readProcedure(ctx, req.GetProcedure())
 	if err != nil {
 		return nil, err
 	}
@@ -232,22 +232,22 @@ func (a adminService) WatchProcedure(
 	req *witnessv1.WatchProcedureRequest, stream grpc.ServerStreamingServer[witnessv1.WatchProcedureResponse],
 ) error {
 	step, waits := witnessv1.ProcedureStep(-1), ""
-	return a.pace(stream.Context(), func(bool) (bool, error) {
-		state, err := a.procedure(stream.Context(), req.GetProcedure())
+	return a.pollLedger(stream.Context(), func(bool) (bool, error) {
+		state, err := a.readProcedure(stream.Context(), req.GetProcedure())
 		if err != nil {
 			return true, err
 		}
-		through := state.GetOutcome() != nil
-		if !through && state.GetProcedure().GetStep() == step && state.GetWaitsFor() == waits {
+		finished := state.GetOutcome() != nil
+		if !finished && state.GetProcedure().GetStep() == step && state.GetWaitsFor() == waits {
 			return false, nil
 		}
 		step, waits = state.GetProcedure().GetStep(), state.GetWaitsFor()
-		return through, stream.Send(&witnessv1.WatchProcedureResponse{State: state})
+		return finished, stream.Send(&witnessv1.WatchProcedureResponse{State: state})
 	})
 }
 
-// procedure finds a procedure in its pair's record or, if others have followed it, in the history.
-func (s *Server) procedure(ctx context.Context, id string) (*witnessv1.ProcedureState, error) {
+// readProcedure finds a procedure in its pair's record or, if others have followed it, in the history.
+func (s *Server) readProcedure(ctx context.Context, id string) (*witnessv1.ProcedureState, error) {
 	unknown := s.refused(&pair.Refusal{Reason: pair.ReasonNoProcedure,
 		Detail: "procedure " + id + " is not known", Do: "see the pair's events"}, "")
 	if id == "" {
@@ -264,14 +264,14 @@ func (s *Server) procedure(ctx context.Context, id string) (*witnessv1.Procedure
 	switch {
 	case record.Procedure != nil && record.Procedure.ID == id:
 		m.Procedure = fromProcedure(record.Procedure)
-		one, err := s.one(ctx, string(record.ID))
+		live, err := s.readPair(ctx, string(record.ID))
 		if err != nil {
 			return nil, err
 		}
-		if p := one.Record.Procedure; p != nil && p.ID == id {
+		if p := live.Record.Procedure; p != nil && p.ID == id {
 			m.Procedure = fromProcedure(p) // consistent with WaitsFor
 		}
-		m.WaitsFor = waitsFor(one, id)
+		m.WaitsFor = waitsFor(live, id)
 	case record.Last != nil && record.Last.Procedure.ID == id:
 		m.Outcome = fromOutcome(record.Last)
 		m.Procedure = m.Outcome.GetProcedure()

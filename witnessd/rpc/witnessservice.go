@@ -49,14 +49,14 @@ func (w witnessService) GetStatus(
 		}
 	}
 	if req.GetLocal() {
-		m.Nodes = w.members(st)
+		m.Nodes = w.listMembers(st)
 		return m, nil
 	}
 	short, cancel := context.WithTimeout(ctx, reach)
 	defer cancel()
 	var asked sync.WaitGroup
 	asked.Go(func() { m.CertWarnings = w.certWarnings(short) })
-	m.Nodes = w.askNodes(ctx)
+	m.Nodes = w.queryNodes(ctx)
 	m.SharedPlaces = sharedPlaces(m.GetNodes())
 	asked.Wait()
 	return m, nil
@@ -64,21 +64,21 @@ func (w witnessService) GetStatus(
 
 // countPairs counts the pairs that the caller may see.
 func (w witnessService) countPairs(ctx context.Context) (n uint32) {
-	its := w.among(ctx)
-	if its == nil {
+	visible := w.visiblePairIDs(ctx)
+	if visible == nil {
 		return uint32(w.ledger.Count())
 	}
-	for id := range its {
-		if r, ok := w.ledger.Pair(id); ok && its[id] && r.Stage != pair.StageRemoved {
+	for id := range visible {
+		if r, ok := w.ledger.Pair(id); ok && visible[id] && r.Stage != pair.StageRemoved {
 			n++
 		}
 	}
 	return n
 }
 
-// members merges the nodes of the Raft configuration and of the ledger. A node that is being added may be in only
+// listMembers merges the nodes of the Raft configuration and of the ledger. A node that is being added may be in only
 // one.
-func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
+func (w witnessService) listMembers(st Status) []*witnessv1.NodeStatus {
 	byID := make(map[string]*witnessv1.NodeStatus)
 	of := func(id string) *witnessv1.NodeStatus {
 		if byID[id] == nil {
@@ -127,16 +127,16 @@ func (w witnessService) members(st Status) []*witnessv1.NodeStatus {
 	return all
 }
 
-// askNodes returns the members with their self-reported status and, on the leader, their Raft participation. A
+// queryNodes returns the members with their self-reported status and, on the leader, their Raft participation. A
 // node whose API does not respond in time is unreachable.
-func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
+func (w witnessService) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	led := w.group.Leader() == w.node
 	st := w.group.Status()
-	all := w.members(st)
+	all := w.listMembers(st)
 	var asked sync.WaitGroup
 	for _, n := range all {
 		if n.GetId() != w.node && n.GetApiAddress() != "" {
-			asked.Go(func() { w.askNode(ctx, n) })
+			asked.Go(func() { w.queryNode(ctx, n) })
 		}
 	}
 	var answering []string
@@ -147,13 +147,13 @@ func (w witnessService) askNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	}
 	asked.Wait()
 	for _, n := range all {
-		n.Participation = participation(n, st.WitnessID, answering)
+		n.Participation = mergeParticipation(n, st.WitnessID, answering)
 	}
 	return all
 }
 
-// askNode adds to n what that node reports about itself.
-func (w witnessService) askNode(ctx context.Context, n *witnessv1.NodeStatus) {
+// queryNode adds to n what that node reports about itself.
+func (w witnessService) queryNode(ctx context.Context, n *witnessv1.NodeStatus) {
 	ctx, cancel := context.WithTimeout(ctx, reach)
 	defer cancel()
 	conn, err := w.peers.ready(ctx, n.GetId())
@@ -191,7 +191,7 @@ func (w witnessService) certWarnings(ctx context.Context) []string {
 		return nil // the lost quorum is reported instead
 	}
 	hosts := make(map[string]bool)
-	for _, l := range w.visible(ctx, all) {
+	for _, l := range w.visiblePairs(ctx, all) {
 		for _, m := range l.Record.Members {
 			if report, _, heard := l.Watch.SeenOf(l.Record, m.Host, l.Now); heard &&
 				shownReport(l.Record.ID, report).GetEngine().GetCertWarning() {
@@ -217,10 +217,10 @@ func (w witnessService) AddNode(
 		}
 	}
 	n := ledger.Node{ID: req.GetId(), RaftAddress: req.GetRaftAddress(), APIAddress: req.GetApiAddress()}
-	if refusal := w.reachAPI(ctx, n); refusal != nil {
+	if refusal := w.checkReachable(ctx, n); refusal != nil {
 		return nil, w.refused(refusal, "")
 	}
-	if err := w.announce(ctx); err != nil {
+	if err := w.auditIntent(ctx); err != nil {
 		return nil, w.groupFailure(err)
 	}
 	if err := w.group.AddNode(ctx, n); err != nil {
@@ -229,9 +229,9 @@ func (w witnessService) AddNode(
 	return &witnessv1.AddNodeResponse{}, nil
 }
 
-// reachAPI checks that a new node's API address accepts connections before it is advertised. Existing voters are
+// checkReachable checks that a new node's API address accepts connections before it is advertised. Existing voters are
 // skipped, because a new address may be registered before the node moves there.
-func (w witnessService) reachAPI(ctx context.Context, n ledger.Node) *pair.Refusal {
+func (w witnessService) checkReachable(ctx context.Context, n ledger.Node) *pair.Refusal {
 	for _, m := range w.group.Status().Members {
 		if m.ID == n.ID && m.Voter {
 			return nil
@@ -252,7 +252,7 @@ func (w witnessService) reachAPI(ctx context.Context, n ledger.Node) *pair.Refus
 func (w witnessService) RemoveNode(
 	ctx context.Context, req *witnessv1.RemoveNodeRequest,
 ) (*witnessv1.RemoveNodeResponse, error) {
-	if err := w.announce(ctx); err != nil {
+	if err := w.auditIntent(ctx); err != nil {
 		return nil, w.groupFailure(err)
 	}
 	if err := w.group.RemoveNode(ctx, req.GetId()); err != nil {
@@ -265,7 +265,7 @@ func (w witnessService) RemoveNode(
 func (w witnessService) TransferLeadership(
 	ctx context.Context, req *witnessv1.TransferLeadershipRequest,
 ) (*witnessv1.TransferLeadershipResponse, error) {
-	err := w.announce(ctx)
+	err := w.auditIntent(ctx)
 	if err == nil {
 		err = w.group.Transfer(ctx, req.GetTo())
 	}
@@ -318,19 +318,19 @@ func (w witnessService) Snapshot(
 	if err := w.group.Read(stream.Context()); err != nil {
 		return w.failure(err, "")
 	}
-	out := bufio.NewWriterSize(chunks{stream}, snapshotRun)
+	out := bufio.NewWriterSize(chunkWriter{stream}, snapshotRun)
 	if err := w.group.Backup(stream.Context(), out); err != nil {
 		return w.failure(err, "")
 	}
 	return out.Flush()
 }
 
-// chunks is an io.Writer that sends a snapshot in messages of bounded size.
-type chunks struct {
+// chunkWriter is an io.Writer that sends a snapshot in messages of bounded size.
+type chunkWriter struct {
 	stream grpc.ServerStreamingServer[witnessv1.SnapshotResponse]
 }
 
-func (c chunks) Write(p []byte) (int, error) {
+func (c chunkWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), snapshotRun)
 		if err := c.stream.Send(&witnessv1.SnapshotResponse{Chunk: rest[:n]}); err != nil {

@@ -36,7 +36,7 @@ func (h Hook) Validate() []string {
 			bad = append(bad, fmt.Sprintf("webhook %q: ", h.Name)+fmt.Sprintf(format, args...))
 		}
 	}
-	check(h.Name != "" && len(h.Name) <= maxName && plain(h.Name, ""),
+	check(h.Name != "" && len(h.Name) <= maxName && hasOnlyNameChars(h.Name, ""),
 		"name must be up to %d ASCII letters, digits, '-', '_' and '.'", maxName)
 	u, err := url.Parse(h.URL)
 	check(err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
@@ -47,15 +47,15 @@ func (h Hook) Validate() []string {
 			pair.FactKinds())
 	}
 	for _, pattern := range h.Pairs {
-		check(pattern != "" && plain(pattern, "*"), "pairs: %q is not a pair name or a pattern with *", pattern)
+		check(pattern != "" && hasOnlyNameChars(pattern, "*"), "pairs: %q is not a pair name or a pattern with *", pattern)
 	}
 	check(h.Timeout >= time.Second && h.Timeout <= maxTimeout, "timeout (%v) must be between 1s and %v", h.Timeout,
 		maxTimeout)
 	return bad
 }
 
-// plain reports whether s consists only of name characters and those in others.
-func plain(s, others string) bool {
+// hasOnlyNameChars reports whether s consists only of name characters and those in others.
+func hasOnlyNameChars(s, others string) bool {
 	return !strings.ContainsFunc(s, func(c rune) bool {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
@@ -65,14 +65,14 @@ func plain(s, others string) bool {
 	})
 }
 
-// wants reports whether the webhook subscribes to an event.
-func (h Hook) wants(e ledger.Event) bool {
+// wantsEvent reports whether the webhook subscribes to an event.
+func (h Hook) wantsEvent(e ledger.Event) bool {
 	return (len(h.Events) == 0 || slices.Contains(h.Events, string(e.Fact.Kind))) &&
-		(len(h.Pairs) == 0 || slices.ContainsFunc(h.Pairs, func(p string) bool { return matches(p, e.Fact.PairName) }))
+		(len(h.Pairs) == 0 || slices.ContainsFunc(h.Pairs, func(p string) bool { return matchPattern(p, e.Fact.PairName) }))
 }
 
-// matches compares a name with a pattern in which * stands for any characters, or none.
-func matches(pattern, name string) bool {
+// matchPattern compares a name with a pattern in which * stands for any characters, or none.
+func matchPattern(pattern, name string) bool {
 	first, rest, star := strings.Cut(pattern, "*")
 	if !star {
 		return pattern == name
@@ -81,7 +81,7 @@ func matches(pattern, name string) bool {
 		return false
 	}
 	for name = name[len(first):]; ; name = name[1:] {
-		if matches(rest, name) {
+		if matchPattern(rest, name) {
 			return true
 		}
 		if name == "" {

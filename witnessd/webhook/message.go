@@ -24,8 +24,8 @@ type envelope struct {
 	Data      any    `json:"data"`
 }
 
-// told is an event in the format of `witnessctl events -o json`.
-type told struct {
+// eventData is an event in the format of `witnessctl events -o json`.
+type eventData struct {
 	Sequence  string `json:"sequence"`
 	At        string `json:"at"`
 	Kind      string `json:"kind"`
@@ -48,47 +48,47 @@ type told struct {
 // Missed is the type of the message that reports events pruned from the history before delivery.
 const Missed = "missed"
 
-// gap is the sequence range of missed events. It covers all pairs and kinds, regardless of the webhook's filters.
-type gap struct {
+// missedData is the sequence range of missed events. It covers all pairs and kinds, regardless of the webhook's filters.
+type missedData struct {
 	Webhook string `json:"webhook"`
 	Count   string `json:"count"`
 	First   string `json:"first_sequence"`
 	Last    string `json:"last_sequence"`
 }
 
-// tell builds an event's message. The id is the same on every node and attempt. It includes the event's time,
+// newEventMessage builds an event's message. The id is the same on every node and attempt. It includes the event's time,
 // because sequence numbers are reused after a restore.
-func tell(e ledger.Event) message {
+func newEventMessage(e ledger.Event) message {
 	f := e.Fact
-	return compose(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, told{
-		Sequence: decimal(e.Sequence), At: timestamp(e.At), Kind: string(f.Kind), Pair: string(f.Pair),
-		PairName: f.PairName, Revision: decimal(uint64(f.Revision)), Epoch: decimal(uint64(f.Epoch)),
+	return newMessage(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, eventData{
+		Sequence: formatUint(e.Sequence), At: formatTimestamp(e.At), Kind: string(f.Kind), Pair: string(f.Pair),
+		PairName: f.PairName, Revision: formatUint(uint64(f.Revision)), Epoch: formatUint(uint64(f.Epoch)),
 		Host: string(f.Host), Procedure: f.Procedure, Cause: f.Cause, By: f.By,
-		Call: e.Asked.Call, From: e.Asked.From, Request: e.Asked.Request, BasedOn: decimal(uint64(e.Asked.BasedOn)),
+		Call: e.Asked.Call, From: e.Asked.From, Request: e.Asked.Request, BasedOn: formatUint(uint64(e.Asked.BasedOn)),
 		Outcome: e.Asked.Outcome, Hash: e.HashBytes(),
 	})
 }
 
-// tellMissed builds the message for a gap in the history before next.
-func tellMissed(webhook string, first uint64, next ledger.Event) message {
+// newMissedMessage builds the message for a gap in the history before next.
+func newMissedMessage(webhook string, first uint64, next ledger.Event) message {
 	last := next.Sequence - 1
-	return compose(fmt.Sprintf("missed_%d_%d_%d", first, last, next.At), Missed, next.At, gap{
-		Webhook: webhook, Count: decimal(last - first + 1), First: decimal(first), Last: decimal(last),
+	return newMessage(fmt.Sprintf("missed_%d_%d_%d", first, last, next.At), Missed, next.At, missedData{
+		Webhook: webhook, Count: formatUint(last - first + 1), First: formatUint(first), Last: formatUint(last),
 	})
 }
 
-func compose(id, kind string, at int64, data any) message {
-	body, err := json.Marshal(envelope{Type: kind, Timestamp: timestamp(at), Data: data})
+func newMessage(id, kind string, at int64, data any) message {
+	body, err := json.Marshal(envelope{Type: kind, Timestamp: formatTimestamp(at), Data: data})
 	if err != nil {
 		panic(fmt.Sprintf("webhook: write message %s: %v", id, err)) // it is made of strings
 	}
 	return message{id: id, kind: kind, at: at, body: body}
 }
 
-func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
+func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// timestamp formats Unix milliseconds like protojson, with a fraction only if it is not zero.
-func timestamp(ms int64) string {
+// formatTimestamp formats Unix milliseconds like protojson, with a fraction only if it is not zero.
+func formatTimestamp(ms int64) string {
 	t := time.UnixMilli(ms).UTC()
 	if ms%1000 == 0 {
 		return t.Format("2006-01-02T15:04:05Z")

@@ -39,7 +39,7 @@ func newMetrics(hooks []Hook, now func() time.Time, registry prometheus.Register
 			Name:        "witnessd_webhook_oldest_undelivered_seconds",
 			Help:        "Age of the oldest undelivered event of a webhook; 0 if there is none.",
 			ConstLabels: prometheus.Labels{"webhook": h.Name},
-		}, func() float64 { return m.age(h.Name, now()) }))
+		}, func() float64 { return m.pendingAge(h.Name, now()) }))
 	}
 	for _, c := range all {
 		if err := registry.Register(c); err != nil {
@@ -49,19 +49,19 @@ func newMetrics(hooks []Hook, now func() time.Time, registry prometheus.Register
 	return m, nil
 }
 
-func (m *metrics) waits(webhook string, at int64) {
+func (m *metrics) setPending(webhook string, at int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.oldest[webhook] = at
 }
 
-func (m *metrics) idle(webhook string) {
+func (m *metrics) clearPending(webhook string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.oldest, webhook)
 }
 
-func (m *metrics) age(webhook string, now time.Time) float64 {
+func (m *metrics) pendingAge(webhook string, now time.Time) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at, waits := m.oldest[webhook]

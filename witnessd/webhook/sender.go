@@ -71,16 +71,16 @@ func (s *Sender) Run(ctx context.Context) {
 	if len(s.hooks) == 0 {
 		return
 	}
-	t := &term{Sender: s, bell: newBell(), moved: make(chan struct{}, 1)}
+	t := &term{Sender: s, newEvents: newBroadcaster(), moved: make(chan struct{}, 1)}
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	parts.Go(func() { t.listen(ctx) })
-	parts.Go(func() { t.record(ctx) })
+	parts.Go(func() { t.watchLedger(ctx) })
+	parts.Go(func() { t.saveCursors(ctx) })
 	for _, h := range s.hooks {
-		w := &walk{term: t, hook: h, log: s.log.With("webhook", h.Name)}
-		t.walks = append(t.walks, w)
+		w := &worker{term: t, hook: h, log: s.log.With("webhook", h.Name)}
+		t.workers = append(t.workers, w)
 	}
-	for _, w := range t.walks {
+	for _, w := range t.workers {
 		parts.Go(func() { w.run(ctx) })
 	}
 }

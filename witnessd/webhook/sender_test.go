@@ -343,14 +343,14 @@ func TestLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := tell(ledger.Event{Sequence: 1, Fact: pair.Fact{Kind: pair.FactArmed}})
-		w := &walk{term: &term{Sender: s}, hook: s.hooks[0], log: s.log}
+		m := newEventMessage(ledger.Event{Sequence: 1, Fact: pair.Fact{Kind: pair.FactArmed}})
+		w := &worker{term: &term{Sender: s}, hook: s.hooks[0], log: s.log}
 		for _, answer := range []func(int) (int, time.Duration, http.Header){
 			says(0, 0), says(200, time.Minute), says(404, 0),
 		} {
 			g.inbox.is(fast, answer)
-			f := s.call(t.Context(), s.hooks[0], m)
-			w.complain(t.Context(), m, f, 1, time.Second)
+			f := s.postMessage(t.Context(), s.hooks[0], m)
+			w.logFailure(t.Context(), m, f, 1, time.Second)
 		}
 		for _, want := range []string{"connection refused", "no answer within 1s", "level=ERROR", "answered 404: xxx"} {
 			if !strings.Contains(out.String(), want) {

@@ -88,7 +88,7 @@ func TestOverTLS(t *testing.T) {
 	}))
 	defer server.Close()
 	secret := secretFile(t, testSecret)
-	m := tell(ledger.Event{Sequence: 7, At: 1_700_000_000_250, Fact: pair.Fact{Kind: pair.FactPromoted}})
+	m := newEventMessage(ledger.Event{Sequence: 7, At: 1_700_000_000_250, Fact: pair.Fact{Kind: pair.FactPromoted}})
 	for _, tt := range []struct {
 		name, path string
 		transport  http.RoundTripper
@@ -103,7 +103,7 @@ func TestOverTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := s.call(t.Context(), h, m)
+		f := s.postMessage(t.Context(), h, m)
 		switch {
 		case tt.want == "" && f != nil, tt.want != "" && (f == nil || !strings.Contains(f.why, tt.want)):
 			t.Errorf("%s: %v, want %q", tt.name, f, tt.want)
@@ -144,7 +144,7 @@ func TestMatches(t *testing.T) {
 		{"pay-*", "pay", false}, {"*-eu", "pay-eu", true}, {"*-eu", "pay-eus", false}, {"a*b*c", "aXbYc", true},
 		{"a*b*c", "aXcYb", false}, {"**", "x", true}, {"a*a", "a", false},
 	} {
-		if got := matches(tt.pattern, tt.name); got != tt.want {
+		if got := matchPattern(tt.pattern, tt.name); got != tt.want {
 			t.Errorf("%q, %q: %v", tt.pattern, tt.name, got)
 		}
 	}

@@ -11,29 +11,29 @@ import (
 // term is the sender's state during one leader term.
 type term struct {
 	*Sender
-	walks []*walk
-	bell  *bell
-	moved chan struct{} // capacity 1: signals an unsaved cursor
+	workers   []*worker
+	newEvents *broadcaster
+	moved     chan struct{} // capacity 1: signals an unsaved cursor
 }
 
-// recordEvery is the minimum time between cursor writes. Events delivered since the last write are sent again if
+// cursorSaveInterval is the minimum time between cursor writes. Events delivered since the last write are sent again if
 // the leader is lost.
-const recordEvery = time.Second
+const cursorSaveInterval = time.Second
 
-// listen wakes the workers when there are new events.
-func (t *term) listen(ctx context.Context) {
+// watchLedger wakes the workers when there are new events.
+func (t *term) watchLedger(ctx context.Context) {
 	for w := t.ledger.Watch(ctx); ctx.Err() == nil; w = t.ledger.Watch(ctx) {
-		t.bell.ring() // for events from before the watch started
+		t.newEvents.wakeAll() // for events from before the watch started
 		for c := range w.Changes() {
 			if len(c.Events) > 0 {
-				t.bell.ring()
+				t.newEvents.wakeAll()
 			}
 		}
 	}
 }
 
-// record writes the changed cursors to the Raft log, batched into one entry.
-func (t *term) record(ctx context.Context) {
+// saveCursors writes the changed cursors to the Raft log, batched into one entry.
+func (t *term) saveCursors(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -41,8 +41,8 @@ func (t *term) record(ctx context.Context) {
 		case <-t.moved:
 		}
 		var cursors []ledger.Cursor
-		for _, w := range t.walks {
-			if at, due := w.due(); due {
+		for _, w := range t.workers {
+			if at, due := w.takeUnsavedCursor(); due {
 				cursors = append(cursors, ledger.Cursor{Webhook: w.hook.Name, Sequence: at})
 			}
 		}
@@ -54,33 +54,33 @@ func (t *term) record(ctx context.Context) {
 				return
 			}
 			t.log.WarnContext(ctx, "cannot save webhook progress", "error", err)
-			for _, w := range t.walks {
-				w.again()
+			for _, w := range t.workers {
+				w.retrySave()
 			}
 		}
-		if !sleep(ctx, recordEvery) {
+		if !sleep(ctx, cursorSaveInterval) {
 			return
 		}
 	}
 }
 
-// bell wakes all waiting goroutines at once.
-type bell struct {
+// broadcaster wakes all waiting goroutines at once.
+type broadcaster struct {
 	mu   sync.Mutex
 	next chan struct{}
 }
 
-func newBell() *bell { return &bell{next: make(chan struct{})} }
+func newBroadcaster() *broadcaster { return &broadcaster{next: make(chan struct{})} }
 
-func (b *bell) ring() {
+func (b *broadcaster) wakeAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	close(b.next)
 	b.next = make(chan struct{})
 }
 
-// rung returns a channel that the next broadcast closes.
-func (b *bell) rung() <-chan struct{} {
+// nextWakeup returns a channel that the next broadcast closes.
+func (b *broadcaster) nextWakeup() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.next

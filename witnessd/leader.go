@@ -14,36 +14,36 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// lead runs the leader's tasks for one term, and returns when all of them have stopped.
-func (n *Node) lead(ctx context.Context, term uint64) {
+// runLeader runs the leader's tasks for one term, and returns when all of them have stopped.
+func (n *Node) runLeader(ctx context.Context, term uint64) {
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	beside, stop := context.WithCancel(ctx)
+	background, stop := context.WithCancel(ctx)
 	defer stop()
-	changes := n.ledger.Watch(beside) // before anything can be decided
-	parts.Go(func() { n.record(beside, changes) })
+	changes := n.ledger.Watch(background) // before anything can be decided
+	parts.Go(func() { n.logEvents(background, changes) })
 	parts.Go(func() {
-		n.registerNodes(beside)
-		n.raise(beside)
+		n.registerNodes(background)
+		n.raiseFormatLevel(background)
 	})
-	parts.Go(func() { n.webhooks.Run(beside) })
-	parts.Go(func() { n.rpc.KeepWindows(beside) })
+	parts.Go(func() { n.webhooks.Run(background) })
+	parts.Go(func() { n.rpc.KeepWindows(background) })
 	err := n.arbiter.Serve(ctx, pair.Term(term))
 	if err == nil || ctx.Err() != nil {
 		return
 	}
 	// This node still leads, but its arbiter has failed. Only another node can make decisions now.
 	n.log.ErrorContext(ctx, "arbiter failed; transferring leadership", "term", term, "error", err)
-	transfer, cancel := context.WithTimeout(ctx, handover)
+	transfer, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if failed := n.store.TransferLeadership(transfer, ""); failed != nil && ctx.Err() == nil {
 		n.onFault(fmt.Errorf("the leader can neither make decisions (%w) nor transfer the leadership: %w", err, failed))
 	}
 }
 
-// record logs events while this node leads. If it falls behind, log lines are skipped; the history is still
+// logEvents logs events while this node leads. If it falls behind, log lines are skipped; the history is still
 // complete.
-func (n *Node) record(ctx context.Context, w *ledger.Watch) {
+func (n *Node) logEvents(ctx context.Context, w *ledger.Watch) {
 	for ; ctx.Err() == nil; w = n.ledger.Watch(ctx) {
 		for c := range w.Changes() {
 			for _, e := range c.Events {
@@ -53,8 +53,8 @@ func (n *Node) record(ctx context.Context, w *ledger.Watch) {
 	}
 }
 
-// leading implements rpc.Options.Leading. It avoids returning a nil pointer in a non-nil interface.
-func (n *Node) leading() (rpc.Term, <-chan struct{}) {
+// currentTerm implements rpc.Options.Leading. It avoids returning a nil pointer in a non-nil interface.
+func (n *Node) currentTerm() (rpc.Term, <-chan struct{}) {
 	t, changed := n.arbiter.Term()
 	if t == nil {
 		return nil, changed
@@ -65,7 +65,7 @@ func (n *Node) leading() (rpc.Term, <-chan struct{}) {
 // registerNodes ensures that the ledger lists every Raft member and this node's current addresses. Agents and
 // clients discover nodes from that list.
 func (n *Node) registerNodes(ctx context.Context) {
-	for _, want := range n.unregistered() {
+	for _, want := range n.unregisteredNodes() {
 		if _, err := n.store.Propose(ctx, ledger.EncodeSetNode(want)); err != nil {
 			if ctx.Err() == nil {
 				n.log.WarnContext(ctx, "cannot register node", "node", want.ID, "error", err)
@@ -76,17 +76,17 @@ func (n *Node) registerNodes(ctx context.Context) {
 }
 
 const (
-	// raiseAgain is how often the leader checks which log format levels the other nodes support.
-	raiseAgain = 2 * time.Second
+	// levelCheckInterval is how often the leader checks which log format levels the other nodes support.
+	levelCheckInterval = 2 * time.Second
 	// The first warning is logged after levelWarnAfter checks, because nodes may still be starting. It is repeated
 	// every levelWarnEvery checks.
-	raiseLate   = 5
-	raiseRemind = 1000
+	levelWarnAfter = 5
+	levelWarnEvery = 1000
 )
 
-// raise enables this release's log entries once every node supports them; an older node would stop at such an
+// raiseFormatLevel enables this release's log entries once every node supports them; an older node would stop at such an
 // entry. After the new level is committed, nodes are not checked again.
-func (n *Node) raise(ctx context.Context) {
+func (n *Node) raiseFormatLevel(ctx context.Context) {
 	for asked := 1; n.ledger.Level() < ledger.Level; asked++ {
 		silent := n.rpc.NotReading(ctx, ledger.Level)
 		switch {
@@ -97,20 +97,20 @@ func (n *Node) raise(ctx context.Context) {
 				n.log.InfoContext(ctx, "Raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
-		case asked%raiseRemind == raiseLate:
+		case asked%levelWarnEvery == levelWarnAfter:
 			n.log.WarnContext(ctx, "some features are disabled until every node is up and runs this release: start or "+
 				"upgrade the listed nodes, or remove them with witnessctl node remove",
-				"nodes", strings.Join(silent, ", "), "missing", strings.Join(withheld(n.ledger.Level()), ", "))
+				"nodes", strings.Join(silent, ", "), "missing", strings.Join(disabledFeatures(n.ledger.Level()), ", "))
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(raiseAgain):
+		case <-time.After(levelCheckInterval):
 		}
 	}
 }
 
-// withheld lists the features that are unavailable at a log format level.
-func withheld(level uint32) []string {
+// disabledFeatures lists the features that are unavailable at a log format level.
+func disabledFeatures(level uint32) []string {
 	missing := []string{"outage durations in the history", "recording break-glass overrides"}
 	if level < 4 {
 		missing = append(missing, "host drains", "campaigns", "drills")
@@ -128,7 +128,7 @@ func withheld(level uint32) []string {
 	return missing
 }
 
-func (n *Node) unregistered() []ledger.Node {
+func (n *Node) unregisteredNodes() []ledger.Node {
 	there := n.ledger.Nodes()
 	self := ledger.Node{ID: n.config.Node, RaftAddress: n.config.Raft.Advertise, APIAddress: n.config.API.Advertise}
 	wanted := []ledger.Node{}
@@ -136,7 +136,7 @@ func (n *Node) unregistered() []ledger.Node {
 		wanted = append(wanted, self)
 	}
 	members := n.store.Servers()
-	for _, known := range n.config.known() {
+	for _, known := range n.config.configuredNodes() {
 		sameID := func(other ledger.Node) bool { return other.ID == known.ID }
 		member := slices.ContainsFunc(members, func(s raftstore.Server) bool { return s.ID == known.ID })
 		// After witnessd recover the log has the new Raft address, and only the configuration has the new API address.

@@ -14,14 +14,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// wallScreen is the read-only console on http.listen. It shows anyone who can connect everything that a node may
+// readOnlyConsole is the read-only console on http.listen. It shows anyone who can connect everything that a node may
 // read. It uses the API like any other client, which also routes its calls to the leader.
-type wallScreen struct {
+type readOnlyConsole struct {
 	*console.Console
 	api *grpc.ClientConn
 }
 
-func (n *Node) newWallScreen(o Options) (*wallScreen, error) {
+func (n *Node) newConsole(o Options) (*readOnlyConsole, error) {
 	if !n.config.HTTP.Console {
 		return nil, nil
 	}
@@ -41,5 +41,5 @@ func (n *Node) newWallScreen(o Options) (*wallScreen, error) {
 			names = append(names, name)
 		}
 	}
-	return &wallScreen{console.New(console.Options{Witness: api, Names: names, Zone: time.Local}), api}, nil
+	return &readOnlyConsole{console.New(console.Options{Witness: api, Names: names, Zone: time.Local}), api}, nil
 }

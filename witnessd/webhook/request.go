@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	// retryFirst doubles with each failure, up to maxRetryDelay.
-	retryFirst = time.Second
-	retryLimit = time.Minute
+	// initialRetryDelay doubles with each failure, up to maxRetryDelay.
+	initialRetryDelay = time.Second
+	maxRetryDelay     = time.Minute
 	// refusedDelay applies to a response that a retry is unlikely to change, and goneDelay to 410 Gone. Both are
 	// still retried, because receivers get fixed and no event may be dropped silently.
 	refusedDelay = 5 * time.Minute
 	goneDelay    = time.Hour
-	// askedLimit caps a receiver's Retry-After header.
-	askedLimit = 10 * time.Minute
+	// maxRetryAfterDelay caps a receiver's Retry-After header.
+	maxRetryAfterDelay = 10 * time.Minute
 	// Limits on how much of a response body is read and logged.
-	answerLimit = 4096
-	saidLimit   = 200
+	maxResponseBytes = 4096
+	maxLoggedBytes   = 200
 )
 
 // failure describes a failed delivery attempt.
 type failure struct {
-	status int // HTTP status; 0 if there was no response
-	asked  time.Duration
-	why    string
+	status     int // HTTP status; 0 if there was no response
+	retryAfter time.Duration
+	why        string
 }
 
 func (f *failure) Error() string { return f.why }
 
-// refused reports whether the receiver rejected the message, as opposed to failing temporarily.
-func (f *failure) refused() bool {
+// isPermanent reports whether the receiver rejected the message, as opposed to failing temporarily.
+func (f *failure) isPermanent() bool {
 	switch f.status {
 	case 0, http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
 		return false
@@ -48,22 +48,22 @@ func (f *failure) refused() bool {
 	}
 }
 
-// delay returns the backoff after a number of consecutive failures. Jitter spreads out webhooks that share a
+// retryDelay returns the backoff after a number of consecutive failures. Jitter spreads out webhooks that share a
 // receiver.
-func (f *failure) delay(failures int) time.Duration {
-	d := max(f.asked, min(retryFirst<<min(failures-1, 10), retryLimit))
+func (f *failure) retryDelay(failures int) time.Duration {
+	d := max(f.retryAfter, min(initialRetryDelay<<min(failures-1, 10), maxRetryDelay))
 	switch {
 	case f.status == http.StatusGone:
 		d = goneDelay
-	case f.refused():
+	case f.isPermanent():
 		d = max(d, refusedDelay)
 	}
 	return time.Duration(float64(d) * (0.8 + 0.4*rand.Float64()))
 }
 
-// call makes one delivery attempt, and returns nil on success.
-func (s *Sender) call(ctx context.Context, h Hook, m message) *failure {
-	req, err := s.request(ctx, h, m)
+// postMessage makes one delivery attempt, and returns nil on success.
+func (s *Sender) postMessage(ctx context.Context, h Hook, m message) *failure {
+	req, err := s.newRequest(ctx, h, m)
 	if err != nil {
 		return &failure{why: err.Error()}
 	}
@@ -84,19 +84,19 @@ func (s *Sender) call(ctx context.Context, h Hook, m message) *failure {
 		return &failure{why: err.Error()}
 	}
 	defer answer.Body.Close()
-	said, _ := io.ReadAll(io.LimitReader(answer.Body, answerLimit)) // only the status matters
+	content, _ := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes)) // only the status matters
 	if answer.StatusCode >= 200 && answer.StatusCode < 300 {
 		return nil
 	}
-	f := &failure{status: answer.StatusCode, asked: askedFor(answer.Header), why: "answered " + answer.Status}
-	if text := strings.Join(strings.Fields(string(said)), " "); text != "" {
-		f.why += ": " + strings.ToValidUTF8(text[:min(len(text), saidLimit)], "")
+	f := &failure{status: answer.StatusCode, retryAfter: parseRetryAfter(answer.Header), why: "answered " + answer.Status}
+	if text := strings.Join(strings.Fields(string(content)), " "); text != "" {
+		f.why += ": " + strings.ToValidUTF8(text[:min(len(text), maxLoggedBytes)], "")
 	}
 	return f
 }
 
-// request builds and signs the HTTP request for one attempt.
-func (s *Sender) request(ctx context.Context, h Hook, m message) (*http.Request, error) {
+// newRequest builds and signs the HTTP request for one attempt.
+func (s *Sender) newRequest(ctx context.Context, h Hook, m message) (*http.Request, error) {
 	keys, err := ReadKeys(h.SecretFile)
 	if err != nil {
 		return nil, err
@@ -118,11 +118,11 @@ func (s *Sender) request(ctx context.Context, h Hook, m message) (*http.Request,
 	return req, nil
 }
 
-// askedFor returns the delay in a Retry-After header, or 0.
-func askedFor(h http.Header) time.Duration {
+// parseRetryAfter returns the delay in a Retry-After header, or 0.
+func parseRetryAfter(h http.Header) time.Duration {
 	seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32)
 	if err != nil {
 		return 0
 	}
-	return min(time.Duration(seconds)*time.Second, askedLimit)
+	return min(time.Duration(seconds)*time.Second, maxRetryAfterDelay)
 }

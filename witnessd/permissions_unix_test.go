@@ -83,7 +83,7 @@ func TestOpenConfiguration(t *testing.T) {
 		}
 		var log strings.Builder
 		n := &Node{config: Config{File: path}, log: slog.New(slog.NewTextHandler(&log, nil))}
-		n.sayIdentity(t.Context())
+		n.logIdentity(t.Context())
 		if strings.Contains(log.String(), "chmod go-w "+path) != told {
 			t.Errorf("mode %04o: told\n%s", mode, &log)
 		}

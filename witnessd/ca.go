@@ -31,32 +31,32 @@ type signer struct {
 	wall     func() int64
 	log      *slog.Logger
 
-	now atomic.Pointer[signing]
-	bad string // error of the last reload
+	current   atomic.Pointer[loadedCA]
+	lastError string // error of the last reload
 }
 
-// signing is a parsed CA and the file contents that it came from.
-type signing struct {
+// loadedCA is a parsed CA and the file contents that it came from.
+type loadedCA struct {
 	*authority.Authority
 	cert, key []byte
 }
 
-// openAuthority loads the CA, if one is configured.
-func (n *Node) openAuthority(wall func() int64) (rpc.Authority, error) {
+// openCA loads the CA, if one is configured.
+func (n *Node) openCA(wall func() int64) (rpc.Authority, error) {
 	if n.config.Authority.Key == "" || n.identity == nil {
 		return nil, nil
 	}
 	s := &signer{config: n.config.Authority, identity: n.identity, wall: wall, log: n.log}
-	now, err := s.read()
+	now, err := s.loadFiles()
 	if err != nil {
 		return nil, err
 	}
-	s.now.Store(now)
+	s.current.Store(now)
 	n.signer = s
 	return s, nil
 }
 
-func (s *signer) read() (*signing, error) {
+func (s *signer) loadFiles() (*loadedCA, error) {
 	if err := identity.Private(s.config.Key); err != nil {
 		return nil, fmt.Errorf("CA key: %w", err)
 	}
@@ -68,7 +68,7 @@ func (s *signer) read() (*signing, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}
-	if old := s.now.Load(); old != nil && bytes.Equal(old.cert, cert) && bytes.Equal(old.key, key) {
+	if old := s.current.Load(); old != nil && bytes.Equal(old.cert, cert) && bytes.Equal(old.key, key) {
 		return old, nil
 	}
 	a, err := authority.Read(cert, key)
@@ -80,21 +80,21 @@ func (s *signer) read() (*signing, error) {
 			s.config.Cert, a.Witness(),
 			mine)
 	}
-	return &signing{Authority: a, cert: cert, key: key}, nil
+	return &loadedCA{Authority: a, cert: cert, key: key}, nil
 }
 
 // reload rereads the CA files. Invalid files are logged once and leave the current CA in use.
 func (s *signer) reload(ctx context.Context) {
-	next, err := s.read()
+	next, err := s.loadFiles()
 	if err != nil {
-		if s.bad != err.Error() {
+		if s.lastError != err.Error() {
 			s.log.ErrorContext(ctx, "cannot reload the CA; still signing with the previous one", "error", err)
 		}
-		s.bad = err.Error()
+		s.lastError = err.Error()
 		return
 	}
-	s.bad = ""
-	if next != s.now.Swap(next) {
+	s.lastError = ""
+	if next != s.current.Swap(next) {
 		s.log.InfoContext(ctx, "CA reloaded", "fingerprint", fmt.Sprintf("%x", s.Fingerprint()))
 	}
 }
@@ -107,12 +107,12 @@ func (s *signer) Issue(request []byte, who identity.Identity) ([]byte, error) {
 	}
 	who.Witness = s.identity.Self().Witness
 	valid := time.Duration(s.config.Days) * 24 * time.Hour
-	return s.now.Load().Sign(key, who, time.UnixMilli(s.wall()), valid)
+	return s.current.Load().Sign(key, who, time.UnixMilli(s.wall()), valid)
 }
 
 // Fingerprint returns the SHA-256 of the CA certificate.
 func (s *signer) Fingerprint() [sha256.Size]byte {
-	block, _ := pem.Decode(s.now.Load().CertPEM())
+	block, _ := pem.Decode(s.current.Load().CertPEM())
 	return sha256.Sum256(block.Bytes)
 }
 

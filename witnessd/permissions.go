@@ -51,16 +51,16 @@ func checkPrivate(dir string) error {
 		if err != nil {
 			return err
 		}
-		return checkEntry(dir, path, info, outermost(rel) == snapshots)
+		return checkEntry(dir, path, info, firstPathElement(rel) == snapshotsDir)
 	})
 }
 
-// snapshots is the directory in which earlier releases created files with the default umask. The private data
+// snapshotsDir is the directory in which earlier releases created files with the default umask. The private data
 // directory protects them, and the node fixes their modes when it opens them.
-const snapshots = "snapshots"
+const snapshotsDir = "snapshots"
 
-// outermost returns the first element of a relative path.
-func outermost(path string) string {
+// firstPathElement returns the first element of a relative path.
+func firstPathElement(path string) string {
 	for dir := filepath.Dir(path); dir != "."; dir = filepath.Dir(path) {
 		path = dir
 	}

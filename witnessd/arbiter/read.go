@@ -20,26 +20,26 @@ type Live struct {
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
 // reflects everything committed before the call. A removed pair is found by its id.
 func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
-	deadline := t.Clock().Add(lookRefreshTimeout)
-	r, err := t.askUntilRefreshed(ctx, func(q *inquiry) {
+	deadline := t.Clock().Add(readRefreshTimeout)
+	r, err := t.runWithFreshReports(ctx, func(q *adminCall) {
 		if nameOrID == "" {
-			q.end(replied{all: t.allLive()})
+			q.sendResult(adminResult{all: t.snapshotAllPairs()})
 			return
 		}
 		t.catchUp()
-		if ps := t.find(nameOrID); ps != nil {
-			if !t.refresh(ps) && t.now < deadline {
-				q.end(replied{err: errReportsPending})
+		if ps := t.findPair(nameOrID); ps != nil {
+			if !t.refreshReports(ps) && t.now < deadline {
+				q.sendResult(adminResult{err: errReportsPending})
 				return
 			}
-			q.end(replied{all: []Live{t.live(ps)}})
+			q.sendResult(adminResult{all: []Live{t.snapshotPair(ps)}})
 			return
 		}
 		if record, ok := t.Ledger.Pair(pair.ID(nameOrID)); ok {
-			q.end(replied{all: []Live{{Record: record, Now: t.now}}})
+			q.sendResult(adminResult{all: []Live{{Record: record, Now: t.now}}})
 			return
 		}
-		q.end(replied{err: t.unknown(nameOrID)})
+		q.sendResult(adminResult{err: t.unknownPairError(nameOrID)})
 	})
 	return r.all, err
 }
@@ -48,7 +48,7 @@ func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
 // confirmed, so the result is for display only.
 func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 	found := make(chan map[pair.HostID]bool, 1)
-	if !t.send(ctx, func() {
+	if !t.postToLoop(ctx, func() {
 		present := make(map[pair.HostID]bool)
 		for id, h := range t.hosts {
 			if len(h.sessions) > 0 {
@@ -71,27 +71,27 @@ func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 func (t *Term) catchUp() {
 	for range len(t.watch.Changes()) {
 		if c, ok := <-t.watch.Changes(); ok {
-			t.follow(c)
+			t.applyChange(c)
 		}
 	}
 }
 
-// allLive returns a snapshot of all pairs. It is the term's most expensive read and dashboards poll it, so all
+// snapshotAllPairs returns a snapshot of all pairs. It is the term's most expensive read and dashboards poll it, so all
 // calls of one confirmation round share it. They all arrived before it was taken.
-func (t *Term) allLive() []Live {
-	if t.overview != nil {
-		return t.overview
+func (t *Term) snapshotAllPairs() []Live {
+	if t.allPairs != nil {
+		return t.allPairs
 	}
 	t.catchUp()
 	all := make([]Live, 0, len(t.names))
 	for _, name := range slices.Sorted(maps.Keys(t.names)) {
-		all = append(all, t.live(t.names[name]))
+		all = append(all, t.snapshotPair(t.names[name]))
 	}
-	t.overview = all
+	t.allPairs = all
 	return all
 }
 
-func (t *Term) live(ps *pairState) Live {
+func (t *Term) snapshotPair(ps *pairState) Live {
 	l := Live{Record: *ps.record, Watch: ps.watch, Now: t.now}
 	for i, m := range ps.record.Members {
 		if h := t.hosts[m.Host]; h != nil && len(h.sessions) > 0 {

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// forOthers are the permission bits of group and others.
-const forOthers fs.FileMode = 0o077
+// groupOtherBits are the permission bits of group and others.
+const groupOtherBits fs.FileMode = 0o077
 
 // checkDirectory checks the mode and owner of the data directory.
 func checkDirectory(dir string) error {
@@ -19,7 +19,7 @@ func checkDirectory(dir string) error {
 	if err != nil {
 		return fmt.Errorf("check the data directory: %w", err)
 	}
-	if mode := info.Mode().Perm(); mode&forOthers != 0 {
+	if mode := info.Mode().Perm(); mode&groupOtherBits != 0 {
 		return fmt.Errorf("data directory %s is accessible to other users (mode %04o): chmod -R go= %s", dir, mode, dir)
 	}
 	return checkOwner(dir, dir, info)
@@ -28,7 +28,7 @@ func checkDirectory(dir string) error {
 // checkEntry checks one entry of the data directory. Symbolic links have no permissions of their own.
 func checkEntry(dir, path string, info fs.FileInfo, closedLater bool) error {
 	mode := info.Mode()
-	if mode.Perm()&forOthers != 0 && mode.Type() != fs.ModeSymlink && !closedLater {
+	if mode.Perm()&groupOtherBits != 0 && mode.Type() != fs.ModeSymlink && !closedLater {
 		return fmt.Errorf("%s in the data directory is accessible to other users (mode %04o): chmod -R go= %s",
 			path, mode.Perm(), dir)
 	}
@@ -54,7 +54,7 @@ func checkSecret(what, path string) error {
 	if err != nil {
 		return fmt.Errorf("check %s: %w", what, err)
 	}
-	if mode := info.Mode().Perm(); mode&forOthers != 0 {
+	if mode := info.Mode().Perm(); mode&groupOtherBits != 0 {
 		return fmt.Errorf("%s: %s is accessible to other users (mode %04o): chmod 0600 %s; replace the secret if it may "+
 			"have been read",
 			what, path, mode, path)

@@ -9,18 +9,18 @@ import (
 // Per-host rate limits, so that one agent cannot slow down the others. In addition, only the newest heartbeat of
 // a session is queued.
 const (
-	// beatGap applies once a host has used up heartbeatBurst. No agent sends faster.
-	beatGap   = 5 * time.Millisecond
-	beatBurst = 200
-	// changeGap applies to record changes (arm, announce, hooks) once a host has used up changeBurst. Without it,
+	// minHeartbeatInterval applies once a host has used up heartbeatBurst. No agent sends faster.
+	minHeartbeatInterval = 5 * time.Millisecond
+	heartbeatBurst       = 200
+	// minChangeInterval applies to record changes (arm, announce, hooks) once a host has used up changeBurst. Without it,
 	// a faulty agent could fill the Raft log and push other events out of the history. A flapping mirror needs
 	// half this rate.
-	changeGap   = time.Second
-	changeBurst = 60
+	minChangeInterval = time.Second
+	changeBurst       = 60
 )
 
-// beat is a heartbeat with its receipt time and confirmation mark.
-type beat struct {
+// receivedHeartbeat is a heartbeat with its receipt time and confirmation mark.
+type receivedHeartbeat struct {
 	session *session
 	receipt pair.Instant
 	mark    uint64
@@ -32,11 +32,11 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 	t := s.term
 	// R1, R2: take the timestamp before the mark, so that the confirming round starts after the receipt.
 	receipt := t.Clock()
-	b := beat{session: s, receipt: receipt, mark: t.Log.Mark(), Heartbeat: hb}
+	b := receivedHeartbeat{session: s, receipt: receipt, mark: t.Log.Mark(), Heartbeat: hb}
 	if t.ctx.Err() != nil {
 		return false
 	}
-	if s.say(b) {
+	if s.storeLatest(b) {
 		t.Observer.HeartbeatDropped() // the older one
 		return true
 	}
@@ -44,26 +44,26 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 	case t.arrivals <- s:
 		return true
 	default:
-		s.hear()
+		s.takeLatest()
 		t.Observer.HeartbeatDropped()
 		return false
 	}
 }
 
-// say stores a heartbeat for the loop and reports whether the session was already queued.
-func (s *session) say(b beat) (inLine bool) {
+// storeLatest stores a heartbeat for the loop and reports whether the session was already queued.
+func (s *session) storeLatest(b receivedHeartbeat) (wasQueued bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	inLine, s.said, s.last = s.said, true, b
-	return inLine
+	wasQueued, s.queued, s.latest = s.queued, true, b
+	return wasQueued
 }
 
-// hear removes and returns the stored heartbeat. The session is then no longer queued.
-func (s *session) hear() beat {
+// takeLatest removes and returns the stored heartbeat. The session is then no longer queued.
+func (s *session) takeLatest() receivedHeartbeat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b := s.last
-	s.said, s.last = false, beat{}
+	b := s.latest
+	s.queued, s.latest = false, receivedHeartbeat{}
 	return b
 }
 
@@ -71,20 +71,20 @@ func (s *session) hear() beat {
 func (s *session) needsLease() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last.NeedsLease
+	return s.latest.NeedsLease
 }
 
 // quotaTime is the term's clock in the form that a rate.Limiter takes.
 func (t *Term) quotaTime() time.Time { return time.Unix(0, int64(t.now)) }
 
-// tell passes an agent's report to its pair. If the agent has used up its change quota, the requested changes are
+// applyReport passes an agent's report to its pair. If the agent has used up its change quota, the requested changes are
 // stripped and the agent repeats them later. A request to expose always passes, because clients wait for it (rule
 // R8).
-func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
-	quota := ps.changeQuotas[ps.member(report.Host)]
-	may := quota.TokensAt(t.quotaTime()) >= 1
+func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
+	quota := ps.changeQuotas[ps.memberIndex(report.Host)]
+	withinQuota := quota.TokensAt(t.quotaTime()) >= 1
 	known, _ := ps.record.Member(report.Host)
-	if !may {
+	if !withinQuota {
 		report.Member = known
 		if report.Request == pair.RequestArm {
 			report.Request = pair.RequestNone
@@ -95,12 +95,12 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	}
 	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead, and keeps running
 	before := ps.proposal
-	t.said = pair.Heard{Report: report, Receipt: receipt}
-	t.step(ps, &t.said)
+	t.reportEvent = pair.Heard{Report: report, Receipt: receipt}
+	t.stepPair(ps, &t.reportEvent)
 	changes := report.Request == pair.RequestArm || report.Member != known
-	admitted := ps.watch.Seen[ps.member(report.Host)].Report.Start == report.Start
-	if may && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
-		t.step(ps, pair.Hooked{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
+	admitted := ps.watch.Seen[ps.memberIndex(report.Host)].Report.Start == report.Start
+	if withinQuota && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
+		t.stepPair(ps, pair.Hooked{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
 		changes = true
 	}
 	if changes && ps.proposal != before {
@@ -108,66 +108,66 @@ func (t *Term) tell(ps *pairState, report pair.Report, r *Report, receipt pair.I
 	}
 }
 
-// member returns a host's index in the record's members.
-func (ps *pairState) member(h pair.HostID) int {
+// memberIndex returns a host's index in the record's members.
+func (ps *pairState) memberIndex(h pair.HostID) int {
 	if ps.record.Members[0].Host == h {
 		return 0
 	}
 	return 1
 }
 
-// take handles the latest heartbeat of a queued session, or defers it if the host is over its rate limit.
-func (t *Term) take(s *session) {
-	if !t.admit(s) {
-		s.hear()
+// dequeueHeartbeat handles the latest heartbeat of a queued session, or defers it if the host is over its rate limit.
+func (t *Term) dequeueHeartbeat(s *session) {
+	if !t.admitSession(s) {
+		s.takeLatest()
 		return
 	}
 	h := s.host
 	if !h.heartbeatQuota.AllowN(t.quotaTime(), 1) {
-		t.late = append(t.late, s)
+		t.throttled = append(t.throttled, s)
 		return
 	}
-	b := s.hear()
+	b := s.takeLatest()
 	t.Observer.HeartbeatTaken()
 	switch {
 	case t.isRival(h, &b):
-		t.heard(h, b)
-	case t.speaks(h, b):
-		h.heard, h.interval, h.said = b.receipt, b.ReportInterval, b.Reports
+		t.handleHeartbeat(h, b)
+	case t.activateAgent(h, b):
+		h.lastHeartbeat, h.interval, h.lastReports = b.receipt, b.ReportInterval, b.Reports
 		if len(b.Reports) > 0 {
 			h.program = b.Reports[0].Program
 		}
 		t.reporter = h
-		t.heard(h, b)
+		t.handleHeartbeat(h, b)
 		t.reporter = nil
 	}
 }
 
-// takeLate retries the sessions that were deferred by the rate limit.
-func (t *Term) takeLate() {
-	late := t.late
-	t.late = nil
+// retryThrottled retries the sessions that were deferred by the rate limit.
+func (t *Term) retryThrottled() {
+	late := t.throttled
+	t.throttled = nil
 	for _, s := range late {
-		t.take(s)
+		t.dequeueHeartbeat(s)
 	}
 }
 
-// heard applies a heartbeat's reports to their pairs and queues the answer for confirmation.
-func (t *Term) heard(h *host, b beat) {
-	q := question{mark: b.mark, request: request{session: b.session, sequence: b.Sequence, receipt: b.receipt}}
+// handleHeartbeat applies a heartbeat's reports to their pairs and queues the answer for confirmation.
+func (t *Term) handleHeartbeat(h *host, b receivedHeartbeat) {
+	q := pendingRequest{mark: b.mark, request: request{session: b.session, sequence: b.Sequence, receipt: b.receipt}}
 	var moving *pairState // a pair with a pending promotion of this host
 	for i := range b.Reports {
 		r := &b.Reports[i]
-		ps := h.find(b.session.agent.Host, r)
+		ps := h.findPair(b.session.agent.Host, r)
 		if r.Pair != "" && (ps == nil || ps.record.ID != r.Pair) {
-			q.strays = append(q.strays, r.Pair)
+			q.unmatchedPairs = append(q.unmatchedPairs, r.Pair)
 		}
 		if ps == nil {
 			continue
 		}
-		report := heardAs(&b, i, ps.record.ID)
+		report := reportForPair(&b, i, ps.record.ID)
 		before := ps.proposal
-		t.tell(ps, report, r, b.receipt)
+		t.applyReport(ps, report, r, b.receipt)
 		if report.Request == pair.RequestExpose && ps.proposal != before {
 			q.changing, q.proposal = ps, ps.proposal
 		}
@@ -176,17 +176,17 @@ func (t *Term) heard(h *host, b beat) {
 		}
 		q.urgent = q.urgent || report.Urgent || ps.watch.Pending.Active || ps.record.Procedure != nil
 		if report.AskLease {
-			q.asks = append(q.asks, ps.record.ID)
+			q.leaseRequests = append(q.leaseRequests, ps.record.ID)
 		}
 	}
-	if moving != nil && len(q.asks) == 0 { // a lease of another pair must not wait for it
+	if moving != nil && len(q.leaseRequests) == 0 { // a lease of another pair must not wait for it
 		q.changing, q.proposal = moving, moving.proposal
 	}
-	t.wait(&q)
+	t.awaitConfirmation(&q)
 }
 
-// find returns the pair that a report names, or else the pair that owns its instance.
-func (h *host) find(id pair.HostID, r *Report) *pairState {
+// findPair returns the pair that a report names, or else the pair that owns its instance.
+func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 	for _, ps := range h.pairs {
 		if ps.record.ID == r.Pair {
 			return ps
@@ -202,9 +202,9 @@ func (h *host) find(id pair.HostID, r *Report) *pairState {
 	return nil
 }
 
-// heardAs returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
+// reportForPair returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
 // to another pair is dropped; it only shows that the instance may not be free (rule R16).
-func heardAs(b *beat, i int, id pair.ID) pair.Report {
+func reportForPair(b *receivedHeartbeat, i int, id pair.ID) pair.Report {
 	report := b.Said(i)
 	if of := b.Reports[i].Pair; of != "" && of != id {
 		report = pair.Report{OtherRight: true, Complaint: report.Complaint, FenceLevel: report.FenceLevel,

@@ -1,0 +1,76 @@
+package witnessd_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/console"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// TestConsoleChanges drains a host and drills a pair from a browser's forms: what the console asks for is what a witness
+// takes.
+func TestConsoleChanges(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w, a, b := armedPair(t)
+		for _, h := range []*host{a, b} {
+			h.set(func(r *witnessv1.PairReport) {
+				r.Drill, r.Engine.Following = &witnessv1.DrillState{}, true
+			})
+		}
+		time.Sleep(3 * time.Second) // until all nodes are known to read campaigns
+		c := console.New(console.Options{Witness: w.conn(w.follower()), By: "ann", Zone: time.UTC})
+		c.Look()
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { c.Run(ctx) })
+		defer running.Wait()
+		defer cancel()
+		do := func(method, path string, form url.Values) *httptest.ResponseRecorder {
+			r := httptest.NewRequestWithContext(ctx, method, "http://localhost"+path, strings.NewReader(form.Encode()))
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			answer := httptest.NewRecorder()
+			c.ServeHTTP(answer, r)
+			return answer
+		}
+		// confirm fills in the form of a change as a browser does, and returns the page that comes next.
+		confirm := func(path, typed string) string {
+			t.Helper()
+			page := do(http.MethodGet, path, nil).Body.String()
+			form := url.Values{"typed": {typed}}
+			for _, field := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
+				form.Set(field[1], field[2])
+			}
+			answer := do(http.MethodPost, path, form)
+			if answer.Code != http.StatusSeeOther {
+				t.Fatalf("%s: status %d\n%s", path, answer.Code, answer.Body)
+			}
+			return answer.Header().Get("Location")
+		}
+		confirm("/pairs/sales/drill", "a")
+		if d := w.pair(w.leader()).GetDrill(); d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER || d.GetBy() != "ann" {
+			t.Fatalf("drilled is %v", d)
+		}
+		confirm("/pairs/sales/stop-drill", "")
+		id := w.pair(w.leader()).GetDrill().GetId()
+		b.set(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: id, Counted: true} })
+		w.until("the drill has ended", 10*time.Second, func() bool { return w.pair(w.leader()).GetDrill() == nil })
+
+		campaign := confirm("/hosts/a/drain", "")
+		w.until("b is primary", 30*time.Second, func() bool { return w.pair(w.leader()).GetPrimary() == "b" })
+		if page := do(http.MethodGet, campaign, nil).Body.String(); !strings.Contains(page, "drain of a") {
+			t.Errorf("%s is\n%s", campaign, page)
+		}
+		if page := do(http.MethodGet, "/hosts/a", nil).Body.String(); !strings.Contains(page, "/hosts/a/undrain") {
+			t.Errorf("a is not drained:\n%s", page)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc"
@@ -97,14 +98,14 @@ func (g group) addNodeError(ctx context.Context, n ledger.Node, err error) error
 	g.log.InfoContext(ctx, "cannot add node", "node", n.ID, "error", err)
 	switch {
 	case errors.Is(err, raftstore.ErrUnreachable):
-		return rpc.NodeUnreachable(n.ID, n.RaftAddress)
+		return apierr.NodeUnreachable(n.ID, n.RaftAddress)
 	case errors.Is(err, raftstore.ErrOtherLog):
-		return &pair.Refusal{Reason: "GROUP_CHANGE",
+		return &pair.Refusal{Reason: apierr.ReasonGroupChange,
 			Detail: "node " + n.ID + " has the log of another witness, or of this one before it was restored",
 			Do:     "stop it, move its data directory away, start it with join: true, then retry"}
 	case errors.Is(err, raftstore.ErrBehind):
 		// Do not wrap the error: the client would retry on a deadline error.
-		return rpc.NodeBehind(err.Error(), "find out why it is slow, then retry with a longer --timeout. If its data "+
+		return apierr.NodeBehind(err.Error(), "find out why it is slow, then retry with a longer --timeout. If its data "+
 			"directory was used before, move that away first")
 	default:
 		return groupError(err)
@@ -177,11 +178,11 @@ func groupError(err error) error {
 	case errors.Is(err, raftstore.ErrNotLeader):
 		return fmt.Errorf("%w: %w", arbiter.ErrNotLeading, err)
 	case errors.Is(err, raftstore.ErrBehind):
-		return rpc.NodeBehind(err.Error(), "wait until witnessctl status shows it caught up")
+		return apierr.NodeBehind(err.Error(), "wait until witnessctl status shows it caught up")
 	case errors.Is(err, raftstore.ErrNoQuorum):
-		return rpc.QuorumAtRisk(err.Error())
+		return apierr.QuorumAtRisk(err.Error())
 	case errors.Is(err, raftstore.ErrUnreachable):
-		return rpc.SuccessorUnreachable(err.Error())
+		return apierr.SuccessorUnreachable(err.Error())
 	case errors.Is(err, raftstore.ErrTooBusy):
 		return fmt.Errorf("%w: %w", arbiter.ErrBusy, err)
 	default:

@@ -75,6 +75,7 @@ type Node struct {
 	config  Config
 	log     *slog.Logger
 	onFault func(error)
+	wall    func() int64 // Unix milliseconds
 	// identity holds this node's certificate; nil with --insecure.
 	identity *identity.Keeper
 	signer   *signer // nil: this node signs no certificates
@@ -105,7 +106,7 @@ func New(c Config, o Options) (*Node, error) {
 	o.setDefaults()
 	n := &Node{
 		config: c, log: o.Log, onFault: o.OnFault, ledger: ledger.New(), registry: prometheus.NewRegistry(),
-		api: o.API, http: o.HTTP,
+		api: o.API, http: o.HTTP, wall: o.Wall,
 	}
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err

@@ -25,6 +25,8 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -60,7 +62,7 @@ func newHouse(t *testing.T) *house {
 	t.Cleanup(func() {
 		begun := time.Now()
 		s.Stop() // also with guests that have said nothing since their handshake
-		if took := time.Since(begun); took > prefaceTimeout+2*patience {
+		if took := time.Since(begun); took > prefaceTimeout+2*limits.LeaderWaitTimeout {
 			t.Errorf("stopped after %v", took)
 		}
 		if err := <-served; err != nil {
@@ -195,9 +197,9 @@ func TestAbuse(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = s.Send(&witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{
-			Hello: &witnessv1.Hello{Host: "db2", Version: strings.Repeat("x", maxMessage)}}})
+			Hello: &witnessv1.Hello{Host: "db2", Version: strings.Repeat("x", limits.MessageBytes)}}})
 		if _, err = s.Recv(); status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("a message of more than %d bytes: %v", maxMessage, err)
+			t.Errorf("a message of more than %d bytes: %v", limits.MessageBytes, err)
 		}
 		h.counts(admission.Message, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -310,7 +312,7 @@ func TestAbuse(t *testing.T) {
 				last = err
 			}
 		}
-		if reasonOf(last) != reasonTooManyCalls || h.count(admission.Calls) == 0 {
+		if apierr.ReasonOf(last) != apierr.ReasonTooManyCalls || h.count(admission.Calls) == 0 {
 			t.Errorf("after %d calls: %v", maxCallsPerUser, last)
 		}
 		h.works("after many calls", good)
@@ -322,7 +324,7 @@ func TestAbuse(t *testing.T) {
 			t.Errorf("a health check without a certificate: %v", err)
 		}
 		_, err := witnessv1.NewWitnessServiceClient(c).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
-		if status.Code(err) != codes.Unauthenticated || reasonOf(err) != reasonUnauthenticated {
+		if status.Code(err) != codes.Unauthenticated || apierr.ReasonOf(err) != apierr.ReasonUnauthenticated {
 			t.Errorf("a look without a certificate: %v", err)
 		}
 	})

@@ -9,13 +9,17 @@ import (
 	"math"
 	"strings"
 
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
 // auditedCall is a call on the leader, with the details that its audit record needs.
@@ -43,33 +47,39 @@ func auditedCallOf(ctx context.Context) *auditedCall {
 	return a
 }
 
-// commitAudited commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
+// auditor implements admin.Auditor for the call that startAudit has put into the context.
+type auditor struct{ *Server }
+
+// SetBasedOn notes the revision on which the arbiter evaluated the call.
+func (s auditor) SetBasedOn(ctx context.Context, r pair.Revision) { auditedCallOf(ctx).basedOn = r }
+
+// Commit commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
 // With a nil entry it commits only the record, before the response is sent. Changes that package pair decides
 // have their own events that name the caller, and are audited afterwards.
-func (s *Server) commitAudited(ctx context.Context, answer any, entry []byte) error {
+func (s auditor) Commit(ctx context.Context, answer any, entry []byte) error {
 	a := auditedCallOf(ctx)
 	record := s.toAudit(ctx, a, answer, ledger.OutcomeOK)
 	a.recorded = true
 	if entry == nil {
-		return s.group.Record(ctx, ledger.EncodeAudit(record))
+		return s.node.Group.Record(ctx, ledger.EncodeAudit(record))
 	}
-	return s.group.Record(ctx, record.With(entry))
+	return s.node.Group.Record(ctx, record.With(entry))
 }
 
-// auditIntent audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
+// RecordIntent audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
 // may cost this node the leadership that it needs to write the record.
-func (s *Server) auditIntent(ctx context.Context) error {
-	if !s.ledger.Audits() {
+func (s auditor) RecordIntent(ctx context.Context) error {
+	if !s.node.Ledger.Audits() {
 		return nil
 	}
-	return s.group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, auditedCallOf(ctx), nil, ledger.OutcomeStarted)))
+	return s.node.Group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, auditedCallOf(ctx), nil, ledger.OutcomeStarted)))
 }
 
 // finishAudit records a requested change before the caller gets the response, including changes that were refused or
 // have an unknown outcome.
 func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, err error) {
 	r := s.rights[a.method]
-	if !r.change || unheard(err) {
+	if !r.change || apierr.NeverReachedLeader(err) {
 		return
 	}
 	outcome := outcomeOf(err)
@@ -78,25 +88,25 @@ func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, er
 	}
 	refused := err != nil && outcome != ledger.OutcomeUnknown
 	if refused && !a.recorded && !s.shouldAuditRefusal(ctx, r, err) {
-		if reasonOf(err) != reasonNoAuthority { // routine: every host checks daily whether the witness has a CA
+		if apierr.ReasonOf(err) != apierr.ReasonNoCA { // routine: every host checks daily whether the witness has a CA
 			s.logUnaudited(ctx, a.method, err)
 		}
 		return
 	}
 	record := s.toAudit(ctx, a, answer, outcome)
 	if err != nil { // a refused request can have any length
-		record.Asked.Request = cut(record.Asked.Request)
+		record.Asked.Request = limits.TruncateText(record.Asked.Request)
 	}
-	s.log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
+	s.node.Log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
 	// A node of an older release would stop at the entry, and a former leader cannot write it.
-	if a.recorded || !s.ledger.Audits() || err == nil && s.endsLeadership(a.req) {
+	if a.recorded || !s.node.Ledger.Audits() || err == nil && s.endsLeadership(a.req) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limits.LeaderWaitTimeout)
 	defer cancel()
-	if err := s.group.Record(ctx, ledger.EncodeAudit(record)); err != nil {
-		s.log.ErrorContext(ctx, "cannot write the audit record of a change", "call", record.Asked.Call, "by", record.By,
+	if err := s.node.Group.Record(ctx, ledger.EncodeAudit(record)); err != nil {
+		s.node.Log.ErrorContext(ctx, "cannot write the audit record of a change", "call", record.Asked.Call, "by", record.By,
 			"error", err)
 	}
 }
@@ -107,7 +117,7 @@ func (s *Server) endsLeadership(req any) bool {
 	case *witnessv1.TransferLeadershipRequest:
 		return true
 	case *witnessv1.RemoveNodeRequest:
-		return m.GetId() == s.node
+		return m.GetId() == s.node.NodeID
 	default:
 		return false
 	}
@@ -116,18 +126,18 @@ func (s *Server) endsLeadership(req any) bool {
 // shouldAuditRefusal reports whether a refusal goes into the history, which is bounded. Guessed tokens and failed
 // renewals are only logged and counted. Refusals of users are recorded up to a rate limit.
 func (s *Server) shouldAuditRefusal(ctx context.Context, r right, err error) bool {
-	switch reason := reasonOf(err); {
+	switch reason := apierr.ReasonOf(err); {
 	case r.kind == identity.User, reason == ledger.ReasonTokenExpired, reason == ledger.ReasonTokenHost:
-		return s.refusals.take("kept "+callerOf(ctx).key(), s.uptime())
+		return s.node.Refusals.Allow("kept "+backend.CallerOf(ctx).LimitKey(), s.node.Uptime())
 	default:
 		return false
 	}
 }
 
 func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcome string) ledger.Audit {
-	c := callerOf(ctx)
-	m := ledger.Audit{At: s.wall(), By: c.auditName(a.req), Asked: ledger.Asked{
-		Call: short(a.method), From: cutTo(c.from, maxWord), Request: requestJSON(a.req, answer),
+	c := backend.CallerOf(ctx)
+	m := ledger.Audit{At: s.node.Wall(), By: auditName(c, a.req), Asked: ledger.Asked{
+		Call: backend.MethodName(a.method), From: limits.Truncate(c.Address, limits.IDBytes), Request: requestJSON(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
 	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
@@ -138,22 +148,22 @@ func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcom
 }
 
 // auditName returns the caller's name for the history. Without authentication it is the name given in the request.
-func (c caller) auditName(req any) string {
+func auditName(c backend.Caller, req any) string {
 	said := ""
 	if m, ok := req.(interface{ GetBy() string }); ok {
 		said = m.GetBy()
 	}
 	switch {
-	case !c.proven && said == "":
+	case !c.Authenticated && said == "":
 		return "somebody, not proved"
-	case !c.proven:
-		return cutTo(said, maxWord) + ", not proved"
+	case !c.Authenticated:
+		return limits.Truncate(said, limits.IDBytes) + ", not proved"
 	}
 	if m, ok := req.(*witnessv1.EnrollRequest); ok {
 		token, _ := identity.ParseToken(m.GetToken()) // only calls with a valid token are recorded
-		return "token " + cutTo(token.ID, maxWord)
+		return "token " + limits.Truncate(token.ID, limits.IDBytes)
 	}
-	return c.who.String()
+	return c.Identity.String()
 }
 
 // outcomeOf returns the audit outcome of a call: OK, a refusal's reason, or unknown. Other errors, such as an
@@ -162,7 +172,7 @@ func outcomeOf(err error) string {
 	if err == nil {
 		return ledger.OutcomeOK
 	}
-	if r := reasonOf(err); r != "" && r != reasonInternal {
+	if r := apierr.ReasonOf(err); r != "" && r != apierr.ReasonInternal {
 		return string(r)
 	}
 	return ledger.OutcomeUnknown
@@ -176,8 +186,8 @@ func (s *Server) pairOf(req any) (r pair.Record, name string) {
 	case interface{ GetName() string }:
 		name = m.GetName()
 	}
-	r, _ = s.recorded(name)
-	return r, cmp.Or(r.Name, cutTo(name, maxWord))
+	r, _ = s.node.FindRecord(name)
+	return r, cmp.Or(r.Name, limits.Truncate(name, limits.IDBytes))
 }
 
 // requestJSON returns a request as one line of JSON, without secrets and certificate requests, and with the id of any
@@ -190,7 +200,7 @@ func requestJSON(req, answer any) string {
 	m = proto.Clone(m)
 	// Truncate each string separately, so that a long junk value cannot hide later fields. Accepted values fit the
 	// limit.
-	trimmer{without: isSecretField, text: cut, list: math.MaxInt}.trim(m.ProtoReflect())
+	limits.Trimmer{Omit: isSecretField, Text: limits.TruncateText, MaxItems: math.MaxInt}.Trim(m.ProtoReflect())
 	raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	var b bytes.Buffer
 	if err != nil || json.Compact(&b, raw) != nil {
@@ -221,4 +231,12 @@ func createdCredential(answer any) (what, id string) {
 	default:
 		return "", ""
 	}
+}
+
+// logUnaudited counts and logs a refused change that is not recorded in the history.
+func (s *Server) logUnaudited(ctx context.Context, method string, err error) {
+	if apierr.RejectionLabel(apierr.ReasonOf(err)) == "" { // otherwise it was already counted
+		s.node.CountRejection(apierr.RejectedRefusals)
+	}
+	s.node.LogRefusal(ctx, backend.CallerOf(ctx), method, status.Convert(err).Message())
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/planner"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -15,21 +17,21 @@ func TestExplainCampaign(t *testing.T) {
 	explain := func(kind witnessv1.CampaignKind, where ...string) (*witnessv1.Campaign, pair.Reason) {
 		a, err := admin.ExplainCampaign(t.Context(), &witnessv1.ExplainCampaignRequest{
 			Order: &witnessv1.CampaignOrder{Kind: kind, Where: where}})
-		return a.GetCampaign(), reasonOf(err)
+		return a.GetCampaign(), apierr.ReasonOf(err)
 	}
 	drain, undrain := witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN
-	if _, why := explain(drain, "host=a"); why != reasonNodeBehind {
+	if _, why := explain(drain, "host=a"); why != apierr.ReasonNodeBehind {
 		t.Errorf("with an older node: %q", why)
 	}
-	b.ledger.Apply(b.ledger.AppliedIndex()+1, 1, ledger.EncodeRaise(ledger.Level))
-	if _, why := explain(drain, "host=misspelt"); why != reasonBadRequest {
+	b.term.ledger.Apply(b.term.ledger.AppliedIndex()+1, 1, ledger.EncodeRaise(ledger.Level))
+	if _, why := explain(drain, "host=misspelt"); why != apierr.ReasonBadRequest {
 		t.Errorf("a host that is not there: %q", why)
 	}
 	if _, why := explain(undrain, "host=a"); why != "HOST_NOT_DRAINED" {
 		t.Errorf("undrain of a host that is not drained: %q", why)
 	}
 	c, why := explain(drain, "host=a")
-	if why != "" || len(c.GetSteps()) != 3 || c.GetAtOnce() != defaultAtOnce {
+	if why != "" || len(c.GetSteps()) != 3 || c.GetAtOnce() != planner.DefaultAtOnce {
 		t.Fatalf("a plan of %v, %q", c, why)
 	}
 	for _, s := range c.GetSteps() {

@@ -14,29 +14,43 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
-// lonely is a group of which only the leader's name is known.
-type lonely struct{ leader string }
+// fixedLeader is a group of which only the leader's name is known.
+type fixedLeader struct{ leader string }
 
-func (l lonely) Leader() string                            { return l.leader }
-func (lonely) LeaderChanged() <-chan struct{}              { return nil }
-func (lonely) Status() Status                              { return Status{} }
-func (lonely) Read(context.Context) error                  { return nil }
-func (lonely) AddNode(context.Context, ledger.Node) error  { return nil }
-func (lonely) RemoveNode(context.Context, string) error    { return nil }
-func (lonely) Transfer(context.Context, string) error      { return nil }
-func (lonely) Record(context.Context, []byte) error        { return nil }
-func (lonely) Backup(_ context.Context, w io.Writer) error { _, err := w.Write(nil); return err }
-func server(leader string) *Server {
-	return &Server{node: "n1", group: lonely{leader}, turned: func(string) {}}
+func (l fixedLeader) Leader() string { return l.leader }
+
+func (fixedLeader) LeaderChanged() <-chan struct{} { return nil }
+
+func (fixedLeader) Status() Status { return Status{} }
+
+func (fixedLeader) Read(context.Context) error { return nil }
+
+func (fixedLeader) AddNode(context.Context, ledger.Node) error { return nil }
+
+func (fixedLeader) RemoveNode(context.Context, string) error { return nil }
+
+func (fixedLeader) Transfer(context.Context, string) error { return nil }
+
+func (fixedLeader) Record(context.Context, []byte) error { return nil }
+
+func (fixedLeader) Backup(_ context.Context, w io.Writer) error { _, err := w.Write(nil); return err }
+
+func newBackend(leader string) *backend.Backend {
+	return backend.New(backend.Config{NodeID: "n1", Group: fixedLeader{leader}})
 }
+
 func refusal(reason pair.Reason, detail string) error {
 	return &pair.Refusal{Reason: reason, Detail: detail}
 }
+
 func wrapped(err error) error { return fmt.Errorf("somewhere: %w", err) }
+
 func info(err error) *errdetails.ErrorInfo {
 	for _, d := range status.Convert(err).Details() {
 		if i, ok := d.(*errdetails.ErrorInfo); ok {
@@ -72,12 +86,12 @@ func TestErrors(t *testing.T) {
 		{context.Canceled, codes.Canceled, ""},
 		{wrapped(context.DeadlineExceeded), codes.DeadlineExceeded, ""},
 	} {
-		got := server("n2").failure(tt.err, "sales")
-		if status.Code(got) != tt.code || reasonOf(got) != tt.reason {
-			t.Errorf("%v: code %v, reason %q; want %v, %q", tt.err, status.Code(got), reasonOf(got), tt.code, tt.reason)
+		got := newBackend("n2").ToStatus(tt.err, "sales")
+		if status.Code(got) != tt.code || apierr.ReasonOf(got) != tt.reason {
+			t.Errorf("%v: code %v, reason %q; want %v, %q", tt.err, status.Code(got), apierr.ReasonOf(got), tt.code, tt.reason)
 		}
 	}
-	if err := server("n2").failure(nil, ""); err != nil {
+	if err := newBackend("n2").ToStatus(nil, ""); err != nil {
 		t.Errorf("no error became %v", err)
 	}
 }
@@ -93,9 +107,9 @@ func TestLimitsAreCounted(t *testing.T) {
 		"STALE_EPOCH": "", "NOT_LEADER": "", "SESSION_REPLACED": "", "PERMISSION_DENIED": "",
 	} {
 		var counted []string
-		s := server("n2")
-		s.turned = func(why string) { counted = append(counted, why) }
-		_ = s.failure(s.failure(refusal(reason, "x"), ""), "")
+		s := newBackend("n2")
+		s.CountRejection = func(why string) { counted = append(counted, why) }
+		_ = s.ToStatus(s.ToStatus(refusal(reason, "x"), ""), "")
 		if got := strings.Join(counted, " "); got != want || want != "" && !slices.Contains(TurnedAway(), want) {
 			t.Errorf("%s is counted as %q, want %q, which is one of %v", reason, got, want, TurnedAway())
 		}
@@ -108,7 +122,7 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 	if got := NodeUnreachable("n5", "n5:7400").Error(); got != unreachable {
 		t.Errorf("message %q, want %q", got, unreachable)
 	}
-	err := server("n2").failure(&pair.Refusal{Reason: pair.ReasonExposed, Detail: "it is exposed", Do: "wait"}, "sales")
+	err := newBackend("n2").ToStatus(&pair.Refusal{Reason: pair.ReasonExposed, Detail: "it is exposed", Do: "wait"}, "sales")
 	i := info(err)
 	if i.GetDomain() != "witnessd" || i.GetMetadata()["pair"] != "sales" || i.GetMetadata()["leader"] != "n2" ||
 		i.GetMetadata()["node"] != "n1" || i.GetMetadata()["do"] != "wait" {
@@ -118,10 +132,10 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 		t.Errorf("message %q", got)
 	}
 	// What the leader said is passed on as it is.
-	if again := server("n3").failure(err, "crm"); info(again).GetMetadata()["leader"] != "n2" {
+	if again := newBackend("n3").ToStatus(err, "crm"); info(again).GetMetadata()["leader"] != "n2" {
 		t.Errorf("passed on: %v", info(again))
 	}
-	if _, named := info(server("").failure(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
+	if _, named := info(newBackend("").ToStatus(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
 		t.Error("a leader is named although none is known")
 	}
 }
@@ -129,41 +143,17 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 // TestOnlyUnheardCallsAreRepeated: anything else may have changed something.
 func TestOnlyUnheardCallsAreRepeated(t *testing.T) {
 	for err, want := range map[error]bool{
-		server("").failure(arbiter.ErrNotLeading, ""):                       true,
-		server("").refused(&pair.Refusal{Reason: reasonNoLeader}, ""):       true,
-		server("").failure(arbiter.ErrOutcomeUnknown, ""):                   false,
-		server("").failure(arbiter.ErrBusy, ""):                             false,
-		status.Error(codes.Unavailable, "connection reset"):                 false,
-		server("").failure(refusal(pair.ReasonStaleEpoch, "somewhere"), ""): false,
-		server("").failure(NodeBehind("n1 is behind", ""), ""):              false,
-		server("").failure(NodeUnreachable("n5", "n5:7400"), ""):            false,
+		newBackend("").ToStatus(arbiter.ErrNotLeading, ""):                       true,
+		newBackend("").Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader}, ""):  true,
+		newBackend("").ToStatus(arbiter.ErrOutcomeUnknown, ""):                   false,
+		newBackend("").ToStatus(arbiter.ErrBusy, ""):                             false,
+		status.Error(codes.Unavailable, "connection reset"):                      false,
+		newBackend("").ToStatus(refusal(pair.ReasonStaleEpoch, "somewhere"), ""): false,
+		newBackend("").ToStatus(NodeBehind("n1 is behind", ""), ""):              false,
+		newBackend("").ToStatus(NodeUnreachable("n5", "n5:7400"), ""):            false,
 	} {
-		if got := unheard(err); got != want {
+		if got := apierr.NeverReachedLeader(err); got != want {
 			t.Errorf("unheard(%v) = %v", err, got)
-		}
-	}
-}
-
-func TestForLeader(t *testing.T) {
-	for method, want := range map[string]struct{ leader, reads bool }{
-		"/witness.v1.AdminService/GetPair":        {true, true},
-		"/witness.v1.AdminService/Switchover":     {true, false},
-		"/witness.v1.AdminService/SetPolicy":      {true, false},
-		"/witness.v1.AdminService/WatchPairs":     {true, true},
-		"/witness.v1.AdminService/WatchEvents":    {false, true},
-		"/witness.v1.WitnessService/GetStatus":    {true, true},
-		"/witness.v1.WitnessService/Snapshot":     {true, true},
-		"/witness.v1.WitnessService/AddNode":      {true, false},
-		"/witness.v1.AgentService/Session":        {false, false},
-		"/witness.v1.RelayService/Relay":          {false, false},
-		"/grpc.health.v1.Health/Check":            {false, false},
-		"/witness.v1.AdminServiceOfAnother/Pause": {false, false},
-	} {
-		if got := needsLeader(method, nil); got != want.leader {
-			t.Errorf("forLeader(%s) = %v", method, got)
-		}
-		if got := isReadOnly(method); got != want.reads {
-			t.Errorf("reads(%s) = %v", method, got)
 		}
 	}
 }

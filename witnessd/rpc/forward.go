@@ -17,7 +17,10 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
 // This file forwards calls to the leader. It matches services by name, so a new method needs no change here.
@@ -48,7 +51,7 @@ func needsLeader(method string, req any) bool {
 // isReadOnly reports whether a method changes nothing, and so can be retried after any transport failure.
 func isReadOnly(method string) bool {
 	for _, prefix := range []string{"Get", "List", "Watch", "Explain", "Snapshot"} {
-		if strings.HasPrefix(short(method), prefix) {
+		if strings.HasPrefix(backend.MethodName(method), prefix) {
 			return true
 		}
 	}
@@ -82,7 +85,7 @@ func (s *Server) forwardUnary(
 		answer = out
 		return conn.Invoke(ctx, info.FullMethod, req, out)
 	})
-	if err != nil && info.FullMethod == witnessv1.WitnessService_GetStatus_FullMethodName && unheard(err) {
+	if err != nil && info.FullMethod == witnessv1.WitnessService_GetStatus_FullMethodName && apierr.NeverReachedLeader(err) {
 		return handler(ctx, req) // the status matters most when there is no leader
 	}
 	if err != nil {
@@ -113,8 +116,8 @@ func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	// A snapshot is a single file, which another leader cannot continue.
 	whole := func(err error) error {
 		if replay.sent > 0 && info.FullMethod == witnessv1.WitnessService_Snapshot_FullMethodName &&
-			(unheard(err) || status.Code(err) == codes.Unavailable) {
-			return s.refused(&pair.Refusal{Reason: reasonCut, Detail: "the leader was lost", Do: "take the backup again"}, "")
+			(apierr.NeverReachedLeader(err) || status.Code(err) == codes.Unavailable) {
+			return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonStreamCut, Detail: "the leader was lost", Do: "take the backup again"}, "")
 		}
 		return err
 	}
@@ -129,12 +132,12 @@ func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 			return whole(proxyStream(ctx, conn, info.FullMethod, replay))
 		})
 		select {
-		case <-s.stopping:
-			return s.stopped()
+		case <-s.node.Stopping:
+			return s.node.StoppingError()
 		default:
 		}
 		// A stream that made progress gets a fresh timeout to find a leader.
-		if err == nil || !unheard(err) || replay.sent == sent {
+		if err == nil || !apierr.NeverReachedLeader(err) || replay.sent == sent {
 			return err
 		}
 	}
@@ -145,37 +148,37 @@ func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 func (s *Server) runOnLeader(
 	ctx context.Context, method string, here func() error, there func(context.Context, *grpc.ClientConn) error,
 ) error {
-	giveUp := time.NewTimer(patience)
+	giveUp := time.NewTimer(limits.LeaderWaitTimeout)
 	defer giveUp.Stop()
 	for {
-		term, changed := s.leading()
+		term, changed := s.node.Leading()
 		if term == nil && !isForwarded(ctx) {
-			if st := s.group.Status(); s.noMember(st) {
-				return s.refused(s.noMemberRefusal(st, reasonNoLeader), "")
+			if st := s.node.Group.Status(); s.node.NotMember(st) {
+				return s.node.Refuse(s.node.NotMemberRefusal(st, apierr.ReasonNoLeader), "")
 			}
 		}
-		err := s.refused(&pair.Refusal{Reason: reasonNoLeader, Detail: "node " + s.node + " has no leader",
+		err := s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader, Detail: "node " + s.node.NodeID + " has no leader",
 			Do: "try again; if this persists, see witnessctl status"}, "")
-		switch leader := s.group.Leader(); {
+		switch leader := s.node.Group.Leader(); {
 		case term != nil:
 			err = here()
 		case isForwarded(ctx):
-			return s.failure(arbiter.ErrNotLeading, "")
-		case leader != "" && leader != s.node:
+			return s.node.ToStatus(arbiter.ErrNotLeading, "")
+		case leader != "" && leader != s.node.NodeID:
 			err = s.callLeader(ctx, leader, method, there)
 		}
-		if err == nil || !unheard(err) || isForwarded(ctx) {
+		if err == nil || !apierr.NeverReachedLeader(err) || isForwarded(ctx) {
 			return err
 		}
 		select {
 		case <-giveUp.C:
 			return err
-		case <-s.stopping:
-			return s.stopped()
+		case <-s.node.Stopping:
+			return s.node.StoppingError()
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		case <-changed:
-		case <-time.After(again):
+		case <-time.After(limits.LeaderRetryInterval):
 		}
 	}
 }
@@ -185,20 +188,20 @@ func (s *Server) runOnLeader(
 func (s *Server) callLeader(
 	ctx context.Context, leader, method string, there func(context.Context, *grpc.ClientConn) error,
 ) error {
-	conn, err := s.peers.ready(ctx, leader)
+	conn, err := s.node.Peers.WaitReady(ctx, leader)
 	if err != nil {
-		return s.refused(&pair.Refusal{Reason: reasonNoLeader,
-			Detail: "the leader " + leader + " cannot be reached from node " + s.node, Do: "try another node"}, "")
+		return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
+			Detail: "the leader " + leader + " cannot be reached from node " + s.node.NodeID, Do: "try another node"}, "")
 	}
-	err = there(metadata.AppendToOutgoingContext(ctx, append(callerOf(ctx).callerMetadata(), forwardedByKey, s.node)...), conn)
+	err = there(metadata.AppendToOutgoingContext(ctx, append(callerMetadata(backend.CallerOf(ctx)), forwardedByKey, s.node.NodeID)...), conn)
 	switch {
-	case err == nil, reasonOf(err) != "", ctx.Err() != nil, status.Code(err) != codes.Unavailable:
+	case err == nil, apierr.ReasonOf(err) != "", ctx.Err() != nil, status.Code(err) != codes.Unavailable:
 		return err
 	case isReadOnly(method):
-		return s.refused(&pair.Refusal{Reason: reasonNoLeader,
+		return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
 			Detail: "the leader " + leader + " was lost", Do: "try again"}, "")
 	default:
-		return s.failure(arbiter.ErrOutcomeUnknown, "")
+		return s.node.ToStatus(arbiter.ErrOutcomeUnknown, "")
 	}
 }
 

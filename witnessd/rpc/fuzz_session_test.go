@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 )
 
 func helloOf(host string) *witnessv1.Hello {
@@ -47,7 +48,7 @@ func relayedSaid() []*witnessv1.RelayRequest {
 			asBeat(2, beatOf(1, func(*witnessv1.PairReport) {})))
 	}
 	many := beatOf(2, func(*witnessv1.PairReport) {})
-	for range maxReports {
+	for range limits.MaxReports {
 		many.Pairs = append(many.Pairs, &witnessv1.PairReport{})
 	}
 	return []*witnessv1.RelayRequest{
@@ -93,7 +94,7 @@ func (b *bench) neighbour(f *testing.F) *neighbour {
 	if err != nil {
 		f.Fatal(err)
 	}
-	for b.sessions.currentRoute() == nil {
+	for !b.agents.HasRoute() {
 		time.Sleep(time.Millisecond)
 	}
 	return &neighbour{stream: stream}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 )
 
 // Bounds of what any input may lead to.
@@ -311,7 +312,7 @@ func checkRefusal(t *testing.T, err error) {
 	default:
 		t.Fatalf("refused with %v: %.300s", st.Code(), err.Error())
 	}
-	if reasonOf(err) == "" || st.Message() == "" {
+	if apierr.ReasonOf(err) == "" || st.Message() == "" {
 		t.Fatalf("refused without a reason: %.300s", err.Error())
 	}
 	if size := proto.Size(st.Proto()); size > maxRefusal {

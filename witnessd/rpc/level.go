@@ -8,6 +8,7 @@ import (
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -24,13 +25,13 @@ func (s *Server) reportLevels() {
 
 // NotReading returns the other Raft members that do not support a log format level, or are unreachable.
 func (s *Server) NotReading(ctx context.Context, level uint32) []string {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, limits.LeaderWaitTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var silent []string
 	var asked sync.WaitGroup
-	for _, m := range s.group.Status().Members {
-		if m.ID == s.node {
+	for _, m := range s.node.Group.Status().Members {
+		if m.ID == s.node.NodeID {
 			continue
 		}
 		asked.Go(func() {
@@ -48,7 +49,7 @@ func (s *Server) NotReading(ctx context.Context, level uint32) []string {
 }
 
 func (s *Server) readsLevel(ctx context.Context, node string, level uint32) bool {
-	conn, err := s.peers.ready(ctx, node)
+	conn, err := s.node.Peers.WaitReady(ctx, node)
 	if err != nil {
 		return false
 	}

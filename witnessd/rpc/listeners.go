@@ -14,6 +14,8 @@ import (
 
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 )
 
 // peerLimits are the resource limits for one kind of peer. gRPC reads a whole message before the call is
@@ -30,9 +32,9 @@ type peerLimits struct {
 func limitsFor(kind identity.Kind) peerLimits {
 	switch kind {
 	case identity.Node: // carries forwarded calls and relayed heartbeats
-		return peerLimits{conns: 64, calls: 1 << 20, message: maxMessage}
+		return peerLimits{conns: 64, calls: 1 << 20, message: limits.MessageBytes}
 	case identity.Host: // an agent has one connection, plus replacements for dead ones
-		return peerLimits{conns: 16, calls: 4, message: maxBeat + 1024}
+		return peerLimits{conns: 16, calls: 4, message: limits.HeartbeatBytes + 1024}
 	case identity.User:
 		return peerLimits{conns: 32, calls: 32, message: 64 << 10}
 	default: // health checks, and hosts that enroll
@@ -53,16 +55,16 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	a := limitsFor(kind)
 	ping := keepaliveParams()
 	if kind == identity.Host { // there are thousands, mostly idle standby connections
-		ping.Time, ping.Timeout = hostPingTime, alive
+		ping.Time, ping.Timeout = limits.HostPingInterval, limits.KeepaliveInterval
 	}
-	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, patience
+	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, limits.LeaderWaitTimeout
 	p := &peerServer{conns: make(chan net.Conn), closing: make(chan struct{})}
 	options := []grpc.ServerOption{grpc.Creds(admission.Inside()), grpc.MaxRecvMsgSize(a.message),
 		grpc.MaxConcurrentStreams(a.calls), grpc.KeepaliveParams(ping)}
 	if kind == identity.Host {
 		// Reading pauses while a host exceeds its quota. gRPC's dynamic window would buffer up to 16 MiB per
 		// session meanwhile; a static window buffers about one message.
-		options = append(options, grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(2*maxBeat),
+		options = append(options, grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(2*limits.HeartbeatBytes),
 			// Small buffers: there are thousands of hosts, their messages are small, and TLS already buffers reads.
 			grpc.ReadBufferSize(0), grpc.WriteBufferSize(2<<10))
 	}
@@ -72,21 +74,23 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 
 // keepaliveParams returns the settings that close dead and idle connections.
 func keepaliveParams() keepalive.ServerParameters {
-	return keepalive.ServerParameters{Time: alive, Timeout: alive / 2, MaxConnectionIdle: idleTimeout}
+	return keepalive.ServerParameters{Time: limits.KeepaliveInterval, Timeout: limits.KeepaliveInterval / 2, MaxConnectionIdle: idleTimeout}
 }
 
 // oversizeCounter counts the calls that gRPC itself rejects because a message is too large.
 type oversizeCounter struct{ count func(why string) }
 
 func (t oversizeCounter) HandleRPC(_ context.Context, s stats.RPCStats) {
-	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted && reasonOf(end.Error) == "" {
+	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted && apierr.ReasonOf(end.Error) == "" {
 		t.count(admission.Message)
 	}
 }
 
-func (oversizeCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (oversizeCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
+
 func (oversizeCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (oversizeCounter) HandleConn(context.Context, stats.ConnStats)                       {}
+
+func (oversizeCounter) HandleConn(context.Context, stats.ConnStats) {}
 
 // offerConn passes a connection to the server. It returns false if the server is closed.
 func (p *peerServer) offerConn(g *admission.Conn) bool {

@@ -9,7 +9,9 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
 
 // overtaken is a term in which something happens between the first look at a pair and what is asked on it.
@@ -33,7 +35,7 @@ func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.Live, 
 func TestPolicyOvertaken(t *testing.T) {
 	b := newBench(t)
 	patient, _ := pair.ProfilePolicy("patient")
-	now := func() pair.Record { r, _ := b.ledger.PairByName("sales"); return r }
+	now := func() pair.Record { r, _ := b.term.ledger.PairByName("sales"); return r }
 	apply := func(body pair.Body) {
 		if r := b.term.apply(now().ID, body); r.Refusal != nil {
 			t.Fatal(r.Refusal)
@@ -67,21 +69,21 @@ func TestPolicyOvertaken(t *testing.T) {
 		options := b.term.options()
 		options.Leading = term.leading
 		before := now()
-		_, err := adminService{Server: New(options)}.SetPolicy(t.Context(), &witnessv1.SetPolicyRequest{
+		_, err := New(options).admin.SetPolicy(t.Context(), &witnessv1.SetPolicyRequest{
 			Pair: "sales", Policy: &witnessv1.Policy{ReleaseTimeout: durationpb.New(17 * time.Second)},
 			ExpectedRevision: uint64(c.expect(before.Revision)),
 		})
 		want := patient
 		if c.reason == "" {
-			want.ReleaseTimeout, want.Profile = 17*time.Second, customProfile
+			want.ReleaseTimeout, want.Profile = 17*time.Second, convert.CustomProfile
 		} else if c.expect(before.Revision) != before.Revision {
 			want = before.Policy // refused at the first look, before anything happened
 		}
 		if term.between != nil {
 			t.Errorf("%s: nothing happened in between", c.what)
 		}
-		if got := now().Policy; reasonOf(err) != c.reason || (c.what != "the revision to come" && got != want) {
-			t.Errorf("%s: refused as %q (%v), policy %+v; want %q, %+v", c.what, reasonOf(err), err, got, c.reason, want)
+		if got := now().Policy; apierr.ReasonOf(err) != c.reason || (c.what != "the revision to come" && got != want) {
+			t.Errorf("%s: refused as %q (%v), policy %+v; want %q, %+v", c.what, apierr.ReasonOf(err), err, got, c.reason, want)
 		}
 	}
 }

@@ -1,12 +1,9 @@
 package rpc
 
 import (
-	"strings"
-
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
-
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -131,6 +128,3 @@ func (r right) denialReason(who identity.Identity) string {
 	}
 	return ""
 }
-
-// short returns a gRPC method's name without its service.
-func short(method string) string { return method[strings.LastIndexByte(method, '/')+1:] }

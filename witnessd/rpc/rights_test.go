@@ -16,7 +16,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
 var update = flag.Bool("update", false, "write testdata/rights.txt anew")
@@ -137,10 +139,10 @@ func TestLimitsAreTold(t *testing.T) {
 	l := &listener{quickTerm: &quickTerm{ledger: ledger.New()}}
 	o := l.options()
 	o.Leading = l.leading
-	ann := caller{who: identity.Identity{Kind: identity.User, Role: identity.Admin, Labels: []string{"team=payroll"}}}
-	_, err := adminService{Server: New(o)}.ForceFailover(context.WithValue(t.Context(), callerKey{}, ann),
+	ann := backend.Caller{Identity: identity.Identity{Kind: identity.User, Role: identity.Admin, Labels: []string{"team=payroll"}}}
+	_, err := New(o).admin.ForceFailover(backend.WithCaller(t.Context(), ann),
 		&witnessv1.ForceFailoverRequest{Pair: "sales", ExpectedEpoch: 1})
-	if reasonOf(err) != reasonBusy || !slices.Equal(l.heard.Limits, ann.who.Labels) {
+	if apierr.ReasonOf(err) != apierr.ReasonBusy || !slices.Equal(l.heard.Limits, ann.Identity.Labels) {
 		t.Errorf("asked %+v: %v", l.heard, err)
 	}
 }

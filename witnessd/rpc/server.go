@@ -5,9 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,12 +14,14 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
-	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/admin"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/agents"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
 // Options configure a Server. Identity, Place, Authority, TurnedAway and Log are optional.
@@ -51,68 +51,36 @@ type Options struct {
 	Log    *slog.Logger
 }
 
-// Server is this node's edge.
+// Server is a node's gRPC server.
 type Server struct {
-	node     string
-	version  string
-	place    []string
-	leading  func() (Term, <-chan struct{})
-	group    Group
-	ledger   *ledger.Ledger
-	first    []ledger.Node // by the configuration
-	identity *identity.Keeper
-	wall     func() int64
-	uptime   func() time.Duration
-	log      *slog.Logger
-	hosts    hostCache
+	node   *backend.Backend
+	agents *agents.Service
+	admin  *admin.Service
+	health *health.Server
 
-	rights         map[string]right // by method
-	turned         func(why string)
-	authority      Authority
-	enrollments    quota // of all hosts together
-	renewals       quota // by host
-	heartbeats     quota // by host: heartbeats
-	heartbeatBytes quota // by host: bytes of them
-	refusals       quota // by caller: how many are written down
-	servers        map[identity.Kind]*peerServer
-	health         *health.Server
-	peers          *peers // for calls that are passed on
-	relays         *peers // for heartbeats: calls must not keep them waiting
-	calls          counts // of users, by certificate
-	sessions       *sessionTable
-	listSlots      listSlots
-	// latestAnswer is the last one sent to any agent. A Welcome repeats its report interval.
-	latestAnswer atomic.Pointer[witnessv1.Answer]
+	servers map[identity.Kind]*peerServer
+	rights  map[string]right // by method
+	calls   limits.Counter   // in progress, by user certificate
 
-	stopping chan struct{}  // closed when Stop begins: streams end
-	work     sync.WaitGroup // the route's keeper, and receivers of streams
-	once     sync.Once
-
-	mu     sync.Mutex         // held while Serve and Stop begin: a node may be stopped before it serves
-	cancel context.CancelFunc // ends the keepers
+	once   sync.Once
+	mu     sync.Mutex         // orders the starts of Serve and Stop: a node may be stopped before it serves
+	cancel context.CancelFunc // stops the background goroutines
 }
 
 // New returns a server that is not listening yet.
 func New(o Options) *Server {
-	s := &Server{
-		node: o.Node, version: o.Version, place: o.Place, leading: o.Leading, group: o.Group, ledger: o.Ledger,
-		first: o.Known, identity: o.Identity, authority: o.Authority, rights: rightsTable(), wall: o.Wall, uptime: o.Uptime,
-		log: o.Log, health: health.NewServer(), sessions: newSessionTable(), listSlots: newListSlots(),
-		stopping: make(chan struct{}), cancel: func() {},
-	}
-	s.enrollments.quotaRate, s.renewals.quotaRate, s.refusals.quotaRate = enrollmentRate(), renewalRate(), refusalRate()
-	s.heartbeats.quotaRate, s.heartbeatBytes.quotaRate = heartbeatRate(), heartbeatBytesRate()
-	if s.turned = o.TurnedAway; s.turned == nil {
-		s.turned = func(string) {}
-	}
-	if s.log == nil {
-		s.log = slog.New(slog.DiscardHandler)
-	}
-	s.peers, s.relays = s.newPeers(o), s.newPeers(o)
+	s := &Server{rights: rightsTable(), health: health.NewServer(), cancel: func() {}}
+	s.node = backend.New(backend.Config{
+		NodeID: o.Node, Version: o.Version, Place: o.Place, Leading: o.Leading, Group: o.Group, Ledger: o.Ledger,
+		ConfiguredNodes: o.Known, Dial: o.Dial, Identity: o.Identity, CountRejection: o.TurnedAway,
+		Wall: o.Wall, Uptime: o.Uptime, Log: o.Log,
+	})
+	s.agents = agents.New(s.node)
+	s.admin = admin.New(s.node, s.agents, auditor{s}, o.Authority)
 	s.servers = map[identity.Kind]*peerServer{}
-	if s.identity == nil {
+	if s.node.Identity == nil {
 		s.servers[""] = &peerServer{Server: s.newServer(grpc.Creds(insecure.NewCredentials()),
-			grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(maxStreams), grpc.KeepaliveParams(keepaliveParams()))}
+			grpc.MaxRecvMsgSize(limits.MessageBytes), grpc.MaxConcurrentStreams(limits.MaxStreams), grpc.KeepaliveParams(keepaliveParams()))}
 	} else {
 		for _, kind := range []identity.Kind{"", identity.Node, identity.Host, identity.User} {
 			s.servers[kind] = s.newPeerServer(kind)
@@ -127,18 +95,18 @@ func New(o Options) *Server {
 func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.StatsHandler(oversizeCounter{s.turned}),
+		grpc.StatsHandler(oversizeCounter{s.node.CountRejection}),
 		grpc.ConnectionTimeout(prefaceTimeout),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: alive / 4, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: limits.KeepaliveInterval / 4, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true), // the handlers' resources are closed after Stop
 		grpc.ChainUnaryInterceptor(s.authorizeUnary, s.forwardUnary),
 		grpc.ChainStreamInterceptor(s.authorizeStream, s.forwardStream),
 	)...)
-	witnessv1.RegisterAgentServiceServer(g, agentService{Server: s})
-	witnessv1.RegisterAdminServiceServer(g, adminService{Server: s})
-	witnessv1.RegisterWitnessServiceServer(g, witnessService{Server: s})
-	witnessv1.RegisterRelayServiceServer(g, relayService{Server: s})
-	witnessv1.RegisterEnrollServiceServer(g, enrollService{Server: s})
+	witnessv1.RegisterAgentServiceServer(g, s.agents)
+	witnessv1.RegisterAdminServiceServer(g, s.admin)
+	witnessv1.RegisterWitnessServiceServer(g, s.admin)
+	witnessv1.RegisterRelayServiceServer(g, s.agents)
+	witnessv1.RegisterEnrollServiceServer(g, s.admin)
 	healthv1.RegisterHealthServer(g, s.health)
 	reflection.Register(g)
 	return g
@@ -159,16 +127,14 @@ func (s *Server) startWorkers(ctx context.Context, l net.Listener) func() error 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case <-s.stopping:
+	case <-s.node.Stopping:
 		return nil
 	default:
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
-	s.work.Go(func() { s.maintainRoute(ctx) })
-	s.work.Go(func() { s.maintainPeers(ctx) })
-	s.work.Go(func() { s.watchHealth(ctx) })
-	s.work.Go(func() { s.watchMembership(ctx) })
-	if s.identity == nil {
+	s.agents.Start(ctx, s.health)
+	s.node.Work.Go(func() { s.watchHealth(ctx) })
+	if s.node.Identity == nil {
 		return func() error {
 			if err := s.servers[""].Serve(l); !errors.Is(err, grpc.ErrServerStopped) { // returned if Stop came first
 				return err
@@ -177,13 +143,13 @@ func (s *Server) startWorkers(ctx context.Context, l net.Listener) func() error 
 		}
 	}
 	d := s.listenForPeers(l)
-	s.work.Go(func() {
-		<-s.stopping
+	s.node.Work.Go(func() {
+		<-s.node.Stopping
 		_ = d.Close()
 	})
 	for _, h := range s.servers {
 		h.address = l.Addr()
-		s.work.Go(func() { _ = h.Serve(h) }) // fails only after Stop
+		s.node.Work.Go(func() { _ = h.Serve(h) }) // fails only after Stop
 	}
 	return func() error { return s.dispatchConns(d) }
 }
@@ -192,87 +158,42 @@ func (s *Server) startWorkers(ctx context.Context, l net.Listener) func() error 
 func (s *Server) Stop() {
 	s.once.Do(func() {
 		s.mu.Lock()
-		close(s.stopping)
+		close(s.node.Stopping)
 		s.mu.Unlock()
-		s.sessions.closeAll(s.farewell())
+		s.agents.EndSessions()
 		var ends sync.WaitGroup
 		for _, h := range s.servers {
 			ends.Go(func() { stopGracefully(h.Server) })
 		}
 		ends.Wait()
 		s.cancel()
-		s.work.Wait()
-		s.peers.close()
-		s.relays.close()
+		s.node.Work.Wait()
+		s.node.Peers.Close()
+		s.agents.Close()
 	})
 }
 
 // stopGracefully waits briefly for a server's calls to finish, and then cancels them.
 func stopGracefully(g *grpc.Server) {
-	hurry := time.AfterFunc(patience, g.Stop)
+	hurry := time.AfterFunc(limits.LeaderWaitTimeout, g.Stop)
 	defer hurry.Stop()
 	g.GracefulStop()
 }
 
-// Sessions counts the agents' sessions on this node.
-func (s *Server) Sessions() int { return s.sessions.count() }
-
-// ReportInterval returns the report interval in the latest answer that this node has sent to an agent.
-func (s *Server) ReportInterval() time.Duration {
-	return s.latestAnswer.Load().GetReportInterval().AsDuration()
-}
-
 // Ready reports whether this node can serve agents and clients, which requires a route to the leader.
-func (s *Server) Ready() bool { return s.sessions.currentRoute() != nil && s.group.Leader() != "" }
+func (s *Server) Ready() bool { return s.agents.HasRoute() && s.node.Group.Leader() != "" }
 
 // untilStop returns a context that is also canceled when this node stops.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	s.work.Go(func() {
+	s.node.Work.Go(func() {
 		select {
-		case <-s.stopping:
+		case <-s.node.Stopping:
 			cancel()
 		case <-ctx.Done():
 		}
 	})
 	return ctx, cancel
-}
-
-func (s *Server) stopped() error { return s.refused(s.farewell(), "") }
-
-func (s *Server) farewell() *pair.Refusal {
-	return &pair.Refusal{Reason: reasonStopping, Detail: "node " + s.node + " is shutting down", Do: "use another node"}
-}
-
-// nodes returns the witness's nodes from the ledger, or from the configuration while the ledger has none.
-func (s *Server) nodes() []ledger.Node {
-	all := s.ledger.Nodes()
-	if len(all) > 0 {
-		return all
-	}
-	return s.first
-}
-
-func (s *Server) apiAddress(node string) string {
-	for _, list := range [][]ledger.Node{s.ledger.Nodes(), s.first} {
-		if i := slices.IndexFunc(list, func(n ledger.Node) bool { return n.ID == node }); i >= 0 {
-			return list[i].APIAddress
-		}
-	}
-	return ""
-}
-
-// asOf describes the source and freshness of a response.
-func (s *Server) asOf(stale bool) *witnessv1.AsOf {
-	st := s.group.Status()
-	m := &witnessv1.AsOf{
-		Node: s.node, Leader: s.group.Leader(), Term: st.Term, Index: s.ledger.AppliedIndex(), Stale: stale,
-		At: timestamp(s.wall()),
-	}
-	if st.LeaderHeard >= 0 {
-		m.Age = durationpb.New(st.LeaderHeard)
-	}
-	return m
 }
 
 // setHealth publishes this node's readiness to gRPC health checks. WitnessService is always serving.
@@ -289,17 +210,17 @@ func (s *Server) setHealth(ready bool) {
 
 // watchHealth keeps the published readiness current until ctx ends.
 func (s *Server) watchHealth(ctx context.Context) {
-	for said := false; ; {
-		leader := s.group.LeaderChanged()
-		_, moved := s.sessions.watchRoute()
-		if ready := s.Ready(); ready != said {
+	for published := false; ; {
+		leader := s.node.Group.LeaderChanged()
+		moved := s.agents.RouteChanged()
+		if ready := s.Ready(); ready != published {
 			s.setHealth(ready)
-			said = ready
+			published = ready
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.stopping:
+		case <-s.node.Stopping:
 			s.setHealth(false)
 			return
 		case <-leader:

@@ -1,0 +1,149 @@
+// Package planner turns an operator's request into a campaign. It resolves names and selectors against the leader's
+// view of the pairs and does the dry run. Package campaign decides the steps, and the arbiter runs them.
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+const (
+	// DefaultAtOnce is how many pairs a campaign changes concurrently unless the request sets a number.
+	DefaultAtOnce = 4
+	maxAtOnce     = 100
+	maxSteps      = 5000 // the most that fit into one log entry
+)
+
+// Request describes a campaign as an operator orders it.
+type Request struct {
+	Kind    campaign.Kind
+	Where   []string // host selectors, as for SelectMachines
+	Pairs   []string // names or ids, for a restart
+	Program string
+	AtOnce  int // 0 means DefaultAtOnce
+	Stay    bool
+}
+
+// Plan returns the campaign that a request would start, given the leader's view of all pairs.
+func Plan(l *ledger.Ledger, req Request, all []arbiter.Live) (campaign.Campaign, *pair.Refusal) {
+	earlier := l.Campaigns()
+	known := all
+	if req.Kind == campaign.Undrain {
+		known = withDrained(all, earlier)
+	}
+	order, bad := resolveOrder(req, known)
+	if bad != nil {
+		return campaign.Campaign{}, bad
+	}
+	records := make([]pair.Record, len(all))
+	for i, live := range all {
+		records[i] = live.Record
+	}
+	c, bad := campaign.Plan(order, records, earlier)
+	if bad == nil && len(c.Steps) > maxSteps {
+		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", len(c.Steps), maxSteps)
+	}
+	return c, bad
+}
+
+// DryRun returns the planned campaign, with the risks of a drain appended as steps. blocked holds, by index, why steps
+// could not start now.
+func DryRun(
+	l *ledger.Ledger, c campaign.Campaign, all []arbiter.Live, nodes []pair.Node,
+) (_ campaign.Campaign, blocked map[int]*pair.Refusal) {
+	planned := c.Steps
+	if c.Kind == campaign.Drain {
+		c.Steps = append(slices.Clip(planned), c.RisksAfter(observeFleet(l, all, nodes))...)
+	}
+	blocked = map[int]*pair.Refusal{}
+	for i, step := range planned {
+		j := slices.IndexFunc(all, func(live arbiter.Live) bool { return live.Record.ID == step.Pair })
+		if j < 0 {
+			continue // the step is about a host
+		}
+		live := all[j]
+		_, drained := l.Drain(live.Record.Mirror)
+		selected := slices.Contains(c.Hosts, live.Record.Mirror)
+		drained = c.Kind == campaign.Drain && selected || drained && !(c.Kind == campaign.Undrain && selected)
+		p := campaign.Pair{Record: live.Record, Watch: live.Watch, Drained: drained}
+		if bad := c.Refusal(p, live.Now); bad != nil {
+			blocked[i] = bad
+		}
+	}
+	return c, blocked
+}
+
+// observeFleet collects the pairs, nodes and drained hosts for the safety check of a drain.
+func observeFleet(l *ledger.Ledger, all []arbiter.Live, nodes []pair.Node) campaign.Sight {
+	fleet := campaign.Sight{Nodes: nodes}
+	for _, live := range all {
+		fleet.Pairs, fleet.Now = append(fleet.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
+		for _, member := range live.Record.Members {
+			if other, drained := l.Drain(member.Host); drained && other.Kind == campaign.Drain {
+				fleet.Drained = append(fleet.Drained, member)
+			}
+		}
+	}
+	return fleet
+}
+
+// withDrained adds the drained hosts that no longer belong to a pair, so that they can be undrained.
+func withDrained(all []arbiter.Live, earlier []campaign.Campaign) []arbiter.Live {
+	all = slices.Clip(all)
+	for host := range campaign.Drained(earlier) {
+		all = append(all, arbiter.Live{Record: pair.Record{Members: [2]pair.Member{{Host: host}, {Host: host}}}})
+	}
+	return all
+}
+
+// resolveOrder validates a request and resolves its selectors and pair names.
+func resolveOrder(req Request, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
+	o := campaign.Order{
+		Kind: req.Kind, Program: req.Program, AtOnce: cmp.Or(req.AtOnce, DefaultAtOnce),
+		Place: campaign.PlaceOf(req.Where), Stay: req.Stay,
+	}
+	switch {
+	case o.Kind < campaign.Drain || o.Kind > campaign.Run:
+		return o, apierr.BadRequest("", "the campaign kind is missing or unknown")
+	case o.AtOnce > maxAtOnce:
+		return o, apierr.BadRequest("", "%d pairs at once; the limit is %d", o.AtOnce, maxAtOnce)
+	case o.Kind == campaign.Run && limits.CheckName("program", o.Program) != nil:
+		return o, limits.CheckName("program", o.Program)
+	case o.Kind == campaign.Restart:
+		return resolvePairs(o, req.Pairs, all)
+	}
+	hosts, bad := SelectMachines(req.Where, all, nil)
+	for _, name := range slices.Sorted(maps.Keys(hosts)) {
+		o.Hosts = append(o.Hosts, pair.HostID(strings.TrimPrefix(name, HostPrefix)))
+	}
+	return o, bad
+}
+
+// resolvePairs adds the pairs with the given names or ids to an order.
+func resolvePairs(o campaign.Order, names []string, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
+	if len(names) == 0 {
+		return o, apierr.BadRequest("specify at least one pair", "no pairs were specified")
+	}
+	ids := make(map[string]pair.ID, 2*len(all))
+	for _, l := range all {
+		ids[l.Record.Name], ids[string(l.Record.ID)] = l.Record.ID, l.Record.ID
+	}
+	for _, name := range names {
+		id, known := ids[name]
+		if !known {
+			return o, &pair.Refusal{Reason: pair.ReasonUnknownPair, Do: "see witnessctl pair list",
+				Detail: "there is no pair " + limits.Truncate(limits.OneLine(name), limits.IDBytes)}
+		}
+		o.Pairs = append(o.Pairs, id)
+	}
+	return o, nil
+}

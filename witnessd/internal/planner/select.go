@@ -1,0 +1,88 @@
+package planner
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+const (
+	maxSelectors   = 1000 // per request
+	maxListedNames = 5    // names that a refusal lists
+)
+
+// Prefixes that select a machine by name. No configured place may use these keys.
+const (
+	HostPrefix = "host="
+	NodePrefix = "node="
+)
+
+// SelectMachines resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's place
+// by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
+func SelectMachines(
+	selectors []string, all []arbiter.Live, nodes map[string][]string,
+) (map[string]bool, *pair.Refusal) {
+	if len(selectors) == 0 || len(selectors) > maxSelectors {
+		return nil, apierr.BadRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",
+			"%d hosts, nodes or places were specified; 1 to %d are allowed", len(selectors), maxSelectors)
+	}
+	places, machines := map[string]pair.Place{}, map[string][]string{} // by machine; machines by KEY=VALUE
+	add := func(name string, place []string) {
+		if _, known := places[name]; known {
+			return // a host of several pairs
+		}
+		texts := append([]string{name}, place...)
+		places[name] = pair.Place(strings.Join(texts, ","))
+		for _, text := range texts {
+			machines[text] = append(machines[text], name)
+		}
+	}
+	for _, l := range all {
+		for _, m := range l.Record.Members {
+			add(HostPrefix+string(m.Host), m.Place.Texts())
+		}
+	}
+	for id, place := range nodes {
+		add(NodePrefix+id, place)
+	}
+	found := map[string]bool{}
+	for _, where := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
+		rarest := slices.MinFunc(strings.Split(where, "/"), func(a, b string) int { return len(machines[a]) - len(machines[b]) })
+		sites, some := map[string]bool{}, false
+		for _, name := range machines[rarest] {
+			if p := places[name]; p.In(where) {
+				found[name], some, sites[p.Site()] = true, true, true
+			}
+		}
+		delete(sites, "")
+		switch {
+		case !some:
+			return nil, unknownPlace(where, slices.Sorted(maps.Keys(machines)))
+		case where == rarest && len(sites) > 1:
+			list := slices.Sorted(maps.Keys(sites))
+			return nil, apierr.BadRequest("specify which: "+strings.Join(list[:min(len(list), maxListedNames)], "/"+where+", ")+
+				"/"+where, "%s is ambiguous: it exists at %d sites", where, len(list))
+		}
+	}
+	return found, nil
+}
+
+// unknownPlace refuses a selector without a match, and suggests known values of the same key.
+func unknownPlace(where string, known []string) *pair.Refusal {
+	key, _, _ := strings.Cut(where, "=")
+	known = slices.DeleteFunc(known, func(text string) bool { return !strings.HasPrefix(text, key+"=") })
+	do := "use KEY=VALUE: host=db7, node=w2, or a place from the machines' configurations"
+	if len(known) > 0 {
+		do = "known values: " + strings.Join(known[:min(len(known), maxListedNames)], ", ")
+	}
+	if more := len(known) - maxListedNames; more > 0 {
+		do += fmt.Sprintf(" and %d more", more)
+	}
+	return apierr.BadRequest(do, "no paired host or node matches %s", limits.Truncate(limits.OneLine(where), limits.IDBytes))
+}

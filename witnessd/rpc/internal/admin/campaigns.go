@@ -1,0 +1,226 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/internal/planner"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// ExplainCampaign is a dry run: it returns a campaign's steps and marks those that could not start now.
+func (s *Service) ExplainCampaign(
+	ctx context.Context, req *witnessv1.ExplainCampaignRequest,
+) (*witnessv1.ExplainCampaignResponse, error) {
+	c, all, err := s.planCampaign(ctx, req.GetOrder())
+	if err != nil {
+		return nil, err
+	}
+	c, blocked := planner.DryRun(s.Ledger, c, all, s.Nodes())
+	m := s.campaignMessage(c)
+	for i, bad := range blocked {
+		step := m.GetSteps()[i]
+		step.State = witnessv1.CampaignState_CAMPAIGN_STATE_LEFT
+		step.Reason, step.Detail, step.Do = string(bad.Reason), bad.Detail, bad.Do
+	}
+	return &witnessv1.ExplainCampaignResponse{Campaign: m}, nil
+}
+
+// StartCampaign records a new campaign, which the arbiter then runs.
+func (s *Service) StartCampaign(
+	ctx context.Context, req *witnessv1.StartCampaignRequest,
+) (*witnessv1.StartCampaignResponse, error) {
+	if err := s.checkByAndReason(req.GetBy(), req.GetReason()); err != nil {
+		return nil, err
+	}
+	c, _, err := s.planCampaign(ctx, req.GetOrder())
+	if err != nil {
+		return nil, err
+	}
+	c.ID = c.Kind.String() + "-" + strings.ToLower(rand.Text()[:8])
+	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), s.Wall()
+	if err := s.audit.Commit(ctx, nil, ledger.EncodeStartCampaign(c)); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	return &witnessv1.StartCampaignResponse{Campaign: s.campaignMessage(c)}, nil
+}
+
+// StopCampaign ends a campaign early.
+func (s *Service) StopCampaign(
+	ctx context.Context, req *witnessv1.StopCampaignRequest,
+) (*witnessv1.StopCampaignResponse, error) {
+	if err := s.checkByAndReason(req.GetBy(), ""); err != nil {
+		return nil, err
+	}
+	if bad := apierr.RequireSupport(s.Ledger.Drills(), "campaigns"); bad != nil {
+		return nil, s.Refuse(bad, "")
+	}
+	end := campaign.Outcome{Reason: pair.ReasonAborted, Detail: "stopped by " + req.GetBy(), Ended: s.Wall()}
+	if err := s.audit.Commit(ctx, nil, ledger.EncodeEndCampaign(req.GetCampaign(), end, nil)); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	c, err := s.readCampaign(ctx, req.GetCampaign())
+	return &witnessv1.StopCampaignResponse{Campaign: c}, err
+}
+
+// ListCampaigns returns campaigns, drained hosts and hosts without a pair.
+func (s *Service) ListCampaigns(
+	ctx context.Context, req *witnessv1.ListCampaignsRequest,
+) (*witnessv1.ListCampaignsResponse, error) {
+	if id := req.GetCampaign(); id != "" {
+		c, err := s.readCampaign(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		return &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{c}}, nil
+	}
+	done, err := s.acquireListSlot(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	if err := s.Group.Read(ctx); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	m := &witnessv1.ListCampaignsResponse{}
+	all := s.Ledger.Campaigns()
+	for _, c := range all {
+		title := c.Title() // counts the steps
+		if !c.UnderWay() {
+			c.Steps = nil // there may be thousands
+		}
+		shown := s.campaignMessage(c)
+		shown.Title = title
+		m.Campaigns = append(m.Campaigns, shown)
+	}
+	drained := campaign.Drained(all)
+	for _, host := range slices.Sorted(maps.Keys(drained)) {
+		m.Drained = append(m.Drained, convert.FromDrain(host, drained[host]))
+	}
+	m.Free = s.unpairedHosts(ctx)
+	return m, nil
+}
+
+// unpairedHosts returns the hosts that have a connected agent but no pair.
+func (s *Service) unpairedHosts(ctx context.Context) []string {
+	t, err := s.CurrentTerm()
+	if err != nil {
+		return nil // the new leader has no reports from them yet
+	}
+	present, err := t.Present(ctx)
+	if err != nil {
+		return nil
+	}
+	var free []string
+	for host, paired := range present {
+		if !paired {
+			free = append(free, string(host))
+		}
+	}
+	slices.Sort(free)
+	return free
+}
+
+// WatchCampaign streams a campaign's progress until it has an outcome, across leader changes.
+func (s *Service) WatchCampaign(
+	req *witnessv1.WatchCampaignRequest, stream grpc.ServerStreamingServer[witnessv1.WatchCampaignResponse],
+) error {
+	return s.pollLedger(stream.Context(), func(bool) (bool, error) {
+		c, err := s.readCampaign(stream.Context(), req.GetCampaign())
+		if err != nil {
+			return true, err
+		}
+		return c.GetOutcome() != nil, stream.Send(&witnessv1.WatchCampaignResponse{Campaign: c})
+	})
+}
+
+func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
+	if err := s.Group.Read(ctx); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	all := s.Ledger.Campaigns()
+	i := slices.IndexFunc(all, func(c campaign.Campaign) bool { return c.ID == id })
+	if i < 0 {
+		return nil, s.Refuse(&pair.Refusal{Reason: campaign.ReasonUnknown, Do: "see witnessctl fleet list",
+			Detail: "there is no campaign " + limits.Truncate(limits.OneLine(id), limits.IDBytes)}, "")
+	}
+	return s.campaignMessage(all[i]), nil
+}
+
+// planCampaign returns the campaign that an order would start, and the pairs that it was planned on.
+func (s *Service) planCampaign(ctx context.Context, m *witnessv1.CampaignOrder) (campaign.Campaign, []arbiter.Live, error) {
+	if bad := apierr.RequireSupport(s.Ledger.Drills(), "campaigns"); bad != nil {
+		return campaign.Campaign{}, nil, s.Refuse(bad, "")
+	}
+	all, err := s.readPairs(ctx, "")
+	if err != nil {
+		return campaign.Campaign{}, nil, err
+	}
+	c, bad := planner.Plan(s.Ledger, planner.Request{
+		Kind: campaign.Kind(m.GetKind()), Where: m.GetWhere(), Pairs: m.GetPairs(), Program: m.GetProgram(),
+		AtOnce: int(m.GetAtOnce()), Stay: m.GetStay(),
+	}, all)
+	if bad != nil {
+		return c, nil, s.Refuse(bad, "")
+	}
+	return c, all, nil
+}
+
+func (s *Service) campaignMessage(c campaign.Campaign) *witnessv1.Campaign {
+	m := &witnessv1.Campaign{
+		Id: c.ID, Kind: witnessv1.CampaignKind(c.Kind), Title: c.Title(), Program: c.Program, AtOnce: uint32(c.AtOnce),
+		By: c.By, Reason: c.Reason, Started: convert.Timestamp(c.Started),
+	}
+	for _, h := range c.Hosts {
+		m.Hosts = append(m.Hosts, string(h))
+	}
+	for _, step := range c.Steps {
+		r, _ := s.Ledger.Pair(step.Pair)
+		m.Steps = append(m.Steps, &witnessv1.CampaignStep{
+			Pair: r.Name, Host: string(step.Host), State: witnessv1.CampaignState(step.State), Reason: string(step.Reason),
+			Detail: step.Detail,
+		})
+	}
+	if o := c.Outcome; o != nil {
+		m.Outcome = &witnessv1.CampaignOutcome{Done: o.Done, Reason: string(o.Reason), Detail: o.Detail,
+			Ended: convert.Timestamp(o.Ended)}
+	}
+	return m
+}
+
+// hostDrains returns the drains of a pair's hosts.
+func (s *Service) hostDrains(r pair.Record) (drained []*witnessv1.HostDrain) {
+	for _, m := range r.Members {
+		if c, ok := s.Ledger.Drain(m.Host); ok {
+			drained = append(drained, convert.FromDrain(m.Host, c))
+		}
+	}
+	return drained
+}
+
+// explainDrain adds the effect of a drained mirror to a verdict: it blocks a switchover, but not a failover.
+func (s *Service) explainDrain(r pair.Record, v pair.Verdict) pair.Verdict {
+	c, drained := s.Ledger.Drain(r.Mirror)
+	if !drained || v.Asked != pair.AskSwitchover && v.Asked != pair.AskFailover {
+		return v
+	}
+	p := pair.Precondition{Name: "mirror's host is not drained", Reason: campaign.ReasonDrained,
+		Detail: string(r.Mirror) + " is drained (" + c.Why() + ")"}
+	if v.Asked == pair.AskFailover {
+		p.Name, p.Reason, p.OK = "a drained host can still take over", "", true
+	}
+	v.Preconditions = append(v.Preconditions, p)
+	return v
+}

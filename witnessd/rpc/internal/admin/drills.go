@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/drills"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// ExplainDrill is the dry run of a drill.
+func (s *Service) ExplainDrill(
+	ctx context.Context, req *witnessv1.ExplainDrillRequest,
+) (*witnessv1.ExplainDrillResponse, error) {
+	live, err := s.readPair(ctx, req.GetPair())
+	if err != nil {
+		return nil, err
+	}
+	away, home := pair.DrillEstimate(live.Record, live.Watch, pair.Degree(req.GetDegree()))
+	m := &witnessv1.ExplainDrillResponse{
+		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(s.drillVerdict(ctx, live)), Away: durationpb.New(away),
+		Home: durationpb.New(home),
+	}
+	if pair.Degree(req.GetDegree()) == pair.DegreePlug {
+		m.Silence = durationpb.New(live.Record.Silence())
+	}
+	return m, nil
+}
+
+// drillVerdict returns the preconditions of a drill, without naming pairs that the caller may not see.
+func (s *Service) drillVerdict(ctx context.Context, live arbiter.Live) pair.Verdict {
+	visible := func(id pair.ID) bool { return s.CanAccess(backend.CallerOf(ctx), id) }
+	return drills.Verdict(s.Ledger, live, s.CheckNodes(ctx), visible)
+}
+
+// CheckNodes returns a refusal if a node is unreachable or has a certificate problem. A drill needs no spare node,
+// but losing another node during it could cost the quorum.
+func (s *Service) CheckNodes(ctx context.Context) *pair.Refusal {
+	var wrong []string
+	for _, n := range s.queryNodes(ctx) {
+		switch {
+		case !n.GetReachable():
+			wrong = append(wrong, n.GetId()+" is unreachable")
+		case n.GetCertificateTrouble() != "":
+			wrong = append(wrong, n.GetId()+": "+n.GetCertificateTrouble())
+		}
+	}
+	if len(wrong) == 0 {
+		return nil
+	}
+	return &pair.Refusal{Reason: apierr.ReasonNodeBehind, Detail: strings.Join(wrong, "; "), Do: "see witnessctl status"}
+}
+
+// StartDrill starts a drill if all preconditions hold.
+func (s *Service) StartDrill(
+	ctx context.Context, req *witnessv1.StartDrillRequest,
+) (*witnessv1.StartDrillResponse, error) {
+	live, err := s.readPair(ctx, req.GetPair())
+	if err != nil {
+		return nil, err
+	}
+	if bad := s.drillVerdict(ctx, live).Refusal(); bad != nil {
+		bad.Do = "fix that first; see witnessctl pair drill " + live.Record.Name
+		return nil, s.Refuse(bad, live.Record.Name)
+	}
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishDrill{
+		Degree: pair.Degree(req.GetDegree()), By: req.GetBy(), Reason: req.GetReason(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.StartDrillResponse{Drill: m.GetDrill().GetId(), Pair: m}, nil
+}
+
+// StopDrill stops a drill early.
+func (s *Service) StopDrill(
+	ctx context.Context, req *witnessv1.StopDrillRequest,
+) (*witnessv1.StopDrillResponse, error) {
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishStopDrill{By: req.GetBy()})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.StopDrillResponse{Pair: m}, nil
+}

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+)
+
+const maxLabels = 16
+
+// visiblePairs leaves out the pairs that the caller may not see.
+func (s *Service) visiblePairs(ctx context.Context, all []arbiter.Live) []arbiter.Live {
+	c := backend.CallerOf(ctx)
+	if len(c.Identity.Labels) == 0 {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.Live) bool { return !s.CanAccess(c, l.Record.ID) })
+}
+
+// visiblePairIDs returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
+func (s *Service) visiblePairIDs(ctx context.Context) map[pair.ID]bool {
+	c := backend.CallerOf(ctx)
+	if len(c.Identity.Labels) == 0 {
+		return nil
+	}
+	visible := make(map[pair.ID]bool)
+	for _, id := range s.Ledger.Labelled() { // including removed pairs
+		visible[id] = s.CanAccess(c, id)
+	}
+	return visible
+}
+
+// SetLabels replaces the labels of a pair.
+func (s *Service) SetLabels(
+	ctx context.Context, req *witnessv1.SetLabelsRequest,
+) (*witnessv1.SetLabelsResponse, error) {
+	live, err := s.readPair(ctx, req.GetPair())
+	if err != nil {
+		return nil, err
+	}
+	if len(req.GetLabels()) > maxLabels {
+		return nil, s.Refuse(apierr.BadRequest("", "%d labels; the limit is %d", len(req.GetLabels()), maxLabels),
+			req.GetPair())
+	}
+	for _, l := range req.GetLabels() {
+		if err := identity.CheckLabel(l); err != nil {
+			return nil, s.Refuse(apierr.BadRequest("", "%v", err), req.GetPair())
+		}
+	}
+	if !s.Ledger.Audits() {
+		return nil, s.Refuse(apierr.NodeBehind("not every node runs a release that supports labels",
+			"upgrade all nodes; see witnessctl status"), req.GetPair())
+	}
+	if err := s.audit.Commit(ctx, nil, ledger.EncodeSetLabels(live.Record.ID, req.GetLabels())); err != nil {
+		return nil, s.ToStatus(err, req.GetPair())
+	}
+	return &witnessv1.SetLabelsResponse{Pair: s.pairMessage(live, s.asOf(false))}, nil
+}

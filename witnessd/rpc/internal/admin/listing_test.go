@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+)
+
+// TestOverviewsTakeTurns: whoever asks for all pairs while others are being told of them waits, and is told when to
+// come back if that takes too long.
+func TestOverviewsTakeTurns(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := New(backend.New(backend.Config{NodeID: "n1", Group: leaderlessGroup{}}), nil, nil, nil)
+		s.listSlots = make(listSlots, 1)
+		done, err := s.acquireListSlot(t.Context(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := s.acquireListSlot(t.Context(), "sales"); err != nil || time.Since(began) != 0 {
+			t.Errorf("whoever asks for one pair waits for %v: %v", time.Since(began), err)
+		}
+		_, err = s.acquireListSlot(t.Context(), "")
+		if apierr.ReasonOf(err) != apierr.ReasonBusy || time.Since(began) != limits.LeaderWaitTimeout {
+			t.Errorf("after %v: %v, want BUSY after %v", time.Since(began), err, limits.LeaderWaitTimeout)
+		}
+		told := false
+		for _, detail := range status.Convert(err).Details() {
+			if retry, ok := detail.(*errdetails.RetryInfo); ok {
+				told = retry.GetRetryDelay().AsDuration() >= limits.LeaderWaitTimeout
+			}
+		}
+		if !told {
+			t.Errorf("no time to come back in %v", err)
+		}
+		time.AfterFunc(time.Second, done)
+		if done, err = s.acquireListSlot(t.Context(), ""); err != nil {
+			t.Errorf("whoever waits for a second: %v", err)
+		} else {
+			done()
+		}
+	})
+}
+
+type leaderlessGroup struct{ backend.Group }
+
+func (leaderlessGroup) Leader() string { return "" }

@@ -1,0 +1,405 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// readPairs returns the leader's view of one pair, or of all pairs if nameOrID is empty.
+func (s *Service) readPairs(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
+	o, err := s.CurrentTerm()
+	if err == nil {
+		var all []arbiter.Live
+		if all, err = o.Look(ctx, nameOrID); err == nil {
+			return all, nil
+		}
+	}
+	if ctx.Err() != nil {
+		err = ctx.Err() // report the cancellation, not the step that it interrupted
+	}
+	return nil, s.ToStatus(err, nameOrID)
+}
+
+// changeRequest is an API request that changes a pair.
+type changeRequest interface {
+	GetPair() string
+	GetBy() string
+	GetExpectedRevision() uint64
+}
+
+// submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request is
+// based; if it is zero, the expected revision in req applies.
+func (s *Service) submitChange(
+	ctx context.Context, req changeRequest, read pair.Record, wish pair.Wish,
+) (_ *witnessv1.Pair, procedure string, _ error) {
+	a := arbiter.Ask{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
+		Limits: backend.CallerOf(ctx).Identity.Labels}
+	if read.ID != "" {
+		a.Pair, a.Revision = string(read.ID), read.Revision
+	}
+	if m, ok := req.(interface{ GetExpectedEpoch() uint64 }); ok {
+		a.Epoch = pair.Epoch(m.GetExpectedEpoch())
+	}
+	reason := ""
+	if m, ok := req.(interface{ GetReason() string }); ok {
+		reason = m.GetReason()
+	}
+	if err := s.checkByAndReason(req.GetBy(), reason); err != nil {
+		return nil, "", err
+	}
+	t, err := s.CurrentTerm()
+	if err != nil {
+		return nil, "", s.ToStatus(err, req.GetPair())
+	}
+	reply, err := t.Ask(ctx, a)
+	if reply.BasedOn != 0 {
+		s.audit.SetBasedOn(ctx, reply.BasedOn)
+	}
+	if err != nil {
+		return nil, "", s.ToStatus(err, req.GetPair())
+	}
+	return s.pairMessage(reply.Live, s.asOf(false)), reply.Procedure, nil
+}
+
+func (s *Service) checkByAndReason(by, reason string) error {
+	for what, word := range map[string]string{"by": by, "reason": reason} {
+		if bad := limits.CheckLength(what, word, limits.TextBytes); bad != nil {
+			return s.Refuse(bad, "")
+		}
+	}
+	return nil
+}
+
+// CreatePair creates a pair, or returns an identical pair that already exists.
+func (s *Service) CreatePair(
+	ctx context.Context, req *witnessv1.CreatePairRequest,
+) (*witnessv1.CreatePairResponse, error) {
+	if err := s.checkByAndReason(req.GetBy(), ""); err != nil {
+		return nil, err
+	}
+	members, bad := convert.ToMembers(req.GetMembers())
+	if bad != nil {
+		return nil, s.Refuse(bad, req.GetName())
+	}
+	policy, bad := convert.ToPolicy(pair.DefaultPolicy(), req.GetPolicy())
+	if bad == nil {
+		bad = s.checkPolicySupport(policy)
+	}
+	if bad != nil {
+		return nil, s.Refuse(bad, req.GetName())
+	}
+	if _, there := s.Ledger.PairByName(req.GetName()); !there && s.Ledger.Count() >= limits.MaxPairs {
+		return nil, s.Refuse(&pair.Refusal{Reason: apierr.ReasonTooManyPairs, Detail: fmt.Sprintf("the witness has reached "+
+			"its limit of %d pairs", limits.MaxPairs),
+			Do: "remove unused pairs, or set up a second witness"}, req.GetName())
+	}
+	o, err := s.CurrentTerm()
+	if err != nil {
+		return nil, s.ToStatus(err, req.GetName())
+	}
+	reply, err := o.Create(ctx, pair.Create{
+		Name: req.GetName(), Members: members, Primary: pair.HostID(req.GetPrimary()),
+		Mode: convert.ToMode(req.GetMode(), pair.ModeAutomatic), Policy: policy, By: req.GetBy(),
+	})
+	if err != nil {
+		return nil, s.ToStatus(err, req.GetName())
+	}
+	return &witnessv1.CreatePairResponse{
+		Pair: s.addArrivals(ctx, s.pairMessage(reply.Live, s.asOf(false))), Created: reply.Created,
+	}, nil
+}
+
+// GetPair returns one pair.
+func (s *Service) GetPair(ctx context.Context, req *witnessv1.GetPairRequest) (*witnessv1.GetPairResponse, error) {
+	if req.GetStale() {
+		r, ok := s.FindRecord(req.GetPair())
+		if !ok {
+			return nil, s.ToStatus(arbiter.ErrUnknownPair, req.GetPair())
+		}
+		m := s.stalePairMessage(r)
+		m.AsOf = s.asOf(true)
+		return s.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: m})
+	}
+	live, err := s.readPair(ctx, req.GetPair())
+	if err != nil {
+		return nil, err
+	}
+	return s.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))})
+}
+
+// withWitness adds the witness's status if it was requested: even an armed pair cannot fail over without a quorum.
+func (s *Service) withWitness(
+	ctx context.Context, req *witnessv1.GetPairRequest, m *witnessv1.GetPairResponse,
+) (_ *witnessv1.GetPairResponse, err error) {
+	if req.GetWitness() {
+		m.Witness, err = s.GetStatus(ctx, &witnessv1.GetStatusRequest{})
+	}
+	return m, err
+}
+
+func (s *Service) readPair(ctx context.Context, nameOrID string) (arbiter.Live, error) {
+	if nameOrID == "" {
+		return arbiter.Live{}, s.Refuse(apierr.BadRequest("", "no pair was specified"), "")
+	}
+	all, err := s.readPairs(ctx, nameOrID)
+	if err != nil {
+		return arbiter.Live{}, err
+	}
+	// Check access again: labels and names may have changed while the leadership was being confirmed.
+	if !s.CanAccess(backend.CallerOf(ctx), all[0].Record.ID) {
+		return arbiter.Live{}, s.ToStatus(arbiter.ErrUnknownPair, nameOrID)
+	}
+	return all[0], nil
+}
+
+// ListPairs returns all pairs.
+func (s *Service) ListPairs(
+	ctx context.Context, req *witnessv1.ListPairsRequest,
+) (*witnessv1.ListPairsResponse, error) {
+	m := &witnessv1.ListPairsResponse{}
+	if req.GetStale() {
+		m.AsOf = s.asOf(true)
+		for r := range s.Ledger.All() {
+			if !s.CanAccess(backend.CallerOf(ctx), r.ID) {
+				continue
+			}
+			m.Pairs = append(m.Pairs, s.stalePairMessage(r))
+		}
+		return m, nil
+	}
+	all, err := s.readPairs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	done, err := s.acquireListSlot(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	m.AsOf = s.asOf(false)
+	for _, l := range s.visiblePairs(ctx, all) {
+		m.Pairs = append(m.Pairs, s.pairMessage(l, nil))
+	}
+	return m, nil
+}
+
+// Pairs returns all pairs as ListPairs shows them, converted lazily. It fails if this node is not the leader.
+func (s *Service) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
+	all, err := s.readPairs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	return func(yield func(*witnessv1.Pair) bool) {
+		for i := range all {
+			if !yield(s.pairMessage(all[i], nil)) {
+				return
+			}
+		}
+	}, nil
+}
+
+// ExplainPair returns the verdicts that currently apply to a pair, with their preconditions.
+func (s *Service) ExplainPair(
+	ctx context.Context, req *witnessv1.ExplainPairRequest,
+) (*witnessv1.ExplainPairResponse, error) {
+	live, err := s.readPair(ctx, req.GetPair())
+	if err != nil {
+		return nil, err
+	}
+	m := &witnessv1.ExplainPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))}
+	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
+		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainDrain(live.Record, v)))
+	}
+	return m, nil
+}
+
+// Switchover starts a planned change of primary.
+func (s *Service) Switchover(
+	ctx context.Context, req *witnessv1.SwitchoverRequest,
+) (*witnessv1.SwitchoverResponse, error) {
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishSwitchover{
+		Target: pair.HostID(req.GetTarget()), By: req.GetBy(), Reason: req.GetReason(),
+		AcceptWarnings: req.GetAcceptWarnings(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.SwitchoverResponse{Pair: m, Procedure: procedure}, nil
+}
+
+// ForceFailover starts a change of primary on an operator's responsibility (rule R14).
+func (s *Service) ForceFailover(
+	ctx context.Context, req *witnessv1.ForceFailoverRequest,
+) (*witnessv1.ForceFailoverResponse, error) {
+	if req.GetExpectedEpoch() == 0 {
+		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec,
+			Detail: "a forced failover must specify the current epoch",
+			Do:     "get the pair and pass its epoch as the expected epoch"}, req.GetPair())
+	}
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishForce{
+		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
+		By: req.GetBy(), Reason: req.GetReason(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.ForceFailoverResponse{Pair: m, Procedure: procedure}, nil
+}
+
+// Pause turns automatic failover off for a pair.
+func (s *Service) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*witnessv1.PauseResponse, error) {
+	mode := convert.ToMode(req.GetMode(), pair.ModeManual)
+	if mode != pair.ModeManual && mode != pair.ModeObserve {
+		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "use manual or observe, or resume",
+			Detail: "a pair can only be paused in mode manual or observe"}, req.GetPair())
+	}
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+		Mode: mode, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
+	}})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.PauseResponse{Pair: m}, nil
+}
+
+// Resume turns automatic failover back on.
+func (s *Service) Resume(ctx context.Context, req *witnessv1.ResumeRequest) (*witnessv1.ResumeResponse, error) {
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+		Mode: pair.ModeAutomatic, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
+	}})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.ResumeResponse{Pair: m}, nil
+}
+
+// SetPolicy changes timing and targets. Fields that the request omits keep their values.
+func (s *Service) SetPolicy(
+	ctx context.Context, req *witnessv1.SetPolicyRequest,
+) (*witnessv1.SetPolicyResponse, error) {
+	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
+		policy, bad := convert.ToPolicy(r.Policy, req.GetPolicy())
+		if bad == nil {
+			bad = s.checkPolicySupport(policy)
+		}
+		return pair.SetPolicy{Policy: policy, By: req.GetBy()}, bad
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.SetPolicyResponse{Pair: m}, nil
+}
+
+// maxUpdateAttempts limits how often an update is retried after a concurrent change.
+const maxUpdateAttempts = 5
+
+// updateRecord does a read-modify-write of a pair's record. The command is bound to the record that was read; otherwise
+// it could overwrite a concurrent change, or a new pair with the same name.
+func (s *Service) updateRecord(
+	ctx context.Context, req changeRequest, decide func(pair.Record) (pair.Body, *pair.Refusal),
+) (*witnessv1.Pair, error) {
+	name, expected := req.GetPair(), pair.Revision(req.GetExpectedRevision())
+	for range maxUpdateAttempts {
+		live, err := s.readPair(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if expected != 0 && expected != live.Record.Revision {
+			return nil, s.Refuse(pair.StaleRevision(live.Record, expected), name)
+		}
+		body, bad := decide(live.Record)
+		if bad != nil {
+			return nil, s.Refuse(bad, name)
+		}
+		m, _, err := s.submitChange(ctx, req, live.Record, pair.WishCommand{Body: body})
+		if err == nil {
+			return m, nil
+		}
+		// Retry if the revision has changed or the pair was removed after the read. If the pair was already removed
+		// when it was read, a retry would give the same result.
+		r := apierr.ReasonOf(err)
+		if r != pair.ReasonStaleRevision && (r != pair.ReasonRemoved || live.Record.Stage == pair.StageRemoved) {
+			return nil, err
+		}
+	}
+	return nil, s.ToStatus(arbiter.ErrBusy, name)
+}
+
+// ReplaceMirror replaces the pair's mirror with another host.
+func (s *Service) ReplaceMirror(
+	ctx context.Context, req *witnessv1.ReplaceMirrorRequest,
+) (*witnessv1.ReplaceMirrorResponse, error) {
+	member := convert.ToMemberSpec(req.GetMember())
+	bad := limits.CheckName("host name", string(member.Host))
+	if bad == nil && member.Instance != "" { // the leader chooses the instance if it is omitted
+		bad = limits.CheckName("instance name", member.Instance)
+	}
+	if bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{
+		Body: pair.ReplaceMirror{Member: member, By: req.GetBy()},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.ReplaceMirrorResponse{Pair: s.addArrivals(ctx, m)}, nil
+}
+
+// RemovePair stops managing a pair.
+func (s *Service) RemovePair(
+	ctx context.Context, req *witnessv1.RemovePairRequest,
+) (*witnessv1.RemovePairResponse, error) {
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishRemove{
+		HostOff: pair.HostID(req.GetHostOff()), By: req.GetBy(), Reason: req.GetReason(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.RemovePairResponse{Pair: m, Procedure: procedure}, nil
+}
+
+// AdoptPair records an operator's confirmation that a host has lost its epoch file (rule R15).
+func (s *Service) AdoptPair(
+	ctx context.Context, req *witnessv1.AdoptPairRequest,
+) (*witnessv1.AdoptPairResponse, error) {
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishSpeak{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.AdoptPairResponse{Pair: m}, nil
+}
+
+// pairMessage converts the leader's view of a pair and adds its labels and drains.
+func (s *Service) pairMessage(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
+	m := convert.FromLive(l, asOf)
+	m.Labels, m.Drained = s.Ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
+	return m
+}
+
+// stalePairMessage converts a pair from this node's ledger and adds its labels and drains.
+func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
+	m := convert.FromRecord(r)
+	m.Labels, m.Drained = s.Ledger.Labels(r.ID), s.hostDrains(r)
+	return m
+}
+
+// checkPolicySupport refuses custom targets and drill windows until every node can read them.
+func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
+	switch {
+	case p.Drills != (pair.Window{}) && !s.Ledger.Drills():
+		return apierr.RequireSupport(false, "drills")
+	case p.Targets == pair.DefaultTargets():
+		return nil
+	}
+	return apierr.RequireSupport(s.Ledger.Shares(), "RTO and RPO targets")
+}

@@ -1,0 +1,96 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/planner"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// nodeContactTimeout is how long the leader may have had no contact with a node that counts as up.
+const nodeContactTimeout = 2 * time.Second
+
+// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
+func (s *Service) ListPredictions(
+	ctx context.Context, req *witnessv1.ListPredictionsRequest,
+) (*witnessv1.ListPredictionsResponse, error) {
+	all, err := s.readPairs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	all = s.visiblePairs(ctx, all)
+	nodes := s.queryNodes(ctx)
+	nodePlaces := make(map[string][]string, len(nodes))
+	for _, n := range nodes {
+		nodePlaces[n.GetId()] = n.GetPlace()
+	}
+	hosts, bad := planner.SelectMachines(req.GetLost(), all, nodePlaces)
+	if bad != nil {
+		return nil, s.Refuse(bad, "")
+	}
+	done, err := s.acquireListSlot(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	m := &witnessv1.ListPredictionsResponse{AsOf: s.asOf(false)}
+	l := pair.Lost{Hosts: map[pair.HostID]bool{}}
+	var named []string
+	for _, name := range slices.Sorted(maps.Keys(hosts)) {
+		if host, ok := strings.CutPrefix(name, planner.HostPrefix); ok {
+			m.Hosts = append(m.Hosts, host)
+			l.Hosts[pair.HostID(host)] = true
+		} else {
+			named = append(named, strings.TrimPrefix(name, planner.NodePrefix))
+		}
+	}
+	var members []pair.Member
+	for _, live := range all {
+		members = append(members, l.Members(live.Record)...)
+	}
+	loss := pair.LoseNodes(toNodes(nodes), named, members)
+	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
+	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
+	for _, live := range all {
+		p := convert.FromPrediction(live.Record, pair.Predict(live.Record, live.Watch, live.Now, l))
+		if c, drained := s.Ledger.Drain(live.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
+			p.Detail = string(live.Record.Mirror) + " is drained (" + c.Why() + "), but still takes over"
+		}
+		m.Pairs = append(m.Pairs, p)
+	}
+	slices.SortStableFunc(m.GetPairs(), func(x, y *witnessv1.Prediction) int {
+		return cmp.Compare(x.GetFate(), y.GetFate())
+	})
+	return m, nil
+}
+
+func toNodes(list []*witnessv1.NodeStatus) []pair.Node {
+	nodes := make([]pair.Node, len(list))
+	for i, n := range list {
+		nodes[i] = pair.Node{ID: n.GetId(), Addresses: []string{n.GetRaftAddress(), n.GetApiAddress()},
+			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: isParticipating(n)}
+	}
+	return nodes
+}
+
+// isParticipating reports whether a node is up, by its probed participation or else by the leader's last contact.
+func isParticipating(n *witnessv1.NodeStatus) bool {
+	if n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED {
+		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
+	}
+	return n.GetLeader() || n.GetLastContact() != nil && n.GetLastContact().AsDuration() < nodeContactTimeout
+}
+
+// Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the arbiter may wait for it.
+func (s *Service) Nodes() []pair.Node {
+	status := s.Group.Status()
+	status.DiskFree = nil // a stalled disk must not block the caller
+	return toNodes(s.listMembers(status))
+}

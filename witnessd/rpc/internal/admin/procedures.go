@@ -1,0 +1,129 @@
+package admin
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// GetProcedure returns a running or finished procedure.
+func (s *Service) GetProcedure(
+	ctx context.Context, req *witnessv1.GetProcedureRequest,
+) (*witnessv1.GetProcedureResponse, error) {
+	state, err := s.readProcedure(ctx, req.GetProcedure())
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.GetProcedureResponse{State: state}, nil
+}
+
+// WatchProcedure streams a procedure's progress until it has an outcome, across leader changes (rule R13).
+func (s *Service) WatchProcedure(
+	req *witnessv1.WatchProcedureRequest, stream grpc.ServerStreamingServer[witnessv1.WatchProcedureResponse],
+) error {
+	step, waits := witnessv1.ProcedureStep(-1), ""
+	return s.pollLedger(stream.Context(), func(bool) (bool, error) {
+		state, err := s.readProcedure(stream.Context(), req.GetProcedure())
+		if err != nil {
+			return true, err
+		}
+		finished := state.GetOutcome() != nil
+		if !finished && state.GetProcedure().GetStep() == step && state.GetWaitsFor() == waits {
+			return false, nil
+		}
+		step, waits = state.GetProcedure().GetStep(), state.GetWaitsFor()
+		return finished, stream.Send(&witnessv1.WatchProcedureResponse{State: state})
+	})
+}
+
+// readProcedure finds a procedure in its pair's record or, if others have followed it, in the history.
+func (s *Service) readProcedure(ctx context.Context, id string) (*witnessv1.ProcedureState, error) {
+	unknown := s.Refuse(&pair.Refusal{Reason: pair.ReasonNoProcedure,
+		Detail: "procedure " + id + " is not known", Do: "see the pair's events"}, "")
+	if id == "" {
+		return nil, unknown
+	}
+	if err := s.Group.Read(ctx); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	record, ended := s.procedureOf(id)
+	if record.ID == "" || !s.CanAccess(backend.CallerOf(ctx), record.ID) {
+		return nil, unknown
+	}
+	m := &witnessv1.ProcedureState{Pair: string(record.ID), PairName: record.Name, AsOf: s.asOf(false)}
+	switch {
+	case record.Procedure != nil && record.Procedure.ID == id:
+		m.Procedure = convert.FromProcedure(record.Procedure)
+		live, err := s.readPair(ctx, string(record.ID))
+		if err != nil {
+			return nil, err
+		}
+		if p := live.Record.Procedure; p != nil && p.ID == id {
+			m.Procedure = convert.FromProcedure(p) // consistent with WaitsFor
+		}
+		m.WaitsFor = waitsFor(live, id)
+	case record.Last != nil && record.Last.Procedure.ID == id:
+		m.Outcome = convert.FromOutcome(record.Last)
+		m.Procedure = m.Outcome.GetProcedure()
+	case ended.Fact.Kind != "":
+		m.Procedure = &witnessv1.Procedure{Id: id, Target: string(ended.Fact.Host), By: ended.Fact.By}
+		m.Outcome = &witnessv1.Outcome{Procedure: m.Procedure, Detail: ended.Fact.Cause, Ended: convert.Timestamp(ended.At),
+			Done: ended.Fact.Kind != pair.FactProcedureFailed}
+	default:
+		return nil, unknown
+	}
+	return m, nil
+}
+
+// procedureOf finds the pair of a procedure, and the event of its end if there is one.
+func (s *Service) procedureOf(id string) (record pair.Record, ended ledger.Event) {
+	for r := range s.Ledger.All() {
+		if r.Procedure != nil && r.Procedure.ID == id || r.Last != nil && r.Last.Procedure.ID == id {
+			return r, ended
+		}
+	}
+	for _, e := range s.Ledger.Events(ledger.EventFilter{}) {
+		if e.Fact.Procedure != id {
+			continue
+		}
+		record, _ = s.Ledger.Pair(e.Fact.Pair)
+		switch e.Fact.Kind {
+		case pair.FactProcedureDone, pair.FactProcedureFailed, pair.FactRemoved:
+			ended = e
+		default:
+		}
+	}
+	return record, ended
+}
+
+// waitsFor describes what a procedure is waiting for.
+func waitsFor(l arbiter.Live, id string) string {
+	r := l.Record
+	p := r.Procedure
+	if p == nil || p.ID != id {
+		return ""
+	}
+	switch p.Step {
+	case pair.StepRelease:
+		return string(r.Primary) + " stops and steps down"
+	case pair.StepWithhold:
+		return "the leases of " + string(r.Primary) + " expire"
+	case pair.StepFence:
+		return "the fencing command cuts " + string(r.Primary) + " off"
+	case pair.StepPromote:
+		return string(r.Primary) + " starts accepting writes"
+	case pair.StepUnmanage:
+		return "the agent of " + string(r.Primary) + " stops managing its instance"
+	case pair.StepRestart:
+		return "the database of " + string(p.Target) + " restarts"
+	default:
+		return p.Step.String()
+	}
+}

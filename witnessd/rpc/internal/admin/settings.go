@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"context"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// Configure changes the settings and pg_hba.conf rules that both hosts share.
+func (s *Service) Configure(
+	ctx context.Context, req *witnessv1.ConfigureRequest,
+) (*witnessv1.ConfigureResponse, error) {
+	if bad := apierr.RequireSupport(s.Ledger.Shares(), "shared settings and pg_hba.conf rules"); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
+	var set []pair.Setting
+	for _, setting := range req.GetSet() {
+		set = append(set, pair.Setting{Name: setting.GetName(), Value: setting.GetValue()})
+	}
+	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
+		body, bad := r.Shared.With(set, req.GetUnset(), req.GetAllow(), req.GetDisallow())
+		body.By = req.GetBy()
+		return body, bad
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.ConfigureResponse{Pair: m}, nil
+}
+
+// Restart restarts both databases of a pair.
+func (s *Service) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*witnessv1.RestartResponse, error) {
+	if bad := apierr.RequireSupport(s.Ledger.Shares(), "pair restart"); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishRestart{
+		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.RestartResponse{Pair: m, Procedure: procedure}, nil
+}

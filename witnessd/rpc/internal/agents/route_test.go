@@ -1,0 +1,70 @@
+package agents
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+)
+
+// succession is a group whose leader can change.
+type succession struct {
+	backend.Group
+	leader  string
+	mu      sync.Mutex
+	changed chan struct{}
+}
+
+func (g *succession) Leader() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.leader
+}
+
+func (g *succession) LeaderChanged() <-chan struct{} {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.changed
+}
+
+func (g *succession) follow(leader string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.leader = leader
+	close(g.changed)
+	g.changed = make(chan struct{})
+}
+
+// TestDeadLeaderIsNotWaitedFor: a node that calls a leader which is silent turns away as soon as there is another, and
+// that may be this node, whose agents wait for it.
+func TestDeadLeaderIsNotWaitedFor(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		group := &succession{leader: "n2", changed: make(chan struct{})}
+		silent := func(ctx context.Context, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		s := New(backend.New(backend.Config{
+			NodeID: "n1", Group: group, Ledger: ledger.New(), Dial: silent,
+			ConfiguredNodes: []ledger.Node{{ID: "n2", APIAddress: "n2:7401"}},
+		}))
+		defer s.relays.Close()
+		began := time.Now()
+		go func() {
+			time.Sleep(limits.PeerTimeout / 10)
+			synctest.Wait()
+			group.follow("n1")
+		}()
+		s.relayTo(t.Context(), "n2")
+		if took := time.Since(began); took != limits.PeerTimeout/10 {
+			t.Errorf("called the old leader for %v, %v after there was a new one", took, took-limits.PeerTimeout/10)
+		}
+	})
+}

@@ -1,0 +1,28 @@
+package backend
+
+import (
+	"context"
+
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// Term is the Raft term that this node leads, implemented by *arbiter.Term. Its results are confirmed by a
+// quorum. After the term has ended, its methods return arbiter.ErrNotLeading.
+type Term interface {
+	Done() <-chan struct{}
+	Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session
+	Ask(ctx context.Context, ask arbiter.Ask) (arbiter.Reply, error)
+	Create(ctx context.Context, spec pair.Create) (arbiter.Reply, error)
+	Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error)
+	Present(ctx context.Context) (map[pair.HostID]bool, error)
+}
+
+// CurrentTerm returns the term that this node leads, or arbiter.ErrNotLeading.
+func (b *Backend) CurrentTerm() (Term, error) {
+	t, _ := b.Leading()
+	if t == nil {
+		return nil, arbiter.ErrNotLeading
+	}
+	return t, nil
+}

@@ -1,0 +1,265 @@
+package convert
+
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/reporting"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// FromAgent converts an agent's identity back to its hello.
+func FromAgent(a arbiter.Agent) *witnessv1.Hello {
+	return &witnessv1.Hello{
+		Host: string(a.Host), AgentId: a.ID, Start: a.Start, Version: a.Version, HttpAddress: a.HTTPAddress,
+		Incarnation: a.Incarnation, Address: a.Address,
+	}
+}
+
+// ToAgent converts and validates a hello, which must identify the agent uniquely.
+func ToAgent(m *witnessv1.Hello) (arbiter.Agent, *pair.Refusal) {
+	a := arbiter.Agent{
+		Host: pair.HostID(m.GetHost()), ID: m.GetAgentId(), Start: m.GetStart(),
+		Version: m.GetVersion(), HTTPAddress: m.GetHttpAddress(),
+		Incarnation: m.GetIncarnation(), Address: m.GetAddress(),
+	}
+	if bad := limits.CheckName("host name", m.GetHost()); bad != nil {
+		return a, bad
+	}
+	if a.ID == "" || a.Start == "" {
+		return a, apierr.BadRequest("", "the hello of host %s has no agent id or no start id", a.Host)
+	}
+	for what, s := range map[string]string{
+		"agent id": a.ID, "start": a.Start, "version": a.Version, "http address": a.HTTPAddress,
+		"incarnation": a.Incarnation, "address": a.Address,
+	} {
+		if bad := limits.CheckLength(what, s, limits.IDBytes); bad != nil {
+			return a, bad
+		}
+	}
+	return a, nil
+}
+
+// ToHeartbeat converts a heartbeat. It refuses only messages that no release of the agent sends.
+func ToHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
+	hb := arbiter.Heartbeat{
+		Sequence: m.GetSequence(), TermHeard: pair.Term(m.GetTermHeard()),
+		ReportInterval: reporting.Clamp(m.GetReportInterval().AsDuration()),
+	}
+	if size := proto.Size(m); size > limits.HeartbeatBytes {
+		return hb, apierr.BadRequest("", "heartbeat has %d bytes; the limit is %d", size, limits.HeartbeatBytes)
+	}
+	if len(m.GetPairs()) > limits.MaxReports {
+		return hb, apierr.BadRequest("", "heartbeat has %d reports; the limit is %d", len(m.GetPairs()), limits.MaxReports)
+	}
+	hb.Reports = make([]arbiter.Report, 0, len(m.GetPairs()))
+	for _, p := range m.GetPairs() {
+		r, bad := toReport(p)
+		if bad != nil {
+			return hb, bad
+		}
+		hb.Reports = append(hb.Reports, r)
+		hb.NeedsLease = hb.NeedsLease || needsLease(p)
+	}
+	return hb, nil
+}
+
+// needsLease reports whether r comes from a primary that stops accepting writes unless the witness renews its
+// lease.
+func needsLease(r *witnessv1.PairReport) bool {
+	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
+}
+
+// DisplayReport returns a host's report for display. It uses the original message, so new fields pass through the
+// witness without code changes. State that belongs to another pair is left out.
+func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
+	said, _ := r.Shown.(*witnessv1.PairReport)
+	switch {
+	case said == nil || said.GetPair() == string(id) && len(said.GetHooks()) == 0:
+		return said
+	case said.GetPair() == string(id) || said.GetPair() == "":
+		said = proto.CloneOf(said)
+	default:
+		said = &witnessv1.PairReport{OtherRight: true, Complaint: said.GetComplaint(), FenceLevel: said.GetFenceLevel(),
+			FenceNote: said.GetFenceNote(), Watchdog: said.GetWatchdog(), Member: said.GetMember(), Engine: said.GetEngine()}
+	}
+	said.Pair, said.Hooks = string(id), nil
+	fillZeroDurations(said)
+	return said
+}
+
+// fillZeroDurations sets omitted durations to zero, because clients expect "0s" instead of a missing field.
+func fillZeroDurations(m *witnessv1.PairReport) {
+	for _, d := range []**durationpb.Duration{&m.LongestLease, &m.Promise, &m.ServesFor} {
+		if *d == nil {
+			*d = durationpb.New(0)
+		}
+	}
+}
+
+// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
+// heartbeat.
+func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
+	if _, known := witnessv1.Request_name[int32(m.GetRequest())]; !known {
+		return arbiter.Report{}, apierr.BadRequest("upgrade the witness", "unknown request %d", m.GetRequest())
+	}
+	for what, s := range map[string]string{
+		"pair id": m.GetPair(), "epoch's primary": m.GetEpochPrimary(), "host": m.GetMember().GetHost(),
+		"instance": m.GetMember().GetInstance(), "link address": m.GetMember().GetLinkAddress(),
+		"service address": m.GetMember().GetServiceAddress(), "engine": m.GetMember().GetEngine(),
+		"system id": m.GetMember().GetSystemId(), "fence level": m.GetFenceLevel(),
+		"partner's incarnation": m.GetPartnerIncarnation(),
+	} {
+		if bad := limits.CheckLength(what, s, limits.IDBytes); bad != nil {
+			return arbiter.Report{}, bad
+		}
+	}
+	if place.Check(m.GetMember().GetPlace()) != nil {
+		m.Member.Place = nil // no failover depends on it, so keep the rest of the report
+	}
+	displayTrimmer().Trim(m.ProtoReflect())
+	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
+	fillZeroDurations(m)
+	program := toProgram(m.GetProgram())
+	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{
+		Member:                    toMember(m.GetMember()),
+		FileKnown:                 m.GetFileKnown(),
+		Epoch:                     pair.Epoch(m.GetEpoch()),
+		EpochPrimary:              pair.HostID(m.GetEpochPrimary()),
+		Revision:                  pair.Revision(m.GetRevision()),
+		LongestLease:              m.GetLongestLease().AsDuration(),
+		Released:                  pair.Epoch(m.GetReleased()),
+		ReleasedEverything:        m.GetReleasedEverything(),
+		PartnerReleased:           pair.Epoch(m.GetPartnerReleased()),
+		PartnerReleasedEverything: m.GetPartnerReleasedEverything(),
+		AskLease:                  m.GetAskLease(),
+		Request:                   pair.Request(m.GetRequest()),
+		RequestRevision:           pair.Revision(m.GetRequestRevision()),
+		RequestCause:              m.GetRequestCause(),
+		Promise:                   m.GetPromise().AsDuration(),
+		HearsPartner:              m.GetHearsPartner(),
+		Serving:                   m.GetServing(),
+		Unmanaged:                 m.GetUnmanaged(),
+		OtherRight:                m.GetOtherRight(),
+		ShuttingDown:              m.GetShuttingDown(),
+		AskSwitchover:             m.GetAskSwitchover(),
+		ReadsMirrorDrained:        m.GetReadsMirrorDrained(),
+		MirrorOptional:            m.GetMirrorOptional(),
+		FenceLevel:                m.GetFenceLevel(),
+		Complaint:                 m.GetComplaint(),
+		FenceNote:                 m.GetFenceNote(),
+		Watchdog:                  m.GetWatchdog(),
+		Engine:                    toEngine(m.GetEngine()),
+		Shared:                    toSharedState(m.GetShared()),
+		Drill:                     toDrilled(m.GetDrill()),
+		Established:               m.GetEstablished(),
+		Duplicate:                 m.GetDuplicate(),
+		PartnerIncarnation:        m.GetPartnerIncarnation(),
+		Override:                  m.GetOverride(),
+		PartnerUnknown:            m.GetPartnerUnknown(),
+		Challenge:                 pair.Instant(m.GetChallenge()),
+		Urgent:                    m.GetUrgent(),
+		Shown:                     m,
+	}}, nil
+}
+
+func toEngine(m *witnessv1.EngineState) pair.Engine {
+	warning := m.GetWarning()
+	if m.GetOnlyKept() {
+		warning = ""
+	}
+	return pair.Engine{
+		SystemID: m.GetSystemId(), Timeline: m.GetTimeline(), Position: m.GetPosition(),
+		Following: m.GetFollowing(), Promotable: m.GetPromotable(),
+		NotPromotable: m.GetNotPromotable(), LossBound: max(0, m.GetLossBound().AsDuration()),
+		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
+		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
+		LacksMore: m.GetLacksMore(), Warning: warning,
+		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
+		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
+		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
+		Critical:          firstWarning(m, isCritical),
+	}
+}
+
+func toProgram(m *witnessv1.ProgramState) campaign.Program {
+	return campaign.Program{
+		Campaign: m.GetOrder().GetCampaign(), Ended: m.GetEnded(), OK: m.GetOk(), Detail: limits.Truncate(m.GetDetail(), limits.OutputBytes),
+	}
+}
+
+// toHooks converts the oldest hook results; the agent resends the others. Their output is stored in every node's
+// history, so it is shortened to one line.
+func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
+	var hooks []pair.Hook
+	for _, m := range reported[:min(len(reported), limits.MaxHooks)] {
+		hooks = append(hooks, pair.Hook{
+			Sequence: m.GetSequence(), Event: limits.Truncate(limits.OneLine(m.GetEvent()), limits.NameBytes), Epoch: pair.Epoch(m.GetEpoch()),
+			Command: limits.Truncate(limits.OneLine(m.GetCommand()), limits.CommandBytes), OK: m.GetOk(),
+			Detail: limits.Truncate(limits.OneLine(m.GetDetail()), limits.OutputBytes), Took: m.GetTook().AsDuration(),
+		})
+	}
+	return hooks
+}
+
+// displayTrimmer returns a trimmer that makes an agent's strings and lists safe to display.
+func displayTrimmer() limits.Trimmer {
+	return limits.Trimmer{Text: func(s string) string { return limits.TruncateText(limits.OneLine(s)) }, MaxItems: limits.MaxList}
+}
+
+// FromAnswer converts the arbiter's answer for the agent on host.
+func FromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
+	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), Slower: uint32(a.Slower), Rest: a.Rest}
+	if a.ReportInterval > 0 {
+		m.ReportInterval = durationpb.New(a.ReportInterval)
+	}
+	for _, p := range a.Pairs {
+		m.Pairs = append(m.Pairs, fromPairAnswer(host, p))
+	}
+	for _, id := range a.Removed {
+		m.Removed = append(m.Removed, string(id))
+	}
+	return m
+}
+
+func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswer {
+	r := *p.Record
+	own, _ := r.Member(host)
+	partner, _ := r.Member(r.Partner(host))
+	m := &witnessv1.PairAnswer{
+		Pair: string(r.ID), Name: r.Name, Instance: own.Instance, Mute: p.Mute, Refused: string(p.Refused),
+	}
+	if p.IncumbentAge > 0 {
+		m.IncumbentAge = durationpb.New(p.IncumbentAge)
+	}
+	if p.Mute {
+		return m // the record cannot be trusted yet, so none of it is sent (rule R15)
+	}
+	m.Stage = witnessv1.Stage(r.Stage)
+	m.Revision, m.Epoch = uint64(r.Revision), uint64(r.Epoch)
+	m.Primary, m.Mirror = string(r.Primary), string(r.Mirror)
+	m.Right, m.Mode = witnessv1.Right(r.Right), witnessv1.Mode(r.Mode)
+	m.Policy, m.LongestLease = fromPolicy(r.Policy), durationpb.New(r.LongestLease)
+	if r.Procedure == nil || r.Procedure.Kind != pair.KindRestart { // an older agent would discard the whole answer
+		m.Procedure = FromProcedure(r.Procedure)
+	}
+	m.Restart = r.RestartOf(host)
+	m.Drill = fromDrillTask(r, host)
+	if r.Shared != nil && r.Shared.Revision != p.Shared {
+		m.Shared = fromShared(r)
+	}
+	m.Partner, m.PartnerIncarnation, m.Challenge = fromMember(partner), p.PartnerIncarnation, uint64(p.Challenge)
+	m.Lease = durationpb.New(p.Lease)
+	m.Released = uint64(p.Released)
+	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained
+	if p.Run != (arbiter.ProgramOrder{}) {
+		m.Run = &witnessv1.ProgramOrder{Campaign: p.Run.Campaign, Program: p.Run.Program}
+	}
+	return m
+}

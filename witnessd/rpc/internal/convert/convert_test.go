@@ -1,0 +1,354 @@
+package convert
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// fill gives every field of a value something other than zero.
+func fill(v reflect.Value, r *rand.Rand) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem(), r)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if v.Type().Field(i).IsExported() {
+				fill(v.Field(i), r)
+			}
+		}
+	case reflect.Array:
+		for i := range v.Len() {
+			fill(v.Index(i), r)
+		}
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
+		for i := range v.Len() {
+			fill(v.Index(i), r)
+		}
+	case reflect.String:
+		v.SetString(string(rune('a'+r.IntN(26))) + "-word")
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Int:
+		v.SetInt(2) // an enum's; each has at least two values
+	case reflect.Int64:
+		v.SetInt(1 + r.Int64N(1e12)*1e6) // a duration, an instant, or milliseconds
+	case reflect.Uint8: // a hash
+		v.SetUint(1 + r.Uint64N(255))
+	case reflect.Uint64:
+		v.SetUint(1 + r.Uint64N(1e15))
+	case reflect.Interface: // what a host has said
+	default:
+		panic("no value for " + v.Type().String())
+	}
+}
+
+func filled[T any](r *rand.Rand) T {
+	var v T
+	fill(reflect.ValueOf(&v).Elem(), r)
+	return v
+}
+
+// missing names the fields of a message, and below, that are not set.
+func missing(m protoreflect.Message, except ...string) []string {
+	var names []string
+	for i := range m.Descriptor().Fields().Len() {
+		f := m.Descriptor().Fields().Get(i)
+		name := string(m.Descriptor().Name()) + "." + string(f.Name())
+		skip := false
+		for _, e := range except {
+			skip = skip || e == name
+		}
+		switch {
+		case skip:
+		case !m.Has(f):
+			names = append(names, name)
+		case f.Message() != nil && strings.HasPrefix(string(f.Message().FullName()), "google."):
+		case f.IsList() && f.Message() != nil:
+			for j := range m.Get(f).List().Len() {
+				names = append(names, missing(m.Get(f).List().Get(j).Message(), except...)...)
+			}
+		case f.Message() != nil:
+			names = append(names, missing(m.Get(f).Message(), except...)...)
+		}
+	}
+	return names
+}
+
+// TestEveryFieldIsConverted fails when a field is added to a message and to no conversion.
+func TestEveryFieldIsConverted(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	live := filled[arbiter.Live](r)
+	live.Record.ID, live.Record.Stage, live.Record.Right = "a-word", pair.StageReady, pair.RightSole
+	live.Record.Primary, live.Record.Mirror = live.Record.Members[0].Host, live.Record.Members[1].Host
+	live.Record.Members[0].Place, live.Record.Members[1].Place = "rack=4", "rack=4"
+	live.Now = live.Watch.LeaseUntil - 5
+	for i := range live.Watch.Seen {
+		live.Watch.Seen[i].At, live.Watch.Seen[i].Report.Shown = live.Now-1, reported(t)
+	}
+	answer := filled[arbiter.Answer](r)
+	for i := range answer.Pairs {
+		answer.Pairs[i].Mute = false
+		answer.Pairs[i].Record.Members[0].Host = "here"
+		answer.Pairs[i].Record.Drill.Writer = "here"
+	}
+	restart := answer
+	restart.Pairs = slices.Clone(answer.Pairs[:1])
+	restart.Pairs[0].Record = new(*answer.Pairs[0].Record)
+	restart.Pairs[0].Record.Procedure = &pair.Procedure{Kind: pair.KindRestart, Step: pair.StepRestart, Target: "here", Run: "7"}
+	// An agent of an older release believes nothing of an answer with a procedure that it does not know.
+	if m := FromAnswer("here", restart).GetPairs()[0]; m.GetProcedure() != nil || m.GetRestart() != "7" {
+		t.Errorf("a restart is told as %v, %q", m.GetProcedure(), m.GetRestart())
+	}
+	verdict := filled[pair.Verdict](r)
+	asOf := &witnessv1.AsOf{
+		Node: "n", Leader: "l", Term: 1, Index: 1, Stale: true, Age: durationpb.New(1), At: timestamppb.New(time.Unix(1, 0)),
+	}
+	for name, m := range map[string]struct {
+		message proto.Message
+		except  []string
+	}{
+		// Labels and drains are the ledger's, beside the record. A pair that is blocked is not ready. Reports do not say everything again
+		// that their host state says. Arrivals are those of hosts that were never heard. Short messages are a
+		// matter of earlier releases.
+		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
+			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
+			"HostState.duplicate",
+			"Prediction.host", "Prediction.outage"}},
+		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
+			"DrillOrder.silence"}},
+		"verdict": {FromVerdict(verdict), nil},
+		"event":   {FromEvent(filled[ledger.Event](r)), nil},
+		"hello":   {FromAgent(filled[arbiter.Agent](r)), []string{"Hello.reads_same"}},
+		"outcome": {FromOutcome(new(filled[pair.Outcome](r))), nil},
+	} {
+		if got := missing(m.message.ProtoReflect(), m.except...); len(got) > 0 {
+			t.Errorf("%s: %v are not converted", name, got)
+		}
+	}
+}
+
+// TestReports: all that the rules look at comes from what an agent says, and people are shown what it said, with fields
+// that this release does not know.
+func TestReports(t *testing.T) {
+	said := reported(t)
+	said.Engine.OnlyKept = false // else its warning counts for nothing
+	said.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
+	got, bad := toReport(said)
+	if bad != nil {
+		t.Fatal(bad)
+	}
+	// These are the session's and the heartbeat's.
+	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
+	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
+	if names := zero(reflect.ValueOf(got), "Report"); len(names) > 0 {
+		t.Errorf("%v are not converted", names)
+	}
+	shown := DisplayReport(got.Pair, got.Said)
+	want := proto.CloneOf(said)
+	want.Hooks = nil
+	if _, err := protojson.Marshal(shown); err != nil {
+		t.Error(err)
+	}
+	if !proto.Equal(shown, want) || len(shown.ProtoReflect().GetUnknown()) == 0 {
+		t.Errorf("shown %v\nsaid  %v", shown, want)
+	}
+	if len(said.GetHooks()) == 0 {
+		t.Error("a follower passes a report on without its hooks")
+	}
+	for _, bad := range [][]string{{"site"}, {"site=a,rack=4"}, {"host=db1"}, {"rack=4", "rack=5"}} {
+		odd := proto.CloneOf(said)
+		odd.Member.Place = bad
+		if r, refusal := toReport(odd); refusal != nil || r.Said.Member.Place != "" || r.Said.Member.Engine == "" {
+			t.Errorf("an agent in %q: %v, %+v", bad, refusal, r.Said.Member)
+		}
+	}
+	other := DisplayReport("another pair", got.Said)
+	if !other.GetOtherRight() || other.GetEpoch() != 0 || other.GetPair() != "another pair" || other.GetEngine() == nil {
+		t.Errorf("of another pair it is shown as %v", other)
+	}
+}
+
+// reported is a report with something in every field, and in one that is not known.
+func reported(t *testing.T) *witnessv1.PairReport {
+	t.Helper()
+	said := &witnessv1.PairReport{}
+	fillMessage(said.ProtoReflect())
+	said.ServesFor = &durationpb.Duration{Seconds: -1 << 63, Nanos: 1<<31 - 1}
+	said.Member.Place = []string{"rack=4", "site=a"}
+	said.Drill.Outages = append(said.Drill.Outages, said.Drill.GetOutages()[0])
+	if names := missing(said.ProtoReflect()); len(names) > 0 {
+		t.Fatalf("%v are not filled", names)
+	}
+	said.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 7))
+	return said
+}
+
+// fillMessage gives every field of a message a value.
+func fillMessage(m protoreflect.Message) {
+	for i := range m.Descriptor().Fields().Len() {
+		f := m.Descriptor().Fields().Get(i)
+		var v protoreflect.Value
+		switch {
+		case f.Message() != nil && f.IsList():
+			v = m.NewField(f)
+			fillMessage(v.List().AppendMutable().Message())
+		case f.Message() != nil:
+			v = m.NewField(f)
+			fillMessage(v.Message())
+		case f.IsList():
+			v = m.NewField(f)
+			v.List().Append(protoreflect.ValueOfString("a-word"))
+		case f.Kind() == protoreflect.StringKind:
+			v = protoreflect.ValueOfString("a-word")
+		case f.Kind() == protoreflect.BoolKind:
+			v = protoreflect.ValueOfBool(true)
+		case f.Kind() == protoreflect.EnumKind:
+			v = protoreflect.ValueOfEnum(1)
+		case f.Kind() == protoreflect.Int32Kind:
+			v = protoreflect.ValueOfInt32(5)
+		case f.Kind() == protoreflect.Int64Kind:
+			v = protoreflect.ValueOfInt64(5)
+		default:
+			v = protoreflect.ValueOfUint64(5)
+		}
+		m.Set(f, v)
+	}
+}
+
+// zero names the fields of a value, and below, that say nothing.
+func zero(v reflect.Value, name string) []string {
+	switch {
+	case v.Kind() == reflect.Struct:
+		var names []string
+		for f, field := range v.Fields() {
+			names = append(names, zero(field, name+"."+f.Name)...)
+		}
+		return names
+	case v.IsZero():
+		return []string{name}
+	}
+	return nil
+}
+
+// TestRoundTrip: what is said arrives as it was said.
+func TestRoundTrip(t *testing.T) {
+	r := rand.New(rand.NewPCG(3, 4))
+	for range 100 {
+		agent := filled[arbiter.Agent](r)
+		if got, bad := ToAgent(FromAgent(agent)); bad != nil || got != agent {
+			t.Fatalf("got %+v, %v\nwant %+v", got, bad, agent)
+		}
+		policy := filled[pair.Policy](r)
+		policy.Profile = CustomProfile
+		if got, bad := ToPolicy(pair.DefaultPolicy(), fromPolicy(policy)); bad != nil || got != policy {
+			t.Fatalf("got %+v, %v\nwant %+v", got, bad, policy)
+		}
+		member := filled[pair.Member](r)
+		if got := toMember(fromMember(member)); got != member {
+			t.Fatalf("got %+v, want %+v", got, member)
+		}
+	}
+}
+
+// TestMuteAnswersSayNothing: what may not be believed is not sent (rule R15).
+func TestMuteAnswersSayNothing(t *testing.T) {
+	p := filled[arbiter.PairAnswer](rand.New(rand.NewPCG(5, 6)))
+	m := fromPairAnswer("here", p)
+	want := &witnessv1.PairAnswer{
+		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, Refused: string(p.Refused),
+		IncumbentAge: durationpb.New(p.IncumbentAge),
+	}
+	if !proto.Equal(m, want) {
+		t.Errorf("got %v, want %v", m, want)
+	}
+}
+
+// TestEnumsHaveTheSameNumbers: conversion is by number, so both sides must call it the same.
+func TestEnumsHaveTheSameNumbers(t *testing.T) {
+	check := func(names map[int32]string, prefix string, word func(int) string) {
+		t.Helper()
+		for n, name := range names {
+			got := strings.ToUpper(strings.ReplaceAll(word(int(n)), " ", "_"))
+			want := strings.TrimPrefix(name, prefix)
+			if n == 0 {
+				continue
+			}
+			if got != want && got != want+"_FAILOVER" {
+				t.Errorf("%s is %q in package pair", name, word(int(n)))
+			}
+		}
+		if got := word(len(names)); got != "unspecified" {
+			t.Errorf("%s%s is not in the schema", prefix, got)
+		}
+	}
+	check(witnessv1.Right_name, "RIGHT_", func(i int) string { return pair.Right(i).String() })
+	check(witnessv1.Mode_name, "MODE_", func(i int) string { return pair.Mode(i).String() })
+	check(witnessv1.Stage_name, "STAGE_", func(i int) string { return pair.Stage(i).String() })
+	check(witnessv1.ProcedureKind_name, "PROCEDURE_KIND_", func(i int) string { return pair.ProcedureKind(i).String() })
+	check(witnessv1.ProcedureStep_name, "PROCEDURE_STEP_", func(i int) string { return pair.ProcedureStep(i).String() })
+	if witnessv1.Request_REQUEST_ARM != witnessv1.Request(pair.RequestArm) ||
+		witnessv1.Request_REQUEST_EXPOSE != witnessv1.Request(pair.RequestExpose) || len(witnessv1.Request_name) != 3 {
+		t.Error("requests have other numbers in package pair")
+	}
+}
+
+func TestPolicy(t *testing.T) {
+	fast, _ := pair.ProfilePolicy("fast")
+	custom := pair.DefaultPolicy()
+	custom.Profile, custom.Lease = "custom", 4*time.Second
+	guarded := custom
+	guarded.Guard = time.Second
+	seconds := func(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Second) }
+	for name, tt := range map[string]struct {
+		base pair.Policy
+		is   *witnessv1.Policy
+		want pair.Policy
+	}{
+		"nothing said":            {pair.DefaultPolicy(), nil, pair.DefaultPolicy()},
+		"a profile":               {pair.DefaultPolicy(), &witnessv1.Policy{Profile: "fast"}, fast},
+		"a duration":              {pair.DefaultPolicy(), &witnessv1.Policy{Lease: seconds(4)}, custom},
+		"over a profile":          {fast, &witnessv1.Policy{Profile: "default", Lease: seconds(4)}, custom},
+		"what was custom stays":   {custom, &witnessv1.Policy{Profile: "custom"}, custom},
+		"what is a profile again": {pair.DefaultPolicy(), &witnessv1.Policy{Lease: seconds(3)}, pair.DefaultPolicy()},
+		"custom and said so":      {custom, &witnessv1.Policy{Profile: "custom", Guard: seconds(1)}, guarded},
+	} {
+		if got, bad := ToPolicy(tt.base, tt.is); bad != nil || got != tt.want {
+			t.Errorf("%s: got %+v, %v\nwant %+v", name, got, bad, tt.want)
+		}
+	}
+	if _, bad := ToPolicy(fast, &witnessv1.Policy{Profile: "hasty"}); bad == nil || bad.Reason != pair.ReasonBadSpec {
+		t.Errorf("unknown profile: %v", bad)
+	}
+}
+
+// TestNoDurationIsLeftOut: clients read "0s" where an agent says nothing, of this pair and of another one.
+func TestNoDurationIsLeftOut(t *testing.T) {
+	r, bad := toReport(&witnessv1.PairReport{Pair: "p"})
+	if bad != nil {
+		t.Fatal(bad)
+	}
+	for _, id := range []pair.ID{"p", "another"} {
+		m := DisplayReport(id, r.Said)
+		if m.GetLongestLease() == nil || m.GetPromise() == nil || m.GetServesFor() == nil {
+			t.Errorf("pair %s: %v", id, m)
+		}
+	}
+}

@@ -1,0 +1,82 @@
+package convert
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// normalizeWarnings establishes the API's guarantees for warnings from any agent release: each has a code, a
+// known severity and the host's name, and the most severe comes first.
+func normalizeWarnings(e *witnessv1.EngineState, host string) {
+	if e == nil {
+		return
+	}
+	if len(e.GetWarnings()) == 0 && e.GetWarning() != "" { // an agent of an earlier release
+		w := &witnessv1.Warning{Text: e.GetWarning()}
+		if e.GetOnlyKept() {
+			w.Severity = witnessv1.Severity_SEVERITY_NOTICE
+		}
+		e.Warnings = append(e.Warnings, w)
+	}
+	for _, w := range e.GetWarnings() {
+		w.Host = host
+		if !validCode(w.GetCode()) {
+			w.Code = "other"
+		}
+		if w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && w.GetSeverity() != witnessv1.Severity_SEVERITY_CRITICAL {
+			w.Severity = witnessv1.Severity_SEVERITY_WARNING
+		}
+	}
+	slices.SortStableFunc(e.Warnings, func(a, b *witnessv1.Warning) int {
+		return cmp.Compare(b.GetSeverity(), a.GetSeverity())
+	})
+}
+
+// validCode keeps free text out of metric labels.
+func validCode(code string) bool {
+	for _, c := range code {
+		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '_' {
+			return false
+		}
+	}
+	return code != "" && len(code) <= limits.NameBytes
+}
+
+// firstWarning returns the text of the most severe warning that matches; "" if none does.
+func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) bool) string {
+	for _, w := range e.GetWarnings() {
+		if matches(w) {
+			return cmp.Or(w.GetText(), w.GetCode())
+		}
+	}
+	return ""
+}
+
+func isCritical(w *witnessv1.Warning) bool {
+	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
+}
+
+// showDuplicate adds a duplicate host to the host's state, and also as a warning so that clients display it.
+func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
+	m.Duplicate = &witnessv1.DuplicateHost{Address: d.Address, IncumbentAddress: d.Incumbent}
+	if m.GetReport().GetEngine() == nil {
+		return
+	}
+	m.Report = proto.CloneOf(m.GetReport()) // the original is shared with the leader's watch
+	e := m.GetReport().GetEngine()
+	w := &witnessv1.Warning{
+		Code: "duplicate_host", Severity: witnessv1.Severity_SEVERITY_WARNING, Host: m.GetHost(),
+		Text:   d.Describe(pair.HostID(m.GetHost())),
+		Remedy: "switch the copy off, or disable its agent",
+	}
+	e.Warnings = slices.Insert(e.Warnings, 0, w)
+	e.Warning, e.OnlyKept = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; "), false
+	normalizeWarnings(e, m.GetHost())
+}

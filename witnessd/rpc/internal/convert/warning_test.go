@@ -1,0 +1,30 @@
+package convert
+
+import (
+	"fmt"
+	"testing"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func TestNormalizeWarnings(t *testing.T) {
+	for want, e := range map[string]*witnessv1.EngineState{
+		"":                                     {},
+		"db1 other SEVERITY_WARNING a; b\n":    {Warning: "a; b"},
+		"db1 other SEVERITY_NOTICE old data\n": {Warning: "old data", OnlyKept: true},
+		"db1 disk_2 SEVERITY_CRITICAL b\ndb1 other SEVERITY_WARNING a\n": {Warning: "a; b", Warnings: []*witnessv1.Warning{
+			{Code: "Free text", Severity: 9, Host: "another", Text: "a"},
+			{Code: "disk_2", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "b"},
+		}},
+	} {
+		normalizeWarnings(e, "db1")
+		normalizeWarnings(e, "db1") // a follower has done it before the leader does
+		got := ""
+		for _, w := range e.GetWarnings() {
+			got += fmt.Sprintln(w.GetHost(), w.GetCode(), w.GetSeverity(), w.GetText())
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

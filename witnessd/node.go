@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/metrics"
 	"github.com/witnessd/witnessd/witnessd/journal"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -111,17 +112,17 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err
 	}
-	metrics := newMetrics()
-	if err := n.openListeners(&o, metrics); err != nil {
+	recorder := metrics.New()
+	if err := n.openListeners(&o, recorder); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
-	if err := n.openComponents(o, metrics); err != nil {
+	if err := n.openComponents(o, recorder); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
 	}
 	return n, nil
 }
 
-func (n *Node) openListeners(o *Options, m *metrics) (err error) {
+func (n *Node) openListeners(o *Options, m *metrics.Recorder) (err error) {
 	if n.api == nil {
 		if n.api, err = net.Listen("tcp", n.config.API.Listen); err != nil {
 			return fmt.Errorf("listen for agents and clients: %w", err)
@@ -154,7 +155,7 @@ func (n *Node) closeListeners() error {
 	return err
 }
 
-func (n *Node) openComponents(o Options, metrics *metrics) (err error) {
+func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error) {
 	if n.journal, err = journal.New(n.log, n.registry); err != nil {
 		return fmt.Errorf("prepare the journal: %w", err)
 	}
@@ -178,9 +179,9 @@ func (n *Node) openComponents(o Options, metrics *metrics) (err error) {
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.commitLatency.Store(int64(after))
-			metrics.Committed(after)
+			recorder.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
-		NewID: newID, Fence: n.config.Fencing.newRunner(n.log), Observer: metrics, Logger: n.log,
+		NewID: newID, Fence: n.config.Fencing.newRunner(n.log), Observer: recorder, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
@@ -193,14 +194,14 @@ func (n *Node) openComponents(o Options, metrics *metrics) (err error) {
 	n.rpc = rpc.New(rpc.Options{
 		Node: n.config.Node, Version: o.Version, Place: n.config.Place.Texts(), Leading: n.currentTerm,
 		Group: group{n}, Ledger: n.ledger,
-		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs, TurnedAway: metrics.TurnedAway,
+		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs, TurnedAway: recorder.TurnedAway,
 		Wall: o.Wall, Uptime: startStopwatch(), Log: n.log,
 	})
 	if n.console, err = n.newConsole(o); err != nil {
 		return errors.Join(err, n.store.Close())
 	}
-	n.web = n.httpServer(metrics)
-	return metrics.register(n)
+	n.web = n.httpServer(recorder)
+	return recorder.Register(n.registry, n.metricSources())
 }
 
 func (n *Node) newWebhooks(o Options) (*webhook.Sender, error) {

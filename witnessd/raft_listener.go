@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/witnessd/internal/metrics"
 )
 
 const (
@@ -22,9 +23,6 @@ const (
 	maxConnsPerNode = 32
 )
 
-// turnedRaft is the reason label for connections rejected on the Raft port.
-const turnedRaft = "raft"
-
 // raftListener adds mutual TLS to Raft's connections. Both sides must be nodes of this witness, and a dialed node must be
 // the member at that address, if one is known.
 //
@@ -37,10 +35,10 @@ type raftListener struct {
 	nodeAt   func(address string) string // empty: not known
 }
 
-func newRaftListener(l raftstore.StreamLayer, n *Node, turned func(string)) *raftListener {
+func newRaftListener(l raftstore.StreamLayer, n *Node, countRejection func(string)) *raftListener {
 	return &raftListener{dial: l.Dial, identity: n.identity, nodeAt: n.nodeAt, Listener: admission.Listen(l, admission.Options{
 		Identity: n.identity, Accept: identity.Only(identity.Node), Log: n.log,
-		Turned: func(string) { turned(turnedRaft) },
+		Turned: func(string) { countRejection(metrics.RejectedRaft) },
 		Limits: admission.Limits{
 			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes,
 			OpenOf: func(identity.Identity) int { return maxConnsPerNode },

@@ -1,4 +1,4 @@
-package witnessd
+package metrics
 
 import (
 	"context"
@@ -111,12 +111,12 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 		return nil
 	}
 	m := newPairMetrics()
-	told := map[string]bool{} // racks at two sites can have the same name
+	seen := map[string]bool{} // racks at two sites can have the same name
 	for _, shared := range s.SharedPlaces(ctx) {
-		if !told[shared.GetPlace()] {
+		if !seen[shared.GetPlace()] {
 			m.nodesShared.add(1, []*dto.LabelPair{newLabel("place", shared.GetPlace())})
 		}
-		told[shared.GetPlace()] = true
+		seen[shared.GetPlace()] = true
 	}
 	for p := range pairs {
 		name := newLabel("pair", p.GetName())
@@ -138,16 +138,16 @@ func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 		m.blocked.add(1, []*dto.LabelPair{name, newLabel("reason", why.GetReason())})
 	}
 	// Unknown values are omitted, but a lower bound is exported.
-	told := func(f *family, v *durationpb.Duration, open bool) {
+	addDuration := func(f *family, v *durationpb.Duration, open bool) {
 		if v.AsDuration() > 0 || !open {
 			gauge(f, v.AsDuration().Seconds())
 		}
 	}
-	told(m.rto, p.GetPolicy().GetRto(), false)
-	told(m.rpo, p.GetPolicy().GetRpo(), false)
+	addDuration(m.rto, p.GetPolicy().GetRto(), false)
+	addDuration(m.rpo, p.GetPolicy().GetRpo(), false)
 	if e := p.GetEstimate(); e != nil {
-		told(m.outage, e.GetOutage(), e.GetOutageOpen() != "")
-		told(m.loss, e.GetLoss(), e.GetLossOpen() != "")
+		addDuration(m.outage, e.GetOutage(), e.GetOutageOpen() != "")
+		addDuration(m.loss, e.GetLoss(), e.GetLossOpen() != "")
 	}
 	if at := p.GetDrilled(); at != nil {
 		gauge(m.drilled, float64(at.AsTime().UnixMilli())/1000)
@@ -161,8 +161,8 @@ func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 	if c := p.GetCost(); c != nil {
 		gauge(m.since, float64(c.GetAt().AsTime().UnixMilli())/1000)
 		if c.GetServed() {
-			told(m.lasted, c.GetOutage(), false)
-			told(m.lost, c.GetLoss(), c.GetLossMore())
+			addDuration(m.lasted, c.GetOutage(), false)
+			addDuration(m.lost, c.GetLoss(), c.GetLossMore())
 		}
 	}
 	i := slices.IndexFunc(p.GetHosts(), func(h *witnessv1.HostState) bool { return h.GetHost() == p.GetPrimary() })
@@ -170,8 +170,8 @@ func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 		return
 	}
 	e := p.GetHosts()[i].GetReport().GetEngine()
-	if said := e.GetCommits(); said == "held" || said == "alone" {
-		gauge(m.held, boolValue(said == "held"))
+	if commits := e.GetCommits(); commits == "held" || commits == "alone" {
+		gauge(m.held, boolValue(commits == "held"))
 	}
 	if e.GetPosition() > 0 && e.GetMirrorAttached() {
 		gauge(m.lag, float64(max(e.GetPosition(), e.GetMirrorFlushed())-e.GetMirrorFlushed()))
@@ -211,9 +211,9 @@ func (m *pairMetrics) addWarnings(name, host *dto.LabelPair, list []*witnessv1.W
 }
 
 // fenceLevel maps unknown levels to one value, so that an agent cannot create arbitrary series.
-func fenceLevel(said string) string {
-	if slices.Contains([]string{"kernel", "gate", "watchdog", "engine"}, said) {
-		return said
+func fenceLevel(level string) string {
+	if slices.Contains([]string{"kernel", "gate", "watchdog", "engine"}, level) {
+		return level
 	}
 	return "unknown"
 }

@@ -1,4 +1,6 @@
-package witnessd
+// Package metrics exports a witness node's Prometheus metrics: counters that the node updates, gauges that are read at
+// scrape time, and the per-pair series of the leader.
+package metrics
 
 import (
 	"net/http"
@@ -12,14 +14,31 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// metrics holds the counters and histograms that the arbiter and the listeners update. Gauges are read at scrape
+// RejectedRaft is the reason label for connections rejected on the Raft port.
+const RejectedRaft = "raft"
+
+// Sources is the node state that gauges read at scrape time.
+type Sources struct {
+	NodeID         string
+	Ledger         *ledger.Ledger
+	Store          *raftstore.Store
+	Server         *rpc.Server
+	Identity       *identity.Keeper // nil with --insecure
+	DiskFree       func() uint64    // bytes
+	LastBackup     func() time.Time
+	BackupInterval time.Duration
+}
+
+// Recorder holds the counters and histograms that the arbiter and the listeners update. Gauges are read at scrape
 // time.
-type metrics struct {
+type Recorder struct {
 	heartbeats *prometheus.CounterVec
 	taken      prometheus.Counter // cached, to avoid a label lookup per heartbeat
 	answers    prometheus.Histogram
@@ -30,8 +49,9 @@ type metrics struct {
 	deferred   *prometheus.CounterVec
 }
 
-func newMetrics() *metrics {
-	m := &metrics{
+// New returns a recorder with all series at zero.
+func New() *Recorder {
+	m := &Recorder{
 		deferred: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_changes_put_off_total",
 			Help: "Times that a change had to wait because too many pairs changed at once, by kind (exposure, failover).",
@@ -69,7 +89,7 @@ func newMetrics() *metrics {
 	m.heartbeats.WithLabelValues("dropped")
 	m.deferred.WithLabelValues("exposure")
 	m.deferred.WithLabelValues("failover")
-	for _, reason := range append(rpc.TurnedAway(), turnedRaft, admission.Web) {
+	for _, reason := range append(rpc.TurnedAway(), RejectedRaft, admission.Web) {
 		m.rejected.WithLabelValues(reason)
 	}
 	for _, outcome := range []string{"applied", "refused", "dropped", "unknown"} {
@@ -78,52 +98,65 @@ func newMetrics() *metrics {
 	return m
 }
 
-func (m *metrics) HeartbeatTaken()               { m.taken.Inc() }
-func (m *metrics) HeartbeatDropped()             { m.heartbeats.WithLabelValues("dropped").Inc() }
-func (m *metrics) Answered(after time.Duration)  { m.answers.Observe(after.Seconds()) }
-func (m *metrics) Committed(after time.Duration) { m.commits.Observe(after.Seconds()) }
-func (m *metrics) TurnedAway(why string)         { m.rejected.WithLabelValues(why).Inc() }
-func (m *metrics) Proposed(outcome string)       { m.proposals.WithLabelValues(outcome).Inc() }
-func (m *metrics) PutOff(kind string)            { m.deferred.WithLabelValues(kind).Inc() }
+// HeartbeatTaken implements arbiter.Observer.
+func (m *Recorder) HeartbeatTaken() { m.taken.Inc() }
 
-// register adds these metrics and the node's gauges to a registry.
-func (m *metrics) register(n *Node) error {
+// HeartbeatDropped implements arbiter.Observer.
+func (m *Recorder) HeartbeatDropped() { m.heartbeats.WithLabelValues("dropped").Inc() }
+
+// Answered implements arbiter.Observer.
+func (m *Recorder) Answered(after time.Duration) { m.answers.Observe(after.Seconds()) }
+
+// Committed records the latency of a commit.
+func (m *Recorder) Committed(after time.Duration) { m.commits.Observe(after.Seconds()) }
+
+// TurnedAway counts a rejected connection or call.
+func (m *Recorder) TurnedAway(why string) { m.rejected.WithLabelValues(why).Inc() }
+
+// Proposed implements arbiter.Observer.
+func (m *Recorder) Proposed(outcome string) { m.proposals.WithLabelValues(outcome).Inc() }
+
+// PutOff implements arbiter.Observer.
+func (m *Recorder) PutOff(kind string) { m.deferred.WithLabelValues(kind).Inc() }
+
+// Register adds these metrics and the node's gauges to a registry.
+func (m *Recorder) Register(registry prometheus.Registerer, n Sources) error {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
-	for _, c := range append(n.identityMetrics(),
+	for _, c := range append(identityMetrics(n.Identity),
 		m.heartbeats, m.answers, m.commits, m.proposals, m.rejected, m.deferred,
-		pairStates{m.pairs, n}, newCampaignMetrics(n),
+		pairStates{m.pairs, n.Ledger}, newCampaignMetrics(n.Ledger),
 		gauge("witnessd_leader", "1 if this node is the Raft leader.", func() float64 {
-			return boolValue(n.store.State() == raftstore.Leader)
+			return boolValue(n.Store.State() == raftstore.Leader)
 		}),
 		gauge("witnessd_voting", "1 if this node is a voter and has a leader.", func() float64 {
-			st := n.store.Status()
-			voter := slices.ContainsFunc(n.store.Servers(), func(s raftstore.Server) bool {
-				return s.ID == n.config.Node && !s.Nonvoter
+			st := n.Store.Status()
+			voter := slices.ContainsFunc(n.Store.Servers(), func(s raftstore.Server) bool {
+				return s.ID == n.NodeID && !s.Nonvoter
 			})
 			return boolValue(voter && st.Leader != "" && !st.Empty && !st.CatchingUp)
 		}),
-		gauge("witnessd_term", "Current Raft term.", func() float64 { return float64(n.store.CurrentTerm()) }),
+		gauge("witnessd_term", "Current Raft term.", func() float64 { return float64(n.Store.CurrentTerm()) }),
 		gauge("witnessd_applied_index", "Index of the last Raft log entry applied on this node.", func() float64 {
-			return float64(n.ledger.AppliedIndex())
+			return float64(n.Ledger.AppliedIndex())
 		}),
-		gauge("witnessd_sessions", "Agent sessions on this node.", func() float64 { return float64(n.rpc.Sessions()) }),
+		gauge("witnessd_sessions", "Agent sessions on this node.", func() float64 { return float64(n.Server.Sessions()) }),
 		gauge("witnessd_report_interval_seconds",
 			"Report interval for healthy hosts that this node last sent; 0 means each pair's heartbeat interval.",
-			func() float64 { return n.rpc.ReportInterval().Seconds() }),
+			func() float64 { return n.Server.ReportInterval().Seconds() }),
 		gauge("witnessd_disk_free_bytes", "Free space in the data directory.", func() float64 {
-			return float64(diskFree(n.config.DataDir))
+			return float64(n.DiskFree())
 		}),
 		gauge("witnessd_backup_last_seconds",
 			"Unix time of this node's newest backup; 0 if it has none.",
-			func() float64 { return float64(max(0, n.backups.state.Load().last.Unix())) }),
+			func() float64 { return float64(max(0, n.LastBackup().Unix())) }),
 		gauge("witnessd_backup_interval_seconds", "Interval between this node's backups; 0 if they are disabled.",
-			func() float64 { return n.backups.config.Interval.Seconds() }),
+			func() float64 { return n.BackupInterval.Seconds() }),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	) {
-		if err := n.registry.Register(c); err != nil {
+		if err := registry.Register(c); err != nil {
 			return err
 		}
 	}
@@ -133,7 +166,7 @@ func (m *metrics) register(n *Node) error {
 // pairStates counts the ledger's pairs by state at scrape time.
 type pairStates struct {
 	*prometheus.GaugeVec
-	node *Node
+	ledger *ledger.Ledger
 }
 
 func (p pairStates) Collect(ch chan<- prometheus.Metric) {
@@ -141,7 +174,7 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 	for _, state := range arbiter.States() {
 		counts[state] = 0
 	}
-	for r := range p.node.ledger.All() {
+	for r := range p.ledger.All() {
 		counts[arbiter.State(r)]++
 	}
 	for state, n := range counts {
@@ -150,25 +183,19 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 	p.GaugeVec.Collect(ch)
 }
 
-// httpServer returns the server for /metrics, /healthz and the optional console. /healthz returns 200 while this
-// node can serve agents and clients, and 503 otherwise.
-func (n *Node) httpServer(m *metrics) *http.Server {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+// Handler serves the metrics of a registry and, on the leader, those of each pair.
+func Handler(registry prometheus.Gatherer, server *rpc.Server) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-			own, err := n.registry.Gather()
-			return append(own, gatherPairs(r.Context(), n.rpc)...), err
+			own, err := registry.Gather()
+			return append(own, gatherPairs(r.Context(), server)...), err
 		}), promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
-		if !n.rpc.Ready() {
-			http.Error(w, "no leader is known", http.StatusServiceUnavailable)
-			return
-		}
-		_, _ = w.Write([]byte("ok\n"))
-	})
-	if n.console != nil {
-		mux.Handle("/", n.console)
+}
+
+func boolValue(b bool) float64 {
+	if b {
+		return 1
 	}
-	return admission.NewWeb(mux, m.TurnedAway, n.log)
+	return 0
 }

@@ -1,20 +1,21 @@
-package witnessd
+package metrics
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
 // campaignMetrics counts the campaigns and drills in this node's ledger. The number of series is fixed.
 type campaignMetrics struct {
-	node                     *Node
+	ledger                   *ledger.Ledger
 	campaigns, steps, drills *prometheus.Desc
 }
 
-func newCampaignMetrics(n *Node) campaignMetrics {
+func newCampaignMetrics(l *ledger.Ledger) campaignMetrics {
 	return campaignMetrics{
-		node: n,
+		ledger: l,
 		campaigns: prometheus.NewDesc("witnessd_campaigns",
 			"Campaigns in this node's ledger, by state (under_way, done, not_done). Old campaigns are pruned.",
 			[]string{"state"}, nil),
@@ -38,7 +39,7 @@ func (m campaignMetrics) Collect(ch chan<- prometheus.Metric) {
 	for s := campaign.Waiting; s <= campaign.Failed; s++ {
 		steps[s.String()] = 0
 	}
-	for _, c := range m.node.ledger.Campaigns() {
+	for _, c := range m.ledger.Campaigns() {
 		switch {
 		case c.UnderWay():
 			campaigns["under_way"]++
@@ -52,7 +53,7 @@ func (m campaignMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	drills := 0
-	for r := range m.node.ledger.All() {
+	for r := range m.ledger.All() {
 		if r.Drill != nil {
 			drills++
 		}

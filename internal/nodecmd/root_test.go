@@ -1,4 +1,4 @@
-package main
+package nodecmd
 
 import (
 	"bytes"
@@ -26,6 +26,8 @@ func TestCommands(t *testing.T) {
 		{"no command", nil, 0, "Available Commands"},
 		{"version", []string{"version"}, 0, version.Line("witnessd") + "\n"},
 		{"version as a flag", []string{"--version"}, 0, version.Line("witnessd") + "\n"},
+		{"version as a short flag", []string{"-v"}, 0, version.Line("witnessd") + "\n"},
+		{"flags name their value", []string{"run", "--help"}, 0, "--config file"},
 		{"config check", []string{"config", "check", "--config", example}, 0, "data_dir: /var/lib/witnessd"},
 		{"config", []string{"config"}, 0, "check"},
 		{"config example", []string{"config", "example"}, 0, "# The name of this node"},

@@ -14,7 +14,13 @@ type pendingRequest struct {
 	mark   uint64
 	admin  *adminCall // nil for a heartbeat
 	urgent bool       // clients or an operator wait for the answer
-	request
+
+	// The remaining fields are set for a heartbeat.
+	session        *session
+	sequence       uint64
+	receipt        pair.Instant
+	leaseRequests  []pair.ID // pairs for which a lease is requested
+	unmatchedPairs []pair.ID // reported pairs that may no longer include the host
 	// changing is the pair whose pending change the host waits for, or nil. proposal is that change's number.
 	changing *pairState
 	proposal uint64
@@ -29,15 +35,6 @@ const changeWaitTimeout = 500 * time.Millisecond
 func (t *Term) waitsForChange(q *pendingRequest) bool {
 	return q.changing != nil && q.changing.watch.Pending.Active && t.now.Sub(q.receipt) < changeWaitTimeout &&
 		q.changing.proposal == q.proposal
-}
-
-// request is the part of a heartbeat that is to be answered.
-type request struct {
-	session        *session
-	sequence       uint64
-	receipt        pair.Instant
-	leaseRequests  []pair.ID // pairs for which a lease is requested
-	unmatchedPairs []pair.ID // reported pairs that may no longer include the host
 }
 
 // awaitConfirmation queues a request for confirmation, at most two per session. The older one keeps its position, or
@@ -112,14 +109,14 @@ func (t *Term) answerConfirmed() bool {
 			continue
 		}
 		q.session.unconfirmed--
-		t.answerHeartbeat(&q.request)
+		t.answerHeartbeat(q)
 	}
 	t.allPairs = nil
 	return true
 }
 
 // answerHeartbeat sends an agent the records of its pairs and the leases that can be granted now.
-func (t *Term) answerHeartbeat(q *request) {
+func (t *Term) answerHeartbeat(q *pendingRequest) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
 	active := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
@@ -135,15 +132,15 @@ func (t *Term) answerHeartbeat(q *request) {
 		run = ProgramOrder{Campaign: c.ID, Program: c.Program}
 	}
 	for _, ps := range h.pairs {
-		said := t.stepPair(ps, pair.Confirmed{
+		decision := t.stepPair(ps, pair.Confirmed{
 			Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.leaseRequests, ps.record.ID),
 		})
 		report := &ps.watch.Seen[ps.memberIndex(host)].Report
 		a.Pairs = append(a.Pairs, PairAnswer{
-			Record: ps.record, Lease: said.Lease, Refused: said.Refused, Mute: said.Mute, Released: ps.watch.Released,
+			Record: ps.record, Lease: decision.Lease, Refused: decision.Refused, Mute: decision.Mute, Released: ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
-			IncumbentAge: said.IncumbentAge, PartnerIncarnation: said.PartnerIncarnation, Challenge: said.Challenge,
+			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
 		})
 	}
 	for _, id := range q.unmatchedPairs {

@@ -131,14 +131,14 @@ func (t *Term) dequeueHeartbeat(s *session) {
 	t.Observer.HeartbeatTaken()
 	switch {
 	case t.isRival(h, &b):
-		t.handleHeartbeat(h, b)
-	case t.activateAgent(h, b):
+		t.handleHeartbeat(h, &b)
+	case t.activateAgent(h, &b):
 		h.lastHeartbeat, h.interval, h.lastReports = b.receipt, b.ReportInterval, b.Reports
 		if len(b.Reports) > 0 {
 			h.program = b.Reports[0].Program
 		}
 		t.reporter = h
-		t.handleHeartbeat(h, b)
+		t.handleHeartbeat(h, &b)
 		t.reporter = nil
 	}
 }
@@ -153,8 +153,8 @@ func (t *Term) retryThrottled() {
 }
 
 // handleHeartbeat applies a heartbeat's reports to their pairs and queues the answer for confirmation.
-func (t *Term) handleHeartbeat(h *host, b receivedHeartbeat) {
-	q := pendingRequest{mark: b.mark, request: request{session: b.session, sequence: b.Sequence, receipt: b.receipt}}
+func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
+	q := pendingRequest{mark: b.mark, session: b.session, sequence: b.Sequence, receipt: b.receipt}
 	var moving *pairState // a pair with a pending promotion of this host
 	for i := range b.Reports {
 		r := &b.Reports[i]
@@ -165,7 +165,7 @@ func (t *Term) handleHeartbeat(h *host, b receivedHeartbeat) {
 		if ps == nil {
 			continue
 		}
-		report := reportForPair(&b, i, ps.record.ID)
+		report := reportForPair(b, i, ps.record.ID)
 		before := ps.proposal
 		t.applyReport(ps, report, r, b.receipt)
 		if report.Request == pair.RequestExpose && ps.proposal != before {

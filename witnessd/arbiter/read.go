@@ -21,25 +21,25 @@ type Live struct {
 // reflects everything committed before the call. A removed pair is found by its id.
 func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
 	deadline := t.Clock().Add(readRefreshTimeout)
-	r, err := t.runWithFreshReports(ctx, func(q *adminCall) {
+	r, err := t.runWithFreshReports(ctx, func(call *adminCall) {
 		if nameOrID == "" {
-			q.sendResult(adminResult{all: t.snapshotAllPairs()})
+			call.sendResult(adminResult{all: t.snapshotAllPairs()})
 			return
 		}
 		t.catchUp()
 		if ps := t.findPair(nameOrID); ps != nil {
 			if !t.refreshReports(ps) && t.now < deadline {
-				q.sendResult(adminResult{err: errReportsPending})
+				call.sendResult(adminResult{err: errReportsPending})
 				return
 			}
-			q.sendResult(adminResult{all: []Live{t.snapshotPair(ps)}})
+			call.sendResult(adminResult{all: []Live{t.snapshotPair(ps)}})
 			return
 		}
 		if record, ok := t.Ledger.Pair(pair.ID(nameOrID)); ok {
-			q.sendResult(adminResult{all: []Live{{Record: record, Now: t.now}}})
+			call.sendResult(adminResult{all: []Live{{Record: record, Now: t.now}}})
 			return
 		}
-		q.sendResult(adminResult{err: t.unknownPairError(nameOrID)})
+		call.sendResult(adminResult{err: t.unknownPairError(nameOrID)})
 	})
 	return r.all, err
 }

@@ -48,12 +48,12 @@ type Heartbeat struct {
 
 // Said returns the i-th report with its pulse applied.
 func (hb *Heartbeat) Said(i int) pair.Report {
-	said := hb.Reports[i].Said
+	report := hb.Reports[i].Said
 	if hb.Pulses != nil {
 		p := hb.Pulses[i]
-		said.Promise, said.Engine.Position, said.Shown = p.Promise, p.Position, p.Shown
+		report.Promise, report.Engine.Position, report.Shown = p.Promise, p.Position, p.Shown
 	}
-	return said
+	return report
 }
 
 // ProgramOrder orders a host to run a program, once per campaign.
@@ -246,7 +246,7 @@ func (t *Term) removeSession(s *session) {
 
 // activateAgent makes the newest start the host's active agent, and reports whether the heartbeat comes from it. Of two
 // starts, the one whose session joined later is the newer.
-func (t *Term) activateAgent(h *host, b receivedHeartbeat) bool {
+func (t *Term) activateAgent(h *host, b *receivedHeartbeat) bool {
 	s := b.session
 	switch {
 	case h.agent.ID == s.agent.ID && h.agent.Start == s.agent.Start:

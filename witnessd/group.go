@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -188,4 +189,12 @@ func groupError(err error) error {
 	default:
 		return err
 	}
+}
+
+// elapsedSince returns the time since t, or a negative duration if t is zero.
+func elapsedSince(t time.Time) time.Duration {
+	if t.IsZero() {
+		return -1
+	}
+	return clock.Since(t)
 }

@@ -62,7 +62,7 @@ func (o *Options) setDefaults() {
 		o.Clock = clock.Boot[pair.Instant]
 	}
 	if o.Wall == nil {
-		o.Wall = wallClock
+		o.Wall = func() int64 { return clock.Now().UnixMilli() }
 	}
 	if o.DialAPI == nil {
 		o.DialAPI = func(ctx context.Context, address string) (net.Conn, error) {
@@ -311,4 +311,10 @@ func (n *Node) transferLeadership(ctx context.Context) {
 	if err := n.store.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, raftstore.ErrNotLeader) {
 		n.log.WarnContext(ctx, "leadership transfer failed", "error", err)
 	}
+}
+
+// startStopwatch returns a function that reports the time since this call.
+func startStopwatch() func() time.Duration {
+	start := clock.Now()
+	return func() time.Duration { return clock.Since(start) }
 }

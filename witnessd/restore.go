@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -59,7 +60,7 @@ func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logge
 	result, err := raftstore.Restore(raftstore.Restoration{
 		Dir: replacement.Staging(), Self: raftstore.Server{ID: c.Node, Address: c.Raft.Advertise},
 		Backup: backup, Machine: state, Logger: log, Insecure: c.Insecure,
-		Entry: func() ([]byte, error) { return restoreEntry(state, generation, time.UnixMilli(wallClock())) },
+		Entry: func() ([]byte, error) { return restoreEntry(state, generation, clock.Now()) },
 	})
 	if r, ok := result.(ledger.Result); ok && r.Refusal != nil {
 		err = r.Refusal

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -49,7 +50,7 @@ func New(o Options) (*Sender, error) {
 		}
 	}
 	if s.now == nil {
-		s.now = wallClock
+		s.now = clock.Now
 	}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
@@ -82,17 +83,5 @@ func (s *Sender) Run(ctx context.Context) {
 	}
 	for _, w := range t.workers {
 		parts.Go(func() { w.run(ctx) })
-	}
-}
-
-// sleep waits; false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -58,7 +59,7 @@ func (t *term) saveCursors(ctx context.Context) {
 				w.retrySave()
 			}
 		}
-		if !sleep(ctx, cursorSaveInterval) {
+		if clock.Sleep(ctx, cursorSaveInterval) != nil {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -60,7 +61,7 @@ func (w *worker) run(ctx context.Context) {
 // loadCursor returns the webhook's cursor. A new webhook starts at the end of the history, and commits that cursor
 // first so that the next leader cannot start later.
 func (w *worker) loadCursor(ctx context.Context) (uint64, bool) {
-	for ; ctx.Err() == nil; sleep(ctx, startRetryInterval) {
+	for canceled := ctx.Err(); canceled == nil; canceled = clock.Sleep(ctx, startRetryInterval) {
 		if w.ledger.Level() < 1 {
 			continue // not every node can read cursor entries yet
 		}
@@ -120,7 +121,7 @@ func (w *worker) deliverMessage(ctx context.Context, m message) bool {
 		w.metrics.failed.WithLabelValues(w.hook.Name).Inc()
 		delay := f.retryDelay(failures)
 		w.logFailure(ctx, m, f, failures, delay)
-		if !sleep(ctx, delay) {
+		if clock.Sleep(ctx, delay) != nil {
 			return false
 		}
 	}

@@ -1,5 +1,0 @@
-package webhook
-
-import "time"
-
-func wallClock() time.Time { return time.Now() }

@@ -25,8 +25,8 @@ func (w *world) told(call, words string) *witnessv1.Event {
 	return nil
 }
 
-// TestNoChangeWithoutARecord: whoever gives up in the middle of a change does not hide it, also after so many refusals that
-// no more of them are written down.
+// TestNoChangeWithoutARecord: whoever gives up in the middle of a change does not hide it, also after so many refusals
+// that no more of them are written down.
 func TestNoChangeWithoutARecord(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := secure(t)

@@ -120,8 +120,8 @@ func (b *backups) filePath(at time.Time) string {
 	return filepath.Join(b.config.Dir, b.filePrefix()+at.UTC().Format(backupTimeFormat)+backupSuffix)
 }
 
-// listBackups returns the times of this node's backups, oldest first, and removes those that a crash has left unfinished.
-// Other files in the directory are never touched.
+// listBackups returns the times of this node's backups, oldest first, and removes those that a crash has left
+// unfinished. Other files in the directory are never touched.
 func (b *backups) listBackups() ([]time.Time, error) {
 	entries, err := os.ReadDir(b.config.Dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -47,8 +47,8 @@ func (w *world) enroll(host string) (named [sha256.Size]byte, certificate *x509.
 	return parsed.Authority, certificate
 }
 
-// TestAuthorityReplaced: a node signs with the authority that its files hold, without a restart, and with the former one
-// while they hold none that fits.
+// TestAuthorityReplaced: a node signs with the authority that its files hold, without a restart, and with the former
+// one while they hold none that fits.
 func TestAuthorityReplaced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}

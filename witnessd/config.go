@@ -214,7 +214,8 @@ func (c Config) Validate() []string {
 		bad = append(bad, err.Error())
 	}
 	check(isListenAddress(c.Raft.Listen), "raft.listen (%q) must be host:port or :port", c.Raft.Listen)
-	check(isDialAddress(c.Raft.Advertise), "raft.advertise (%q) must be host:port as the other nodes dial it", c.Raft.Advertise)
+	check(isDialAddress(c.Raft.Advertise), "raft.advertise (%q) must be host:port as the other nodes dial it",
+		c.Raft.Advertise)
 	_, known := raftProfiles()[c.Raft.Profile]
 	check(known, "raft.profile (%q) must be local or wide", c.Raft.Profile)
 	check(isListenAddress(c.API.Listen), "api.listen (%q) must be host:port or :port", c.API.Listen)

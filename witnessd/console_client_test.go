@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestConsoleChanges drains a host and drills a pair from a browser's forms: what the console asks for is what a witness
-// takes.
+// TestConsoleChanges drains a host and drills a pair from a browser's forms: what the console asks for is what a
+// witness takes.
 func TestConsoleChanges(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

@@ -31,15 +31,15 @@ func (f Fencing) newRunner(log *slog.Logger) func(context.Context, pair.HostID, 
 			fmt.Sprintf("WITNESS_EPOCH=%d", p.Epoch))
 		cmd.WaitDelay = time.Second // child processes may keep the output pipe open
 		out, err := cmd.CombinedOutput()
-		said := strings.Join(strings.Fields(string(out[:min(len(out), maxFenceOutput)])), " ")
-		log.InfoContext(ctx, "fencing command output", "host", string(host), "procedure", p.ID, "output", said)
+		output := strings.Join(strings.Fields(string(out[:min(len(out), maxFenceOutput)])), " ")
+		log.InfoContext(ctx, "fencing command output", "host", string(host), "procedure", p.ID, "output", output)
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return fmt.Errorf("the fencing command timed out after %v: %s", f.Timeout, said)
+			return fmt.Errorf("the fencing command timed out after %v: %s", f.Timeout, output)
 		default:
-			return fmt.Errorf("the fencing command failed (%w): %s", err, said)
+			return fmt.Errorf("the fencing command failed (%w): %s", err, output)
 		}
 	}
 }

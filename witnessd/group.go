@@ -44,13 +44,13 @@ func (g group) Status() rpc.Status {
 	if st.Role != raftstore.Leader {
 		s.LeaderHeard = elapsedSince(st.LastContact)
 	}
-	heard := make(map[string]raftstore.Peer)
+	peers := make(map[string]raftstore.Peer)
 	for _, p := range st.Peers {
-		heard[p.ID] = p
+		peers[p.ID] = p
 	}
 	for _, m := range g.store.Servers() {
 		member := rpc.Member{ID: m.ID, RaftAddress: m.Address, Voter: !m.Nonvoter, Heard: -1}
-		if p, ok := heard[m.ID]; ok && st.Role == raftstore.Leader {
+		if p, ok := peers[m.ID]; ok && st.Role == raftstore.Leader {
 			member.Heard = elapsedSince(p.Heard)
 		}
 		s.Members = append(s.Members, member)

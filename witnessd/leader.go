@@ -96,23 +96,23 @@ const (
 	levelWarnEvery = 1000
 )
 
-// raiseFormatLevel enables this release's log entries once every node supports them; an older node would stop at such an
-// entry. After the new level is committed, nodes are not checked again.
+// raiseFormatLevel enables this release's log entries once every node supports them; an older node would stop at such
+// an entry. After the new level is committed, nodes are not checked again.
 func (n *Node) raiseFormatLevel(ctx context.Context) {
-	for asked := 1; n.ledger.Level() < ledger.Level; asked++ {
-		silent := n.rpc.NotReading(ctx, ledger.Level)
+	for checks := 1; n.ledger.Level() < ledger.Level; checks++ {
+		outdated := n.rpc.NotReading(ctx, ledger.Level)
 		switch {
 		case ctx.Err() != nil:
 			return
-		case len(silent) == 0:
+		case len(outdated) == 0:
 			if _, err := n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level)); err == nil {
 				n.log.InfoContext(ctx, "Raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
-		case asked%levelWarnEvery == levelWarnAfter:
+		case checks%levelWarnEvery == levelWarnAfter:
 			n.log.WarnContext(ctx, "some features are disabled until every node is up and runs this release: start or "+
 				"upgrade the listed nodes, or remove them with witnessctl node remove",
-				"nodes", strings.Join(silent, ", "), "missing", strings.Join(disabledFeatures(n.ledger.Level()), ", "))
+				"nodes", strings.Join(outdated, ", "), "missing", strings.Join(disabledFeatures(n.ledger.Level()), ", "))
 		}
 		select {
 		case <-ctx.Done():

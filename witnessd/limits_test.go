@@ -146,7 +146,8 @@ func TestSessionsOfOneHost(t *testing.T) {
 	})
 }
 
-// TestEnrolmentRate: of many hosts that enroll at one moment the last are told to come again, and their tokens still work.
+// TestEnrolmentRate: of many hosts that enroll at one moment the last are told to come again, and their tokens still
+// work.
 func TestEnrolmentRate(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := secure(t)

@@ -194,8 +194,8 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	n.rpc = rpc.New(rpc.Options{
 		Node: n.config.Node, Version: o.Version, Place: n.config.Place.Texts(), Leading: n.currentTerm,
 		Group: group{n}, Ledger: n.ledger,
-		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs, TurnedAway: recorder.TurnedAway,
-		Wall: o.Wall, Uptime: startStopwatch(), Log: n.log,
+		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs,
+		TurnedAway: recorder.TurnedAway, Wall: o.Wall, Uptime: startStopwatch(), Log: n.log,
 	})
 	if n.console, err = n.newConsole(o); err != nil {
 		return errors.Join(err, n.store.Close())

@@ -115,8 +115,8 @@ func TestLinkedDataDir(t *testing.T) {
 	}
 }
 
-// TestDocumentedSecret: the command of the documents for a webhook's key makes a file with which a node starts, also under
-// a umask that leaves files open, and the one for the next key adds to it.
+// TestDocumentedSecret: the command of the documents for a webhook's key makes a file with which a node starts, also
+// under a umask that leaves files open, and the one for the next key adds to it.
 func TestDocumentedSecret(t *testing.T) {
 	who, err := user.Current()
 	if err != nil {

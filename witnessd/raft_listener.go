@@ -23,8 +23,8 @@ const (
 	maxConnsPerNode = 32
 )
 
-// raftListener adds mutual TLS to Raft's connections. Both sides must be nodes of this witness, and a dialed node must be
-// the member at that address, if one is known.
+// raftListener adds mutual TLS to Raft's connections. Both sides must be nodes of this witness, and a dialed node must
+// be the member at that address, if one is known.
 //
 // Raft allocates 256 KiB for each accepted connection before it reads anything, so only authenticated connections
 // are passed on.
@@ -36,14 +36,16 @@ type raftListener struct {
 }
 
 func newRaftListener(l raftstore.StreamLayer, n *Node, countRejection func(string)) *raftListener {
-	return &raftListener{dial: l.Dial, identity: n.identity, nodeAt: n.nodeAt, Listener: admission.Listen(l, admission.Options{
+	authenticated := admission.Listen(l, admission.Options{
 		Identity: n.identity, Accept: identity.Only(identity.Node), Log: n.log,
 		Turned: func(string) { countRejection(metrics.RejectedRaft) },
 		Limits: admission.Limits{
-			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes,
+			Shake: handshakeTimeout, Chance: handshakeEvictionDelay,
+			ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes,
 			OpenOf: func(identity.Identity) int { return maxConnsPerNode },
 		},
-	})}
+	})
+	return &raftListener{Listener: authenticated, dial: l.Dial, identity: n.identity, nodeAt: n.nodeAt}
 }
 
 // Dial connects to the node at an address.

@@ -132,7 +132,8 @@ func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 		return len(members) == 1 && members[0].ID == n.config.Node
 	}
 	for n.ledger.Generation() > 0 && alone() && len(n.ledger.Nodes()) > 1 {
-		answers, _ := probe.queryNodes(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.configuredNodes())) // retried
+		// Nodes that fail are probed again in the next round.
+		answers, _ := probe.queryNodes(ctx, n.config.Node, slices.Concat(n.ledger.Nodes(), n.config.configuredNodes()))
 		for _, other := range answers {
 			if !mustYield(n.config.Node, uptime(), other) {
 				continue

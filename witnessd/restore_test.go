@@ -66,8 +66,8 @@ func restored(t *testing.T, c witnessd.Config) {
 	}
 }
 
-// TestRestoredAmongOldNodes: the others were started on their old directories. They do not take the restored node in, and
-// it does not take them in and says why.
+// TestRestoredAmongOldNodes: the others were started on their old directories. They do not take the restored node in,
+// and it does not take them in and says why.
 func TestRestoredAmongOldNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

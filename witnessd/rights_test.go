@@ -101,8 +101,8 @@ func newKey(t *testing.T) crypto.Signer {
 	return key
 }
 
-// TestGuessedTokens: whoever guesses tokens writes nothing into the history, and keeps no honest host from enrolling. He
-// is counted each time, and the leader's log says where he is, but is not filled by him.
+// TestGuessedTokens: whoever guesses tokens writes nothing into the history, and keeps no honest host from enrolling.
+// He is counted each time, and the leader's log says where he is, but is not filled by him.
 func TestGuessedTokens(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
@@ -192,8 +192,8 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
-// TestRefusalsAreBounded: a user who is refused again and again does not push everything else out of the history. What is
-// not in it is counted, and the log names the user.
+// TestRefusalsAreBounded: a user who is refused again and again does not push everything else out of the history. What
+// is not in it is counted, and the log names the user.
 func TestRefusalsAreBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}

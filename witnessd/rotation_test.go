@@ -44,8 +44,8 @@ func (w *world) certificate(id string) string {
 }
 
 // TestRotation replaces the nodes' certificates, then the authority and everybody's certificates, as docs/security.md
-// says, while agents with certificates of their own hold leases, one of them through a follower. No lease is lost, and new
-// certificates alone end no session.
+// says, while agents with certificates of their own hold leases, one of them through a follower. No lease is lost, and
+// new certificates alone end no session.
 func TestRotation(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		p := newParties(t, "house")

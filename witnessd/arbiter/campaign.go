@@ -31,7 +31,8 @@ func (t *Term) advanceCampaigns() {
 			delete(t.campaigns.watches, c.ID)
 			continue
 		}
-		t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now+campaignInterval+campaignStepDelay*pair.Instant(len(c.Steps)))
+		t.campaigns.nextCheck = min(t.campaigns.nextCheck,
+			t.now+campaignInterval+campaignStepDelay*pair.Instant(len(c.Steps)))
 		if t.campaigns.proposed[c.ID] {
 			continue
 		}

@@ -26,7 +26,8 @@ func (c *leader) campaign() campaign.Campaign {
 	return all[0]
 }
 
-// TestProgramIsOrderedOnce: the mirror's host is told to run a program until it says that it has, also by the next leader.
+// TestProgramIsOrderedOnce: the mirror's host is told to run a program until it says that it has, also by the next
+// leader.
 func TestProgramIsOrderedOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, a, b := formed(t)

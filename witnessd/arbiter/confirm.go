@@ -60,8 +60,8 @@ func (t *Term) awaitConfirmation(q *pendingRequest) {
 	t.oldestMark = min(t.oldestMark, q.mark)
 }
 
-// expediteConfirmation starts a confirmation round for urgent requests instead of waiting for Raft's next heartbeat. Only one
-// such round is in flight, so under load each serves many requests.
+// expediteConfirmation starts a confirmation round for urgent requests instead of waiting for Raft's next heartbeat.
+// Only one such round is in flight, so under load each serves many requests.
 func (t *Term) expediteConfirmation(confirmed uint64) {
 	if t.urgentMark > confirmed && t.hurriedMark <= confirmed {
 		t.hurriedMark = t.urgentMark
@@ -137,7 +137,8 @@ func (t *Term) answerHeartbeat(q *pendingRequest) {
 		})
 		report := &ps.watch.Seen[ps.memberIndex(host)].Report
 		a.Pairs = append(a.Pairs, PairAnswer{
-			Record: ps.record, Lease: decision.Lease, Refused: decision.Refused, Mute: decision.Mute, Released: ps.watch.Released,
+			Record: ps.record, Lease: decision.Lease, Refused: decision.Refused, Mute: decision.Mute,
+			Released:      ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,

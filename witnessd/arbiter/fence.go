@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The command
-// cuts the primary's host off from the clients of all its pairs.
+// fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The
+// command cuts the primary's host off from the clients of all its pairs.
 func (t *Term) fenceDenialReason(ps *pairState, limits []string) string {
 	host := ps.record.Primary
 	for _, other := range t.ensureHost(host).pairs {

@@ -77,8 +77,8 @@ func (s *session) needsLease() bool {
 // quotaTime is the term's clock in the form that a rate.Limiter takes.
 func (t *Term) quotaTime() time.Time { return time.Unix(0, int64(t.now)) }
 
-// applyReport passes an agent's report to its pair. If the agent has used up its change quota, the requested changes are
-// stripped and the agent repeats them later. A request to expose always passes, because clients wait for it (rule
+// applyReport passes an agent's report to its pair. If the agent has used up its change quota, the requested changes
+// are stripped and the agent repeats them later. A request to expose always passes, because clients wait for it (rule
 // R8).
 func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
 	quota := ps.changeQuotas[ps.memberIndex(report.Host)]

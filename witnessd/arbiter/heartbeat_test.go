@@ -154,8 +154,8 @@ func TestFloodCostsItsSender(t *testing.T) {
 	})
 }
 
-// TestOvertakenRequest is rule R2 for a heartbeat that takes the place of another: it is answered only after an exchange
-// that was begun after its own receipt, and the answer is to it.
+// TestOvertakenRequest is rule R2 for a heartbeat that takes the place of another: it is answered only after an
+// exchange that was begun after its own receipt, and the answer is to it.
 func TestOvertakenRequest(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, a, _ := formed(t)

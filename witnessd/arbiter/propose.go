@@ -7,7 +7,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// proposalOutcome is the result of Log.Propose. The applied change itself arrives through the ledger watch, in log order.
+// proposalOutcome is the result of Log.Propose. The applied change itself arrives through the ledger watch, in log
+// order.
 type proposalOutcome struct {
 	pair     pair.ID
 	campaign string // set instead of pair for a campaign's entry

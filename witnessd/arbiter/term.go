@@ -29,8 +29,8 @@ const (
 	maxAdminCalls = 10_000
 	// batchSize is how many queue items one loop iteration handles.
 	batchSize = 256
-	// unknownOutcomeTimeout is how long a term may continue with a change whose outcome is unknown. Raft ends a term when it
-	// loses track of an entry, so only a serious fault reaches this limit.
+	// unknownOutcomeTimeout is how long a term may continue with a change whose outcome is unknown. Raft ends a term when
+	// it loses track of an entry, so only a serious fault reaches this limit.
 	unknownOutcomeTimeout = pair.Instant(5 * time.Second)
 )
 

@@ -28,7 +28,8 @@ func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 	return admission.Listen(l, admission.Options{
 		Identity: s.node.Identity, Protocols: []string{identity.HTTP2}, Turned: s.node.CountRejection, Log: s.node.Log,
 		Limits: admission.Limits{
-			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes, Strangers: maxAnonymousConns,
+			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress,
+			Shakes: maxHandshakes, Strangers: maxAnonymousConns,
 			OpenOf: func(who identity.Identity) int { return limitsFor(who.Kind).conns },
 		},
 	})

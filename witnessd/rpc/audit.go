@@ -137,7 +137,8 @@ func (s *Server) shouldAuditRefusal(ctx context.Context, r right, err error) boo
 func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcome string) ledger.Audit {
 	c := backend.CallerOf(ctx)
 	m := ledger.Audit{At: s.node.Wall(), By: auditName(c, a.req), Asked: ledger.Asked{
-		Call: backend.MethodName(a.method), From: limits.Truncate(c.Address, limits.IDBytes), Request: requestJSON(a.req, answer),
+		Call: backend.MethodName(a.method), From: limits.Truncate(c.Address, limits.IDBytes),
+		Request: requestJSON(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
 	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
@@ -149,15 +150,15 @@ func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcom
 
 // auditName returns the caller's name for the history. Without authentication it is the name given in the request.
 func auditName(c backend.Caller, req any) string {
-	said := ""
+	claimed := ""
 	if m, ok := req.(interface{ GetBy() string }); ok {
-		said = m.GetBy()
+		claimed = m.GetBy()
 	}
 	switch {
-	case !c.Authenticated && said == "":
+	case !c.Authenticated && claimed == "":
 		return "somebody, not proved"
 	case !c.Authenticated:
-		return limits.Truncate(said, limits.IDBytes) + ", not proved"
+		return limits.Truncate(claimed, limits.IDBytes) + ", not proved"
 	}
 	if m, ok := req.(*witnessv1.EnrollRequest); ok {
 		token, _ := identity.ParseToken(m.GetToken()) // only calls with a valid token are recorded
@@ -220,8 +221,8 @@ func requestJSON(req, answer any) string {
 // isSecretField reports whether a request field must be left out of audit records.
 func isSecretField(name string) bool { return strings.Contains(name, "token") || name == "request" }
 
-// createdCredential identifies the revocable credential in a response: a certificate by its serial number, a token by its
-// id.
+// createdCredential identifies the revocable credential in a response: a certificate by its serial number, a token by
+// its id.
 func createdCredential(answer any) (what, id string) {
 	switch m := answer.(type) {
 	case interface{ GetSerial() string }:

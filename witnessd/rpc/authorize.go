@@ -77,11 +77,11 @@ func (s *Server) identifyCaller(ctx context.Context) (backend.Caller, *pair.Refu
 		return c, nil
 	}
 	// With --insecure nothing is verified, so the forwarded address is accepted from any peer.
-	if told := metadata.ValueFromIncomingContext(ctx, callerAddress); len(told) == 1 {
-		c.Address = told[0]
+	if values := metadata.ValueFromIncomingContext(ctx, callerAddress); len(values) == 1 {
+		c.Address = values[0]
 	}
-	told := metadata.ValueFromIncomingContext(ctx, callerIdentity)
-	if !c.Authenticated || len(told) == 0 {
+	values := metadata.ValueFromIncomingContext(ctx, callerIdentity)
+	if !c.Authenticated || len(values) == 0 {
 		return c, nil
 	}
 	if !s.node.IsMember(c.Identity.Name) {
@@ -89,11 +89,11 @@ func (s *Server) identifyCaller(ctx context.Context) (backend.Caller, *pair.Refu
 			c.Identity)
 	}
 	c.Cert = nil
-	if told[0] == anonymousCaller {
+	if values[0] == anonymousCaller {
 		c.Identity, c.Forwarded = identity.Identity{}, true
 		return c, nil
 	}
-	u, err := url.Parse(told[0])
+	u, err := url.Parse(values[0])
 	if err != nil {
 		return c, apierr.BadRequest("", "identity of the caller: %v", err)
 	}
@@ -118,7 +118,8 @@ func (s *Server) authorizeCall(ctx context.Context, method string) (context.Cont
 	case s.node.Identity == nil:
 		return backend.WithCaller(ctx, c), nil
 	case !known:
-		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, backend.MethodName(method)+" is not permitted for any caller"), "")
+		return nil, s.node.Refuse(s.node.Deny(ctx, c, method,
+			backend.MethodName(method)+" is not permitted for any caller"), "")
 	case c.CertExpired(s.node.Wall):
 		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, expiryMessage(c)), "")
 	}
@@ -128,15 +129,15 @@ func (s *Server) authorizeCall(ctx context.Context, method string) (context.Cont
 	return backend.WithCaller(ctx, c), nil
 }
 
-// acquireCallSlot enforces the limit on a user's concurrent calls, on the node that the user called. Every stream adds load
-// on the leader.
+// acquireCallSlot enforces the limit on a user's concurrent calls, on the node that the user called. Every stream adds
+// load on the leader.
 func (s *Server) acquireCallSlot(ctx context.Context) error {
 	c := backend.CallerOf(ctx)
 	if c.Identity.Kind != identity.User || c.Forwarded || s.calls.Acquire(c.LimitKey(), maxCallsPerUser) {
 		return nil
 	}
-	return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonTooManyCalls, Do: "close some of them, or share one watch between " +
-		"clients",
+	return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonTooManyCalls,
+		Do:     "close some of them, or share one watch between clients",
 		Detail: fmt.Sprintf("%v has %d calls in progress on this node", c.Identity, maxCallsPerUser)}, "")
 }
 
@@ -179,9 +180,9 @@ func setByField(c backend.Caller, m proto.Message) {
 	if field == nil || field.Kind() != protoreflect.StringKind {
 		return
 	}
-	name, said := c.Identity.Name, m.ProtoReflect().Get(field).String()
-	if said != "" && said != name {
-		name += " for " + said
+	name, claimed := c.Identity.Name, m.ProtoReflect().Get(field).String()
+	if claimed != "" && claimed != name {
+		name += " for " + claimed
 	}
 	m.ProtoReflect().Set(field, protoreflect.ValueOfString(limits.Truncate(name, limits.TextBytes)))
 }
@@ -200,7 +201,8 @@ func (s *Server) authorizePair(ctx context.Context, method string, req any) erro
 	if record, ok := s.node.FindRecord(named.GetPair()); ok && s.node.CanAccess(c, record.ID) {
 		return nil
 	}
-	_ = s.node.Deny(ctx, c, method, "no pair "+limits.Truncate(named.GetPair(), limits.IDBytes)+" with the labels of "+c.Identity.String())
+	_ = s.node.Deny(ctx, c, method,
+		"no pair "+limits.Truncate(named.GetPair(), limits.IDBytes)+" with the labels of "+c.Identity.String())
 	// Report the pair as unknown, so that guessing names reveals nothing.
 	return s.node.ToStatus(arbiter.ErrUnknownPair, named.GetPair())
 }
@@ -217,7 +219,8 @@ func (s *Server) authorizeStream(
 		return err
 	}
 	defer s.releaseCallSlot(ctx)
-	return handler(srv, &authorizedStream{ServerStream: ss, ctx: ctx, caller: backend.CallerOf(ctx), server: s, method: info.FullMethod})
+	return handler(srv, &authorizedStream{ServerStream: ss, ctx: ctx, caller: backend.CallerOf(ctx), server: s,
+		method: info.FullMethod})
 }
 
 type authorizedStream struct {
@@ -244,7 +247,8 @@ func (a *authorizedStream) SendMsg(m any) error {
 func (s *Server) checkRenewalKey(ctx context.Context, req *witnessv1.RenewRequest) error {
 	c := backend.CallerOf(ctx)
 	if len(req.GetRequest()) > limits.CertRequestBytes {
-		return s.node.Refuse(apierr.BadRequest("", "the certificate request is too large (%d bytes)", len(req.GetRequest())), "")
+		return s.node.Refuse(apierr.BadRequest("", "the certificate request is too large (%d bytes)",
+			len(req.GetRequest())), "")
 	}
 	if c.Cert == nil {
 		return nil // the forwarding node has checked
@@ -255,7 +259,8 @@ func (s *Server) checkRenewalKey(ctx context.Context, req *witnessv1.RenewReques
 	}
 	asked, err := x509.ParseCertificateRequest(block.Bytes) // the signer verifies possession of the key
 	if err != nil || !bytes.Equal(asked.RawSubjectPublicKeyInfo, c.Cert.RawSubjectPublicKeyInfo) {
-		bad := apierr.BadRequest("enroll again for a new key", "the certificate request is not for the current key of %v", c.Identity)
+		bad := apierr.BadRequest("enroll again for a new key", "the certificate request is not for the current key of %v",
+			c.Identity)
 		s.node.LogRefusal(ctx, c, witnessv1.EnrollService_Renew_FullMethodName, bad.Error())
 		return s.node.Refuse(bad, "")
 	}

@@ -96,8 +96,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// TestLimitsAreCounted: whoever meets a limit is counted once, by the node that refuses, also if another node passes the
-// refusal on. Only listed reasons are counted: the metric shows them from the start.
+// TestLimitsAreCounted: whoever meets a limit is counted once, by the node that refuses, also if another node passes
+// the refusal on. Only listed reasons are counted: the metric shows them from the start.
 func TestLimitsAreCounted(t *testing.T) {
 	for reason, want := range map[pair.Reason]string{
 		"TOO_MANY_SESSIONS": "sessions", "HOST_CLAIMED": "sessions", "TOO_MANY_HEARTBEATS": "heartbeats",

@@ -85,7 +85,8 @@ func (s *Server) forwardUnary(
 		answer = out
 		return conn.Invoke(ctx, info.FullMethod, req, out)
 	})
-	if err != nil && info.FullMethod == witnessv1.WitnessService_GetStatus_FullMethodName && apierr.NeverReachedLeader(err) {
+	if err != nil && info.FullMethod == witnessv1.WitnessService_GetStatus_FullMethodName &&
+		apierr.NeverReachedLeader(err) {
 		return handler(ctx, req) // the status matters most when there is no leader
 	}
 	if err != nil {
@@ -96,7 +97,9 @@ func (s *Server) forwardUnary(
 
 // forwardStream is the forwarding interceptor for server streams. If the leader is lost, the call restarts on the next
 // leader while the caller's stream stays open.
-func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (s *Server) forwardStream(
+	srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	if info.IsClientStream {
 		return handler(srv, ss)
 	}
@@ -114,22 +117,23 @@ func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	ctx, cancel := s.untilStop(ss.Context())
 	defer cancel()
 	// A snapshot is a single file, which another leader cannot continue.
-	whole := func(err error) error {
+	failIfPartial := func(err error) error {
 		if replay.sent > 0 && info.FullMethod == witnessv1.WitnessService_Snapshot_FullMethodName &&
 			(apierr.NeverReachedLeader(err) || status.Code(err) == codes.Unavailable) {
-			return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonStreamCut, Detail: "the leader was lost", Do: "take the backup again"}, "")
+			return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonStreamCut, Detail: "the leader was lost",
+				Do: "take the backup again"}, "")
 		}
 		return err
 	}
 	for {
 		sent := replay.sent
 		err := s.runOnLeader(ctx, info.FullMethod, func() error {
-			err := whole(handler(srv, replay))
+			err := failIfPartial(handler(srv, replay))
 			_, a := s.startAudit(ctx, info.FullMethod, req)
 			s.finishAudit(ctx, a, nil, err)
 			return err
 		}, func(ctx context.Context, conn *grpc.ClientConn) error {
-			return whole(proxyStream(ctx, conn, info.FullMethod, replay))
+			return failIfPartial(proxyStream(ctx, conn, info.FullMethod, replay))
 		})
 		select {
 		case <-s.node.Stopping:
@@ -146,7 +150,7 @@ func (s *Server) forwardStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 // runOnLeader serves a call locally if this node leads, and remotely otherwise. It waits briefly for a leader, and
 // retries calls that are known not to have reached one.
 func (s *Server) runOnLeader(
-	ctx context.Context, method string, here func() error, there func(context.Context, *grpc.ClientConn) error,
+	ctx context.Context, method string, local func() error, remote func(context.Context, *grpc.ClientConn) error,
 ) error {
 	giveUp := time.NewTimer(limits.LeaderWaitTimeout)
 	defer giveUp.Stop()
@@ -161,11 +165,11 @@ func (s *Server) runOnLeader(
 			Do: "try again; if this persists, see witnessctl status"}, "")
 		switch leader := s.node.Group.Leader(); {
 		case term != nil:
-			err = here()
+			err = local()
 		case isForwarded(ctx):
 			return s.node.ToStatus(arbiter.ErrNotLeading, "")
 		case leader != "" && leader != s.node.NodeID:
-			err = s.callLeader(ctx, leader, method, there)
+			err = s.callLeader(ctx, leader, method, remote)
 		}
 		if err == nil || !apierr.NeverReachedLeader(err) || isForwarded(ctx) {
 			return err
@@ -186,14 +190,15 @@ func (s *Server) runOnLeader(
 // callLeader makes a call on the leader. A transport error becomes NO_LEADER if a retry is safe, and OUTCOME_UNKNOWN
 // otherwise.
 func (s *Server) callLeader(
-	ctx context.Context, leader, method string, there func(context.Context, *grpc.ClientConn) error,
+	ctx context.Context, leader, method string, remote func(context.Context, *grpc.ClientConn) error,
 ) error {
 	conn, err := s.node.Peers.WaitReady(ctx, leader)
 	if err != nil {
 		return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
 			Detail: "the leader " + leader + " cannot be reached from node " + s.node.NodeID, Do: "try another node"}, "")
 	}
-	err = there(metadata.AppendToOutgoingContext(ctx, append(callerMetadata(backend.CallerOf(ctx)), forwardedByKey, s.node.NodeID)...), conn)
+	forwarded := append(callerMetadata(backend.CallerOf(ctx)), forwardedByKey, s.node.NodeID)
+	err = remote(metadata.AppendToOutgoingContext(ctx, forwarded...), conn)
 	switch {
 	case err == nil, apierr.ReasonOf(err) != "", ctx.Err() != nil, status.Code(err) != codes.Unavailable:
 		return err

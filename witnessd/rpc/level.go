@@ -28,24 +28,24 @@ func (s *Server) NotReading(ctx context.Context, level uint32) []string {
 	ctx, cancel := context.WithTimeout(ctx, limits.LeaderWaitTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var silent []string
-	var asked sync.WaitGroup
+	var unsupported []string
+	var wg sync.WaitGroup
 	for _, m := range s.node.Group.Status().Members {
 		if m.ID == s.node.NodeID {
 			continue
 		}
-		asked.Go(func() {
+		wg.Go(func() {
 			if s.readsLevel(ctx, m.ID, level) {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			silent = append(silent, m.ID)
+			unsupported = append(unsupported, m.ID)
 		})
 	}
-	asked.Wait()
-	slices.Sort(silent)
-	return silent
+	wg.Wait()
+	slices.Sort(unsupported)
+	return unsupported
 }
 
 func (s *Server) readsLevel(ctx context.Context, node string, level uint32) bool {
@@ -53,6 +53,6 @@ func (s *Server) readsLevel(ctx context.Context, node string, level uint32) bool
 	if err != nil {
 		return false
 	}
-	said, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: levelService(level)})
-	return err == nil && said.GetStatus() == healthv1.HealthCheckResponse_SERVING
+	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: levelService(level)})
+	return err == nil && response.GetStatus() == healthv1.HealthCheckResponse_SERVING
 }

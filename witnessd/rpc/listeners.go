@@ -74,14 +74,16 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 
 // keepaliveParams returns the settings that close dead and idle connections.
 func keepaliveParams() keepalive.ServerParameters {
-	return keepalive.ServerParameters{Time: limits.KeepaliveInterval, Timeout: limits.KeepaliveInterval / 2, MaxConnectionIdle: idleTimeout}
+	return keepalive.ServerParameters{Time: limits.KeepaliveInterval, Timeout: limits.KeepaliveInterval / 2,
+		MaxConnectionIdle: idleTimeout}
 }
 
 // oversizeCounter counts the calls that gRPC itself rejects because a message is too large.
 type oversizeCounter struct{ count func(why string) }
 
 func (t oversizeCounter) HandleRPC(_ context.Context, s stats.RPCStats) {
-	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted && apierr.ReasonOf(end.Error) == "" {
+	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted &&
+		apierr.ReasonOf(end.Error) == "" {
 		t.count(admission.Message)
 	}
 }

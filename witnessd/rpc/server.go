@@ -80,7 +80,8 @@ func New(o Options) *Server {
 	s.servers = map[identity.Kind]*peerServer{}
 	if s.node.Identity == nil {
 		s.servers[""] = &peerServer{Server: s.newServer(grpc.Creds(insecure.NewCredentials()),
-			grpc.MaxRecvMsgSize(limits.MessageBytes), grpc.MaxConcurrentStreams(limits.MaxStreams), grpc.KeepaliveParams(keepaliveParams()))}
+			grpc.MaxRecvMsgSize(limits.MessageBytes), grpc.MaxConcurrentStreams(limits.MaxStreams),
+			grpc.KeepaliveParams(keepaliveParams()))}
 	} else {
 		for _, kind := range []identity.Kind{"", identity.Node, identity.Host, identity.User} {
 			s.servers[kind] = s.newPeerServer(kind)
@@ -97,7 +98,8 @@ func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StatsHandler(oversizeCounter{s.node.CountRejection}),
 		grpc.ConnectionTimeout(prefaceTimeout),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: limits.KeepaliveInterval / 4, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: limits.KeepaliveInterval / 4,
+			PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true), // the handlers' resources are closed after Stop
 		grpc.ChainUnaryInterceptor(s.authorizeUnary, s.forwardUnary),
 		grpc.ChainStreamInterceptor(s.authorizeStream, s.forwardStream),

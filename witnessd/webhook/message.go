@@ -48,7 +48,8 @@ type eventData struct {
 // Missed is the type of the message that reports events pruned from the history before delivery.
 const Missed = "missed"
 
-// missedData is the sequence range of missed events. It covers all pairs and kinds, regardless of the webhook's filters.
+// missedData is the sequence range of missed events. It covers all pairs and kinds, regardless of the webhook's
+// filters.
 type missedData struct {
 	Webhook string `json:"webhook"`
 	Count   string `json:"count"`
@@ -56,8 +57,8 @@ type missedData struct {
 	Last    string `json:"last_sequence"`
 }
 
-// newEventMessage builds an event's message. The id is the same on every node and attempt. It includes the event's time,
-// because sequence numbers are reused after a restore.
+// newEventMessage builds an event's message. The id is the same on every node and attempt. It includes the event's
+// time, because sequence numbers are reused after a restore.
 func newEventMessage(e ledger.Event) message {
 	f := e.Fact
 	return newMessage(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, eventData{

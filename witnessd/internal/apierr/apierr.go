@@ -79,8 +79,8 @@ func GRPCCode(reason pair.Reason) codes.Code {
 		return codes.Unauthenticated
 	case ReasonPermissionDenied:
 		return codes.PermissionDenied
-	case arbiter.ReasonTooManySessions, ReasonTooManyPairs, ReasonTooManyHeartbeats, ReasonTooManyCalls, ReasonTooManyEnrollments,
-		ledger.ReasonTooManyTokens:
+	case arbiter.ReasonTooManySessions, ReasonTooManyPairs, ReasonTooManyHeartbeats, ReasonTooManyCalls,
+		ReasonTooManyEnrollments, ledger.ReasonTooManyTokens:
 		return codes.ResourceExhausted
 	case ReasonNoLeader, ReasonNotLeader, ReasonBusy, ReasonStopping:
 		return codes.Unavailable

@@ -22,8 +22,8 @@ const (
 func RejectionLabels() []string {
 	return []string{
 		admission.Handshakes, admission.Connections, admission.FailedHandshake, admission.Pings, admission.Calls,
-		admission.Message, RejectedRight, rejectedRequest, rejectedSessions, RejectedHeartbeats, RejectedPairs, rejectedEnrollment,
-		RejectedRefusals,
+		admission.Message, RejectedRight, rejectedRequest, rejectedSessions, RejectedHeartbeats, RejectedPairs,
+		rejectedEnrollment, RejectedRefusals,
 	}
 }
 

@@ -45,8 +45,8 @@ func TestQuotaWaits(t *testing.T) {
 	}
 }
 
-// TestQuotaForgets: strangers with ever new addresses take no more than so much memory, and whoever has used his up does
-// not get a new one that way while there is another to forget.
+// TestQuotaForgets: strangers with ever new addresses take no more than so much memory, and whoever has used his up
+// does not get a new one that way while there is another to forget.
 func TestQuotaForgets(t *testing.T) {
 	q := Quota{Rate: Rate{Burst: 1, PerSecond: 1}}
 	for i := range 3 * maxQuotas {

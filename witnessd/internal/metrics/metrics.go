@@ -81,8 +81,8 @@ func New() *Recorder {
 	}
 	m.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witnessd_turned_away_total",
-		Help: "Connections and calls that this node rejected " +
-			"or delayed, by reason (" + strings.Join(rpc.TurnedAway(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
+		Help: "Connections and calls that this node rejected or delayed, by reason (" +
+			strings.Join(rpc.TurnedAway(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
 	}, []string{"reason"})
 	// Create all series at zero, or rate() would miss their first increment.
 	m.taken = m.heartbeats.WithLabelValues("taken")

@@ -23,8 +23,8 @@ const (
 	NodePrefix = "node="
 )
 
-// SelectMachines resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's place
-// by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
+// SelectMachines resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's
+// place by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
 func SelectMachines(
 	selectors []string, all []arbiter.Live, nodes map[string][]string,
 ) (map[string]bool, *pair.Refusal) {
@@ -53,7 +53,8 @@ func SelectMachines(
 	}
 	found := map[string]bool{}
 	for _, where := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
-		rarest := slices.MinFunc(strings.Split(where, "/"), func(a, b string) int { return len(machines[a]) - len(machines[b]) })
+		rarest := slices.MinFunc(strings.Split(where, "/"),
+			func(a, b string) int { return len(machines[a]) - len(machines[b]) })
 		sites, some := map[string]bool{}, false
 		for _, name := range machines[rarest] {
 			if p := places[name]; p.In(where) {
@@ -84,5 +85,6 @@ func unknownPlace(where string, known []string) *pair.Refusal {
 	if more := len(known) - maxListedNames; more > 0 {
 		do += fmt.Sprintf(" and %d more", more)
 	}
-	return apierr.BadRequest(do, "no paired host or node matches %s", limits.Truncate(limits.OneLine(where), limits.IDBytes))
+	return apierr.BadRequest(do, "no paired host or node matches %s",
+		limits.Truncate(limits.OneLine(where), limits.IDBytes))
 }

@@ -79,7 +79,9 @@ func (s *Service) addArrivals(ctx context.Context, p *witnessv1.Pair) *witnessv1
 	return p
 }
 
-func (s *Service) describeArrival(ctx context.Context, p *witnessv1.Pair, host string, a *knownHost) *witnessv1.Arrival {
+func (s *Service) describeArrival(
+	ctx context.Context, p *witnessv1.Pair, host string, a *knownHost,
+) *witnessv1.Arrival {
 	if a == nil {
 		again := "witnessctl pair remove " + p.GetName() + ", and create it again"
 		if p.GetStage() != witnessv1.Stage_STAGE_FORMING {

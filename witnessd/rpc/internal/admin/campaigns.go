@@ -160,7 +160,9 @@ func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campa
 }
 
 // planCampaign returns the campaign that an order would start, and the pairs that it was planned on.
-func (s *Service) planCampaign(ctx context.Context, m *witnessv1.CampaignOrder) (campaign.Campaign, []arbiter.Live, error) {
+func (s *Service) planCampaign(
+	ctx context.Context, m *witnessv1.CampaignOrder,
+) (campaign.Campaign, []arbiter.Live, error) {
 	if bad := apierr.RequireSupport(s.Ledger.Drills(), "campaigns"); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}

@@ -25,8 +25,8 @@ func (s *Service) ExplainDrill(
 	}
 	away, home := pair.DrillEstimate(live.Record, live.Watch, pair.Degree(req.GetDegree()))
 	m := &witnessv1.ExplainDrillResponse{
-		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(s.drillVerdict(ctx, live)), Away: durationpb.New(away),
-		Home: durationpb.New(home),
+		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(s.drillVerdict(ctx, live)),
+		Away: durationpb.New(away), Home: durationpb.New(home),
 	}
 	if pair.Degree(req.GetDegree()) == pair.DegreePlug {
 		m.Silence = durationpb.New(live.Record.Silence())

@@ -60,7 +60,8 @@ func (s *Service) CreateToken(
 	}
 	valid := cmp.Or(req.GetValid().AsDuration(), defaultTokenLifetime)
 	if valid < time.Second || valid > maxTokenLifetime {
-		return nil, s.Refuse(apierr.BadRequest("use a value between 1s and 24h", "token lifetime %v is out of range", valid), "")
+		return nil, s.Refuse(apierr.BadRequest("use a value between 1s and 24h", "token lifetime %v is out of range",
+			valid), "")
 	}
 	token := identity.Token{ID: randomText(6), Secret: randomText(32), Authority: a.Fingerprint()}
 	kept := ledger.Token{

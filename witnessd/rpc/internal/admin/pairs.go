@@ -36,8 +36,8 @@ type changeRequest interface {
 	GetExpectedRevision() uint64
 }
 
-// submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request is
-// based; if it is zero, the expected revision in req applies.
+// submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request
+// is based; if it is zero, the expected revision in req applies.
 func (s *Service) submitChange(
 	ctx context.Context, req changeRequest, read pair.Record, wish pair.Wish,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
@@ -133,7 +133,8 @@ func (s *Service) GetPair(ctx context.Context, req *witnessv1.GetPairRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return s.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))})
+	m := s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))
+	return s.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: m})
 }
 
 // withWitness adds the witness's status if it was requested: even an armed pair cannot fail over without a quorum.

@@ -52,11 +52,11 @@ func (s *Service) GetStatus(
 	}
 	short, cancel := context.WithTimeout(ctx, limits.PeerTimeout)
 	defer cancel()
-	var asked sync.WaitGroup
-	asked.Go(func() { m.CertWarnings = s.certWarnings(short) })
+	var wg sync.WaitGroup
+	wg.Go(func() { m.CertWarnings = s.certWarnings(short) })
 	m.Nodes = s.queryNodes(ctx)
 	m.SharedPlaces = sharedPlaces(m.GetNodes())
-	asked.Wait()
+	wg.Wait()
 	return m, nil
 }
 
@@ -131,10 +131,10 @@ func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	led := s.Group.Leader() == s.NodeID
 	st := s.Group.Status()
 	all := s.listMembers(st)
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, n := range all {
 		if n.GetId() != s.NodeID && n.GetApiAddress() != "" {
-			asked.Go(func() { s.queryNode(ctx, n) })
+			wg.Go(func() { s.queryNode(ctx, n) })
 		}
 	}
 	var answering []string
@@ -143,7 +143,7 @@ func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
 			answering = []string{} // this node has just lost the leadership, and its last contacts prove nothing
 		}
 	}
-	asked.Wait()
+	wg.Wait()
 	for _, n := range all {
 		n.Participation = mergeParticipation(n, st.WitnessID, answering)
 	}
@@ -159,11 +159,11 @@ func (s *Service) queryNode(ctx context.Context, n *witnessv1.NodeStatus) {
 		n.Insecure = errors.Is(err, backend.ErrNoTLS)
 		return
 	}
-	said, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
-	if err != nil || said.GetNode() != n.GetId() {
+	response, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
+	if err != nil || response.GetNode() != n.GetId() {
 		return
 	}
-	for _, own := range said.GetNodes() {
+	for _, own := range response.GetNodes() {
 		if own.GetId() == n.GetId() {
 			n.Reachable, n.Version, n.Uptime = true, own.GetVersion(), own.GetUptime()
 			n.Sessions, n.AppliedIndex = own.GetSessions(), own.GetAppliedIndex()
@@ -191,7 +191,7 @@ func (s *Service) certWarnings(ctx context.Context) []string {
 	hosts := make(map[string]bool)
 	for _, l := range s.visiblePairs(ctx, all) {
 		for _, m := range l.Record.Members {
-			if report, _, heard := l.Watch.SeenOf(l.Record, m.Host, l.Now); heard &&
+			if report, _, reported := l.Watch.SeenOf(l.Record, m.Host, l.Now); reported &&
 				convert.DisplayReport(l.Record.ID, report).GetEngine().GetCertWarning() {
 				hosts[string(m.Host)] = true
 			}

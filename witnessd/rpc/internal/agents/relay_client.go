@@ -170,13 +170,13 @@ func (r *relay) dispatchResponse(m *witnessv1.RelayedResponse) {
 	if s == nil {
 		return // the session has ended
 	}
-	switch said := m.GetMessage().(type) {
+	switch msg := m.GetMessage().(type) {
 	case *witnessv1.RelayedResponse_Answer:
-		s.queueAnswer(answer{relayed: said.Answer})
+		s.queueAnswer(answer{relayed: msg.Answer})
 	case *witnessv1.RelayedResponse_Nudge:
 		s.Nudge()
 	case *witnessv1.RelayedResponse_End:
-		s.End(&pair.Refusal{Reason: pair.Reason(said.End.GetReason()), Detail: said.End.GetDetail(), Do: said.End.GetDo()})
+		s.End(&pair.Refusal{Reason: pair.Reason(msg.End.GetReason()), Detail: msg.End.GetDetail(), Do: msg.End.GetDo()})
 	}
 }
 

@@ -148,17 +148,17 @@ func (r *inboundResponse) toMessage() *witnessv1.RelayedResponse {
 // handleRequest handles one relayed message. Its receipt time is now, regardless of when the agent sent it.
 func (c *inboundRelay) handleRequest(m *witnessv1.RelayedRequest) {
 	s := c.sessions[m.GetSession()]
-	switch said := m.GetMessage().(type) {
+	switch msg := m.GetMessage().(type) {
 	case *witnessv1.RelayedRequest_Hello:
 		if s != nil || len(c.sessions) >= limits.SessionsPerNode {
 			return
 		}
-		c.joinSession(m.GetSession(), said.Hello)
+		c.joinSession(m.GetSession(), msg.Hello)
 	case *witnessv1.RelayedRequest_Heartbeat:
 		if s == nil || s.joined == nil {
 			return
 		}
-		hb, bad := convert.ToHeartbeat(said.Heartbeat)
+		hb, bad := convert.ToHeartbeat(msg.Heartbeat)
 		if bad != nil {
 			s.End(bad)
 			return

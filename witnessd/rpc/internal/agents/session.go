@@ -126,8 +126,8 @@ func (a *sessionTable) addSession(agent arbiter.Agent) (*session, *pair.Refusal)
 	}
 	if !a.perHost.Acquire(string(agent.Host), limits.SessionsPerHost) {
 		return nil, &pair.Refusal{Reason: arbiter.ReasonTooManySessions,
-			Detail: fmt.Sprintf("host %s has %d sessions on this node", agent.Host, limits.SessionsPerHost), Do: "run only one agent " +
-				"per host"}
+			Detail: fmt.Sprintf("host %s has %d sessions on this node", agent.Host, limits.SessionsPerHost),
+			Do:     "run only one agent per host"}
 	}
 	a.next++
 	s := newSession(a.next, agent)

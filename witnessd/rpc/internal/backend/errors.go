@@ -66,7 +66,8 @@ func (b *Backend) Refuse(r *pair.Refusal, name string) error {
 	}
 	details := []protoadapt.MessageV1{info}
 	if r.Reason == apierr.ReasonBusy { // with jitter
-		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(limits.LeaderWaitTimeout + rand.N(2*limits.LeaderWaitTimeout))})
+		delay := limits.LeaderWaitTimeout + rand.N(2*limits.LeaderWaitTimeout)
+		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(delay)})
 	}
 	st := status.New(apierr.GRPCCode(r.Reason), r.Error())
 	if detailed, err := st.WithDetails(details...); err == nil {
@@ -94,5 +95,6 @@ func (b *Backend) StoppingError() error { return b.Refuse(b.StoppingRefusal(), "
 
 // StoppingRefusal sends a client to another node because this one is shutting down.
 func (b *Backend) StoppingRefusal() *pair.Refusal {
-	return &pair.Refusal{Reason: apierr.ReasonStopping, Detail: "node " + b.NodeID + " is shutting down", Do: "use another node"}
+	return &pair.Refusal{Reason: apierr.ReasonStopping, Detail: "node " + b.NodeID + " is shutting down",
+		Do: "use another node"}
 }

@@ -65,8 +65,8 @@ func classifyHandshakeError(err error) error {
 // witnessctl's limit.
 const MaxAnswer = 64 << 20
 
-// connectTimeout limits connection setup with a reachable node. The handshake may be queued behind those of many agents,
-// and a new attempt would go to the back of that queue.
+// connectTimeout limits connection setup with a reachable node. The handshake may be queued behind those of many
+// agents, and a new attempt would go to the back of that queue.
 const connectTimeout = 5 * time.Second
 
 // WaitReady returns an established connection, so that the caller can tell a call that was never sent from one that
@@ -115,10 +115,12 @@ func (p *PeerPool) getOrCreate(address string) (*peerConn, error) {
 		grpc.WithDisableServiceConfig(),
 		// The default backoff of a second or more would use up most of a lease.
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: limits.PeerTimeout},
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2,
+				MaxDelay: limits.PeerTimeout},
 			MinConnectTimeout: connectTimeout,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: limits.KeepaliveInterval, Timeout: limits.KeepaliveInterval / 5, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: limits.KeepaliveInterval,
+			Timeout: limits.KeepaliveInterval / 5, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxAnswer)),
 	)
 	if err != nil {

@@ -79,19 +79,19 @@ func needsLease(r *witnessv1.PairReport) bool {
 // DisplayReport returns a host's report for display. It uses the original message, so new fields pass through the
 // witness without code changes. State that belongs to another pair is left out.
 func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
-	said, _ := r.Shown.(*witnessv1.PairReport)
+	report, _ := r.Shown.(*witnessv1.PairReport)
 	switch {
-	case said == nil || said.GetPair() == string(id) && len(said.GetHooks()) == 0:
-		return said
-	case said.GetPair() == string(id) || said.GetPair() == "":
-		said = proto.CloneOf(said)
+	case report == nil || report.GetPair() == string(id) && len(report.GetHooks()) == 0:
+		return report
+	case report.GetPair() == string(id) || report.GetPair() == "":
+		report = proto.CloneOf(report)
 	default:
-		said = &witnessv1.PairReport{OtherRight: true, Complaint: said.GetComplaint(), FenceLevel: said.GetFenceLevel(),
-			FenceNote: said.GetFenceNote(), Watchdog: said.GetWatchdog(), Member: said.GetMember(), Engine: said.GetEngine()}
+		report = &witnessv1.PairReport{OtherRight: true, Complaint: report.GetComplaint(), FenceLevel: report.GetFenceLevel(),
+			FenceNote: report.GetFenceNote(), Watchdog: report.GetWatchdog(), Member: report.GetMember(), Engine: report.GetEngine()}
 	}
-	said.Pair, said.Hooks = string(id), nil
-	fillZeroDurations(said)
-	return said
+	report.Pair, report.Hooks = string(id), nil
+	fillZeroDurations(report)
+	return report
 }
 
 // fillZeroDurations sets omitted durations to zero, because clients expect "0s" instead of a missing field.
@@ -190,7 +190,8 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 
 func toProgram(m *witnessv1.ProgramState) campaign.Program {
 	return campaign.Program{
-		Campaign: m.GetOrder().GetCampaign(), Ended: m.GetEnded(), OK: m.GetOk(), Detail: limits.Truncate(m.GetDetail(), limits.OutputBytes),
+		Campaign: m.GetOrder().GetCampaign(), Ended: m.GetEnded(), OK: m.GetOk(),
+		Detail: limits.Truncate(m.GetDetail(), limits.OutputBytes),
 	}
 }
 
@@ -200,7 +201,8 @@ func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 	var hooks []pair.Hook
 	for _, m := range reported[:min(len(reported), limits.MaxHooks)] {
 		hooks = append(hooks, pair.Hook{
-			Sequence: m.GetSequence(), Event: limits.Truncate(limits.OneLine(m.GetEvent()), limits.NameBytes), Epoch: pair.Epoch(m.GetEpoch()),
+			Sequence: m.GetSequence(), Event: limits.Truncate(limits.OneLine(m.GetEvent()), limits.NameBytes),
+			Epoch:   pair.Epoch(m.GetEpoch()),
 			Command: limits.Truncate(limits.OneLine(m.GetCommand()), limits.CommandBytes), OK: m.GetOk(),
 			Detail: limits.Truncate(limits.OneLine(m.GetDetail()), limits.OutputBytes), Took: m.GetTook().AsDuration(),
 		})
@@ -210,7 +212,8 @@ func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 
 // displayTrimmer returns a trimmer that makes an agent's strings and lists safe to display.
 func displayTrimmer() limits.Trimmer {
-	return limits.Trimmer{Text: func(s string) string { return limits.TruncateText(limits.OneLine(s)) }, MaxItems: limits.MaxList}
+	return limits.Trimmer{Text: func(s string) string { return limits.TruncateText(limits.OneLine(s)) },
+		MaxItems: limits.MaxList}
 }
 
 // FromAnswer converts the arbiter's answer for the agent on host.

@@ -125,9 +125,9 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		message proto.Message
 		except  []string
 	}{
-		// Labels and drains are the ledger's, beside the record. A pair that is blocked is not ready. Reports do not say everything again
-		// that their host state says. Arrivals are those of hosts that were never heard. Short messages are a
-		// matter of earlier releases.
+		// Labels and drains are the ledger's, beside the record. A pair that is blocked is not ready. Reports do not say
+		// everything again that their host state says. Arrivals are those of hosts that were never heard. Short messages are
+		// a matter of earlier releases.
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate",

@@ -41,8 +41,10 @@ func toDrilled(m *witnessv1.DrillState) pair.Drilled {
 		return pair.Drilled{}
 	}
 	d := pair.Drilled{
-		Knows: true, Unable: limits.Truncate(m.GetUnable(), limits.OutputBytes), Drill: limits.Truncate(m.GetDrill(), limits.IDBytes), Writing: m.GetWriting(),
-		Counted: m.GetCounted(), Trouble: limits.Truncate(limits.OneLine(m.GetTrouble()), limits.OutputBytes), Rows: clampCount(m.GetRows()),
+		Knows: true, Unable: limits.Truncate(m.GetUnable(), limits.OutputBytes),
+		Drill: limits.Truncate(m.GetDrill(), limits.IDBytes), Writing: m.GetWriting(),
+		Counted: m.GetCounted(), Trouble: limits.Truncate(limits.OneLine(m.GetTrouble()), limits.OutputBytes),
+		Rows: clampCount(m.GetRows()),
 		Lost: clampCount(m.GetLost()), Twice: clampCount(m.GetTwice()), Loss: m.GetLoss().AsDuration(),
 	}
 	if outages := m.GetOutages(); len(outages) > 0 {

@@ -202,8 +202,8 @@ func FromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 
 func fromSeen(l arbiter.Live, host pair.HostID, agent arbiter.Agent) *witnessv1.HostState {
 	m := &witnessv1.HostState{Host: string(host)}
-	report, age, heard := l.Watch.SeenOf(l.Record, host, l.Now)
-	if heard {
+	report, age, reported := l.Watch.SeenOf(l.Record, host, l.Now)
+	if reported {
 		m.Heard, m.Fresh, m.Age = true, l.Watch.Fresh(l.Record, host, l.Now), durationpb.New(age)
 		m.Report = DisplayReport(l.Record.ID, report)
 	}

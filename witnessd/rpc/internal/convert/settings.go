@@ -31,9 +31,9 @@ func toSharedState(m *witnessv1.SharedState) pair.SharedState {
 	}
 }
 
-func truncateLines(said []string, most int) []string {
+func truncateLines(lines []string, most int) []string {
 	var list []string
-	for _, s := range said[:min(len(said), most)] {
+	for _, s := range lines[:min(len(lines), most)] {
 		list = append(list, limits.Truncate(limits.OneLine(s), limits.OutputBytes))
 	}
 	return list

@@ -26,17 +26,17 @@ func TestAdminCalls(t *testing.T) {
 		t.Run(by, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				w, a, _ := armedPair(t)
-				node := w.leader()
+				node := w.waitLeader()
 				if by == "follower" {
-					node = w.follower()
+					node = w.anyFollower()
 				}
-				c := calls{w: w, t: t, ctx: t.Context(), admin: w.admin(node)}
-				c.read()
-				c.settings()
-				c.switchover()
-				c.events()
-				c.force(a)
-				c.remove()
+				c := calls{w: w, t: t, ctx: t.Context(), admin: w.adminClient(node)}
+				c.checkReads()
+				c.checkSettings()
+				c.checkSwitchover()
+				c.checkEvents()
+				c.checkForceFailover(a)
+				c.checkRemove()
 			})
 		})
 	}
@@ -56,7 +56,7 @@ func (c calls) must(err error, what string) {
 	}
 }
 
-func (c calls) read() {
+func (c calls) checkReads() {
 	again, err := c.admin.CreatePair(c.ctx, salesRequest())
 	c.must(err, "create again")
 	if again.GetCreated() || again.GetPair().GetEpoch() != 1 {
@@ -118,8 +118,8 @@ func (c calls) read() {
 	}
 }
 
-func (c calls) settings() {
-	p := c.w.pair(c.w.leader())
+func (c calls) checkSettings() {
+	p := c.w.getPair(c.w.waitLeader())
 	_, err := c.admin.Pause(c.ctx, &witnessv1.PauseRequest{Pair: "sales", ExpectedRevision: p.GetRevision() + 1})
 	wantReason(c.t, err, "STALE_REVISION")
 	if status.Code(err) != codes.Aborted {
@@ -178,7 +178,7 @@ func (c calls) settings() {
 	wantReason(c.t, err, "BAD_REQUEST")
 }
 
-func (c calls) switchover() {
+func (c calls) checkSwitchover() {
 	c.w.untilArmed()
 	_, err := c.admin.Switchover(c.ctx, &witnessv1.SwitchoverRequest{Pair: "sales", Target: "a"})
 	wantReason(c.t, err, "ALREADY_PRIMARY")
@@ -191,7 +191,7 @@ func (c calls) switchover() {
 	}
 	stream, err := c.admin.WatchProcedure(c.ctx, &witnessv1.WatchProcedureRequest{Procedure: started.GetProcedure()})
 	c.must(err, "watch procedure")
-	states := receive(c.t, stream)
+	states := receiveAll(c.t, stream)
 	if len(states) == 0 {
 		c.t.Fatal("no state of the procedure")
 	}
@@ -218,7 +218,7 @@ func (c calls) switchover() {
 	c.must(err, "switchover back")
 	stream, err = c.admin.WatchProcedure(c.ctx, &witnessv1.WatchProcedureRequest{Procedure: back.GetProcedure()})
 	c.must(err, "watch procedure")
-	receive(c.t, stream)
+	receiveAll(c.t, stream)
 	one, err = c.admin.GetProcedure(c.ctx, &witnessv1.GetProcedureRequest{Procedure: started.GetProcedure()})
 	c.must(err, "get procedure of the past")
 	if o := one.GetState().GetOutcome(); !o.GetDone() || o.GetProcedure().GetId() != started.GetProcedure() {
@@ -227,8 +227,8 @@ func (c calls) switchover() {
 	c.w.untilArmed()
 }
 
-// receive reads a stream to its end.
-func receive[M any](t *testing.T, stream grpc.ServerStreamingClient[M]) []*M {
+// receiveAll reads a stream to its end.
+func receiveAll[M any](t *testing.T, stream grpc.ServerStreamingClient[M]) []*M {
 	t.Helper()
 	var all []*M
 	for {
@@ -243,7 +243,7 @@ func receive[M any](t *testing.T, stream grpc.ServerStreamingClient[M]) []*M {
 	}
 }
 
-func (c calls) events() {
+func (c calls) checkEvents() {
 	all, err := c.admin.ListEvents(c.ctx, &witnessv1.ListEventsRequest{Pair: "sales", Limit: 1000})
 	c.must(err, "events")
 	n := len(all.GetEvents())
@@ -295,16 +295,16 @@ func (c calls) events() {
 	}
 }
 
-// force is rule R14 as far as the edge is concerned: what must be named, and what is refused.
-func (c calls) force(a *host) {
+// checkForceFailover checks the API side of rule R14: required fields and refusals.
+func (c calls) checkForceFailover(a *host) {
 	_, err := c.admin.ForceFailover(c.ctx, &witnessv1.ForceFailoverRequest{Pair: "sales"})
 	wantReason(c.t, err, "BAD_SPEC")
 	_, err = c.admin.ForceFailover(c.ctx, &witnessv1.ForceFailoverRequest{Pair: "sales", ExpectedEpoch: 1})
 	wantReason(c.t, err, "STALE_EPOCH")
-	p := c.w.pair(c.w.leader())
+	p := c.w.getPair(c.w.waitLeader())
 	_, err = c.admin.Pause(c.ctx, &witnessv1.PauseRequest{Pair: "sales"})
 	c.must(err, "pause")
-	a.silent(true)
+	a.setSilent(true)
 	time.Sleep(4 * time.Second)
 	force := &witnessv1.ForceFailoverRequest{Pair: "sales", ExpectedEpoch: p.GetEpoch(), By: "me"}
 	_, err = c.admin.ForceFailover(c.ctx, force)
@@ -320,14 +320,14 @@ func (c calls) force(a *host) {
 	c.must(err, "force")
 	stream, err := c.admin.WatchProcedure(c.ctx, &witnessv1.WatchProcedureRequest{Procedure: started.GetProcedure()})
 	c.must(err, "watch procedure")
-	states := receive(c.t, stream)
+	states := receiveAll(c.t, stream)
 	if s := states[len(states)-1].GetState(); !s.GetOutcome().GetDone() || s.GetProcedure().GetHostOff() != "a" {
 		c.t.Errorf("forced failover: %v", s)
 	}
-	a.silent(false)
+	a.setSilent(false)
 }
 
-func (c calls) remove() {
+func (c calls) checkRemove() {
 	replaced, err := c.admin.ReplaceMirror(c.ctx, &witnessv1.ReplaceMirrorRequest{
 		Pair: "sales", Member: &witnessv1.Member{Host: "c"}, By: "me", // the instance may be left out
 	})
@@ -342,7 +342,7 @@ func (c calls) remove() {
 	c.must(err, "remove")
 	stream, err := c.admin.WatchProcedure(c.ctx, &witnessv1.WatchProcedureRequest{Procedure: removed.GetProcedure()})
 	c.must(err, "watch procedure")
-	if states := receive(c.t, stream); !states[len(states)-1].GetState().GetOutcome().GetDone() {
+	if states := receiveAll(c.t, stream); !states[len(states)-1].GetState().GetOutcome().GetDone() {
 		c.t.Errorf("remove: %v", states)
 	}
 	_, err = c.admin.GetPair(c.ctx, &witnessv1.GetPairRequest{Pair: "sales"})
@@ -372,15 +372,15 @@ func (c calls) remove() {
 	}
 }
 
-// TestWatchPairs: the stream shows everything, then changes soon and everything every second, and goes on
-// over a change of leader.
+// TestWatchPairs: the stream sends all pairs, then changes promptly and everything every second, and survives a
+// leader change.
 func TestWatchPairs(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
-		node := w.follower()
+		node := w.anyFollower()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		stream, err := w.admin(node).WatchPairs(ctx, &witnessv1.WatchPairsRequest{})
+		stream, err := w.adminClient(node).WatchPairs(ctx, &witnessv1.WatchPairsRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -402,7 +402,7 @@ func TestWatchPairs(t *testing.T) {
 			t.Errorf("refresh after %v: %v", time.Since(start), m)
 		}
 		start = time.Now()
-		if _, err := w.admin(node).Pause(ctx, &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+		if _, err := w.adminClient(node).Pause(ctx, &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
 		for next().GetPairs()[0].GetMode() != witnessv1.Mode_MODE_MANUAL {
@@ -411,13 +411,13 @@ func TestWatchPairs(t *testing.T) {
 		if took := time.Since(start); took > 400*time.Millisecond {
 			t.Errorf("a change was shown after %v", took)
 		}
-		leader := w.leader()
+		leader := w.waitLeader()
 		w.net.Isolate(leader)
 		for !next().GetReset_() {
 			continue
 		}
 		w.net.Rejoin(leader)
-		if _, err := w.admin(node).RemovePair(ctx, &witnessv1.RemovePairRequest{Pair: "sales"}); err != nil {
+		if _, err := w.adminClient(node).RemovePair(ctx, &witnessv1.RemovePairRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
 		for start = time.Now(); len(next().GetRemoved()) == 0; {
@@ -428,20 +428,20 @@ func TestWatchPairs(t *testing.T) {
 	})
 }
 
-// TestWatchProcedureOverLeaders: whoever waits for a procedure learns its end, whichever leader comes to it.
+// TestWatchProcedureOverLeaders: a watch delivers the procedure's outcome across a leader change.
 func TestWatchProcedureOverLeaders(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
-		node, leader := w.follower(), w.leader()
+		node, leader := w.anyFollower(), w.waitLeader()
 		b.leave() // its session is with the leader
-		w.host("b", node)
+		w.startAgent("b", node)
 		w.untilArmed()
-		a.silent(true) // it does not hear that it should release
-		started, err := w.admin(node).Switchover(t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales"})
+		a.setSilent(true) // it never receives the order to step down
+		started, err := w.adminClient(node).Switchover(t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		stream, err := w.admin(node).WatchProcedure(t.Context(),
+		stream, err := w.adminClient(node).WatchProcedure(t.Context(),
 			&witnessv1.WatchProcedureRequest{Procedure: started.GetProcedure()})
 		if err != nil {
 			t.Fatal(err)
@@ -451,19 +451,19 @@ func TestWatchProcedureOverLeaders(t *testing.T) {
 		}
 		w.net.Isolate(leader)
 		time.Sleep(2 * time.Second)
-		a.silent(false)
-		states := receive(t, stream)
+		a.setSilent(false)
+		states := receiveAll(t, stream)
 		if s := states[len(states)-1].GetState(); !s.GetOutcome().GetDone() || s.GetAsOf().GetNode() == leader {
 			t.Errorf("last state: %v", s)
 		}
 	})
 }
 
-// TestLongAnswer: a follower passes on answers that are longer than any heartbeat, as thousands of pairs are.
+// TestLongAnswer: a follower forwards responses larger than any heartbeat, such as a list of thousands of pairs.
 func TestLongAnswer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		leader := w.leader()
+		leader := w.waitLeader()
 		databases := make([]*witnessv1.DatabaseState, 200)
 		for i := range databases {
 			databases[i] = &witnessv1.DatabaseState{Name: strings.Repeat("x", 1000), Detail: strings.Repeat("y", 1000)}
@@ -473,13 +473,13 @@ func TestLongAnswer(t *testing.T) {
 			name := strconv.Itoa(i)
 			w.createPair(leader, "p"+name, "a"+name, "b"+name)
 			for _, host := range []string{"a" + name, "b" + name} {
-				w.host(host, leader).set(func(r *witnessv1.PairReport) {
+				w.startAgent(host, leader).updateReport(func(r *witnessv1.PairReport) {
 					r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Databases: databases}
 				})
 			}
 		}
 		time.Sleep(2 * time.Second)
-		m, err := w.admin(w.follower()).ListPairs(t.Context(), &witnessv1.ListPairsRequest{},
+		m, err := w.adminClient(w.anyFollower()).ListPairs(t.Context(), &witnessv1.ListPairsRequest{},
 			grpc.MaxCallRecvMsgSize(64<<20))
 		if size := proto.Size(m); err != nil || len(m.GetPairs()) != pairs || size < 4<<20 {
 			t.Errorf("%d pairs, %d bytes: %v", len(m.GetPairs()), size, err)

@@ -11,18 +11,18 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestArrivals: whoever names a host for a pair hears what the witness knows of it, by whichever node, and which known
-// host a misspelt name is like.
+// TestArrivals: through any node, creating a pair reports the state of each host and suggests names for a
+// misspelled one.
 func TestArrivals(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		w.host("db2", w.ids...) // its agent is there, and in no pair
-		w.enroll("db3")
-		if _, err := w.enrol("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db4"}); err != nil {
+		w := newTLSWorld(t)
+		w.startAgent("db2", w.ids...) // connected, but in no pair
+		w.enrollHost("db3")
+		if _, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db4"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		a, err := w.admin(w.follower()).ListCampaigns(t.Context(), &witnessv1.ListCampaignsRequest{})
+		a, err := w.adminClient(w.anyFollower()).ListCampaigns(t.Context(), &witnessv1.ListCampaignsRequest{})
 		if err != nil || !slices.Equal(a.GetFree(), []string{"db2"}) {
 			t.Errorf("in no pair is %v, %v", a, err)
 		}
@@ -38,7 +38,7 @@ func TestArrivals(t *testing.T) {
 			{host: "DB3.example.net", reason: "HOST_UNKNOWN", similar: []string{"db3"}},
 			{host: "quite-another", reason: "HOST_UNKNOWN"},
 		} {
-			created, err := w.admin(w.follower()).CreatePair(t.Context(), &witnessv1.CreatePairRequest{
+			created, err := w.adminClient(w.anyFollower()).CreatePair(t.Context(), &witnessv1.CreatePairRequest{
 				Name: "p-" + tt.host, Primary: tt.host, Members: []*witnessv1.Member{
 					{Host: tt.host, Instance: "db"}, {Host: "z-" + tt.host, Instance: "db"}}})
 			if err != nil {
@@ -52,42 +52,42 @@ func TestArrivals(t *testing.T) {
 			}
 		}
 		labels := []string{"team=payroll"}
-		if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "p-bd2", Labels: labels}); err != nil {
+		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "p-bd2", Labels: labels}); err != nil {
 			t.Fatal(err)
 		}
-		c := witnessv1.NewAdminServiceClient(w.as("n1", identity.Identity{
-			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: labels}, w.parties))
+		c := witnessv1.NewAdminServiceClient(w.dialAs("n1", identity.Identity{
+			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: labels}, w.pki))
 		why, err := c.ExplainPair(t.Context(), &witnessv1.ExplainPairRequest{Pair: "p-bd2"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if h := why.GetPair().GetHosts()[0].GetArrival(); h.GetReason() != "HOST_UNKNOWN" || h.GetSimilar() != nil {
-			t.Errorf("who may not see other pairs hears %v", h)
+			t.Errorf("a user without access to other pairs gets %v", h)
 		}
 	})
 }
 
-// TestArrivalKeepsOtherPairs: whoever may not see a pair does not learn its name from one that shares a host with it.
+// TestArrivalKeepsOtherPairs: a shared host does not reveal the name of a pair that the user may not see.
 func TestArrivalKeepsOtherPairs(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		a := w.host("a", w.leader())
+		w := newTLSWorld(t)
+		a := w.startAgent("a", w.waitLeader())
 		time.Sleep(time.Second)
 		a.leave()
 		labels := []string{"team=payroll"}
-		if _, err := w.admin("n1").CreatePair(t.Context(), &witnessv1.CreatePairRequest{Name: "pay", Primary: "a",
+		if _, err := w.adminClient("n1").CreatePair(t.Context(), &witnessv1.CreatePairRequest{Name: "pay", Primary: "a",
 			Members: []*witnessv1.Member{{Host: "a", Instance: "pay"}, {Host: "z", Instance: "pay"}}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "pay", Labels: labels}); err != nil {
+		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "pay", Labels: labels}); err != nil {
 			t.Fatal(err)
 		}
 		for _, tt := range []struct {
 			labels []string
 			want   string
 		}{{nil, "host of pair sales"}, {labels, "host of another pair"}} {
-			c := witnessv1.NewAdminServiceClient(w.as("n1", identity.Identity{
-				Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: tt.labels}, w.parties))
+			c := witnessv1.NewAdminServiceClient(w.dialAs("n1", identity.Identity{
+				Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: tt.labels}, w.pki))
 			r, err := c.GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "pay"})
 			if err != nil {
 				t.Fatal(err)
@@ -99,11 +99,11 @@ func TestArrivalKeepsOtherPairs(t *testing.T) {
 	})
 }
 
-// TestArrived: of a host that has announced itself its own reports tell.
+// TestArrived: a host that has announced itself needs no arrival diagnosis.
 func TestArrived(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
-		for _, h := range w.pair(w.leader()).GetHosts() {
+		for _, h := range w.getPair(w.waitLeader()).GetHosts() {
 			if h.GetArrival() != nil {
 				t.Errorf("got %v", h.GetArrival())
 			}

@@ -14,10 +14,10 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// told finds the newest event of a call whose request has these words.
-func (w *world) told(call, words string) *witnessv1.Event {
+// findAuditEvent returns the newest audit event of a call whose request contains words.
+func (w *world) findAuditEvent(call, words string) *witnessv1.Event {
 	w.t.Helper()
-	for _, e := range slices.Backward(w.events("")) {
+	for _, e := range slices.Backward(w.listEvents("")) {
 		if e.GetCall() == call && strings.Contains(e.GetRequest(), words) {
 			return e
 		}
@@ -25,12 +25,12 @@ func (w *world) told(call, words string) *witnessv1.Event {
 	return nil
 }
 
-// TestNoChangeWithoutARecord: whoever gives up in the middle of a change does not hide it, also after so many refusals
-// that no more of them are written down.
+// TestNoChangeWithoutARecord: canceling a call midway does not hide the change, even after the caller's quota of
+// audited refusals is used up.
 func TestNoChangeWithoutARecord(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		admin := w.admin(w.leader())
+		w := newTLSWorld(t)
+		admin := w.adminClient(w.waitLeader())
 		for range 50 {
 			_, _ = admin.Pause(t.Context(), &witnessv1.PauseRequest{Pair: "typo"})
 		}
@@ -53,7 +53,7 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 				if failed != nil {
 					hidden++
 				}
-				if e := w.told("SetLabels", label); e.GetOutcome() != "OK" {
+				if e := w.findAuditEvent("SetLabels", label); e.GetOutcome() != "OK" {
 					t.Errorf("labels set within %v (%v): the history has %v", d, failed, e)
 				}
 			}
@@ -61,7 +61,7 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 				if gaveUp != nil {
 					unknown++
 				}
-				if e := w.told("Pause", reason); e.GetKind() != "CHANGE" {
+				if e := w.findAuditEvent("Pause", reason); e.GetKind() != "CHANGE" {
 					t.Errorf("paused within %v (%v): the history has %v", d, gaveUp, e)
 				}
 			}
@@ -75,12 +75,12 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 	})
 }
 
-// TestNoCertificateWithoutARecord: one whose serial number is not in the history could not be revoked.
+// TestNoCertificateWithoutARecord: a certificate could not be revoked without its serial number in the history.
 func TestNoCertificateWithoutARecord(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		leader := w.leader()
-		k := w.parties.keeper(identity.Identity{Kind: identity.Host, Name: "db1"})
+		w := newTLSWorld(t)
+		leader := w.waitLeader()
+		k := w.pki.keeperFor(identity.Identity{Kind: identity.Host, Name: "db1"})
 		own, err := k.Key()
 		if err != nil {
 			t.Fatal(err)
@@ -92,10 +92,10 @@ func TestNoCertificateWithoutARecord(t *testing.T) {
 		}
 		defer conn.Close()
 		host := witnessv1.NewEnrollServiceClient(conn)
-		req := &witnessv1.RenewRequest{Request: request(t, own)}
+		req := &witnessv1.RenewRequest{Request: newCertRequest(t, own)}
 		m, err := host.Renew(t.Context(), req)
-		if err != nil || w.told("Renew", m.GetSerial()) == nil {
-			t.Errorf("renewal: %v; in the history: %v", err, w.told("Renew", m.GetSerial()))
+		if err != nil || w.findAuditEvent("Renew", m.GetSerial()) == nil {
+			t.Errorf("renewal: %v; in the history: %v", err, w.findAuditEvent("Renew", m.GetSerial()))
 		}
 		for _, id := range w.ids {
 			if id != leader {
@@ -108,42 +108,42 @@ func TestNoCertificateWithoutARecord(t *testing.T) {
 	})
 }
 
-// TestRecordIsWhole: with the revision that the change was decided on, and all that was accepted.
+// TestRecordIsWhole: an audit record has the base revision and the complete accepted request.
 func TestRecordIsWhole(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		before := w.pair(w.leader()).GetRevision()
-		if _, err := w.admin(w.follower()).Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+		w := newTLSWorld(t)
+		before := w.getPair(w.waitLeader()).GetRevision()
+		if _, err := w.adminClient(w.anyFollower()).Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
-		if e := w.told("Pause", ""); e.GetBasedOn() != before {
+		if e := w.findAuditEvent("Pause", ""); e.GetBasedOn() != before {
 			t.Errorf("based on %d, want %d", e.GetBasedOn(), before)
 		}
 		var labels []string
 		for c := 'a'; c < 'a'+16; c++ {
 			labels = append(labels, string(c)+strings.Repeat("k", 60)+"="+strings.Repeat("v", 60))
 		}
-		if _, err := w.admin(w.leader()).SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
+		if _, err := w.adminClient(w.waitLeader()).SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
 			Pair: "sales", Labels: labels}); err != nil {
 			t.Fatal(err)
 		}
-		e := w.told("SetLabels", "")
+		e := w.findAuditEvent("SetLabels", "")
 		for _, l := range labels {
 			if !strings.Contains(e.GetRequest(), `"`+l+`"`) {
 				t.Errorf("%d bytes of the request do not name %s", len(e.GetRequest()), l)
 			}
 		}
-		if _, err := w.admin(w.leader()).RemovePair(t.Context(), &witnessv1.RemovePairRequest{Pair: "sales"}); err != nil {
+		if _, err := w.adminClient(w.waitLeader()).RemovePair(t.Context(), &witnessv1.RemovePairRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
-		if removed := w.told("RemovePair", ""); removed.GetPair() != e.GetPair() || e.GetPair() == "" {
+		if removed := w.findAuditEvent("RemovePair", ""); removed.GetPair() != e.GetPair() || e.GetPair() == "" {
 			t.Errorf("a pair that has not begun was removed: %v is none of its events", removed)
 		}
-		if _, err := w.witness(w.leader()).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: w.follower()}); err != nil {
+		if _, err := w.witnessClient(w.waitLeader()).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: w.anyFollower()}); err != nil {
 			t.Fatal(err)
 		}
 		var outcomes []string
-		for _, e := range w.events("") {
+		for _, e := range w.listEvents("") {
 			if e.GetCall() == "RemoveNode" {
 				outcomes = append(outcomes, e.GetOutcome())
 			}

@@ -14,12 +14,12 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// enroll gets a certificate for a host, and says which authority the token names.
-func (w *world) enroll(host string) (named [sha256.Size]byte, certificate *x509.Certificate) {
+// enrollHost returns the CA fingerprint in a host's token, and the certificate issued for it.
+func (w *world) enrollHost(host string) (named [sha256.Size]byte, certificate *x509.Certificate) {
 	w.t.Helper()
-	c := witnessv1.NewEnrollServiceClient(w.conn(w.leader()))
+	c := witnessv1.NewEnrollServiceClient(w.conn(w.waitLeader()))
 	var token string
-	w.until("tokens are made", 10*time.Second, func() bool { // once every node has said that it reads them
+	w.waitUntil("tokens are made", 10*time.Second, func() bool { // once every node supports tokens
 		r, err := c.CreateToken(w.t.Context(), &witnessv1.CreateTokenRequest{Host: host})
 		token = r.GetToken()
 		return err == nil
@@ -47,47 +47,47 @@ func (w *world) enroll(host string) (named [sha256.Size]byte, certificate *x509.
 	return parsed.Authority, certificate
 }
 
-// TestAuthorityReplaced: a node signs with the authority that its files hold, without a restart, and with the former
-// one while they hold none that fits.
+// TestAuthorityReplaced: a node reloads its CA without a restart, and keeps the previous CA while the files are
+// invalid.
 func TestAuthorityReplaced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
-		w := &world{t: t, parties: newParties(t, "house"), logs: slog.New(slog.NewTextHandler(said, nil))}
+		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(said, nil))}
 		dir := t.TempDir()
-		lay := func(p *parties) {
+		lay := func(p *testPKI) {
 			t.Helper()
-			w.parties.signs = p.authorityFiles(dir)
+			w.pki.signs = p.authorityFiles(dir)
 			time.Sleep(5 * time.Second)
 		}
-		check := func(what string, p *parties) {
+		check := func(what string, p *testPKI) {
 			t.Helper()
 			block, _ := pem.Decode(p.house.CertPEM())
 			want, err := x509.ParseCertificate(block.Bytes)
 			if err != nil {
 				t.Fatal(err)
 			}
-			named, certificate := w.enroll("db1")
+			named, certificate := w.enrollHost("db1")
 			if named != sha256.Sum256(want.Raw) {
-				t.Errorf("%s: the token names another authority", what)
+				t.Errorf("%s: the token names another CA", what)
 			}
 			if err := certificate.CheckSignatureFrom(want); err != nil {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		lay(w.parties)
-		w.begin("n1", "n2", "n3")
-		check("at first", w.parties)
+		lay(w.pki)
+		w.startNodes("n1", "n2", "n3")
+		check("at first", w.pki)
 
-		lay(newParties(t, "garden"))
-		check("with the authority of another witness", w.parties)
-		w.parties.write(w.parties.signs.Key, []byte("half a k"))
+		lay(newPKI(t, "garden"))
+		check("with the CA of another witness", w.pki)
+		w.pki.writeFile(w.pki.signs.Key, []byte("half a k"))
 		time.Sleep(5 * time.Second)
-		check("with half a key", w.parties)
-		if told := said.with("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
+		check("with half a key", w.pki)
+		if told := said.linesWith("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
 			t.Errorf("%d lines on two faults of %d nodes: %v", len(told), len(w.ids), told)
 		}
 
-		next := newParties(t, "house")
+		next := newPKI(t, "house")
 		lay(next)
 		check("with the next one", next)
 	})

@@ -13,8 +13,7 @@ import (
 
 const example = "../deploy/config/witnessd.yaml"
 
-// TestExample holds the annotated example to the defaults: but for what each site must set, it changes
-// nothing, and it shows every key.
+// TestExample: the annotated example shows every key, and matches the defaults except for site-specific values.
 func TestExample(t *testing.T) {
 	got, err := witnessd.LoadConfig(example)
 	if err != nil {
@@ -36,14 +35,14 @@ func TestExample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range keys(reflect.TypeFor[witnessd.Config]()) {
+	for _, key := range yamlKeys(reflect.TypeFor[witnessd.Config]()) {
 		if !strings.Contains(string(raw), key+":") {
 			t.Errorf("the example does not show the key %q", key)
 		}
 	}
 }
 
-func keys(t reflect.Type) []string {
+func yamlKeys(t reflect.Type) []string {
 	var all []string
 	for f := range t.Fields() {
 		if f.Tag.Get("yaml") == "-" {
@@ -55,7 +54,7 @@ func keys(t reflect.Type) []string {
 			inner = inner.Elem()
 		}
 		if inner.Kind() == reflect.Struct {
-			all = append(all, keys(inner)...)
+			all = append(all, yamlKeys(inner)...)
 		}
 	}
 	return all
@@ -100,7 +99,7 @@ func TestConfigRefusals(t *testing.T) {
 		{"node twice", replace("- id: n3", "- id: n2"), "nodes: id n2 is given twice"},
 		{"address twice", replace("witness3:7400", "witness2:7400"), "address witness2:7400 is given twice"},
 		{"other address than listed", replace("advertise: \"witness1:7400\"", "advertise: \"w1:7400\""),
-			"raft.advertise (w1:7400) must be what nodes says of n1 (witness1:7400)"},
+			"raft.advertise (w1:7400) must match the entry for n1 in nodes (witness1:7400)"},
 		{"address to dial without a host", replace("advertise: \"witness1:7401\"", "advertise: \":7401\""),
 			"api.advertise (\":7401\") must be host:port"},
 		{"profile", replace("profile: local", "profile: moon"), "raft.profile (\"moon\") must be local or wide"},
@@ -123,7 +122,7 @@ func TestConfigRefusals(t *testing.T) {
 	}
 }
 
-// TestConfigJoin: a node that is added later needs no list, and says by itself how it is reached.
+// TestConfigJoin: a joining node needs no node list, and sets its own advertise addresses.
 func TestConfigJoin(t *testing.T) {
 	_, err := witnessd.ParseConfig([]byte(`
 node: n4
@@ -136,7 +135,7 @@ api: {advertise: "w4:7401"}
 	}
 }
 
-// TestConfigWebhook: what a webhook leaves out, and that the commented example is one.
+// TestConfigWebhook checks the webhook defaults and that the commented example is valid.
 func TestConfigWebhook(t *testing.T) {
 	raw, err := os.ReadFile(example)
 	if err != nil {
@@ -167,7 +166,7 @@ func TestConfigWebhook(t *testing.T) {
 	}
 }
 
-// TestConfigTyped: a file from Notepad, with the words of fixed sets as people type them, means the same.
+// TestConfigTyped: Notepad's encoding and the case of enum values make no difference.
 func TestConfigTyped(t *testing.T) {
 	const text = `
 node: n1
@@ -187,7 +186,7 @@ webhooks: [{name: a, url: "https://x", secret_file: /s, events: [ARMED, PROMOTED
 	}
 }
 
-// TestConfigAdvertise: what the list says need not be said again.
+// TestConfigAdvertise: advertise addresses default to those in the node list.
 func TestConfigAdvertise(t *testing.T) {
 	c, err := witnessd.ParseConfig([]byte(`
 node: n1

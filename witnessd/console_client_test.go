@@ -22,12 +22,12 @@ func TestConsoleChanges(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		for _, h := range []*host{a, b} {
-			h.set(func(r *witnessv1.PairReport) {
+			h.updateReport(func(r *witnessv1.PairReport) {
 				r.Drill, r.Engine.Following = &witnessv1.DrillState{}, true
 			})
 		}
 		time.Sleep(3 * time.Second) // until all nodes are known to read campaigns
-		c := console.New(console.Options{Witness: w.conn(w.follower()), By: "ann", Zone: time.UTC})
+		c := console.New(console.Options{Witness: w.conn(w.anyFollower()), By: "ann", Zone: time.UTC})
 		c.Look()
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -56,16 +56,16 @@ func TestConsoleChanges(t *testing.T) {
 			return answer.Header().Get("Location")
 		}
 		confirm("/pairs/sales/drill", "a")
-		if d := w.pair(w.leader()).GetDrill(); d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER || d.GetBy() != "ann" {
+		if d := w.getPair(w.waitLeader()).GetDrill(); d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER || d.GetBy() != "ann" {
 			t.Fatalf("drilled is %v", d)
 		}
 		confirm("/pairs/sales/stop-drill", "")
-		id := w.pair(w.leader()).GetDrill().GetId()
-		b.set(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: id, Counted: true} })
-		w.until("the drill has ended", 10*time.Second, func() bool { return w.pair(w.leader()).GetDrill() == nil })
+		id := w.getPair(w.waitLeader()).GetDrill().GetId()
+		b.updateReport(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: id, Counted: true} })
+		w.waitUntil("the drill has ended", 10*time.Second, func() bool { return w.getPair(w.waitLeader()).GetDrill() == nil })
 
 		campaign := confirm("/hosts/a/drain", "")
-		w.until("b is primary", 30*time.Second, func() bool { return w.pair(w.leader()).GetPrimary() == "b" })
+		w.waitUntil("b is primary", 30*time.Second, func() bool { return w.getPair(w.waitLeader()).GetPrimary() == "b" })
 		if page := do(http.MethodGet, campaign, nil).Body.String(); !strings.Contains(page, "drain of a") {
 			t.Errorf("%s is\n%s", campaign, page)
 		}

@@ -15,13 +15,13 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestWallScreen looks at a follower's console: it shows what the leader knows, changes nothing, and lets no other site
-// read it. Without http.console there is none.
-func TestWallScreen(t *testing.T) {
+// TestReadOnlyConsole: a follower's console shows the leader's data, is read-only, and rejects other sites. It is off
+// without http.console.
+func TestReadOnlyConsole(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		w.leader()
-		follower := w.follower()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		w.waitLeader()
+		follower := w.anyFollower()
 		client := &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 				return w.net.Host("wall").Dial(ctx, follower+address[strings.LastIndex(address, ":"):])
@@ -45,7 +45,7 @@ func TestWallScreen(t *testing.T) {
 		}
 		client.CloseIdleConnections()
 		w.stop(follower)
-		c := w.config(follower)
+		c := w.nodeConfig(follower)
 		c.HTTP.Console = true
 		w.run(follower, c)
 		time.Sleep(5 * time.Second)
@@ -67,10 +67,10 @@ func TestWallScreen(t *testing.T) {
 		}
 
 		w.createSales(follower)
-		a, b := w.host("a", w.ids...), w.host("b", w.ids...)
+		a, b := w.startAgent("a", w.ids...), w.startAgent("b", w.ids...)
 		w.untilArmed()
-		a.silent(true)
-		w.until("b serves", 10*time.Second, func() bool { return b.granted() > 0 })
+		a.setSilent(true)
+		w.waitUntil("b serves", 10*time.Second, func() bool { return b.leaseCount() > 0 })
 		time.Sleep(2 * time.Second)
 		_, list := get(follower, "/")
 		link := regexp.MustCompile(`href="(/incidents/[^"]+)">failover to b<`).FindStringSubmatch(list)

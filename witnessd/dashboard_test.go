@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestDashboard lets a real Prometheus scrape what a leader shows before a failover and after it, and asks it each
-// question of the dashboard: all must be understood and have an answer.
+// TestDashboard has a real Prometheus scrape a leader's metrics from before and after a failover. Every dashboard
+// query must be valid and return data.
 func TestDashboard(t *testing.T) {
 	for _, program := range []string{"prometheus", "promtool"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -28,33 +28,33 @@ func TestDashboard(t *testing.T) {
 	var before, after string
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
-		a.set(func(r *witnessv1.PairReport) {
+		a.updateReport(func(r *witnessv1.PairReport) {
 			r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Commits: "held", Position: 5000,
 				MirrorAttached: true, MirrorFlushed: 4000}
 		})
 		time.Sleep(time.Second)
-		before = w.scrape(t, w.leader())
-		a.silent(true)
-		w.until("its cost is known", 10*time.Second, func() bool {
-			after = w.scrape(t, w.leader())
+		before = w.scrapeMetrics(t, w.waitLeader())
+		a.setSilent(true)
+		w.waitUntil("its cost is known", 10*time.Second, func() bool {
+			after = w.scrapeMetrics(t, w.waitLeader())
 			return strings.Contains(after, "\nwitnessd_pair_promotion_outage_seconds{")
 		})
 	})
-	ask := prometheus(t, before, after)
-	for title, expressions := range dashboard(t) {
+	ask := startPrometheus(t, before, after)
+	for title, expressions := range dashboardQueries(t) {
 		for _, e := range expressions {
 			answer, err := ask(e)
 			if err != nil {
 				t.Errorf("%s: %s: %v: %s", title, e, err, answer)
-			} else if answer == "" && !strings.HasSuffix(e, "> 0") { // nothing happens while it looks
+			} else if answer == "" && !strings.HasSuffix(e, "> 0") { // the metrics are static
 				t.Errorf("%s: %s has no answer", title, e)
 			}
 		}
 	}
 }
 
-// prometheus scrapes texts, each as a node of its own, and returns how to ask it.
-func prometheus(t *testing.T, texts ...string) func(string) (string, error) {
+// startPrometheus scrapes each text as a separate node, and returns a query function.
+func startPrometheus(t *testing.T, texts ...string) func(string) (string, error) {
 	t.Helper()
 	var targets []string
 	for _, text := range texts {
@@ -101,8 +101,8 @@ func prometheus(t *testing.T, texts ...string) func(string) (string, error) {
 	}
 }
 
-// dashboard is what the dashboard asks for all pairs, by the title of its panels.
-func dashboard(t *testing.T) map[string][]string {
+// dashboardQueries returns the dashboard's queries for all pairs, by panel title.
+func dashboardQueries(t *testing.T) map[string][]string {
 	t.Helper()
 	raw, err := os.ReadFile("../deploy/monitoring/dashboard.json")
 	if err != nil {

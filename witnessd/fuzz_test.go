@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// position is how an error of the decoder says where: by line and column, or by the key.
+// position matches the location in a decoder error: line and column, or a key.
 var position = regexp.MustCompile(`\[\d+:\d+\]|^fencing\.timeout or webhooks\.timeout: `)
 
-// FuzzConfig reads any text as a node's configuration. What is refused says where or what in words; what is taken
-// can be printed and read again as the same, and no duration in it can break what rests on it.
+// FuzzConfig parses arbitrary text as a configuration. An error must name the position or the problem. An
+// accepted configuration must survive printing and parsing, and have only safe durations.
 func FuzzConfig(f *testing.F) {
 	example, err := os.ReadFile("../deploy/config/witnessd.yaml")
 	if err != nil {
@@ -52,14 +52,14 @@ func FuzzConfig(f *testing.F) {
 			t.Fatalf("%+v cannot be printed: %v", c, err)
 		}
 		again, err := witnessd.ParseConfig([]byte(printed))
-		if err != nil || !reflect.DeepEqual(normal(again), normal(c)) {
+		if err != nil || !reflect.DeepEqual(normalizeConfig(again), normalizeConfig(c)) {
 			t.Fatalf("%+v was printed as\n%s\nand read as %+v, %v", c, printed, again, err)
 		}
 	})
 }
 
-// normal makes an absent list and an empty one the same.
-func normal(c witnessd.Config) witnessd.Config {
+// normalizeConfig makes an absent list and an empty one the same.
+func normalizeConfig(c witnessd.Config) witnessd.Config {
 	if len(c.Nodes) == 0 {
 		c.Nodes = nil
 	}

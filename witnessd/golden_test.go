@@ -56,11 +56,11 @@ func TestGoldenDirectories(t *testing.T) {
 	}
 }
 
-// openGolden starts a node on the directory, twice: the second time it finds what this release wrote behind it.
+// openGolden starts a node on the directory twice, so that it also reads the entries that this release appended.
 func openGolden(t *testing.T, dir string) {
 	t.Helper()
 	data := t.TempDir()
-	unpack(t, filepath.Join(dir, goldenDirectory), data)
+	unpackDir(t, filepath.Join(dir, goldenDirectory), data)
 	want := readState(t, filepath.Join(dir, goldenRecords))
 	for range 2 {
 		n := newGolden(t, data)
@@ -99,13 +99,13 @@ func restoreGolden(t *testing.T, dir string) {
 
 func compareStates(t *testing.T, got, want *ledger.Ledger) {
 	t.Helper()
-	if !bytes.Equal(image(t, got), image(t, want)) {
+	if !bytes.Equal(snapshotBytes(t, got), snapshotBytes(t, want)) {
 		t.Errorf("came to index %d and\n%+v\nwant index %d and\n%+v",
 			got.AppliedIndex(), got.Pairs(), want.AppliedIndex(), want.Pairs())
 	}
 }
 
-func image(t *testing.T, l *ledger.Ledger) []byte {
+func snapshotBytes(t *testing.T, l *ledger.Ledger) []byte {
 	t.Helper()
 	write, err := l.Snapshot()
 	if err != nil {
@@ -168,21 +168,21 @@ func (n *golden) close() {
 	}
 }
 
-// must proposes bodies for one pair, all of which must be accepted.
-func (n *golden) must(id pair.ID, bodies ...pair.Body) {
+// mustPropose proposes bodies for one pair, all of which must be accepted.
+func (n *golden) mustPropose(id pair.ID, bodies ...pair.Body) {
 	n.t.Helper()
 	for _, body := range bodies {
 		r, known := n.ledger.Pair(id)
 		if !known {
 			r.Revision = n.ledger.FirstRevision()
 		}
-		n.put(ledger.EncodeCommand(pair.Command{
+		n.proposeEntry(ledger.EncodeCommand(pair.Command{
 			Pair: id, Revision: r.Revision, Term: pair.Term(n.store.CurrentTerm()), At: 1_700_000_000_000, Body: body,
 		}))
 	}
 }
 
-func (n *golden) put(entry []byte) {
+func (n *golden) proposeEntry(entry []byte) {
 	n.t.Helper()
 	result, err := n.store.Propose(n.t.Context(), entry)
 	if err != nil {
@@ -203,21 +203,21 @@ func writeGolden(t *testing.T, dir string) {
 	}
 	data := t.TempDir()
 	n := newGolden(t, data)
-	n.past()
+	n.writeSnapshotted()
 	if err := n.store.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.close()
 	n = newGolden(t, data)
-	n.present()
+	n.writeLogTail()
 	n.close()
 	var directory, backup bytes.Buffer
-	pack(t, data, &directory)
+	packDir(t, data, &directory)
 	n = newGolden(t, data)
 	if err := n.store.BackupSnapshot(t.Context(), &backup); err != nil {
 		t.Fatal(err)
 	}
-	records := image(t, n.ledger)
+	records := snapshotBytes(t, n.ledger)
 	n.close()
 	for name, content := range map[string][]byte{
 		goldenDirectory: directory.Bytes(), goldenBackup: backup.Bytes(), goldenRecords: records,
@@ -228,35 +228,35 @@ func writeGolden(t *testing.T, dir string) {
 	}
 }
 
-func spec(name string) pair.Create {
+func pairSpec(name string) pair.Create {
 	return pair.Create{
 		Name: name, Primary: "alpha", Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(), By: "ann",
 		Members: [2]pair.Member{{Host: "alpha", Instance: "main"}, {Host: "beta", Instance: "main"}},
 	}
 }
 
-// past is what the snapshot holds.
-func (n *golden) past() {
+// writeSnapshotted writes the entries that go into the snapshot.
+func (n *golden) writeSnapshotted() {
 	n.t.Helper()
-	n.put(ledger.EncodeSetNode(ledger.Node{ID: "w1", RaftAddress: "w1:1", APIAddress: "w1:2"}))
-	n.put(ledger.EncodeSetNode(ledger.Node{ID: "w2", RaftAddress: "w2:1", APIAddress: "w2:2"}))
-	n.must("id-sales", spec("sales"), pair.Begin{}, pair.Announce{Member: pair.Member{
+	n.proposeEntry(ledger.EncodeSetNode(ledger.Node{ID: "w1", RaftAddress: "w1:1", APIAddress: "w1:2"}))
+	n.proposeEntry(ledger.EncodeSetNode(ledger.Node{ID: "w2", RaftAddress: "w2:1", APIAddress: "w2:2"}))
+	n.mustPropose("id-sales", pairSpec("sales"), pair.Begin{}, pair.Announce{Member: pair.Member{
 		Host: "beta", Instance: "main", LinkAddress: "beta:7401", ServiceAddress: "beta:5432", Engine: "postgres",
 		SystemID: "7301",
 	}}, pair.Arm{Host: "alpha"}, pair.Promote{To: "beta", Procedure: "p1", Cause: "alpha is silent"},
 		pair.Expose{Host: "beta", Cause: "alpha is lost"}, pair.EndProcedure{ID: "p1", Done: true})
-	n.must("id-old", spec("old"), pair.Remove{Cause: "never used"})
+	n.mustPropose("id-old", pairSpec("old"), pair.Remove{Cause: "never used"})
 	patient, _ := pair.ProfilePolicy("patient")
-	n.must("id-stock", spec("stock"), pair.Begin{}, pair.SetPolicy{Policy: patient, By: "ann"})
+	n.mustPropose("id-stock", pairSpec("stock"), pair.Begin{}, pair.SetPolicy{Policy: patient, By: "ann"})
 	for range 20 { // more than is kept behind the snapshot
-		n.must("id-stock", pair.Note{Kind: pair.FactWouldFailOver, Cause: "alpha is silent"})
+		n.mustPropose("id-stock", pair.Note{Kind: pair.FactWouldFailOver, Cause: "alpha is silent"})
 	}
 }
 
-// present is what only the log holds.
-func (n *golden) present() {
+// writeLogTail writes the entries that stay in the log only.
+func (n *golden) writeLogTail() {
 	n.t.Helper()
-	n.must("id-stock",
+	n.mustPropose("id-stock",
 		pair.SetPolicy{Policy: pair.DefaultPolicy(), By: "ann"}, pair.LowerLongest{To: pair.DefaultPolicy().Lease},
 		pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "ann", Reason: "patching"}},
 		pair.StartProcedure{Procedure: pair.Procedure{
@@ -266,22 +266,22 @@ func (n *golden) present() {
 		pair.StepProcedure{ID: "p2", Step: pair.StepPromote, Timeout: time.Minute, Cause: "released"},
 		pair.Reinstate{Cause: "beta would not start"},
 		pair.EndProcedure{ID: "p2", Reason: pair.ReasonAborted, Detail: "beta would not start"})
-	n.must("id-sales", pair.ReplaceMirror{Member: pair.Member{Host: "gamma", Instance: "main"}, By: "bob"})
-	n.put(ledger.EncodeRestore(1, 1_700_000_900_000))
-	n.must("id-sales", pair.Adopt{Epoch: 9, Primary: "gamma", Cause: "both agents reported"})
-	n.must("id-new", spec("old"))
-	n.put(ledger.EncodeRemoveNode("w2"))
-	n.put(ledger.EncodeRaise(ledger.Level))
-	n.put(ledger.EncodeDelivered(ledger.Cursor{Webhook: "pager", Sequence: 12}))
+	n.mustPropose("id-sales", pair.ReplaceMirror{Member: pair.Member{Host: "gamma", Instance: "main"}, By: "bob"})
+	n.proposeEntry(ledger.EncodeRestore(1, 1_700_000_900_000))
+	n.mustPropose("id-sales", pair.Adopt{Epoch: 9, Primary: "gamma", Cause: "both agents reported"})
+	n.mustPropose("id-new", pairSpec("old"))
+	n.proposeEntry(ledger.EncodeRemoveNode("w2"))
+	n.proposeEntry(ledger.EncodeRaise(ledger.Level))
+	n.proposeEntry(ledger.EncodeDelivered(ledger.Cursor{Webhook: "pager", Sequence: 12}))
 	change := ledger.Audit{At: 1_700_001_000_000, Pair: "id-sales", PairName: "sales", By: "user ann (admin)",
 		Asked: ledger.Asked{Call: "SetLabels", From: "192.0.2.7", Request: `{"pair":"sales"}`, Outcome: ledger.OutcomeOK}}
-	n.put(change.With(ledger.EncodeSetLabels("id-sales", []string{"team=payroll"})))
-	n.put(ledger.EncodeCreateToken(ledger.Token{ID: "t1", Hash: [32]byte{1}, Host: "delta",
+	n.proposeEntry(change.With(ledger.EncodeSetLabels("id-sales", []string{"team=payroll"})))
+	n.proposeEntry(ledger.EncodeCreateToken(ledger.Token{ID: "t1", Hash: [32]byte{1}, Host: "delta",
 		Expires: 1_700_009_000_000}, 1_700_001_000_000))
 }
 
-// pack writes the files below dir, in the order of their names and without anything of this machine.
-func pack(t *testing.T, dir string, to io.Writer) {
+// packDir writes the files below dir, in the order of their names and without anything of this machine.
+func packDir(t *testing.T, dir string, to io.Writer) {
 	t.Helper()
 	zipped := gzip.NewWriter(to)
 	out := tar.NewWriter(zipped)
@@ -305,7 +305,7 @@ func pack(t *testing.T, dir string, to io.Writer) {
 	}
 }
 
-func unpack(t *testing.T, path, dir string) {
+func unpackDir(t *testing.T, path, dir string) {
 	t.Helper()
 	file, err := os.Open(path)
 	if err != nil {

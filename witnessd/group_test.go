@@ -15,9 +15,9 @@ import (
 func TestNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		leader := w.leader()
-		by := w.follower()
-		st, err := w.witness(by).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+		leader := w.waitLeader()
+		by := w.anyFollower()
+		st, err := w.witnessClient(by).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil || st.GetNode() != leader || len(st.GetNodes()) != 3 || st.GetCommitIndex() == 0 {
 			t.Fatalf("status: %v, %v", st, err)
 		}
@@ -29,49 +29,49 @@ func TestNodes(t *testing.T) {
 		}
 
 		w.disks["n4"] = raftstoretest.NewDisk()
-		joining := w.config("n4")
+		joining := w.nodeConfig("n4")
 		joining.Join, joining.Nodes = true, nil
 		w.run("n4", joining)
 		add := &witnessv1.AddNodeRequest{Id: "n4", RaftAddress: "n4:7400", ApiAddress: "n4:7401"}
-		if _, err := w.witness(by).AddNode(t.Context(), add); err != nil {
+		if _, err := w.witnessClient(by).AddNode(t.Context(), add); err != nil {
 			t.Fatalf("add: %v", err)
 		}
-		w.until("n4 knows the leader", time.Second, func() bool {
-			st, err := w.local("n4")
+		w.waitUntil("n4 knows the leader", time.Second, func() bool {
+			st, err := w.localStatus("n4")
 			return err == nil && st.GetReady()
 		})
-		if all := w.list("n4"); len(all) != 0 {
+		if all := w.listPairs("n4"); len(all) != 0 {
 			t.Errorf("list by the new node: %v", all)
 		}
 		for _, bad := range []*witnessv1.AddNodeRequest{
 			{Id: "", RaftAddress: "x:1", ApiAddress: "x:2"}, {Id: "n5", RaftAddress: "x", ApiAddress: "x:2"},
 			{Id: "n5", RaftAddress: "x:1", ApiAddress: ":2"},
 		} {
-			_, err := w.witness(by).AddNode(t.Context(), bad)
+			_, err := w.witnessClient(by).AddNode(t.Context(), bad)
 			wantReason(t, err, "BAD_REQUEST")
 		}
 
-		moved, err := w.witness(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n4"})
+		moved, err := w.witnessClient(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n4"})
 		if err != nil || moved.GetLeader() != "n4" {
 			t.Fatalf("transfer: %v, %v", moved, err)
 		}
-		_, err = w.witness(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n9"})
+		_, err = w.witnessClient(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n9"})
 		wantReason(t, err, "GROUP_CHANGE")
 
 		// A leader that is to be removed hands over first.
-		if _, err := w.witness(by).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: "n4"}); err != nil {
+		if _, err := w.witnessClient(by).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: "n4"}); err != nil {
 			t.Fatalf("remove: %v", err)
 		}
-		st, err = w.witness(by).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+		st, err = w.witnessClient(by).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil || len(st.GetNodes()) != 3 || st.GetLeader() == "n4" {
 			t.Errorf("after the removal: %v, %v", st, err)
 		}
-		_, err = w.witness(by).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: "n4"})
+		_, err = w.witnessClient(by).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: "n4"})
 		wantReason(t, err, "UNKNOWN_NODE")
 
 		// The removed node keeps running, and sends callers to the others.
 		time.Sleep(time.Second)
-		_, err = w.witness("n4").AddNode(t.Context(), add)
+		_, err = w.witnessClient("n4").AddNode(t.Context(), add)
 		wantReason(t, err, "NO_LEADER")
 		if want := "no longer a member of the witness; stop it, and use the other nodes as endpoints: n1:7401, " +
 			"n2:7401, n3:7401"; !strings.Contains(err.Error(), want) {
@@ -83,31 +83,31 @@ func TestNodes(t *testing.T) {
 	})
 }
 
-// TestAddNodeThatIsNotThere: the operator is told at once, and nothing is changed.
+// TestAddNodeThatIsNotThere: the call fails immediately and changes nothing.
 func TestAddNodeThatIsNotThere(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		by, leader := w.follower(), w.leader()
+		by, leader := w.anyFollower(), w.waitLeader()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		add := &witnessv1.AddNodeRequest{Id: "n5", RaftAddress: "n5:7400", ApiAddress: "n5:7401"}
 		refused := func(what, reason, detail string, within time.Duration) {
 			t.Helper()
-			before, err := w.local(leader)
+			before, err := w.localStatus(leader)
 			if err != nil {
 				t.Fatal(err)
 			}
 			began := time.Now()
-			_, err = w.witness(by).AddNode(ctx, add)
+			_, err = w.witnessClient(by).AddNode(ctx, add)
 			wantReason(t, err, reason)
 			if took := time.Since(began); took > within || !strings.Contains(err.Error(), detail) {
 				t.Errorf("%s: after %v: %v; want %q", what, took, err, detail)
 			}
-			after, err := w.local(leader)
+			after, err := w.localStatus(leader)
 			if err != nil || len(after.GetNodes()) != 3 {
 				t.Fatalf("%s: %v, %v", what, after, err)
 			}
-			// At most two entries: who has asked for it, and that it was refused.
+			// At most two audit entries: the request and its refusal.
 			if reason == "NODE_UNREACHABLE" && after.GetCommitIndex() > before.GetCommitIndex()+2 {
 				t.Errorf("%s: something was written", what)
 			}
@@ -127,7 +127,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 
 		// It answers, and its disk is too slow for the caller.
 		w.disks["n5"] = raftstoretest.NewDisk()
-		joining := w.config("n5")
+		joining := w.nodeConfig("n5")
 		joining.Join, joining.Nodes = true, nil
 		w.run("n5", joining)
 		time.Sleep(time.Second)
@@ -139,7 +139,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 		refused("slow disk", "NODE_BEHIND", "it was taken out again; see why", 2*time.Second)
 		time.Sleep(time.Second)
 		ctx = long
-		if _, err = w.witness(by).AddNode(ctx, add); err != nil {
+		if _, err = w.witnessClient(by).AddNode(ctx, add); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -149,26 +149,26 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 func TestTransferToNodeBehind(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		leader, behind := w.leader(), w.follower()
+		leader, behind := w.waitLeader(), w.anyFollower()
 		w.createSales(leader)
 		w.stop(behind)
 		w.createPair(leader, "crm", "c", "d")
 		for range 2 {
-			_, err := w.witness(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: behind})
+			_, err := w.witnessClient(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: behind})
 			wantReason(t, err, "NODE_BEHIND")
 			if !strings.Contains(err.Error(), behind) || !strings.Contains(err.Error(), "until witnessctl status shows it") {
 				t.Errorf("transfer: %v", err)
 			}
 			began := time.Now()
-			if _, err := w.admin(leader).Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+			if _, err := w.adminClient(leader).Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 				t.Error(err)
 			}
 			if took := time.Since(began); took > 100*time.Millisecond {
 				t.Errorf("a change waited for %v", took)
 			}
 		}
-		// The node that has everything is found; and with nobody left, a stop does not wait.
-		moved, err := w.witness(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
+		// The up-to-date node is chosen. Without a candidate, shutdown does not wait.
+		moved, err := w.witnessClient(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
 		if err != nil || moved.GetLeader() == leader || moved.GetLeader() == behind {
 			t.Fatalf("transfer: %v, %v", moved, err)
 		}
@@ -181,9 +181,9 @@ func TestTransferToNodeBehind(t *testing.T) {
 	})
 }
 
-func (w *world) list(by string) []*witnessv1.Pair {
+func (w *world) listPairs(by string) []*witnessv1.Pair {
 	w.t.Helper()
-	r, err := w.admin(by).ListPairs(w.t.Context(), &witnessv1.ListPairsRequest{})
+	r, err := w.adminClient(by).ListPairs(w.t.Context(), &witnessv1.ListPairsRequest{})
 	if err != nil {
 		w.t.Fatalf("list by %s: %v", by, err)
 	}
@@ -194,18 +194,18 @@ func (w *world) list(by string) []*witnessv1.Pair {
 func TestRestartedNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		w.leader()
+		w.waitLeader()
 		w.createSales("n1")
-		node := w.follower()
+		node := w.anyFollower()
 		w.stop(node)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		if _, err := w.admin(w.leader()).Pause(ctx, &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+		if _, err := w.adminClient(w.waitLeader()).Pause(ctx, &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
-		w.run(node, w.config(node))
-		w.until("it has caught up", 3*time.Second, func() bool {
-			r, err := w.admin(node).GetPair(ctx, &witnessv1.GetPairRequest{Pair: "sales", Stale: true})
+		w.run(node, w.nodeConfig(node))
+		w.waitUntil("it has caught up", 3*time.Second, func() bool {
+			r, err := w.adminClient(node).GetPair(ctx, &witnessv1.GetPairRequest{Pair: "sales", Stale: true})
 			return err == nil && r.GetPair().GetMode() == witnessv1.Mode_MODE_MANUAL
 		})
 	})

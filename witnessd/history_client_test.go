@@ -19,7 +19,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// history is what the clients of one world have asked and heard.
+// history records all client calls and their results.
 type history struct {
 	t     *testing.T
 	start time.Time
@@ -40,7 +40,7 @@ func (h *history) now() int64 { return int64(time.Since(h.start)) }
 // never is later than every end.
 const never = int64(1) << 62
 
-func (h *history) add(client int, began int64, c call, a answer) {
+func (h *history) addOperation(client int, began int64, c call, a answer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	ended := h.now()
@@ -48,11 +48,11 @@ func (h *history) add(client int, began int64, c call, a answer) {
 		ended = never
 	}
 	h.ops = append(h.ops, porcupine.Operation{ClientId: client, Input: c, Output: a, Call: began, Return: ended})
-	h.show(a.view)
+	h.checkView(a.view)
 }
 
-// show holds every view, also one of the past, against the others: a revision says the same to everybody.
-func (h *history) show(v view) {
+// checkView checks that all views of a revision, including stale ones, are identical.
+func (h *history) checkView(v view) {
 	if !v.there {
 		return
 	}
@@ -63,7 +63,7 @@ func (h *history) show(v view) {
 	h.views[key] = v
 }
 
-func (h *history) count(outcome string) {
+func (h *history) countOutcome(outcome string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.outcomes[outcome]++
@@ -80,7 +80,7 @@ type client struct {
 	calls int
 }
 
-func (w *world) client(h *history, n int, seed uint64) *client {
+func (w *world) newClient(h *history, n int, seed uint64) *client {
 	c := &client{h: h, n: n, r: rand.New(rand.NewPCG(seed, uint64(n))), known: make(map[string]uint64)}
 	for _, id := range w.ids {
 		c.conns = append(c.conns, w.dial(id, fmt.Sprintf("client%d", n)))
@@ -108,39 +108,39 @@ func (c *client) run(ctx context.Context, pairs []string) {
 			c.node = (c.node + 1) % len(c.conns)
 			continue
 		}
-		c.one(witnessv1.NewAdminServiceClient(conn), pairs)
+		c.makeRandomCall(witnessv1.NewAdminServiceClient(conn), pairs)
 	}
 }
 
-// one makes one call and writes down what came of it.
-func (c *client) one(admin witnessv1.AdminServiceClient, pairs []string) {
+// makeRandomCall makes one call and records its result.
+func (c *client) makeRandomCall(admin witnessv1.AdminServiceClient, pairs []string) {
 	c.calls++
-	// Whoever waits for as long as a node does hears that node's word; who does not, hears nothing.
+	// A client that waits as long as the node gets the node's error; a shorter deadline gives no result.
 	limit := []time.Duration{400 * time.Millisecond, 2500 * time.Millisecond, 5 * time.Second}[c.r.IntN(3)]
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	q := call{pair: pairs[c.r.IntN(len(pairs))], by: fmt.Sprintf("%d.%d", c.n, c.calls)}
 	switch verb := c.r.IntN(20); {
 	case verb < 2:
-		c.list(ctx, admin, pairs)
+		c.listPairs(ctx, admin, pairs)
 		return
 	case verb < 3:
-		c.stale(ctx, admin, q.pair)
+		c.readStale(ctx, admin, q.pair)
 		return
 	case verb < 9:
 		q.verb, q.by = "get", ""
 	case verb < 10, c.known[q.pair] == 0:
 		q.verb, q.by = "create", ""
 	default:
-		c.change(&q)
+		c.chooseChange(&q)
 	}
 	began := c.h.now()
 	p, created, err := q.make(ctx, admin)
-	c.heard(began, q, p, created, err)
+	c.recordResult(began, q, p, created, err)
 }
 
-// change chooses a change of a pair.
-func (c *client) change(q *call) {
+// chooseChange chooses a change of a pair.
+func (c *client) chooseChange(q *call) {
 	verbs := []string{"pause", "observe", "resume", "resume", "policy", "policy", "release-timeout", "release-timeout"}
 	q.verb = verbs[c.r.IntN(len(verbs))]
 	switch {
@@ -151,7 +151,7 @@ func (c *client) change(q *call) {
 	case q.verb == "release-timeout":
 		q.release = time.Duration(1+c.r.IntN(30)) * time.Second
 	case q.verb == "resume", c.r.IntN(6) == 0:
-		// So that what is asked may be so already. Who resumed a pair is not shown, so nothing is lost by it.
+		// Makes some requests no-ops. The API does not show who resumed a pair, so the check loses nothing.
 		q.by = "somebody"
 	}
 	if c.r.IntN(3) == 0 {
@@ -197,9 +197,9 @@ func (q call) make(ctx context.Context, admin witnessv1.AdminServiceClient) (*wi
 	}
 }
 
-// heard sorts what came of a call. A refusal that promises that nothing was changed leaves no trace in the
-// history: if something was changed after all, somebody else sees it, and nobody did it.
-func (c *client) heard(began int64, q call, p *witnessv1.Pair, created bool, err error) {
+// recordResult classifies a call's result. A refusal that guarantees no change is left out of the history, so a change
+// that happens anyway shows up as unexplained.
+func (c *client) recordResult(began int64, q call, p *witnessv1.Pair, created bool, err error) {
 	code, reason := status.Code(err), reasonOf(err)
 	kind := "refused"
 	switch {
@@ -207,30 +207,30 @@ func (c *client) heard(began int64, q call, p *witnessv1.Pair, created bool, err
 		kind = "known"
 		v := viewOf(p)
 		c.known[q.pair] = v.revision
-		c.h.add(c.n, began, q, answer{created: created, view: v})
+		c.h.addOperation(c.n, began, q, answer{created: created, view: v})
 	case reason == unknownPair, reason == nameTaken, reason == staleRevision && q.expect != 0:
 		if reason == unknownPair {
 			delete(c.known, q.pair)
 		}
-		c.h.add(c.n, began, q, answer{reason: reason})
+		c.h.addOperation(c.n, began, q, answer{reason: reason})
 	case reason == "NO_LEADER", reason == "NOT_LEADER", reason == "BUSY", reason == "STOPPING",
 		reason == "CHANGE_UNDECIDED", reason == "STALE_TERM", reason == staleRevision:
 	case reason == "OUTCOME_UNKNOWN", code == codes.DeadlineExceeded, code == codes.Unavailable:
 		kind = "unknown"
 		if q.verb != "get" {
-			c.h.add(c.n, began, q, answer{unknown: true})
+			c.h.addOperation(c.n, began, q, answer{unknown: true})
 		}
 	default:
-		c.h.t.Errorf("%s: %v %s", describe(q, answer{unknown: true}), err, reason)
+		c.h.t.Errorf("%s: %v %s", describeCall(q, answer{unknown: true}), err, reason)
 	}
-	c.h.count(kind)
+	c.h.countOutcome(kind)
 	if kind == "refused" {
-		c.h.count(reason)
+		c.h.countOutcome(reason)
 	}
 }
 
-// list reads all pairs at one moment, which is a read of each.
-func (c *client) list(ctx context.Context, admin witnessv1.AdminServiceClient, pairs []string) {
+// listPairs reads all pairs at one moment, which is a read of each.
+func (c *client) listPairs(ctx context.Context, admin witnessv1.AdminServiceClient, pairs []string) {
 	began := c.h.now()
 	r, err := admin.ListPairs(ctx, &witnessv1.ListPairsRequest{})
 	if err != nil {
@@ -245,19 +245,19 @@ func (c *client) list(ctx context.Context, admin witnessv1.AdminServiceClient, p
 		if !a.view.there {
 			a.reason = unknownPair
 		}
-		c.h.add(c.n, began, call{verb: "get", pair: name}, a)
+		c.h.addOperation(c.n, began, call{verb: "get", pair: name}, a)
 	}
 }
 
-// stale reads what one node knows by itself: it may be old, never wrong.
-func (c *client) stale(ctx context.Context, admin witnessv1.AdminServiceClient, name string) {
+// readStale reads one node's local state, which may be old but never wrong.
+func (c *client) readStale(ctx context.Context, admin witnessv1.AdminServiceClient, name string) {
 	r, err := admin.GetPair(ctx, &witnessv1.GetPairRequest{Pair: name, Stale: true})
 	if err != nil {
 		return
 	}
 	c.h.mu.Lock()
 	defer c.h.mu.Unlock()
-	c.h.show(viewOf(r.GetPair()))
+	c.h.checkView(viewOf(r.GetPair()))
 }
 
 func reasonOf(err error) string {

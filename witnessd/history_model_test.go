@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// This file says what one pair looks like to admin clients if the witness were a single program that answers one
-// call after the other. Pairs are independent, so a history is checked pair by pair.
+// This file is the sequential specification of one pair as admin clients see it. Pairs are independent, so a
+// history is checked pair by pair.
 
 // call is what a client asked.
 type call struct {
@@ -25,7 +25,7 @@ type call struct {
 	release time.Duration
 }
 
-// answer is what came of it.
+// answer is the result of a call.
 type answer struct {
 	// unknown: it may have been carried out, then or at any later time.
 	unknown bool
@@ -37,7 +37,7 @@ type answer struct {
 // view is a pair as its clients see it. The zero view is that there is none.
 type view struct {
 	there    bool
-	id       string // empty: nobody has been told yet
+	id       string // empty until a client has seen it
 	revision uint64
 	mode     witnessv1.Mode
 	by       string // who set the mode; seen only while the mode is not automatic
@@ -56,8 +56,8 @@ func viewOf(p *witnessv1.Pair) view {
 	}
 }
 
-// meets says whether an answer shows this state.
-func (v view) meets(seen view) bool {
+// matchesView reports whether a response matches this state.
+func (v view) matchesView(seen view) bool {
 	if v.id == "" {
 		v.id = seen.id
 	}
@@ -67,7 +67,7 @@ func (v view) meets(seen view) bool {
 	return v == seen
 }
 
-// The refusals of the rules: they say something about the pair at that moment.
+// Refusals that reveal the pair's state at that moment.
 const (
 	unknownPair   = "UNKNOWN_PAIR"
 	nameTaken     = "NAME_TAKEN"
@@ -115,15 +115,15 @@ func carryOut(v view, c call) (next view, created bool, reason string) {
 	default:
 		panic("no such call: " + c.verb)
 	}
-	if next != v { // what is so already is not written again
+	if next != v { // a no-op is not written
 		next.revision++
 	}
 	return next, false, ""
 }
 
-// register is the model. A call whose outcome is unknown has no end, so that it finds its place wherever it was
-// carried out, and otherwise after everything else, where nobody sees it.
-func register() porcupine.Model {
+// pairModel returns the model. A call with an unknown outcome never returns, so it can be linearized wherever it
+// took effect, or else unobserved at the end.
+func pairModel() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 			var parts [][]porcupine.Operation
@@ -148,18 +148,18 @@ func register() porcupine.Model {
 				return true, next
 			case a.reason != "":
 				return a.reason == reason, v
-			case reason != "" || created != a.created || !next.meets(a.view):
+			case reason != "" || created != a.created || !next.matchesView(a.view):
 				return false, v
 			}
 			next.id = cmp.Or(next.id, a.view.id)
 			return true, next
 		},
-		DescribeOperation: func(input, output any) string { return describe(input.(call), output.(answer)) },
+		DescribeOperation: func(input, output any) string { return describeCall(input.(call), output.(answer)) },
 		DescribeState:     func(state any) string { return state.(view).String() },
 	}
 }
 
-func describe(c call, a answer) string {
+func describeCall(c call, a answer) string {
 	s := c.verb
 	if c.by != "" {
 		s += " by " + c.by

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// hookResults are what an agent reports whose hooks up to last have run, and of which those up to done are confirmed.
+// hookResults returns the results of the hooks after done, up to last.
 func hookResults(done, last uint64) []*witnessv1.HookResult {
 	var all []*witnessv1.HookResult
 	for n := done + 1; n <= last; n++ {
@@ -24,8 +24,8 @@ func hookResults(done, last uint64) []*witnessv1.HookResult {
 	return all
 }
 
-// recorded is what a host was told to be in the history of its hooks.
-func (h *host) recorded() uint64 {
+// hooksRecorded returns the hook sequence that the witness has acknowledged.
+func (h *host) hooksRecorded() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.answer.GetHooksRecorded()
@@ -34,7 +34,7 @@ func (h *host) recorded() uint64 {
 // hookEvents are the hooks in the history, oldest first.
 func (w *world) hookEvents() []*witnessv1.Event {
 	w.t.Helper()
-	r, err := w.admin(w.leader()).ListEvents(w.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales", Limit: 1000})
+	r, err := w.adminClient(w.waitLeader()).ListEvents(w.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales", Limit: 1000})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -47,18 +47,18 @@ func (w *world) hookEvents() []*witnessv1.Event {
 	return all
 }
 
-// TestHooksAreInTheHistory: what a mirror's agent reports until it is confirmed is there once, as what it was, and
-// over a change of leader at least once.
+// TestHooksAreInTheHistory: a hook result that is resent until acknowledged is recorded once, and at least once
+// across a leader change.
 func TestHooksAreInTheHistory(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		w.createSales(w.leader())
-		w.host("a", w.ids...)
-		b := w.host("b", w.ids...)
+		w.createSales(w.waitLeader())
+		w.startAgent("a", w.ids...)
+		b := w.startAgent("b", w.ids...)
 		w.untilArmed()
-		time.Sleep(3 * time.Second) // every node has said that it reads whom a note is about
-		b.set(func(r *witnessv1.PairReport) { r.Hooks = hookResults(0, 3) })
-		w.until("all are confirmed", 5*time.Second, func() bool { return b.recorded() == 3 })
+		time.Sleep(3 * time.Second) // until every node supports a note's host field
+		b.updateReport(func(r *witnessv1.PairReport) { r.Hooks = hookResults(0, 3) })
+		w.waitUntil("all are confirmed", 5*time.Second, func() bool { return b.hooksRecorded() == 3 })
 		time.Sleep(5 * time.Second)
 		got := w.hookEvents()
 		if len(got) != 3 {
@@ -74,12 +74,12 @@ func TestHooksAreInTheHistory(t *testing.T) {
 				t.Errorf("got %v, want %s", e, want)
 			}
 		}
-		if p := w.pair(w.leader()); p.GetRight() != witnessv1.Right_RIGHT_LEASED || p.GetEpoch() != 1 {
+		if p := w.getPair(w.waitLeader()); p.GetRight() != witnessv1.Right_RIGHT_LEASED || p.GetEpoch() != 1 {
 			t.Errorf("hooks changed the pair: %v", p)
 		}
-		w.stop(w.leader())
-		b.set(func(r *witnessv1.PairReport) { r.Hooks = hookResults(3, 6) })
-		w.until("the next leader confirms", 10*time.Second, func() bool { return b.recorded() == 6 })
+		w.stop(w.waitLeader())
+		b.updateReport(func(r *witnessv1.PairReport) { r.Hooks = hookResults(3, 6) })
+		w.waitUntil("the next leader confirms", 10*time.Second, func() bool { return b.hooksRecorded() == 6 })
 		last := w.hookEvents()
 		if len(last) != 6 || !strings.HasPrefix(last[5].GetCause(), "hook notify-6 ") {
 			t.Errorf("after a change of leader: %d, the last %v", len(last), last[len(last)-1])
@@ -94,24 +94,24 @@ func TestEndlessHooks(t *testing.T) {
 		before := w.commitIndex()
 		start := time.Now()
 		for n := uint64(1); time.Since(start) < time.Minute; n += 10 {
-			a.set(func(r *witnessv1.PairReport) { r.Hooks = hookResults(n, n+20) })
-			b.set(func(r *witnessv1.PairReport) { r.Hooks = hookResults(n, n+20) })
+			a.updateReport(func(r *witnessv1.PairReport) { r.Hooks = hookResults(n, n+20) })
+			b.updateReport(func(r *witnessv1.PairReport) { r.Hooks = hookResults(n, n+20) })
 			time.Sleep(20 * time.Millisecond)
 		}
 		if n := w.commitIndex() - before; n > 70 {
 			t.Errorf("%d entries in a minute", n)
 		}
-		granted := a.granted()
+		granted := a.leaseCount()
 		time.Sleep(5 * time.Second)
-		if a.granted() < granted+8 || w.pair(w.leader()).GetRight() != witnessv1.Right_RIGHT_LEASED {
-			t.Errorf("%d leases in 5 s: %v", a.granted()-granted, w.pair(w.leader()))
+		if a.leaseCount() < granted+8 || w.getPair(w.waitLeader()).GetRight() != witnessv1.Right_RIGHT_LEASED {
+			t.Errorf("%d leases in 5 s: %v", a.leaseCount()-granted, w.getPair(w.waitLeader()))
 		}
 	})
 }
 
 func (w *world) commitIndex() uint64 {
 	w.t.Helper()
-	st, err := w.local(w.leader())
+	st, err := w.localStatus(w.waitLeader())
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -95,11 +95,11 @@ func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 	})
 }
 
-// TestHTTPCrowd: nobody keeps Prometheus from its answer by holding connections, and a node has room for its agents.
+// TestHTTPCrowd: held HTTP connections block neither Prometheus nor agents.
 func TestHTTPCrowd(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
-		w.leader()
+		w.waitLeader()
 		for range 600 {
 			c, err := w.net.Host("client").Dial(t.Context(), "n1:7402")
 			if err != nil {
@@ -122,7 +122,7 @@ func TestHTTPCrowd(t *testing.T) {
 			body, err := io.ReadAll(r.Body)
 			if all := string(body); err != nil || !strings.Contains(all, `witnessd_turned_away_total{reason="http"} `) ||
 				strings.Contains(all, `witnessd_turned_away_total{reason="http"} 0`) {
-				t.Errorf("from %s: nobody was turned away, or nobody counts (%v)", from, err)
+				t.Errorf("from %s: no rejection was counted (%v)", from, err)
 			}
 		}
 	})

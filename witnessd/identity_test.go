@@ -22,8 +22,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// parties have certificates of one authority, and one list of those that it has revoked.
-type parties struct {
+// testPKI issues certificates from one CA, with one revocation list.
+type testPKI struct {
 	t       *testing.T
 	house   identitytest.House
 	valid   time.Duration            // of the certificates that are made from now on
@@ -31,38 +31,38 @@ type parties struct {
 	signs   witnessd.AuthorityConfig // of every node
 
 	mu    sync.Mutex
-	known []*party
+	known []*issuedCert
 }
 
-type party struct {
+type issuedCert struct {
 	*identity.Keeper
 	who   identity.Identity
 	files identity.Files
 }
 
-func newParties(t *testing.T, witness string) *parties {
-	p := &parties{
+func newPKI(t *testing.T, witness string) *testPKI {
+	p := &testPKI{
 		t: t, house: identitytest.New(t, witness), valid: 100 * time.Hour, revoked: filepath.Join(t.TempDir(), "revoked.crl"),
 	}
-	p.write(p.revoked, p.house.Revoked())
+	p.writeFile(p.revoked, p.house.Revoked())
 	return p
 }
 
-func (p *parties) write(path string, raw []byte) {
+func (p *testPKI) writeFile(path string, raw []byte) {
 	p.t.Helper()
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *parties) keeper(who identity.Identity) *identity.Keeper {
-	return p.party(who, time.Now()).Keeper
+func (p *testPKI) keeperFor(who identity.Identity) *identity.Keeper {
+	return p.issueCert(who, time.Now()).Keeper
 }
 
-// party is somebody whose certificate was signed at a moment.
-func (p *parties) party(who identity.Identity, signed time.Time) *party {
+// issueCert issues a certificate at the given time.
+func (p *testPKI) issueCert(who identity.Identity, signed time.Time) *issuedCert {
 	p.t.Helper()
-	one := &party{who: who, files: p.house.At(signed).Files(who, p.valid)}
+	one := &issuedCert{who: who, files: p.house.At(signed).Files(who, p.valid)}
 	one.files.Revoked = p.revoked
 	one.Keeper = identitytest.Open(p.t, one.files, who.Kind)
 	p.mu.Lock()
@@ -71,24 +71,24 @@ func (p *parties) party(who identity.Identity, signed time.Time) *party {
 	return one
 }
 
-// credentials are those of the world's clients, who are admins, and of its hosts' agents.
-func (w *world) credentials(from string) credentials.TransportCredentials {
+// credentialsFor are those of the world's clients, who are admins, and of its hosts' agents.
+func (w *world) credentialsFor(from string) credentials.TransportCredentials {
 	var k *identity.Keeper
-	if w.parties != nil {
+	if w.pki != nil {
 		who := identity.Identity{Kind: identity.Host, Name: from}
 		if strings.HasPrefix(from, "client") {
 			who = identity.Identity{Kind: identity.User, Role: identity.Admin, Name: from}
 		}
-		k = w.parties.keeper(who)
+		k = w.pki.keeperFor(who)
 	}
 	return k.Dialer(identity.Only(identity.Node))
 }
 
-// as is a client with another identity.
-func (w *world) as(id string, who identity.Identity, of *parties) *grpc.ClientConn {
+// dialAs connects with another identity.
+func (w *world) dialAs(id string, who identity.Identity, of *testPKI) *grpc.ClientConn {
 	w.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+id+":7401", grpc.WithContextDialer(w.net.Host("client").Dial),
-		grpc.WithTransportCredentials(of.keeper(who).Dialer(identity.Only(identity.Node))))
+		grpc.WithTransportCredentials(of.keeperFor(who).Dialer(identity.Only(identity.Node))))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -96,36 +96,35 @@ func (w *world) as(id string, who identity.Identity, of *parties) *grpc.ClientCo
 	return conn
 }
 
-// TestCertificateMetrics: what status says of a node's certificate can raise an alarm too.
+// TestCertificateMetrics: the certificate problems in the status are also exported as metrics.
 func TestCertificateMetrics(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		p := newParties(t, "house")
-		w := (&world{t: t, parties: p}).begin("n1", "n2", "n3")
-		w.leader()
+		p := newPKI(t, "house")
+		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")
+		w.waitLeader()
 		expect := func(name string, want float64) {
 			t.Helper()
-			if got := w.metric("n1", "witnessd_"+name); got != want {
+			if got := w.metricValue("n1", "witnessd_"+name); got != want {
 				t.Errorf("%s is %v, want %v", name, got, want)
 			}
 		}
 		expect("insecure", 0)
 		expect("certificate_trouble", 0)
-		left := w.metric("n1", "witnessd_certificate_expires_seconds") - w.metric("n1", "witnessd_certificate_renew_by_seconds")
+		left := w.metricValue("n1", "witnessd_certificate_expires_seconds") - w.metricValue("n1", "witnessd_certificate_renew_by_seconds")
 		if hours := left / 3600; hours < 8 || hours > 9 {
 			t.Errorf("of 100 hours the last %v are for an alarm", hours)
 		}
-		p.write(p.revoked, []byte("half a list"))
+		p.writeFile(p.revoked, []byte("half a list"))
 		time.Sleep(5 * time.Second)
 		expect("certificate_trouble", 1)
 	})
 }
 
-// TestIdentities asks real nodes, with TLS between them, for what each kind of party may and may not do: also over a
-// follower, which passes calls on.
+// TestIdentities checks the rights of each kind of identity on real nodes with TLS, including forwarded calls.
 func TestIdentities(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		pair := w.createSales(w.leader())
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		pair := w.createSales(w.waitLeader())
 		user := func(role identity.Role) identity.Identity {
 			return identity.Identity{Kind: identity.User, Role: role, Name: "ann"}
 		}
@@ -177,9 +176,9 @@ func TestIdentities(t *testing.T) {
 				Pair: "sales", Labels: []string{"env=prod", "team=payroll"}})
 			return err
 		}
-		w.until("labels are taken", 10*time.Second, func() bool { return label(t.Context(), w.conn("n1")) == nil })
+		w.waitUntil("labels are taken", 10*time.Second, func() bool { return label(t.Context(), w.conn("n1")) == nil })
 		w.createPair("n1", "stock", "c", "d")
-		// Whoever is no node cannot speak for others, whatever its call says of a caller.
+		// Only nodes can forward a caller's identity.
 		pretend := func(ctx context.Context, c *grpc.ClientConn) error {
 			return pause(metadata.AppendToOutgoingContext(ctx, "witness-passed-on-by", "n2",
 				"witness-caller", "witness://house/user/admin/root"), c)
@@ -212,9 +211,9 @@ func TestIdentities(t *testing.T) {
 			{"host relays", host, relay, codes.PermissionDenied},
 			{"viewer pretends to be passed on", user(identity.Viewer), pretend, codes.PermissionDenied},
 		} {
-			for _, at := range []string{w.leader(), w.follower()} {
+			for _, at := range []string{w.waitLeader(), w.anyFollower()} {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-				if err := c.call(ctx, w.as(at, c.who, w.parties)); status.Code(err) != c.code {
+				if err := c.call(ctx, w.dialAs(at, c.who, w.pki)); status.Code(err) != c.code {
 					t.Errorf("%s at %s: %v, want %v", c.what, at, err, c.code)
 				}
 				cancel()
@@ -224,7 +223,7 @@ func TestIdentities(t *testing.T) {
 		for who, want := range map[string]int{"team=payroll": 1, "team=other": 0} {
 			i := user(identity.Viewer)
 			i.Labels = []string{who}
-			c := witnessv1.NewAdminServiceClient(w.as(w.follower(), i, w.parties))
+			c := witnessv1.NewAdminServiceClient(w.dialAs(w.anyFollower(), i, w.pki))
 			pairs, err := c.ListPairs(t.Context(), &witnessv1.ListPairsRequest{})
 			if err != nil || len(pairs.GetPairs()) != want {
 				t.Errorf("%s sees %d pairs, want %d: %v", who, len(pairs.GetPairs()), want, err)
@@ -250,15 +249,15 @@ func TestIdentities(t *testing.T) {
 				t.Errorf("%s watches %d pairs, want %d: %v", who, len(m.GetPairs()), want, err)
 			}
 		}
-		// Another witness of the house, and somebody with an authority of his own.
+		// Certificates of another witness, and from another CA.
 		for _, other := range []string{"garden", "house"} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			if err := look(ctx, w.as("n1", user(identity.Admin), newParties(t, other))); status.Code(err) != codes.Unavailable {
+			if err := look(ctx, w.dialAs("n1", user(identity.Admin), newPKI(t, other))); status.Code(err) != codes.Unavailable {
 				t.Errorf("an admin of %s: %v", other, err)
 			}
 			cancel()
 		}
-		events, err := w.admin("n1").ListEvents(t.Context(), &witnessv1.ListEventsRequest{Pair: pair.GetId()})
+		events, err := w.adminClient("n1").ListEvents(t.Context(), &witnessv1.ListEventsRequest{Pair: pair.GetId()})
 		if err != nil {
 			t.Fatal(err)
 		}

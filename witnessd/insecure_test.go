@@ -12,10 +12,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// TestInsecureDirectory: what a stranger wrote to the log of a node without TLS never counts for a witness with TLS,
-// and no node with TLS is opened to strangers for a moment.
+// TestInsecureDirectory: a data directory written without TLS cannot be opened with TLS, or vice versa.
 func TestInsecureDirectory(t *testing.T) {
-	secure, open := alone(t).DataDir, alone(t).DataDir
+	secure, open := restoreConfig(t).DataDir, restoreConfig(t).DataDir
 	for _, step := range []struct {
 		what string
 		tls  bool
@@ -31,14 +30,14 @@ func TestInsecureDirectory(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := &world{t: t}
 			if step.tls {
-				w.parties = newParties(t, "house")
+				w.pki = newPKI(t, "house")
 			}
-			w.begin().ids = []string{"n1"}
-			c := alone(t)
+			w.startNodes().ids = []string{"n1"}
+			c := restoreConfig(t)
 			c.DataDir, c.Insecure = step.dir, !step.tls
 			if step.want == "" {
 				w.run("n1", c)
-				w.leader()
+				w.waitLeader()
 			} else if _, err := w.open("n1", c); err == nil || !strings.Contains(err.Error(), step.want) {
 				t.Errorf("%s: %v, want %q", step.what, err, step.want)
 			}
@@ -46,34 +45,35 @@ func TestInsecureDirectory(t *testing.T) {
 	}
 }
 
-// TestFromInsecureToTLS goes the way of docs/operations.md: a backup of a witness without TLS becomes one with TLS, and
-// its pairs are watched over as before.
+// TestFromInsecureToTLS follows docs/operations.md: a backup of a witness without TLS is restored with TLS, and
+// its pairs are managed as before.
 func TestFromInsecureToTLS(t *testing.T) {
 	backup := takeBackup(t)
-	c := alone(t)
+	c := restoreConfig(t)
 	c.Insecure = false
 	if _, err := witnessd.Restore(c, bytes.NewReader(backup), 7, nil); err != nil {
 		t.Fatal(err)
 	}
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes()
 		w.ids = []string{"n1"}
 		w.run("n1", c)
-		w.leader()
-		w.host("a", "n1")
-		w.host("b", "n1")
+		w.waitLeader()
+		w.startAgent("a", "n1")
+		w.startAgent("b", "n1")
 		w.untilArmed()
 	})
 }
 
-// TestStatusNamesInsecureNode: to nodes with TLS one without is silent, and needs another remedy than one that is down.
+// TestStatusNamesInsecureNode: a node without TLS is unreachable for nodes with TLS, but needs a different fix
+// than a node that is down.
 func TestStatusNamesInsecureNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		one := w.follower()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		one := w.anyFollower()
 		shows := func(insecure bool) func() bool {
 			return func() bool {
-				st, err := w.witness(w.leader()).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+				st, err := w.witnessClient(w.waitLeader()).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 				if err != nil {
 					return false
 				}
@@ -83,12 +83,12 @@ func TestStatusNamesInsecureNode(t *testing.T) {
 			}
 		}
 		w.stop(one)
-		w.until("the node is down", 10*time.Second, shows(false))
-		c := w.config(one)
+		w.waitUntil("the node is down", 10*time.Second, shows(false))
+		c := w.nodeConfig(one)
 		c.Insecure = true
 		w.run(one, c)
-		w.until("the node speaks no TLS", 10*time.Second, shows(true))
+		w.waitUntil("the node speaks no TLS", 10*time.Second, shows(true))
 		w.stop(one)
-		w.until("the node is down again", 10*time.Second, shows(false))
+		w.waitUntil("the node is down again", 10*time.Second, shows(false))
 	})
 }

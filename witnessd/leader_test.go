@@ -23,8 +23,8 @@ func (l *lines) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-// with are the lines that hold all of some words.
-func (l *lines) with(words ...string) (found []string) {
+// linesWith returns the lines that contain all the words.
+func (l *lines) linesWith(words ...string) (found []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for line := range strings.Lines(l.text.String()) {
@@ -39,22 +39,22 @@ func (l *lines) with(words ...string) (found []string) {
 	return found
 }
 
-// TestMissingNodeIsNamed: while a node has not said that it reads the log's new entries, the log says which and what
-// does not work meanwhile, also where there are no webhooks.
+// TestMissingNodeIsNamed: until a node supports the new log format, the leader logs its name and the disabled
+// features, even without webhooks.
 func TestMissingNodeIsNamed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
-		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(said, nil))}).begin("n1", "n2", "n3")
+		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(said, nil))}).startNodes("n1", "n2", "n3")
 		w.blockAPIFromStart("n3")
-		w.leader()
+		w.waitLeader()
 		time.Sleep(time.Minute)
-		warned := said.with("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
+		warned := said.linesWith("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
 		if len(warned) != 1 {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}
 		w.net.HealAll()
-		w.until("Raft log format upgraded", 10*time.Second, func() bool {
-			return len(said.with("Raft log format upgraded: every node supports it")) == 1
+		w.waitUntil("Raft log format upgraded", 10*time.Second, func() bool {
+			return len(said.linesWith("Raft log format upgraded: every node supports it")) == 1
 		})
 	})
 }

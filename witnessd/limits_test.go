@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// greet begins an agent's session.
-func greet(ctx context.Context, t *testing.T, c *grpc.ClientConn, host string) witnessv1.AgentService_SessionClient {
+// openSession begins an agent's session.
+func openSession(ctx context.Context, t *testing.T, c *grpc.ClientConn, host string) witnessv1.AgentService_SessionClient {
 	t.Helper()
 	s, err := witnessv1.NewAgentServiceClient(c).Session(ctx)
 	if err == nil {
@@ -32,8 +32,8 @@ func asBeat(m *witnessv1.Heartbeat) *witnessv1.SessionRequest {
 	return &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Heartbeat{Heartbeat: m}}
 }
 
-// ending is why a session was ended.
-func ending(s witnessv1.AgentService_SessionClient) error {
+// sessionError returns the error that ends a session.
+func sessionError(s witnessv1.AgentService_SessionClient) error {
 	for {
 		if _, err := s.Recv(); err != nil {
 			return err
@@ -41,22 +41,22 @@ func ending(s witnessv1.AgentService_SessionClient) error {
 	}
 }
 
-// TestFloodOfHeartbeats: a host that sends without end is told so, and gets no new allowance with a new session.
+// TestFloodOfHeartbeats: a flooding host is refused, and a new session does not reset its quota.
 func TestFloodOfHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		c := w.as(w.follower(), identity.Identity{Kind: identity.Host, Name: "a"}, w.parties)
+		w := newTLSWorld(t)
+		c := w.dialAs(w.anyFollower(), identity.Identity{Kind: identity.Host, Name: "a"}, w.pki)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for session, most := range []int{3000, 100} {
-			s := greet(ctx, t, c, "a")
+			s := openSession(ctx, t, c, "a")
 			for i := range most {
 				if s.Send(asBeat(&witnessv1.Heartbeat{Sequence: uint64(i + 1)})) != nil {
-					break // it was ended; Recv says why
+					break // the session has ended; Recv returns the reason
 				}
 			}
-			wantReason(t, ending(s), "TOO_MANY_HEARTBEATS")
-			if n := w.turned("heartbeats"); n != float64(session+1) {
+			wantReason(t, sessionError(s), "TOO_MANY_HEARTBEATS")
+			if n := w.countRejections("heartbeats"); n != float64(session+1) {
 				t.Errorf("%v sessions are counted, want %d", n, session+1)
 			}
 		}
@@ -67,9 +67,9 @@ func TestFloodOfHeartbeats(t *testing.T) {
 // beside it on the same follower loses no answer and no lease.
 func TestLargeHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		good := w.host("a", w.follower())
-		w.host("b", w.leader())
+		w := newTLSWorld(t)
+		good := w.startAgent("a", w.anyFollower())
+		w.startAgent("b", w.waitLeader())
 		w.untilArmed()
 		large := &witnessv1.Heartbeat{}
 		for i := range 250 {
@@ -86,7 +86,7 @@ func TestLargeHeartbeats(t *testing.T) {
 		for range sessions {
 			c := w.dial(good.via[0], "x")
 			defer c.Close()
-			s := greet(ctx, t, c, "x")
+			s := openSession(ctx, t, c, "x")
 			go func() {
 				n := 0
 				for s.Send(asBeat(large)) == nil {
@@ -95,7 +95,7 @@ func TestLargeHeartbeats(t *testing.T) {
 				sent <- n
 			}()
 		}
-		leases, ended := good.granted(), len(good.ends())
+		leases, ended := good.leaseCount(), len(good.sessionErrors())
 		all := 0
 		for range sessions {
 			all += <-sent
@@ -103,35 +103,35 @@ func TestLargeHeartbeats(t *testing.T) {
 		if all < 170 || all > 205 {
 			t.Errorf("%d MiB of heartbeats in %v, want 64 and 40 a second", all, lasts)
 		}
-		if got := good.granted() - leases; got < 5 || len(good.ends()) != ended {
-			t.Errorf("beside them %d leases in %v, want 2 a second; sessions ended: %v", got, lasts, good.ends()[ended:])
+		if got := good.leaseCount() - leases; got < 5 || len(good.sessionErrors()) != ended {
+			t.Errorf("beside them %d leases in %v, want 2 a second; sessions ended: %v", got, lasts, good.sessionErrors()[ended:])
 		}
-		if w.turned("heartbeats") == 0 {
-			t.Error("nobody is counted")
+		if w.countRejections("heartbeats") == 0 {
+			t.Error("no rejection was counted")
 		}
 	})
 }
 
-// TestSessionsOfOneHost: a host has so many sessions on a node and no more; the others go on.
+// TestSessionsOfOneHost: sessions per host and node are limited, without affecting other hosts.
 func TestSessionsOfOneHost(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
-		w.leader()
+		w.waitLeader()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var all []witnessv1.AgentService_SessionClient
 		for range 16 {
-			s := greet(ctx, t, w.conn("n1"), "a")
+			s := openSession(ctx, t, w.conn("n1"), "a")
 			if _, err := s.Recv(); err != nil {
 				t.Fatal(err)
 			}
 			all = append(all, s)
 		}
-		wantReason(t, ending(greet(ctx, t, w.conn("n1"), "a")), "TOO_MANY_SESSIONS")
-		if n := w.turned("sessions"); n != 1 {
+		wantReason(t, sessionError(openSession(ctx, t, w.conn("n1"), "a")), "TOO_MANY_SESSIONS")
+		if n := w.countRejections("sessions"); n != 1 {
 			t.Errorf("%v sessions are counted, want 1", n)
 		}
-		for _, s := range append(all[:1], greet(ctx, t, w.conn("n1"), "b")) {
+		for _, s := range append(all[:1], openSession(ctx, t, w.conn("n1"), "b")) {
 			if err := s.Send(asBeat(&witnessv1.Heartbeat{Sequence: 1})); err != nil {
 				t.Fatal(err)
 			}
@@ -146,23 +146,22 @@ func TestSessionsOfOneHost(t *testing.T) {
 	})
 }
 
-// TestEnrolmentRate: of many hosts that enroll at one moment the last are told to come again, and their tokens still
-// work.
+// TestEnrolmentRate: enrollments above the rate limit must retry, and their tokens stay valid.
 func TestEnrolmentRate(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
+		w := newTLSWorld(t)
 		const hosts = 30
 		var asked []*witnessv1.EnrollRequest
 		for i := range hosts {
 			host := fmt.Sprint("db", i)
-			made, err := w.enrol("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: host})
+			made, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: host})
 			if err != nil {
 				t.Fatal(err)
 			}
-			asked = append(asked, &witnessv1.EnrollRequest{Host: host, Token: made.GetToken(), Request: request(t, newKey(t))})
+			asked = append(asked, &witnessv1.EnrollRequest{Host: host, Token: made.GetToken(), Request: newCertRequest(t, newKey(t))})
 		}
-		before := w.turned("enrolment")
-		c := witnessv1.NewEnrollServiceClient(w.stranger(w.follower()))
+		before := w.countRejections("enrolment")
+		c := witnessv1.NewEnrollServiceClient(w.dialAnonymous(w.anyFollower()))
 		var late []*witnessv1.EnrollRequest
 		for _, r := range asked {
 			if _, err := c.Enroll(t.Context(), r); err != nil {
@@ -173,7 +172,7 @@ func TestEnrolmentRate(t *testing.T) {
 		if len(late) < 8 || len(late) > 10 {
 			t.Errorf("%d of %d hosts were refused, want all but 20 at once", len(late), hosts)
 		}
-		if n := w.turned("enrolment") - before; n != float64(len(late)) {
+		if n := w.countRejections("enrolment") - before; n != float64(len(late)) {
 			t.Errorf("%v are counted, want %d", n, len(late))
 		}
 		time.Sleep(10 * time.Second)

@@ -23,8 +23,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// scrape reads the metrics of a node, as Prometheus does.
-func (w *world) scrape(t testing.TB, id string) string {
+// scrapeMetrics reads the metrics of a node, as Prometheus does.
+func (w *world) scrapeMetrics(t testing.TB, id string) string {
 	t.Helper()
 	client := &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -44,8 +44,8 @@ func (w *world) scrape(t testing.TB, id string) string {
 	return string(body)
 }
 
-// value is that of a series; false: it is not there.
-func value(metrics, series string) (float64, bool) {
+// seriesValue returns the value of a series, and whether it exists.
+func seriesValue(metrics, series string) (float64, bool) {
 	_, rest, found := strings.Cut(metrics, "\n"+series+" ")
 	text, _, _ := strings.Cut(rest, "\n")
 	v, err := strconv.ParseFloat(text, 64)
@@ -55,7 +55,7 @@ func value(metrics, series string) (float64, bool) {
 func expectSeries(t *testing.T, metrics string, want map[string]float64) {
 	t.Helper()
 	for series, v := range want {
-		if got, there := value(metrics, series); !there || got != v {
+		if got, there := seriesValue(metrics, series); !there || got != v {
 			t.Errorf("%s is %v (there: %v), want %v", series, got, there, v)
 		}
 	}
@@ -89,27 +89,28 @@ func (w *world) copyReports(t *testing.T, host, node string) {
 	}
 }
 
-// TestPairMetrics reads all nodes before and after a failover: one of them shows the pairs, and what it shows is so.
+// TestPairMetrics scrapes all nodes before and after a failover. Exactly one exports the pairs, with correct
+// values.
 func TestPairMetrics(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
-		a.set(func(r *witnessv1.PairReport) {
+		a.updateReport(func(r *witnessv1.PairReport) {
 			r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Commits: "held", Position: 5000,
 				MirrorAttached: true, MirrorFlushed: 4000, Warnings: []*witnessv1.Warning{
 					{Code: "disk_filling", Text: "data"}, {Code: "disk_filling", Text: "WAL"},
 				}}
 		})
-		b.set(func(r *witnessv1.PairReport) { r.FenceLevel = "made up" })
+		b.updateReport(func(r *witnessv1.PairReport) { r.FenceLevel = "made up" })
 		time.Sleep(time.Second)
-		leader := w.leader()
+		leader := w.waitLeader()
 		w.drillGivenUp(a, b)
 		w.copyReports(t, "a", leader)
 		for _, id := range w.ids {
-			if shows := strings.Contains(w.scrape(t, id), "\nwitnessd_pair_armed{"); shows != (id == leader) {
+			if shows := strings.Contains(w.scrapeMetrics(t, id), "\nwitnessd_pair_armed{"); shows != (id == leader) {
 				t.Errorf("%s shows pairs: %v, and the leader is %s", id, shows, leader)
 			}
 		}
-		before := w.scrape(t, leader)
+		before := w.scrapeMetrics(t, leader)
 		expectSeries(t, before, map[string]float64{
 			`witnessd_pair_host_warning_info{code="disk_filling",host="a",pair="sales",severity="warning"}`: 1,
 
@@ -149,14 +150,14 @@ func TestPairMetrics(t *testing.T) {
 			t.Errorf("%s: %s", p.Metric, p.Text)
 		}
 
-		a.silent(true)
+		a.setSilent(true)
 		lost := time.Now()
-		w.until("b serves", 5*time.Second, func() bool {
-			v, _ := value(w.scrape(t, leader), `witnessd_pair_host_serving{host="b",pair="sales"}`)
+		w.waitUntil("b serves", 5*time.Second, func() bool {
+			v, _ := seriesValue(w.scrapeMetrics(t, leader), `witnessd_pair_host_serving{host="b",pair="sales"}`)
 			return v == 1
 		})
 		took := time.Since(lost).Seconds()
-		after := w.scrape(t, leader)
+		after := w.scrapeMetrics(t, leader)
 		expectSeries(t, after, map[string]float64{
 			`witnessd_pair_host_primary{host="b",pair="sales"}`:                        1,
 			`witnessd_pair_host_heard{host="a",pair="sales"}`:                          0,
@@ -164,52 +165,52 @@ func TestPairMetrics(t *testing.T) {
 			`witnessd_pair_failover_blocked_info{pair="sales",reason="MIRROR_SILENT"}`: 1,
 		})
 		const outage = `witnessd_pair_promotion_outage_seconds{pair="sales"}`
-		v, there := value(after, outage)
+		v, there := seriesValue(after, outage)
 		if !there || v < took-0.1 || v > took+0.6 {
 			t.Errorf("outage of %v s (there: %v), want %v s and at most a heartbeat more", v, there, took)
 		}
-		promoted, there := value(after, `witnessd_pair_promotion_timestamp_seconds{pair="sales"}`)
+		promoted, there := seriesValue(after, `witnessd_pair_promotion_timestamp_seconds{pair="sales"}`)
 		if age := float64(time.Now().UnixMilli())/1000 - promoted; !there || age < 0 || age > 1 {
 			t.Errorf("promoted %v s ago (there: %v), want a moment", age, there)
 		}
 
 		// The next leader knows it all from the record.
 		w.stop(leader)
-		next := w.scrape(t, w.leader())
+		next := w.scrapeMetrics(t, w.waitLeader())
 		expectSeries(t, next, map[string]float64{
 			`witnessd_pair_promotion_timestamp_seconds{pair="sales"}`: promoted, outage: v,
 			`witnessd_pair_promotion_loss_seconds{pair="sales"}`: 0,
 		})
-		monitored(t, before+after)
+		checkMonitoredMetrics(t, before+after)
 	})
 }
 
 // drillGivenUp has sales drilled, and stopped before anything has moved.
 func (w *world) drillGivenUp(a, b *host) {
 	w.t.Helper()
-	admin := w.admin(w.leader())
+	admin := w.adminClient(w.waitLeader())
 	for _, h := range []*host{a, b} {
-		h.set(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{} })
+		h.updateReport(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{} })
 	}
-	b.set(func(r *witnessv1.PairReport) { r.Engine.Following = true })
+	b.updateReport(func(r *witnessv1.PairReport) { r.Engine.Following = true })
 	time.Sleep(3 * time.Second) // until all nodes are known to read drills
 	begun, err := admin.StartDrill(w.t.Context(), &witnessv1.StartDrillRequest{Pair: "sales", Degree: 1})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	expectSeries(w.t, w.scrape(w.t, w.leader()), map[string]float64{
+	expectSeries(w.t, w.scrapeMetrics(w.t, w.waitLeader()), map[string]float64{
 		`witnessd_drills`: 1, `witnessd_campaigns{state="under_way"}`: 0, `witnessd_campaign_steps{state="failed"}`: 0,
 	})
 	if _, err := admin.StopDrill(w.t.Context(), &witnessv1.StopDrillRequest{Pair: "sales"}); err != nil {
 		w.t.Fatal(err)
 	}
-	b.set(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: begun.GetDrill(), Counted: true} })
-	w.until("the drill has ended", 10*time.Second, func() bool { return w.pair(w.leader()).GetDrill() == nil })
+	b.updateReport(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{Drill: begun.GetDrill(), Counted: true} })
+	w.waitUntil("the drill has ended", 10*time.Second, func() bool { return w.getPair(w.waitLeader()).GetDrill() == nil })
 }
 
-// monitored looks whether nodes have all metrics that the rules and the dashboard ask for: with one that is not there
-// an alert never fires, and nobody notices.
-func monitored(t *testing.T, metrics string) {
+// checkMonitoredMetrics checks that nodes export every metric that the alert rules and the dashboard use. An alert on a
+// missing metric would silently never fire.
+func checkMonitoredMetrics(t *testing.T, metrics string) {
 	t.Helper()
 	for _, file := range []string{"pairs.yaml", "dashboard.json"} {
 		text, err := os.ReadFile("../deploy/monitoring/" + file)
@@ -228,7 +229,7 @@ func monitored(t *testing.T, metrics string) {
 	}
 }
 
-// BenchmarkScrape is one scrape of a leader with 1,000 pairs, both agents of which it has heard.
+// BenchmarkScrape measures one scrape of a leader with 1,000 reporting pairs.
 func BenchmarkScrape(b *testing.B) {
 	const pairs = 1000
 	w := &world{net: raftstoretest.NewNetwork()}
@@ -245,7 +246,7 @@ func BenchmarkScrape(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer conn.Close()
-	for !strings.Contains(w.scrape(b, "n1"), "\nwitnessd_leader 1\n") {
+	for !strings.Contains(w.scrapeMetrics(b, "n1"), "\nwitnessd_leader 1\n") {
 		time.Sleep(100 * time.Millisecond)
 	}
 	var begun sync.WaitGroup
@@ -259,18 +260,18 @@ func BenchmarkScrape(b *testing.B) {
 	if begun.Wait(); b.Failed() {
 		return
 	}
-	for strings.Count(w.scrape(b, "n1"), "\nwitnessd_pair_host_fence_info{") < 2*pairs {
+	for strings.Count(w.scrapeMetrics(b, "n1"), "\nwitnessd_pair_host_fence_info{") < 2*pairs {
 		time.Sleep(100 * time.Millisecond)
 	}
 	var size int
 	for b.Loop() {
-		size = len(w.scrape(b, "n1"))
+		size = len(w.scrapeMetrics(b, "n1"))
 	}
 	b.ReportMetric(float64(size), "B/scrape")
-	b.ReportMetric(float64(strings.Count(w.scrape(b, "n1"), "\nwitnessd_pair_"))/pairs, "series/pair")
+	b.ReportMetric(float64(strings.Count(w.scrapeMetrics(b, "n1"), "\nwitnessd_pair_"))/pairs, "series/pair")
 }
 
-// beginPair creates a pair, and both its hosts say something once.
+// beginPair creates a pair and sends one report from each host.
 func beginPair(ctx context.Context, conn *grpc.ClientConn, i int) error {
 	hosts := []string{fmt.Sprintf("db-%d-a", i), fmt.Sprintf("db-%d-b", i)}
 	created, err := witnessv1.NewAdminServiceClient(conn).CreatePair(ctx, &witnessv1.CreatePairRequest{

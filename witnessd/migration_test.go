@@ -15,24 +15,24 @@ import (
 func TestWitnessOfOlderReleaseGetsIdentity(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		unpack(t, filepath.Join("testdata", "three-nodes", "directories.bin"), root)
+		unpackDir(t, filepath.Join("testdata", "three-nodes", "directories.bin"), root)
 		w := newWorld(t)
 		w.ids = []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}
 		start := func(id string) {
-			c := w.config(id)
+			c := w.nodeConfig(id)
 			c.DataDir = filepath.Join(root, id)
 			w.run(id, c)
 		}
 		whole := func() (witness string) {
 			t.Helper()
-			w.until("three voters have one identity", 20*time.Second, func() bool {
+			w.waitUntil("three voters have one identity", 20*time.Second, func() bool {
 				s := w.fullStatus(w.ids[0])
 				nodes := s.GetNodes()
 				witness = nodes[0].GetWitnessId()
 				return statusview.Voters(s).MayFail() == 1 && witness != "" &&
 					nodes[1].GetWitnessId() == witness && nodes[2].GetWitnessId() == witness
 			})
-			if pairs := w.list(w.ids[0]); len(pairs) != 2 {
+			if pairs := w.listPairs(w.ids[0]); len(pairs) != 2 {
 				t.Fatalf("pairs: %v", pairs)
 			}
 			return witness

@@ -21,40 +21,40 @@ import (
 func TestLostLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
-		leader := w.leader()
-		before := w.pair(leader)
+		leader := w.waitLeader()
+		before := w.getPair(leader)
 		w.net.Isolate(leader)
-		lost, granted := time.Now(), a.granted()
-		w.until("leases from the next leader", 2*time.Second, func() bool { return a.granted() > granted+1 })
+		lost, granted := time.Now(), a.leaseCount()
+		w.waitUntil("leases from the next leader", 2*time.Second, func() bool { return a.leaseCount() > granted+1 })
 		t.Logf("leases again %v after the leader was lost", time.Since(lost))
 		time.Sleep(5 * time.Second)
-		after := w.pair(w.follower())
+		after := w.getPair(w.anyFollower())
 		if after.GetEpoch() != before.GetEpoch() || after.GetPrimary() != "a" {
 			t.Errorf("epoch %d of %s became epoch %d of %s", before.GetEpoch(), before.GetPrimary(),
 				after.GetEpoch(), after.GetPrimary())
 		}
-		if ends := a.ends(); len(ends) > 0 {
+		if ends := a.sessionErrors(); len(ends) > 0 {
 			t.Errorf("the session on another node broke: %v", ends)
 		}
 		w.net.Rejoin(leader)
-		w.until("the lost node follows", 5*time.Second, func() bool {
-			st, err := w.local(leader)
+		w.waitUntil("the lost node follows", 5*time.Second, func() bool {
+			st, err := w.localStatus(leader)
 			return err == nil && st.GetReady() && st.GetLeader() != leader
 		})
 	})
 }
 
-// TestStoppedLeader: a node that is told to stop hands over, and its agents go to other nodes.
+// TestStoppedLeader: a stopping leader transfers the leadership, and its agents move to other nodes.
 func TestStoppedLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t) // b's session is with the leader
-		leader := w.leader()
-		granted := a.granted()
+		leader := w.waitLeader()
+		granted := a.leaseCount()
 		stopped := time.Now()
 		w.stop(leader)
-		w.until("leases from the next leader", time.Second, func() bool { return a.granted() > granted+1 })
+		w.waitUntil("leases from the next leader", time.Second, func() bool { return a.leaseCount() > granted+1 })
 		t.Logf("leases again %v after SIGTERM", time.Since(stopped))
-		if ends := b.ends(); len(ends) == 0 || status.Code(ends[0]) != codes.Unavailable {
+		if ends := b.sessionErrors(); len(ends) == 0 || status.Code(ends[0]) != codes.Unavailable {
 			t.Errorf("the session with the stopped node ended with %v", ends)
 		} else {
 			wantReason(t, ends[0], "STOPPING")
@@ -62,7 +62,7 @@ func TestStoppedLeader(t *testing.T) {
 	})
 }
 
-// TestNoLeader: without a quorum nothing is answered, and calls say so soon; then all goes on.
+// TestNoLeader: without a quorum heartbeats go unanswered and calls fail promptly. Service resumes afterwards.
 func TestNoLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
@@ -79,41 +79,41 @@ func TestNoLeader(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Second)
-		granted := a.granted()
+		granted := a.leaseCount()
 		asked := time.Now()
-		_, err := w.admin("n1").GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
+		_, err := w.adminClient("n1").GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
 		wantReason(t, err, "NO_LEADER")
 		if waited := time.Since(asked); waited < time.Second || waited > 3*time.Second {
 			t.Errorf("refused after %v, want about 2s", waited)
 		}
-		if r, err := w.admin("n1").GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales", Stale: true}); err != nil ||
+		if r, err := w.adminClient("n1").GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales", Stale: true}); err != nil ||
 			!r.GetPair().GetAsOf().GetStale() || r.GetPair().GetPrimary() != "a" {
 			t.Errorf("stale: %v, %v", r, err)
 		}
-		st, err := w.witness("n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+		st, err := w.witnessClient("n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil || st.GetLeader() != "" || st.GetReady() || st.GetNode() != "n1" {
 			t.Errorf("status: %v, %v", st, err)
 		}
-		if got := w.health("n1", ""); got != healthv1.HealthCheckResponse_NOT_SERVING {
+		if got := w.healthStatus("n1", ""); got != healthv1.HealthCheckResponse_NOT_SERVING {
 			t.Errorf("health without a leader: %v", got)
 		}
-		if a.granted() != granted {
+		if a.leaseCount() != granted {
 			t.Error("a lease was granted without a quorum")
 		}
 		w.net.HealAll()
-		w.until("leases again", 3*time.Second, func() bool { return a.granted() > granted })
-		w.leader()
+		w.waitUntil("leases again", 3*time.Second, func() bool { return a.leaseCount() > granted })
+		w.waitLeader()
 		time.Sleep(200 * time.Millisecond)
-		if got := w.health("n1", "witness.v1.AgentService"); got != healthv1.HealthCheckResponse_SERVING {
+		if got := w.healthStatus("n1", "witness.v1.AgentService"); got != healthv1.HealthCheckResponse_SERVING {
 			t.Errorf("health with a leader: %v", got)
 		}
-		if ends := a.ends(); len(ends) > 0 {
+		if ends := a.sessionErrors(); len(ends) > 0 {
 			t.Errorf("the agent's session broke: %v", ends)
 		}
 	})
 }
 
-func (w *world) health(id, service string) healthv1.HealthCheckResponse_ServingStatus {
+func (w *world) healthStatus(id, service string) healthv1.HealthCheckResponse_ServingStatus {
 	r, err := healthv1.NewHealthClient(w.conn(id)).Check(w.t.Context(), &healthv1.HealthCheckRequest{Service: service})
 	if err != nil {
 		w.t.Errorf("health of %s: %v", id, err)
@@ -121,14 +121,14 @@ func (w *world) health(id, service string) healthv1.HealthCheckResponse_ServingS
 	return r.GetStatus()
 }
 
-// TestPassedOnOnce: a call that one node has passed on is not passed on again.
-func TestPassedOnOnce(t *testing.T) {
+// TestForwardedOnce: a forwarded call is not forwarded again.
+func TestForwardedOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "witness-passed-on-by", "n9")
-		node := w.follower()
+		node := w.anyFollower()
 		start := time.Now()
-		_, err := w.admin(node).ListPairs(ctx, &witnessv1.ListPairsRequest{})
+		_, err := w.adminClient(node).ListPairs(ctx, &witnessv1.ListPairsRequest{})
 		wantReason(t, err, "NOT_LEADER")
 		if time.Since(start) > 100*time.Millisecond {
 			t.Errorf("refused after %v, want at once", time.Since(start))
@@ -140,19 +140,19 @@ func TestPassedOnOnce(t *testing.T) {
 func TestFailover(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
-		watch := w.watchEvents(w.follower())
-		a.silent(true)
+		watch := w.watchEvents(w.anyFollower())
+		a.setSilent(true)
 		lost := time.Now()
-		w.until("b is primary", 4*time.Second, func() bool { return w.pair(w.ids[0]).GetPrimary() == "b" })
+		w.waitUntil("b is primary", 4*time.Second, func() bool { return w.getPair(w.ids[0]).GetPrimary() == "b" })
 		took := time.Since(lost)
 		if took < 2500*time.Millisecond || took > 3600*time.Millisecond {
 			t.Errorf("failover after %v, want one lease", took)
 		}
-		w.until("b serves", time.Second, func() bool { return b.granted() > 0 })
-		w.until("PROCEDURE_DONE", time.Second, func() bool { return slices.Contains(watch(), "PROCEDURE_DONE") })
-		a.silent(false)
+		w.waitUntil("b serves", time.Second, func() bool { return b.leaseCount() > 0 })
+		w.waitUntil("PROCEDURE_DONE", time.Second, func() bool { return slices.Contains(watch(), "PROCEDURE_DONE") })
+		a.setSilent(false)
 		w.untilArmed()
-		if p := w.pair("n2"); p.GetEpoch() != 2 || p.GetMirror() != "a" {
+		if p := w.getPair("n2"); p.GetEpoch() != 2 || p.GetMirror() != "a" {
 			t.Errorf("after the failover: %v", p)
 		}
 	})
@@ -162,7 +162,7 @@ func TestFailover(t *testing.T) {
 func (w *world) watchEvents(by string) func() []string {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(w.t.Context())
-	stream, err := w.admin(by).WatchEvents(ctx, &witnessv1.WatchEventsRequest{})
+	stream, err := w.adminClient(by).WatchEvents(ctx, &witnessv1.WatchEventsRequest{})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func (w *world) watchEvents(by string) func() []string {
 func TestHostClaimed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
-		conn := w.dial(w.follower(), "impostor")
+		conn := w.dial(w.anyFollower(), "impostor")
 		defer conn.Close()
 		stream, err := witnessv1.NewAgentServiceClient(conn).Session(t.Context())
 		if err != nil {
@@ -215,17 +215,17 @@ func TestHostClaimed(t *testing.T) {
 			_, err = stream.Recv()
 		}
 		wantReason(t, err, "HOST_CLAIMED")
-		if n := w.turned("sessions"); n != 1 {
+		if n := w.countRejections("sessions"); n != 1 {
 			t.Errorf("%v sessions are counted, want 1", n)
 		}
 	})
 }
 
-// TestBadSession: what no honest agent sends ends the session with a reason.
+// TestBadSession: an invalid message ends the session with a reason.
 func TestBadSession(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
-		w.leader()
+		w.waitLeader()
 		hello := func(host string) *witnessv1.SessionRequest {
 			return &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{
 				Hello: &witnessv1.Hello{Host: host, AgentId: "i", Start: "1"},
@@ -258,61 +258,61 @@ func TestBadSession(t *testing.T) {
 				t.Fatal(name)
 			}
 		}
-		if n := w.turned("request"); n != 5 {
+		if n := w.countRejections("request"); n != 5 {
 			t.Errorf("%v bad sessions are counted, want 5", n)
 		}
 	})
 }
 
-// TestSingleNode: one node is a witness too, for a try or after a restore.
+// TestSingleNode: a single node works as a witness, for a trial or after a restore.
 func TestSingleNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
-		w.leader()
+		w.waitLeader()
 		w.createSales("n1")
-		a := w.host("a", "n1")
-		w.host("b", "n1")
+		a := w.startAgent("a", "n1")
+		w.startAgent("b", "n1")
 		w.untilArmed()
-		w.until("leases", time.Second, func() bool { return a.granted() > 1 })
+		w.waitUntil("leases", time.Second, func() bool { return a.leaseCount() > 1 })
 	})
 }
 
-// TestManyPairs: one witness, many pairs, agents on all nodes; the leader is lost and nobody moves. Then all
-// primaries of one place are lost at once.
+// TestManyPairs: with many pairs and agents on all nodes, losing the leader causes no failover. Then all
+// primaries of one location fail at once.
 func TestManyPairs(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const pairs = 60
 		w := newWorld(t, "n1", "n2", "n3")
-		leader := w.leader()
+		leader := w.waitLeader()
 		var primaries []*host
 		for i := range pairs {
 			a, b := fmt.Sprintf("a%d", i), fmt.Sprintf("b%d", i)
 			w.createPair(leader, fmt.Sprintf("pair-%d", i), a, b)
 			order := []string{w.ids[i%3], w.ids[(i+1)%3], w.ids[(i+2)%3]}
-			primaries = append(primaries, w.host(a, order...))
-			w.host(b, order...)
+			primaries = append(primaries, w.startAgent(a, order...))
+			w.startAgent(b, order...)
 		}
 		armed := func() (n int) {
-			for _, p := range w.list(w.follower()) {
+			for _, p := range w.listPairs(w.anyFollower()) {
 				if p.GetRight() == witnessv1.Right_RIGHT_LEASED && p.GetFailoverReady() && p.GetProcedure() == nil {
 					n++
 				}
 			}
 			return n
 		}
-		w.until("all pairs are armed", 10*time.Second, func() bool { return armed() == pairs })
+		w.waitUntil("all pairs are armed", 10*time.Second, func() bool { return armed() == pairs })
 		w.stop(leader)
 		time.Sleep(10 * time.Second)
-		for _, p := range w.list(w.follower()) {
+		for _, p := range w.listPairs(w.anyFollower()) {
 			if p.GetEpoch() != 1 {
 				t.Errorf("pair %s is at epoch %d", p.GetName(), p.GetEpoch())
 			}
 		}
 		for _, h := range primaries {
-			h.silent(true)
+			h.setSilent(true)
 		}
 		time.Sleep(4 * time.Second)
-		for _, p := range w.list(w.follower()) {
+		for _, p := range w.listPairs(w.anyFollower()) {
 			if p.GetEpoch() != 2 {
 				t.Errorf("pair %s is at epoch %d: %v", p.GetName(), p.GetEpoch(), p.GetFailoverBlocked())
 			}

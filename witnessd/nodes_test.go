@@ -15,7 +15,7 @@ import (
 func threeNodes(t *testing.T) (w *world, leader string, followers []string) {
 	t.Helper()
 	w = newWorld(t, "n1", "n2", "n3")
-	leader = w.leader()
+	leader = w.waitLeader()
 	w.createSales(leader)
 	time.Sleep(time.Second)
 	return w, leader, slices.DeleteFunc(slices.Clone(w.ids), func(id string) bool { return id == leader })
@@ -23,7 +23,7 @@ func threeNodes(t *testing.T) (w *world, leader string, followers []string) {
 
 func (w *world) fullStatus(by string) *witnessv1.GetStatusResponse {
 	w.t.Helper()
-	s, err := w.witness(by).GetStatus(w.t.Context(), &witnessv1.GetStatusRequest{})
+	s, err := w.witnessClient(by).GetStatus(w.t.Context(), &witnessv1.GetStatusRequest{})
 	if err != nil {
 		w.t.Fatalf("status by %s: %v", by, err)
 	}
@@ -59,7 +59,7 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 		"Raft port":                  {[]string{":7400"}, true, true},
 		"API port":                   {[]string{":7401"}, true, true},
 		"API port, third node down":  {[]string{":7401"}, false, true},
-		"Raft port, third node down": {[]string{":7400"}, false, false}, // nobody else could be elected
+		"Raft port, third node down": {[]string{":7400"}, false, false}, // no other node could be elected
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -116,9 +116,9 @@ func TestTransferToUnreachableNode(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		w.net.BlockPort(followers[0] + ":7401")
 		w.wantParticipation(leader, followers[0], witnessv1.Participation_PARTICIPATION_ACTIVE, 3)
-		_, err := w.witness(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: followers[0]})
+		_, err := w.witnessClient(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: followers[0]})
 		wantReason(t, err, "NODE_UNREACHABLE")
-		moved, err := w.witness(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
+		moved, err := w.witnessClient(leader).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
 		if err != nil || moved.GetLeader() != followers[1] {
 			t.Errorf("transfer: %v, %v; want %s", moved, err, followers[1])
 		}
@@ -131,9 +131,9 @@ func TestChangesKeepTheQuorum(t *testing.T) {
 		w.net.BlockPort(followers[1] + ":7400") // its API still answers
 		w.wantParticipation(leader, followers[1], witnessv1.Participation_PARTICIPATION_DISCONNECTED, 2)
 		for _, id := range []string{followers[0], leader} {
-			_, err := w.witness(leader).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: id})
+			_, err := w.witnessClient(leader).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: id})
 			wantReason(t, err, "QUORUM_AT_RISK")
-			_, err = w.witness(leader).AddNode(t.Context(),
+			_, err = w.witnessClient(leader).AddNode(t.Context(),
 				&witnessv1.AddNodeRequest{Id: id, RaftAddress: "typo:7400", ApiAddress: "typo:7401"})
 			wantReason(t, err, "QUORUM_AT_RISK")
 		}
@@ -143,7 +143,7 @@ func TestChangesKeepTheQuorum(t *testing.T) {
 				t.Errorf("something was changed: %v", s)
 			}
 		}
-		if _, err := w.witness(leader).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: followers[1]}); err != nil {
+		if _, err := w.witnessClient(leader).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: followers[1]}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -154,9 +154,9 @@ func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, _ := threeNodes(t)
 		w.stop(leader)
-		w.run(leader, w.config(leader))
+		w.run(leader, w.nodeConfig(leader))
 		time.Sleep(3 * time.Second)
-		s := w.fullStatus(w.leader())
+		s := w.fullStatus(w.waitLeader())
 		for _, n := range s.GetNodes() {
 			if n.GetAppliedIndex() != s.GetCommitIndex() || statusview.Voters(s).MayFail() != 1 {
 				t.Errorf("%s is behind: %v", n.GetId(), s)
@@ -187,16 +187,16 @@ func TestEmptyDisk(t *testing.T) {
 		w.stop(emptied)
 		w.stop(leader)
 		w.disks[emptied] = raftstoretest.NewDisk()
-		w.run(emptied, w.config(emptied))
-		w.run(stale, w.config(stale))
+		w.run(emptied, w.nodeConfig(emptied))
+		w.run(stale, w.nodeConfig(stale))
 		time.Sleep(10 * time.Second)
 		w.wantParticipation(stale, emptied, witnessv1.Participation_PARTICIPATION_EMPTY, 0)
 		if s := w.fullStatus(emptied); statusview.Outside(s) || s.GetLeader() != "" {
 			t.Errorf("status of the emptied node: %v", s)
 		}
-		w.run(leader, w.config(leader))
-		w.until("all nodes vote", 20*time.Second, func() bool { return statusview.Voters(w.fullStatus(stale)).MayFail() == 1 })
-		if pairs := w.list(emptied); len(pairs) != 2 {
+		w.run(leader, w.nodeConfig(leader))
+		w.waitUntil("all nodes vote", 20*time.Second, func() bool { return statusview.Voters(w.fullStatus(stale)).MayFail() == 1 })
+		if pairs := w.listPairs(emptied); len(pairs) != 2 {
 			t.Errorf("pairs: %v", pairs)
 		}
 	})
@@ -209,7 +209,7 @@ func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
 		other.stop(followers[0])
 		w.stop(followers[0])
 		w.disks[followers[0]] = other.disks[followers[0]]
-		w.run(followers[0], w.config(followers[0]))
+		w.run(followers[0], w.nodeConfig(followers[0]))
 		time.Sleep(3 * time.Second)
 		w.wantParticipation(leader, followers[0], witnessv1.Participation_PARTICIPATION_OTHER_WITNESS, 2)
 	})
@@ -220,7 +220,7 @@ func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
 func (w *world) blockAPIFromStart(id string) {
 	w.stop(id)
 	w.net.BlockPort(id + ":7401")
-	c := w.config(id)
+	c := w.nodeConfig(id)
 	c.Join = true
 	w.run(id, c)
 }

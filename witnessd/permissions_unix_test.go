@@ -20,7 +20,7 @@ func TestCheckAtRest(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(dir, secret string) error
-		root   bool // only root can bring it about
+		root   bool // the setup needs root
 		want   []string
 	}{
 		{"as the program makes it", func(string, string) error { return nil }, false, nil},
@@ -71,7 +71,7 @@ func TestCheckAtRest(t *testing.T) {
 	}
 }
 
-// TestOpenConfiguration: whoever writes the configuration decides what the node does. That is told at its start.
+// TestOpenConfiguration: the node warns at startup if other users can write its configuration.
 func TestOpenConfiguration(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "witnessd.yaml")
 	if err := errors.Join(os.Chmod(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
@@ -85,7 +85,7 @@ func TestOpenConfiguration(t *testing.T) {
 		n := &Node{config: Config{File: path}, log: slog.New(slog.NewTextHandler(&log, nil))}
 		n.logIdentity(t.Context())
 		if strings.Contains(log.String(), "chmod go-w "+path) != told {
-			t.Errorf("mode %04o: told\n%s", mode, &log)
+			t.Errorf("mode %04o: logged\n%s", mode, &log)
 		}
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestPredictions asks by every node what the loss of hosts, nodes and places would do, also for hosts that the leader
-// has never heard.
+// TestPredictions requests predictions for lost hosts, nodes and places through every node, including hosts that
+// have never reported.
 func TestPredictions(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		ask := func(lost ...string) *witnessv1.ListPredictionsResponse {
 			t.Helper()
-			m, err := w.admin(w.follower()).ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: lost})
+			m, err := w.adminClient(w.anyFollower()).ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: lost})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -50,16 +50,16 @@ func TestPredictions(t *testing.T) {
 			"site=west": "no node is in site=west; known are site=north, site=south", "rack": "known are rack=4",
 			"power=1": "name those that you mean: site=north/power=1, site=south/power=1",
 		} {
-			_, err := w.admin(w.leader()).ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: []string{lost}})
+			_, err := w.adminClient(w.waitLeader()).ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: []string{lost}})
 			wantReason(t, err, "BAD_REQUEST")
 			if err != nil && !strings.Contains(err.Error(), words) {
 				t.Errorf("%q: %v, want %q", lost, err, words)
 			}
 		}
-		if got := w.pair(w.leader()).GetSharedPlaces(); !slices.Equal(got, []string{"rack=4"}) {
+		if got := w.getPair(w.waitLeader()).GetSharedPlaces(); !slices.Equal(got, []string{"rack=4"}) {
 			t.Errorf("both hosts share %v", got)
 		}
-		status, err := w.witness(w.follower()).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+		status, err := w.witnessClient(w.anyFollower()).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,28 +70,28 @@ func TestPredictions(t *testing.T) {
 
 		a.leave()
 		b.leave()
-		w.stop(w.leader())
+		w.stop(w.waitLeader())
 		expect(ask("site=north/rack=4"), "a b", "", witnessv1.Fate_FATE_DOWN, "both hosts")
 	})
 }
 
-// TestPredictionsByLabel: whoever is limited by labels is told of no other pairs, nor of their hosts.
+// TestPredictionsByLabel: a user limited by labels sees no other pairs or their hosts.
 func TestPredictionsByLabel(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		c := witnessv1.NewAdminServiceClient(w.as("n1", identity.Identity{
-			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.parties))
+		w := newTLSWorld(t)
+		c := witnessv1.NewAdminServiceClient(w.dialAs("n1", identity.Identity{
+			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.pki))
 		ask := func(lost string) (*witnessv1.ListPredictionsResponse, error) {
 			return c.ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: []string{lost}})
 		}
 		if m, err := ask("node=n1"); err != nil || len(m.GetPairs()) != 0 {
 			t.Errorf("a node: %v, %v", m, err)
 		}
-		p := w.pair("n1")
+		p := w.getPair("n1")
 		if _, err := ask("host=" + p.GetPrimary()); err == nil || strings.Contains(err.Error(), "host="+p.GetMirror()) {
 			t.Errorf("a host of another pair: %v", err)
 		}
-		if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
+		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
 			Pair: "sales", Labels: []string{"team=payroll"}}); err != nil {
 			t.Fatal(err)
 		}

@@ -13,43 +13,43 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// metric is a value of a node's /metrics.
-func (w *world) metric(id, name string) float64 {
+// metricValue is a value of a node's /metrics.
+func (w *world) metricValue(id, name string) float64 {
 	w.t.Helper()
-	v, there := value(w.scrape(w.t, id), name)
+	v, there := seriesValue(w.scrapeMetrics(w.t, id), name)
 	if !there {
 		w.t.Fatalf("%s has no metric %s", id, name)
 	}
 	return v
 }
 
-// turned is how many all nodes together have turned away for a reason.
-func (w *world) turned(reason string) (n float64) {
+// countRejections sums the rejections for a reason over all nodes.
+func (w *world) countRejections(reason string) (n float64) {
 	w.t.Helper()
 	for id := range w.nodes {
-		n += w.metric(id, `witnessd_turned_away_total{reason="`+reason+`"}`)
+		n += w.metricValue(id, `witnessd_turned_away_total{reason="`+reason+`"}`)
 	}
 	return n
 }
 
-// connectRaft connects to the port between nodes as somebody. An error says that the node has turned the caller away.
+// connectRaft connects to the Raft port with an identity. An error means that the node rejected it.
 func (w *world) connectRaft(id string, as *identity.Keeper) (net.Conn, error) {
 	w.t.Helper()
 	raw, err := w.net.Host("client").Dial(w.t.Context(), id+":7400")
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	// Whoever does not care about the other side gets through the handshake of TLS 1.3, and learns with the first byte.
+	// In TLS 1.3 the client completes the handshake first, and sees a rejection only on its first read.
 	conn, err := as.Client(raw, 5*time.Second, func(identity.Identity) error { return nil })
 	if err != nil {
 		return nil, err
 	}
 	w.t.Cleanup(func() { _ = conn.Close() })
-	return conn, closed(conn, time.Second)
+	return conn, waitClosed(conn, time.Second)
 }
 
-// closed is why a connection ends within some time on which nothing is said; nil: it does not.
-func closed(c net.Conn, within time.Duration) error {
+// waitClosed returns the error that closes an idle connection within the given time, or nil.
+func waitClosed(c net.Conn, within time.Duration) error {
 	_ = c.SetReadDeadline(time.Now().Add(within))
 	_, err := c.Read(make([]byte, 1))
 	if err != nil && strings.Contains(err.Error(), "timeout") {
@@ -58,45 +58,45 @@ func closed(c net.Conn, within time.Duration) error {
 	return fmt.Errorf("closed: %w", err)
 }
 
-// TestRaftTakesOnlyNodes: the log is for nodes of this witness, also for one that knows the address.
+// TestRaftTakesOnlyNodes: the Raft port accepts only nodes of this witness.
 func TestRaftTakesOnlyNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1")
-		w.leader()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1")
+		w.waitLeader()
 		node := identity.Identity{Kind: identity.Node, Name: "n9"}
 		const day = 24 * time.Hour
 		for _, c := range []struct {
 			what   string
 			who    identity.Identity
-			of     *parties
+			of     *testPKI
 			signed time.Duration // from now
 			ok     bool
 		}{
-			{"a node", node, w.parties, 0, true},
-			{"a host", identity.Identity{Kind: identity.Host, Name: "a"}, w.parties, 0, false},
-			{"a user", identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann"}, w.parties, 0, false},
-			{"a node of another authority", node, newParties(t, "house"), 0, false},
-			{"a node of another witness", node, newParties(t, "garden"), 0, false},
-			{"a node whose certificate has run out", node, w.parties, -5 * day, false},
-			{"a node whose certificate is not valid yet", node, w.parties, day, false},
+			{"a node", node, w.pki, 0, true},
+			{"a host", identity.Identity{Kind: identity.Host, Name: "a"}, w.pki, 0, false},
+			{"a user", identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann"}, w.pki, 0, false},
+			{"a node of another CA", node, newPKI(t, "house"), 0, false},
+			{"a node of another witness", node, newPKI(t, "garden"), 0, false},
+			{"a node whose certificate has run out", node, w.pki, -5 * day, false},
+			{"a node whose certificate is not valid yet", node, w.pki, day, false},
 		} {
-			before := w.metric("n1", `witnessd_turned_away_total{reason="raft"}`)
-			_, err := w.connectRaft("n1", c.of.party(c.who, time.Now().Add(c.signed)).Keeper)
+			before := w.metricValue("n1", `witnessd_turned_away_total{reason="raft"}`)
+			_, err := w.connectRaft("n1", c.of.issueCert(c.who, time.Now().Add(c.signed)).Keeper)
 			if (err == nil) != c.ok {
 				t.Errorf("%s: %v", c.what, err)
 			}
-			if away := w.metric("n1", `witnessd_turned_away_total{reason="raft"}`) - before; (away == 0) != c.ok {
+			if away := w.metricValue("n1", `witnessd_turned_away_total{reason="raft"}`) - before; (away == 0) != c.ok {
 				t.Errorf("%s: %v more turned away", c.what, away)
 			}
 		}
 
-		stolen := w.parties.party(node, time.Now())
+		stolen := w.pki.issueCert(node, time.Now())
 		conn, err := w.connectRaft("n1", stolen.Keeper)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.parties.write(w.parties.revoked, w.parties.house.Revoked(stolen.files.Cert))
-		if closed(conn, 3*time.Second) == nil {
+		w.pki.writeFile(w.pki.revoked, w.pki.house.Revoked(stolen.files.Cert))
+		if waitClosed(conn, 3*time.Second) == nil {
 			t.Error("a connection of a revoked certificate stays open")
 		}
 		if _, err := w.connectRaft("n1", stolen.Keeper); err == nil {
@@ -105,12 +105,12 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 	})
 }
 
-// TestCrowdAtRaftsPort: thousands of clients that connect and say nothing, and a node's certificate on a hundred
-// connections, hold few of them open, and keep no node from electing and replicating.
+// TestCrowdAtRaftsPort: of thousands of idle clients and a hundred connections with one node certificate, few
+// stay open. Elections and replication continue.
 func TestCrowdAtRaftsPort(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		leader := w.leader()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		leader := w.waitLeader()
 		var silent []net.Conn
 		knock := func(from string, node string) {
 			c, err := w.net.Host(from).Dial(t.Context(), node+":7400")
@@ -122,7 +122,7 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 		}
 		open := func() (n int) {
 			for _, c := range silent {
-				if closed(c, time.Nanosecond) == nil {
+				if waitClosed(c, time.Nanosecond) == nil {
 					n++
 				}
 			}
@@ -141,11 +141,11 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 		if n := open(); n > 256 {
 			t.Errorf("%d handshakes are under way", n)
 		}
-		if away := w.metric(leader, `witnessd_turned_away_total{reason="raft"}`); away < 1000 {
+		if away := w.metricValue(leader, `witnessd_turned_away_total{reason="raft"}`); away < 1000 {
 			t.Errorf("%v were turned away", away)
 		}
 
-		copied := w.parties.keeper(identity.Identity{Kind: identity.Node, Name: "n9"})
+		copied := w.pki.keeperFor(identity.Identity{Kind: identity.Node, Name: "n9"})
 		silent = nil
 		for range 100 {
 			c, err := w.connectRaft(leader, copied)
@@ -160,14 +160,14 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 
 		w.net.Isolate(leader)
 		lost := time.Now()
-		for w.next(leader) == "" && time.Since(lost) < 2*time.Second {
+		for w.leaderOtherThan(leader) == "" && time.Since(lost) < 2*time.Second {
 			for i, id := range w.ids {
 				if id != leader {
 					knock(fmt.Sprint("stranger", i), id)
 				}
 			}
 		}
-		next := w.next(leader)
+		next := w.leaderOtherThan(leader)
 		if next == "" {
 			t.Fatal("no leader within 2 s while strangers knock")
 		}
@@ -175,39 +175,39 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 	})
 }
 
-// next is a node other than one that leads; empty: there is none.
-func (w *world) next(not string) string {
+// leaderOtherThan returns a leader other than the given node, or "".
+func (w *world) leaderOtherThan(not string) string {
 	for _, id := range w.ids {
-		if id != not && w.metric(id, "witnessd_leader") == 1 {
+		if id != not && w.metricValue(id, "witnessd_leader") == 1 {
 			return id
 		}
 	}
 	return ""
 }
 
-// TestLaggardHearsNewNode is why the port asks for a node's certificate and not for a member of the log: one that was
-// away while members changed hears of it from a leader that it does not know.
+// TestLaggardHearsNewNode shows why the Raft port requires a node certificate, not membership: a node that missed
+// a membership change learns of it from an unknown leader.
 func TestLaggardHearsNewNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		by := w.leader()
-		away := w.follower()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		by := w.waitLeader()
+		away := w.anyFollower()
 		w.net.Isolate(away)
-		joining := w.config("n4")
+		joining := w.nodeConfig("n4")
 		joining.Join, joining.Nodes = true, nil
 		w.disks["n4"] = raftstoretest.NewDisk()
 		w.run("n4", joining)
-		_, err := w.witness(by).AddNode(t.Context(),
+		_, err := w.witnessClient(by).AddNode(t.Context(),
 			&witnessv1.AddNodeRequest{Id: "n4", RaftAddress: "n4:7400", ApiAddress: "n4:7401"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.witness(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n4"}); err != nil {
+		if _, err := w.witnessClient(by).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{To: "n4"}); err != nil {
 			t.Fatal(err)
 		}
 		w.net.Rejoin(away)
-		w.until("the node that was away follows the new one", 15*time.Second, func() bool {
-			st, err := w.local(away)
+		w.waitUntil("the node that was away follows the new one", 15*time.Second, func() bool {
+			st, err := w.localStatus(away)
 			return err == nil && st.GetReady() && st.GetLeader() == "n4"
 		})
 	})

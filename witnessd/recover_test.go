@@ -27,15 +27,15 @@ func newOnDisk(t *testing.T) *onDisk {
 	for _, id := range d.ids {
 		d.run(id, d.configOf(id))
 	}
-	d.leader()
-	d.a, d.b = d.host("a", d.ids...), d.host("b", d.ids...)
+	d.waitLeader()
+	d.a, d.b = d.startAgent("a", d.ids...), d.startAgent("b", d.ids...)
 	d.createSales("n1")
 	d.untilArmed()
 	return d
 }
 
 func (d *onDisk) configOf(id string) witnessd.Config {
-	c := d.config(id)
+	c := d.nodeConfig(id)
 	c.DataDir = filepath.Join(d.root, id)
 	return c
 }
@@ -106,18 +106,18 @@ func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
 		// Rule R15: the agents know of a failover that this node has missed.
 		d.ids = []string{"n1"}
 		d.run("n1", c)
-		d.leader()
+		d.waitLeader()
 		newer := func(r *witnessv1.PairReport) { r.Epoch, r.EpochPrimary, r.Revision = 3, "b", 20 }
-		d.host("b", "n1").set(newer)
+		d.startAgent("b", "n1").updateReport(newer)
 		time.Sleep(5 * time.Second)
-		if p := d.pair("n1"); p.GetStage() != witnessv1.Stage_STAGE_RESTORED || p.GetRevision()>>40 != got.Generation {
+		if p := d.getPair("n1"); p.GetStage() != witnessv1.Stage_STAGE_RESTORED || p.GetRevision()>>40 != got.Generation {
 			t.Fatalf("with one agent: %v", p)
 		}
-		d.host("a", "n1").set(newer)
-		d.until("the pair is adopted", 5*time.Second, func() bool {
-			return d.pair("n1").GetStage() == witnessv1.Stage_STAGE_READY
+		d.startAgent("a", "n1").updateReport(newer)
+		d.waitUntil("the pair is adopted", 5*time.Second, func() bool {
+			return d.getPair("n1").GetStage() == witnessv1.Stage_STAGE_READY
 		})
-		if p := d.pair("n1"); p.GetPrimary() != "b" || p.GetEpoch() != 4 {
+		if p := d.getPair("n1"); p.GetPrimary() != "b" || p.GetEpoch() != 4 {
 			t.Errorf("adopted: %v", p)
 		}
 	})
@@ -127,7 +127,7 @@ func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
 func wantRestorable(t *testing.T, path string) {
 	t.Helper()
 	raw, err := os.ReadFile(path)
-	c := alone(t)
+	c := restoreConfig(t)
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(c.DataDir, "lost+found"), 0o700)
 	}
@@ -149,7 +149,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				d := newOnDisk(t)
 				time.Sleep(runFor) // the first backup takes a snapshot
-				before := d.pair("n1")
+				before := d.getPair("n1")
 				d.a.leave()
 				d.b.leave()
 				d.stopAll()
@@ -165,15 +165,15 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 					d.run("new-"+id, c)
 					configs = append(configs, c)
 				}
-				d.until("all nodes answer a leader", 10*time.Second, func() bool {
-					s, _ := d.witness("new-n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+				d.waitUntil("all nodes answer a leader", 10*time.Second, func() bool {
+					s, _ := d.witnessClient("new-n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 					ok := s.GetLeader() != "" && len(s.GetNodes()) == 3
 					for _, n := range s.GetNodes() {
 						ok = ok && n.GetReachable() && n.GetVoter() && n.GetRaftAddress() == "new-"+n.GetId()+":7400"
 					}
 					return ok
 				})
-				if p := d.pair("new-n2"); p.GetEpoch() != before.GetEpoch() || p.GetRevision()>>40 != 0 ||
+				if p := d.getPair("new-n2"); p.GetEpoch() != before.GetEpoch() || p.GetRevision()>>40 != 0 ||
 					p.GetStage() != witnessv1.Stage_STAGE_READY {
 					t.Errorf("got %v, was %v", p, before)
 				}
@@ -221,7 +221,7 @@ func TestNodesWriteBackups(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
-		s, err := d.witness("n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
+		s, err := d.witnessClient("n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil || len(s.GetNodes()) != 3 {
 			t.Fatal(s, err)
 		}
@@ -243,7 +243,7 @@ func TestBackupAfterRestartOfAQuietNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
-		id := d.follower()
+		id := d.anyFollower()
 		d.stop(id)
 		c := d.configOf(id)
 		c.Backup.Dir = filepath.Join(d.root, "elsewhere")

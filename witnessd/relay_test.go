@@ -13,15 +13,15 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestOnlyMembersRelay: whoever carries sessions speaks for any host, so a node's certificate alone does not do.
+// TestOnlyMembersRelay: a relay can report for any host, so a node certificate alone is not enough.
 func TestOnlyMembersRelay(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := (&world{t: t, parties: newParties(t, "house")}).begin("n1", "n2", "n3")
-		leader, other := w.leader(), w.follower()
+		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
+		leader, other := w.waitLeader(), w.anyFollower()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		relay := func(node string) (witnessv1.RelayService_RelayClient, error) {
-			conn := w.as(leader, identity.Identity{Kind: identity.Node, Name: node}, w.parties)
+			conn := w.dialAs(leader, identity.Identity{Kind: identity.Node, Name: node}, w.pki)
 			stream, err := witnessv1.NewRelayServiceClient(conn).Relay(ctx)
 			if err != nil {
 				return nil, err
@@ -39,7 +39,7 @@ func TestOnlyMembersRelay(t *testing.T) {
 		if err != nil {
 			t.Fatalf("a member does not relay: %v", err)
 		}
-		if _, err := w.witness(leader).RemoveNode(ctx, &witnessv1.RemoveNodeRequest{Id: other}); err != nil {
+		if _, err := w.witnessClient(leader).RemoveNode(ctx, &witnessv1.RemoveNodeRequest{Id: other}); err != nil {
 			t.Fatal(err)
 		}
 		removed := time.Now()

@@ -19,7 +19,7 @@ import (
 // and nothing is decided before both agents have reported and one lease has passed.
 func TestBackupAndRestore(t *testing.T) {
 	backup := takeBackup(t)
-	c := alone(t)
+	c := restoreConfig(t)
 	got, err := witnessd.Restore(c, bytes.NewReader(backup), 7, testLog("restore"))
 	if err != nil || got.Generation != 7 || got.Pairs != 1 {
 		t.Fatalf("restore: %+v, %v", got, err)
@@ -33,62 +33,62 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := witnessd.Restore(half, bytes.NewReader(backup[:100]), 0, testLog("restore")); err == nil {
 		t.Error("half a backup was restored")
 	}
-	virtualtime.Test(t, func(t *testing.T) { restored(t, c) })
+	virtualtime.Test(t, func(t *testing.T) { checkRestoredNode(t, c) })
 }
 
-// restored runs the node that Restore has made.
-func restored(t *testing.T, c witnessd.Config) {
+// checkRestoredNode runs the node that Restore has made.
+func checkRestoredNode(t *testing.T, c witnessd.Config) {
 	w := newWorld(t)
 	w.ids = []string{"n1"}
 	w.run("n1", c)
 	start := time.Now()
-	w.leader()
-	a := w.host("a", "n1")
-	a.set(func(r *witnessv1.PairReport) { r.Epoch, r.EpochPrimary, r.Revision = 3, "a", 20 }) // ahead of the backup
+	w.waitLeader()
+	a := w.startAgent("a", "n1")
+	a.updateReport(func(r *witnessv1.PairReport) { r.Epoch, r.EpochPrimary, r.Revision = 3, "a", 20 }) // ahead of the backup
 	time.Sleep(5 * time.Second)
-	p := w.pair("n1")
-	if p.GetStage() != witnessv1.Stage_STAGE_RESTORED || p.GetRevision()>>40 != 7 || a.granted() > 0 {
-		t.Errorf("with one agent: %v, %d leases", p, a.granted())
+	p := w.getPair("n1")
+	if p.GetStage() != witnessv1.Stage_STAGE_RESTORED || p.GetRevision()>>40 != 7 || a.leaseCount() > 0 {
+		t.Errorf("with one agent: %v, %d leases", p, a.leaseCount())
 	}
-	why, err := w.admin("n1").ExplainPair(t.Context(), &witnessv1.ExplainPairRequest{Pair: "sales"})
+	why, err := w.adminClient("n1").ExplainPair(t.Context(), &witnessv1.ExplainPairRequest{Pair: "sales"})
 	if err != nil || len(why.GetVerdicts()) != 1 || why.GetVerdicts()[0].GetOk() {
 		t.Errorf("explain: %v, %v", why, err)
 	}
 	speak := &witnessv1.AdoptPairRequest{Pair: "sales", Host: "b", By: "me"}
-	if _, err := w.admin("n1").AdoptPair(t.Context(), speak); err != nil {
+	if _, err := w.adminClient("n1").AdoptPair(t.Context(), speak); err != nil {
 		t.Errorf("adopt: %v", err)
 	}
-	w.until("the pair is adopted", 2*time.Second, func() bool {
-		return w.pair("n1").GetStage() == witnessv1.Stage_STAGE_READY
+	w.waitUntil("the pair is adopted", 2*time.Second, func() bool {
+		return w.getPair("n1").GetStage() == witnessv1.Stage_STAGE_READY
 	})
-	if p := w.pair("n1"); p.GetEpoch() < 4 || p.GetPrimary() != "a" || time.Since(start) < 3*time.Second {
+	if p := w.getPair("n1"); p.GetEpoch() < 4 || p.GetPrimary() != "a" || time.Since(start) < 3*time.Second {
 		t.Errorf("adopted after %v: %v", time.Since(start), p)
 	}
 }
 
-// TestRestoredAmongOldNodes: the others were started on their old directories. They do not take the restored node in,
-// and it does not take them in and says why.
+// TestRestoredAmongOldNodes: nodes on their old directories and a restored node reject each other, and the error
+// explains why.
 func TestRestoredAmongOldNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
-		backup := w.backup()
+		backup := w.takeBackup()
 		a.leave()
 		b.leave()
 		w.stop("n1")
 		delete(w.disks, "n1")
-		c := alone(t)
+		c := restoreConfig(t)
 		got, err := witnessd.Restore(c, bytes.NewReader(backup), 0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.run("n1", c)
 		time.Sleep(10 * time.Second)
-		st, err := w.local("n1")
+		st, err := w.localStatus("n1")
 		if err != nil || st.GetLeader() != "n1" || st.GetGeneration() != got.Generation {
 			t.Fatalf("status: %v, %v", st, err)
 		}
 		began := time.Now()
-		_, err = w.witness("n1").AddNode(t.Context(), &witnessv1.AddNodeRequest{
+		_, err = w.witnessClient("n1").AddNode(t.Context(), &witnessv1.AddNodeRequest{
 			Id: "n2", RaftAddress: "n2:7400", ApiAddress: "n2:7401",
 		})
 		wantReason(t, err, "GROUP_CHANGE")
@@ -103,16 +103,16 @@ func takeBackup(t *testing.T) (backup []byte) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
-		backup = w.backup()
+		backup = w.takeBackup()
 	})
 	return backup
 }
 
-// backup is taken by a follower.
-func (w *world) backup() []byte {
+// takeBackup is taken by a follower.
+func (w *world) takeBackup() []byte {
 	w.t.Helper()
 	var backup bytes.Buffer
-	stream, err := w.witness(w.follower()).Snapshot(w.t.Context(), &witnessv1.SnapshotRequest{})
+	stream, err := w.witnessClient(w.anyFollower()).Snapshot(w.t.Context(), &witnessv1.SnapshotRequest{})
 	for err == nil {
 		var m *witnessv1.SnapshotResponse
 		if m, err = stream.Recv(); err == nil {
@@ -125,8 +125,8 @@ func (w *world) backup() []byte {
 	return backup.Bytes()
 }
 
-// alone is the configuration of a node that is restored.
-func alone(t *testing.T) witnessd.Config {
+// restoreConfig returns the configuration of a restored node.
+func restoreConfig(t *testing.T) witnessd.Config {
 	c := witnessd.DefaultConfig()
 	c.Insecure = true // the network is in memory
 	c.Node, c.DataDir = "n1", filepath.Join(t.TempDir(), "data")
@@ -135,7 +135,7 @@ func alone(t *testing.T) witnessd.Config {
 	return c
 }
 
-// TestGenerationOfARestore: one that was there before, or may have been, is refused.
+// TestGenerationOfARestore: a generation that may have been used before is refused.
 func TestGenerationOfARestore(t *testing.T) {
 	backup, err := os.ReadFile(filepath.Join("testdata", "v2", goldenBackup)) // of generation 1, in 2023
 	if err != nil {
@@ -146,12 +146,12 @@ func TestGenerationOfARestore(t *testing.T) {
 			generation uint64
 			want       string
 		}{
-			{0, "says 2000-01-01T00:00:00Z, and the backup has an event of 2023-11-14T22:28:20Z: set the clock"},
+			{0, "shows 2000-01-01T00:00:00Z, but the backup has an event at 2023-11-14T22:28:20Z: set the clock"},
 			{1, "name one from 2 to 16777215"},
 			{1 << 24, "name one from 2 to 16777215"},
 			{2, ""},
 		} {
-			got, err := witnessd.Restore(alone(t), bytes.NewReader(backup), test.generation, nil)
+			got, err := witnessd.Restore(restoreConfig(t), bytes.NewReader(backup), test.generation, nil)
 			if test.want == "" && (err != nil || got.Generation != test.generation) ||
 				test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("generation %d: %+v, %v; want %q", test.generation, got, err, test.want)
@@ -160,8 +160,8 @@ func TestGenerationOfARestore(t *testing.T) {
 	})
 }
 
-// TestRestoredTwice: agents remember what the first of two witnesses from one backup told them, and the second goes on
-// above it.
+// TestRestoredTwice: a second restore of the same backup uses revisions above those that agents remember from the
+// first.
 func TestRestoredTwice(t *testing.T) {
 	backup := takeBackup(t)
 	remembered := make(map[string]*witnessv1.PairReport)
@@ -169,18 +169,18 @@ func TestRestoredTwice(t *testing.T) {
 	for _, at := range []time.Time{first, first.Add(time.Minute)} {
 		virtualtime.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(at))
-			c := alone(t)
+			c := restoreConfig(t)
 			if _, err := witnessd.Restore(c, bytes.NewReader(backup), 0, testLog("restore")); err != nil {
 				t.Fatal(err)
 			}
 			w := newWorld(t)
 			w.ids = []string{"n1"}
 			w.run("n1", c)
-			w.leader()
+			w.waitLeader()
 			for _, name := range []string{"a", "b"} {
-				h := w.host(name, "n1")
+				h := w.startAgent(name, "n1")
 				if was := remembered[name]; was != nil {
-					h.set(func(r *witnessv1.PairReport) {
+					h.updateReport(func(r *witnessv1.PairReport) {
 						r.Pair, r.Epoch, r.EpochPrimary, r.Revision = was.GetPair(), was.GetEpoch(), was.GetEpochPrimary(), was.GetRevision()
 					})
 				}
@@ -191,10 +191,10 @@ func TestRestoredTwice(t *testing.T) {
 			}
 			w.untilArmed()
 			for range 5 * (2 - len(remembered)) { // the first witness changes more than the second
-				if _, err := w.admin("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+				if _, err := w.adminClient("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := w.admin("n1").Resume(t.Context(), &witnessv1.ResumeRequest{Pair: "sales"}); err != nil {
+				if _, err := w.adminClient("n1").Resume(t.Context(), &witnessv1.ResumeRequest{Pair: "sales"}); err != nil {
 					t.Fatal(err)
 				}
 				w.untilArmed()

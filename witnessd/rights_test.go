@@ -23,26 +23,26 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// secure is a witness of three nodes with TLS, which sign certificates of hosts, and with its audited history begun.
-func secure(t *testing.T) *world { return secureLogging(t, nil) }
+// newTLSWorld returns a three-node witness with TLS, a CA and auditing enabled.
+func newTLSWorld(t *testing.T) *world { return newTLSWorldWithLogs(t, nil) }
 
-// secureLogging has what its nodes log written down.
-func secureLogging(t *testing.T, logs *slog.Logger) *world {
+// newTLSWorldWithLogs also captures the nodes' logs.
+func newTLSWorldWithLogs(t *testing.T, logs *slog.Logger) *world {
 	t.Helper()
-	p := newParties(t, "house")
+	p := newPKI(t, "house")
 	p.signs = p.authorityFiles(t.TempDir())
-	w := (&world{t: t, parties: p, logs: logs}).begin("n1", "n2", "n3")
-	w.createSales(w.leader())
-	w.until("changes are recorded", 10*time.Second, func() bool {
-		_, err := w.enrol("n1").RevokeToken(t.Context(), &witnessv1.RevokeTokenRequest{Id: "none"})
-		return reasonOf(err) == "TOKEN_UNKNOWN" && w.newest() > 0 && w.records()
+	w := (&world{t: t, pki: p, logs: logs}).startNodes("n1", "n2", "n3")
+	w.createSales(w.waitLeader())
+	w.waitUntil("changes are recorded", 10*time.Second, func() bool {
+		_, err := w.enrollClient("n1").RevokeToken(t.Context(), &witnessv1.RevokeTokenRequest{Id: "none"})
+		return reasonOf(err) == "TOKEN_UNKNOWN" && w.newestSequence() > 0 && w.isAuditing()
 	})
 	return w
 }
 
-// records says whether changes are in the history.
-func (w *world) records() bool {
-	for _, e := range w.events("") {
+// isAuditing reports whether changes are audited.
+func (w *world) isAuditing() bool {
+	for _, e := range w.listEvents("") {
 		if e.GetCall() != "" {
 			return true
 		}
@@ -50,29 +50,29 @@ func (w *world) records() bool {
 	return false
 }
 
-func (w *world) enrol(id string) witnessv1.EnrollServiceClient {
+func (w *world) enrollClient(id string) witnessv1.EnrollServiceClient {
 	return witnessv1.NewEnrollServiceClient(w.conn(id))
 }
 
-func (w *world) events(pair string) []*witnessv1.Event {
+func (w *world) listEvents(pair string) []*witnessv1.Event {
 	w.t.Helper()
-	m, err := w.admin(w.leader()).ListEvents(w.t.Context(), &witnessv1.ListEventsRequest{Pair: pair, Limit: 1000})
+	m, err := w.adminClient(w.waitLeader()).ListEvents(w.t.Context(), &witnessv1.ListEventsRequest{Pair: pair, Limit: 1000})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return m.GetEvents()
 }
 
-func (w *world) newest() uint64 {
-	all := w.events("")
+func (w *world) newestSequence() uint64 {
+	all := w.listEvents("")
 	if len(all) == 0 {
 		return 0
 	}
 	return all[len(all)-1].GetSequence()
 }
 
-// stranger has no certificate.
-func (w *world) stranger(id string) *grpc.ClientConn {
+// dialAnonymous connects without a certificate.
+func (w *world) dialAnonymous(id string) *grpc.ClientConn {
 	w.t.Helper()
 	c, err := grpc.NewClient("passthrough:///"+id+":7401", grpc.WithContextDialer(w.net.Host("client").Dial),
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})))
@@ -83,7 +83,7 @@ func (w *world) stranger(id string) *grpc.ClientConn {
 	return c
 }
 
-func request(t *testing.T, key crypto.Signer) string {
+func newCertRequest(t *testing.T, key crypto.Signer) string {
 	t.Helper()
 	raw, err := authority.Request(key, "x")
 	if err != nil {
@@ -101,43 +101,43 @@ func newKey(t *testing.T) crypto.Signer {
 	return key
 }
 
-// TestGuessedTokens: whoever guesses tokens writes nothing into the history, and keeps no honest host from enrolling.
-// He is counted each time, and the leader's log says where he is, but is not filled by him.
+// TestGuessedTokens: guessed tokens leave no events and block no enrollment. Each guess is counted, and the
+// source address is logged at a limited rate.
 func TestGuessedTokens(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
-		w := secureLogging(t, slog.New(slog.NewTextHandler(said, nil)))
-		made, err := w.enrol("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db1"})
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
+		made, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db1"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		before, counted := w.newest(), w.turned("enrolment")
+		before, counted := w.newestSequence(), w.countRejections("enrolment")
 		key := newKey(t)
 		parts := strings.Split(made.GetToken(), ".")
 		parts[2] = strings.Repeat("A", len(parts[2]))
-		guesser := witnessv1.NewEnrollServiceClient(w.stranger(w.follower()))
+		guesser := witnessv1.NewEnrollServiceClient(w.dialAnonymous(w.anyFollower()))
 		for range 200 {
 			_, err := guesser.Enroll(t.Context(), &witnessv1.EnrollRequest{
-				Host: "db1", Request: request(t, key), Token: strings.Join(parts, ".")})
+				Host: "db1", Request: newCertRequest(t, key), Token: strings.Join(parts, ".")})
 			if reasonOf(err) != "TOKEN_UNKNOWN" {
 				t.Fatalf("a guessed token: %v", err)
 			}
 		}
-		if after := w.newest(); after != before {
+		if after := w.newestSequence(); after != before {
 			t.Errorf("%d events of strangers", after-before)
 		}
-		if n := w.turned("enrolment") - counted; n != 200 {
+		if n := w.countRejections("enrolment") - counted; n != 200 {
 			t.Errorf("%v guesses are counted, want 200", n)
 		}
-		if n := len(said.with("call refused", "call=Enroll", "caller=nobody", "from=client:")); n == 0 || n > 30 {
+		if n := len(said.linesWith("call refused", "call=Enroll", "caller=nobody", "from=client:")); n == 0 || n > 30 {
 			t.Errorf("%d lines in the log name the guesser", n)
 		}
-		got, err := witnessv1.NewEnrollServiceClient(w.stranger(w.follower())).Enroll(t.Context(),
-			&witnessv1.EnrollRequest{Host: "db1", Request: request(t, key), Token: made.GetToken()})
+		got, err := witnessv1.NewEnrollServiceClient(w.dialAnonymous(w.anyFollower())).Enroll(t.Context(),
+			&witnessv1.EnrollRequest{Host: "db1", Request: newCertRequest(t, key), Token: made.GetToken()})
 		if err != nil {
 			t.Fatalf("the token's owner: %v", err)
 		}
-		all := w.events("")
+		all := w.listEvents("")
 		if e := all[len(all)-1]; e.GetBy() != "token "+made.GetKept().GetId() || got.GetSerial() == "" || !strings.Contains(e.GetRequest(), `"serial":"`+got.GetSerial()+`"`) ||
 			strings.Contains(e.GetRequest(), parts[1]) {
 			t.Errorf("the history has %v, and the serial number is %q", e, got.GetSerial())
@@ -145,14 +145,14 @@ func TestGuessedTokens(t *testing.T) {
 	})
 }
 
-// TestRenewal: a host renews for its own key only, and not again and again. One that asks for another's key may be a
-// thief, and is in the log.
+// TestRenewal: a host can renew only its own key, at a limited rate. A request for another key may be theft, and
+// is logged.
 func TestRenewal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
-		w := secureLogging(t, slog.New(slog.NewTextHandler(said, nil)))
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
 		who := identity.Identity{Kind: identity.Host, Name: "db1"}
-		k := w.parties.keeper(who)
+		k := w.pki.keeperFor(who)
 		own, err := k.Key()
 		if err != nil {
 			t.Fatal(err)
@@ -165,10 +165,10 @@ func TestRenewal(t *testing.T) {
 			}
 			defer conn.Close()
 			_, err = witnessv1.NewEnrollServiceClient(conn).Renew(t.Context(), &witnessv1.RenewRequest{
-				Request: request(t, key)})
+				Request: newCertRequest(t, key)})
 			return err
 		}
-		for _, at := range []string{w.leader(), w.follower()} {
+		for _, at := range []string{w.waitLeader(), w.anyFollower()} {
 			if err := renew(at, newKey(t)); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("another's key at %s: %v", at, err)
 			}
@@ -176,17 +176,17 @@ func TestRenewal(t *testing.T) {
 				t.Errorf("its own key at %s: %v", at, err)
 			}
 		}
-		if n := len(said.with("call refused", "call=Renew", `caller="host db1"`, "another key")); n != 2 || w.turned("request") != 2 {
-			t.Errorf("%d renewals for another's key in the log and %v counted, want 2", n, w.turned("request"))
+		if n := len(said.linesWith("call refused", "call=Renew", `caller="host db1"`, "another key")); n != 2 || w.countRejections("request") != 2 {
+			t.Errorf("%d renewals for another's key in the log and %v counted, want 2", n, w.countRejections("request"))
 		}
-		before := w.newest()
+		before := w.newestSequence()
 		refused := 0
 		for range 50 {
 			if reasonOf(renew(w.ids[0], own)) == "TOO_MANY_ENROLMENTS" {
 				refused++
 			}
 		}
-		if after := w.newest(); refused < 40 || after-before > 10 {
+		if after := w.newestSequence(); refused < 40 || after-before > 10 {
 			t.Errorf("%d of 50 renewals refused, %d in the history", refused, after-before)
 		}
 	})
@@ -197,38 +197,38 @@ func TestRenewal(t *testing.T) {
 func TestRefusalsAreBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		said := &lines{}
-		w := secureLogging(t, slog.New(slog.NewTextHandler(said, nil)))
-		before := w.newest()
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
+		before := w.newestSequence()
 		for range 500 {
-			if _, err := w.admin("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "typo"}); reasonOf(err) != "UNKNOWN_PAIR" {
+			if _, err := w.adminClient("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "typo"}); reasonOf(err) != "UNKNOWN_PAIR" {
 				t.Fatal(err)
 			}
 		}
-		n := w.newest() - before
+		n := w.newestSequence() - before
 		if n == 0 || n > 30 {
 			t.Errorf("%d events of 500 refusals", n)
 		}
-		if counted := w.turned("refusals"); counted != float64(500-n) {
+		if counted := w.countRejections("refusals"); counted != float64(500-n) {
 			t.Errorf("%v refusals are counted, want the %d that are not in the history", counted, 500-n)
 		}
-		if n := len(said.with("call refused", "call=Pause", "user client (admin)")); n == 0 || n > 30 {
+		if n := len(said.linesWith("call refused", "call=Pause", "user client (admin)")); n == 0 || n > 30 {
 			t.Errorf("%d lines in the log name the user", n)
 		}
 		// Those events name a pair that never was.
-		_, err := w.admin("n1").ListEvents(t.Context(), &witnessv1.ListEventsRequest{Pair: "typo"})
+		_, err := w.adminClient("n1").ListEvents(t.Context(), &witnessv1.ListEventsRequest{Pair: "typo"})
 		if status.Code(err) != codes.NotFound {
 			t.Errorf("events of a pair that is not there: %v", err)
 		}
 	})
 }
 
-// TestExpiredUser: a person's certificate that ran out gives no orders, also on a connection from before.
+// TestExpiredUser: an expired user certificate is refused, even on an existing connection.
 func TestExpiredUser(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		w.parties.valid = time.Minute
+		w := newTLSWorld(t)
+		w.pki.valid = time.Minute
 		c := witnessv1.NewAdminServiceClient(
-			w.as("n1", identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann"}, w.parties))
+			w.dialAs("n1", identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann"}, w.pki))
 		watch, err := c.WatchPairs(t.Context(), &witnessv1.WatchPairsRequest{})
 		if err != nil {
 			t.Fatal(err)
@@ -254,21 +254,21 @@ func TestExpiredUser(t *testing.T) {
 	})
 }
 
-// TestLabelledHistory: whoever is limited by labels gets as many events as asked for, and learns no names.
+// TestLabelledHistory: a user limited by labels gets the requested number of events, and no other pairs' names.
 func TestLabelledHistory(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
+		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
-		if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
+		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
 			Pair: "sales", Labels: []string{"team=payroll"}}); err != nil {
 			t.Fatal(err)
 		}
 		for range 30 { // newer than all that the viewer may see
-			_, _ = w.admin("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "stock"})
-			_, _ = w.admin("n1").Resume(t.Context(), &witnessv1.ResumeRequest{Pair: "stock"})
+			_, _ = w.adminClient("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "stock"})
+			_, _ = w.adminClient("n1").Resume(t.Context(), &witnessv1.ResumeRequest{Pair: "stock"})
 		}
-		c := witnessv1.NewAdminServiceClient(w.as(w.follower(), identity.Identity{
-			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.parties))
+		c := witnessv1.NewAdminServiceClient(w.dialAs(w.anyFollower(), identity.Identity{
+			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.pki))
 		m, err := c.ListEvents(t.Context(), &witnessv1.ListEventsRequest{Limit: 2})
 		if err != nil || len(m.GetEvents()) != 2 {
 			t.Errorf("%d events, want 2: %v", len(m.GetEvents()), err)
@@ -279,8 +279,8 @@ func TestLabelledHistory(t *testing.T) {
 			strings.ReplaceAll(status.Convert(err).Message(), "stock", "xxxxx") != status.Convert(other).Message() {
 			t.Errorf("a hidden pair: %v; one that is not there: %v", err, other)
 		}
-		st, err := witnessv1.NewWitnessServiceClient(w.as("n1", identity.Identity{
-			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.parties)).
+		st, err := witnessv1.NewWitnessServiceClient(w.dialAs("n1", identity.Identity{
+			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.pki)).
 			GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if err != nil || st.GetPairs() != 1 {
 			t.Errorf("%d pairs in the status, want 1: %v", st.GetPairs(), err)
@@ -288,24 +288,23 @@ func TestLabelledHistory(t *testing.T) {
 	})
 }
 
-// TestStatusNamesHostsByLabel: the status names the hosts that have trouble with their certificates, and to whoever is
-// limited by labels only those of the pairs that he may see.
+// TestStatusNamesHostsByLabel: the status lists hosts with certificate problems, filtered by the user's labels.
 func TestStatusNamesHostsByLabel(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
+		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
-		if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
+		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
 			Pair: "sales", Labels: []string{"team=payroll"}}); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range []string{"a", "b", "c", "d"} {
-			w.host(name, "n1").set(func(r *witnessv1.PairReport) {
+			w.startAgent(name, "n1").updateReport(func(r *witnessv1.PairReport) {
 				r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", CertWarning: name == "b" || name == "c"}
 			})
 		}
 		viewer := func(labels ...string) func() []string {
-			c := witnessv1.NewWitnessServiceClient(w.as(w.follower(), identity.Identity{
-				Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: labels}, w.parties))
+			c := witnessv1.NewWitnessServiceClient(w.dialAs(w.anyFollower(), identity.Identity{
+				Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: labels}, w.pki))
 			return func() []string {
 				st, err := c.GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 				if err != nil {
@@ -315,28 +314,28 @@ func TestStatusNamesHostsByLabel(t *testing.T) {
 			}
 		}
 		all := viewer()
-		w.until("both are named", 10*time.Second, func() bool { return slices.Equal(all(), []string{"b", "c"}) })
+		w.waitUntil("both are named", 10*time.Second, func() bool { return slices.Equal(all(), []string{"b", "c"}) })
 		if got := viewer("team=payroll")(); !slices.Equal(got, []string{"b"}) {
 			t.Errorf("a viewer of sales learns of %q", got)
 		}
 	})
 }
 
-// TestWatchOutlivesNoLabel: whoever follows the events of a pair by name sees no more of them once the label that
-// allowed it is gone, and is told what he would be told of a pair that is not there.
+// TestWatchOutlivesNoLabel: once the label that allowed an event watch is removed, the watch fails as for an
+// unknown pair.
 func TestWatchOutlivesNoLabel(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
+		w := newTLSWorld(t)
 		label := func(labels ...string) {
 			t.Helper()
-			if _, err := w.admin("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "sales", Labels: labels}); err != nil {
+			if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "sales", Labels: labels}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		label("team=payroll")
 		time.Sleep(time.Second) // a follower's own ledger answers
-		c := witnessv1.NewAdminServiceClient(w.as(w.follower(), identity.Identity{
-			Kind: identity.User, Role: identity.Operator, Name: "o", Labels: []string{"team=payroll"}}, w.parties))
+		c := witnessv1.NewAdminServiceClient(w.dialAs(w.anyFollower(), identity.Identity{
+			Kind: identity.User, Role: identity.Operator, Name: "o", Labels: []string{"team=payroll"}}, w.pki))
 		stream, err := c.WatchEvents(t.Context(), &witnessv1.WatchEventsRequest{Pair: "sales"})
 		if err != nil {
 			t.Fatal(err)
@@ -345,7 +344,7 @@ func TestWatchOutlivesNoLabel(t *testing.T) {
 			t.Fatalf("while the pair has the label: %v", err)
 		}
 		label()
-		if _, err := w.admin("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
+		if _, err := w.adminClient("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {
 			t.Fatal(err)
 		}
 		for end := time.Now().Add(10 * time.Second); err == nil && time.Now().Before(end); {
@@ -365,14 +364,14 @@ func TestWatchOutlivesNoLabel(t *testing.T) {
 	})
 }
 
-// TestTransferIsRecorded: the node that could record it does not lead any more when it is done.
+// TestTransferIsRecorded: a transfer is audited although the node loses the leadership by it.
 func TestTransferIsRecorded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		if _, err := w.witness("n1").TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{}); err != nil {
+		w := newTLSWorld(t)
+		if _, err := w.witnessClient("n1").TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{}); err != nil {
 			t.Fatal(err)
 		}
-		for _, e := range w.events("") {
+		for _, e := range w.listEvents("") {
 			if e.GetCall() == "TransferLeadership" && e.GetOutcome() == "STARTED" {
 				return
 			}
@@ -381,16 +380,16 @@ func TestTransferIsRecorded(t *testing.T) {
 	})
 }
 
-// TestTransfersAtOnce: of two at the same time one moves the leadership, and the other does not move it on.
+// TestTransfersAtOnce: two concurrent transfers move the leadership only once.
 func TestTransfersAtOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
+		w := newTLSWorld(t)
 		w.net.SetLatency(20 * time.Millisecond)
-		former := w.leader()
+		former := w.waitLeader()
 		done := make(chan error, 2)
 		for range 2 {
 			go func() {
-				_, err := w.witness(former).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
+				_, err := w.witnessClient(former).TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{})
 				done <- err
 			}()
 			time.Sleep(70 * time.Millisecond)
@@ -401,19 +400,19 @@ func TestTransfersAtOnce(t *testing.T) {
 	})
 }
 
-// TestNodesLook: a node may look through another one, and one that was removed is not believed about users.
-func TestNodesLook(t *testing.T) {
+// TestNodeReadRights: a node may read through another node, and a removed node cannot forward users' calls.
+func TestNodeReadRights(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w := secure(t)
-		leader, follower := w.leader(), w.follower()
-		n := w.as(follower, identity.Identity{Kind: identity.Node, Name: leader}, w.parties)
+		w := newTLSWorld(t)
+		leader, follower := w.waitLeader(), w.anyFollower()
+		n := w.dialAs(follower, identity.Identity{Kind: identity.Node, Name: leader}, w.pki)
 		if _, err := witnessv1.NewAdminServiceClient(n).GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales"}); err != nil {
 			t.Errorf("a node looks through another: %v", err)
 		}
 		for name, want := range map[string]codes.Code{follower: codes.OK, "n9": codes.InvalidArgument} {
 			ctx := metadata.AppendToOutgoingContext(t.Context(), "witness-passed-on-by", name,
 				"witness-caller", "witness://house/user/admin/root")
-			c := w.as(leader, identity.Identity{Kind: identity.Node, Name: name}, w.parties)
+			c := w.dialAs(leader, identity.Identity{Kind: identity.Node, Name: name}, w.pki)
 			_, err := witnessv1.NewAdminServiceClient(c).Resume(ctx, &witnessv1.ResumeRequest{Pair: "sales"})
 			if status.Code(err) != want {
 				t.Errorf("%s tells of an admin: %v, want %v", name, err, want)
@@ -422,15 +421,15 @@ func TestNodesLook(t *testing.T) {
 	})
 }
 
-// authorityFiles puts those of a node that signs into a directory.
-func (p *parties) authorityFiles(dir string) witnessd.AuthorityConfig {
+// authorityFiles writes the CA files of a signing node to a directory.
+func (p *testPKI) authorityFiles(dir string) witnessd.AuthorityConfig {
 	p.t.Helper()
 	secret, err := p.house.KeyPEM()
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	c := witnessd.AuthorityConfig{Cert: filepath.Join(dir, "ca.crt"), Key: filepath.Join(dir, "ca.key"), Days: 30}
-	p.write(c.Cert, p.house.CertPEM())
-	p.write(c.Key, secret)
+	p.writeFile(c.Cert, p.house.CertPEM())
+	p.writeFile(c.Key, secret)
 	return c
 }

@@ -47,14 +47,14 @@ func (r *receiver) RoundTrip(req *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: status, Body: http.NoBody, Request: req}, nil
 }
 
-func (r *receiver) set(down bool) {
+func (r *receiver) setDown(down bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.down = down
 }
 
-// once are the events in the order in which each came first.
-func (r *receiver) once() []map[string]any {
+// uniqueEvents returns the events without duplicates, in order of first delivery.
+func (r *receiver) uniqueEvents() []map[string]any {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var all []map[string]any
@@ -68,11 +68,11 @@ func (r *receiver) once() []map[string]any {
 	return all
 }
 
-func (r *receiver) heard(kind string) bool {
-	return slices.ContainsFunc(r.once(), func(e map[string]any) bool { return e["kind"] == kind })
+func (r *receiver) hasReceived(kind string) bool {
+	return slices.ContainsFunc(r.uniqueEvents(), func(e map[string]any) bool { return e["kind"] == kind })
 }
 
-func pager(t *testing.T) []witnessd.Webhook {
+func pagerWebhook(t *testing.T) []witnessd.Webhook {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte(strings.Repeat("k", 32)), 0o600); err != nil {
@@ -81,53 +81,53 @@ func pager(t *testing.T) []witnessd.Webhook {
 	return []witnessd.Webhook{{Name: "pager", URL: "https://pager.example", SecretFile: secret, Timeout: time.Second}}
 }
 
-// TestWebhooksOverLeaders: a receiver gets the whole history once its webhook has begun, in order, through a change
-// of leader, an outage of its own and a start of all nodes; each event is what the API says it is.
+// TestWebhooksOverLeaders: a receiver gets all events in order, across a leader change, its own outage and a
+// restart of all nodes. Each event matches the API's.
 func TestWebhooksOverLeaders(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}
-		w := newWorldWith(t, pager(t), r, "n1", "n2", "n3")
-		leader := w.leader()
-		time.Sleep(5 * time.Second) // every node is asked what it reads, and the webhook begins
+		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
+		leader := w.waitLeader()
+		time.Sleep(5 * time.Second) // until the log format is raised and the webhook starts
 		w.createSales(leader)
-		w.host("a", w.ids...)
-		w.host("b", w.ids...)
+		w.startAgent("a", w.ids...)
+		w.startAgent("b", w.ids...)
 		w.untilArmed()
-		w.until("the receiver has heard of it", 5*time.Second, func() bool { return r.heard("ARMED") })
-		first := r.once()[0]
+		w.waitUntil("the receiver has the event", 5*time.Second, func() bool { return r.hasReceived("ARMED") })
+		first := r.uniqueEvents()[0]
 
 		w.stop(leader)
-		next := w.leader()
+		next := w.waitLeader()
 		switchOver := func(to string) {
 			t.Helper()
-			w.untilArmed() // a new leader has to hear both agents first
-			_, err := w.admin(next).Switchover(t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", Target: to, By: "ann"})
+			w.untilArmed() // a new leader needs reports from both agents
+			_, err := w.adminClient(next).Switchover(t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", Target: to, By: "ann"})
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 		switchOver("b")
-		w.until("the next leader tells it", 20*time.Second, func() bool { return r.heard("PROCEDURE_DONE") })
+		w.waitUntil("the next leader tells it", 20*time.Second, func() bool { return r.hasReceived("PROCEDURE_DONE") })
 
-		r.set(true)
+		r.setDown(true)
 		switchOver("a")
 		time.Sleep(5 * time.Second)
 		for id := range w.nodes {
 			w.stop(id)
 		}
 		for _, id := range w.ids {
-			w.run(id, w.config(id))
+			w.run(id, w.nodeConfig(id))
 		}
-		r.set(false)
-		next = w.leader()
+		r.setDown(false)
+		next = w.waitLeader()
 		w.untilArmed()
 		time.Sleep(2 * time.Minute)
 
-		h, err := w.admin(next).ListEvents(t.Context(), &witnessv1.ListEventsRequest{Limit: 1000})
+		h, err := w.adminClient(next).ListEvents(t.Context(), &witnessv1.ListEventsRequest{Limit: 1000})
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := r.once()
+		got := r.uniqueEvents()
 		if first["kind"] != "CREATED" || len(got) != len(h.GetEvents()) {
 			t.Fatalf("%d events, the first is %v; the history has %d", len(got), first, len(h.GetEvents()))
 		}
@@ -147,25 +147,25 @@ func TestWebhooksOverLeaders(t *testing.T) {
 	})
 }
 
-// TestWebhooksWaitForEveryNode: nothing new is in the log before every node has said that it reads it. A node that is
-// away is as good as one of an older release.
+// TestWebhooksWaitForEveryNode: no new entry type is written until every node supports it. An unreachable node
+// counts as an older one.
 func TestWebhooksWaitForEveryNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}
-		w := newWorldWith(t, pager(t), r, "n1", "n2", "n3")
+		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
 		w.blockAPIFromStart("n3")
-		leader := w.leader()
+		leader := w.waitLeader()
 		time.Sleep(30 * time.Second)
 		w.createSales(leader)
 		time.Sleep(30 * time.Second)
-		if got := r.once(); len(got) > 0 {
+		if got := r.uniqueEvents(); len(got) > 0 {
 			t.Fatalf("delivered %v while a node could not be asked", got)
 		}
 		w.net.HealAll()
 		time.Sleep(5 * time.Second)
-		w.createPair(w.leader(), "stock", "c", "d")
-		w.until("what happens from then on is delivered", time.Second, func() bool {
-			all := r.once()
+		w.createPair(w.waitLeader(), "stock", "c", "d")
+		w.waitUntil("what happens from then on is delivered", time.Second, func() bool {
+			all := r.uniqueEvents()
 			return len(all) == 2 && all[0]["pair_name"] == "stock" && all[1]["kind"] == "CHANGE"
 		})
 	})

@@ -41,7 +41,7 @@ type world struct {
 
 	hooks     []witnessd.Webhook // in every node's configuration
 	receivers http.RoundTripper
-	parties   *parties     // nil: nobody proves anything
+	pki       *testPKI     // nil: no TLS
 	logs      *slog.Logger // of all nodes; nil: testLog
 	onFault   func(error)  // of all nodes; nil: it panics
 }
@@ -53,15 +53,15 @@ type running struct {
 
 func newWorld(t *testing.T, ids ...string) *world { return newWorldWith(t, nil, nil, ids...) }
 
-// newWorldWith has webhooks, and who receives them.
+// newWorldWith also configures webhooks and their receivers.
 func newWorldWith(t *testing.T, hooks []witnessd.Webhook, receivers http.RoundTripper, ids ...string) *world {
-	return (&world{t: t, hooks: hooks, receivers: receivers}).begin(ids...)
+	return (&world{t: t, hooks: hooks, receivers: receivers}).startNodes(ids...)
 }
 
-func (w *world) begin(ids ...string) *world {
+func (w *world) startNodes(ids ...string) *world {
 	t := w.t
 	*w = world{
-		parties: w.parties, logs: w.logs, hooks: w.hooks, receivers: w.receivers,
+		pki: w.pki, logs: w.logs, hooks: w.hooks, receivers: w.receivers,
 		t: t, net: raftstoretest.NewNetwork(), ids: ids, start: time.Now(),
 		disks: make(map[string]*raftstoretest.Disk), nodes: make(map[string]*running),
 		conns: make(map[string]*grpc.ClientConn),
@@ -69,7 +69,7 @@ func (w *world) begin(ids ...string) *world {
 	w.net.SetLatency(200 * time.Microsecond)
 	for _, id := range ids {
 		w.disks[id] = raftstoretest.NewDisk()
-		w.run(id, w.config(id))
+		w.run(id, w.nodeConfig(id))
 	}
 	t.Cleanup(func() {
 		w.net.HealAll()
@@ -83,11 +83,11 @@ func (w *world) begin(ids ...string) *world {
 	return w
 }
 
-func (w *world) config(id string) witnessd.Config {
+func (w *world) nodeConfig(id string) witnessd.Config {
 	c := witnessd.DefaultConfig()
-	c.Insecure = w.parties == nil
-	if w.parties != nil && w.parties.signs.Key != "" {
-		c.Authority = w.parties.signs
+	c.Insecure = w.pki == nil
+	if w.pki != nil && w.pki.signs.Key != "" {
+		c.Authority = w.pki.signs
 	}
 	c.Node, c.Webhooks = id, w.hooks
 	c.Place = place.Place{"site": "north", "hypervisor": "esx-" + place.Name(id[1:])}
@@ -138,8 +138,8 @@ func (w *world) open(id string, c witnessd.Config) (*witnessd.Node, error) {
 		Clock: func() pair.Instant { return pair.Instant(time.Since(w.start)) },
 	}
 	o.OnFault = w.onFault
-	if w.parties != nil {
-		o.Identity = w.parties.keeper(identity.Identity{Kind: identity.Node, Name: id})
+	if w.pki != nil {
+		o.Identity = w.pki.keeperFor(identity.Identity{Kind: identity.Node, Name: id})
 	}
 	if disk := w.disks[id]; disk != nil {
 		o.Stores = disk.Stores()
@@ -176,7 +176,7 @@ func (w *world) conn(id string) *grpc.ClientConn {
 func (w *world) dial(id, from string) *grpc.ClientConn {
 	w.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+id+":7401",
-		grpc.WithTransportCredentials(w.credentials(from)),
+		grpc.WithTransportCredentials(w.credentialsFor(from)),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return w.net.Host(from).Dial(ctx, address)
 		}))
@@ -186,26 +186,26 @@ func (w *world) dial(id, from string) *grpc.ClientConn {
 	return conn
 }
 
-func (w *world) admin(id string) witnessv1.AdminServiceClient {
+func (w *world) adminClient(id string) witnessv1.AdminServiceClient {
 	return witnessv1.NewAdminServiceClient(w.conn(id))
 }
 
-func (w *world) witness(id string) witnessv1.WitnessServiceClient {
+func (w *world) witnessClient(id string) witnessv1.WitnessServiceClient {
 	return witnessv1.NewWitnessServiceClient(w.conn(id))
 }
 
-// leader waits for a leader that a majority of the nodes agree on, and no reachable member denies.
-func (w *world) leader() string {
+// waitLeader waits for a leader that a majority of the nodes agree on, and no reachable member denies.
+func (w *world) waitLeader() string {
 	w.t.Helper()
 	for range 400 {
 		votes := make(map[string]int)
 		for id := range w.nodes {
-			if st, err := w.local(id); err == nil && len(statusview.RemovedFrom(st)) == 0 {
+			if st, err := w.localStatus(id); err == nil && len(statusview.RemovedFrom(st)) == 0 {
 				votes[st.GetLeader()]++
 			}
 		}
 		for leader, n := range votes {
-			if st, err := w.local(leader); len(votes) == 1 && 2*n > len(w.ids) && err == nil && st.GetReady() {
+			if st, err := w.localStatus(leader); len(votes) == 1 && 2*n > len(w.ids) && err == nil && st.GetReady() {
 				return leader
 			}
 		}
@@ -215,22 +215,22 @@ func (w *world) leader() string {
 	return ""
 }
 
-// local is what a node says by itself; an error if it cannot be reached.
-func (w *world) local(id string) (*witnessv1.GetStatusResponse, error) {
+// localStatus returns a node's local status, or an error if it is unreachable.
+func (w *world) localStatus(id string) (*witnessv1.GetStatusResponse, error) {
 	if w.nodes[id] == nil {
 		return nil, errors.New("not running")
 	}
 	ctx, cancel := context.WithTimeout(w.t.Context(), 300*time.Millisecond)
 	defer cancel()
-	return w.witness(id).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
+	return w.witnessClient(id).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
 }
 
-// follower is a running node that does not lead.
-func (w *world) follower() string {
+// anyFollower is a running node that does not lead.
+func (w *world) anyFollower() string {
 	w.t.Helper()
-	leader := w.leader()
+	leader := w.waitLeader()
 	for _, id := range w.ids {
-		if _, err := w.local(id); id != leader && err == nil {
+		if _, err := w.localStatus(id); id != leader && err == nil {
 			return id
 		}
 	}
@@ -238,8 +238,8 @@ func (w *world) follower() string {
 	return ""
 }
 
-// until waits for something to become true.
-func (w *world) until(what string, limit time.Duration, ok func() bool) {
+// waitUntil waits for something to become true.
+func (w *world) waitUntil(what string, limit time.Duration, ok func() bool) {
 	w.t.Helper()
 	for start := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Since(start) > limit {
@@ -250,7 +250,7 @@ func (w *world) until(what string, limit time.Duration, ok func() bool) {
 
 func (w *world) createPair(by, name, primary, mirror string) {
 	w.t.Helper()
-	_, err := w.admin(by).CreatePair(w.t.Context(), &witnessv1.CreatePairRequest{
+	_, err := w.adminClient(by).CreatePair(w.t.Context(), &witnessv1.CreatePairRequest{
 		Name: name, Primary: primary,
 		Members: []*witnessv1.Member{{Host: primary, Instance: "db"}, {Host: mirror, Instance: "db"}},
 	})
@@ -261,7 +261,7 @@ func (w *world) createPair(by, name, primary, mirror string) {
 
 func (w *world) createSales(by string) *witnessv1.Pair {
 	w.t.Helper()
-	r, err := w.admin(by).CreatePair(w.t.Context(), salesRequest())
+	r, err := w.adminClient(by).CreatePair(w.t.Context(), salesRequest())
 	if err != nil {
 		w.t.Fatalf("create: %v", err)
 	}
@@ -275,8 +275,8 @@ func salesRequest() *witnessv1.CreatePairRequest {
 	}
 }
 
-// host is a host's agent as far as the witness sees it: it reports, keeps what it hears, asks for leases as a
-// primary and arms when it can. It has one session, and another node when that ends.
+// host is a fake agent: it reports, stores answers, requests leases as a primary and arms when it can. It has one
+// session, and moves to another node when that ends.
 type host struct {
 	w    *world
 	name string
@@ -295,7 +295,7 @@ type host struct {
 	done     chan struct{}
 }
 
-func (w *world) host(name string, via ...string) *host {
+func (w *world) startAgent(name string, via ...string) *host {
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &host{w: w, name: name, via: via, stop: cancel, done: make(chan struct{})}
 	h.said = &witnessv1.PairReport{
@@ -329,7 +329,7 @@ func (h *host) run(ctx context.Context) {
 		if conns[node] == nil {
 			conns[node] = h.w.dial(node, h.name)
 		}
-		err := h.session(ctx, conns[node])
+		err := h.runSession(ctx, conns[node])
 		if ctx.Err() == nil {
 			h.mu.Lock()
 			h.breaks = append(h.breaks, err)
@@ -339,7 +339,7 @@ func (h *host) run(ctx context.Context) {
 	}
 }
 
-func (h *host) session(ctx context.Context, conn *grpc.ClientConn) error {
+func (h *host) runSession(ctx context.Context, conn *grpc.ClientConn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := witnessv1.NewAgentServiceClient(conn).Session(ctx)
@@ -362,7 +362,7 @@ func (h *host) session(ctx context.Context, conn *grpc.ClientConn) error {
 		ticker := time.NewTicker(500 * time.Millisecond)
 		defer ticker.Stop()
 		for ctx.Err() == nil {
-			if beat := h.beat(); beat != nil {
+			if beat := h.nextHeartbeat(); beat != nil {
 				sequences.Lock()
 				sent[beat.GetSequence()] = time.Now()
 				sequences.Unlock()
@@ -391,13 +391,13 @@ func (h *host) session(ctx context.Context, conn *grpc.ClientConn) error {
 			}
 		case m.GetAnswer() != nil:
 			sequences.Lock()
-			h.hear(m.GetAnswer(), sent[m.GetAnswer().GetSequence()])
+			h.handleAnswer(m.GetAnswer(), sent[m.GetAnswer().GetSequence()])
 			sequences.Unlock()
 		}
 	}
 }
 
-func (h *host) beat() *witnessv1.Heartbeat {
+func (h *host) nextHeartbeat() *witnessv1.Heartbeat {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.pause {
@@ -419,8 +419,8 @@ func (h *host) beat() *witnessv1.Heartbeat {
 	}
 }
 
-// hear follows the rules of an agent as far as these tests need them.
-func (h *host) hear(a *witnessv1.Answer, sent time.Time) {
+// handleAnswer follows the rules of an agent as far as these tests need them.
+func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term, h.answered = a.GetTerm(), sent
@@ -457,26 +457,26 @@ func (h *host) hear(a *witnessv1.Answer, sent time.Time) {
 	}
 }
 
-func (h *host) set(change func(*witnessv1.PairReport)) {
+func (h *host) updateReport(change func(*witnessv1.PairReport)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	change(h.said)
 }
 
-// silent keeps the agent from sending; its sessions stay.
-func (h *host) silent(yes bool) {
+// setSilent keeps the agent from sending; its sessions stay.
+func (h *host) setSilent(yes bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.pause = yes
 }
 
-func (h *host) granted() int {
+func (h *host) leaseCount() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.leases
 }
 
-func (h *host) ends() []error {
+func (h *host) sessionErrors() []error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.breaks)
@@ -486,17 +486,17 @@ func (h *host) ends() []error {
 func armedPair(t *testing.T) (w *world, a, b *host) {
 	t.Helper()
 	w = newWorld(t, "n1", "n2", "n3")
-	leader := w.leader()
+	leader := w.waitLeader()
 	w.createSales(leader)
-	follower := w.follower()
-	a, b = w.host("a", follower), w.host("b", leader)
+	follower := w.anyFollower()
+	a, b = w.startAgent("a", follower), w.startAgent("b", leader)
 	w.untilArmed()
 	return w, a, b
 }
 
-func (w *world) pair(by string) *witnessv1.Pair {
+func (w *world) getPair(by string) *witnessv1.Pair {
 	w.t.Helper()
-	r, err := w.admin(by).GetPair(w.t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
+	r, err := w.adminClient(by).GetPair(w.t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
 	if err != nil {
 		w.t.Fatalf("get pair by %s: %v", by, err)
 	}
@@ -505,9 +505,9 @@ func (w *world) pair(by string) *witnessv1.Pair {
 
 func (w *world) untilArmed() {
 	w.t.Helper()
-	by := w.leader()
-	w.until("pair is armed and settled", 10*time.Second, func() bool {
-		p := w.pair(by)
+	by := w.waitLeader()
+	w.waitUntil("pair is armed and settled", 10*time.Second, func() bool {
+		p := w.getPair(by)
 		return p.GetRight() == witnessv1.Right_RIGHT_LEASED && p.GetProcedure() == nil && p.GetFailoverReady()
 	})
 }

@@ -17,8 +17,8 @@ import (
 // aBackup is one of those that every release must be able to read.
 const aBackup = "../../witnessd/testdata/v2/backup.bin"
 
-// TestRestore: an encrypted backup is restored with the key that fits and like a plain one; whatever is missing, or
-// does not fit, is said, and nothing is written then.
+// TestRestore: an encrypted backup is restored with the matching key. A missing or wrong key is reported, and
+// nothing is written.
 func TestRestore(t *testing.T) {
 	b := newBackups(t)
 	for _, tt := range []struct {

@@ -16,26 +16,26 @@ import (
 
 func TestCreate(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
+		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
-		if r, err := o.Create(ctx, spec("sales", "b", "a")); err != nil || r.Created {
+		if r, err := o.Create(ctx, pairSpec("sales", "b", "a")); err != nil || r.Created {
 			t.Errorf("create again with the hosts swapped: created %v, %v", r.Created, err)
 		}
-		_, err := o.Create(ctx, spec("sales", "a", "c"))
+		_, err := o.Create(ctx, pairSpec("sales", "a", "c"))
 		wantRefusal(t, err, pair.ReasonNameTaken)
-		other := spec("sales", "a", "b")
+		other := pairSpec("sales", "a", "b")
 		other.Policy, _ = pair.ProfilePolicy("fast")
 		_, err = o.Create(ctx, other)
 		wantRefusal(t, err, pair.ReasonNameTaken)
-		_, err = o.Create(ctx, spec("crm", "b", "c"))
+		_, err = o.Create(ctx, pairSpec("crm", "b", "c"))
 		wantRefusal(t, err, pair.ReasonHostConflict)
-		_, err = o.Create(ctx, spec("-crm", "c", "d"))
+		_, err = o.Create(ctx, pairSpec("-crm", "c", "d"))
 		wantRefusal(t, err, pair.ReasonBadSpec)
 
 		// Two at once for one name or one instance: one is made.
 		c.log.set(func() { c.log.delay = time.Second })
 		results := make(chan error, 3)
-		for _, s := range []pair.Create{spec("crm", "c", "d"), spec("crm", "c", "d"), spec("erp", "d", "e")} {
+		for _, s := range []pair.Create{pairSpec("crm", "c", "d"), pairSpec("crm", "c", "d"), pairSpec("erp", "d", "e")} {
 			go func() {
 				_, err := o.Create(ctx, s)
 				results <- err
@@ -60,9 +60,9 @@ func TestCreate(t *testing.T) {
 
 func TestAsk(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		ctx := t.Context()
-		r := c.look(o, "sales").Record
+		r := c.readPair(o, "sales").Record
 		ask := func(revision pair.Revision, epoch pair.Epoch, wish pair.Wish) error {
 			_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Revision: revision, Epoch: epoch, Wish: wish})
 			return err
@@ -82,32 +82,34 @@ func TestAsk(t *testing.T) {
 			t.Fatalf("switchover: %+v, %v", reply, err)
 		}
 		wantRefusal(t, ask(0, 0, pair.WishSwitchover{}), pair.ReasonProcedureUnderWay)
-		settle(func() { a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false }) })
-		settle(func() { b.beat(nil) })
-		settle(func() { b.beat(nil) })
-		settle(func() { b.beat(func(r *pair.Report) { r.AskLease = true }) })
-		if lease, why := b.lease(); lease == 0 {
+		runAndSettle(func() {
+			a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
+		})
+		runAndSettle(func() { b.sendHeartbeat(nil) })
+		runAndSettle(func() { b.sendHeartbeat(nil) })
+		runAndSettle(func() { b.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }) })
+		if lease, why := b.lastLease(); lease == 0 {
 			t.Errorf("new primary got no lease: %s", why)
 		}
-		settle(func() { b.beat(func(r *pair.Report) { r.Serving = true }) })
-		got := c.look(o, "sales").Record
+		runAndSettle(func() { b.sendHeartbeat(func(r *pair.Report) { r.Serving = true }) })
+		got := c.readPair(o, "sales").Record
 		if got.Primary != "b" || got.Last == nil || !got.Last.Done || got.Last.Procedure.ID != reply.Procedure {
 			t.Errorf("after the switchover: primary %s, last %+v", got.Primary, got.Last)
 		}
 	})
 }
 
-// TestAskGivenUp: what its asker has given up before it was heard does not come to pass later.
+// TestAskGivenUp: a request that is canceled before it is handled never takes effect.
 func TestAskGivenUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
+		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: pair.WishRemove{HostOff: "a"}})
 		wantRefusal(t, err, arbiter.ReasonGivenUp)
-		settle(func() { c.log.set(func() { c.log.held = false }) })
-		if r := c.look(o, "sales").Record; r.Procedure != nil || r.Stage != pair.StageReady {
+		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
+		if r := c.readPair(o, "sales").Record; r.Procedure != nil || r.Stage != pair.StageReady {
 			t.Errorf("the pair is being removed: %+v", r)
 		}
 	})
@@ -115,7 +117,7 @@ func TestAskGivenUp(t *testing.T) {
 
 func TestAskWhenTheTermEnds(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
+		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		errs := make(chan error, 2)
 		go func() {
@@ -123,18 +125,18 @@ func TestAskWhenTheTermEnds(t *testing.T) {
 			errs <- err
 		}()
 		synctest.Wait()
-		c.end()
+		c.endTerm()
 		if err := <-errs; !errors.Is(err, arbiter.ErrNotLeading) {
-			t.Errorf("question that was never heard: %v, want %v", err, arbiter.ErrNotLeading)
+			t.Errorf("unhandled request: %v, want %v", err, arbiter.ErrNotLeading)
 		}
 		c.log.set(func() { c.log.held, c.log.delay = false, time.Hour })
-		o = c.lead()
+		o = c.startTerm()
 		go func() {
-			_, err := o.Create(t.Context(), spec("crm", "c", "d"))
+			_, err := o.Create(t.Context(), pairSpec("crm", "c", "d"))
 			errs <- err
 		}()
-		settle(func() {})
-		c.end()
+		runAndSettle(func() {})
+		c.endTerm()
 		if err := <-errs; !errors.Is(err, arbiter.ErrOutcomeUnknown) {
 			t.Errorf("proposal on its way: %v, want %v", err, arbiter.ErrOutcomeUnknown)
 		}
@@ -155,17 +157,17 @@ func TestFencing(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				c, o, a, b := formed(t)
+				c, o, a, b := newArmedPair(t)
 				var fenced []pair.HostID
 				c.fence = func(_ context.Context, h pair.HostID, p pair.Procedure) error {
 					fenced = append(fenced, h)
 					return tt.result
 				}
-				settle(func() {
-					a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+				runAndSettle(func() {
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 				})
 				time.Sleep(4 * time.Second) // a falls silent, alone in its right
-				settle(func() { b.beat(nil) })
+				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err := o.Ask(t.Context(), arbiter.Ask{
 					Pair: "sales", Epoch: 1, Wish: pair.WishForce{AcceptLoss: true, By: "me"},
 				})
@@ -173,11 +175,11 @@ func TestFencing(t *testing.T) {
 					t.Fatal(err)
 				}
 				for range 100 {
-					b.beat(nil)
+					b.sendHeartbeat(nil)
 					time.Sleep(100 * time.Millisecond)
 				}
-				if !c.happened(tt.want) || len(fenced) != 1 || fenced[0] != "a" {
-					t.Errorf("fenced %v, happened %v; want %s", fenced, c.facts(), tt.want)
+				if !c.hasEvent(tt.want) || len(fenced) != 1 || fenced[0] != "a" {
+					t.Errorf("fenced %v, happened %v; want %s", fenced, c.eventKinds(), tt.want)
 				}
 			})
 		})
@@ -188,19 +190,19 @@ func TestFencing(t *testing.T) {
 func TestInstanceChosen(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := newLeader(t)
-		o := c.lead()
-		c.create(o)
-		a := c.agent(o, "a", "id-a", "1")
+		o := c.startTerm()
+		c.createPair(o)
+		a := c.newAgent(o, "a", "id-a", "1")
 		say := func(names ...string) {
 			a.sequence++
 			hb := arbiter.Heartbeat{Sequence: a.sequence}
 			for _, name := range names {
 				hb.Reports = append(hb.Reports, arbiter.Report{Said: pair.Report{Member: pair.Member{Host: "a", Instance: name}}})
 			}
-			settle(func() { a.session.Heartbeat(hb) })
+			runAndSettle(func() { a.session.Heartbeat(hb) })
 		}
 		unnamed := func(name string) pair.Create {
-			s := spec(name, "a", pair.HostID("with-"+name))
+			s := pairSpec(name, "a", pair.HostID("with-"+name))
 			s.Members[0].Instance, s.Members[1].Instance = "", ""
 			return s
 		}
@@ -208,7 +210,7 @@ func TestInstanceChosen(t *testing.T) {
 		_, err := o.Create(t.Context(), unnamed("pay"))
 		wantRefusal(t, err, pair.ReasonBadSpec)
 		if !strings.Contains(err.Error(), "crm, hr") {
-			t.Errorf("the choice is not told: %v", err)
+			t.Errorf("the error does not list the choices: %v", err)
 		}
 		say("db", "hr", "main")
 		if r, err := o.Create(t.Context(), unnamed("crm")); err != nil || r.Live.Record.Members[0].Instance != "main" {
@@ -231,7 +233,7 @@ func TestInstanceChosen(t *testing.T) {
 // change that was refused keeps none.
 func TestInstanceOfOnePair(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
+		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
 		replace := pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}}
 		_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: replace})
@@ -249,12 +251,12 @@ func TestInstanceOfOnePair(t *testing.T) {
 			done <- err
 		}()
 		time.Sleep(100 * time.Millisecond)
-		_, err = o.Create(ctx, spec("crm", "c", "d"))
+		_, err = o.Create(ctx, pairSpec("crm", "c", "d"))
 		wantRefusal(t, err, pair.ReasonHostConflict)
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if _, err := o.Create(ctx, spec("crm", "b", "d")); err != nil {
+		if _, err := o.Create(ctx, pairSpec("crm", "b", "d")); err != nil {
 			t.Errorf("the former mirror's instance is not free: %v", err)
 		}
 	})

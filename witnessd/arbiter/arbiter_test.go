@@ -12,29 +12,32 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// formed is a leader with the pair sales, formed and armed: a is primary and asks for leases, b its mirror.
-func formed(t *testing.T) (c *leader, o *arbiter.Term, a, b *agent) {
+// newArmedPair is a leader with the pair sales, formed and armed: a is primary and asks for leases, b its mirror.
+func newArmedPair(t *testing.T) (c *leader, o *arbiter.Term, a, b *agent) {
 	t.Helper()
 	c = newLeader(t)
-	o = c.lead()
-	c.create(o)
-	a, b = c.agent(o, "a", "id-a", "1"), c.agent(o, "b", "id-b", "1")
-	settle(func() { a.beat(nil); b.beat(nil) }) // the first epoch
-	settle(func() { a.beat(nil); b.beat(nil) }) // announcements
-	settle(func() { a.beat(nil); b.beat(nil) })
-	settle(func() { a.beat(func(r *pair.Report) { r.AskLease = true }); b.beat(nil) })
-	settle(func() {
-		a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+	o = c.startTerm()
+	c.createPair(o)
+	a, b = c.newAgent(o, "a", "id-a", "1"), c.newAgent(o, "b", "id-b", "1")
+	runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) }) // the first epoch
+	runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) }) // announcements
+	runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) })
+	runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
+	runAndSettle(func() {
+		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
 	})
-	settle(func() { a.beat(func(r *pair.Report) { r.Request, r.Serving = pair.RequestNone, true }); b.beat(nil) })
-	if r := c.look(o, "sales").Record; r.Epoch != 1 || r.Right != pair.RightLeased {
+	runAndSettle(func() {
+		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.Serving = pair.RequestNone, true })
+		b.sendHeartbeat(nil)
+	})
+	if r := c.readPair(o, "sales").Record; r.Epoch != 1 || r.Right != pair.RightLeased {
 		t.Fatalf("pair is not armed: %+v", r)
 	}
 	return c, o, a, b
 }
 
-// settle lets something happen, and its consequences.
-func settle(do func()) {
+// runAndSettle runs do and waits for its effects.
+func runAndSettle(do func()) {
 	do()
 	time.Sleep(100 * time.Millisecond)
 	synctest.Wait()
@@ -42,17 +45,17 @@ func settle(do func()) {
 
 func TestAnswersWaitForConfirmation(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, _ := formed(t)
+		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		before := len(a.answers)
-		settle(func() { a.beat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(nil) })
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := len(a.answers); got != before {
 			t.Fatalf("%d answers without confirmation", got-before)
 		}
-		settle(func() { c.log.set(func() { c.log.held = false }) })
-		if lease, why := a.lease(); len(a.answers) != before+1 || lease != 3*time.Second {
+		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
+		if lease, why := a.lastLease(); len(a.answers) != before+1 || lease != 3*time.Second {
 			t.Errorf("%d answers after confirmation, lease %v %s; want 1 answer with 3s", len(a.answers)-before, lease, why)
 		}
 	})
@@ -62,12 +65,12 @@ func TestAnswersWaitForConfirmation(t *testing.T) {
 // is confirmed after it, gets no lease.
 func TestRecheckOnConfirmation(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.held, c.log.delay = true, 10*time.Second })
-		settle(func() { a.beat(nil) })
-		settle(func() { a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
-		settle(func() { b.beat(nil) }) // the promotion is decided and takes 10 s
-		settle(func() { c.log.set(func() { c.log.held = false }) })
+		runAndSettle(func() { a.sendHeartbeat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
+		runAndSettle(func() { b.sendHeartbeat(nil) }) // the promotion is decided and takes 10 s
+		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
 		for _, answer := range a.answers[len(a.answers)-2:] {
 			if p := answer.Pairs[0]; p.Lease != 0 || p.Refused != pair.ReasonChangeUndecided {
 				t.Errorf("answer %d: lease %v, refused %q; want none, %s", answer.Sequence, p.Lease, p.Refused,
@@ -76,22 +79,24 @@ func TestRecheckOnConfirmation(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if !c.happened(pair.FactPromoted) {
+		if !c.hasEvent(pair.FactPromoted) {
 			t.Error("not promoted")
 		}
 	})
 }
 
-// TestOutcomeUnknown keeps the mark of rule R3 while nobody knows whether the change will come to be.
+// TestOutcomeUnknown: a change stays pending while its outcome is unknown (rule R3).
 func TestOutcomeUnknown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = errLost })
-		settle(func() { a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false }) })
-		settle(func() { b.beat(nil) })
+		runAndSettle(func() {
+			a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
+		})
+		runAndSettle(func() { b.sendHeartbeat(nil) })
 		// The next start of the agent knows nothing of its release: the mark alone must keep the lease back.
-		settle(func() { a.beat(func(r *pair.Report) { r.AskLease, r.Released = true, 0 }) })
-		if lease, why := a.lease(); lease != 0 || why != pair.ReasonChangeUndecided {
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease, r.Released = true, 0 }) })
+		if lease, why := a.lastLease(); lease != 0 || why != pair.ReasonChangeUndecided {
 			t.Errorf("lease %v, refused %q; want none, %s", lease, why, pair.ReasonChangeUndecided)
 		}
 		time.Sleep(6 * time.Second)
@@ -105,24 +110,24 @@ func TestOutcomeUnknown(t *testing.T) {
 
 func TestNotProposedIsTriedAgain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: handing over", arbiter.ErrNotProposed) })
 		_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishSwitchover{By: "me"}})
 		if !errors.Is(err, arbiter.ErrBusy) {
 			t.Errorf("ask: %v, want %v", err, arbiter.ErrBusy)
 		}
-		settle(func() { a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
-		settle(func() { b.beat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
+		runAndSettle(func() { b.sendHeartbeat(nil) })
 		time.Sleep(2 * time.Second)
-		settle(func() { b.beat(nil) })
-		if c.happened(pair.FactPromoted) {
+		runAndSettle(func() { b.sendHeartbeat(nil) })
+		if c.hasEvent(pair.FactPromoted) {
 			t.Fatal("promoted without a log")
 		}
-		settle(func() { c.log.set(func() { c.log.fail = nil }) })
+		runAndSettle(func() { c.log.set(func() { c.log.fail = nil }) })
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if !c.happened(pair.FactPromoted) {
-			t.Errorf("not promoted after the log came back: %v", c.facts())
+		if !c.hasEvent(pair.FactPromoted) {
+			t.Errorf("not promoted after the log came back: %v", c.eventKinds())
 		}
 	})
 }
@@ -130,95 +135,97 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 // TestGraceAfterTakeover is rule R4: a new leader counts as if its predecessor had granted a lease just now.
 func TestGraceAfterTakeover(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, _, b := formed(t)
-		c.end()
-		o := c.lead()
+		c, _, _, b := newArmedPair(t)
+		c.endTerm()
+		o := c.startTerm()
 		start := time.Now()
 		b.join(o)
 		for time.Since(start) < 2950*time.Millisecond {
-			b.beat(nil)
+			b.sendHeartbeat(nil)
 			time.Sleep(50 * time.Millisecond)
 		}
-		b.beat(nil)
+		b.sendHeartbeat(nil)
 		time.Sleep(2999*time.Millisecond - time.Since(start))
 		synctest.Wait()
-		if c.happened(pair.FactPromoted) {
+		if c.hasEvent(pair.FactPromoted) {
 			t.Fatalf("promoted within %v of the takeover", time.Since(start))
 		}
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
-		if !c.happened(pair.FactPromoted) {
+		if !c.hasEvent(pair.FactPromoted) {
 			t.Errorf("not promoted %v after the takeover", time.Since(start))
 		}
 	})
 }
 
-// TestTermEndForgets: what an earlier term heard is no fact, not even a release.
+// TestTermEndForgets: reports from an earlier term do not count, not even a release.
 func TestTermEndForgets(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: full", arbiter.ErrNotProposed) })
-		settle(func() { a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
-		c.end()
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
+		c.endTerm()
 		c.log.set(func() { c.log.fail = nil })
-		o := c.lead()
-		live := c.look(o, "sales")
+		o := c.startTerm()
+		live := c.readPair(o, "sales")
 		if _, _, heard := live.Watch.SeenOf(live.Record, "a", live.Now); heard || live.Watch.Released != 0 {
-			t.Errorf("the new term remembers: heard %v, released %d", heard, live.Watch.Released)
+			t.Errorf("the new term has old state: reported %v, released %d", heard, live.Watch.Released)
 		}
 		if a.session.Heartbeat(arbiter.Heartbeat{}) {
 			t.Error("a session of the former term took a heartbeat")
 		}
 		b.join(o)
-		settle(func() { b.beat(nil) })
-		settle(func() { b.beat(nil) })
-		if c.happened(pair.FactPromoted) {
-			t.Error("promoted on a release that this term has not heard")
+		runAndSettle(func() { b.sendHeartbeat(nil) })
+		runAndSettle(func() { b.sendHeartbeat(nil) })
+		if c.hasEvent(pair.FactPromoted) {
+			t.Error("promoted on a release that this term has not received")
 		}
 	})
 }
 
 func TestReleasePromotesAtOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		nudges := b.nudges.Load()
-		a.beat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
+		a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
 		time.Sleep(5 * time.Millisecond)
 		synctest.Wait()
-		if b.nudges.Load() == nudges && !c.happened(pair.FactPromoted) {
+		if b.nudges.Load() == nudges && !c.hasEvent(pair.FactPromoted) {
 			t.Error("mirror was not nudged")
 		}
-		b.beat(nil)
+		b.sendHeartbeat(nil)
 		time.Sleep(5 * time.Millisecond)
 		synctest.Wait()
-		if !c.happened(pair.FactPromoted) {
-			t.Errorf("not promoted within 10 ms of the release: %v", c.facts())
+		if !c.hasEvent(pair.FactPromoted) {
+			t.Errorf("not promoted within 10 ms of the release: %v", c.eventKinds())
 		}
 	})
 }
 
-// TestExposureInItsAnswer: clients wait for the primary to hear that it may serve alone.
+// TestExposureInItsAnswer: the answer includes the exposure, because commits wait until the primary receives it.
 func TestExposureInItsAnswer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		expose := func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision }
 		c.log.set(func() { c.log.delay = 50 * time.Millisecond })
 		before := len(a.answers)
-		settle(func() { a.beat(expose) })
+		runAndSettle(func() { a.sendHeartbeat(expose) })
 		if got := a.answers[before:]; len(got) != 1 || got[0].Pairs[0].Record.Right != pair.RightSole {
 			t.Errorf("the answer does not tell of the exposure that was asked for: %+v", got)
 		}
 
-		settle(func() { a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision }) })
-		settle(func() { a.beat(func(r *pair.Report) { r.Request = pair.RequestNone }) })
-		if right := c.look(o, "sales").Record.Right; right != pair.RightLeased {
+		runAndSettle(func() {
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+		})
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Request = pair.RequestNone }) })
+		if right := c.readPair(o, "sales").Record.Right; right != pair.RightLeased {
 			t.Fatalf("the pair is not armed again: %v", right)
 		}
 		c.log.set(func() { c.log.delay = 10 * time.Second })
 		before = len(a.answers)
-		a.beat(expose)
+		a.sendHeartbeat(expose)
 		time.Sleep(time.Second)
-		settle(func() { a.beat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(nil) })
 		if got := a.answers[before:]; len(got) != 2 {
 			t.Errorf("%d of 2 answers while the log is slow", len(got))
 		}
@@ -227,15 +234,15 @@ func TestExposureInItsAnswer(t *testing.T) {
 
 func TestLostPrimary(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
-		a.beat(nil)
+		c, o, a, b := newArmedPair(t)
+		a.sendHeartbeat(nil)
 		granted := time.Now()
 		for time.Since(granted) < 2990*time.Millisecond {
 			time.Sleep(10 * time.Millisecond)
-			b.beat(nil)
+			b.sendHeartbeat(nil)
 		}
 		synctest.Wait()
-		if c.happened(pair.FactPromoted) {
+		if c.hasEvent(pair.FactPromoted) {
 			t.Fatalf("promoted %v after the last lease was asked for", time.Since(granted))
 		}
 		// The mirror's next heartbeat is to come while the promotion is recorded, not a round trip later.
@@ -243,13 +250,13 @@ func TestLostPrimary(t *testing.T) {
 		nudges := b.nudges.Load()
 		time.Sleep(20 * time.Millisecond)
 		synctest.Wait()
-		if b.nudges.Load() == nudges || c.happened(pair.FactPromoted) {
+		if b.nudges.Load() == nudges || c.hasEvent(pair.FactPromoted) {
 			t.Errorf("%d nudges before the promotion is recorded", b.nudges.Load()-nudges)
 		}
 		time.Sleep(30 * time.Millisecond)
 		synctest.Wait()
-		if !c.happened(pair.FactPromoted) {
-			live := c.look(o, "sales")
+		if !c.hasEvent(pair.FactPromoted) {
+			live := c.readPair(o, "sales")
 			t.Errorf("not promoted %v after the last lease was asked for: %v", time.Since(granted),
 				pair.Explain(live.Record, live.Watch, live.Now)[0])
 		}
@@ -258,19 +265,19 @@ func TestLostPrimary(t *testing.T) {
 
 func TestHostClaimed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
-		early := c.agent(o, "a", "other", "1")
-		settle(func() { early.beat(nil) })
+		c, o, a, _ := newArmedPair(t)
+		early := c.newAgent(o, "a", "other", "1")
+		runAndSettle(func() { early.sendHeartbeat(nil) })
 		if early.ended == nil || early.ended.Reason != arbiter.ReasonHostClaimed || len(early.answers) > 0 {
 			t.Fatalf("ended by %v after %d answers, want %s", early.ended, len(early.answers), arbiter.ReasonHostClaimed)
 		}
 		time.Sleep(10 * time.Second)
-		other := c.agent(o, "a", "other", "1")
-		settle(func() { other.beat(nil) })
+		other := c.newAgent(o, "a", "other", "1")
+		runAndSettle(func() { other.sendHeartbeat(nil) })
 		if a.ended == nil {
 			t.Error("the silent agent's session was not ended")
 		}
-		if _, answered := other.last(); !answered {
+		if _, answered := other.lastAnswer(); !answered {
 			t.Error("the new agent was not answered")
 		}
 	})
@@ -278,22 +285,22 @@ func TestHostClaimed(t *testing.T) {
 
 func TestNewStartReplacesOlder(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
-		newer := c.agent(o, "a", "id-a", "2")
-		settle(func() { a.beat(nil) })
+		c, o, a, _ := newArmedPair(t)
+		newer := c.newAgent(o, "a", "id-a", "2")
+		runAndSettle(func() { a.sendHeartbeat(nil) })
 		if a.ended != nil {
-			t.Error("a session that has said nothing replaced one that speaks")
+			t.Error("a session without a heartbeat replaced an active one")
 		}
-		settle(func() { newer.beat(nil) })
+		runAndSettle(func() { newer.sendHeartbeat(nil) })
 		if a.ended == nil || a.ended.Reason != arbiter.ReasonSessionReplaced {
 			t.Errorf("older start: %v, want %s", a.ended, arbiter.ReasonSessionReplaced)
 		}
 		before := len(a.answers)
-		settle(func() { a.beat(func(r *pair.Report) { r.Engine.Run = "late" }) })
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Engine.Run = "late" }) })
 		if len(a.answers) != before {
 			t.Error("a report of the older start was answered")
 		}
-		live := c.look(o, "sales")
+		live := c.readPair(o, "sales")
 		if report, _, _ := live.Watch.SeenOf(live.Record, "a", live.Now); report.Start != "2" || live.Agents[0].Start != "2" {
 			t.Errorf("report of start %q, agent of start %q; want 2", report.Start, live.Agents[0].Start)
 		}
@@ -302,50 +309,50 @@ func TestNewStartReplacesOlder(t *testing.T) {
 
 func TestHostWithoutPair(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
-		x := c.agent(o, "x", "id-x", "1")
-		settle(func() { x.beat(nil) })
-		if answer, ok := x.last(); !ok || len(answer.Pairs) != 0 || answer.Sequence != 1 || answer.Term != 1 {
+		c, o, _, _ := newArmedPair(t)
+		x := c.newAgent(o, "x", "id-x", "1")
+		runAndSettle(func() { x.sendHeartbeat(nil) })
+		if answer, ok := x.lastAnswer(); !ok || len(answer.Pairs) != 0 || answer.Sequence != 1 || answer.Term != 1 {
 			t.Errorf("got %+v, want an empty answer to heartbeat 1", answer)
 		}
 	})
 }
 
-func TestRemovedPairIsTold(t *testing.T) {
+func TestAgentLearnsOfRemoval(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		id := a.id
 		reply, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishRemove{By: "me"}})
 		if err != nil || reply.Procedure == "" {
 			t.Fatalf("remove: %+v, %v", reply, err)
 		}
-		settle(func() { a.beat(nil) }) // it hears of the removal
-		settle(func() { a.beat(func(r *pair.Report) { r.Unmanaged = true }) })
-		settle(func() { a.beat(nil); b.beat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(nil) }) // it learns of the removal
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Unmanaged = true }) })
+		runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) })
 		for _, agent := range []*agent{a, b} {
-			if answer, _ := agent.last(); len(answer.Pairs) != 0 || len(answer.Removed) != 1 || answer.Removed[0] != id {
-				t.Errorf("%s was told %+v, want pair %s removed", agent.who.Host, answer, id)
+			if answer, _ := agent.lastAnswer(); len(answer.Pairs) != 0 || len(answer.Removed) != 1 || answer.Removed[0] != id {
+				t.Errorf("%s received %+v, want pair %s removed", agent.who.Host, answer, id)
 			}
 		}
-		if r := c.look(o, string(id)).Record; r.Stage != pair.StageRemoved {
+		if r := c.readPair(o, string(id)).Record; r.Stage != pair.StageRemoved {
 			t.Errorf("stage %v, want removed", r.Stage)
 		}
 		_, err = o.Ask(t.Context(), arbiter.Ask{Pair: string(id), Wish: pair.WishRemove{By: "me"}})
 		wantRefusal(t, err, pair.ReasonRemoved)
 		// The name and the instances are free again, and the new pair does not believe reports on the old one.
-		if r := c.create(o); r.ID == id {
+		if r := c.createPair(o); r.ID == id {
 			t.Error("id was used twice")
 		}
-		settle(func() { a.beat(nil); b.beat(nil) })
-		if r := c.look(o, "sales").Record; r.Stage != pair.StageForming {
+		runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) })
+		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageForming {
 			t.Errorf("formed with agents that remember another pair: %v", r.Stage)
 		}
 		forget := func(r *pair.Report) { *r = pair.Report{Member: r.Member, Engine: r.Engine} }
 		a.id, b.id = "", ""
-		settle(func() { a.beat(forget); b.beat(forget) }) // they hear of the new pair
+		runAndSettle(func() { a.sendHeartbeat(forget); b.sendHeartbeat(forget) }) // they learn of the new pair
 		known := func(r *pair.Report) { r.FileKnown = true }
-		settle(func() { a.beat(known); b.beat(known) })
-		if r := c.look(o, "sales").Record; r.Stage != pair.StageReady {
+		runAndSettle(func() { a.sendHeartbeat(known); b.sendHeartbeat(known) })
+		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageReady {
 			t.Errorf("not formed with free agents: %v", r.Stage)
 		}
 	})

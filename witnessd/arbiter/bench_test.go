@@ -30,9 +30,9 @@ func BenchmarkHeartbeat(b *testing.B) {
 	log.delay = 0
 	for i := range pairs {
 		id := pair.ID(fmt.Sprintf("%08d", i))
-		propose(b, log, term, pair.Command{Pair: id, Body: spec(fmt.Sprintf("pair-%d", i), hostName(i, 0), hostName(i, 1))})
-		propose(b, log, term, pair.Command{Pair: id, Revision: 1, Body: pair.Begin{}})
-		propose(b, log, term, pair.Command{Pair: id, Revision: 2, Body: pair.Arm{Host: hostName(i, 0)}})
+		mustPropose(b, log, term, pair.Command{Pair: id, Body: pairSpec(fmt.Sprintf("pair-%d", i), hostName(i, 0), hostName(i, 1))})
+		mustPropose(b, log, term, pair.Command{Pair: id, Revision: 1, Body: pair.Begin{}})
+		mustPropose(b, log, term, pair.Command{Pair: id, Revision: 2, Body: pair.Arm{Host: hostName(i, 0)}})
 	}
 	start := time.Now()
 	a := arbiter.New(arbiter.Options{
@@ -68,7 +68,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 		}
 		if sent++; sent%4000 == 0 {
 			for out.answers.Load() < sent {
-				log.exchange()
+				log.confirmRound()
 				time.Sleep(100 * time.Microsecond)
 			}
 		}
@@ -82,7 +82,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 
 func hostName(i, half int) pair.HostID { return pair.HostID(fmt.Sprintf("host-%d-%d", i, half)) }
 
-func propose(b *testing.B, log *fakeLog, term uint64, c pair.Command) {
+func mustPropose(b *testing.B, log *fakeLog, term uint64, c pair.Command) {
 	b.Helper()
 	c.Term = pair.Term(term)
 	result, err := log.Propose(b.Context(), ledger.EncodeCommand(c))

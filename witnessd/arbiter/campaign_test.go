@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-func (c *leader) begin(o campaign.Campaign) {
+func (c *leader) startCampaign(o campaign.Campaign) {
 	c.t.Helper()
 	o.ID, o.AtOnce, o.By = "x", 1, "ann"
 	for _, entry := range [][]byte{ledger.EncodeRaise(ledger.Level), ledger.EncodeStartCampaign(o)} {
@@ -21,50 +21,50 @@ func (c *leader) begin(o campaign.Campaign) {
 	}
 }
 
-func (c *leader) campaign() campaign.Campaign {
+func (c *leader) getCampaign() campaign.Campaign {
 	all := c.ledger.Campaigns()
 	return all[0]
 }
 
-// TestProgramIsOrderedOnce: the mirror's host is told to run a program until it says that it has, also by the next
-// leader.
+// TestProgramIsOrderedOnce: the order to run a program is repeated, also by the next leader, until the host
+// reports it.
 func TestProgramIsOrderedOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		both := func() {
-			settle(func() { a.beat(func(r *pair.Report) { r.AskLease = true }); b.beat(nil) })
+			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
 		}
 		ordered := func(from *agent) arbiter.ProgramOrder {
-			answer, _ := from.last()
+			answer, _ := from.lastAnswer()
 			return answer.Pairs[0].Run
 		}
-		c.begin(campaign.Campaign{Kind: campaign.Run, Program: "upgrade",
+		c.startCampaign(campaign.Campaign{Kind: campaign.Run, Program: "upgrade",
 			Steps: []campaign.Step{{Host: "b", State: campaign.Waiting}}})
 		both()
 		both()
 		want := arbiter.ProgramOrder{Campaign: "x", Program: "upgrade"}
 		if got := ordered(b); got != want || ordered(a) != (arbiter.ProgramOrder{}) {
-			t.Fatalf("b was told %+v, a %+v", got, ordered(a))
+			t.Fatalf("b received %+v, a %+v", got, ordered(a))
 		}
-		c.end()
-		o := c.lead()
+		c.endTerm()
+		o := c.startTerm()
 		a.join(o)
 		b.join(o)
 		both()
 		both()
 		if got := ordered(b); got != want {
-			t.Fatalf("by the next leader b was told %+v", got)
+			t.Fatalf("the next leader sent b %+v", got)
 		}
 		b.program = campaign.Program{Campaign: "x"}
 		both()
-		if got := ordered(b); got != (arbiter.ProgramOrder{}) || !c.campaign().UnderWay() {
-			t.Errorf("b runs it already, and is told %+v", got)
+		if got := ordered(b); got != (arbiter.ProgramOrder{}) || !c.getCampaign().UnderWay() {
+			t.Errorf("b runs it already, but received %+v", got)
 		}
 		b.program.Ended, b.program.OK = true, true
 		for range 3 { // the step ends, and then the campaign
 			both()
 		}
-		if o := c.campaign().Outcome; o == nil || !o.Done {
+		if o := c.getCampaign().Outcome; o == nil || !o.Done {
 			t.Errorf("the campaign ended as %+v", o)
 		}
 	})
@@ -73,19 +73,19 @@ func TestProgramIsOrderedOnce(t *testing.T) {
 // TestDrainedHostIsLeftAlone: no planned change brings a primary there, and a failover does.
 func TestDrainedHostIsLeftAlone(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
-		c.begin(campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"b"}})
-		settle(func() { a.beat(func(r *pair.Report) { r.AskLease = true }); b.beat(nil) })
+		c, o, a, b := newArmedPair(t)
+		c.startCampaign(campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"b"}})
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
 		for _, wish := range []pair.Wish{pair.WishSwitchover{By: "me"}, pair.WishRestart{By: "me"}} {
 			_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: wish})
 			wantRefusal(t, err, campaign.ReasonDrained)
 		}
 		for range 12 { // a is silent
 			time.Sleep(500 * time.Millisecond)
-			settle(func() { b.beat(nil) })
+			runAndSettle(func() { b.sendHeartbeat(nil) })
 		}
-		if r := c.look(o, "sales").Record; r.Primary != "b" {
-			t.Errorf("the primary is %s: nobody took over from a", r.Primary)
+		if r := c.readPair(o, "sales").Record; r.Primary != "b" {
+			t.Errorf("the primary is %s: no failover from a", r.Primary)
 		}
 	})
 }

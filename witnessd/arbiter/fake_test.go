@@ -30,7 +30,7 @@ type leader struct {
 	tally
 }
 
-// tally counts what an observer is told.
+// tally is an Observer that counts.
 type tally struct{ taken, dropped, exposuresPutOff, failoversPutOff atomic.Int64 }
 
 func (c *tally) HeartbeatTaken()      { c.taken.Add(1) }
@@ -57,12 +57,12 @@ func newLeaderWith(t *testing.T, changesAtOnce int) *leader {
 		Observer: &c.tally,
 	}
 	c.Arbiter = arbiter.New(options)
-	t.Cleanup(func() { c.end(); c.log.stop() })
+	t.Cleanup(func() { c.endTerm(); c.log.stop() })
 	return c
 }
 
-// lead begins the next term.
-func (c *leader) lead() *arbiter.Term {
+// startTerm begins the next term.
+func (c *leader) startTerm() *arbiter.Term {
 	term := c.log.elect()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	c.cancel, c.ended = cancel, make(chan error, 1)
@@ -72,8 +72,8 @@ func (c *leader) lead() *arbiter.Term {
 	return o
 }
 
-// end ends the present term and waits for its end.
-func (c *leader) end() {
+// endTerm ends the present term and waits for its end.
+func (c *leader) endTerm() {
 	if c.cancel == nil {
 		return
 	}
@@ -85,32 +85,32 @@ func (c *leader) end() {
 	c.cancel = nil
 }
 
-// create makes the pair "sales" of hosts a and b, and forms it with their first heartbeats.
-func (c *leader) create(o *arbiter.Term) pair.Record {
+// createPair makes the pair "sales" of hosts a and b, and forms it with their first heartbeats.
+func (c *leader) createPair(o *arbiter.Term) pair.Record {
 	c.t.Helper()
-	r, err := o.Create(c.t.Context(), spec("sales", "a", "b"))
+	r, err := o.Create(c.t.Context(), pairSpec("sales", "a", "b"))
 	if err != nil {
 		c.t.Fatalf("create: %v", err)
 	}
 	return r.Live.Record
 }
 
-// raise records that every node reads all that this release writes.
-func (c *leader) raise() {
+// raiseFormatLevel records that every node reads all that this release writes.
+func (c *leader) raiseFormatLevel() {
 	c.log.set(func() {
 		c.log.index++
 		c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeRaise(ledger.Level))
 	})
 }
 
-func spec(name string, a, b pair.HostID) pair.Create {
+func pairSpec(name string, a, b pair.HostID) pair.Create {
 	return pair.Create{
 		Name: name, Members: [2]pair.Member{{Host: a, Instance: "db"}, {Host: b, Instance: "db"}},
 		Primary: a, Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(), By: "test",
 	}
 }
 
-func (c *leader) look(o *arbiter.Term, name string) arbiter.Live {
+func (c *leader) readPair(o *arbiter.Term, name string) arbiter.Live {
 	c.t.Helper()
 	all, err := o.Look(c.t.Context(), name)
 	if err != nil || len(all) != 1 {
@@ -141,26 +141,26 @@ type fakeLog struct {
 
 func newFakeLog(l *ledger.Ledger) *fakeLog {
 	f := &fakeLog{ledger: l, delay: time.Millisecond, changed: make(chan struct{}), stopped: make(chan struct{})}
-	go f.beat()
+	go f.runConfirmations()
 	return f
 }
 
 func (f *fakeLog) stop() { close(f.stopped) }
 
-func (f *fakeLog) beat() {
+func (f *fakeLog) runConfirmations() {
 	ticker := time.NewTicker(30 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			f.exchange()
+			f.confirmRound()
 		case <-f.stopped:
 			return
 		}
 	}
 }
 
-func (f *fakeLog) exchange() {
+func (f *fakeLog) confirmRound() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.numbers++
@@ -171,11 +171,11 @@ func (f *fakeLog) exchange() {
 	}
 	if !f.held {
 		f.confirmed = f.numbers
-		f.ring()
+		f.notifyChanged()
 	}
 }
 
-func (f *fakeLog) ring() {
+func (f *fakeLog) notifyChanged() {
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -194,7 +194,7 @@ func (f *fakeLog) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
-	f.ring()
+	f.notifyChanged()
 }
 
 func (f *fakeLog) Mark() uint64 {
@@ -247,8 +247,8 @@ func (f *fakeLog) Propose(ctx context.Context, entry []byte) (any, error) {
 	return result, errors.Join(err, copyLedger(beside, f.ledger))
 }
 
-// bodies are the kinds of the changes so far, by the facts of the history.
-func (c *leader) facts() []pair.FactKind {
+// eventKinds returns the kinds of all events so far.
+func (c *leader) eventKinds() []pair.FactKind {
 	var kinds []pair.FactKind
 	for _, e := range c.ledger.Events(ledger.EventFilter{}) {
 		kinds = append(kinds, e.Fact.Kind)
@@ -256,7 +256,7 @@ func (c *leader) facts() []pair.FactKind {
 	return kinds
 }
 
-func (c *leader) happened(kind pair.FactKind) bool { return slices.Contains(c.facts(), kind) }
+func (c *leader) hasEvent(kind pair.FactKind) bool { return slices.Contains(c.eventKinds(), kind) }
 
 // agent is a host's agent, as far as the witness sees it.
 type agent struct {
@@ -276,7 +276,7 @@ type agent struct {
 	id       pair.ID
 }
 
-func (c *leader) agent(o *arbiter.Term, host, id, start string) *agent {
+func (c *leader) newAgent(o *arbiter.Term, host, id, start string) *agent {
 	c.t.Helper()
 	a := &agent{t: c.t, who: arbiter.Agent{Host: pair.HostID(host), ID: id, Start: start}}
 	a.said = pair.Report{
@@ -288,10 +288,10 @@ func (c *leader) agent(o *arbiter.Term, host, id, start string) *agent {
 	return a
 }
 
-// crowd has so many more hosts speak, which are in no pair.
-func (c *leader) crowd(o *arbiter.Term, hosts int) {
+// addUnpairedHosts sends heartbeats from additional hosts that are in no pair.
+func (c *leader) addUnpairedHosts(o *arbiter.Term, hosts int) {
 	for i := range hosts {
-		c.agent(o, string(hostName(i, 0)), "x", "1").beat(nil)
+		c.newAgent(o, string(hostName(i, 0)), "x", "1").sendHeartbeat(nil)
 	}
 }
 
@@ -323,8 +323,8 @@ func (a *agent) End(why *pair.Refusal) {
 	a.ended = why
 }
 
-// beat sends a heartbeat that says what the agent knows, after change.
-func (a *agent) beat(change func(*pair.Report)) bool {
+// sendHeartbeat applies change to the agent's report and sends it.
+func (a *agent) sendHeartbeat(change func(*pair.Report)) bool {
 	a.mu.Lock()
 	if change != nil {
 		change(&a.said)
@@ -338,7 +338,7 @@ func (a *agent) beat(change func(*pair.Report)) bool {
 	return a.session.Heartbeat(hb)
 }
 
-func (a *agent) last() (arbiter.Answer, bool) {
+func (a *agent) lastAnswer() (arbiter.Answer, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.answers) == 0 {
@@ -347,9 +347,9 @@ func (a *agent) last() (arbiter.Answer, bool) {
 	return a.answers[len(a.answers)-1], true
 }
 
-// lease is what the last answer says of the only pair.
-func (a *agent) lease() (time.Duration, pair.Reason) {
-	answer, ok := a.last()
+// lastLease returns the lease in the last answer for the only pair.
+func (a *agent) lastLease() (time.Duration, pair.Reason) {
+	answer, ok := a.lastAnswer()
 	if !ok || len(answer.Pairs) != 1 {
 		return 0, "NO_ANSWER"
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFencingSparesOthersPairs: whoever may not touch every pair of a host does not have it cut off by the fencing
-// command. What he asked for is refused, or fails, as if there were no such command.
+// TestFencingSparesOthersPairs: a caller without access to all pairs of a host cannot fence it. The request
+// behaves as if no fencing command were configured.
 func TestFencingSparesOthersPairs(t *testing.T) {
 	payroll := []string{"team=payroll"}
 	for _, tt := range []struct {
 		name    string
-		limits  []string      // of whoever asks
+		limits  []string      // the caller's labels
 		other   []string      // labels of the other pair on the host
 		early   bool          // the primary still answers when it is asked for
 		leader  bool          // is lost after that
@@ -39,29 +39,29 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				c, o, a, b := formed(t)
+				c, o, a, b := newArmedPair(t)
 				fenced := 0
 				c.fence = func(context.Context, pair.HostID, pair.Procedure) error { fenced++; return nil }
-				crm := spec("crm", "a", "c")
+				crm := pairSpec("crm", "a", "c")
 				crm.Members[0].Instance = "crm"
 				made, err := o.Create(t.Context(), crm)
 				if err != nil {
 					t.Fatal(err)
 				}
 				for id, labels := range map[pair.ID][]string{
-					c.look(o, "sales").Record.ID: payroll, made.Live.Record.ID: tt.other,
+					c.readPair(o, "sales").Record.ID: payroll, made.Live.Record.ID: tt.other,
 				} {
 					if _, err := c.log.Propose(t.Context(), ledger.EncodeSetLabels(id, labels)); err != nil {
 						t.Fatal(err)
 					}
 				}
-				settle(func() {
-					a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+				runAndSettle(func() {
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 				})
 				if !tt.early {
 					time.Sleep(4 * time.Second) // a falls silent, alone in its right
 				}
-				settle(func() { b.beat(nil) })
+				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err = o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Epoch: 1, Limits: tt.limits,
 					Wish: pair.WishForce{AcceptLoss: true, HostOff: tt.off, By: "me"}})
 				if (err != nil) != tt.refused {
@@ -74,15 +74,15 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 					}
 				}
 				if tt.leader {
-					c.end()
-					b.join(c.lead())
+					c.endTerm()
+					b.join(c.startTerm())
 				}
 				for range 200 {
-					b.beat(nil)
+					b.sendHeartbeat(nil)
 					time.Sleep(100 * time.Millisecond)
 				}
-				if tt.want != "" && !c.happened(tt.want) || fenced != tt.fenced {
-					t.Errorf("fenced %d times, want %d; happened %v, want %s", fenced, tt.fenced, c.facts(), tt.want)
+				if tt.want != "" && !c.hasEvent(tt.want) || fenced != tt.fenced {
+					t.Errorf("fenced %d times, want %d; happened %v, want %s", fenced, tt.fenced, c.eventKinds(), tt.want)
 				}
 			})
 		})

@@ -13,17 +13,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFullQueueDropsHeartbeats: more sessions than any witness has speak while the term is held up.
+// TestFullQueueDropsHeartbeats: more sessions than the queue holds send while the term is blocked.
 func TestFullQueueDropsHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		var crowd []arbiter.Session
 		out := counter{new(atomic.Int64), new(atomic.Int64)}
 		for i := range 100_100 {
 			who := arbiter.Agent{Host: hostName(i/16, 0), ID: "x", Start: "1"}
 			crowd = append(crowd, o.Join(who, out))
 		}
-		stuck := holdUp(o, a)
+		stuck := blockTerm(o, a)
 		taken := 0
 		for _, s := range crowd {
 			if s.Heartbeat(arbiter.Heartbeat{Sequence: 1}) {
@@ -34,9 +34,9 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 			t.Errorf("%d taken, %d dropped of %d; want both", taken, dropped, len(crowd))
 		}
 		close(stuck)
-		settle(func() {})
-		settle(func() { a.beat(nil) })
-		if lease, why := a.lease(); lease == 0 {
+		runAndSettle(func() {})
+		runAndSettle(func() { a.sendHeartbeat(nil) })
+		if lease, why := a.lastLease(); lease == 0 {
 			t.Errorf("no lease after the queue has drained: %s", why)
 		}
 		if got := int(out.answers.Load()); got != taken {
@@ -45,11 +45,11 @@ func TestFullQueueDropsHeartbeats(t *testing.T) {
 	})
 }
 
-// holdUp has the term stand still until the channel is closed, by a sender that blocks.
-func holdUp(o *arbiter.Term, like arbiter.Sender) chan<- struct{} {
+// blockTerm blocks the term in a sender until the channel is closed.
+func blockTerm(o *arbiter.Term, like arbiter.Sender) chan<- struct{} {
 	stuck := make(chan struct{})
 	session := o.Join(arbiter.Agent{Host: "c", ID: "id-c", Start: "1"}, &blockingSender{like, stuck})
-	settle(func() { session.Heartbeat(arbiter.Heartbeat{Sequence: 1}) })
+	runAndSettle(func() { session.Heartbeat(arbiter.Heartbeat{Sequence: 1}) })
 	return stuck
 }
 
@@ -60,27 +60,27 @@ type blockingSender struct {
 
 func (b *blockingSender) Answer(arbiter.Answer) { <-b.until }
 
-// TestChangesKeepUpWithHeartbeats: while thousands of heartbeats are in line, the term learns of all changes as well.
+// TestChangesKeepUpWithHeartbeats: the term applies all ledger changes while thousands of heartbeats are queued.
 func TestChangesKeepUpWithHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
-		stuck := holdUp(o, a)
+		c, o, a, _ := newArmedPair(t)
+		stuck := blockTerm(o, a)
 		const pairs = 500
 		c.log.set(func() {
 			for i := range pairs {
 				c.log.index++
 				name := fmt.Sprint("p", i)
 				c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeCommand(pair.Command{
-					Pair: pair.ID(name), Term: 1, Body: spec(name, pair.HostID(name+"a"), pair.HostID(name+"b")),
+					Pair: pair.ID(name), Term: 1, Body: pairSpec(name, pair.HostID(name+"a"), pair.HostID(name+"b")),
 				}))
 			}
 		})
-		c.crowd(o, 10_000)
+		c.addUnpairedHosts(o, 10_000)
 		last := fmt.Sprint("p", pairs-1)
-		c.agent(o, last+"a", "id", "1").beat(nil)
-		settle(func() { close(stuck) })
-		if !c.look(o, last).Watch.Seen[0].Heard {
-			t.Error("the last heartbeat was heard before its pair was known")
+		c.newAgent(o, last+"a", "id", "1").sendHeartbeat(nil)
+		runAndSettle(func() { close(stuck) })
+		if !c.readPair(o, last).Watch.Seen[0].Heard {
+			t.Error("the last heartbeat was handled before its pair was known")
 		}
 	})
 }
@@ -98,8 +98,8 @@ func TestLeasesComeFirst(t *testing.T) {
 	const others = 5000
 	for _, othersAsk := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
-			_, o, a, _ := formed(t)
-			stuck := holdUp(o, a)
+			_, o, a, _ := newArmedPair(t)
+			stuck := blockTerm(o, a)
 			say := func(host pair.HostID, asks bool, out arbiter.Sender) {
 				o.Join(arbiter.Agent{Host: host, ID: "x", Start: "1"}, out).Heartbeat(
 					arbiter.Heartbeat{Sequence: 1, NeedsLease: asks})
@@ -110,7 +110,7 @@ func TestLeasesComeFirst(t *testing.T) {
 				say(hostName(i, 0), othersAsk, last.counter)
 			}
 			say("last", !othersAsk, last)
-			settle(func() { close(stuck) })
+			runAndSettle(func() { close(stuck) })
 			if got := last.place.Load(); !othersAsk && got > 0 || got > others {
 				t.Errorf("the others ask for leases: %t; it was answered after %d of them", othersAsk, got)
 			}
@@ -118,38 +118,38 @@ func TestLeasesComeFirst(t *testing.T) {
 	}
 }
 
-// TestFloodCostsItsSender: a host that sends as fast as it can is heard and answered now and then; another one loses
-// no answer, and the term does no more than a bounded work for it.
+// TestFloodCostsItsSender: a flooding host gets occasional answers and causes bounded work. Another host loses no
+// answer.
 func TestFloodCostsItsSender(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		var bad []*agent
 		for range 4 {
-			bad = append(bad, c.agent(o, "x", "id-x", "1"))
+			bad = append(bad, c.newAgent(o, "x", "id-x", "1"))
 		}
 		start, before := time.Now(), c.taken.Load()
 		const beats = 10
 		for n := range beats {
 			answers := len(a.answers)
-			settle(func() {
-				a.beat(nil)
+			runAndSettle(func() {
+				a.sendHeartbeat(nil)
 				for i := range 24_000 {
-					bad[i%len(bad)].beat(nil)
+					bad[i%len(bad)].sendHeartbeat(nil)
 					if i%1000 == 0 {
 						synctest.Wait() // the term does all it will do at this instant
 					}
 				}
 			})
-			if lease, why := a.lease(); len(a.answers) != answers+1 || lease == 0 {
+			if lease, why := a.lastLease(); len(a.answers) != answers+1 || lease == 0 {
 				t.Errorf("heartbeat %d beside a flood: %d answers, lease refused %q", n, len(a.answers)-answers, why)
 			}
 		}
-		if _, answered := bad[0].last(); !answered {
+		if _, answered := bad[0].lastAnswer(); !answered {
 			t.Error("the flooding host is not answered at all")
 		}
 		limit := 250 + int64(time.Since(start)/(5*time.Millisecond)) + beats
 		if heard := c.taken.Load() - before; heard > limit {
-			t.Errorf("%d heartbeats were heard in %v, want %d at most", heard, time.Since(start), limit)
+			t.Errorf("%d heartbeats were handled in %v, want %d at most", heard, time.Since(start), limit)
 		}
 	})
 }
@@ -158,20 +158,20 @@ func TestFloodCostsItsSender(t *testing.T) {
 // exchange that was begun after its own receipt, and the answer is to it.
 func TestOvertakenRequest(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, _ := formed(t)
+		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		first := a.sequence + 1
-		settle(func() { a.beat(nil) })
-		settle(func() { a.beat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(nil) })
+		runAndSettle(func() { a.sendHeartbeat(nil) })
 		var begun uint64
 		c.log.set(func() { begun = c.log.numbers })
-		settle(func() { a.beat(nil) })
-		settle(func() { c.log.set(func() { c.log.confirmed = begun }) })
-		if answer, _ := a.last(); answer.Sequence != first {
+		runAndSettle(func() { a.sendHeartbeat(nil) })
+		runAndSettle(func() { c.log.set(func() { c.log.confirmed = begun }) })
+		if answer, _ := a.lastAnswer(); answer.Sequence != first {
 			t.Errorf("heartbeat %d is answered, want the one that was confirmed, %d", answer.Sequence, first)
 		}
-		settle(func() { c.log.set(func() { c.log.held = false }) })
-		if answer, _ := a.last(); answer.Sequence != first+2 {
+		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
+		if answer, _ := a.lastAnswer(); answer.Sequence != first+2 {
 			t.Errorf("heartbeat %d is answered, want the newest, %d", answer.Sequence, first+2)
 		}
 	})
@@ -180,28 +180,28 @@ func TestOvertakenRequest(t *testing.T) {
 // TestSlowConfirmations: heartbeats come faster than a quorum confirms, and are answered all the same.
 func TestSlowConfirmations(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, _ := formed(t)
+		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.lag = 600 * time.Millisecond })
 		answers := len(a.answers)
 		for range 50 {
-			a.beat(nil)
+			a.sendHeartbeat(nil)
 			time.Sleep(200 * time.Millisecond)
 		}
 		synctest.Wait()
 		if got := len(a.answers) - answers; got < 10 {
 			t.Errorf("%d answers in 10 s, want one in each second at least", got)
 		}
-		if lease, why := a.lease(); lease == 0 {
+		if lease, why := a.lastLease(); lease == 0 {
 			t.Errorf("no lease: %s", why)
 		}
 		time.Sleep(time.Second) // what is on its way
 	})
 }
 
-// TestScreensShareTheirAnswer: however many ask for all pairs at once, they are gathered once.
-func TestScreensShareTheirAnswer(t *testing.T) {
+// TestReadsShareSnapshot: concurrent reads of all pairs share one snapshot.
+func TestReadsShareSnapshot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, _, _ := formed(t)
+		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		answers := make(chan []arbiter.Live, 3)
 		look := func() {
@@ -213,13 +213,13 @@ func TestScreensShareTheirAnswer(t *testing.T) {
 		}
 		go look()
 		go look()
-		settle(func() {})
-		settle(func() { c.log.set(func() { c.log.held = false }) })
+		runAndSettle(func() {})
+		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
 		first, second := <-answers, <-answers
 		if len(first) != 1 || len(second) != 1 || &first[0] != &second[0] {
 			t.Errorf("gathered twice: %d and %d pairs", len(first), len(second))
 		}
-		if _, err := o.Create(t.Context(), spec("crm", "c", "d")); err != nil {
+		if _, err := o.Create(t.Context(), pairSpec("crm", "c", "d")); err != nil {
 			t.Fatal(err)
 		}
 		if look(); len(<-answers) != 2 {
@@ -228,13 +228,13 @@ func TestScreensShareTheirAnswer(t *testing.T) {
 	})
 }
 
-// TestRestlessAgent: an agent that wants the record changed again and again fills neither log nor history, and the last
-// thing that it says is heard in the end.
-func TestRestlessAgent(t *testing.T) {
+// TestChangeQuota: an agent that constantly requests changes fills neither the log nor the history, and its
+// last request is eventually applied.
+func TestChangeQuota(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		announced := func() (n int) {
-			for _, f := range c.facts() {
+			for _, f := range c.eventKinds() {
 				if f == pair.FactAnnounced {
 					n++
 				}
@@ -242,7 +242,9 @@ func TestRestlessAgent(t *testing.T) {
 			return n
 		}
 		before, address := announced(), ""
-		say := func() { settle(func() { a.beat(func(r *pair.Report) { r.Member.LinkAddress = address }) }) }
+		say := func() {
+			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Member.LinkAddress = address }) })
+		}
 		for i := range 1200 { // two minutes
 			address = fmt.Sprintf("a:%d", i+1)
 			say()
@@ -254,47 +256,49 @@ func TestRestlessAgent(t *testing.T) {
 			time.Sleep(time.Second)
 			say()
 		}
-		if m, _ := c.look(o, "sales").Record.Member("a"); m.LinkAddress != address {
+		if m, _ := c.readPair(o, "sales").Record.Member("a"); m.LinkAddress != address {
 			t.Errorf("the record has %s, and the agent is at %s", m.LinkAddress, address)
 		}
 	})
 }
 
-// TestRestlessMirror: a mirror's agent whose address changes all the time does not keep the primary from serving alone
-// (rule R8): commits wait for that.
-func TestRestlessMirror(t *testing.T) {
+// TestChangeQuotaAllowsExposure: a mirror's agent whose address changes all the time does not keep the primary from
+// serving alone (rule R8): commits wait for that.
+func TestChangeQuotaAllowsExposure(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		for i := range 1200 {
-			settle(func() {
-				a.beat(nil)
-				b.beat(func(r *pair.Report) { r.Member.LinkAddress = fmt.Sprintf("b:%d", i+1) })
+			runAndSettle(func() {
+				a.sendHeartbeat(nil)
+				b.sendHeartbeat(func(r *pair.Report) { r.Member.LinkAddress = fmt.Sprintf("b:%d", i+1) })
 			})
 		}
 		for range 5 { // arms are left, as they are the primary's own
-			settle(func() {
-				a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			runAndSettle(func() {
+				a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 			})
-			settle(func() { a.beat(func(r *pair.Report) { r.RequestRevision = r.Revision }) })
-			if r := c.look(o, "sales").Record; r.Right != pair.RightSole {
-				t.Fatalf("the record says %v after 200 ms", r.Right)
+			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.RequestRevision = r.Revision }) })
+			if r := c.readPair(o, "sales").Record; r.Right != pair.RightSole {
+				t.Fatalf("the record has %v after 200 ms", r.Right)
 			}
 			for range 3 {
-				settle(func() { a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision }) })
+				runAndSettle(func() {
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+				})
 			}
-			if r := c.look(o, "sales").Record; r.Right != pair.RightLeased {
-				t.Fatalf("the record says %v", r.Right)
+			if r := c.readPair(o, "sales").Record; r.Right != pair.RightLeased {
+				t.Fatalf("the record has %v", r.Right)
 			}
 		}
 	})
 }
 
-// TestPlace: where a host stands is in the record once every node reads that, and is not proposed before.
+// TestPlace: a host's failure domains are recorded only once every node supports them.
 func TestPlace(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, _ := formed(t)
+		c, _, a, _ := newArmedPair(t)
 		beat := func() (place string, index uint64) {
-			settle(func() { a.beat(nil) })
+			runAndSettle(func() { a.sendHeartbeat(nil) })
 			r, _ := c.ledger.PairByName("sales")
 			return string(r.Members[0].Place), c.ledger.AppliedIndex()
 		}
@@ -303,7 +307,7 @@ func TestPlace(t *testing.T) {
 		if place, index := beat(); place != "" || index != before {
 			t.Errorf("while a node cannot read it: place %q, %d entries", place, index-before)
 		}
-		c.raise()
+		c.raiseFormatLevel()
 		if place, _ := beat(); place != "rack=4,site=north" {
 			t.Errorf("afterwards: place %q", place)
 		}
@@ -313,12 +317,12 @@ func TestPlace(t *testing.T) {
 // TestOnlyUrgentReportsHurry: they share one extra exchange with the quorum, and routine reports cause none.
 func TestOnlyUrgentReportsHurry(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		c.log.hurries.Store(0)
 		for want, urgent := range []bool{false, true} {
 			for _, host := range []*agent{a, b} {
-				settle(func() { host.beat(func(r *pair.Report) { r.Urgent = urgent }) })
+				runAndSettle(func() { host.sendHeartbeat(func(r *pair.Report) { r.Urgent = urgent }) })
 			}
 			if got := c.log.hurries.Load(); got != int64(want) {
 				t.Errorf("urgent: %t; %d extra exchanges, want %d", urgent, got, want)
@@ -330,11 +334,11 @@ func TestOnlyUrgentReportsHurry(t *testing.T) {
 func TestNoNudgeWhileAnAnswerIsPending(t *testing.T) {
 	for _, pending := range []bool{false, true} {
 		virtualtime.Test(t, func(t *testing.T) {
-			c, _, a, b := formed(t)
+			c, _, a, b := newArmedPair(t)
 			c.log.set(func() { c.log.held = pending })
-			settle(func() { b.beat(nil) })
+			runAndSettle(func() { b.sendHeartbeat(nil) })
 			b.nudges.Store(0)
-			settle(func() { a.beat(func(r *pair.Report) { r.Member.ServiceAddress = "a:1" }) })
+			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Member.ServiceAddress = "a:1" }) })
 			if nudged := b.nudges.Load() > 0; nudged == pending {
 				t.Errorf("an answer is pending: %t; nudged: %t", pending, nudged)
 			}

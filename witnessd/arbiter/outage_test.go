@@ -12,9 +12,9 @@ import (
 // TestOutageWithAnOlderNode: the event is recorded at any level of the log, and its cost only when every node reads it.
 func TestOutageWithAnOlderNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		runs := func(run string) {
-			settle(func() { a.beat(func(r *pair.Report) { r.Engine.Run = run }); b.beat(nil) })
+			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Engine.Run = run }); b.sendHeartbeat(nil) })
 		}
 		runs("first")
 		for outages, level := range []uint32{4, 5} {
@@ -25,7 +25,7 @@ func TestOutageWithAnOlderNode(t *testing.T) {
 			events := slices.DeleteFunc(c.ledger.Events(ledger.EventFilter{}), func(e ledger.Event) bool {
 				return e.Fact.Kind != pair.FactOutage
 			})
-			if cost := c.look(o, "sales").Record.Cost; len(events) != outages+1 || (cost != nil) != (level == 5) {
+			if cost := c.readPair(o, "sales").Record.Cost; len(events) != outages+1 || (cost != nil) != (level == 5) {
 				t.Errorf("at level %d: events %+v, last cost %+v", level, events, cost)
 			}
 		}

@@ -9,53 +9,54 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// again sends a heartbeat that says nothing new.
-func again(a *agent, reports []arbiter.Report, promise time.Duration) {
+// repeatHeartbeat sends an unchanged heartbeat.
+func repeatHeartbeat(a *agent, reports []arbiter.Report, promise time.Duration) {
 	a.sequence++
 	a.session.Heartbeat(arbiter.Heartbeat{Sequence: a.sequence, TermHeard: a.term, Reports: reports,
 		Pulses: []pair.Pulse{{Promise: promise, Position: a.sequence}}})
 }
 
-// TestRepeatedPlace: what could not be recorded during an upgrade is afterwards, although it is no news any more.
+// TestRepeatedPlace: a place that could not be recorded during an upgrade is recorded afterwards, although the
+// report is unchanged.
 func TestRepeatedPlace(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		a.said.Member.Place = "site=north"
 		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
-		settle(func() { again(b, ofB, time.Second); again(a, ofA, 0) })
-		c.raise()
-		settle(func() { again(a, ofA, 0) })
-		if place := c.look(o, "sales").Record.Members[0].Place; place != "site=north" {
+		runAndSettle(func() { repeatHeartbeat(b, ofB, time.Second); repeatHeartbeat(a, ofA, 0) })
+		c.raiseFormatLevel()
+		runAndSettle(func() { repeatHeartbeat(a, ofA, 0) })
+		if place := c.readPair(o, "sales").Record.Members[0].Place; place != "site=north" {
 			t.Errorf("place %q", place)
 		}
 	})
 }
 
-// TestRepeatedReports: heartbeats that say nothing new keep a pair where it is, and their end is noticed in time.
+// TestRepeatedReports: unchanged heartbeats keep a pair stable, and their absence is detected in time.
 func TestRepeatedReports(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, b := formed(t)
+		c, o, a, b := newArmedPair(t)
 		promise := time.Second
 		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
 		for range 100 {
-			settle(func() { again(a, ofA, 0); again(b, ofB, promise) })
-			live := c.look(o, "sales")
+			runAndSettle(func() { repeatHeartbeat(a, ofA, 0); repeatHeartbeat(b, ofB, promise) })
+			live := c.readPair(o, "sales")
 			said, ago, _ := live.Watch.SeenOf(live.Record, "a", live.Now)
-			if lease, why := a.lease(); lease != 3*time.Second || ago > 200*time.Millisecond || said.Engine.Position != a.sequence {
-				t.Fatalf("lease %v %s, heard %v ago at position %d", lease, why, ago, said.Engine.Position)
+			if lease, why := a.lastLease(); lease != 3*time.Second || ago > 200*time.Millisecond || said.Engine.Position != a.sequence {
+				t.Fatalf("lease %v %s, reported %v ago at position %d", lease, why, ago, said.Engine.Position)
 			}
 		}
-		live := c.look(o, "sales")
+		live := c.readPair(o, "sales")
 		ends := time.Now().Add(live.Watch.LeaseUntil.Sub(live.Now))
 		for time.Until(ends) > 200*time.Millisecond {
-			settle(func() { again(b, ofB, promise) })
+			runAndSettle(func() { repeatHeartbeat(b, ofB, promise) })
 		}
-		again(b, ofB, 0)
+		repeatHeartbeat(b, ofB, 0)
 		time.Sleep(time.Until(ends) - time.Millisecond)
-		if c.happened(pair.FactPromoted) {
+		if c.hasEvent(pair.FactPromoted) {
 			t.Fatal("promoted before the lease's end")
 		}
-		if settle(func() {}); !c.happened(pair.FactPromoted) {
+		if runAndSettle(func() {}); !c.hasEvent(pair.FactPromoted) {
 			t.Error("not promoted")
 		}
 	})

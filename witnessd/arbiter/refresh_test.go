@@ -14,11 +14,11 @@ import (
 // TestReportInterval: the interval follows the hosts that are in pairs, and the next leader names the same.
 func TestReportInterval(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		expect := func(interval time.Duration, slower int) {
 			t.Helper()
-			settle(func() { a.beat(nil) })
-			if got, _ := a.last(); got.ReportInterval != interval || got.Slower != slower {
+			runAndSettle(func() { a.sendHeartbeat(nil) })
+			if got, _ := a.lastAnswer(); got.ReportInterval != interval || got.Slower != slower {
 				t.Errorf("interval %v and %d %% slower, want %v and %d", got.ReportInterval, got.Slower, interval, slower)
 			}
 		}
@@ -26,7 +26,7 @@ func TestReportInterval(t *testing.T) {
 			if i == 250 {
 				expect(0, 0)
 			}
-			if _, err := o.Create(t.Context(), spec(fmt.Sprint("p", i), hostName(i, 0), hostName(i, 1))); err != nil {
+			if _, err := o.Create(t.Context(), pairSpec(fmt.Sprint("p", i), hostName(i, 0), hostName(i, 1))); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -34,11 +34,11 @@ func TestReportInterval(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect(1800*time.Millisecond, 20)
-		c.end()
-		o = c.lead()
+		c.endTerm()
+		o = c.startTerm()
 		a.join(o)
 		expect(1800*time.Millisecond, 20)
-		if got := c.look(o, "sales").Watch.InitialInterval; got != 1800*time.Millisecond {
+		if got := c.readPair(o, "sales").Watch.InitialInterval; got != 1800*time.Millisecond {
 			t.Errorf("the new leader waits %v for first reports", got)
 		}
 	})
@@ -47,10 +47,10 @@ func TestReportInterval(t *testing.T) {
 func TestSwitchoverWaitsForReports(t *testing.T) {
 	for _, mirrorAnswers := range []bool{true, false} {
 		virtualtime.Test(t, func(t *testing.T) {
-			_, o, a, b := formed(t)
+			_, o, a, b := newArmedPair(t)
 			a.interval, b.interval = 15*time.Second, 15*time.Second
-			a.beat(nil)
-			b.beat(func(r *pair.Report) { r.Promise = 3 * time.Second })
+			a.sendHeartbeat(nil)
+			b.sendHeartbeat(func(r *pair.Report) { r.Promise = 3 * time.Second })
 			time.Sleep(10 * time.Second)
 			a.nudges.Store(0)
 			b.nudges.Store(0)
@@ -60,12 +60,12 @@ func TestSwitchoverWaitsForReports(t *testing.T) {
 				done <- err
 			}()
 			for len(done) == 0 {
-				settle(func() {
+				runAndSettle(func() {
 					if a.nudges.Swap(0) > 0 {
-						a.beat(nil)
+						a.sendHeartbeat(nil)
 					}
 					if b.nudges.Swap(0) > 0 && mirrorAnswers {
-						b.beat(nil)
+						b.sendHeartbeat(nil)
 					}
 				})
 			}
@@ -80,12 +80,12 @@ func TestSwitchoverWaitsForReports(t *testing.T) {
 
 func TestHostKeepsItsNameBetweenReports(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
+		c, o, a, _ := newArmedPair(t)
 		a.interval = 15 * time.Second
-		a.beat(nil)
+		a.sendHeartbeat(nil)
 		time.Sleep(14 * time.Second)
-		other := c.agent(o, "a", "another-id", "1")
-		settle(func() { other.beat(nil) })
+		other := c.newAgent(o, "a", "another-id", "1")
+		runAndSettle(func() { other.sendHeartbeat(nil) })
 		if other.ended == nil || other.ended.Reason != arbiter.ReasonHostClaimed {
 			t.Errorf("the second agent's session ended with %v", other.ended)
 		}

@@ -23,8 +23,8 @@ func copyLedger(from, to *ledger.Ledger) error {
 	return to.Restore(&file)
 }
 
-// miss has the term miss changes, as when too many come at once.
-func (c *leader) miss(changes ...pair.Command) {
+// missChanges applies changes that the term misses, as under overload.
+func (c *leader) missChanges(changes ...pair.Command) {
 	c.t.Helper()
 	copied := func(from, to *ledger.Ledger) {
 		if err := copyLedger(from, to); err != nil {
@@ -45,36 +45,36 @@ func (c *leader) miss(changes ...pair.Command) {
 	synctest.Wait()
 }
 
-// TestMissedChanges: a term that has missed changes goes on. It keeps what it knows of pairs that have not changed, and
-// of the others it knows no more than a new leader would (rule R4).
+// TestMissedChanges: a term continues after missed changes. It keeps the state of unchanged pairs, and treats the
+// others as a new leader would (rule R4).
 func TestMissedChanges(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, o, a, _ := formed(t)
-		other, err := o.Create(t.Context(), spec("other", "x", "y"))
+		c, o, a, _ := newArmedPair(t)
+		other, err := o.Create(t.Context(), pairSpec("other", "x", "y"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		before := c.look(o, "sales")
-		c.miss(
+		before := c.readPair(o, "sales")
+		c.missChanges(
 			pair.Command{Pair: other.Live.Record.ID, Revision: other.Live.Record.Revision, Term: 1, Body: pair.Remove{Cause: "test"}},
-			pair.Command{Pair: "new", Term: 1, Body: spec("new", "x", "y")},
+			pair.Command{Pair: "new", Term: 1, Body: pairSpec("new", "x", "y")},
 		)
-		if after := c.look(o, "sales"); after.Watch.LeaseUntil != before.Watch.LeaseUntil || !after.Watch.Seen[0].Heard {
+		if after := c.readPair(o, "sales"); after.Watch.LeaseUntil != before.Watch.LeaseUntil || !after.Watch.Seen[0].Heard {
 			t.Errorf("a pair that has not changed: got %+v, want %+v", after.Watch, before.Watch)
 		}
 		if all, err := o.Look(t.Context(), ""); err != nil || len(all) != 2 || all[0].Record.Name != "new" {
 			t.Errorf("got %+v, %v; want the pairs new and sales", all, err)
 		}
-		c.miss(pair.Command{Pair: before.Record.ID, Revision: before.Record.Revision, Term: 1,
+		c.missChanges(pair.Command{Pair: before.Record.ID, Revision: before.Record.Revision, Term: 1,
 			Body: pair.SetMode{Mode: pair.ModeManual}})
-		after := c.look(o, "sales")
+		after := c.readPair(o, "sales")
 		if left := after.Watch.LeaseUntil.Sub(after.Now); after.Record.Mode != pair.ModeManual || left < 2900*time.Millisecond ||
 			after.Watch.Seen[0].Heard {
 			t.Errorf("a pair that has changed: got %+v of %+v", after.Watch, after.Record)
 		}
-		a.beat(nil)
+		a.sendHeartbeat(nil)
 		time.Sleep(100 * time.Millisecond)
-		if lease, why := a.lease(); lease == 0 {
+		if lease, why := a.lastLease(); lease == 0 {
 			t.Errorf("no lease after that: %s", why)
 		}
 	})
@@ -83,17 +83,17 @@ func TestMissedChanges(t *testing.T) {
 // TestMissedNote: a pair whose own note was among the missed changes goes on deciding.
 func TestMissedNote(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c, _, a, b := formed(t)
+		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.unseen = true })
-		settle(func() { b.tell(b.id, pair.Hook{Sequence: 1, Event: "mirror", Command: "notify", OK: true}) })
-		if !c.happened(pair.FactHookDone) {
+		runAndSettle(func() { b.sendHooks(b.id, pair.Hook{Sequence: 1, Event: "mirror", Command: "notify", OK: true}) })
+		if !c.hasEvent(pair.FactHookDone) {
 			t.Fatal("no note")
 		}
 		c.log.set(func() { c.log.unseen = false })
-		settle(func() {
-			a.beat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+		runAndSettle(func() {
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 		})
-		if !c.happened(pair.FactExposed) {
+		if !c.hasEvent(pair.FactExposed) {
 			t.Error("the primary is not allowed to commit alone")
 		}
 	})

@@ -30,8 +30,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// house is a node's edge on a real socket with TLS.
-type house struct {
+// tlsServer is a server on a real socket with TLS.
+type tlsServer struct {
 	identitytest.House
 	t       *testing.T
 	address string
@@ -40,11 +40,11 @@ type house struct {
 	turned map[string]int
 }
 
-func newHouse(t *testing.T) *house {
+func newTLSServer(t *testing.T) *tlsServer {
 	t.Helper()
-	h := &house{House: identitytest.New(t, "house"), t: t, turned: map[string]int{}}
+	h := &tlsServer{House: identitytest.New(t, "house"), t: t, turned: map[string]int{}}
 	term := &quickTerm{ledger: ledger.New(), done: make(chan struct{})}
-	o := term.options()
+	o := term.serverOptions()
 	o.Identity = h.Keeper(identity.Node, "n1")
 	o.TurnedAway = func(why string) {
 		h.mu.Lock()
@@ -61,7 +61,7 @@ func newHouse(t *testing.T) *house {
 	go func() { served <- s.Serve(context.Background(), l) }()
 	t.Cleanup(func() {
 		begun := time.Now()
-		s.Stop() // also with guests that have said nothing since their handshake
+		s.Stop() // even with clients that are idle since their handshake
 		if took := time.Since(begun); took > prefaceTimeout+2*limits.LeaderWaitTimeout {
 			t.Errorf("stopped after %v", took)
 		}
@@ -79,39 +79,39 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func (h *house) dial(who credentials.TransportCredentials) *grpc.ClientConn {
+func (h *tlsServer) dial(who credentials.TransportCredentials) *grpc.ClientConn {
 	h.t.Helper()
 	c := must(grpc.NewClient("passthrough:///"+h.address, grpc.WithTransportCredentials(who)))
 	h.t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-func (h *house) viewer(name string) *identity.Keeper {
+func (h *tlsServer) viewerIdentity(name string) *identity.Keeper {
 	who := identity.Identity{Kind: identity.User, Role: identity.Viewer, Name: name}
 	return identitytest.Open(h.t, h.Files(who, time.Hour), identity.User)
 }
 
-func (h *house) count(why string) int {
+func (h *tlsServer) rejectionCount(why string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.turned[why]
 }
 
-// counts waits until so many have been turned away: the node counts after it has told them, and may give them time.
-func (h *house) counts(why string, least int) {
+// waitRejections waits for a number of rejections, which the node counts after the client sees them.
+func (h *tlsServer) waitRejections(why string, least int) {
 	h.t.Helper()
-	for end := time.Now().Add(2 * handshakeTimeout); h.count(why) < least; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(2 * handshakeTimeout); h.rejectionCount(why) < least; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			h.t.Errorf("%d turned away as %q, want %d", h.count(why), why, least)
+			h.t.Errorf("%d turned away as %q, want %d", h.rejectionCount(why), why, least)
 			return
 		}
 	}
 }
 
-// works says how long a well-behaved client waits for an answer on a connection that it has, and on a new one.
-func (h *house) works(what string, c *grpc.ClientConn) {
+// checkServing checks that a well-behaved client is served promptly, on an existing and on a new connection.
+func (h *tlsServer) checkServing(what string, c *grpc.ClientConn) {
 	h.t.Helper()
-	for _, conn := range []*grpc.ClientConn{c, h.dial(h.viewer("ann").Dialer(identity.Only(identity.Node)))} {
+	for _, conn := range []*grpc.ClientConn{c, h.dial(h.viewerIdentity("ann").Dialer(identity.Only(identity.Node)))} {
 		ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
 		began := time.Now()
 		_, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
@@ -122,11 +122,11 @@ func (h *house) works(what string, c *grpc.ClientConn) {
 	}
 }
 
-// TestAbuse: what one peer does wrong is refused and counted, and another one does not notice.
+// TestAbuse: a misbehaving peer is refused and counted, without affecting others.
 func TestAbuse(t *testing.T) {
-	h := newHouse(t)
-	good := h.dial(h.viewer("ann").Dialer(identity.Only(identity.Node)))
-	h.works("before", good)
+	h := newTLSServer(t)
+	good := h.dial(h.viewerIdentity("ann").Dialer(identity.Only(identity.Node)))
+	h.checkServing("before", good)
 
 	t.Run("half-open connections and a slow handshake", func(t *testing.T) {
 		var all []net.Conn
@@ -144,9 +144,9 @@ func TestAbuse(t *testing.T) {
 		if _, err := all[0].Read(make([]byte, 64)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("a handshake that does not go on: %v", err)
 		}
-		h.counts(admission.Handshakes, 1)
-		h.counts(admission.FailedHandshake, 1)
-		h.works("after half-open connections", good)
+		h.waitRejections(admission.Handshakes, 1)
+		h.waitRejections(admission.FailedHandshake, 1)
+		h.checkServing("after half-open connections", good)
 	})
 	t.Run("a certificate on many connections", func(t *testing.T) {
 		who := h.Keeper(identity.Host, "db1")
@@ -162,16 +162,16 @@ func TestAbuse(t *testing.T) {
 				continue
 			}
 			defer c.Close()
-			// TLS 1.3: this side is through before the other has looked.
+			// In TLS 1.3 the client finishes the handshake before the server has verified it.
 			_ = c.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
 			if n, err := c.Read(make([]byte, 9)); n == 0 && err != nil && !strings.Contains(err.Error(), "timeout") {
 				refused++
 			}
 		}
-		if h.counts(admission.Connections, 10); refused > 0 || h.count(admission.Connections) != 10 {
-			t.Errorf("%d refused; %d, want 10, had to give way", refused, h.count(admission.Connections))
+		if h.waitRejections(admission.Connections, 10); refused > 0 || h.rejectionCount(admission.Connections) != 10 {
+			t.Errorf("%d refused; %d, want 10, had to give way", refused, h.rejectionCount(admission.Connections))
 		}
-		h.works("after many connections", good)
+		h.checkServing("after many connections", good)
 	})
 	t.Run("not TLS at all", func(t *testing.T) {
 		c, err := net.Dial("tcp", h.address)
@@ -201,7 +201,7 @@ func TestAbuse(t *testing.T) {
 		if _, err = s.Recv(); status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("a message of more than %d bytes: %v", limits.MessageBytes, err)
 		}
-		h.counts(admission.Message, 1)
+		h.waitRejections(admission.Message, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		opened, calls := 0, int(limitsFor(identity.Host).calls)
@@ -214,10 +214,10 @@ func TestAbuse(t *testing.T) {
 		if opened < calls || opened > calls+1 {
 			t.Errorf("%d streams at once, want %d", opened, calls)
 		}
-		h.works("after many streams", good)
+		h.checkServing("after many streams", good)
 	})
 	t.Run("half a message on every call", func(t *testing.T) {
-		before := heap()
+		before := heapBytes()
 		for range 8 {
 			c, err := tls.Dial("tcp", h.address, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{identity.HTTP2}})
 			if err != nil {
@@ -226,11 +226,11 @@ func TestAbuse(t *testing.T) {
 			defer c.Close()
 			halfMessages(t, c, 60, 4<<20)
 		}
-		if grown := heap() - before; grown > 16<<20 {
+		if grown := heapBytes() - before; grown > 16<<20 {
 			t.Errorf("%d MiB are held for messages that never end", grown>>20)
 		}
-		h.counts(admission.Calls, 1) // more than the connection may have
-		h.works("after half messages", good)
+		h.waitRejections(admission.Calls, 1) // more than the connection may have
+		h.checkServing("after half messages", good)
 	})
 	t.Run("a recorded connection, played again", func(t *testing.T) {
 		raw, err := net.Dial("tcp", h.address)
@@ -249,7 +249,7 @@ func TestAbuse(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = c.Close()
-		before := h.count(admission.FailedHandshake)
+		before := h.rejectionCount(admission.FailedHandshake)
 		again, err := net.Dial("tcp", h.address)
 		if err != nil {
 			t.Fatal(err)
@@ -260,14 +260,14 @@ func TestAbuse(t *testing.T) {
 		if _, err := io.Copy(io.Discard, again); err != nil && strings.Contains(err.Error(), "timeout") {
 			t.Error("it stays open")
 		}
-		h.counts(admission.FailedHandshake, before+1)
+		h.waitRejections(admission.FailedHandshake, before+1)
 	})
 	t.Run("pings without end", func(t *testing.T) {
 		raw, err := net.Dial("tcp", h.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := h.viewer("ann").Client(raw, 5*time.Second, identity.Only(identity.Node), identity.HTTP2)
+		c, err := h.viewerIdentity("ann").Client(raw, 5*time.Second, identity.Only(identity.Node), identity.HTTP2)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -288,16 +288,16 @@ func TestAbuse(t *testing.T) {
 			}
 			if away, ok := frame.(*http2.GoAwayFrame); ok {
 				if string(away.DebugData()) != "too_many_pings" {
-					t.Errorf("told %q", away.DebugData())
+					t.Errorf("GOAWAY with %q", away.DebugData())
 				}
 				break
 			}
 		}
-		h.counts(admission.Pings, 1)
-		h.works("after pings", good)
+		h.waitRejections(admission.Pings, 1)
+		h.checkServing("after pings", good)
 	})
 	t.Run("a user with too many calls", func(t *testing.T) {
-		who := h.viewer("dashboard")
+		who := h.viewerIdentity("dashboard")
 		var last error
 		for range maxCallsPerUser/int(limitsFor(identity.User).calls) + 1 {
 			c := h.dial(who.Dialer(identity.Only(identity.Node)))
@@ -312,10 +312,10 @@ func TestAbuse(t *testing.T) {
 				last = err
 			}
 		}
-		if apierr.ReasonOf(last) != apierr.ReasonTooManyCalls || h.count(admission.Calls) == 0 {
+		if apierr.ReasonOf(last) != apierr.ReasonTooManyCalls || h.rejectionCount(admission.Calls) == 0 {
 			t.Errorf("after %d calls: %v", maxCallsPerUser, last)
 		}
-		h.works("after many calls", good)
+		h.checkServing("after many calls", good)
 	})
 	t.Run("nobody", func(t *testing.T) {
 		c := h.dial(credentials.NewTLS(insecureTLS()))
@@ -325,7 +325,7 @@ func TestAbuse(t *testing.T) {
 		}
 		_, err := witnessv1.NewWitnessServiceClient(c).GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
 		if status.Code(err) != codes.Unauthenticated || apierr.ReasonOf(err) != apierr.ReasonUnauthenticated {
-			t.Errorf("a look without a certificate: %v", err)
+			t.Errorf("a read without a certificate: %v", err)
 		}
 	})
 }
@@ -341,8 +341,8 @@ func (r *recorded) Write(b []byte) (int, error) {
 	return r.Conn.Write(b)
 }
 
-// heap is how many bytes are in use.
-func heap() int64 {
+// heapBytes is how many bytes are in use.
+func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

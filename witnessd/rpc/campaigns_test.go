@@ -36,7 +36,7 @@ func TestExplainCampaign(t *testing.T) {
 	}
 	for _, s := range c.GetSteps() {
 		if s.GetState() != witnessv1.CampaignState_CAMPAIGN_STATE_LEFT || s.GetReason() == "" || s.GetDetail() == "" {
-			t.Errorf("nobody was heard, and the plan says %v", s)
+			t.Errorf("no host has reported, but the plan has %v", s)
 		}
 	}
 }

@@ -45,13 +45,13 @@ func newBackend(leader string) *backend.Backend {
 	return backend.New(backend.Config{NodeID: "n1", Group: fixedLeader{leader}})
 }
 
-func refusal(reason pair.Reason, detail string) error {
+func newRefusal(reason pair.Reason, detail string) error {
 	return &pair.Refusal{Reason: reason, Detail: detail}
 }
 
-func wrapped(err error) error { return fmt.Errorf("somewhere: %w", err) }
+func wrapError(err error) error { return fmt.Errorf("somewhere: %w", err) }
 
-func info(err error) *errdetails.ErrorInfo {
+func errorInfo(err error) *errdetails.ErrorInfo {
 	for _, d := range status.Convert(err).Details() {
 		if i, ok := d.(*errdetails.ErrorInfo); ok {
 			return i
@@ -66,25 +66,25 @@ func TestErrors(t *testing.T) {
 		code   codes.Code
 		reason pair.Reason
 	}{
-		{wrapped(arbiter.ErrNotLeading), codes.Unavailable, "NOT_LEADER"},
-		{wrapped(arbiter.ErrBusy), codes.Unavailable, "BUSY"},
-		{wrapped(arbiter.ErrOutcomeUnknown), codes.Unknown, "OUTCOME_UNKNOWN"},
-		{wrapped(arbiter.ErrUnknownPair), codes.NotFound, "UNKNOWN_PAIR"},
-		{wrapped(refusal(pair.ReasonStaleEpoch, "x")), codes.Aborted, "STALE_EPOCH"},
-		{refusal(pair.ReasonStaleRevision, "x"), codes.Aborted, "STALE_REVISION"},
-		{refusal(pair.ReasonChangeUndecided, "x"), codes.Aborted, "CHANGE_UNDECIDED"},
-		{refusal(pair.ReasonExposed, "x"), codes.FailedPrecondition, "EXPOSED"},
-		{refusal("HOST_CLAIMED", "x"), codes.FailedPrecondition, "HOST_CLAIMED"},
-		{refusal("SESSION_REPLACED", "x"), codes.Aborted, "SESSION_REPLACED"},
-		{refusal("TOO_MANY_SESSIONS", "x"), codes.ResourceExhausted, "TOO_MANY_SESSIONS"},
-		{refusal(pair.ReasonNameTaken, "x"), codes.AlreadyExists, "NAME_TAKEN"},
-		{refusal(pair.ReasonBadSpec, "x"), codes.InvalidArgument, "BAD_SPEC"},
-		{refusal(pair.ReasonNoProcedure, "x"), codes.NotFound, "NO_SUCH_PROCEDURE"},
-		{wrapped(NodeBehind("n1 is 136 entries behind", "wait")), codes.FailedPrecondition, "NODE_BEHIND"},
-		{wrapped(NodeUnreachable("n5", "n5:7400")), codes.FailedPrecondition, "NODE_UNREACHABLE"},
+		{wrapError(arbiter.ErrNotLeading), codes.Unavailable, "NOT_LEADER"},
+		{wrapError(arbiter.ErrBusy), codes.Unavailable, "BUSY"},
+		{wrapError(arbiter.ErrOutcomeUnknown), codes.Unknown, "OUTCOME_UNKNOWN"},
+		{wrapError(arbiter.ErrUnknownPair), codes.NotFound, "UNKNOWN_PAIR"},
+		{wrapError(newRefusal(pair.ReasonStaleEpoch, "x")), codes.Aborted, "STALE_EPOCH"},
+		{newRefusal(pair.ReasonStaleRevision, "x"), codes.Aborted, "STALE_REVISION"},
+		{newRefusal(pair.ReasonChangeUndecided, "x"), codes.Aborted, "CHANGE_UNDECIDED"},
+		{newRefusal(pair.ReasonExposed, "x"), codes.FailedPrecondition, "EXPOSED"},
+		{newRefusal("HOST_CLAIMED", "x"), codes.FailedPrecondition, "HOST_CLAIMED"},
+		{newRefusal("SESSION_REPLACED", "x"), codes.Aborted, "SESSION_REPLACED"},
+		{newRefusal("TOO_MANY_SESSIONS", "x"), codes.ResourceExhausted, "TOO_MANY_SESSIONS"},
+		{newRefusal(pair.ReasonNameTaken, "x"), codes.AlreadyExists, "NAME_TAKEN"},
+		{newRefusal(pair.ReasonBadSpec, "x"), codes.InvalidArgument, "BAD_SPEC"},
+		{newRefusal(pair.ReasonNoProcedure, "x"), codes.NotFound, "NO_SUCH_PROCEDURE"},
+		{wrapError(NodeBehind("n1 is 136 entries behind", "wait")), codes.FailedPrecondition, "NODE_BEHIND"},
+		{wrapError(NodeUnreachable("n5", "n5:7400")), codes.FailedPrecondition, "NODE_UNREACHABLE"},
 		{errors.New("disk"), codes.Internal, "INTERNAL"},
 		{context.Canceled, codes.Canceled, ""},
-		{wrapped(context.DeadlineExceeded), codes.DeadlineExceeded, ""},
+		{wrapError(context.DeadlineExceeded), codes.DeadlineExceeded, ""},
 	} {
 		got := newBackend("n2").ToStatus(tt.err, "sales")
 		if status.Code(got) != tt.code || apierr.ReasonOf(got) != tt.reason {
@@ -96,8 +96,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// TestLimitsAreCounted: whoever meets a limit is counted once, by the node that refuses, also if another node passes
-// the refusal on. Only listed reasons are counted: the metric shows them from the start.
+// TestLimitsAreCounted: the refusing node counts a rejection once, even if another node forwards it. Only listed
+// reasons are counted, because the metric exports them from the start.
 func TestLimitsAreCounted(t *testing.T) {
 	for reason, want := range map[pair.Reason]string{
 		"TOO_MANY_SESSIONS": "sessions", "HOST_CLAIMED": "sessions", "TOO_MANY_HEARTBEATS": "heartbeats",
@@ -109,7 +109,7 @@ func TestLimitsAreCounted(t *testing.T) {
 		var counted []string
 		s := newBackend("n2")
 		s.CountRejection = func(why string) { counted = append(counted, why) }
-		_ = s.ToStatus(s.ToStatus(refusal(reason, "x"), ""), "")
+		_ = s.ToStatus(s.ToStatus(newRefusal(reason, "x"), ""), "")
 		if got := strings.Join(counted, " "); got != want || want != "" && !slices.Contains(TurnedAway(), want) {
 			t.Errorf("%s is counted as %q, want %q, which is one of %v", reason, got, want, TurnedAway())
 		}
@@ -123,7 +123,7 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 		t.Errorf("message %q, want %q", got, unreachable)
 	}
 	err := newBackend("n2").ToStatus(&pair.Refusal{Reason: pair.ReasonExposed, Detail: "it is exposed", Do: "wait"}, "sales")
-	i := info(err)
+	i := errorInfo(err)
 	if i.GetDomain() != "witnessd" || i.GetMetadata()["pair"] != "sales" || i.GetMetadata()["leader"] != "n2" ||
 		i.GetMetadata()["node"] != "n1" || i.GetMetadata()["do"] != "wait" {
 		t.Errorf("got %v", i)
@@ -131,26 +131,26 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 	if got := status.Convert(err).Message(); got != "it is exposed; wait" {
 		t.Errorf("message %q", got)
 	}
-	// What the leader said is passed on as it is.
-	if again := newBackend("n3").ToStatus(err, "crm"); info(again).GetMetadata()["leader"] != "n2" {
-		t.Errorf("passed on: %v", info(again))
+	// The leader's status is forwarded unchanged.
+	if again := newBackend("n3").ToStatus(err, "crm"); errorInfo(again).GetMetadata()["leader"] != "n2" {
+		t.Errorf("passed on: %v", errorInfo(again))
 	}
-	if _, named := info(newBackend("").ToStatus(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
+	if _, named := errorInfo(newBackend("").ToStatus(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
 		t.Error("a leader is named although none is known")
 	}
 }
 
-// TestOnlyUnheardCallsAreRepeated: anything else may have changed something.
-func TestOnlyUnheardCallsAreRepeated(t *testing.T) {
+// TestOnlyUndeliveredCallsAreRetried: anything else may have changed something.
+func TestOnlyUndeliveredCallsAreRetried(t *testing.T) {
 	for err, want := range map[error]bool{
-		newBackend("").ToStatus(arbiter.ErrNotLeading, ""):                       true,
-		newBackend("").Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader}, ""):  true,
-		newBackend("").ToStatus(arbiter.ErrOutcomeUnknown, ""):                   false,
-		newBackend("").ToStatus(arbiter.ErrBusy, ""):                             false,
-		status.Error(codes.Unavailable, "connection reset"):                      false,
-		newBackend("").ToStatus(refusal(pair.ReasonStaleEpoch, "somewhere"), ""): false,
-		newBackend("").ToStatus(NodeBehind("n1 is behind", ""), ""):              false,
-		newBackend("").ToStatus(NodeUnreachable("n5", "n5:7400"), ""):            false,
+		newBackend("").ToStatus(arbiter.ErrNotLeading, ""):                          true,
+		newBackend("").Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader}, ""):     true,
+		newBackend("").ToStatus(arbiter.ErrOutcomeUnknown, ""):                      false,
+		newBackend("").ToStatus(arbiter.ErrBusy, ""):                                false,
+		status.Error(codes.Unavailable, "connection reset"):                         false,
+		newBackend("").ToStatus(newRefusal(pair.ReasonStaleEpoch, "somewhere"), ""): false,
+		newBackend("").ToStatus(NodeBehind("n1 is behind", ""), ""):                 false,
+		newBackend("").ToStatus(NodeUnreachable("n5", "n5:7400"), ""):               false,
 	} {
 		if got := apierr.NeverReachedLeader(err); got != want {
 			t.Errorf("unheard(%v) = %v", err, got)

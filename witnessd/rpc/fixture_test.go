@@ -34,7 +34,7 @@ func newBench(f testing.TB) *bench {
 	f.Helper()
 	c := &quickTerm{ledger: ledger.New(), done: make(chan struct{})}
 	b := &bench{term: c}
-	b.Server = New(c.options())
+	b.Server = New(c.serverOptions())
 	l := bufconn.Listen(1 << 20)
 	served := make(chan error, 1)
 	go func() { served <- b.Serve(context.Background(), l) }()
@@ -51,25 +51,24 @@ func newBench(f testing.TB) *bench {
 		}
 	})
 	b.conn = conn
-	b.image = c.found(f)
+	b.image = c.seedPairs(f)
 	return b
 }
 
-// options are those of a node that leads the term c.
-func (c *quickTerm) options() Options {
-	// Each look at the clock is a second later: no honest peer is as fast as a fuzz target, and the limits are not its
-	// matter.
+// serverOptions are those of a node that leads the term c.
+func (c *quickTerm) serverOptions() Options {
+	// Each clock reading advances a second, so that the fuzzer does not hit rate limits.
 	var looks atomic.Int64
 	return Options{
-		Node: "n1", Version: "test", Leading: c.leading, Group: quickGroup{c}, Ledger: c.ledger,
+		Node: "n1", Version: "test", Leading: c.currentTerm, Group: quickGroup{c}, Ledger: c.ledger,
 		Known: []ledger.Node{{ID: "n1", RaftAddress: "n1:7400", APIAddress: "n1:7401"}},
-		Dial:  dialNobody, Wall: func() int64 { return 1_700_000_000_000 },
+		Dial:  dialOnlyN4, Wall: func() int64 { return 1_700_000_000_000 },
 		Uptime: func() time.Duration { return time.Duration(looks.Add(1)) * time.Second },
 	}
 }
 
-// dialNobody is a network on which only the node n4 answers.
-func dialNobody(_ context.Context, address string) (net.Conn, error) {
+// dialOnlyN4 is a network on which only the node n4 answers.
+func dialOnlyN4(_ context.Context, address string) (net.Conn, error) {
 	if address != "n4:7401" {
 		return nil, errors.New("connection refused")
 	}
@@ -78,7 +77,7 @@ func dialNobody(_ context.Context, address string) (net.Conn, error) {
 	return here, nil
 }
 
-// reset begins anew.
+// reset restores the initial pairs.
 func (b *bench) reset(t *testing.T) {
 	t.Helper()
 	b.term.mu.Lock()
@@ -100,8 +99,8 @@ type quickTerm struct {
 
 const quickNow = pair.Instant(time.Hour)
 
-// found makes a pair in each stage, and returns the ledger's image.
-func (c *quickTerm) found(f testing.TB) []byte {
+// seedPairs makes a pair in each stage, and returns the ledger's image.
+func (c *quickTerm) seedPairs(f testing.TB) []byte {
 	c.watches = make(map[pair.ID]pair.Watch)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +119,7 @@ func (c *quickTerm) found(f testing.TB) []byte {
 				Step: pair.StepRelease, Epoch: 1, Target: "b", Timeout: time.Minute}})
 		}
 		for _, body := range bodies {
-			if r := c.apply(id, body); r.Refusal != nil {
+			if r := c.applyCommand(id, body); r.Refusal != nil {
 				f.Fatal(r.Refusal)
 			}
 		}
@@ -136,7 +135,7 @@ func (c *quickTerm) found(f testing.TB) []byte {
 	return image.Bytes()
 }
 
-func (c *quickTerm) apply(id pair.ID, body pair.Body) ledger.Result {
+func (c *quickTerm) applyCommand(id pair.ID, body pair.Body) ledger.Result {
 	revision := c.ledger.FirstRevision()
 	if r, ok := c.ledger.Pair(id); ok {
 		revision = r.Revision
@@ -145,11 +144,11 @@ func (c *quickTerm) apply(id pair.ID, body pair.Body) ledger.Result {
 	return c.ledger.Apply(c.ledger.AppliedIndex()+1, 1, entry).(ledger.Result)
 }
 
-func (c *quickTerm) leading() (Term, <-chan struct{}) { return c, c.done }
+func (c *quickTerm) currentTerm() (Term, <-chan struct{}) { return c, c.done }
 
 func (c *quickTerm) Done() <-chan struct{} { return c.done }
 
-func (c *quickTerm) find(nameOrID string) (pair.Record, error) {
+func (c *quickTerm) findPair(nameOrID string) (pair.Record, error) {
 	if r, ok := c.ledger.PairByName(nameOrID); ok {
 		return r, nil
 	}
@@ -159,7 +158,7 @@ func (c *quickTerm) find(nameOrID string) (pair.Record, error) {
 	return pair.Record{}, arbiter.ErrUnknownPair
 }
 
-func (c *quickTerm) live(r pair.Record) arbiter.Live {
+func (c *quickTerm) snapshotPair(r pair.Record) arbiter.Live {
 	w, ok := c.watches[r.ID]
 	if !ok {
 		w = pair.NewWatch(r, 1, quickNow)
@@ -167,10 +166,10 @@ func (c *quickTerm) live(r pair.Record) arbiter.Live {
 	return arbiter.Live{Record: r, Watch: w, Now: quickNow}
 }
 
-// step lets the rules decide and carries out what they want. It returns the last answer and reply.
-func (c *quickTerm) step(r pair.Record, ev pair.Event) (answer pair.Answer, reply *pair.Reply, after pair.Record) {
+// stepPair lets the rules decide and carries out what they want. It returns the last answer and reply.
+func (c *quickTerm) stepPair(r pair.Record, ev pair.Event) (answer pair.Answer, reply *pair.Reply, after pair.Record) {
 	after = r
-	w, actions := pair.Step(r, c.live(r).Watch, ev, quickNow)
+	w, actions := pair.Step(r, c.snapshotPair(r).Watch, ev, quickNow)
 	c.watches[r.ID] = w
 	for _, action := range actions {
 		switch act := action.(type) {
@@ -179,7 +178,7 @@ func (c *quickTerm) step(r pair.Record, ev pair.Event) (answer pair.Answer, repl
 		case pair.Reply:
 			reply = &act
 		case pair.Propose:
-			result := c.apply(r.ID, act.Command.Body)
+			result := c.applyCommand(r.ID, act.Command.Body)
 			reply = &pair.Reply{Token: act.Token, Refusal: result.Refusal}
 			ended := pair.Event(pair.Dropped{})
 			if result.Refusal == nil {
@@ -197,15 +196,15 @@ func (c *quickTerm) step(r pair.Record, ev pair.Event) (answer pair.Answer, repl
 func (c *quickTerm) Ask(_ context.Context, ask arbiter.Ask) (arbiter.Reply, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, err := c.find(ask.Pair)
+	r, err := c.findPair(ask.Pair)
 	if err != nil {
 		return arbiter.Reply{}, err
 	}
-	_, reply, after := c.step(r, pair.Ask{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
+	_, reply, after := c.stepPair(r, pair.Ask{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
 	if reply.Refusal != nil {
 		return arbiter.Reply{}, reply.Refusal
 	}
-	return arbiter.Reply{Live: c.live(after), Procedure: "p"}, nil
+	return arbiter.Reply{Live: c.snapshotPair(after), Procedure: "p"}, nil
 }
 
 func (c *quickTerm) Create(_ context.Context, spec pair.Create) (arbiter.Reply, error) {
@@ -214,23 +213,23 @@ func (c *quickTerm) Create(_ context.Context, spec pair.Create) (arbiter.Reply, 
 	if bad := pair.CheckSpec(spec); bad != nil {
 		return arbiter.Reply{}, bad
 	}
-	result := c.apply(pair.ID("id-"+spec.Name), spec)
+	result := c.applyCommand(pair.ID("id-"+spec.Name), spec)
 	if result.Refusal != nil {
 		return arbiter.Reply{}, result.Refusal
 	}
-	return arbiter.Reply{Live: c.live(result.Record), Created: true}, nil
+	return arbiter.Reply{Live: c.snapshotPair(result.Record), Created: true}, nil
 }
 
 func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]arbiter.Live, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if nameOrID != "" {
-		r, err := c.find(nameOrID)
-		return []arbiter.Live{c.live(r)}, err
+		r, err := c.findPair(nameOrID)
+		return []arbiter.Live{c.snapshotPair(r)}, err
 	}
 	var all []arbiter.Live
 	for _, r := range c.ledger.Pairs() {
-		all = append(all, c.live(r))
+		all = append(all, c.snapshotPair(r))
 	}
 	return all, nil
 }
@@ -239,7 +238,7 @@ func (*quickTerm) Present(context.Context) (map[pair.HostID]bool, error) {
 	return map[pair.HostID]bool{"a": true, "b": true}, nil
 }
 
-// Join takes everybody; who may speak for a host is the arbiter's to say.
+// Join admits every agent.
 func (c *quickTerm) Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session {
 	return quickSession{c, agent, out}
 }
@@ -256,24 +255,24 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 	s.term.mu.Lock()
 	defer s.term.mu.Unlock()
 	a := arbiter.Answer{Sequence: hb.Sequence, Term: 1}
-	for _, said := range hb.Reports {
-		r, err := s.term.find(string(said.Pair))
+	for _, sent := range hb.Reports {
+		r, err := s.term.findPair(string(sent.Pair))
 		if _, member := r.Member(s.agent.Host); err != nil || !member {
-			a.Removed = append(a.Removed, said.Pair)
+			a.Removed = append(a.Removed, sent.Pair)
 			continue
 		}
-		report := said.Said
+		report := sent.Said
 		report.Host, report.Member.Host, report.Start = s.agent.Host, s.agent.Host, s.agent.Start
 		report.Sequence, report.TermHeard = hb.Sequence, hb.TermHeard
-		_, _, r = s.term.step(r, &pair.Heard{Report: report, Receipt: quickNow})
-		answer, _, r := s.term.step(r, pair.Confirmed{Host: s.agent.Host, Receipt: quickNow, AskLease: report.AskLease})
+		_, _, r = s.term.stepPair(r, &pair.Heard{Report: report, Receipt: quickNow})
+		answer, _, r := s.term.stepPair(r, pair.Confirmed{Host: s.agent.Host, Receipt: quickNow, AskLease: report.AskLease})
 		a.Pairs = append(a.Pairs, arbiter.PairAnswer{Record: &r, Lease: answer.Lease, Refused: answer.Refused, Mute: answer.Mute})
 	}
 	s.out.Answer(a)
 	return true
 }
 
-// quickGroup is a group of one node that says yes to every change that a group can say yes to.
+// quickGroup is a one-node group that accepts every valid change.
 type quickGroup struct{ term *quickTerm }
 
 // Leader is another node, so that a transfer has succeeded as soon as it is asked for.

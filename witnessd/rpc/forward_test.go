@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestForLeader(t *testing.T) {
+func TestNeedsLeader(t *testing.T) {
 	for method, want := range map[string]struct{ leader, reads bool }{
 		"/witness.v1.AdminService/GetPair":        {true, true},
 		"/witness.v1.AdminService/Switchover":     {true, false},

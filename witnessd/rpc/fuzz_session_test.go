@@ -37,8 +37,8 @@ func asBeat(session uint64, h *witnessv1.Heartbeat) *witnessv1.RelayedRequest {
 	return &witnessv1.RelayedRequest{Session: session, Message: &witnessv1.RelayedRequest_Heartbeat{Heartbeat: h}}
 }
 
-// relayedSaid are what agents say, and what none should, as a relay carries it: the widest message that there is.
-func relayedSaid() []*witnessv1.RelayRequest {
+// relaySeeds returns valid and invalid agent messages as relay batches, the most general message type.
+func relaySeeds() []*witnessv1.RelayRequest {
 	ending := &witnessv1.RelayedRequest{Session: 1, Message: &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}}}
 	course := func(all ...*witnessv1.RelayedRequest) *witnessv1.RelayRequest {
 		return &witnessv1.RelayRequest{Node: "n2", Requests: all}
@@ -69,7 +69,7 @@ func relayedSaid() []*witnessv1.RelayRequest {
 }
 
 func addSessions(f *testing.F) {
-	for _, m := range relayedSaid() {
+	for _, m := range relaySeeds() {
 		body, err := proto.Marshal(m)
 		if err != nil {
 			f.Fatal(err)
@@ -84,7 +84,7 @@ type neighbour struct {
 	sequence uint64
 }
 
-func (b *bench) neighbour(f *testing.F) *neighbour {
+func (b *bench) startNeighbour(f *testing.F) *neighbour {
 	ctx, cancel := context.WithCancel(context.Background())
 	f.Cleanup(cancel)
 	stream, err := witnessv1.NewAgentServiceClient(b.conn).Session(ctx)
@@ -100,8 +100,8 @@ func (b *bench) neighbour(f *testing.F) *neighbour {
 	return &neighbour{stream: stream}
 }
 
-// ask fails unless the neighbour's next heartbeat is answered.
-func (n *neighbour) ask(t *testing.T) {
+// checkAnswered fails unless the neighbour's next heartbeat is answered.
+func (n *neighbour) checkAnswered(t *testing.T) {
 	t.Helper()
 	n.sequence++
 	beat := beatOf(n.sequence, func(r *witnessv1.PairReport) { r.AskLease = false })
@@ -123,12 +123,12 @@ func (n *neighbour) ask(t *testing.T) {
 	}
 }
 
-// FuzzSession plays an agent that says anything. It is answered or refused in the witness's own words, and the
-// session beside it goes on.
+// FuzzSession sends arbitrary agent messages. Each is answered or refused with a reason, and another session
+// keeps working.
 func FuzzSession(f *testing.F) {
 	addSessions(f)
 	b := newBench(f)
-	beside := b.neighbour(f)
+	beside := b.startNeighbour(f)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		course := &witnessv1.RelayRequest{}
 		if proto.Unmarshal(body, course) != nil {
@@ -142,33 +142,33 @@ func FuzzSession(f *testing.F) {
 			t.Fatal(err)
 		}
 		beats := 0
-		for _, said := range course.GetRequests() {
+		for _, sent := range course.GetRequests() {
 			m := &witnessv1.SessionRequest{}
 			switch {
-			case said.GetHello() != nil:
-				m.Message = &witnessv1.SessionRequest_Hello{Hello: said.GetHello()}
-			case said.GetHeartbeat() != nil:
-				m.Message = &witnessv1.SessionRequest_Heartbeat{Heartbeat: said.GetHeartbeat()}
+			case sent.GetHello() != nil:
+				m.Message = &witnessv1.SessionRequest_Hello{Hello: sent.GetHello()}
+			case sent.GetHeartbeat() != nil:
+				m.Message = &witnessv1.SessionRequest_Heartbeat{Heartbeat: sent.GetHeartbeat()}
 				beats++
 			}
 			if stream.Send(m) != nil {
-				break // it was ended; Recv says why
+				break // the session has ended; Recv returns the reason
 			}
 		}
 		if err := stream.CloseSend(); err != nil {
 			t.Fatal(err)
 		}
-		answers, err := listen(stream)
+		answers, err := countAnswers(stream)
 		checkRefusal(t, err)
 		if answers > beats {
 			t.Fatalf("%d answers to %d heartbeats", answers, beats)
 		}
-		beside.ask(t)
+		beside.checkAnswered(t)
 	})
 }
 
-// listen counts the answers of a session until it ends.
-func listen(stream witnessv1.AgentService_SessionClient) (answers int, err error) {
+// countAnswers counts the answers of a session until it ends.
+func countAnswers(stream witnessv1.AgentService_SessionClient) (answers int, err error) {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -183,12 +183,12 @@ func listen(stream witnessv1.AgentService_SessionClient) (answers int, err error
 	}
 }
 
-// FuzzRelay plays a node that relays anything. Its stream goes on, whatever is in it; what is wrong with a session
-// ends that session, with a reason; nothing is said about sessions that were not named.
+// FuzzRelay relays arbitrary messages. The stream survives, an invalid session ends with a reason, and responses
+// concern only the sessions that were sent.
 func FuzzRelay(f *testing.F) {
 	addSessions(f)
 	b := newBench(f)
-	beside := b.neighbour(f)
+	beside := b.startNeighbour(f)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		course := &witnessv1.RelayRequest{}
 		if proto.Unmarshal(body, course) != nil {
@@ -225,10 +225,10 @@ func FuzzRelay(f *testing.F) {
 				end := r.GetEnd()
 				if !named[r.GetSession()] || end != nil && (end.GetReason() == "" || end.GetDetail() == "" ||
 					proto.Size(end) > maxRefusal) {
-					t.Fatalf("said of session %d: %.300v", r.GetSession(), r)
+					t.Fatalf("response for session %d: %.300v", r.GetSession(), r)
 				}
 			}
 		}
-		beside.ask(t)
+		beside.checkAnswered(t)
 	})
 }

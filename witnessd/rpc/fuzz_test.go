@@ -35,27 +35,27 @@ const (
 // long is a word that is longer than any limit.
 var long = strings.Repeat("ü", 32<<10)
 
-// calls are the methods that FuzzCall makes, each with what is really asked, and with what is wrong about it.
-func calls() map[string][]proto.Message {
-	all := changes()
-	maps.Copy(all, questions())
+// seedRequests are the methods that FuzzCall makes, each with what is really asked, and with what is wrong about it.
+func seedRequests() map[string][]proto.Message {
+	all := changeSeeds()
+	maps.Copy(all, readSeeds())
 	maps.Copy(all, ofWitness())
 	maps.Copy(all, ofCampaigns())
 	return all
 }
 
-// odd is a policy that no operator should have given.
-func odd() *witnessv1.Policy {
+// invalidPolicy is a policy that no operator should have given.
+func invalidPolicy() *witnessv1.Policy {
 	return &witnessv1.Policy{Profile: "fast", Lease: &durationpb.Duration{Seconds: -1 << 40}, Guard: durationpb.New(time.Hour)}
 }
 
-// changes are the calls that change a pair.
-func changes() map[string][]proto.Message {
+// changeSeeds are the calls that change a pair.
+func changeSeeds() map[string][]proto.Message {
 	members := []*witnessv1.Member{{Host: "c", Instance: "db"}, {Host: "d", Instance: "db"}}
 	return map[string][]proto.Message{
 		"AdminService.CreatePair": {
 			&witnessv1.CreatePairRequest{Name: "crm", Members: members, Primary: "c", By: "ann"},
-			&witnessv1.CreatePairRequest{Name: long, Members: members[:1], Mode: 9, Policy: odd(), By: long},
+			&witnessv1.CreatePairRequest{Name: long, Members: members[:1], Mode: 9, Policy: invalidPolicy(), By: long},
 			&witnessv1.CreatePairRequest{Name: long, Members: members, Primary: long},
 			&witnessv1.CreatePairRequest{Name: "crm", Members: members, Primary: "c", Policy: &witnessv1.Policy{Profile: long}},
 		},
@@ -75,7 +75,7 @@ func changes() map[string][]proto.Message {
 		"AdminService.SetPolicy": {
 			&witnessv1.SetPolicyRequest{Pair: "id-gone"},
 			&witnessv1.SetPolicyRequest{Pair: "sales", Policy: &witnessv1.Policy{Profile: "patient"}, By: "ann"},
-			&witnessv1.SetPolicyRequest{Pair: "sales", Policy: odd()}, &witnessv1.SetPolicyRequest{Pair: "gone"},
+			&witnessv1.SetPolicyRequest{Pair: "sales", Policy: invalidPolicy()}, &witnessv1.SetPolicyRequest{Pair: "gone"},
 		},
 		"AdminService.Configure": {
 			&witnessv1.ConfigureRequest{Pair: "sales", Set: []*witnessv1.Setting{{Name: "work_mem", Value: "1MB"}}, By: "ann"},
@@ -119,8 +119,8 @@ func changes() map[string][]proto.Message {
 	}
 }
 
-// questions are the calls that ask about pairs.
-func questions() map[string][]proto.Message {
+// readSeeds are the calls that ask about pairs.
+func readSeeds() map[string][]proto.Message {
 	return map[string][]proto.Message{
 		"AdminService.GetPair": {
 			&witnessv1.GetPairRequest{Pair: "sales"}, &witnessv1.GetPairRequest{Pair: "id-gone"},
@@ -202,7 +202,7 @@ var elsewhere = map[string]string{
 
 // TestEveryMethodIsFuzzed fails when a method is added to the schema and to no target.
 func TestEveryMethodIsFuzzed(t *testing.T) {
-	seeds := calls()
+	seeds := seedRequests()
 	protoregistry.GlobalFiles.RangeFilesByPackage("witness.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			s := file.Services().Get(i)
@@ -221,10 +221,10 @@ func TestEveryMethodIsFuzzed(t *testing.T) {
 	}
 }
 
-// methods are the names of calls in a stable order, so that a number in an input means the same in every run.
-func methods() []string {
+// methodNames are the names of calls in a stable order, so that a number in an input means the same in every run.
+func methodNames() []string {
 	var names []string
-	for name := range calls() {
+	for name := range seedRequests() {
 		names = append(names, name)
 	}
 	slices.Sort(names)
@@ -234,7 +234,7 @@ func methods() []string {
 // FuzzCall makes a call with any message of its request's type. Whatever is in it, the answer comes soon, a
 // refusal is one of the witness's own and changes nothing, and a question changes nothing either.
 func FuzzCall(f *testing.F) {
-	all, seeds := methods(), calls()
+	all, seeds := methodNames(), seedRequests()
 	for i, name := range all {
 		for _, m := range seeds[name] {
 			body, err := proto.Marshal(m)
@@ -299,7 +299,7 @@ func (b *bench) call(method string, request proto.Message) error {
 	return err
 }
 
-// checkRefusal: a no is in the witness's own words, with a reason for programs, and small enough for everybody.
+// checkRefusal checks that an error has a reason code and a message, and fits any client's header limit.
 func checkRefusal(t *testing.T, err error) {
 	t.Helper()
 	if err == nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPairsAreBounded: the last one is taken, the next is not, and one that is there is found as ever.
+// TestPairsAreBounded: at the limit a new pair is refused, but an existing one is not.
 func TestPairsAreBounded(t *testing.T) {
 	term := &quickTerm{ledger: ledger.New(), done: make(chan struct{}), watches: map[pair.ID]pair.Watch{}}
-	options, turned := term.options(), map[string]int{}
+	options, turned := term.serverOptions(), map[string]int{}
 	options.TurnedAway = func(why string) { turned[why]++ }
 	a := New(options).admin
 	request := func(i int) *witnessv1.CreatePairRequest {
@@ -24,7 +24,7 @@ func TestPairsAreBounded(t *testing.T) {
 	for i := range limits.MaxPairs {
 		spec := pair.Create{Name: fmt.Sprintf("p%d", i), Primary: "a", Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(),
 			Members: [2]pair.Member{{Host: "a", Instance: fmt.Sprint("db", i)}, {Host: "b", Instance: fmt.Sprint("db", i)}}}
-		if r := term.apply(pair.ID(fmt.Sprint("id", i)), spec); r.Refusal != nil {
+		if r := term.applyCommand(pair.ID(fmt.Sprint("id", i)), spec); r.Refusal != nil {
 			t.Fatal(r.Refusal)
 		}
 	}

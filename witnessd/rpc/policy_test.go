@@ -14,13 +14,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
 
-// overtaken is a term in which something happens between the first look at a pair and what is asked on it.
+// overtaken is a term that changes a pair between a read and the request based on it.
 type overtaken struct {
 	*quickTerm
 	between func()
 }
 
-func (o *overtaken) leading() (Term, <-chan struct{}) { return o, o.done }
+func (o *overtaken) currentTerm() (Term, <-chan struct{}) { return o, o.done }
 
 func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
 	all, err := o.quickTerm.Look(ctx, nameOrID)
@@ -37,7 +37,7 @@ func TestPolicyOvertaken(t *testing.T) {
 	patient, _ := pair.ProfilePolicy("patient")
 	now := func() pair.Record { r, _ := b.term.ledger.PairByName("sales"); return r }
 	apply := func(body pair.Body) {
-		if r := b.term.apply(now().ID, body); r.Refusal != nil {
+		if r := b.term.applyCommand(now().ID, body); r.Refusal != nil {
 			t.Fatal(r.Refusal)
 		}
 	}
@@ -48,7 +48,7 @@ func TestPolicyOvertaken(t *testing.T) {
 			Epoch: now().Epoch, Target: "b", Timeout: time.Minute}})
 		apply(pair.Remove{Cause: "test"})
 		for _, body := range []pair.Body{spec, pair.Begin{}, pair.Arm{Host: "a"}} {
-			if r := b.term.apply("id-sales-2", body); r.Refusal != nil {
+			if r := b.term.applyCommand("id-sales-2", body); r.Refusal != nil {
 				t.Fatal(r.Refusal)
 			}
 		}
@@ -66,8 +66,8 @@ func TestPolicyOvertaken(t *testing.T) {
 	} {
 		b.reset(t)
 		term := &overtaken{b.term, c.between}
-		options := b.term.options()
-		options.Leading = term.leading
+		options := b.term.serverOptions()
+		options.Leading = term.currentTerm
 		before := now()
 		_, err := New(options).admin.SetPolicy(t.Context(), &witnessv1.SetPolicyRequest{
 			Pair: "sales", Policy: &witnessv1.Policy{ReleaseTimeout: durationpb.New(17 * time.Second)},

@@ -21,12 +21,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
-var update = flag.Bool("update", false, "write testdata/rights.txt anew")
+var update = flag.Bool("update", false, "rewrite testdata/rights.txt")
 
-// served are all calls that a node serves, by their full names.
-func served(t *testing.T) map[string]grpc.MethodInfo {
+// servedMethods are all calls that a node serves, by their full names.
+func servedMethods(t *testing.T) map[string]grpc.MethodInfo {
 	t.Helper()
-	s := New((&quickTerm{}).options())
+	s := New((&quickTerm{}).serverOptions())
 	all := map[string]grpc.MethodInfo{}
 	for name, service := range s.servers[""].GetServiceInfo() {
 		for _, m := range service.Methods {
@@ -36,9 +36,9 @@ func served(t *testing.T) map[string]grpc.MethodInfo {
 	return all
 }
 
-// TestEveryCallHasARow fails when a call is added that nobody has decided about, and when a row is of no call.
+// TestEveryCallHasARow fails for a method without a row in the rights table, and for a row without a method.
 func TestEveryCallHasARow(t *testing.T) {
-	all, table := served(t), rightsTable()
+	all, table := servedMethods(t), rightsTable()
 	for m, info := range all {
 		r, ok := table[m]
 		if !ok {
@@ -57,11 +57,11 @@ func TestEveryCallHasARow(t *testing.T) {
 	}
 	for m := range table {
 		if _, ok := all[m]; !ok {
-			t.Errorf("%s has a row in rights.go, and nobody serves it", m)
+			t.Errorf("%s has a row in rights.go, but is not served", m)
 		}
 	}
 	if table["/witness.v1.AdminService/Nothing"].denialReason(identity.Identity{}) == "" {
-		t.Error("a call without a row is somebody's right")
+		t.Error("a call without a row is permitted")
 	}
 }
 
@@ -84,7 +84,7 @@ func TestRights(t *testing.T) {
 	}
 	b.WriteString("\n")
 	table := rightsTable()
-	for _, m := range slices.Sorted(maps.Keys(served(t))) {
+	for _, m := range slices.Sorted(maps.Keys(servedMethods(t))) {
 		r := table[m]
 		fmt.Fprintf(&b, "%-70s", strings.TrimPrefix(m, "/"))
 		for _, n := range names {
@@ -121,28 +121,28 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// listener is a term that notes what it is asked.
-type listener struct {
+// recordingTerm is a term that notes what it is asked.
+type recordingTerm struct {
 	*quickTerm
-	heard arbiter.Ask
+	request arbiter.Ask
 }
 
-func (l *listener) leading() (Term, <-chan struct{}) { return l, l.done }
+func (l *recordingTerm) currentTerm() (Term, <-chan struct{}) { return l, l.done }
 
-func (l *listener) Ask(_ context.Context, a arbiter.Ask) (arbiter.Reply, error) {
-	l.heard = a
+func (l *recordingTerm) Ask(_ context.Context, a arbiter.Ask) (arbiter.Reply, error) {
+	l.request = a
 	return arbiter.Reply{}, arbiter.ErrBusy
 }
 
-// TestLimitsAreTold: the leader learns how far the asker's right reaches, for an order can touch other pairs.
-func TestLimitsAreTold(t *testing.T) {
-	l := &listener{quickTerm: &quickTerm{ledger: ledger.New()}}
-	o := l.options()
-	o.Leading = l.leading
+// TestLabelsReachArbiter: the arbiter receives the caller's labels, because a request can affect other pairs.
+func TestLabelsReachArbiter(t *testing.T) {
+	l := &recordingTerm{quickTerm: &quickTerm{ledger: ledger.New()}}
+	o := l.serverOptions()
+	o.Leading = l.currentTerm
 	ann := backend.Caller{Identity: identity.Identity{Kind: identity.User, Role: identity.Admin, Labels: []string{"team=payroll"}}}
 	_, err := New(o).admin.ForceFailover(backend.WithCaller(t.Context(), ann),
 		&witnessv1.ForceFailoverRequest{Pair: "sales", ExpectedEpoch: 1})
-	if apierr.ReasonOf(err) != apierr.ReasonBusy || !slices.Equal(l.heard.Limits, ann.Identity.Labels) {
-		t.Errorf("asked %+v: %v", l.heard, err)
+	if apierr.ReasonOf(err) != apierr.ReasonBusy || !slices.Equal(l.request.Limits, ann.Identity.Labels) {
+		t.Errorf("asked %+v: %v", l.request, err)
 	}
 }

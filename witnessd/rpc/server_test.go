@@ -18,7 +18,7 @@ func TestStopAsServeBegins(t *testing.T) {
 	for name, keeper := range map[string]*identity.Keeper{"insecure": nil, "tls": house.Keeper(identity.Node, "n1")} {
 		t.Run(name, func(t *testing.T) {
 			for n := range 20 {
-				o := (&quickTerm{ledger: ledger.New(), done: make(chan struct{})}).options()
+				o := (&quickTerm{ledger: ledger.New(), done: make(chan struct{})}).serverOptions()
 				o.Identity = keeper
 				s := New(o)
 				l := must(net.Listen("tcp", "127.0.0.1:0"))

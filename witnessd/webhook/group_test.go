@@ -53,11 +53,11 @@ func newGroup(t *testing.T, nodes ...string) *group {
 	for _, n := range nodes {
 		g.ledgers[n] = ledger.New()
 	}
-	g.put(ledger.EncodeCommand(pair.Command{Pair: "id-sales", Term: 1, At: time.Now().UnixMilli(), Body: pair.Create{
+	g.appendEntry(ledger.EncodeCommand(pair.Command{Pair: "id-sales", Term: 1, At: time.Now().UnixMilli(), Body: pair.Create{
 		Name: "sales", Primary: "a", Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(),
 		Members: [2]pair.Member{{Host: "a", Instance: "db"}, {Host: "b", Instance: "db"}},
 	}}))
-	g.put(ledger.EncodeRaise(1))
+	g.appendEntry(ledger.EncodeRaise(1))
 	t.Cleanup(g.stopAll)
 	return g
 }
@@ -71,7 +71,7 @@ func secretFile(t *testing.T, text string) string {
 	return file
 }
 
-func (g *group) put(entry []byte) {
+func (g *group) appendEntry(entry []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.apply(entry)
@@ -86,19 +86,19 @@ func (g *group) apply(entry []byte) {
 	}
 }
 
-func (g *group) any() *ledger.Ledger {
+func (g *group) anyLedger() *ledger.Ledger {
 	for _, l := range g.ledgers {
 		return l
 	}
 	return nil
 }
 
-// happen adds events of a kind to the history.
-func (g *group) happen(n int, kind pair.FactKind) {
+// addEvents adds events of a kind to the history.
+func (g *group) addEvents(n int, kind pair.FactKind) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for range n {
-		r, _ := g.any().Pair("id-sales")
+		r, _ := g.anyLedger().Pair("id-sales")
 		g.apply(ledger.EncodeCommand(pair.Command{Pair: r.ID, Revision: r.Revision, Term: 1, At: time.Now().UnixMilli(),
 			Body: pair.Note{Kind: kind, Cause: "test"}}))
 	}
@@ -106,8 +106,8 @@ func (g *group) happen(n int, kind pair.FactKind) {
 
 var errDeposed = errors.New("this node does not lead")
 
-// lead makes a node the leader; the one before goes on as if it were, but its proposals fail.
-func (g *group) lead(node string, hooks ...Hook) *prometheus.Registry {
+// makeLeader makes a node the leader; the one before goes on as if it were, but its proposals fail.
+func (g *group) makeLeader(node string, hooks ...Hook) *prometheus.Registry {
 	g.t.Helper()
 	registry := prometheus.NewRegistry()
 	for i := range hooks {
@@ -175,7 +175,7 @@ func (g *group) restart() {
 	g.stopAll()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	write, err := g.any().Snapshot()
+	write, err := g.anyLedger().Snapshot()
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -191,14 +191,14 @@ func (g *group) restart() {
 	}
 }
 
-func (g *group) cursors() int {
+func (g *group) cursorWrites() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.entries)
 }
 
-// letter is a call that a receiver got.
-type letter struct {
+// delivery is a call that a receiver got.
+type delivery struct {
 	at       time.Time
 	id       string
 	kind     string
@@ -208,27 +208,27 @@ type letter struct {
 
 // inbox is every receiver of a test. It checks signatures by itself, as a receiver would.
 type inbox struct {
-	mu      sync.Mutex
-	letters map[string][]letter // taken, by the receiver's host
-	calls   map[string]int
-	// answer says what a receiver does; nil: it takes everything at once.
+	mu         sync.Mutex
+	deliveries map[string][]delivery // taken, by the receiver's host
+	calls      map[string]int
+	// answer scripts a receiver's responses; nil accepts everything immediately.
 	answer map[string]func(n int) (status int, after time.Duration, header http.Header)
 	bad    []string
 }
 
 func newInbox() *inbox {
-	return &inbox{letters: map[string][]letter{}, calls: map[string]int{},
+	return &inbox{deliveries: map[string][]delivery{}, calls: map[string]int{},
 		answer: map[string]func(int) (int, time.Duration, http.Header){}}
 }
 
-func (b *inbox) is(host string, answer func(n int) (int, time.Duration, http.Header)) {
+func (b *inbox) setResponder(host string, answer func(n int) (int, time.Duration, http.Header)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.answer[host] = answer
 }
 
-// says is a receiver that answers always so.
-func says(status int, after time.Duration) func(int) (int, time.Duration, http.Header) {
+// respondWith returns a receiver that always responds with the same status.
+func respondWith(status int, after time.Duration) func(int) (int, time.Duration, http.Header) {
 	return func(int) (int, time.Duration, http.Header) { return status, after, nil }
 }
 
@@ -255,7 +255,7 @@ func (b *inbox) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, errors.New("connection refused")
 	}
 	if status < 300 {
-		b.take(host, req.Header, body)
+		b.recordDelivery(host, req.Header, body)
 	}
 	return &http.Response{
 		StatusCode: status, Status: strconv.Itoa(status), Header: header, Request: req,
@@ -263,7 +263,7 @@ func (b *inbox) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// endless is an answer's body that nobody should read to its end.
+// endless is an infinite response body.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) {
@@ -273,10 +273,10 @@ func (endless) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (b *inbox) take(host string, h http.Header, body []byte) {
+func (b *inbox) recordDelivery(host string, h http.Header, body []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if why := verify(h, body, testSecret, time.Now()); why != "" {
+	if why := verifySignature(h, body, testSecret, time.Now()); why != "" {
 		b.bad = append(b.bad, why)
 	}
 	var m struct {
@@ -287,13 +287,13 @@ func (b *inbox) take(host string, h http.Header, body []byte) {
 		b.bad = append(b.bad, err.Error())
 	}
 	sequence, _ := strconv.ParseUint(fmt.Sprint(m.Data["sequence"]), 10, 64)
-	b.letters[host] = append(b.letters[host], letter{
+	b.deliveries[host] = append(b.deliveries[host], delivery{
 		at: time.Now(), id: h.Get("webhook-id"), kind: m.Type, sequence: sequence, body: m.Data,
 	})
 }
 
-// verify is what the specification asks of a receiver, written without a look at how we sign.
-func verify(h http.Header, body []byte, secret string, now time.Time) string {
+// verifySignature checks a signature according to the specification, independently of our signing code.
+func verifySignature(h http.Header, body []byte, secret string, now time.Time) string {
 	seconds, err := strconv.ParseInt(h.Get("Webhook-Timestamp"), 10, 64)
 	if err != nil || now.Sub(time.Unix(seconds, 0)).Abs() > 5*time.Minute {
 		return "stale: " + h.Get("Webhook-Timestamp")
@@ -314,25 +314,25 @@ func verify(h http.Header, body []byte, secret string, now time.Time) string {
 	return "no signature matches: " + h.Get("Webhook-Signature")
 }
 
-func (b *inbox) of(host string) []letter {
+func (b *inbox) deliveriesTo(host string) []delivery {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Clone(b.letters[host])
+	return slices.Clone(b.deliveries[host])
 }
 
-func (b *inbox) called(host string) int {
+func (b *inbox) callCount(host string) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.calls[host]
 }
 
-// check fails unless a receiver has every event from first to last, each for the first time in order, and all that
-// was signed was signed well. It returns how many it got more than once.
-func (b *inbox) check(t *testing.T, host string, first, last uint64) (again int) {
+// checkDelivered fails unless a receiver got all events from first to last, in order and correctly signed. It returns
+// the number of duplicates.
+func (b *inbox) checkDelivered(t *testing.T, host string, first, last uint64) (again int) {
 	t.Helper()
 	want := first
 	ids := map[string]string{}
-	for _, l := range b.of(host) {
+	for _, l := range b.deliveriesTo(host) {
 		if known, ok := ids[l.id]; ok {
 			if again++; known != fmt.Sprint(l.body) {
 				t.Errorf("%s: %s came with two bodies", host, l.id)
@@ -355,8 +355,8 @@ func (b *inbox) check(t *testing.T, host string, first, last uint64) (again int)
 	return again
 }
 
-// metric reads a value of a webhook.
-func metric(t *testing.T, registry *prometheus.Registry, name, hook string) float64 {
+// metricValue reads a value of a webhook.
+func metricValue(t *testing.T, registry *prometheus.Registry, name, hook string) float64 {
 	t.Helper()
 	families, err := registry.Gather()
 	if err != nil {
@@ -373,12 +373,12 @@ func metric(t *testing.T, registry *prometheus.Registry, name, hook string) floa
 	return 0
 }
 
-// pass lets time go by, and all that is due in it happen.
-func pass(d time.Duration) {
+// advanceTime advances virtual time and waits for the effects.
+func advanceTime(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func hook(name string) Hook {
+func newHook(name string) Hook {
 	return Hook{Name: name, URL: "https://" + name + ".example/in?token=hush"}
 }

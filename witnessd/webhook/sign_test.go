@@ -77,11 +77,11 @@ func TestOverTLS(t *testing.T) {
 			http.Redirect(w, r, "/in", http.StatusTemporaryRedirect)
 			return
 		}
-		if why := verify(r.Header, body, testSecret, time.Now()); why != "" || r.Method != http.MethodPost ||
+		if why := verifySignature(r.Header, body, testSecret, time.Now()); why != "" || r.Method != http.MethodPost ||
 			r.Header.Get("Content-Type") != "application/json" || !json.Valid(body) {
 			t.Errorf("%s %v: %s", r.Method, r.Header, why)
 		}
-		if verify(r.Header, append(body, ' '), testSecret, time.Now()) == "" {
+		if verifySignature(r.Header, append(body, ' '), testSecret, time.Now()) == "" {
 			t.Error("a changed body passes")
 		}
 		taken = append(taken, r.Header.Get("webhook-id"))

@@ -25,7 +25,7 @@ func TestQuota(t *testing.T) {
 	}
 }
 
-// TestQuotaWaits: what costs more than there is waits until it is paid, each after the one before, but nobody for ever.
+// TestQuotaWaits: requests above the quota wait in turn, for a bounded time.
 func TestQuotaWaits(t *testing.T) {
 	q := Quota{Rate: Rate{Burst: 10, PerSecond: 2}}
 	for _, c := range []struct {
@@ -45,8 +45,8 @@ func TestQuotaWaits(t *testing.T) {
 	}
 }
 
-// TestQuotaForgets: strangers with ever new addresses take no more than so much memory, and whoever has used his up
-// does not get a new one that way while there is another to forget.
+// TestQuotaForgets: memory stays bounded with any number of addresses, and an exhausted bucket is kept while full
+// ones can be evicted.
 func TestQuotaForgets(t *testing.T) {
 	q := Quota{Rate: Rate{Burst: 1, PerSecond: 1}}
 	for i := range 3 * maxQuotas {

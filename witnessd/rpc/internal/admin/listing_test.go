@@ -13,9 +13,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
-// TestOverviewsTakeTurns: whoever asks for all pairs while others are being told of them waits, and is told when to
-// come back if that takes too long.
-func TestOverviewsTakeTurns(t *testing.T) {
+// TestListSlots: a listing waits for a slot, and gets a retry delay on timeout.
+func TestListSlots(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := New(backend.New(backend.Config{NodeID: "n1", Group: leaderlessGroup{}}), nil, nil, nil)
 		s.listSlots = make(listSlots, 1)
@@ -25,7 +24,7 @@ func TestOverviewsTakeTurns(t *testing.T) {
 		}
 		began := time.Now()
 		if _, err := s.acquireListSlot(t.Context(), "sales"); err != nil || time.Since(began) != 0 {
-			t.Errorf("whoever asks for one pair waits for %v: %v", time.Since(began), err)
+			t.Errorf("a request for one pair waited %v: %v", time.Since(began), err)
 		}
 		_, err = s.acquireListSlot(t.Context(), "")
 		if apierr.ReasonOf(err) != apierr.ReasonBusy || time.Since(began) != limits.LeaderWaitTimeout {
@@ -42,7 +41,7 @@ func TestOverviewsTakeTurns(t *testing.T) {
 		}
 		time.AfterFunc(time.Second, done)
 		if done, err = s.acquireListSlot(t.Context(), ""); err != nil {
-			t.Errorf("whoever waits for a second: %v", err)
+			t.Errorf("after waiting a second: %v", err)
 		} else {
 			done()
 		}

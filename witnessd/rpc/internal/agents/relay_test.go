@@ -48,8 +48,8 @@ func TestBatches(t *testing.T) {
 	}
 }
 
-// TestSlowRelay: while the leader does not read, of each session only the newest heartbeat waits for it, and nobody's
-// gives way to another's. Beginnings, heartbeats and ends come in order.
+// TestSlowRelay: while the leader does not read, only each session's newest heartbeat is queued, and no session
+// displaces another. Hellos, heartbeats and ends stay in order.
 func TestSlowRelay(t *testing.T) {
 	for _, tt := range []struct{ name, steps, want string }{
 		// +1 begins session 1, 1 is a heartbeat of it, -1 ends it, and | is the leader's reading; 1.3 is the heartbeat of
@@ -58,8 +58,8 @@ func TestSlowRelay(t *testing.T) {
 		{"one that was read already", "+1 1 | 1 1", "+1 1.2 | 1.5"},
 		{"an end", "+1 1 +2 | 2 1 1 -1 2", "+1 1.2 +2 | 2.9 1.7 -1"},
 		{"an end without a heartbeat", "+1 | -1", "+1 | -1"},
-		{"came and went before it was told", "+1 +2 1 2 -1", "+2 2.4"},
-		{"a crowd that comes and goes", strings.Repeat("+1 1 -1 ", 1000) + "+2 2", "+2 2.3002"},
+		{"ended before its hello was sent", "+1 +2 1 2 -1", "+2 2.4"},
+		{"many short sessions", strings.Repeat("+1 1 -1 ", 1000) + "+2 2", "+2 2.3002"},
 		{"a flood beside a good one", "+1 +2 2" + strings.Repeat(" 1", 30_000), "+1 1.30003 +2 2.3"},
 	} {
 		r := newRelay()
@@ -80,7 +80,7 @@ func TestSlowRelay(t *testing.T) {
 			}
 		}
 		if got := strings.Join(told, " | "); got != tt.want {
-			t.Errorf("%s: the leader is told %.200q, want %q", tt.name, got, tt.want)
+			t.Errorf("%s: the leader receives %.200q, want %q", tt.name, got, tt.want)
 		}
 	}
 }

@@ -14,27 +14,27 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
-// succession is a group whose leader can change.
-type succession struct {
+// changingGroup is a group whose leader can change.
+type changingGroup struct {
 	backend.Group
 	leader  string
 	mu      sync.Mutex
 	changed chan struct{}
 }
 
-func (g *succession) Leader() string {
+func (g *changingGroup) Leader() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.leader
 }
 
-func (g *succession) LeaderChanged() <-chan struct{} {
+func (g *changingGroup) LeaderChanged() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.changed
 }
 
-func (g *succession) follow(leader string) {
+func (g *changingGroup) setLeader(leader string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.leader = leader
@@ -42,11 +42,11 @@ func (g *succession) follow(leader string) {
 	g.changed = make(chan struct{})
 }
 
-// TestDeadLeaderIsNotWaitedFor: a node that calls a leader which is silent turns away as soon as there is another, and
-// that may be this node, whose agents wait for it.
+// TestDeadLeaderIsNotWaitedFor: a node stops dialing an unresponsive leader as soon as another node, possibly
+// itself, is elected.
 func TestDeadLeaderIsNotWaitedFor(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		group := &succession{leader: "n2", changed: make(chan struct{})}
+		group := &changingGroup{leader: "n2", changed: make(chan struct{})}
 		silent := func(ctx context.Context, _ string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -60,7 +60,7 @@ func TestDeadLeaderIsNotWaitedFor(t *testing.T) {
 		go func() {
 			time.Sleep(limits.PeerTimeout / 10)
 			synctest.Wait()
-			group.follow("n1")
+			group.setLeader("n1")
 		}()
 		s.relayTo(t.Context(), "n2")
 		if took := time.Since(began); took != limits.PeerTimeout/10 {

@@ -40,7 +40,7 @@ func TestLeaderChangeIsSpread(t *testing.T) {
 	})
 }
 
-// TestSlowSession: an agent that does not read loses answers, and nobody waits for it.
+// TestSlowSession: an agent that does not read loses answers, and blocks nothing.
 func TestSlowSession(t *testing.T) {
 	s := newSession(1, arbiter.Agent{Host: "a"})
 	for i := range 1000 {

@@ -87,7 +87,8 @@ func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 		report = proto.CloneOf(report)
 	default:
 		report = &witnessv1.PairReport{OtherRight: true, Complaint: report.GetComplaint(), FenceLevel: report.GetFenceLevel(),
-			FenceNote: report.GetFenceNote(), Watchdog: report.GetWatchdog(), Member: report.GetMember(), Engine: report.GetEngine()}
+			FenceNote: report.GetFenceNote(), Watchdog: report.GetWatchdog(), Member: report.GetMember(),
+			Engine: report.GetEngine()}
 	}
 	report.Pair, report.Hooks = string(id), nil
 	fillZeroDurations(report)

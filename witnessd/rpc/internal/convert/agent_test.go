@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 )
 
-// TestHooksAreCut: what an agent says of its hooks is short and on one line, however much a command printed.
+// TestHooksAreCut: hook results are truncated to one short line.
 func TestHooksAreCut(t *testing.T) {
 	m := &witnessv1.PairReport{}
 	for n := range uint64(100) {

@@ -21,26 +21,26 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// fill gives every field of a value something other than zero.
-func fill(v reflect.Value, r *rand.Rand) {
+// fillValue gives every field of a value something other than zero.
+func fillValue(v reflect.Value, r *rand.Rand) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem(), r)
+		fillValue(v.Elem(), r)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				fill(v.Field(i), r)
+				fillValue(v.Field(i), r)
 			}
 		}
 	case reflect.Array:
 		for i := range v.Len() {
-			fill(v.Index(i), r)
+			fillValue(v.Index(i), r)
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
 		for i := range v.Len() {
-			fill(v.Index(i), r)
+			fillValue(v.Index(i), r)
 		}
 	case reflect.String:
 		v.SetString(string(rune('a'+r.IntN(26))) + "-word")
@@ -54,20 +54,20 @@ func fill(v reflect.Value, r *rand.Rand) {
 		v.SetUint(1 + r.Uint64N(255))
 	case reflect.Uint64:
 		v.SetUint(1 + r.Uint64N(1e15))
-	case reflect.Interface: // what a host has said
+	case reflect.Interface: // the original report message
 	default:
 		panic("no value for " + v.Type().String())
 	}
 }
 
-func filled[T any](r *rand.Rand) T {
+func newFilled[T any](r *rand.Rand) T {
 	var v T
-	fill(reflect.ValueOf(&v).Elem(), r)
+	fillValue(reflect.ValueOf(&v).Elem(), r)
 	return v
 }
 
-// missing names the fields of a message, and below, that are not set.
-func missing(m protoreflect.Message, except ...string) []string {
+// unsetFields names the fields of a message, and below, that are not set.
+func unsetFields(m protoreflect.Message, except ...string) []string {
 	var names []string
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
@@ -83,10 +83,10 @@ func missing(m protoreflect.Message, except ...string) []string {
 		case f.Message() != nil && strings.HasPrefix(string(f.Message().FullName()), "google."):
 		case f.IsList() && f.Message() != nil:
 			for j := range m.Get(f).List().Len() {
-				names = append(names, missing(m.Get(f).List().Get(j).Message(), except...)...)
+				names = append(names, unsetFields(m.Get(f).List().Get(j).Message(), except...)...)
 			}
 		case f.Message() != nil:
-			names = append(names, missing(m.Get(f).Message(), except...)...)
+			names = append(names, unsetFields(m.Get(f).Message(), except...)...)
 		}
 	}
 	return names
@@ -95,15 +95,15 @@ func missing(m protoreflect.Message, except ...string) []string {
 // TestEveryFieldIsConverted fails when a field is added to a message and to no conversion.
 func TestEveryFieldIsConverted(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	live := filled[arbiter.Live](r)
+	live := newFilled[arbiter.Live](r)
 	live.Record.ID, live.Record.Stage, live.Record.Right = "a-word", pair.StageReady, pair.RightSole
 	live.Record.Primary, live.Record.Mirror = live.Record.Members[0].Host, live.Record.Members[1].Host
 	live.Record.Members[0].Place, live.Record.Members[1].Place = "rack=4", "rack=4"
 	live.Now = live.Watch.LeaseUntil - 5
 	for i := range live.Watch.Seen {
-		live.Watch.Seen[i].At, live.Watch.Seen[i].Report.Shown = live.Now-1, reported(t)
+		live.Watch.Seen[i].At, live.Watch.Seen[i].Report.Shown = live.Now-1, fullReport(t)
 	}
-	answer := filled[arbiter.Answer](r)
+	answer := newFilled[arbiter.Answer](r)
 	for i := range answer.Pairs {
 		answer.Pairs[i].Mute = false
 		answer.Pairs[i].Record.Members[0].Host = "here"
@@ -113,11 +113,11 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	restart.Pairs = slices.Clone(answer.Pairs[:1])
 	restart.Pairs[0].Record = new(*answer.Pairs[0].Record)
 	restart.Pairs[0].Record.Procedure = &pair.Procedure{Kind: pair.KindRestart, Step: pair.StepRestart, Target: "here", Run: "7"}
-	// An agent of an older release believes nothing of an answer with a procedure that it does not know.
+	// An older agent discards an answer with an unknown procedure.
 	if m := FromAnswer("here", restart).GetPairs()[0]; m.GetProcedure() != nil || m.GetRestart() != "7" {
-		t.Errorf("a restart is told as %v, %q", m.GetProcedure(), m.GetRestart())
+		t.Errorf("a restart is sent as %v, %q", m.GetProcedure(), m.GetRestart())
 	}
-	verdict := filled[pair.Verdict](r)
+	verdict := newFilled[pair.Verdict](r)
 	asOf := &witnessv1.AsOf{
 		Node: "n", Leader: "l", Term: 1, Index: 1, Stale: true, Age: durationpb.New(1), At: timestamppb.New(time.Unix(1, 0)),
 	}
@@ -125,9 +125,9 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		message proto.Message
 		except  []string
 	}{
-		// Labels and drains are the ledger's, beside the record. A pair that is blocked is not ready. Reports do not say
-		// everything again that their host state says. Arrivals are those of hosts that were never heard. Short messages are
-		// a matter of earlier releases.
+		// Labels and drains come from the ledger, not the record. A blocked pair is not ready. Reports omit fields
+		// that the host state has. Only hosts that have never reported have arrivals. Only earlier releases use
+		// short messages.
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate",
@@ -135,46 +135,46 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence"}},
 		"verdict": {FromVerdict(verdict), nil},
-		"event":   {FromEvent(filled[ledger.Event](r)), nil},
-		"hello":   {FromAgent(filled[arbiter.Agent](r)), []string{"Hello.reads_same"}},
-		"outcome": {FromOutcome(new(filled[pair.Outcome](r))), nil},
+		"event":   {FromEvent(newFilled[ledger.Event](r)), nil},
+		"hello":   {FromAgent(newFilled[arbiter.Agent](r)), []string{"Hello.reads_same"}},
+		"outcome": {FromOutcome(new(newFilled[pair.Outcome](r))), nil},
 	} {
-		if got := missing(m.message.ProtoReflect(), m.except...); len(got) > 0 {
+		if got := unsetFields(m.message.ProtoReflect(), m.except...); len(got) > 0 {
 			t.Errorf("%s: %v are not converted", name, got)
 		}
 	}
 }
 
-// TestReports: all that the rules look at comes from what an agent says, and people are shown what it said, with fields
-// that this release does not know.
+// TestReports: every field that the rules use is converted, and the displayed report is the original, including
+// unknown fields.
 func TestReports(t *testing.T) {
-	said := reported(t)
-	said.Engine.OnlyKept = false // else its warning counts for nothing
-	said.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
-	got, bad := toReport(said)
+	sent := fullReport(t)
+	sent.Engine.OnlyKept = false // else its warning counts for nothing
+	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
+	got, bad := toReport(sent)
 	if bad != nil {
 		t.Fatal(bad)
 	}
 	// These are the session's and the heartbeat's.
 	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
 	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
-	if names := zero(reflect.ValueOf(got), "Report"); len(names) > 0 {
+	if names := zeroFields(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}
 	shown := DisplayReport(got.Pair, got.Said)
-	want := proto.CloneOf(said)
+	want := proto.CloneOf(sent)
 	want.Hooks = nil
 	if _, err := protojson.Marshal(shown); err != nil {
 		t.Error(err)
 	}
 	if !proto.Equal(shown, want) || len(shown.ProtoReflect().GetUnknown()) == 0 {
-		t.Errorf("shown %v\nsaid  %v", shown, want)
+		t.Errorf("shown %v\nsent  %v", shown, want)
 	}
-	if len(said.GetHooks()) == 0 {
+	if len(sent.GetHooks()) == 0 {
 		t.Error("a follower passes a report on without its hooks")
 	}
 	for _, bad := range [][]string{{"site"}, {"site=a,rack=4"}, {"host=db1"}, {"rack=4", "rack=5"}} {
-		odd := proto.CloneOf(said)
+		odd := proto.CloneOf(sent)
 		odd.Member.Place = bad
 		if r, refusal := toReport(odd); refusal != nil || r.Said.Member.Place != "" || r.Said.Member.Engine == "" {
 			t.Errorf("an agent in %q: %v, %+v", bad, refusal, r.Said.Member)
@@ -186,19 +186,19 @@ func TestReports(t *testing.T) {
 	}
 }
 
-// reported is a report with something in every field, and in one that is not known.
-func reported(t *testing.T) *witnessv1.PairReport {
+// fullReport is a report with something in every field, and in one that is not known.
+func fullReport(t *testing.T) *witnessv1.PairReport {
 	t.Helper()
-	said := &witnessv1.PairReport{}
-	fillMessage(said.ProtoReflect())
-	said.ServesFor = &durationpb.Duration{Seconds: -1 << 63, Nanos: 1<<31 - 1}
-	said.Member.Place = []string{"rack=4", "site=a"}
-	said.Drill.Outages = append(said.Drill.Outages, said.Drill.GetOutages()[0])
-	if names := missing(said.ProtoReflect()); len(names) > 0 {
+	sent := &witnessv1.PairReport{}
+	fillMessage(sent.ProtoReflect())
+	sent.ServesFor = &durationpb.Duration{Seconds: -1 << 63, Nanos: 1<<31 - 1}
+	sent.Member.Place = []string{"rack=4", "site=a"}
+	sent.Drill.Outages = append(sent.Drill.Outages, sent.Drill.GetOutages()[0])
+	if names := unsetFields(sent.ProtoReflect()); len(names) > 0 {
 		t.Fatalf("%v are not filled", names)
 	}
-	said.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 7))
-	return said
+	sent.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 7))
+	return sent
 }
 
 // fillMessage gives every field of a message a value.
@@ -233,13 +233,13 @@ func fillMessage(m protoreflect.Message) {
 	}
 }
 
-// zero names the fields of a value, and below, that say nothing.
-func zero(v reflect.Value, name string) []string {
+// zeroFields returns the names of all zero fields, recursively.
+func zeroFields(v reflect.Value, name string) []string {
 	switch {
 	case v.Kind() == reflect.Struct:
 		var names []string
 		for f, field := range v.Fields() {
-			names = append(names, zero(field, name+"."+f.Name)...)
+			names = append(names, zeroFields(field, name+"."+f.Name)...)
 		}
 		return names
 	case v.IsZero():
@@ -248,29 +248,29 @@ func zero(v reflect.Value, name string) []string {
 	return nil
 }
 
-// TestRoundTrip: what is said arrives as it was said.
+// TestRoundTrip: converting to a message and back changes nothing.
 func TestRoundTrip(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 100 {
-		agent := filled[arbiter.Agent](r)
+		agent := newFilled[arbiter.Agent](r)
 		if got, bad := ToAgent(FromAgent(agent)); bad != nil || got != agent {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, agent)
 		}
-		policy := filled[pair.Policy](r)
+		policy := newFilled[pair.Policy](r)
 		policy.Profile = CustomProfile
 		if got, bad := ToPolicy(pair.DefaultPolicy(), fromPolicy(policy)); bad != nil || got != policy {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, policy)
 		}
-		member := filled[pair.Member](r)
+		member := newFilled[pair.Member](r)
 		if got := toMember(fromMember(member)); got != member {
 			t.Fatalf("got %+v, want %+v", got, member)
 		}
 	}
 }
 
-// TestMuteAnswersSayNothing: what may not be believed is not sent (rule R15).
+// TestMuteAnswersSayNothing: an untrusted record is not sent (rule R15).
 func TestMuteAnswersSayNothing(t *testing.T) {
-	p := filled[arbiter.PairAnswer](rand.New(rand.NewPCG(5, 6)))
+	p := newFilled[arbiter.PairAnswer](rand.New(rand.NewPCG(5, 6)))
 	m := fromPairAnswer("here", p)
 	want := &witnessv1.PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, Refused: string(p.Refused),
@@ -322,13 +322,13 @@ func TestPolicy(t *testing.T) {
 		is   *witnessv1.Policy
 		want pair.Policy
 	}{
-		"nothing said":            {pair.DefaultPolicy(), nil, pair.DefaultPolicy()},
+		"empty request":           {pair.DefaultPolicy(), nil, pair.DefaultPolicy()},
 		"a profile":               {pair.DefaultPolicy(), &witnessv1.Policy{Profile: "fast"}, fast},
 		"a duration":              {pair.DefaultPolicy(), &witnessv1.Policy{Lease: seconds(4)}, custom},
 		"over a profile":          {fast, &witnessv1.Policy{Profile: "default", Lease: seconds(4)}, custom},
 		"what was custom stays":   {custom, &witnessv1.Policy{Profile: "custom"}, custom},
 		"what is a profile again": {pair.DefaultPolicy(), &witnessv1.Policy{Lease: seconds(3)}, pair.DefaultPolicy()},
-		"custom and said so":      {custom, &witnessv1.Policy{Profile: "custom", Guard: seconds(1)}, guarded},
+		"explicitly custom":       {custom, &witnessv1.Policy{Profile: "custom", Guard: seconds(1)}, guarded},
 	} {
 		if got, bad := ToPolicy(tt.base, tt.is); bad != nil || got != tt.want {
 			t.Errorf("%s: got %+v, %v\nwant %+v", name, got, bad, tt.want)
@@ -339,7 +339,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// TestNoDurationIsLeftOut: clients read "0s" where an agent says nothing, of this pair and of another one.
+// TestNoDurationIsLeftOut: durations that an agent omits are shown as "0s", for this pair and for another.
 func TestNoDurationIsLeftOut(t *testing.T) {
 	r, bad := toReport(&witnessv1.PairReport{Pair: "p"})
 	if bad != nil {

@@ -51,8 +51,8 @@ func (w *world) enrollHost(host string) (named [sha256.Size]byte, certificate *x
 // invalid.
 func TestAuthorityReplaced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		said := &lines{}
-		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(said, nil))}
+		logged := &lines{}
+		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(logged, nil))}
 		dir := t.TempDir()
 		lay := func(p *testPKI) {
 			t.Helper()
@@ -83,7 +83,7 @@ func TestAuthorityReplaced(t *testing.T) {
 		w.pki.writeFile(w.pki.signs.Key, []byte("half a k"))
 		time.Sleep(5 * time.Second)
 		check("with half a key", w.pki)
-		if told := said.linesWith("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
+		if told := logged.linesWith("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
 			t.Errorf("%d lines on two faults of %d nodes: %v", len(told), len(w.ids), told)
 		}
 

@@ -112,17 +112,17 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 				t.Errorf("%s: something was written", what)
 			}
 		}
-		refused("nothing runs", "NODE_UNREACHABLE", "n5 does not answer at n5:7401; start it with join: true", time.Second)
+		refused("nothing runs", "NODE_UNREACHABLE", "n5 is unreachable at n5:7401; start it with join: true", time.Second)
 		api, err := w.net.Host("n5").Listen(7401)
 		if err != nil {
 			t.Fatal(err)
 		}
-		refused("no raft", "NODE_UNREACHABLE", "n5 does not answer at n5:7400; start it with join: true", time.Second)
+		refused("no raft", "NODE_UNREACHABLE", "n5 is unreachable at n5:7400; start it with join: true", time.Second)
 		if err := api.Close(); err != nil {
 			t.Fatal(err)
 		}
 		w.net.Isolate("n5")
-		refused("cut off", "NODE_UNREACHABLE", "n5 does not answer", 3*time.Second)
+		refused("cut off", "NODE_UNREACHABLE", "n5 is unreachable", 3*time.Second)
 		w.net.HealAll()
 
 		// It answers, and its disk is too slow for the caller.

@@ -43,18 +43,18 @@ func (l *lines) linesWith(words ...string) (found []string) {
 // features, even without webhooks.
 func TestMissingNodeIsNamed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		said := &lines{}
-		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(said, nil))}).startNodes("n1", "n2", "n3")
+		logged := &lines{}
+		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes("n1", "n2", "n3")
 		w.blockAPIFromStart("n3")
 		w.waitLeader()
 		time.Sleep(time.Minute)
-		warned := said.linesWith("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
+		warned := logged.linesWith("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
 		if len(warned) != 1 {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}
 		w.net.HealAll()
 		w.waitUntil("Raft log format upgraded", 10*time.Second, func() bool {
-			return len(said.linesWith("Raft log format upgraded: every node supports it")) == 1
+			return len(logged.linesWith("Raft log format upgraded: every node supports it")) == 1
 		})
 	})
 }

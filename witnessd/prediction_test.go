@@ -47,8 +47,8 @@ func TestPredictions(t *testing.T) {
 		}
 		for lost, words := range map[string]string{
 			"": "no paired host or node", "site=south/rack=4": "no node is in site=south/rack=4",
-			"site=west": "no node is in site=west; known are site=north, site=south", "rack": "known are rack=4",
-			"power=1": "name those that you mean: site=north/power=1, site=south/power=1",
+			"site=west": "node matches site=west; known values: site=north, site=south", "rack": "known values: rack=4",
+			"power=1": "specify which: site=north/power=1, site=south/power=1",
 		} {
 			_, err := w.adminClient(w.waitLeader()).ListPredictions(t.Context(), &witnessv1.ListPredictionsRequest{Lost: []string{lost}})
 			wantReason(t, err, "BAD_REQUEST")

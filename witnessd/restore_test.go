@@ -147,8 +147,8 @@ func TestGenerationOfARestore(t *testing.T) {
 			want       string
 		}{
 			{0, "shows 2000-01-01T00:00:00Z, but the backup has an event at 2023-11-14T22:28:20Z: set the clock"},
-			{1, "name one from 2 to 16777215"},
-			{1 << 24, "name one from 2 to 16777215"},
+			{1, "use 2 to 16777215"},
+			{1 << 24, "use 2 to 16777215"},
 			{2, ""},
 		} {
 			got, err := witnessd.Restore(restoreConfig(t), bytes.NewReader(backup), test.generation, nil)

@@ -105,8 +105,8 @@ func newKey(t *testing.T) crypto.Signer {
 // source address is logged at a limited rate.
 func TestGuessedTokens(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		said := &lines{}
-		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
+		logged := &lines{}
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		made, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db1"})
 		if err != nil {
 			t.Fatal(err)
@@ -129,7 +129,7 @@ func TestGuessedTokens(t *testing.T) {
 		if n := w.countRejections("enrolment") - counted; n != 200 {
 			t.Errorf("%v guesses are counted, want 200", n)
 		}
-		if n := len(said.linesWith("call refused", "call=Enroll", "caller=nobody", "from=client:")); n == 0 || n > 30 {
+		if n := len(logged.linesWith("call refused", "call=Enroll", "caller=nobody", "from=client:")); n == 0 || n > 30 {
 			t.Errorf("%d lines in the log name the guesser", n)
 		}
 		got, err := witnessv1.NewEnrollServiceClient(w.dialAnonymous(w.anyFollower())).Enroll(t.Context(),
@@ -149,8 +149,8 @@ func TestGuessedTokens(t *testing.T) {
 // is logged.
 func TestRenewal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		said := &lines{}
-		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
+		logged := &lines{}
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		who := identity.Identity{Kind: identity.Host, Name: "db1"}
 		k := w.pki.keeperFor(who)
 		own, err := k.Key()
@@ -176,7 +176,7 @@ func TestRenewal(t *testing.T) {
 				t.Errorf("its own key at %s: %v", at, err)
 			}
 		}
-		if n := len(said.linesWith("call refused", "call=Renew", `caller="host db1"`, "another key")); n != 2 || w.countRejections("request") != 2 {
+		if n := len(logged.linesWith("call refused", "call=Renew", `caller="host db1"`, "not for the current key")); n != 2 || w.countRejections("request") != 2 {
 			t.Errorf("%d renewals for another's key in the log and %v counted, want 2", n, w.countRejections("request"))
 		}
 		before := w.newestSequence()
@@ -196,8 +196,8 @@ func TestRenewal(t *testing.T) {
 // is not in it is counted, and the log names the user.
 func TestRefusalsAreBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		said := &lines{}
-		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(said, nil)))
+		logged := &lines{}
+		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		before := w.newestSequence()
 		for range 500 {
 			if _, err := w.adminClient("n1").Pause(t.Context(), &witnessv1.PauseRequest{Pair: "typo"}); reasonOf(err) != "UNKNOWN_PAIR" {
@@ -211,7 +211,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 		if counted := w.countRejections("refusals"); counted != float64(500-n) {
 			t.Errorf("%v refusals are counted, want the %d that are not in the history", counted, 500-n)
 		}
-		if n := len(said.linesWith("call refused", "call=Pause", "user client (admin)")); n == 0 || n > 30 {
+		if n := len(logged.linesWith("call refused", "call=Pause", "user client (admin)")); n == 0 || n > 30 {
 			t.Errorf("%d lines in the log name the user", n)
 		}
 		// Those events name a pair that never was.

@@ -33,7 +33,7 @@ func TestRestore(t *testing.T) {
 		{"as text, without a key", b.text, "", "", "is encrypted: pass --identity"},
 		{"wrong key", b.encrypted, b.other, "", "no key in " + b.other + " can decrypt the backup"},
 		{"key that is not there", b.encrypted, b.key + "x", "", "open the key"},
-		{"key that others can read", b.encrypted, b.open, "", "--identity: " + b.open + " is open to others (mode 0644)"},
+		{"key that others can read", b.encrypted, b.open, "", "--identity: " + b.open + " is accessible to other users (mode 0644)"},
 		{"recipient instead of a key", b.encrypted, b.public, "", "read the key in " + b.public},
 		{"key for a plain backup", aBackup, b.key, "", "is not encrypted: check that it is the right file, and omit --identity"},
 		{"cut off", b.half, b.key, "", "use another backup"},

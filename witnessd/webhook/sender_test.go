@@ -353,7 +353,7 @@ func TestLog(t *testing.T) {
 			f := s.postMessage(t.Context(), s.hooks[0], m)
 			w.logFailure(t.Context(), m, f, 1, time.Second)
 		}
-		for _, want := range []string{"connection refused", "no answer within 1s", "level=ERROR", "answered 404: xxx"} {
+		for _, want := range []string{"connection refused", "no response within 1s", "level=ERROR", "answered 404: xxx"} {
 			if !strings.Contains(out.String(), want) {
 				t.Errorf("the log does not say %q:\n%s", want, out.String())
 			}

@@ -22,8 +22,8 @@ const about = `demodb is the demonstration database of witnessd: a small key-val
 every commit to disk and can hold it until a mirror has it on disk as well. It is there to show and
 to test a failover where nothing else is installed. Do not keep data in it that you need.
 
-It starts always as a mirror that refuses writes. Only a command on its admin socket makes it the
-primary; witness-agent gives that command when the host has the right to serve.
+It always starts as a mirror that refuses writes. Only a command on its admin socket makes it the
+primary; witness-agent gives that command when the host holds the write lease.
 
 Talk to it with netcat:  printf 'SET colour blue\nGET colour\nROLE\n' | nc 127.0.0.1 7480`
 
@@ -46,8 +46,8 @@ func command() *cobra.Command {
 	}
 	run.SetVersionTemplate("{{.Version}}\n")
 	run.CompletionOptions.DisableDefaultCmd = true
-	run.PersistentFlags().StringVar(&dir, "dir", "", "data directory (needed)")
-	run.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "where clients and the mirror connect")
+	run.PersistentFlags().StringVar(&dir, "dir", "", "data directory (required)")
+	run.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "address for clients and the mirror")
 	run.Flags().StringVar(&admin, "admin-socket", "", "admin socket (default: "+kv.SocketFile+
 		" in the data directory)")
 	run.Flags().TextVar(&level, "log-level", slog.LevelInfo, "debug, info, warn or error")
@@ -68,14 +68,14 @@ func command() *cobra.Command {
 	return run
 }
 
-var errNoDir = errors.New("say which directory: --dir DIRECTORY")
+var errNoDir = errors.New("--dir DIRECTORY is required")
 
 func serve(dir, listen, admin string, level slog.Level) error {
 	if dir == "" {
 		return errNoDir
 	}
 	if stat, err := os.Stat(dir); err != nil || !stat.IsDir() {
-		return fmt.Errorf("%s is not a directory; demodb init --dir %s makes a database", dir, dir)
+		return fmt.Errorf("%s is not a directory; create a database with demodb init --dir %s", dir, dir)
 	}
 	if admin == "" {
 		admin = filepath.Join(dir, kv.SocketFile)

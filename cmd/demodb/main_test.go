@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/internal/version"
 )
 
-// demodb says what it is, and does nothing without being told where.
+// demodb prints its help, and requires --dir.
 func TestCommandLine(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	for _, c := range []struct {

@@ -1,4 +1,4 @@
--- Creates the login with which witness-agent works, with the rights that its mode needs and no others.
+-- Creates the login with which witness-agent works, with the permissions that its mode needs and no others.
 -- "witness-agent setup" does the same; this script is for administrators who create logins themselves.
 --
 -- Run it as sysadmin on BOTH partners and, for an availability group, on the configuration-only instance, with sqlcmd or
@@ -28,7 +28,7 @@
 --               witness_agent.probe, which the mirror gets by itself.
 --   SeeMirrors  rescue only: 1 adds sysadmin, so that the agent also sees the sessions of which this host is the mirror.
 --
--- Why these rights
+-- Why these permissions
 --
 --   VIEW SERVER STATE    sys.dm_os_sys_info (when the instance started), sys.dm_os_performance_counters (queues),
 --                        sp_server_diagnostics (health), sys.dm_hadr_* (availability groups).
@@ -39,13 +39,13 @@
 --                        availability: FAILOVER, OFFLINE, SET (ROLE = SECONDARY) and the two settings.
 --   sysadmin             mirroring: sys.database_mirroring shows NULL to everybody else for a database that is a mirror,
 --                        and the agent decides on those columns; ALTER DATABASE ... SET PARTNER on a mirror needs ALTER
---                        in a database that cannot be opened, where nobody but sysadmin can be resolved; and ALTER
+--                        in a database that cannot be opened, where only sysadmin can be resolved; and ALTER
 --                        ENDPOINT stops the mirroring endpoint before service is forced. Microsoft's documents name
 --                        nothing smaller for the first of these. The agent sends only the statements in
 --                        agent/engine/sqlserver/statements*.go.
 --
--- These rights follow SQL Server's documentation. The script has never run on a real SQL Server. "witness-agent
--- conformance" checks there whether the rights suffice, and "witness-agent doctor" whether a login has them.
+-- These permissions follow SQL Server's documentation. The script has never run on a real SQL Server. "witness-agent
+-- conformance" checks there whether the permissions suffice, and "witness-agent doctor" whether a login has them.
 
 :on error exit
 SET NOCOUNT ON;

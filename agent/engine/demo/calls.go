@@ -11,14 +11,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
 )
 
-// ready returns a running demodb, started if need be. Data of another database than the partner's is refused before
-// anything is done.
+// ensureRunning returns a running demodb, and starts one if necessary. It first rejects data that belongs to a
+// different database than the partner's.
 func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*process, kv.Status, error) {
 	check := func(st kv.Status) error {
 		if peer.SystemID == "" || st.System == "" || st.System == peer.SystemID {
 			return nil
 		}
-		return fmt.Errorf("%w: this copy is of %s, the partner's is of %s; nothing was changed", engine.ErrForeign,
+		return fmt.Errorf("%w: the system ID is %s here and %s on the partner; nothing was changed", engine.ErrForeign,
 			st.System, peer.SystemID)
 	}
 	p, err := e.attach()
@@ -28,7 +28,7 @@ func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*process, kv.Stat
 		if err == nil && (st.Primary || st.Listen == e.cfg.Listen) {
 			return p, st, check(st)
 		}
-		if err == nil { // a mirror that listens elsewhere is of no use to anybody
+		if err == nil { // a mirror on the wrong address is unreachable
 			err = e.end(ctx, p)
 		}
 	}
@@ -46,7 +46,7 @@ func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*process, kv.Stat
 	return p, st, err
 }
 
-// inspect looks at the data of a demodb that does not run.
+// inspectData reads the data directory of a stopped demodb.
 func inspect(dir string) (kv.Status, error) {
 	st, err := kv.Inspect(dir)
 	if errors.Is(err, kv.ErrForeign) {
@@ -55,7 +55,7 @@ func inspect(dir string) (kv.Status, error) {
 	return st, err
 }
 
-// Follow makes demodb a mirror of its peer and returns when changes stream in and nothing is missing.
+// Follow makes demodb a mirror of the peer and returns once it has caught up.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	return e.perform(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Pair == "" || peer.Address == "" {
@@ -114,7 +114,7 @@ func (e *Engine) untilFollowing(ctx context.Context, p *process, tell func(engin
 	}
 }
 
-// stepOf is what a mirror does that does not follow yet.
+// stepOf returns the rejoin step of a mirror that has not caught up yet.
 func stepOf(st kv.Status) string {
 	switch {
 	case st.Data != kv.DataPresent && st.Upstream.Total > 0:
@@ -144,15 +144,15 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// HoldCommits makes a primary hold commits for the peer. demodb's answer is the proof: every commit looks at what was
-// ordered under the same lock.
+// HoldCommits makes commits wait for the peer. demodb's response is sufficient proof, because commits read the
+// setting under the lock that guards the change.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	return e.perform(ctx, "hold commits", func(ctx context.Context) error {
 		return e.tell(ctx, kv.Order{Do: kv.Hold, Receiver: peer.Receiver()})
 	})
 }
 
-// ReleaseCommits lets a primary acknowledge commits alone. demodb forgets it with its process.
+// ReleaseCommits lets the primary commit without the mirror until the process exits.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.perform(ctx, "release commits", func(ctx context.Context) error {
 		return e.tell(ctx, kv.Order{Do: kv.Release})
@@ -164,8 +164,8 @@ func (e *Engine) tell(ctx context.Context, o kv.Order) error {
 	return err
 }
 
-// LetGo lets a primary acknowledge commits alone for the rest of this run, and a mirror be. There is nothing else to
-// take out, and nothing that would let the next run begin as a primary: demodb always starts as a mirror.
+// LetGo lets a primary commit without the mirror for the rest of this run, and leaves a mirror unchanged. The
+// next run cannot start as a primary, because demodb always starts as a mirror.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.perform(ctx, "let go", func(ctx context.Context) error {
 		p, err := e.attach()
@@ -179,8 +179,8 @@ func (e *Engine) LetGo(ctx context.Context) error {
 	})
 }
 
-// HandOver drains and stops a primary. Without a confirmation in half of the time left it stops all the same and says
-// that the mirror has not got everything.
+// HandOver drains and stops the primary. If the mirror does not confirm within half of the remaining time,
+// HandOver stops the primary anyway and reports that the mirror is behind.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	var h engine.Handover
 	err := e.perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
@@ -189,7 +189,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 			return err
 		}
 		if p == nil {
-			return errors.New("demodb does not run")
+			return errors.New("demodb is not running")
 		}
 		draining, cancel := context.WithTimeout(ctx, remaining(ctx)/2)
 		defer cancel()
@@ -207,10 +207,10 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	return h, err
 }
 
-// patience bounds a call that was given no deadline.
+// defaultTimeout bounds a call without a deadline.
 const patience = 10 * time.Second
 
-// Stop ends demodb, cleanly if it can.
+// Stop shuts demodb down, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.perform(ctx, "stop", func(ctx context.Context) error {
 		p, err := e.attach()
@@ -221,7 +221,7 @@ func (e *Engine) Stop(ctx context.Context) error {
 	})
 }
 
-// end asks a process to end, and kills one that does not.
+// stopProcess sends SIGTERM, and kills the process if it does not exit in time.
 func (e *Engine) end(ctx context.Context, p *process) error {
 	e.expectEnd(p)
 	if err := p.signal(syscall.SIGTERM); err != nil {
@@ -231,12 +231,12 @@ func (e *Engine) end(ctx context.Context, p *process) error {
 	case <-p.gone:
 		return nil
 	case <-time.After(remaining(ctx) / 4):
-		e.log.WarnContext(ctx, "demodb does not end and is killed", "pid", p.pid)
+		e.log.WarnContext(ctx, "demodb did not stop in time; killing it", "pid", p.pid)
 		return e.kill(ctx, p)
 	}
 }
 
-// kill ends a process and returns when the kernel says that it is gone.
+// killProcess sends SIGKILL and waits until the kernel reports the exit.
 func (e *Engine) kill(ctx context.Context, p *process) error {
 	e.expectEnd(p)
 	if err := p.signal(syscall.SIGKILL); err != nil {
@@ -246,16 +246,16 @@ func (e *Engine) kill(ctx context.Context, p *process) error {
 	case <-p.gone:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("demodb %d was killed and is not gone yet: %w", p.pid, context.Cause(ctx))
+		return fmt.Errorf("demodb %d was killed but has not exited yet: %w", p.pid, context.Cause(ctx))
 	}
 }
 
-// Fence kills demodb and returns nil when the kernel says that it is gone, with its sockets: they are closed before
-// that is told. What is started next is a mirror by itself.
+// Fence kills demodb and returns nil once the kernel reports the exit, which is after the sockets are closed. The
+// next demodb starts as a mirror.
 func (e *Engine) Fence(ctx context.Context) error {
 	e.mu.Lock()
-	// First the call that runs: it checks this after it has registered a process that it started, and before it makes
-	// that a primary.
+	// Cancel the running call first. It checks for cancellation after registering a new process and before
+	// promoting it.
 	if e.cut != nil {
 		e.cut(engine.ErrFenced)
 	}
@@ -265,7 +265,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	if known != nil {
 		killed = e.kill(ctx, known)
 	}
-	// Then whatever else runs there: one that a person started since the last look.
+	// Then kill any demodb that was started manually since the last health check.
 	other, err := e.attach()
 	if err == nil && other != nil {
 		err = e.kill(ctx, other)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// remaining divides the time that a caller gave. What may be done until when is decided by the agent, whose clock
-// counts suspend; its deadline ends every wait here.
+// timeLeft returns the time until the deadline of ctx. The agent sets that deadline, using a clock that counts
+// suspend.
 func remaining(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
 )
 
-// Config says where the demonstration database lives.
+// Config is the configuration of the demo engine.
 type Config struct {
 	// Program is the path of demodb; "" means beside the agent's executable, else in PATH.
 	Program string `yaml:"program"`
@@ -23,16 +23,15 @@ type Config struct {
 	Rejoin    Rejoin `yaml:"rejoin"`
 }
 
-// Rejoin is what may be done to a copy that cannot simply go on following.
+// Rejoin controls what happens to a copy that has diverged from the primary.
 type Rejoin struct {
-	// AllowClone lets a new copy of everything replace one that went another way. An empty directory is filled without
-	// it, since it has nothing to lose.
+	// AllowClone lets a full copy replace diverged data. An empty directory is always cloned into.
 	AllowClone bool `yaml:"allow_clone"`
 	// KeepDiverged keeps what a clone replaces, in the data directory.
 	KeepDiverged bool `yaml:"keep_diverged"`
 }
 
-// Default is what a configuration that says nothing means; only the directory must be given.
+// Default returns the default configuration. Only DataDir is required.
 func Default() Config {
 	return Config{
 		Listen: "127.0.0.1:7480",
@@ -40,10 +39,10 @@ func Default() Config {
 	}
 }
 
-// maxSocketPath is what the name of a Unix socket may have at most (sun_path, less its final zero).
+// maxSocketPath is the maximum length of a Unix socket path (sun_path without the final NUL).
 const maxSocketPath = 107
 
-// Validate says in sentences what is wrong.
+// Validate returns all errors in the configuration.
 func (c Config) Validate() error {
 	var wrong []error
 	complain := func(format string, args ...any) {

@@ -61,7 +61,7 @@ func TestForeignDirectory(t *testing.T) {
 	}
 }
 
-// While a copy is under way there is no data that could be promoted, also not after a crash; it is made anew later.
+// An incomplete copy cannot be promoted, even after a crash; the copy is restarted later.
 func TestInterruptedClone(t *testing.T) {
 	a, b := newPrimary(t), newHost(t)
 	a.must(a.ReleaseCommits(a.ctx()))
@@ -106,7 +106,8 @@ func TestInterruptedClone(t *testing.T) {
 	}
 }
 
-// stalling is an address that leads to a server, whose answers stand still after so many bytes, with the connection open.
+// stallingProxy returns the address of a proxy that stops forwarding responses after a number of bytes, without
+// closing the connection.
 func stalling(t *testing.T, to string, bytes int64) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -154,7 +155,7 @@ func TestTornLine(t *testing.T) {
 	}
 }
 
-// A copy that went another way is replaced, with leave only, and kept aside.
+// A diverged copy is replaced only with allow_clone, and is saved.
 func TestDivergedCopy(t *testing.T) {
 	a, b := newPair(t)
 	b.must(b.Stop(b.ctx()))

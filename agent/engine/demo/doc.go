@@ -1,10 +1,11 @@
-// Package demo drives demodb, the demonstration database, as an engine: with it one can watch a failover on a machine
-// that has no database installed, and the agent's tests have a real process to kill.
+// Package demo is the engine for demodb, the demonstration database. It shows a failover on a machine without a
+// database, and gives the agent's tests a real process to kill.
 //
-// demodb starts as a mirror whoever starts it, and lets commits go alone only until it ends. So the restart gate (rule
-// R10) needs nothing on disk that could be missing or stale. It is also why LetGo cannot outlast the process.
+// demodb always starts as a mirror, and permission to commit without the mirror ends with the process. The
+// restart gate (R10) therefore needs no file that could be missing or stale. For the same reason LetGo does not
+// outlast the process.
 //
-// Which process serves a data directory is asked of the kernel, also when that process hangs and whoever started it;
-// its end is told by a pidfd. demodb is started detached and survives its agent; under systemd the agent's unit needs
-// KillMode=process for that. The next agent adopts it. It works on Linux only, for the pidfd.
+// The engine asks the kernel which process serves a data directory, so it also finds one that hangs or was
+// started manually. demodb runs detached and survives the agent (under systemd this needs KillMode=process), and
+// the next agent adopts it. The engine needs Linux, because it detects exits through a pidfd.
 package demo

@@ -15,13 +15,13 @@ import (
 
 var _ engine.Driller = (*Engine)(nil)
 
-// drillPrefix begins the keys that are a drill's rows.
+// drillPrefix is the key prefix of a drill's rows.
 const drillPrefix = "witness-drill."
 
-// OpenDrill has nothing to make.
+// OpenDrill does nothing, because demodb has no tables.
 func (e *Engine) OpenDrill(context.Context, string) error { return nil }
 
-// DrillAt is a client's way to the rows.
+// DrillAt returns a client for the drill's rows at address.
 func (e *Engine) DrillAt(address, drill string) engine.DrillTable {
 	return &drillClient{address: address, prefix: drillPrefix + drill + "."}
 }
@@ -40,7 +40,7 @@ func (c *drillClient) Close(context.Context) {
 	}
 }
 
-// ask sends one line and returns the lines of the answer up to the one that ends it.
+// sendRequest sends one line and returns the response lines before the terminator.
 func (c *drillClient) ask(ctx context.Context, question string, ends func(string) bool) (answer []string, err error) {
 	if c.conn == nil {
 		if c.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", c.address); err != nil {
@@ -64,7 +64,7 @@ func (c *drillClient) ask(ctx context.Context, question string, ends func(string
 			}
 			answer = append(answer, line)
 		}
-		err = errors.Join(errors.New("demodb has hung up"), c.answers.Err())
+		err = errors.Join(errors.New("demodb closed the connection"), c.answers.Err())
 	}
 	c.Close(ctx)
 	return nil, err
@@ -83,7 +83,7 @@ func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	var rows []int64
 	for _, line := range keys {
 		if text, ours := strings.CutPrefix(line, "KEY "+c.prefix); ours {
-			if row, err := strconv.ParseInt(text, 10, 64); err == nil { // else it is somebody else's
+			if row, err := strconv.ParseInt(text, 10, 64); err == nil { // otherwise the key is not the drill's
 				rows = append(rows, row)
 			}
 		}
@@ -91,7 +91,7 @@ func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	return rows, err
 }
 
-// Drop takes the rows away one by one.
+// Drop deletes the rows one by one.
 func (c *drillClient) Drop(ctx context.Context) error {
 	rows, err := c.Rows(ctx)
 	for _, row := range rows {

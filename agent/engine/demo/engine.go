@@ -26,9 +26,9 @@ type Engine struct {
 	exits    chan engine.Exit
 	watchers sync.WaitGroup // goroutines that wait for the ends of processes
 
-	mu     sync.Mutex              // never held over anything that can take long: Fence needs it
-	proc   *process                // the one that runs, as far as is known; nil: none
-	cut    context.CancelCauseFunc // ends the call that runs; nil: none does
+	mu     sync.Mutex              // never held while blocking, because Fence needs it
+	proc   *process                // the running process, or nil if none is known
+	cut    context.CancelCauseFunc // cancels the running call; nil if there is none
 	closed bool
 }
 
@@ -38,7 +38,7 @@ var _ engine.Engine = (*Engine)(nil)
 // person, so more than a few means that nobody reads.
 const exitQueue = 16
 
-// New makes an engine of a configuration and adopts a demodb that runs already.
+// New creates an engine and adopts a demodb that is already running.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -91,10 +91,10 @@ func (e *Engine) Address() string {
 
 func (e *Engine) socket() string { return filepath.Join(e.cfg.DataDir, kv.SocketFile) }
 
-// Exits delivers the ends of demodb that nobody asked for.
+// Exits delivers unexpected exits of demodb.
 func (e *Engine) Exits() <-chan engine.Exit { return e.exits }
 
-// Close lets go of demodb, which goes on running.
+// Close stops watching demodb and leaves it running.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	e.closed = true
@@ -107,7 +107,7 @@ func (e *Engine) Close() error {
 	return err
 }
 
-// perform runs one call of the agent's so that Fence can cut it short.
+// runCall runs an engine call so that Fence can cancel it.
 func (e *Engine) perform(ctx context.Context, what string, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -122,7 +122,7 @@ func (e *Engine) perform(ctx context.Context, what string, do func(context.Conte
 	e.mu.Lock()
 	e.cut = nil
 	e.mu.Unlock()
-	// Whatever came of it, the instance is gone now.
+	// The fence has killed the instance, regardless of the call's result.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return fmt.Errorf("%s: %w", what, engine.ErrFenced)
 	}
@@ -132,8 +132,8 @@ func (e *Engine) perform(ctx context.Context, what string, do func(context.Conte
 	return nil
 }
 
-// attach returns the process that takes orders for the data directory, whoever started it, and watches it; nil if there
-// is none. The kernel says which it is, also when it hangs.
+// findProcess returns and watches the process that listens on the admin socket, or nil if there is none. The
+// kernel identifies the process, so this also works when it hangs.
 func (e *Engine) attach() (*process, error) {
 	for {
 		pid := listener(e.socket())
@@ -141,16 +141,16 @@ func (e *Engine) attach() (*process, error) {
 		known := e.proc
 		e.mu.Unlock()
 		if pid == 0 || known != nil && known.pid == pid {
-			return known, nil // one that was just started may not listen yet
+			return known, nil // a process that just started may not be listening yet
 		}
 		p, err := openProcess(pid, nil)
 		if errors.Is(err, syscall.ESRCH) || errors.Is(err, fs.ErrNotExist) {
-			continue // it ended in between
+			continue // it exited in the meantime
 		}
 		if err != nil {
 			return nil, fmt.Errorf("adopt demodb %d: %w", pid, err)
 		}
-		// The number may have gone to another process since; if it still listens, it is the one.
+		// The PID may have been reused, so check that it still owns the socket.
 		if listener(e.socket()) == pid {
 			return e.register(p)
 		}
@@ -193,7 +193,7 @@ func (e *Engine) watch(p *process) {
 		}
 	}
 	if !p.asked {
-		e.log.Warn("demodb ended", "pid", p.pid, "reason", reason, "last_output", e.lastOutput())
+		e.log.Warn("demodb exited", "pid", p.pid, "reason", reason, "last_output", e.lastOutput())
 		select {
 		case e.exits <- engine.Exit{Run: p.run, Reason: reason}:
 		default:
@@ -206,14 +206,14 @@ func (e *Engine) watch(p *process) {
 	_ = p.release()
 }
 
-// lastOutput is the last line that demodb wrote, for people.
+// lastOutput returns the last line of demodb's output, for messages.
 func (e *Engine) lastOutput() string {
 	text, _ := os.ReadFile(filepath.Join(e.cfg.DataDir, kv.OutputFile))
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return lines[len(lines)-1]
 }
 
-// start runs demodb detached and returns when it answers. It comes up as a mirror.
+// start runs demodb detached, as a mirror, and waits until it responds.
 func (e *Engine) start(ctx context.Context) (*process, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -228,8 +228,7 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 	defer out.Close()
 	cmd := exec.Command(e.program, "--dir", e.cfg.DataDir, "--listen", e.cfg.Listen)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, "/"
-	// Not the agent's environment: what systemd put there for the agent (NOTIFY_SOCKET, WATCHDOG_USEC) is none of
-	// demodb's.
+	// demodb must not inherit systemd's variables for the agent (NOTIFY_SOCKET, WATCHDOG_USEC).
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TZ=" + os.Getenv("TZ")}
 	detach(cmd)
 	if err := cmd.Start(); err != nil {
@@ -249,7 +248,7 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 	}
 	st, err := e.status(ctx, p)
 	if errors.Is(err, errGone) {
-		return nil, fmt.Errorf("start demodb: it ended at once: %s", e.lastOutput())
+		return nil, fmt.Errorf("start demodb: it exited immediately: %s", e.lastOutput())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start demodb: %w", err)
@@ -258,10 +257,10 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 	return p, nil
 }
 
-// errGone says that the process ended while it was asked something.
-var errGone = errors.New("demodb ended")
+// errGone means that the process exited during a request.
+var errGone = errors.New("demodb exited")
 
-// status asks a process that may just be starting, until it answers, ends, or ctx does.
+// queryStatus polls a process, which may still be starting, until it responds or exits or ctx is done.
 func (e *Engine) status(ctx context.Context, p *process) (kv.Status, error) {
 	for {
 		st, err := kv.Tell(ctx, e.socket(), kv.Order{})
@@ -272,13 +271,13 @@ func (e *Engine) status(ctx context.Context, p *process) (kv.Status, error) {
 		case <-p.gone:
 			return st, errGone
 		case <-ctx.Done():
-			return st, fmt.Errorf("demodb %d does not answer: %w", p.pid, errors.Join(context.Cause(ctx), err))
+			return st, fmt.Errorf("demodb %d is not responding: %w", p.pid, errors.Join(context.Cause(ctx), err))
 		case <-time.After(pollPause):
 		}
 	}
 }
 
-// pollPause is the wait between two looks at a demodb that is doing something: short beside what people notice.
+// pollInterval is the time between two status requests, short enough that users do not notice it.
 const pollPause = 5 * time.Millisecond
 
 // expectEnd marks the end of a process as the agent's wish.

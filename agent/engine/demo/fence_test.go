@@ -69,7 +69,7 @@ func waitFor(t *testing.T, ok func() bool) {
 	}
 }
 
-// A frozen process answers nobody: Observe says so in time, and Fence ends it all the same.
+// For a frozen process, Observe fails in time and Fence still kills it.
 func TestFrozenProcess(t *testing.T) {
 	h := newPrimary(t)
 	standstill.Stop(t, h.pid())
@@ -81,7 +81,7 @@ func TestFrozenProcess(t *testing.T) {
 	h.quiet()
 }
 
-// Fence finds also a process that nobody has looked at since a person started it.
+// Fence also finds a process that was started manually since the last health check.
 func TestFenceFindsWhatAPersonStarted(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.Stop(h.ctx()))
@@ -94,7 +94,7 @@ func TestFenceFindsWhatAPersonStarted(t *testing.T) {
 	h.quiet()
 }
 
-// Fence cuts short the call that runs.
+// Fence cancels the running call.
 func TestFenceCutsCalls(t *testing.T) {
 	a, b := newPair(t)
 	a.must(a.Stop(a.ctx()))

@@ -21,8 +21,8 @@ func shorter(ctx context.Context, t *testing.T, d time.Duration) context.Context
 	return ctx
 }
 
-// A pair lives through a crash of its primary: noticed at once, mirror promoted, nothing acknowledged is lost, and the
-// old primary comes back as a mirror without what nobody had confirmed.
+// A pair survives a primary crash: it is detected immediately, the mirror is promoted without losing acknowledged
+// commits, and the old primary rejoins without its unacknowledged ones.
 func TestFailover(t *testing.T) {
 	a, b := newPair(t)
 	c := dial(t, a)
@@ -68,7 +68,7 @@ func TestFailover(t *testing.T) {
 	b.quiet()
 }
 
-// Every commit acknowledged before a kill -9 is there after a restart, and leave to commit alone is not.
+// Acknowledged commits survive kill -9; permission to commit without the mirror does not.
 func TestKillKeepsAcknowledgedCommits(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.ReleaseCommits(h.ctx()))
@@ -93,7 +93,7 @@ func TestKillKeepsAcknowledgedCommits(t *testing.T) {
 	h.quiet()
 }
 
-// A planned switch ends with a mirror that has said itself that it has everything.
+// A switchover ends with the mirror's confirmation that it has every commit.
 func TestHandOver(t *testing.T) {
 	a, b := newPair(t)
 	a.must(dial(t, a).set("a"))
@@ -128,7 +128,7 @@ func TestHandOver(t *testing.T) {
 	b.quiet()
 }
 
-// The next agent finds the process that this one started, and hears of its end.
+// The next agent adopts the process and detects its exit.
 func TestAdoption(t *testing.T) {
 	h := newPrimary(t)
 	before := h.state()

@@ -183,7 +183,7 @@ func (h *host) exit() engine.Exit {
 	}
 }
 
-// quiet checks that no end was told.
+// expectNoExit checks that no exit was reported.
 func (h *host) quiet() {
 	h.t.Helper()
 	select {

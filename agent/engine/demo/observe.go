@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
 )
 
-// Observe looks at demodb, or at its data if it does not run.
+// Observe returns the state of demodb, or of its data directory if it is stopped.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience/4)
 	defer cancel()
@@ -32,13 +32,13 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return stateOf(p, st), nil
 }
 
-// stateOf says in the agent's words what demodb, or its data, said. Without a process nothing runs.
+// stateOf converts demodb's status. p is nil if demodb is stopped.
 func stateOf(p *process, st kv.Status) engine.State {
 	s := engine.State{Data: dataOf(st.Data), SystemID: st.System, Position: positionOf(st)}
 	if st.Data == kv.DataPresent {
 		s.Promotable = true
 	} else {
-		s.NotPromotable = "there is no data yet, or a copy that is not whole: let it follow a primary"
+		s.NotPromotable = "the data is missing or incomplete: replicate it from a primary first"
 	}
 	if p == nil {
 		return s
@@ -46,7 +46,7 @@ func stateOf(p *process, st kv.Status) engine.State {
 	s.Running, s.Run = true, p.run
 	if !st.Primary {
 		s.Role, s.Following = engine.RoleMirror, st.Upstream.Follows
-		s.Replayed = s.Position // a copy applies what it has put on disk before it does anything else
+		s.Replayed = s.Position // a mirror applies changes as soon as it has flushed them
 		if st.Upstream.Address != "" && !s.Following {
 			s.Step = stepOf(st)
 		}

@@ -25,8 +25,7 @@ type process struct {
 	asked bool        // its end is the agent's wish
 }
 
-// listener is the number of the process that listens on a socket, by the kernel's word, so that one which hangs has it
-// too; 0: none does.
+// listenerPID returns the PID that listens on a socket, or 0. The kernel supplies it, so the process may be hung.
 func listener(socket string) int {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {

@@ -11,33 +11,35 @@ import (
 )
 
 const (
-	// ChangeTries is how often a statement is sent whose failure may pass.
+	// ChangeTries is the number of attempts for a statement that fails with transient errors.
 	ChangeTries = 3
-	// changePause is between two tries.
+	// changeRetryDelay is the wait between two attempts.
 	changePause = 200 * time.Millisecond
 )
 
-// Change is a statement, and the state S that it is for.
+// Change is a statement and its target state, of type S.
 type Change[S any] struct {
 	Statement Statement
 	// Statements replaces Statement for a change of several objects. It returns one for each object that still needs it.
 	Statements func(S) []Statement
 	Look       func(context.Context) (S, error)
 	Reached    func(S) bool
-	// Underway says that the change goes on: it is waited for as long as a failover may take. nil: it takes no time.
+	// Underway reports that the change is in progress, which extends the wait to target.recovery. It is nil for an
+	// immediate change.
 	Underway func(S) bool
-	// MayPass says of an error that the same statement may succeed in a moment, or has done so unseen.
+	// MayPass reports whether an error is transient: the statement may succeed on a retry, or may already have
+	// succeeded.
 	MayPass func(error) bool
-	// Patience bounds one statement; 0: as the client does.
+	// Patience is the timeout of one statement; 0 selects the client's default.
 	Patience time.Duration
-	// Unanswered is how long it is looked for the effect of a statement that failed or had no answer.
+	// Unanswered is how long to poll for the effect of a statement that failed or got no response.
 	Unanswered time.Duration
-	// Shown says that something is still in a state.
+	// Shown describes a state that is not the target, for errors.
 	Shown func(S) string
 }
 
-// Achieve sends a statement until its state is read back. What was done already, by a former start of the agent or by a
-// person, is not done again.
+// Achieve sends a statement until the target state is read back. It sends nothing if an earlier agent or an
+// operator has already made the change.
 func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S]) (S, error) {
 	var s S
 	var last error
@@ -81,8 +83,8 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 	return s, fmt.Errorf("%w (tried %d times)", last, ChangeTries)
 }
 
-// send sends the statements that state s needs, without waiting for their effects, and stops at an error that will not
-// pass. It returns the last statement that was sent.
+// sendStatements sends the statements that state s needs, without waiting for their effects, and stops at a
+// permanent error. It returns the last statement sent.
 func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statement, failure error) {
 	statements := []Statement{c.Statement}
 	if c.Statements != nil {
@@ -98,7 +100,7 @@ func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statemen
 	return last, failure
 }
 
-// settled waits until a change is seen, or is not to be expected any more.
+// awaitEffect polls until the change is visible or has timed out.
 func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
 	begun, still := now(), now()
 	var s S

@@ -13,20 +13,19 @@ import (
 )
 
 const (
-	// attentionTimeout is how long a server that is told to stop a statement may take to say that it has. The driver
-	// would wait for five seconds, twice.
+	// attentionTimeout is how long the server may take to acknowledge a cancellation. The driver would wait five
+	// seconds, twice.
 	attentionTimeout = 50 * time.Millisecond
-	// lookTimeout and commandTimeout bound calls whose caller gave no deadline.
+	// queryTimeout and commandTimeout bound calls without a deadline.
 	lookTimeout    = 5 * time.Second
 	commandTimeout = 60 * time.Second
-	// idleFor is after how long a connection that nobody uses is closed.
+	// idleTimeout is when an unused connection is closed.
 	idleFor = time.Minute
 )
 
-// Client sends the statements of this package to one instance. It keeps a few connections: two for looks, one for
-// commands, so that a command that takes long does not hold up a look, and two for what may hang for its own reasons
-// (diagnostics, probes). Every call ends at its context's deadline, whatever the server does. It is safe for several
-// goroutines.
+// Client sends this package's statements to one instance. It keeps separate connections, so that a slow statement
+// cannot block a health check: two for queries, one for commands, and two for diagnostics and probes, which may
+// hang. Every call returns by its context's deadline. A Client is safe for concurrent use.
 type Client struct {
 	address  string
 	looks    *sql.DB
@@ -73,13 +72,13 @@ func (c *Client) Close() error {
 	return errors.Join(c.looks.Close(), c.commands.Close(), c.slow.Close(), c.admin.Close())
 }
 
-// Exec sends a command and waits for the answer. SQL Server may say yes and fail later: whoever needs the outcome
-// looks again.
+// Exec sends a command and waits for the response. SQL Server may accept a command and fail later, so callers
+// must read the result back.
 func (c *Client) Exec(ctx context.Context, s Statement) error {
 	return c.exec(ctx, c.commands, commandTimeout, s)
 }
 
-// Bounded is Exec that waits no longer than that.
+// Bounded is Exec with a timeout.
 func (c *Client) Bounded(ctx context.Context, s Statement, timeout time.Duration) error {
 	return c.exec(ctx, c.commands, timeout, s)
 }
@@ -93,7 +92,7 @@ func (c *Client) exec(ctx context.Context, db *sql.DB, timeout time.Duration, s 
 	return c.send(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}})
 }
 
-// query runs a look and hands every row to read.
+// query runs a query and passes every row to read.
 func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error) error {
 	return c.queryOn(ctx, c.looks, lookTimeout, s, read)
 }
@@ -150,8 +149,8 @@ func (c *Client) send(ctx context.Context, db *sql.DB, timeout time.Duration, r 
 	return newError(ctx, short(r.String()), err)
 }
 
-// withConnection runs do on one connection and cuts that connection when ctx ends: the driver's own way to stop a
-// statement waits for the server's consent.
+// withConnection runs do on one connection and aborts the connection when ctx is done, because the driver's own
+// cancellation waits for the server.
 func withConnection(ctx context.Context, db *sql.DB, do func(*sql.Conn) error) error {
 	one, err := db.Conn(ctx)
 	if err != nil {

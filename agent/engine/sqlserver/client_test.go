@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// mute is a server that takes connections and says nothing, as one that hangs does.
+// hungServer accepts connections and never responds.
 func mute(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -5,13 +5,10 @@ import (
 	"time"
 )
 
-// The clock of this package bounds waits and measures rates between two looks. What may be done until when is
-// decided by the agent, whose clock counts suspend.
-
 // now is the time by which looks are told apart.
 func now() time.Time { return time.Now() }
 
-// Remaining is the time until the deadline of ctx, at most the standard.
+// Remaining returns the time until the deadline of ctx, capped at standard.
 func Remaining(ctx context.Context, standard time.Duration) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -20,8 +17,8 @@ func Remaining(ctx context.Context, standard time.Duration) time.Duration {
 	return min(time.Until(deadline), standard)
 }
 
-// past is a deadline that has gone by: what waits on a connection ends at once.
+// expiredDeadline returns a deadline that immediately aborts I/O on a connection.
 func past() time.Time { return time.Unix(1, 0) }
 
-// soon is a deadline a moment from now.
+// deadlineAfter returns the time d from now.
 func soon(d time.Duration) time.Time { return time.Now().Add(d) }

@@ -53,10 +53,10 @@ type Config struct {
 	// the partner's agent reports.
 	Partner RemoteConfig `yaml:"partner"`
 
-	// Databases are the ones that move together, in the order in which they move; empty is all mirrored databases of
-	// the instance, by name. Not for sqlserver-ag: there it is the group's.
+	// Databases lists the databases that fail over together, in order. Empty means all mirrored databases of the
+	// instance, sorted by name. sqlserver-ag uses the group's databases instead.
 	Databases []string `yaml:"databases"`
-	// Sets are names for some of the databases, for people: User: [rtcab, rtcxds, rtcshared].
+	// Sets labels groups of databases for display, such as User: [rtcab, rtcxds, rtcshared].
 	Sets map[string][]string `yaml:"sets"`
 	// Exclude are databases that are left out.
 	Exclude []string `yaml:"exclude"`
@@ -64,10 +64,9 @@ type Config struct {
 	// deploy/sqlserver/create-login.sql makes the table; empty probes nothing.
 	Probe []string `yaml:"probe"`
 
-	// HealthLevel is the failure-condition level, as of availability groups, from which on the instance's own judgement
-	// (sp_server_diagnostics) counts as a failure: 1 only its end, 2 no answer as well, 3 also component system in
-	// error, 4 also resource, 5 also query_processing. It counts only while the mirror has everything, and only when
-	// it lasts for several leases.
+	// HealthLevel is the failure-condition level for sp_server_diagnostics, as in availability groups: 1 process
+	// exit, 2 also no response, 3 also errors of the component system, 4 also resource, 5 also query_processing. A
+	// condition counts only while the mirror is synchronized, and only if it lasts for several leases.
 	HealthLevel int `yaml:"health_level"`
 
 	// Group is the availability group's name (sqlserver-ag).
@@ -82,16 +81,15 @@ type Config struct {
 	// WriteLease is the write lease that the group was created with (sqlserver-ag, SQL Server 2019 and later); 0 is
 	// none.
 	WriteLease time.Duration `yaml:"write_lease"`
-	// Policy is bounded or strict (sqlserver-mirroring). Bounded promotes the mirror of a primary that is gone
-	// without proof that nothing was lost, and says for how many seconds at most commits may be missing; strict
-	// waits for a person.
+	// Policy is bounded or strict (sqlserver-mirroring). When the primary is lost, bounded promotes the mirror
+	// without proof of zero data loss and reports the maximum loss in seconds; strict waits for an operator.
 	Policy string `yaml:"policy"`
 
 	Service service.Config `yaml:"service"`
 	Rescue  RescueConfig   `yaml:"rescue"`
 	Target  TargetConfig   `yaml:"target"`
 
-	// StateFile is what the engine must not forget. The agent sets it.
+	// StateFile is the path of the engine's persistent state. The agent sets it.
 	StateFile string `yaml:"-"`
 	// Recorder, if set, gets every statement of every client made from this configuration.
 	Recorder *transcript.Recorder `yaml:"-"`
@@ -99,24 +97,24 @@ type Config struct {
 	relay *certificateRelay // set by NewInstance, and shared by the clients made from Instance.Config
 }
 
-// RescueConfig is how SQL Server's own witness is looked after (sqlserver-rescue).
+// RescueConfig controls the replacement of SQL Server's own witness (sqlserver-rescue).
 type RescueConfig struct {
-	// Witness is the witness that the sessions have in good times, TCP://host:port; "" is the one that they had when
-	// the agent first looked.
+	// Witness is the preferred witness, TCP://host:port; "" is the one that the sessions had at the agent's first
+	// poll.
 	Witness string `yaml:"witness"`
 	// Spares are witnesses that may take its place, in the order in which they are tried. Each is a SQL Server
 	// instance with a mirroring endpoint for the role WITNESS that lets both partners connect.
 	Spares []string `yaml:"spares"`
-	// Patience is for how long the witness must be gone before it is taken out.
+	// Patience is how long the witness must be disconnected before it is removed.
 	Patience time.Duration `yaml:"patience"`
-	// ReturnAfter is for how long the first witness must have answered before it gets its place back.
+	// ReturnAfter is how long the preferred witness must be reachable before it is restored.
 	ReturnAfter time.Duration `yaml:"return_after"`
 }
 
-// TargetConfig is what a failover may take and lose before a warning says so.
+// TargetConfig holds the RTO and RPO above which the engine warns.
 type TargetConfig struct {
 	Recovery time.Duration `yaml:"recovery"` // until the mirror would serve (RTO)
-	Point    time.Duration `yaml:"point"`    // worth of log that the mirror lacks (RPO)
+	Point    time.Duration `yaml:"point"`    // age of the unsent transaction log (RPO)
 }
 
 // The policies of sqlserver-mirroring.
@@ -125,7 +123,7 @@ const (
 	PolicyStrict  = "strict"
 )
 
-// The ways to encrypt.
+// The values of Config.Encrypt.
 const (
 	encryptStrict  = "strict"
 	encryptTrue    = "true"
@@ -133,7 +131,7 @@ const (
 	encryptDisable = "disable"
 )
 
-// Default is what a configuration that says nothing means.
+// Default returns the default configuration.
 func Default() Config {
 	return Config{
 		Encrypt: encryptTrue,
@@ -143,7 +141,7 @@ func Default() Config {
 	}
 }
 
-// TakeWords puts the words of fixed sets into the form that the package compares, however they were typed.
+// TakeWords normalizes the spelling of enumerated values.
 func (c *Config) TakeWords() {
 	c.Encrypt = textfile.Word(c.Encrypt, encryptStrict, encryptTrue, encryptFalse, encryptDisable)
 	c.Policy = textfile.Word(c.Policy, PolicyBounded, PolicyStrict)
@@ -177,7 +175,7 @@ func (c Config) GroupNames() []string {
 	return slices.Clone(c.Groups)
 }
 
-// InUnit says whether a database belongs to those that move together.
+// InUnit reports whether a database is in the failover unit: the databases that fail over together.
 func (c Config) InUnit(database string) bool {
 	if slices.ContainsFunc(c.Exclude, sameName(database)) {
 		return false
@@ -197,7 +195,7 @@ func (c Config) SetsOf(database string) []string {
 	return sets
 }
 
-// Validate says in sentences what is wrong with a configuration for a mode.
+// Validate returns all errors in the configuration for a mode.
 func (c Config) Validate(mode Mode) error {
 	var wrong []error
 	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
@@ -247,7 +245,7 @@ func (c Config) validateAddresses() (wrong []error) {
 		say("advertise (%q) must name a host: the partner's agent connects to it", c.Advertise)
 	}
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
-		say("listen (%q) takes every address, so advertise must say by which one others come", c.Listen)
+		say("listen (%q) is a wildcard address, so advertise must be set to the address that other hosts use", c.Listen)
 	}
 	return wrong
 }
@@ -340,8 +338,8 @@ func (r RescueConfig) validate() (wrong []error) {
 		say("rescue.patience (%v) must be at least 1s: a witness that only restarts should keep its place", r.Patience)
 	}
 	if r.ReturnAfter < r.Patience {
-		say("rescue.return_after (%v) must not be less than rescue.patience (%v), or a witness that comes and goes "+
-			"would be taken out and put back again and again", r.ReturnAfter, r.Patience)
+		say("rescue.return_after (%v) must not be less than rescue.patience (%v), or a flapping witness would be "+
+			"removed and restored repeatedly", r.ReturnAfter, r.Patience)
 	}
 	return wrong
 }

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// RemoteConfig says how an instance on another host proves who it is. The fields mean what those of [Config] mean,
-// except that an empty Certificate is Config.Certificate.
+// RemoteConfig controls how an instance on another host is authenticated. The fields are those of [Config],
+// except that Certificate defaults to Config.Certificate.
 type RemoteConfig struct {
 	Certificate            string   `yaml:"certificate"`
 	ServerName             string   `yaml:"server_name"`
@@ -18,7 +18,7 @@ type RemoteConfig struct {
 	ServerSPN              string   `yaml:"server_spn"`
 }
 
-// serverIdentity is how one instance, the agent's own or another, proves who it is.
+// serverIdentity controls how a local or remote instance is authenticated.
 type serverIdentity RemoteConfig
 
 func (c Config) localIdentity() serverIdentity {
@@ -28,12 +28,12 @@ func (c Config) localIdentity() serverIdentity {
 	}
 }
 
-// explicit reports whether the configuration says which certificate to expect.
+// isExplicit reports whether the expected certificate is configured.
 func (s serverIdentity) explicit() bool {
 	return s.Certificate != "" || s.ServerName != "" || len(s.Fingerprints) > 0
 }
 
-// validate checks the keys; prefix is what stands before their names.
+// validate checks the keys, and puts prefix before their names in errors.
 func (s serverIdentity) validate(prefix string) (wrong []error) {
 	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(prefix+format, args...)) }
 	if s.Certificate != "" && !filepath.IsAbs(s.Certificate) {

@@ -29,8 +29,8 @@ const (
 	appName = "witness-agent"
 )
 
-// connector makes connections. The driver keeps to a context while it dials, but not while it logs in, and a server
-// that hangs takes connections without answering; so the connection below is cut at the deadline.
+// connector opens connections. The driver honors a context while dialing but not during login, and a hung server
+// accepts connections without responding, so connector aborts the socket at the deadline.
 type connector struct {
 	cfg     Config
 	address string
@@ -51,7 +51,7 @@ func newConnector(cfg Config, address string) connector {
 
 var _ driver.Connector = connector{}
 
-// Driver is asked for by database/sql; nothing uses it.
+// Driver implements driver.Connector and is otherwise unused.
 func (c connector) Driver() driver.Driver { return &mssql.Driver{} }
 
 // Connect makes a connection that is logged in. It dials before it involves the driver, because how the login is
@@ -121,8 +121,8 @@ func (c connector) login(ctx context.Context, socket net.Conn) (*mssql.Conn, err
 	if verifier.rejected != nil {
 		return nil, &refusedError{verifier.rejected, policy.advice()}
 	}
-	// The certificate counts even if the password was refused. The partner takes this agent's word for it, so one that
-	// came over the network unverified is not passed on.
+	// The certificate counts even if the password was refused. The partner trusts this agent's report, so an
+	// unverified certificate from the network is not relayed.
 	if c.target == targetOwn && (err == nil || verifier.seen != "") && (route != routeRemote || !policy.acceptAny) {
 		c.cfg.relay.noteLogin(verifier.seen)
 	}
@@ -131,12 +131,12 @@ func (c connector) login(ctx context.Context, socket net.Conn) (*mssql.Conn, err
 	}
 	session, ok := got.(*mssql.Conn)
 	if !ok {
-		return nil, fmt.Errorf("the driver made a %T", got)
+		return nil, fmt.Errorf("the driver returned an unexpected %T", got)
 	}
 	return session, nil
 }
 
-// params reads the password anew: it is replaced while the agent runs.
+// driverConfig rereads the password, which may be rotated while the agent runs.
 func (c connector) params(policy tlsPolicy, r route) (msdsn.Config, error) {
 	host, portText, err := net.SplitHostPort(c.address)
 	if err != nil {
@@ -159,7 +159,7 @@ func (c connector) params(policy tlsPolicy, r route) (msdsn.Config, error) {
 		Host: host, Port: port, User: c.cfg.User, Password: password, Database: "master", AppName: appName,
 		Encryption: policy.encryption, Protocols: []string{"tcp"}, Encoding: msdsn.EncodeParameters{GuidConversion: false},
 		ServerSPN: cmp.Or(policy.ServerSPN, fmt.Sprintf("MSSQLSvc/%s:%d", cmp.Or(policy.ServerName, spnHost), port)),
-		// An attempt is repeated by whoever asked, who has read the state anew by then.
+		// The caller retries, after reading the state again.
 		DisableRetry: true,
 	}, nil
 }
@@ -225,7 +225,7 @@ func (c Config) password() (string, error) {
 	}
 }
 
-// conn is the driver's connection, with what lies below it.
+// conn is the driver's connection and its socket.
 type conn struct {
 	*mssql.Conn
 	raw net.Conn

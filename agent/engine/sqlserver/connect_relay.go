@@ -29,7 +29,7 @@ var (
 	ErrNotReported = errors.New("the partner's agent has not reported a certificate")
 )
 
-// explain adds to the verdict on a certificate at the partner's address what only the relay knows.
+// annotateError adds the relay's information to the result of verifying the partner's certificate.
 func (r *certificateRelay) explain(got fingerprint, explicit bool, verdict error) error {
 	if r == nil {
 		return verdict

@@ -101,7 +101,7 @@ type verifier struct {
 	rejected error
 }
 
-// newVerifier reads the CA file anew: it is replaced while the agent runs.
+// newVerifier rereads the CA file, which may be replaced while the agent runs.
 func newVerifier(p tlsPolicy, host string) (*verifier, error) {
 	v := &verifier{policy: p, host: host}
 	if p.Certificate == "" || p.acceptAny || len(p.Fingerprints) > 0 || p.encryption == msdsn.EncryptionDisabled {
@@ -156,13 +156,13 @@ func (v *verifier) verify(chain []*x509.Certificate) error {
 			return nil
 		}
 		if chain[0].Subject.CommonName == "SSL_Self_Signed_Fallback" {
-			why = errors.New("SQL Server makes it anew at every start") // The error of x509 would be about its names.
+			why = errors.New("SQL Server regenerates it at every start") // The error of x509 would be about its names.
 		}
 	}
 	return fmt.Errorf("the server's certificate (%s, SHA-256 %s) is not trusted: %w", chain[0].Subject, got, why)
 }
 
-// advice says what to do about a rejected certificate.
+// certificateAdvice returns the remedy for a rejected certificate.
 func (p tlsPolicy) advice() string {
 	switch {
 	case len(p.Fingerprints) > 0:

@@ -10,21 +10,21 @@ import (
 	mssql "github.com/microsoft/go-mssqldb"
 )
 
-// Class says what an error asks for.
+// Class groups errors by how to handle them.
 type Class int
 
 // The classes of errors.
 const (
 	ClassOther        Class = iota // not in the table
 	ClassRetry                     // the same statement may succeed in a moment
-	ClassWrongHost                 // ask the partner
-	ClassPrecondition              // something has to become true first, which may happen by itself
-	ClassHuman                     // only a person can mend it
+	ClassWrongHost                 // send the statement to the partner
+	ClassPrecondition              // a precondition is not met yet
+	ClassHuman                     // needs an operator
 	ClassNotMirrored               // there is no session, or no group
 	ClassUnavailable               // the database cannot be opened here
-	ClassDisk                      // the disk does not take or give what it should
+	ClassDisk                      // I/O error or full disk
 	ClassLogin                     // the login was refused
-	ClassDone                      // it was so already
+	ClassDone                      // already in the requested state
 	ClassUnreachable               // no connection, or no answer
 )
 
@@ -56,28 +56,28 @@ func (c Class) String() string {
 	}
 }
 
-// Error is what SQL Server, or the way to it, answered to a statement.
+// Error is a server or connection error for a statement.
 type Error struct {
 	What   string // the statement, shortened
 	Number int32  // SQL Server's; 0 if it did not answer
 	Class  Class
-	Advice string // what to do; "" when the table has nothing to say
+	Advice string // the remedy; "" if the table has none
 	cause  error
 	// refused is set if a living server did not let the agent log in.
 	refused bool
 }
 
-// Error names the statement, what came back and what to do.
+// Error returns the statement, the cause and the remedy.
 func (e *Error) Error() string { return e.What + ": " + e.reason() }
 
-// reason is what came back and what to do.
+// describeCause returns the cause and the remedy.
 func (e *Error) reason() string {
 	var text string
 	var server mssql.Error
 	switch {
 	case errors.As(e.cause, &server):
 		parts := []string{fmt.Sprintf("SQL Server error %d: %s", server.Number, strings.TrimSpace(server.Message))}
-		// The last error often only says that the statement failed, and an earlier one says why.
+		// The last error is often generic, and an earlier one has the cause.
 		for _, one := range server.All {
 			if one.Number != server.Number {
 				parts = append(parts, fmt.Sprintf("error %d: %s", one.Number, strings.TrimSpace(one.Message)))
@@ -114,9 +114,9 @@ func NumberOf(err error) int32 {
 	return 0
 }
 
-// Refusal is the cause and the remedy if an error comes from a living server that does not let the agent in: it has
-// refused the login or a right, or it answers while TLS or the agent's own files prevent a login. It is "" otherwise.
-// A refusal is no sign of a hang, and a restart or a failover does not cure it.
+// Refusal returns the cause and remedy if a running server is inaccessible to the agent: it denied the login or a
+// permission, or it responds but TLS or the agent's own files prevent a login. Otherwise it returns "". A refusal
+// is not a hang, and neither a restart nor a failover fixes it.
 func Refusal(err error) string {
 	if e, ok := errors.AsType[*Error](err); ok && (e.refused || e.Class == ClassLogin) {
 		return "SQL Server is running, but the agent cannot use it: " + e.reason()
@@ -137,8 +137,8 @@ type fileError struct{ error }
 
 func (e fileError) Unwrap() error { return e.error }
 
-// newError puts what came back into the table's words. ctx is the call's: a driver's error that is only the noise of
-// a connection cut at the deadline becomes that deadline.
+// newError classifies a driver error. If ctx is done, a connection error also wraps the context's error, which is
+// the real cause.
 func newError(ctx context.Context, what string, err error) error {
 	if err == nil {
 		return nil
@@ -174,7 +174,7 @@ func newError(ctx context.Context, what string, err error) error {
 	return e
 }
 
-// short is a statement's text as an error shows it.
+// abbreviateStatement shortens a statement for an error message.
 func short(text string) string {
 	text = strings.Join(strings.Fields(strings.TrimPrefix(text, asClusterManager)), " ")
 	if strings.HasPrefix(text, "SELECT ") {
@@ -191,18 +191,18 @@ func short(text string) string {
 	return text
 }
 
-// Words on what to do that several errors share.
+// Remedies shared by several errors.
 const (
-	adviceAgain     = "it is tried again"
-	adviceOther     = "the partner has the other role; look at both sides with witnessctl pair show"
-	adviceConnect   = "see that both mirroring endpoints are started and reach each other"
-	adviceRebuild   = "take mirroring off and set it up again from a new backup"
+	adviceAgain     = "the agent retries"
+	adviceOther     = "the partner has the other role; check both hosts with witnessctl pair show"
+	adviceConnect   = "check that both mirroring endpoints are started and reach each other"
+	adviceRebuild   = "remove mirroring and set it up again from a new backup"
 	adviceErrorLog  = "read SQL Server's error log on both hosts"
-	adviceLogBackup = "back the log up, or give it room; while mirroring is suspended it cannot be reused"
-	adviceDisk      = "look at the disk and at SQL Server's error log; run DBCC CHECKDB"
+	adviceLogBackup = "back up the transaction log or add space; it cannot be truncated while mirroring is suspended"
+	adviceDisk      = "check the disk and SQL Server's error log; run DBCC CHECKDB"
 	adviceRole      = "wait until this host has the role, or connect to the other one"
 	adviceResources = "the instance is short of memory or of threads"
-	adviceFiles     = "see that the agent's account can read the password and the certificate that its configuration names"
+	adviceFiles     = "check that the agent's account can read the configured password and certificate files"
 	adviceHandshake = "the server answers, so check its error log, its limit on connections and its TLS settings: it " +
 		"must offer TLS 1.2, and encrypt: strict needs SQL Server 2022 with an installed certificate"
 	adviceLogin = "check the name and password; witness-agent setup --login-only creates the agent's login"

@@ -1,14 +1,13 @@
 package sqlserver
 
-// meaning is one row of the table.
+// errorInfo is one row of the error table.
 type meaning struct {
 	class  Class
 	advice string
 }
 
-// lookUp is the one table of SQL Server's errors: by mirroring, by availability groups, by both, by everything else.
-// The numbers were read from the documentation of the messages; which of them a situation returns has to be
-// validated on a real server.
+// lookUpError classifies a SQL Server error number. The numbers come from the message documentation; which number
+// a given situation produces must be validated on a real server.
 func lookUp(number int32) meaning {
 	tables := []func(int32) meaning{mirroringErrors, witnessErrors, groupErrors, databaseErrors, loginErrors}
 	for _, table := range tables {
@@ -65,7 +64,7 @@ func mirroringErrors(number int32) meaning {
 	case 1463: // Not available in this edition.
 		return meaning{ClassHuman, "use Standard, Enterprise or Developer edition for the partners"}
 	case 1406: // Unable to force service safely.
-		return meaning{ClassHuman, "take mirroring off and recover the database, if its last state is good enough"}
+		return meaning{ClassHuman, "remove mirroring and recover the database, if its last state is acceptable"}
 	case 1430: // The session is unstable.
 		return meaning{ClassHuman, adviceErrorLog}
 	case 1457: // Synchronization was interrupted: the database is inconsistent.
@@ -75,7 +74,7 @@ func mirroringErrors(number int32) meaning {
 	case 1462: // Redo failed for good; cannot be resumed.
 		return meaning{ClassHuman, adviceRebuild}
 	case 1453, 1454, 1458: // Suspended by an error, here or there.
-		return meaning{ClassHuman, "fix what the error log says (a full disk, a damaged page), then resume"}
+		return meaning{ClassHuman, "fix the cause in the error log (a full disk, a damaged page), then resume"}
 	case 1408, 1409, 1411, 1412, 1475, 1478: // The mirror's copy lacks log.
 		return meaning{ClassHuman, "restore the missing log backups on the mirror WITH NORECOVERY"}
 	case 1405, 1407, 1410, 1419, 1448, 1460, 1464, 1465, 1466, 1467, 1469: // A copy is missing, or unfit for mirroring.
@@ -97,7 +96,8 @@ func witnessErrors(number int32) meaning {
 	case 1431: // Neither the partner nor the witness is available.
 		return meaning{ClassPrecondition, "bring the partner or the witness back"}
 	case 1456: // The command could not be sent to the remote instance.
-		return meaning{ClassPrecondition, "see that partner and witness run and that their endpoints reach each other"}
+		return meaning{ClassPrecondition, "check that the partner and the witness are running and that their endpoints " +
+			"reach each other"}
 	case 1445: // Bypassing recovery: no quorum or no link.
 		return meaning{ClassPrecondition, "bring the partner or the witness back"}
 	case 1433: // The three did not stay connected during the command; there may be no witness now.
@@ -157,7 +157,7 @@ func groupErrors(number int32) meaning {
 	case 47116: // Lease updates are not enabled for this group.
 		return meaning{
 			ClassHuman,
-			"the group was created without WRITE_LEASE_VALIDITY: set write_lease to 0, or create the group anew",
+			"the group was created without WRITE_LEASE_VALIDITY: set write_lease to 0, or recreate the group",
 		}
 	case 47119: // The lease is still valid for longer than was asked, and cannot be shortened.
 		return meaning{ClassDone, "an earlier, longer write lease still runs, and fences nothing until it ends"}
@@ -201,7 +201,7 @@ func databaseErrors(number int32) meaning {
 	}
 }
 
-// loginErrors are those of logging in, and of missing rights.
+// loginErrors classifies login and permission errors.
 func loginErrors(number int32) meaning {
 	switch number {
 	case 18456, 18452, 4060, 4064:
@@ -220,8 +220,8 @@ func loginErrors(number int32) meaning {
 		return meaning{ClassLogin, "let the agent's login pass the logon trigger"}
 	case 18401, 18451, 17187: // Script upgrade; only administrators may connect; not ready for connections yet.
 		return meaning{ClassRetry, "the instance has only just started, or is being upgraded"}
-	case 229, 230, 262, 297, 300, 916, 3704, 5011, 15151, 15247: // A right is missing.
-		return meaning{ClassLogin, "run deploy/sqlserver/create-login.sql for this mode: the login lacks a right"}
+	case 229, 230, 262, 297, 300, 916, 3704, 5011, 15151, 15247: // Permission denied.
+		return meaning{ClassLogin, "run deploy/sqlserver/create-login.sql for this mode: the login lacks a permission"}
 	default:
 		return meaning{}
 	}

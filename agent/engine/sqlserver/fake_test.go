@@ -17,8 +17,8 @@ import (
 
 // These tests use Microsoft's driver over real sockets, and a fake of ours in place of SQL Server.
 
-// patient is a PARTNER TIMEOUT of 20 s, as a second is 40 ms: a machine that stands still for a moment must not make
-// partners take each other for lost. One that crashes is noticed at once.
+// longPartnerTimeout is 20 s, as a fake second is 40 ms, so that a briefly paused machine does not disconnect the
+// partners. A crash is detected immediately.
 const patient = 500
 
 func instance(t *testing.T, name string) *sqlservertest.Instance {
@@ -211,7 +211,7 @@ func TestHealthOnTheFake(t *testing.T) {
 		cfg := sqlserver.Default()
 		cfg.Probe = []string{"d"}
 		h := sqlserver.NewHealth(cfg, c)
-		// All that is tried at the first look has ended when the queues are known and a second has passed.
+		// The first round of checks is complete once the queues are known and a second has passed.
 		sqlservertest.Eventually(t, s.what, func() (bool, string) {
 			v := h.Note(t.Context(), sqlserver.Seen{
 				Run: "1", Primary: true, MirrorReady: true, HoldUp: 5 * time.Second,

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// What rows say about an instance's health. Everything here is a pure function; health.go asks and remembers.
+// This file has the pure functions that evaluate health. health.go runs the queries and keeps the state.
 
 // The failure-condition levels of availability groups, by which administrators know them. An instance that meets the
 // condition of a level meets that of every higher one: level 3 is less strict than level 5.
@@ -46,8 +46,8 @@ func Condition(rows []DiagnosticRow) int {
 	return level
 }
 
-// diagnosticWarnings names the components that are not well. io_subsystem counts for no level, as in availability
-// groups: a slow disk is told, and the mirror may lie on the same one.
+// diagnosticWarnings reports unhealthy components. As in availability groups, io_subsystem counts for no level: a
+// slow disk is only reported, because the mirror may share it.
 func diagnosticWarnings(rows []DiagnosticRow) []engine.Warning {
 	var unwell []string
 	for _, r := range rows {
@@ -65,8 +65,7 @@ func diagnosticWarnings(rows []DiagnosticRow) []engine.Warning {
 	}}
 }
 
-// DatabaseFault says why a database cannot serve, or could not if it had to, and "" if nothing is wrong. RESTORING
-// is how a mirror is.
+// DatabaseFault returns why a database in this state is unusable, or "". RESTORING is normal for a mirror.
 func DatabaseFault(state string) string {
 	switch state {
 	case DatabaseSuspect:
@@ -74,15 +73,15 @@ func DatabaseFault(state string) string {
 	case DatabaseRecoveryPending:
 		return "is RECOVERY_PENDING: a file is missing or cannot be read; read SQL Server's error log"
 	case "EMERGENCY":
-		return "is in EMERGENCY, where somebody has put it to repair it"
+		return "is in EMERGENCY mode, set manually for a repair"
 	case "OFFLINE":
-		return "is OFFLINE, where somebody has put it"
+		return "is OFFLINE, set manually"
 	default:
 		return ""
 	}
 }
 
-// broken says that a database lacks something that another host may have.
+// isDamaged reports whether a database has damage that the partner's copy may not have.
 func broken(state string) bool { return state == DatabaseSuspect || state == DatabaseRecoveryPending }
 
 func databaseWarnings(rows []DatabaseRow) []engine.Warning {
@@ -133,11 +132,11 @@ func DurabilityWarnings(rows []DatabaseRow) []engine.Warning {
 	return list
 }
 
-// logFullAt is the part of a log, in percent, from which it is as good as full: a log grows in steps, so the last
-// step may be refused.
+// logFullPercent is the usage at which a transaction log counts as full. It grows in increments, and the last one
+// may fail.
 const logFullAt = 90
 
-// logWarnings names the logs that are nearly full, and why they cannot be reused.
+// logWarnings reports transaction logs that are nearly full, and why they cannot be truncated.
 func logWarnings(used []CounterRow, databases []DatabaseRow) []engine.Warning {
 	var list []engine.Warning
 	for _, u := range used {
@@ -147,23 +146,24 @@ func logWarnings(used []CounterRow, databases []DatabaseRow) []engine.Warning {
 		}
 		list = append(list, engine.Warning{
 			Code: "transaction_log_full", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s: the log is %d %% full", u.Database, u.Value), Remedy: logWait(databases[i].LogWait),
+			Text: fmt.Sprintf("%s: the transaction log is %d %% full",
+				u.Database, u.Value), Remedy: logWait(databases[i].LogWait),
 		})
 	}
 	return list
 }
 
-// logWait is why a log cannot be reused, and what to do.
+// logWaitRemedy explains a log_reuse_wait_desc value.
 func logWait(reason string) string {
 	switch reason {
 	case "DATABASE_MIRRORING":
-		return "it keeps what the mirror lacks; bring the mirror back, or take mirroring off"
+		return "it retains records for the mirror; bring the mirror back, or remove mirroring"
 	case "AVAILABILITY_REPLICA":
-		return "it keeps what a replica lacks; bring that replica back, or remove it"
+		return "it retains records for an availability replica; bring that replica back, or remove it"
 	case "LOG_BACKUP":
 		return "back it up"
 	case "ACTIVE_TRANSACTION":
-		return "a transaction is open for long"
+		return "a long-running transaction is open"
 	case "", "NOTHING":
 		return ""
 	default:

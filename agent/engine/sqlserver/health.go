@@ -12,50 +12,50 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// An answer to a look proves little: it comes from memory, over a connection that was made in better times. So an
-// instance's health is also asked for, and tried, in the background:
+// A successful poll proves little, because it is served from memory over an existing connection. Health therefore
+// runs these checks in the background:
 //
-//   - sp_server_diagnostics, by which SQL Server judges itself for availability groups;
-//   - a write to a table of the agent's, in the databases that the configuration names (probe), on an instance that
-//     serves;
-//   - the counters of queues and logs.
+//   - sp_server_diagnostics, which availability groups also use;
+//   - on a primary, a write to the agent's table in each database listed under probe;
+//   - the queue and transaction log counters.
 //
-// What is tried never holds up a look, and nothing is tried again before the last try has ended. What it comes to is
-// a Verdict: Stalled, on which the agent acts after several leases of it, and Problems, which are only reported.
+// A check never blocks a poll or overlaps its previous attempt. The result is a Verdict. The agent acts on
+// Stalled after several leases; Problems are only reported.
 //
-// Stalled counts only what the partner does better: that the instance as a whole does not answer its own diagnostics,
-// or, while the mirror has everything, that a component is in error, a database is broken, or a disk refuses writes.
-// A full log stalls nothing: the mirror's is as full.
+// Stalled counts only faults that a failover would fix: diagnostics do not respond or, while the mirror is
+// synchronized, a component is in error, a database is damaged, or a disk fails writes. A full transaction log
+// does not count, because the mirror's is equally full.
 
 const (
 	// diagnosticsEvery is the pause between two runs of sp_server_diagnostics, which take up to five seconds each.
 	diagnosticsEvery = 10 * time.Second
-	// diagnosticsUsual is how long a run may take before it counts as silence.
+	// diagnosticsTimeout is how long a run may take before it counts as a stall.
 	diagnosticsUsual = 10 * time.Second
 	// probeEvery is the pause between two writes to one database.
 	probeEvery = 5 * time.Second
-	// countersEvery is the pause between two looks at the counters.
+	// countersInterval is the time between two readings of the counters.
 	countersEvery = time.Second
-	// stallShown is what does not count as a stall: disks have longer pauses every now and then.
+	// minStall is the shortest stall that is reported; healthy disks pause briefly too.
 	stallShown = time.Second
-	// stallStep is what one look adds to a stall at most: an agent that stood still has not waited.
+	// maxStallStep caps what one poll adds to a stall, so that a paused agent does not count its own pause.
 	stallStep = 1200 * time.Millisecond
 )
 
-// Seen is what an engine's look found out, for Health to judge.
+// Seen is the result of an engine's poll, as input for Health.
 type Seen struct {
 	// Run differs after every start of the instance.
 	Run string
-	// Primary says that the instance serves, so that it can be written to.
+	// Primary is true if the instance accepts writes.
 	Primary bool
-	// MirrorReady says that the mirror is known to have everything and can take over.
+	// MirrorReady is true if the mirror is synchronized and can take over.
 	MirrorReady bool
-	// Databases are those that move together.
+	// Databases is the failover unit.
 	Databases []DatabaseRow
-	// HoldUp is for how long at most a commit waits for a mirror that does not answer: PARTNER TIMEOUT; negative if
-	// without end. A probe's wait counts only beyond it.
+	// HoldUp is how long a commit may wait for an unresponsive mirror (PARTNER TIMEOUT); negative means forever.
+	// Only a probe's wait beyond that counts as a stall.
 	HoldUp time.Duration
-	// Lags are those of an availability group, where one look tells them; nil lets Health read the mirroring counters.
+	// Lags is set for an availability group, whose poll includes them. If it is nil, Health reads the mirroring
+	// counters.
 	Lags []Lag
 }
 
@@ -91,7 +91,7 @@ type asker interface {
 	Probe(ctx context.Context, database string) error
 }
 
-// Health judges one instance. Its Note is called from one look at a time.
+// Health monitors one instance. Note must not be called concurrently.
 type Health struct {
 	ask    asker
 	target TargetConfig
@@ -99,7 +99,7 @@ type Health struct {
 	probed []string
 
 	errands sync.WaitGroup
-	mu      sync.Mutex // Note, and the ends of tries
+	mu      sync.Mutex // guards the fields below
 	closed  bool
 	health
 }
@@ -107,28 +107,28 @@ type Health struct {
 // health is what is known of one run of the instance.
 type health struct {
 	run         string
-	during      context.Context    // ends with the run; the tries outlive the look that began them
-	end         context.CancelFunc // ends it
+	during      context.Context    // lasts for the run, because checks outlive the poll that started them
+	end         context.CancelFunc // cancels runCtx
 	looked      time.Time
 	meter       meter
-	diagnostics *trial // trials are made anew for each run: one of the last run ends into nothing
+	diagnostics *trial // recreated for each run, so that late results of the previous run are dropped
 	components  []DiagnosticRow
 	counters    *trial
 	lags        []Lag
 	logs        []CounterRow
 	probes      map[string]*trial
-	sick        time.Duration // for how long something was broken that the mirror does better
+	sick        time.Duration // duration of a fault that a failover would fix
 }
 
-// trial is one thing that is tried again and again.
+// periodicCheck is the state of one background check.
 type trial struct {
 	underway bool
-	ended    time.Time     // the last try
-	waited   time.Duration // of the one under way
-	failed   error         // how the last one failed
+	ended    time.Time     // end of the last attempt
+	waited   time.Duration // duration of the running attempt
+	failed   error         // error of the last attempt
 }
 
-// NewHealth makes the health of the instance that a client reaches.
+// NewHealth returns a monitor for the client's instance.
 func NewHealth(cfg Config, client *Client) *Health {
 	return newHealth(cfg, client)
 }
@@ -137,7 +137,7 @@ func newHealth(cfg Config, ask asker) *Health {
 	return &Health{ask: ask, target: cfg.Target, level: cfg.HealthLevel, probed: cfg.Probe}
 }
 
-// Close ends what is under way and waits for it.
+// Close cancels the running checks and waits for them.
 func (h *Health) Close() {
 	h.mu.Lock()
 	h.closed = true
@@ -148,7 +148,8 @@ func (h *Health) Close() {
 	h.errands.Wait()
 }
 
-// Note takes a look in, goes on with the tries and says what is known. It does not wait; ctx gives only its values.
+// Note records a poll, starts the checks that are due, and returns the current verdict. It does not block, and
+// uses only the values of ctx.
 func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -179,7 +180,7 @@ func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
 	return v
 }
 
-// begin forgets what was known of the run before. Its caller holds mu.
+// resetLocked discards the state of the previous run.
 func (h *Health) begin(ctx context.Context, run string, at time.Time) {
 	if h.end != nil {
 		h.end()
@@ -190,7 +191,7 @@ func (h *Health) begin(ctx context.Context, run string, at time.Time) {
 	h.during, h.end = context.WithCancel(context.WithoutCancel(ctx))
 }
 
-// wait lets the tries under way grow older by a look's time.
+// addElapsed adds the time since the last poll to the running checks.
 func (h *Health) wait(passed time.Duration) {
 	for _, t := range h.probes {
 		t.wait(passed)
@@ -205,7 +206,7 @@ func (t *trial) wait(passed time.Duration) {
 	}
 }
 
-// tryAll starts the tries that are due. Its caller holds mu.
+// startChecksLocked starts the checks that are due.
 func (h *Health) tryAll(at time.Time, seen Seen) {
 	h.try(at, h.diagnostics, diagnosticsEvery, func(ctx context.Context) error {
 		rows, err := h.ask.Diagnostics(ctx)
@@ -225,7 +226,7 @@ func (h *Health) tryAll(at time.Time, seen Seen) {
 	}
 }
 
-// count looks at the counters.
+// readCounters reads the queue and transaction log counters.
 func (h *Health) count(ctx context.Context, seen Seen) error {
 	logs, err := h.ask.LogsUsed(ctx)
 	if err != nil {
@@ -241,7 +242,7 @@ func (h *Health) count(ctx context.Context, seen Seen) error {
 	})
 }
 
-// keep puts a try's result away, unless it is of a run that has ended.
+// storeResult stores a check's result, unless the instance has restarted since.
 func (h *Health) keep(run string, err error, put func()) error {
 	if err != nil {
 		return err
@@ -260,7 +261,7 @@ func inUnit(queues []Queue, databases []DatabaseRow) []Queue {
 	})
 }
 
-// try begins one try, if it is due and none is under way. Its caller holds mu.
+// startCheckLocked starts a check if it is due and not already running.
 func (h *Health) try(at time.Time, t *trial, every time.Duration, what func(context.Context) error) {
 	if t.underway || !t.ended.IsZero() && at.Sub(t.ended) < every {
 		return
@@ -281,7 +282,7 @@ func (h *Health) try(at time.Time, t *trial, every time.Duration, what func(cont
 	})
 }
 
-// sickness says that something is broken that the mirror does better. Its caller holds mu.
+// hasFaultLocked reports a fault that a failover would fix.
 func (h *Health) sickness(seen Seen) bool {
 	if !seen.Primary || !seen.MirrorReady {
 		return false
@@ -300,7 +301,7 @@ func (h *Health) sickness(seen Seen) bool {
 	return false
 }
 
-// refused says that a disk does not take writes which the mirror's disk would.
+// isDiskFailure reports a write error that the mirror's disk would not have.
 func refused(err error) bool {
 	return ClassOf(err) == ClassDisk && NumberOf(err) != errorLogFull && NumberOf(err) != errorDataFull
 }
@@ -311,7 +312,7 @@ const (
 	errorLogFull  = 9002
 )
 
-// stalled is for how long the instance has not done what it should. Its caller holds mu.
+// stallDurationLocked returns how long the instance has been failing.
 func (h *Health) stalled(seen Seen) time.Duration {
 	most := h.sick
 	if h.level >= LevelSilent {
@@ -328,7 +329,7 @@ func (h *Health) stalled(seen Seen) time.Duration {
 	return most
 }
 
-// problems returns what is wrong, whether the agent acts on it or not. Its caller holds mu.
+// problemsLocked returns all warnings, including those that the agent does not act on.
 func (h *Health) problems(seen Seen) []engine.Warning {
 	list := append(databaseWarnings(seen.Databases), diagnosticWarnings(h.components)...)
 	warn := func(code, text, remedy string) {
@@ -348,7 +349,7 @@ func (h *Health) problems(seen Seen) []engine.Warning {
 			warn("probe_stalled", fmt.Sprintf("%s has taken no write for %v", database, t.waited.Round(time.Second)),
 				"check the log disks of both hosts, and locks on witness_agent.probe")
 		case t.failed != nil:
-			warn("probe_failed", "a write of the agent's own failed: "+t.failed.Error(),
+			warn("probe_failed", "the agent's probe write failed: "+t.failed.Error(),
 				"check the database's disks, and that the login may update witness_agent.probe")
 		}
 	}

@@ -184,7 +184,7 @@ func TestLagWarnings(t *testing.T) {
 	}
 }
 
-// patient is an instance whose answers a test decides.
+// stubInstance is an instance whose responses the test controls.
 type patient struct {
 	mu          sync.Mutex
 	diagnostics []DiagnosticRow
@@ -331,7 +331,7 @@ func TestHealthIgnoresAStaleConnection(t *testing.T) {
 	})
 }
 
-// An agent that stood still has not waited, and one try never overtakes another.
+// A paused agent does not count its pause as a stall, and attempts never overlap.
 func TestHealthCountsOnlyLooks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		p := &patient{hang: "probe"}

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// MirroringID is the identity of the databases that two instances hold copies of: of the sessions' GUIDs, which both
-// sides have and which no name, address or restore changes. "" if there is none.
+// MirroringID returns the system ID of a set of mirroring sessions, or "" for none. It hashes the session GUIDs,
+// which both partners share and which survive renames, address changes and restores.
 func MirroringID(rows []MirroringRow) string {
 	if len(rows) == 0 {
 		return ""
@@ -27,7 +27,7 @@ func MirroringID(rows []MirroringRow) string {
 // GroupID is the identity of an availability group.
 func GroupID(g GroupRow) string { return "ag:" + g.ID }
 
-// Unit picks the sessions that move together, in the order in which they move.
+// Unit returns the sessions that fail over together, in failover order.
 func (c Config) Unit(rows []MirroringRow) []MirroringRow {
 	unit := slices.DeleteFunc(slices.Clone(rows), func(r MirroringRow) bool { return !c.InUnit(r.Database) })
 	place := func(r MirroringRow) int { return slices.IndexFunc(c.Databases, sameName(r.Database)) }
@@ -40,7 +40,7 @@ func (c Config) Unit(rows []MirroringRow) []MirroringRow {
 	return unit
 }
 
-// DatabaseState is a session in the words of Get-CsDatabaseMirrorState, which Lync's administrators read.
+// DatabaseState describes a session in the terms of Lync's Get-CsDatabaseMirrorState.
 func (c Config) DatabaseState(r MirroringRow, lag Lag) engine.DatabaseState {
 	s := engine.DatabaseState{Name: r.Database, Sets: c.SetsOf(r.Database), Role: Titled(r.Role), Status: Titled(r.State)}
 	var detail []string
@@ -60,7 +60,7 @@ func (c Config) DatabaseState(r MirroringRow, lag Lag) engine.DatabaseState {
 	return s
 }
 
-// Titled makes a word of SQL Server's views one of Lync's cmdlets: PENDING_FAILOVER becomes PendingFailover.
+// Titled converts a catalog value to the spelling of Lync's cmdlets: PENDING_FAILOVER becomes PendingFailover.
 func Titled(word string) string {
 	var text strings.Builder
 	for part := range strings.SplitSeq(strings.ReplaceAll(word, " ", "_"), "_") {
@@ -71,7 +71,7 @@ func Titled(word string) string {
 	return text.String()
 }
 
-// Sentence puts what is to be told together, leaving out what says nothing.
+// Sentence joins the non-empty parts with semicolons.
 func Sentence(said ...string) string {
 	return strings.Join(slices.DeleteFunc(slices.Clone(said), func(s string) bool { return s == "" }), "; ")
 }

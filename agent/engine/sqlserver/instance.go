@@ -14,46 +14,47 @@ import (
 )
 
 const (
-	// exitQueue is how many ends of processes wait for a reader. Each needs a start by the reader's own command or by a
-	// person, so more than a few means that nobody reads; then the oldest goes.
+	// exitQueue is the number of unread exits to buffer. Each exit needs a start by the agent or an operator, so a
+	// full queue has no reader; the oldest exit is then dropped.
 	exitQueue = 16
 	// startTimeout is how long an instance may take until it takes logins: it recovers its system databases first, and
 	// may be upgrading them.
 	startTimeout = 5 * time.Minute
 	// stopTimeout is how long an orderly stop of the process may take before it is killed.
 	stopTimeout = 10 * time.Second
-	// idlePause is at least between two calls of Stop that find nothing to do: the agent asks again as soon as one ends.
+	// idleStopInterval rate-limits calls of Stop that have nothing to do, because the agent repeats them
+	// immediately.
 	idlePause = 200 * time.Millisecond
-	// LookPause is between two looks at something that is expected to change.
+	// LookPause is the poll interval while waiting for a change.
 	LookPause = 50 * time.Millisecond
 )
 
 var (
-	// ErrStopped says that there is no process to look at.
-	ErrStopped = errors.New("the SQL Server process does not run")
-	// ErrHuman says that only a person can decide: what would have to be done may discard commits.
-	ErrHuman = errors.New("a person has to decide")
-	// ErrClosed says that a call was cut short by Close.
+	// ErrStopped means that the process is not running.
+	ErrStopped = errors.New("the SQL Server process is not running")
+	// ErrHuman means that the next step may discard commits and needs an operator's decision.
+	ErrHuman = errors.New("an operator must decide")
+	// ErrClosed means that Close canceled the call.
 	ErrClosed = errors.New("the engine is closed")
 )
 
-// Instance is what the engines that decide about an instance share: its process, a client, and the one call of the
-// agent's that is under way, which a fence cuts short.
+// Instance is the base of the mirroring and availability engines: the process, a client, and the running engine
+// call, which a fence cancels.
 type Instance struct {
 	Config  Config
 	Log     *slog.Logger
 	Process service.Service
 	Client  *Client
 	Health  *Health
-	// Settle is how long what SQL Server has acknowledged may show no effect: such a command can still fail, silently.
+	// Settle is how long to wait for the effect of an accepted command, which can still fail silently.
 	Settle time.Duration
 
 	exits    chan engine.Exit
 	done     chan struct{}  // closed by Close
-	work     sync.WaitGroup // of what runs beside the agent's calls
-	starting chan struct{}  // a token: over a start of the process, whose end a fence waits for
+	work     sync.WaitGroup // background goroutines
+	starting chan struct{}  // semaphore held during a process start; a fence waits for it
 
-	mu      sync.Mutex // never held over anything that can take long: a fence needs it
+	mu      sync.Mutex // never held while blocking, because a fence needs it
 	cut     context.CancelCauseFunc
 	closed  bool
 	waits   int       // calls that wait for the instance to take logins
@@ -61,7 +62,7 @@ type Instance struct {
 	idle    time.Time // when Stop last found nothing to do
 }
 
-// OpenInstance takes hold of the instance of a configuration. Watch comes next.
+// OpenInstance opens the configured instance. Call Watch next.
 func OpenInstance(cfg Config, mode Mode, log *slog.Logger) (*Instance, error) {
 	if err := cfg.Validate(mode); err != nil {
 		return nil, err
@@ -76,7 +77,7 @@ func OpenInstance(cfg Config, mode Mode, log *slog.Logger) (*Instance, error) {
 	return NewInstance(cfg, process, log), nil
 }
 
-// NewInstance is OpenInstance for a process that is at hand.
+// NewInstance is OpenInstance for an already opened service.
 func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instance {
 	cfg.relay = &certificateRelay{}
 	client := NewClient(cfg, cfg.ConnectAddress())
@@ -89,13 +90,13 @@ func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instanc
 // Address is where clients and the partner's agent reach the instance.
 func (i *Instance) Address() string { return i.Config.Address() }
 
-// Exits delivers the ends of the process that nobody asked for.
+// Exits delivers unexpected exits of the process.
 func (i *Instance) Exits() <-chan engine.Exit { return i.exits }
 
-// Done is closed when the agent lets go of the instance.
+// Done returns a channel that Close closes.
 func (i *Instance) Done() <-chan struct{} { return i.done }
 
-// Watch tells the agent of the ends that nobody asked for: before is called first, and after when it is told.
+// Watch forwards unexpected exits to Exits, and calls before and after around each delivery.
 func (i *Instance) Watch(before func(run string), after func()) {
 	i.work.Go(func() {
 		ctx, cancel := i.untilClosed(context.Background()) //nolint:forbidigo // it runs until Close, beyond any call
@@ -119,7 +120,8 @@ func (i *Instance) Watch(before func(run string), after func()) {
 	})
 }
 
-// Close lets go of the instance, which goes on running. last is done when no call is under way any more.
+// Close releases all resources and leaves the instance running. It calls last after the background work has
+// finished.
 func (i *Instance) Close(last func() error) error {
 	i.mu.Lock()
 	if i.closed {
@@ -137,7 +139,7 @@ func (i *Instance) Close(last func() error) error {
 	return errors.Join(i.Process.Close(), i.Client.Close(), last())
 }
 
-// Spawn runs something beside the call that asks for it; not when the instance is closed.
+// Spawn runs do in the background, unless the instance is closed.
 func (i *Instance) Spawn(do func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -146,7 +148,7 @@ func (i *Instance) Spawn(do func()) {
 	}
 }
 
-// Perform runs one call of the agent's so that a fence can cut it short.
+// Perform runs an engine call so that a fence can cancel it.
 func (i *Instance) Perform(ctx context.Context, what string, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -161,7 +163,7 @@ func (i *Instance) Perform(ctx context.Context, what string, do func(context.Con
 	i.mu.Lock()
 	i.cut = nil
 	i.mu.Unlock()
-	// Whatever came of it, nobody is served here now.
+	// The instance is fenced, regardless of the call's result.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return fmt.Errorf("%s: %w", what, engine.ErrFenced)
 	}
@@ -177,12 +179,12 @@ func (i *Instance) AssumeRole(ctx context.Context, what string, do func(context.
 		return err
 	}
 	if err := service.StartDependents(ctx, i.Process); err != nil {
-		i.Log.WarnContext(ctx, "the services that depend on sql server were not started", "error", err)
+		i.Log.WarnContext(ctx, "cannot start the services that depend on SQL Server", "error", err)
 	}
 	return nil
 }
 
-// CutShort ends the call that is under way with [engine.ErrFenced].
+// CutShort cancels the running call with [engine.ErrFenced].
 func (i *Instance) CutShort() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -191,8 +193,8 @@ func (i *Instance) CutShort() {
 	}
 }
 
-// Running returns a look at the instance, started if need be, once it takes logins. It does not wait for an instance
-// that refuses the login, except for Settle after it was seen coming up: early logins can fail with a valid password.
+// Running starts the instance if necessary and polls it until it accepts logins. A refused login is retried only
+// for Settle after startup, when logins can fail despite a valid password.
 func Running[L any](ctx context.Context, i *Instance, look func(context.Context) (L, error)) (L, error) {
 	i.wait(1)
 	defer i.wait(-1)
@@ -231,14 +233,14 @@ func (i *Instance) wait(more int) {
 	i.waits += more
 }
 
-// ComingUp says that a call of the agent's waits for the instance to take logins.
+// ComingUp reports whether a call is waiting for the instance to accept logins.
 func (i *Instance) ComingUp() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.waits > 0
 }
 
-// start starts the process. A fence that comes meanwhile waits for this and kills what came of it.
+// start starts the process. A concurrent fence waits for it and kills the new process.
 func (i *Instance) start(ctx context.Context) error {
 	i.starting <- struct{}{}
 	defer func() { <-i.starting }()
@@ -248,11 +250,11 @@ func (i *Instance) start(ctx context.Context) error {
 	if err := i.Process.Start(ctx); err != nil {
 		return fmt.Errorf("start SQL Server: %w", err)
 	}
-	i.Log.InfoContext(ctx, "started sql server")
+	i.Log.InfoContext(ctx, "started SQL Server")
 	return nil
 }
 
-// Starting says that a start of the process is under way: what comes of it is not known.
+// Starting reports whether a process start is in progress.
 func (i *Instance) Starting() bool {
 	select {
 	case i.starting <- struct{}{}:
@@ -263,20 +265,20 @@ func (i *Instance) Starting() bool {
 	}
 }
 
-// End makes the process end: it asks, and kills what does not go.
+// End shuts the process down, and kills it if that fails.
 func (i *Instance) End(ctx context.Context) error {
 	asked, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	err := i.Process.Stop(asked)
 	if err != nil && ctx.Err() == nil {
-		i.Log.WarnContext(ctx, "sql server does not stop and is killed", "error", err)
+		i.Log.WarnContext(ctx, "SQL Server did not stop; killing it", "error", err)
 		err = i.Process.Kill(ctx)
 	}
 	return err
 }
 
-// Kill ends the process and returns nil when the kernel says that it is gone, also what comes of a start that was under
-// way: that start may have looked for the cut before it was made, and the kill for the process before it was there.
+// Kill kills the process and returns nil once the kernel reports the exit. It kills again after a concurrent
+// start, which may have missed the cancellation and created its process after the first kill.
 func (i *Instance) Kill(ctx context.Context) error {
 	err := i.Process.Kill(ctx)
 	if i.Starting() {
@@ -285,7 +287,7 @@ func (i *Instance) Kill(ctx context.Context) error {
 			err = errors.Join(err, i.Process.Kill(ctx))
 			<-i.starting
 		case <-ctx.Done():
-			err = errors.Join(err, fmt.Errorf("a start of SQL Server was under way and has not ended: %w", context.Cause(ctx)))
+			err = errors.Join(err, fmt.Errorf("a start of SQL Server is still in progress: %w", context.Cause(ctx)))
 		}
 	}
 	if err != nil {
@@ -294,7 +296,7 @@ func (i *Instance) Kill(ctx context.Context) error {
 	return nil
 }
 
-// WaitIdle spaces calls that find nothing to do.
+// WaitIdle rate-limits calls that have nothing to do.
 func (i *Instance) WaitIdle(ctx context.Context) error {
 	i.mu.Lock()
 	since := now().Sub(i.idle)
@@ -310,7 +312,7 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 	return nil
 }
 
-// Until looks again and again until done says so or the timeout has passed. A refused login ends it at once.
+// Until polls until done returns true or the timeout expires. It returns immediately if the login is refused.
 func Until[L any](
 	ctx context.Context, look func(context.Context) (L, error), timeout time.Duration, done func(L) bool,
 ) (L, bool, error) {

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// looksKept is how many looks are remembered: at one look each 200 ms, the mirror may lag 12 s behind and still be
-// seen to advance.
+// maxSamples is the length of the history. At one poll per 200 ms, it shows the progress of a mirror that lags up
+// to 12 s.
 const looksKept = 64
 
-// Vector is one place in each database's log.
+// Vector holds one LSN per database.
 type Vector map[string]LSN
 
-// Covers says that everything up to other is in v: of the same databases, none is behind. An LSN that is not known
-// covers nothing, not even another that is not known.
+// Covers reports whether v has the same databases as other and is behind in none. An unknown LSN covers nothing,
+// not even another unknown LSN.
 func (v Vector) Covers(other Vector) bool {
 	if len(v) != len(other) {
 		return false
@@ -27,7 +27,7 @@ func (v Vector) Covers(other Vector) bool {
 	return true
 }
 
-// sum is the one number that a person sees grow: it never falls while no LSN does.
+// sum reduces the vector to one number, which decreases only if an LSN does.
 func (v Vector) sum() uint64 {
 	var total uint64
 	for _, lsn := range v {
@@ -36,12 +36,12 @@ func (v Vector) sum() uint64 {
 	return total
 }
 
-// Looks makes one number of many databases' LSNs. A pair's databases move together, but each has a log of its own,
-// so "the mirror has everything up to here" can only be said of a moment: of a look, in which every database's end
-// of log was read. Looks remembers the last ones and gives each a number, larger than that of every look before it
-// that was not the same; the mirror has reached a number when it has reached every LSN of that look.
+// Looks maps LSN vectors to scalar positions. A pair's databases fail over together but have separate transaction
+// logs, so a position stands for one poll of every database's end of log. Looks keeps the recent samples and
+// gives each distinct one a higher number. The mirror has reached a position when it has reached every LSN of
+// that sample.
 //
-// The zero value is ready. It is not safe for several goroutines.
+// The zero value is ready to use. It is not safe for concurrent use.
 type Looks struct {
 	kept []look
 }
@@ -51,7 +51,7 @@ type look struct {
 	number uint64
 }
 
-// At remembers a look at the end of the logs on this host and returns its number.
+// At records this host's end-of-log LSNs and returns their position.
 func (l *Looks) At(vector Vector) uint64 {
 	if len(l.kept) > 0 {
 		last := l.kept[len(l.kept)-1]
@@ -59,13 +59,13 @@ func (l *Looks) At(vector Vector) uint64 {
 			return last.number
 		}
 		if !vector.Covers(last.vector) {
-			l.Forget() // another history, or other databases: no earlier look says anything about this one
+			l.Forget() // the history or the databases changed, so earlier samples are not comparable
 		}
 	}
 	number := vector.sum()
 	if len(l.kept) > 0 {
-		// LSNs that differ in the slot only would have one number, and the mirror would be said to have both looks
-		// as soon as it has the earlier one.
+		// LSNs that differ only in the slot have the same sum. The mirror must not appear to have both samples when
+		// it has only the earlier one.
 		number = max(number, l.kept[len(l.kept)-1].number+1)
 	}
 	if len(l.kept) == looksKept {
@@ -75,8 +75,7 @@ func (l *Looks) At(vector Vector) uint64 {
 	return number
 }
 
-// Reached returns the number of the newest look of which the mirror, that has got as far as vector, has everything;
-// 0 if it has not got as far as any that is remembered.
+// Reached returns the position of the newest sample that the mirror's vector covers, or 0 if it covers none.
 func (l *Looks) Reached(vector Vector) uint64 {
 	for _, look := range slices.Backward(l.kept) {
 		if vector.Covers(look.vector) {
@@ -86,8 +85,8 @@ func (l *Looks) Reached(vector Vector) uint64 {
 	return 0
 }
 
-// Forget drops all looks: after a change of roles or a restart the logs may have another history.
+// Forget drops all samples. The transaction logs may have forked after a role switch or restart.
 func (l *Looks) Forget() { l.kept = nil }
 
-// Number is a vector's number by itself, for a host whose looks nobody is compared with.
+// Number returns a position without recording it, for a host that has no mirror to compare with.
 func (v Vector) Number() uint64 { return v.sum() }

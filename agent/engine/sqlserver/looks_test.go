@@ -39,7 +39,7 @@ func TestLooks(t *testing.T) {
 	}
 }
 
-// Looks that differ in the slot only must differ in their numbers, or the mirror would be said to have the later one.
+// Samples that differ only in the slot need different positions, or the mirror would appear to have the later one.
 func TestLooksSlot(t *testing.T) {
 	var l Looks
 	early, late := Vector{"a": {1, 5, 1}}, Vector{"a": {1, 5, 9}}
@@ -49,7 +49,7 @@ func TestLooksSlot(t *testing.T) {
 	}
 }
 
-// A log that goes back is another history: what was seen before says nothing about it.
+// An LSN that moves backwards means a new history, which invalidates earlier samples.
 func TestLooksGoBack(t *testing.T) {
 	var l Looks
 	l.At(Vector{"a": {5, 1, 1}})
@@ -71,7 +71,7 @@ func TestLooksGoBack(t *testing.T) {
 	}
 }
 
-// Whatever the logs do, the mirror is never said to have reached a look of which it lacks something.
+// The mirror never reaches the position of a sample that it does not fully cover.
 func TestLooksAreSafe(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// LSN is a place in a database's log: virtual log file, block, slot.
+// LSN is a position in a transaction log: virtual log file, block, slot.
 type LSN struct {
 	VLF, Block uint32
 	Slot       uint16
@@ -49,7 +49,7 @@ func (l *LSN) Scan(value any) error {
 	case int64:
 		text = strconv.FormatInt(v, 10)
 	default:
-		return fmt.Errorf("an LSN came as %T", value)
+		return fmt.Errorf("cannot read an LSN from %T", value)
 	}
 	parsed, err := ParseLSN(text)
 	if err != nil {
@@ -71,13 +71,14 @@ func (l LSN) Decimal() string {
 // String is the LSN as SQL Server's messages print it, 00000021:000000a8:0001.
 func (l LSN) String() string { return fmt.Sprintf("%08x:%08x:%04x", l.VLF, l.Block, l.Slot) }
 
-// Compare says whether l is before (-1), at (0) or after (1) o, in one history of one database.
+// Compare returns -1, 0 or 1 if l is before, equal to or after o. Both must be from the same recovery fork of one
+// database.
 func (l LSN) Compare(o LSN) int {
 	return cmp.Or(cmp.Compare(l.VLF, o.VLF), cmp.Compare(l.Block, o.Block), cmp.Compare(l.Slot, o.Slot))
 }
 
-// IsZero says that no LSN is known.
+// IsZero reports whether the LSN is unknown.
 func (l LSN) IsZero() bool { return l == LSN{} }
 
-// scalar drops the slot: what is flushed ends with a block.
+// blockNumber drops the slot, because only whole blocks are flushed.
 func (l LSN) scalar() uint64 { return uint64(l.VLF)<<32 | uint64(l.Block) }

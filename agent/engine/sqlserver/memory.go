@@ -6,23 +6,23 @@ import (
 	"sync"
 )
 
-// Stored is what an engine must not forget. Clone shares nothing with what it is made of.
+// Stored is an engine's persistent state. Clone must return a deep copy.
 type Stored[S any] interface{ Clone() S }
 
-// Memory is the file of what is stored. It is safe for several goroutines.
+// Memory caches an engine's state file. It is safe for concurrent use.
 type Memory[S Stored[S]] struct {
 	path string
 
-	writing sync.Mutex // over a write; taken before mu
-	mu      sync.Mutex // never held over anything that can take long: a fence needs it
+	writing sync.Mutex // held during a write; taken before mu
+	mu      sync.Mutex // never held while blocking, because a fence needs it
 	now     S
 	written S // what is on disk; guarded by writing
 }
 
-// OpenMemory reads the file; without one there is nothing to remember.
+// OpenMemory loads the state file. A missing file gives the zero state.
 func OpenMemory[S Stored[S]](path string) (*Memory[S], error) {
 	if path == "" {
-		return nil, errors.New("the engine has no file for what it must not forget")
+		return nil, errors.New("the engine has no state file configured")
 	}
 	m := &Memory[S]{path: path}
 	_, err := LoadState(path, &m.now)
@@ -30,27 +30,27 @@ func OpenMemory[S Stored[S]](path string) (*Memory[S], error) {
 	return m, err
 }
 
-// Read is what is remembered.
+// Read returns a copy of the state.
 func (m *Memory[S]) Read() S {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.now.Clone()
 }
 
-// Set changes what is remembered, without waiting for the disk.
+// Set updates the state without saving it.
 func (m *Memory[S]) Set(change func(*S)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	change(&m.now)
 }
 
-// Change changes what is remembered and returns when it is on disk.
+// Change updates the state and saves it durably.
 func (m *Memory[S]) Change(change func(*S)) error {
 	m.Set(change)
 	return m.Save()
 }
 
-// Save puts what is remembered on disk, if it is not there yet.
+// Save writes the state if it has changed.
 func (m *Memory[S]) Save() error {
 	m.writing.Lock()
 	defer m.writing.Unlock()
@@ -65,11 +65,11 @@ func (m *Memory[S]) Save() error {
 	return nil
 }
 
-// SaveBeside saves without holding up its caller, and logs what follows if it fails.
+// SaveBeside saves in the background. On failure it logs otherwise as the consequence.
 func (m *Memory[S]) SaveBeside(i *Instance, otherwise string) {
 	i.Spawn(func() {
 		if err := m.Save(); err != nil {
-			i.Log.Error("what must not be forgotten is not on disk", "error", err, "so", otherwise)
+			i.Log.Error("cannot save the engine's state file", "error", err, "so", otherwise)
 		}
 	})
 }

@@ -8,12 +8,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Queue is how far a mirror lags in one database, as one look shows it. Redone and Sent count up; what they grow by
-// is a rate.
+// Queue is one sample of a database's send and redo queues. Redone and Sent are cumulative.
 type Queue struct {
 	Database string
-	RedoKB   int64 // log that is on the mirror's disk and not yet in its pages; on a mirror
-	SendKB   int64 // log that is not yet on the mirror; on a principal
+	RedoKB   int64 // hardened but not yet redone; on a mirror
+	SendKB   int64 // not yet sent; on a principal
 	Redone   int64 // bytes redone since the start of the instance
 	Sent     int64 // bytes sent since the start of the instance
 }
@@ -26,7 +25,7 @@ const (
 	counterSent      = "Log Bytes Sent/sec"
 )
 
-// QueuesOf puts the mirroring counters of one look together, by database.
+// QueuesOf groups the mirroring counters by database.
 func QueuesOf(rows []CounterRow) []Queue {
 	var all []Queue
 	at := map[string]int{}
@@ -54,45 +53,45 @@ func QueuesOf(rows []CounterRow) []Queue {
 	return all
 }
 
-// Lag is what a database's queues mean in time.
+// Lag is a database's queues converted to durations.
 type Lag struct {
 	Queue
 	// Recovery is how long the mirror would redo before it serves; 0: at once, or not known (RateKnown).
 	Recovery time.Duration
-	// RateKnown says that Recovery rests on a rate that was measured.
+	// RateKnown is true if Recovery is based on a measured rate.
 	RateKnown bool
-	// Stuck is for how long redo has stood still with something to do.
+	// Stuck is how long redo has made no progress on a non-empty queue.
 	Stuck time.Duration
 	// Point is how old, at most, the oldest commit is that the mirror lacks.
 	Point time.Duration
 }
 
-// The meter's rules.
+// Parameters of the lag estimate.
 const (
-	// rateOver is over how long a redo rate is measured: shorter, a pause would look like standstill.
+	// rateInterval is the window for measuring the redo rate. In a shorter one, a pause would look like a stall.
 	rateOver = 10 * time.Second
-	// longest bounds every estimate: what takes longer than that is not known better than "more than a day".
+	// maxEstimate caps every estimate; it is displayed as "more than a day".
 	longest = 24 * time.Hour
-	// emptyKB is a queue that is only what is under way.
+	// emptyKB is the queue size that counts as empty, because that much is normally in flight.
 	emptyKB = 64
 )
 
-// meter turns queues into times. It is told every look; it never divides by a rate that was not seen.
+// meter converts queue sizes to durations. It needs every sample, and uses only measured rates.
 type meter struct {
 	databases map[string]*metered
 }
 
 type metered struct {
 	begun  time.Time // of the present measurement of the redo rate
-	redone int64     // then
+	redone int64     // the counter at that time
 	rate   float64   // bytes in a second, of the last measurement in which something was redone; 0: none yet
 	moved  time.Time // when redo advanced last, or had nothing to do
 
 	caughtUp time.Time // when the send queue was empty last
-	sent     int64     // then
+	sent     int64     // the counter at that time
 }
 
-// note takes a look in. at is when it was taken.
+// addSample records queues that were read at the given time.
 func (m *meter) note(at time.Time, queues []Queue) []Lag {
 	if m.databases == nil {
 		m.databases = map[string]*metered{}
@@ -100,7 +99,7 @@ func (m *meter) note(at time.Time, queues []Queue) []Lag {
 	var all []Lag
 	for _, q := range queues {
 		d, ok := m.databases[q.Database]
-		if !ok || q.Redone < d.redone || q.Sent < d.sent { // the counters began anew
+		if !ok || q.Redone < d.redone || q.Sent < d.sent { // the counters were reset
 			d = &metered{begun: at, redone: q.Redone, moved: at, caughtUp: at, sent: q.Sent}
 			m.databases[q.Database] = d
 		}
@@ -128,13 +127,13 @@ func (d *metered) note(at time.Time, q Queue) Lag {
 		d.caughtUp, d.sent = at, q.Sent
 		return lag
 	}
-	// Everything since caughtUp was written in this time: what was sent of it first, what waits last.
+	// Of the bytes written since caughtUp, the unsent ones are the most recent.
 	waiting, gone := float64(q.SendKB)*1024, float64(q.Sent-d.sent)
 	lag.Point = time.Duration(float64(at.Sub(d.caughtUp)) * waiting / (waiting + gone))
 	return lag
 }
 
-// timeFor is how long a queue takes at a rate in bytes in a second.
+// timeFor returns how long a queue takes to drain at a rate in bytes per second.
 func timeFor(kb int64, rate float64) time.Duration {
 	seconds := float64(kb) * 1024 / rate
 	if seconds >= longest.Seconds() {
@@ -143,7 +142,7 @@ func timeFor(kb int64, rate float64) time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// GroupLag is what the queues of a database of an availability group mean in time: there SQL Server tells the rates.
+// GroupLag returns the lag of an availability database, using the rates that SQL Server reports.
 func GroupLag(r GroupDatabaseRow) Lag {
 	lag := Lag{Queue: Queue{Database: r.Database, RedoKB: r.RedoQueueKB, SendKB: r.SendQueueKB}}
 	if r.RedoQueueKB > emptyKB && r.RedoRateKB > 0 {
@@ -155,8 +154,7 @@ func GroupLag(r GroupDatabaseRow) Lag {
 	return lag
 }
 
-// ServeIn is how long a unit of databases would redo before all of them serve: they redo at the same time, so it is
-// the longest; 0 at once, or not known.
+// ServeIn returns the longest redo time, because databases redo in parallel. 0 means immediately or unknown.
 func ServeIn(lags []Lag) time.Duration {
 	var most time.Duration
 	for _, l := range lags {
@@ -165,7 +163,7 @@ func ServeIn(lags []Lag) time.Duration {
 	return most
 }
 
-// stuckAfter is for how long redo may stand still before that is worth a word.
+// redoStallTimeout is how long redo may make no progress before the engine warns.
 const stuckAfter = 30 * time.Second
 
 // lagWarnings compares queues with the targets.
@@ -212,7 +210,7 @@ func (l Lag) Detail() string {
 	return strings.Join(words, "; ")
 }
 
-// about is a time as precise as an estimate is.
+// formatEstimate rounds and formats an estimated duration.
 func about(d time.Duration) string {
 	switch {
 	case d >= longest:
@@ -226,7 +224,7 @@ func about(d time.Duration) string {
 	}
 }
 
-// size is a number of kilobytes for people.
+// formatSize formats a size in kilobytes.
 func size(kb int64) string {
 	switch {
 	case kb >= 10<<20:

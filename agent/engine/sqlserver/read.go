@@ -25,8 +25,8 @@ func (c *Client) Server(ctx context.Context) (Server, error) {
 	return s, err
 }
 
-// Started is when the instance started, by its own clock and without a time zone: a text that differs after every
-// start, and nothing else.
+// Started returns the instance's start time, by its own clock and without a time zone. Use it only to detect
+// restarts.
 func (c *Client) Started(ctx context.Context) (string, error) {
 	var at time.Time
 	err := c.query(ctx, lookStarted(), func(rows *sql.Rows) error { return rows.Scan(&at) })
@@ -121,7 +121,7 @@ func (c *Client) Counters(ctx context.Context) ([]CounterRow, error) {
 	return c.counters(ctx, lookCounters())
 }
 
-// LogsUsed asks how full the log of each database is, in percent.
+// LogsUsed returns the usage of each transaction log, in percent.
 func (c *Client) LogsUsed(ctx context.Context) ([]CounterRow, error) {
 	return c.counters(ctx, lookLogs())
 }
@@ -141,8 +141,7 @@ func (c *Client) counters(ctx context.Context, s Statement) ([]CounterRow, error
 	return all, err
 }
 
-// Diagnostics asks the instance for its own opinion of its health. It can take five seconds by itself, so it has a
-// connection of its own.
+// Diagnostics runs sp_server_diagnostics. That can take five seconds, so it uses a separate connection.
 func (c *Client) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 	var all []DiagnosticRow
 	err := c.queryOn(ctx, c.slow, commandTimeout, lookDiagnostics(), func(rows *sql.Rows) error {

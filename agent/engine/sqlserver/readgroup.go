@@ -105,7 +105,7 @@ func (c *Client) leases(ctx context.Context) (map[string]Lease, error) {
 		var ticks sql.NullInt64
 		var configuring sql.NullTime
 		err := rows.Scan(&group, &ticks, &configuring)
-		// NULL says nothing: a restarted replica shows it although its group has a lease.
+		// NULL means unknown: a restarted replica shows it although its group has a lease.
 		l := Lease{Known: ticks.Valid, Configuring: configuring.Time}
 		if ticks.Int64 > math.MaxInt64/int64(tick) {
 			l.Unlimited, l.Left = true, math.MaxInt64

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The words of SQL Server's views that the engines decide on.
+// Values in SQL Server's views that the engines compare with.
 const (
 	RolePrincipal = "PRINCIPAL"
 	RoleMirror    = "MIRROR"
@@ -46,7 +46,7 @@ const (
 	ModeConfigurationOnly = "CONFIGURATION_ONLY"
 )
 
-// Server is what an instance says of itself.
+// Server holds an instance's name, version and edition.
 type Server struct {
 	Name, Version string // @@SERVERNAME, @@VERSION; shown, and never used as an identity
 	// Edition is the product's edition in words, such as "Standard Edition (64-bit)".
@@ -65,7 +65,7 @@ type MirroringRow struct {
 	GUID          string // upper case; the session's identity
 	State         string // SYNCHRONIZED, ...
 	Role          string // PRINCIPAL or MIRROR
-	RoleSequence  int32  // rises with every exchange of the roles, by whomever
+	RoleSequence  int32  // increases with every role switch
 	Safety        string // FULL or OFF
 	SafetySeq     int32
 	Partner       string // TCP://host:port
@@ -77,7 +77,7 @@ type MirroringRow struct {
 	Timeout       time.Duration
 }
 
-// Connected says that the partners of this session hear each other.
+// Connected reports whether the session's partners are connected.
 func (r MirroringRow) Connected() bool {
 	return r.State == StateSynchronized || r.State == StateSynchronizing || r.State == StatePendingFailover
 }
@@ -92,7 +92,7 @@ type DatabaseRow struct {
 	Name    string
 	ID      int32
 	State   string // ONLINE, ...
-	LogWait string // why its log cannot be reused: NOTHING, LOG_BACKUP, DATABASE_MIRRORING, ...
+	LogWait string // log_reuse_wait_desc: NOTHING, LOG_BACKUP, DATABASE_MIRRORING, ...
 	// DelayedDurability is DISABLED, ALLOWED or FORCED; "" if the server shows NULL. SQL Server 2012 lacks the feature,
 	// which is reported as DISABLED.
 	DelayedDurability string
@@ -112,7 +112,7 @@ type CounterRow struct {
 	Value             int64
 }
 
-// DiagnosticRow is one component's state, as sp_server_diagnostics tells it.
+// DiagnosticRow is one component's state from sp_server_diagnostics.
 type DiagnosticRow struct {
 	Component string // system, resource, query_processing, io_subsystem, events
 	State     string // clean, warning, error, unknown
@@ -157,15 +157,15 @@ type GroupDatabaseRow struct {
 	Hardened      LSN
 	Committed     LSN
 	RedoQueueKB   int64
-	RedoRateKB    int64 // in a second
+	RedoRateKB    int64 // per second
 	SendQueueKB   int64
-	SendRateKB    int64 // in a second
+	SendRateKB    int64 // per second
 }
 
-// Lease is what SQL Server says of a group's write lease.
+// Lease is a group's write lease as SQL Server reports it.
 type Lease struct {
 	Left        time.Duration
 	Known       bool      // the group has a write lease, and the server shows it
 	Unlimited   bool      // the server shows the largest bigint: the lease never expires
-	Configuring time.Time // since when, by the server's clock, a change of configuration has not ended; zero: none
+	Configuring time.Time // start of the pending configuration change, by the server's clock, or zero
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// SaveState writes what an engine must not forget, as JSON, and returns when it is on disk: what rests on it is done
-// after that. A reader finds the old or the new, never a part. "" saves nothing.
+// SaveState writes an engine's state as JSON, atomically and durably. It does nothing if path is "".
 func SaveState(path string, state any) error {
 	if path == "" {
 		return nil
@@ -40,8 +39,8 @@ func LoadState(path string, state any) (bool, error) {
 		return false, fmt.Errorf("read state file: %w", err)
 	}
 	if err := json.Unmarshal(raw, state); err != nil {
-		return false, fmt.Errorf("read state file %s: %w; it is not what the agent wrote: restore it, or remove it "+
-			"and let the agent learn anew", path, err)
+		return false, fmt.Errorf("read state file %s: %w; the file is corrupt: restore it, or remove it and let the "+
+			"agent rebuild it", path, err)
 	}
 	return true, nil
 }

@@ -11,12 +11,12 @@ import (
 // Statement has no exported field, and only Client.Admin, which is for the tools, takes anything else. Names are
 // quoted here, once.
 
-// Mode is a way to work with SQL Server, or several.
+// Mode is a bit set of the SQL Server engines.
 type Mode uint8
 
 // The modes.
 const (
-	ModeRescue       Mode = 1 << iota // SQL Server's own witness decides; the agent looks after that witness
+	ModeRescue       Mode = 1 << iota // SQL Server's own witness decides; the agent replaces it when it fails
 	ModeMirroring                     // mirroring without SQL Server's witness
 	ModeAvailability                  // availability group with CLUSTER_TYPE = EXTERNAL
 )
@@ -27,7 +27,7 @@ const (
 	modesAll      = ModeRescue | ModeMirroring | ModeAvailability
 )
 
-// Right is what the login needs for a statement.
+// Right is the permission that a statement needs.
 type Right uint8
 
 // The rights, as deploy/sqlserver/create-login.sql grants them.
@@ -37,8 +37,8 @@ const (
 	RightServerState
 	// RightDefinition is VIEW ANY DEFINITION.
 	RightDefinition
-	// RightMirroring is membership in sysadmin: sys.database_mirroring shows NULL to others for a database that is a
-	// mirror, and nobody but sysadmin can be resolved in a database that cannot be opened.
+	// RightMirroring is membership in sysadmin. Other logins see NULL in sys.database_mirroring for a mirror
+	// database, and cannot be resolved in a database that cannot be opened.
 	RightMirroring
 	// RightEndpoint is ALTER ANY ENDPOINT.
 	RightEndpoint
@@ -50,26 +50,26 @@ const (
 	RightProbe
 )
 
-// Statement is a text that may be sent.
+// Statement is T-SQL that the agent may send.
 type Statement struct {
 	text  string
 	modes Mode
 	right Right
 }
 
-// Text is what is sent.
+// Text returns the T-SQL.
 func (s Statement) Text() string { return s.text }
 
-// Modes are those that send it.
+// Modes returns the engines that send the statement.
 func (s Statement) Modes() Mode { return s.modes }
 
-// Right is what it needs.
+// Right returns the permission that the statement needs.
 func (s Statement) Right() Right { return s.right }
 
 // literal quotes a string.
 func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
-// What is looked at.
+// Queries.
 
 // lookServer asks for the instance's name, version and edition. The name is shown, and never identifies anything.
 func lookServer() Statement {
@@ -89,7 +89,7 @@ func lookDatabases() Statement {
        delayed_durability_desc FROM sys.databases`, modesAll, RightDefinition}
 }
 
-// lookDatabases2012 is lookDatabases for SQL Server 2012, which has no delayed durability.
+// queryDatabases2012 is queryDatabases for SQL Server 2012, which has no delayed durability.
 func lookDatabases2012() Statement {
 	return Statement{
 		"SELECT name, database_id, state_desc, log_reuse_wait_desc, recovery_model_desc FROM sys.databases",
@@ -116,13 +116,13 @@ func lookEndpoint() Statement {
 	}
 }
 
-// lookLogs asks how full the logs are, in percent.
+// queryLogs selects the usage of each transaction log, in percent.
 func lookLogs() Statement {
 	return Statement{`SELECT instance_name, counter_name, cntr_value FROM sys.dm_os_performance_counters
  WHERE object_name LIKE N'%:Databases%' AND counter_name = N'Percent Log Used'`, modesAll, RightServerState}
 }
 
-// lookDiagnostics asks the instance for its own opinion of its health. It can take five seconds.
+// queryDiagnostics runs SQL Server's own health check, which can take five seconds.
 func lookDiagnostics() Statement {
 	return Statement{"EXEC sp_server_diagnostics", modesAll, RightServerState}
 }

@@ -50,20 +50,20 @@ func lookGroupDatabases() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// What is done to an availability group.
+// Commands for availability groups.
 
-// asClusterManager tells SQL Server that the cluster manager speaks. FAILOVER needs it, and Microsoft's agent sends it
-// before everything. It counts in the same session only, so it is part of the batch.
+// asClusterManager identifies the session as the cluster manager. FAILOVER needs it, and Microsoft's agent sends
+// it before every command. It applies to one session only, so it is part of the batch.
 const asClusterManager = "EXEC sp_set_session_context @key = N'external_cluster', @value = N'yes'; "
 
 // GroupFailover makes this replica the primary; on the secondary. SQL Server refuses it (41142) unless every
 // database is known to have all acknowledged commits. It may return before the role has changed.
 func GroupFailover(group string) Statement { return alterGroup(group, "FAILOVER") }
 
-// GroupOffline ends the primary's role; it becomes RESOLVING and serves nobody.
+// GroupOffline moves the primary replica to RESOLVING, in which it rejects clients.
 func GroupOffline(group string) Statement { return alterGroup(group, "OFFLINE") }
 
-// GroupSecondary makes a RESOLVING replica follow.
+// GroupSecondary makes a RESOLVING replica a secondary.
 func GroupSecondary(group string) Statement { return alterGroup(group, "SET (ROLE = SECONDARY)") }
 
 // GroupRequire sets how many synchronized secondaries must have a commit before it is acknowledged; on the primary.
@@ -81,7 +81,7 @@ func alterGroup(group, what string) Statement {
 	return Statement{text, ModeAvailability, RightGroup}
 }
 
-// HadrResume lets a suspended database of a group go on.
+// HadrResume resumes data movement for an availability database.
 func HadrResume(database string) Statement {
 	return Statement{"ALTER DATABASE " + tsql.Name(database) + " SET HADR RESUME", ModeAvailability, RightDatabase}
 }

@@ -2,8 +2,8 @@ package sqlserver
 
 import "github.com/witnessd/witnessd/internal/sqlserver/tsql"
 
-// lookMirroring asks for every mirroring session of the instance. States are read by their text only: of the numbers
-// 5 and 6 the documents say opposite things.
+// queryMirroring selects every mirroring session. It reads states as text, because the documentation contradicts
+// itself on the numbers 5 and 6.
 func lookMirroring() Statement {
 	return Statement{`SELECT d.name, d.database_id, d.state_desc, m.mirroring_guid, m.mirroring_state_desc,
        m.mirroring_role_desc, m.mirroring_role_sequence, m.mirroring_safety_level_desc,
@@ -14,14 +14,14 @@ func lookMirroring() Statement {
  WHERE m.mirroring_guid IS NOT NULL`, modesMirrored, RightMirroring}
 }
 
-// lookCounters asks for the queues of the mirroring sessions. Redo Bytes/sec and Log Bytes Sent/sec count up; the
-// rate is what they grow by.
+// queryCounters selects the mirroring queues. Despite their names, Redo Bytes/sec and Log Bytes Sent/sec are
+// cumulative.
 func lookCounters() Statement {
 	return Statement{`SELECT instance_name, counter_name, cntr_value FROM sys.dm_os_performance_counters
  WHERE object_name LIKE N'%:Database Mirroring%'`, modesMirrored, RightServerState}
 }
 
-// What is done to mirrored databases. All run in the context of master.
+// Commands for mirrored databases. All run in master.
 
 // PartnerFailover exchanges the roles of a synchronized pair; on the principal. Nothing is lost.
 func PartnerFailover(database string) Statement {
@@ -34,8 +34,8 @@ func ForceService(database string) Statement {
 	return alterDatabase(database, "SET PARTNER FORCE_SERVICE_ALLOW_DATA_LOSS", ModeMirroring)
 }
 
-// PartnerResume lets a suspended session go on; on the principal. A mirror that was principal before a forced
-// service discards what the new principal does not have.
+// PartnerResume resumes a suspended session; on the principal. After forced service, the former principal
+// discards commits that the new principal lacks.
 func PartnerResume(database string) Statement {
 	return alterDatabase(database, "SET PARTNER RESUME", ModeMirroring)
 }
@@ -45,7 +45,7 @@ func SafetyFull(database string) Statement {
 	return alterDatabase(database, "SET PARTNER SAFETY FULL", ModeMirroring)
 }
 
-// WitnessOff takes SQL Server's witness out of a session; on the principal.
+// WitnessOff removes SQL Server's witness from a session; on the principal.
 func WitnessOff(database string) Statement {
 	return alterDatabase(database, "SET WITNESS OFF", ModeRescue)
 }
@@ -59,7 +59,7 @@ func alterDatabase(database, what string, mode Mode) Statement {
 	return Statement{"ALTER DATABASE " + tsql.Name(database) + " " + what, mode, RightDatabase}
 }
 
-// EndpointStop closes the mirroring endpoint to everybody, for good until EndpointStart.
+// EndpointStop stops the mirroring endpoint until EndpointStart, even across restarts.
 func EndpointStop(endpoint string) Statement {
 	return Statement{"ALTER ENDPOINT " + tsql.Name(endpoint) + " STATE = STOPPED", ModeMirroring, RightEndpoint}
 }

@@ -99,7 +99,7 @@ func TestStatementsQuote(t *testing.T) {
 	}
 }
 
-// Whatever may lose data or let somebody serve is sent by one mode only.
+// Each statement that can lose data or enable writes is sent by only one mode.
 func TestStatementsOfRescue(t *testing.T) {
 	for _, s := range Statements() {
 		text := s.Text()

@@ -19,7 +19,8 @@ func Permissions(mode sqlserver.Mode) []tsql.Permission {
 	return needed
 }
 
-// NeedsSysadmin reports whether a mode needs sysadmin: sys.database_mirroring shows a mirror's columns to nobody else.
+// NeedsSysadmin reports whether a mode needs sysadmin, without which sys.database_mirroring hides a mirror's
+// columns.
 func NeedsSysadmin(mode sqlserver.Mode) bool { return mode == sqlserver.ModeMirroring }
 
 // Grants returns the statements that give a login what it needs in a mode, apart from the permissions that it has.

@@ -54,7 +54,7 @@ type Options struct {
 	WriteLease                       *time.Duration
 	// Address is the name by which the others reach this host. Partner and ConfigurationReplica are host or host:port.
 	Address, Partner, ConfigurationReplica string
-	// ReplicaCertificate or TrustServerCertificate says how the configuration-only instance is verified.
+	// ReplicaCertificate and TrustServerCertificate control how the configuration-only instance is verified.
 	ReplicaCertificate     string
 	TrustServerCertificate bool
 

@@ -28,7 +28,7 @@ type Plan struct {
 	Changes []Change
 	// Missing are the groups, or the databases to be mirrored, that are not replicated yet.
 	Missing []string
-	// Secondary says that the instance is already the mirror or secondary of its databases.
+	// Secondary is true if the instance is already the mirror or secondary of its databases.
 	Secondary bool
 	// Recipe creates what is Missing. It is empty on the second host.
 	Recipe []recipe.Step

@@ -110,7 +110,7 @@ type Error struct {
 	// Numbers are SQL Server's error numbers, first to last; none if it did not answer.
 	Numbers []int32 `json:"numbers,omitempty"`
 	Message string  `json:"message"`
-	// Unsent says that there was no connection to send the statement on.
+	// Unsent is true if there was no connection to send the statement on.
 	Unsent bool `json:"unsent,omitempty"`
 }
 

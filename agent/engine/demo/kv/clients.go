@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// client answers the lines of one connection, until it ends or turns out to be a mirror's.
+// serveClient handles one connection until it closes. A mirror's connection is passed to serveMirror.
 func (s *server) client(conn net.Conn) {
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
 		verb, rest, _ := strings.Cut(lines.Text(), " ")
 		if verb == helloVerb {
 			err := s.feed(conn, lines, rest)
-			s.Logger.Info("mirror is gone", "remote", conn.RemoteAddr(), "error", err)
+			s.Logger.Info("mirror disconnected", "remote", conn.RemoteAddr(), "error", err)
 			return
 		}
 		text, err := s.answer(strings.ToUpper(verb), rest)

@@ -14,21 +14,22 @@ import (
 	"strings"
 )
 
-// The files of a data directory. Whatever else is in it belongs to somebody else, if there is no log.
+// The files of a data directory. A directory with other files and no log is not demodb's.
 const (
 	logFile  = "changes.log"
-	copyFile = "copy.log" // a copy that is not whole, as long as there is no log
-	// SocketFile is where a server takes orders, unless it is told another place.
+	copyFile = "copy.log" // an incomplete copy, unless the log exists
+	// SocketFile is the default name of the admin socket.
 	SocketFile = "demodb.sock"
-	// OutputFile is where whoever starts a server may put its standard error.
+	// OutputFile is where the caller may redirect the server's standard error.
 	OutputFile  = "demodb.out"
 	asidePrefix = "aside-" // a log that was replaced by a copy
 )
 
-// ErrForeign refuses a directory of somebody else, or another database.
+// ErrForeign means that a directory or an upstream holds other data than this database.
 var ErrForeign = errors.New("data of another database")
 
-// changes is a log and what it says. It is a text: each line is one change, the first names the database.
+// changeLog is the log file and the state that results from it. Each line is one change; the first holds the
+// system ID.
 type changes struct {
 	file     *os.File
 	end      int64
@@ -37,14 +38,14 @@ type changes struct {
 	values   map[string]string
 }
 
-// The first words of lines.
+// The record types, each the first word of a line.
 const (
 	lineSystem  = "demodb"
 	linePromote = "promote"
 	lineSet     = "set"
 )
 
-// read opens a log. What a crash has left of an unfinished last line was never acknowledged, and is cut off.
+// openLog opens and replays a log. It truncates a partial last line, which was never acknowledged.
 func read(path string, flags int) (*changes, error) {
 	file, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
@@ -65,7 +66,7 @@ func read(path string, flags int) (*changes, error) {
 	return c, nil
 }
 
-// take applies whole lines that follow what is there.
+// applyLines applies complete lines to the in-memory state.
 func (c *changes) take(lines []byte) error {
 	for line := range strings.Lines(string(lines)) {
 		verb, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
@@ -91,7 +92,7 @@ func (c *changes) take(lines []byte) error {
 	return nil
 }
 
-// add puts whole lines on disk and applies them.
+// appendLines writes complete lines durably and applies them.
 func (c *changes) add(lines []byte) error {
 	_, err := c.file.WriteAt(lines, c.end)
 	if err == nil {
@@ -103,16 +104,16 @@ func (c *changes) add(lines []byte) error {
 	return err
 }
 
-// digest tells logs apart by their first bytes.
+// hashPrefix returns the hash of the first length bytes, to detect diverged logs.
 func (c *changes) digest(length int64) (string, error) {
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(c.file, 0, length)); err != nil {
-		return "", fmt.Errorf("read the log again: %w", err)
+		return "", fmt.Errorf("hash the log: %w", err)
 	}
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-// Init makes a new database in an empty directory, which it creates if need be, and returns the id of the database.
+// Init creates a database in an empty or missing directory and returns its system ID.
 func Init(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("create data directory: %w", err)
@@ -132,22 +133,22 @@ func Init(dir string) (string, error) {
 	return id, errors.Join(c.add([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), syncDir(dir))
 }
 
-// Data is what lies in a data directory.
+// Data is the state of a data directory.
 type Data string
 
-// What may lie in a data directory.
+// The states of a data directory.
 const (
 	DataEmpty      Data = "empty"
 	DataPresent    Data = "present"
 	DataIncomplete Data = "incomplete" // a copy that did not finish
 )
 
-// Inspect looks at a directory on which no server runs. One that is not there is empty.
+// Inspect reads the data directory of a stopped server. A missing directory counts as empty.
 func Inspect(dir string) (Status, error) {
 	st := Status{Data: DataEmpty}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return st, fmt.Errorf("look at the data directory: %w", err)
+		return st, fmt.Errorf("read the data directory: %w", err)
 	}
 	stranger := ""
 	for _, e := range entries {

@@ -15,10 +15,9 @@ import (
 	"time"
 )
 
-// A mirror dials its primary and says under which name its confirmations count, which database it has and how much of
-// it: MIRROR name system end digest. The primary answers STREAM system end, and its log follows from the mirror's end
-// on; or COPY, because the mirror's log is no beginning of its own; or ERR. The mirror confirms with a line of its own
-// whatever it has on disk.
+// The replication protocol. A mirror dials its primary and sends "MIRROR name system end digest". The primary
+// responds with "STREAM system end" followed by its log from the mirror's end, with COPY if the mirror's log is
+// not a prefix of its own, or with ERR. The mirror acknowledges each flush with a line that holds the offset.
 const (
 	helloVerb   = "MIRROR"
 	helloFormat = "%q %q %d %q"
@@ -26,15 +25,15 @@ const (
 	copyVerb    = "COPY"
 )
 
-// mirror is one that is connected to this server.
+// mirror is a connected mirror.
 type mirror struct{ end int64 }
 
-// feed serves a mirror until its connection ends.
+// serveMirror streams the log to a mirror until the connection closes.
 func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 	var name, system, digest string
 	m := &mirror{}
 	if _, err := fmt.Sscanf(hello, helloFormat, &name, &system, &m.end, &digest); err != nil {
-		return fmt.Errorf("a mirror said %q: %w", hello, err)
+		return fmt.Errorf("invalid mirror handshake %q: %w", hello, err)
 	}
 	s.mu.Lock()
 	log, primary, end := s.log, s.primary, int64(0)
@@ -61,7 +60,7 @@ func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 	defer gone(nil)
 	go func() {
 		s.hear(name, m, lines)
-		gone(errors.New("it hung up"))
+		gone(errors.New("the mirror closed the connection"))
 	}()
 	for {
 		err := s.until(ctx, func() bool { end = log.end; return end > sent })
@@ -75,7 +74,7 @@ func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 	}
 }
 
-// hear takes a mirror's confirmations until it hangs up.
+// readAcks records a mirror's acknowledgments until it disconnects.
 func (s *server) hear(name string, m *mirror, lines *bufio.Scanner) {
 	for lines.Scan() {
 		n, err := strconv.ParseInt(lines.Text(), 10, 64)
@@ -85,32 +84,32 @@ func (s *server) hear(name string, m *mirror, lines *bufio.Scanner) {
 		s.change(func() { m.end = n })
 	}
 	s.change(func() {
-		if s.mirrors[name] == m { // and not come again since
+		if s.mirrors[name] == m { // it has not reconnected since
 			delete(s.mirrors, name)
 		}
 	})
 }
 
-// Upstream is how a mirror stands to the primary that it was told to follow.
+// Upstream is a mirror's replication status.
 type Upstream struct {
 	Address  string
 	Receiver string
-	Follows  bool  // changes stream in, and nothing is missing
-	Done     int64 // of a copy that is not whole
+	Follows  bool  // streaming and caught up
+	Done     int64 // progress of a copy, in bytes
 	Total    int64
-	Why      string // it does not follow
-	// Foreign and NeedsCopy are why trying again would not help.
+	Why      string // why it is not streaming
+	// Foreign and NeedsCopy are permanent failures.
 	Foreign   bool
 	NeedsCopy bool
 }
 
-// errHopeless marks what trying again does not change.
-var errHopeless = errors.New("not tried again")
+// errPermanent marks an error that a retry cannot fix.
+var errHopeless = errors.New("not retrying")
 
-// retryPause is the wait before a mirror dials again.
+// retryDelay is the wait before a mirror reconnects.
 const retryPause = 100 * time.Millisecond
 
-// follow attaches to an upstream again and again.
+// followUpstream replicates from the upstream and reconnects after errors.
 func (s *server) follow(ctx context.Context, o Order) {
 	afresh := false
 	for ctx.Err() == nil {
@@ -132,7 +131,7 @@ func (s *server) follow(ctx context.Context, o Order) {
 	}
 }
 
-// attach connects and receives until the connection ends. It returns nil if the upstream should be asked again at once.
+// connectUpstream replicates until the connection closes. It returns nil to request an immediate reconnect.
 func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", o.Address)
 	if err != nil {
@@ -141,7 +140,7 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	s.mu.Lock()
-	log := s.log // nobody else writes to it while the server is a mirror
+	log := s.log // on a mirror, only this goroutine writes to the log
 	s.mu.Unlock()
 	if log == nil || *afresh {
 		log = &changes{}
@@ -162,7 +161,7 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	var system string
 	var total int64
 	if _, err := fmt.Sscanf(rest, "%q %d", &system, &total); err != nil {
-		return fmt.Errorf("the upstream says %s", strings.TrimSpace(answer))
+		return fmt.Errorf("the upstream responded: %s", strings.TrimSpace(answer))
 	}
 	if (o.System != "" && system != o.System) || (log.system != "" && system != log.system) {
 		s.change(func() { s.upstream.Foreign = true })
@@ -171,7 +170,7 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	if verb == copyVerb {
 		if !o.Copy {
 			s.change(func() { s.upstream.NeedsCopy = true })
-			return fmt.Errorf("only a copy of all %d bytes of %s would help, and it is not allowed: %w", total, o.Address,
+			return fmt.Errorf("a full copy (%d bytes) from %s is required but not allowed: %w", total, o.Address,
 				errHopeless)
 		}
 		*afresh = true
@@ -193,7 +192,8 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	return s.receive(conn, in, log, total)
 }
 
-// beginCopy makes place for a copy of everything. From here on there is no data until it is whole, also after a crash.
+// beginCopy removes or renames the log before a full copy. The server has no data until the copy is complete,
+// even after a crash.
 func (s *server) beginCopy(keep bool) (*changes, error) {
 	path, old := filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)
 	log, err := read(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
@@ -220,7 +220,7 @@ func (s *server) beginCopy(keep bool) (*changes, error) {
 	return log, nil
 }
 
-// receive puts whole lines on this disk, shows and confirms them, until the connection ends.
+// receiveLog flushes, applies and acknowledges complete lines until the connection closes.
 func (s *server) receive(conn net.Conn, in io.Reader, log *changes, total int64) error {
 	var waiting []byte
 	buffer := make([]byte, 256<<10)

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Order is what an agent, or a person, tells a server through its socket: one JSON object, answered by another.
+// Order is a request on the admin socket: one JSON object, answered by a [Status].
 type Order struct {
 	Do Verb `json:"do,omitempty"`
 	// Receiver names the mirror that commits are held for, or this one to its upstream.
@@ -19,41 +19,41 @@ type Order struct {
 	Address  string `json:"address,omitempty"` // of the upstream
 	System   string `json:"system,omitempty"`  // the database that is expected there; empty: any
 	Copy     bool   `json:"copy,omitempty"`    // a copy may replace data that cannot follow
-	Keep     bool   `json:"keep,omitempty"`    // what it replaces is put aside
+	Keep     bool   `json:"keep,omitempty"`    // keep the replaced log
 }
 
-// Verb is what is to be done.
+// Verb is the type of an [Order].
 type Verb string
 
 // The orders.
 const (
-	Look    Verb = ""        // only tell how things are
+	Look    Verb = ""        // only return the status
 	Promote Verb = "promote" // become the primary, with commits held
 	Hold    Verb = "hold"    // hold commits for the receiver
-	Release Verb = "release" // acknowledge commits alone, those that wait included
-	Follow  Verb = "follow"  // an upstream, from now on; how that goes is told by later answers
-	Drain   Verb = "drain"   // take no writes any more, and wait until the receiver has everything
+	Release Verb = "release" // commit without the mirror, including waiting commits
+	Follow  Verb = "follow"  // replicate from an upstream; later responses show the progress
+	Drain   Verb = "drain"   // reject writes and wait until the receiver has caught up
 )
 
-// Status is one look at a server.
+// Status is a snapshot of a server's state.
 type Status struct {
 	PID      int      `json:"pid"`
 	Listen   string   `json:"listen"`
 	Data     Data     `json:"data"`
 	System   string   `json:"system"`
 	Timeline uint64   `json:"timeline"`
-	End      int64    `json:"end"` // of what is on disk
+	End      int64    `json:"end"` // flushed offset
 	Primary  bool     `json:"primary"`
 	Held     bool     `json:"held"`
-	Mirror   int64    `json:"mirror"` // what the receiver has on disk; -1: it is not connected
+	Mirror   int64    `json:"mirror"` // the receiver's flushed offset; -1 if it is disconnected
 	Upstream Upstream `json:"upstream"`
 	Refused  string   `json:"refused,omitempty"` // why the order was not carried out
 }
 
-// ErrRefused is an order that a server did not carry out.
+// ErrRefused means that the server rejected an order.
 var ErrRefused = errors.New("demodb refused")
 
-// Tell gives an order and returns how things are after it.
+// Tell sends an order and returns the resulting status.
 func Tell(ctx context.Context, socket string, o Order) (Status, error) {
 	var st Status
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
@@ -74,7 +74,7 @@ func Tell(ctx context.Context, socket string, o Order) (Status, error) {
 	return st, nil
 }
 
-// order carries out one order. An order goes on only as long as its caller waits.
+// serveAdmin executes one order, and cancels it if the caller disconnects.
 func (s *server) order(conn net.Conn) {
 	var o Order
 	in := json.NewDecoder(conn)
@@ -85,7 +85,7 @@ func (s *server) order(conn net.Conn) {
 	defer cancel(nil)
 	go func() {
 		_ = in.Decode(&struct{}{}) // returns when the caller hangs up
-		cancel(errors.New("nobody waits for it any more"))
+		cancel(errors.New("the caller disconnected"))
 	}()
 	err := s.obey(ctx, o)
 	st := s.status()
@@ -131,14 +131,14 @@ func (s *server) obey(ctx context.Context, o Order) error {
 		}
 		return s.until(ctx, func() bool { return s.confirmed() >= end })
 	default:
-		return fmt.Errorf("there is no order %q", o.Do)
+		return fmt.Errorf("unknown order %q", o.Do)
 	}
 }
 
-// asPrimary changes how a primary treats commits. All commits look at that under the same lock, so it is in force when
-// this returns.
+// asPrimary changes a primary's commit settings. Commits read them under the same lock, so the change is in
+// effect on return.
 func (s *server) asPrimary(do func()) error {
-	err := errors.New("this is no primary")
+	err := errors.New("this server is not the primary")
 	s.change(func() {
 		if s.primary {
 			do()
@@ -148,14 +148,14 @@ func (s *server) asPrimary(do func()) error {
 	return err
 }
 
-// promote makes the server the primary. What it has confirmed to the old one is in its log when it has stopped
-// following.
+// promote makes the server the primary. Once replication has stopped, the log holds everything that was
+// acknowledged to the old primary.
 func (s *server) promote(receiver string) error {
 	s.stopFollowing()
 	var err error
 	s.change(func() {
 		if s.log == nil {
-			err = errors.New("there is no data, or a copy that is not whole")
+			err = errors.New("the data is missing or incomplete")
 			return
 		}
 		s.held, s.receiver = true, receiver
@@ -179,7 +179,7 @@ func (s *server) beginFollowing(o Order) error {
 	primary := s.primary
 	s.mu.Unlock()
 	if primary {
-		return errors.New("a primary becomes a mirror by a restart only")
+		return errors.New("a primary must restart to become a mirror")
 	}
 	s.stopFollowing()
 	s.change(func() { s.upstream = Upstream{Address: o.Address, Receiver: o.Receiver} })

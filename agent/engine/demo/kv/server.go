@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// Options say where a server keeps its data and how it is reached.
+// Options holds a server's data directory and addresses.
 type Options struct {
 	Dir    string
 	Listen string // for clients and mirrors
@@ -19,28 +19,28 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// server is one run.
+// server is the state of a running demodb.
 type server struct {
 	Options
 	life context.Context
 	die  context.CancelCauseFunc
 
 	ordering sync.Mutex // one order at a time
-	unfollow func()     // ends what an order to follow began, and waits for it; nil: nothing was begun
+	unfollow func()     // stops replication and waits for it; nil if not replicating
 
 	mu      sync.Mutex
-	changed chan struct{} // closed when something below is another
+	changed chan struct{} // closed when a field below changes
 	log     *changes      // nil: there is no data
 	primary bool
 	held    bool // commits wait for the receiver
-	drains  bool // no write is taken any more
+	drains  bool // writes are rejected
 	// receiver is the mirror that commits are held for, and mirrors are all that are connected.
 	receiver string
 	mirrors  map[string]*mirror
 	upstream Upstream
 }
 
-// Run serves until ctx ends, or until the server cannot go on.
+// Run serves until ctx is done or a fatal error occurs.
 func Run(ctx context.Context, o Options) error {
 	st, err := Inspect(o.Dir)
 	if err != nil {
@@ -52,7 +52,7 @@ func Run(ctx context.Context, o Options) error {
 	_ = os.Remove(o.Socket) // of a server that was killed
 	orders, err := net.Listen("unix", o.Socket)
 	if err != nil {
-		return fmt.Errorf("listen for orders: %w", err)
+		return fmt.Errorf("listen on the admin socket: %w", err)
 	}
 	defer orders.Close()
 	clients, err := net.Listen("tcp", o.Listen)
@@ -86,8 +86,8 @@ func (s *server) accept(l net.Listener, serve func(net.Conn)) {
 			return
 		}
 		if tcp, ok := conn.(*net.TCPConn); ok {
-			// Should the process be killed, what the kernel has not sent yet is thrown away: no answer of a dead server
-			// arrives late.
+			// Make the kernel discard unsent data when the process is killed, so that no response arrives after a
+			// fence.
 			_ = tcp.SetLinger(0)
 		}
 		go func() {
@@ -97,7 +97,7 @@ func (s *server) accept(l net.Listener, serve func(net.Conn)) {
 	}
 }
 
-// change does something to the state and tells those who wait.
+// updateState runs do under mu and wakes all waiters.
 func (s *server) change(do func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +106,7 @@ func (s *server) change(do func()) {
 	s.changed = make(chan struct{})
 }
 
-// until waits for a condition, which is asked under mu whenever the state has changed.
+// waitUntil waits for a condition, which it evaluates under mu after each state change.
 func (s *server) until(ctx context.Context, ok func() bool) error {
 	for {
 		s.mu.Lock()
@@ -123,8 +123,7 @@ func (s *server) until(ctx context.Context, ok func() bool) error {
 	}
 }
 
-// write puts whole lines into the log. What is on disk after an error is not known, so the server ends. Called by
-// change.
+// writeLogLocked appends complete lines. An error stops the server, because the file's content is then unknown.
 func (s *server) write(log *changes, lines []byte) error {
 	err := log.add(lines)
 	if err != nil {
@@ -136,7 +135,7 @@ func (s *server) write(log *changes, lines []byte) error {
 
 var errReadOnly = errors.New("readonly this is no primary that takes writes")
 
-// set returns when the change is acknowledged.
+// setKey returns once the change is committed.
 func (s *server) set(key, value string) error {
 	end, err := int64(0), errReadOnly
 	s.change(func() {
@@ -154,7 +153,7 @@ func (s *server) set(key, value string) error {
 	return nil
 }
 
-// confirmed is what the mirror has on disk that commits are held for; -1: it is not connected. Called under mu.
+// mirrorOffsetLocked returns the receiver's flushed offset, or -1 if it is disconnected.
 func (s *server) confirmed() int64 {
 	if m := s.mirrors[s.receiver]; m != nil {
 		return m.end

@@ -14,17 +14,17 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// clonesSuffix names the file beside the data directory that remembers clones which have not yet made a mirror. It
-// outlives the agent and what it is about.
+// clonesSuffix names the file that records clones which have not produced a working mirror yet. It is next to the
+// data directory, so that it survives both a clone and an agent restart.
 const clonesSuffix = ".clones"
 
-// clones is what is known of clones since this host was a mirror last.
+// cloneHistory describes the clones since this host was last a working mirror.
 type clones struct {
 	Primary string    `json:"primary"`
-	Why     string    `json:"why"`   // what proved that the last one had to be
-	Count   int       `json:"count"` // how many have begun
-	Began   time.Time `json:"began"` // the last one
-	Ended   time.Time `json:"ended"` // its copying
+	Why     string    `json:"why"`   // why the last clone was needed
+	Count   int       `json:"count"` // clones started
+	Began   time.Time `json:"began"` // start of the last clone
+	Ended   time.Time `json:"ended"` // end of its copy phase
 	Trouble string    `json:"trouble,omitempty"`
 	// Installed is when the last one took the data directory's place; zero if it did not.
 	Installed time.Time `json:"installed,omitzero"`
@@ -34,14 +34,14 @@ type clones struct {
 // the next one too; after that the primary may simply have moved on.
 const FreshPeriod = time.Hour
 
-// next is when another clone may begin: at once for a second try; after that the primary's network and disks rest for
-// as long as the clones have taken them.
+// nextAllowed returns when another clone may start. The second attempt is immediate. Later ones back off for as
+// long as the clones have taken, to spare the primary's network and disks.
 func (c clones) next() time.Time {
 	const most = 24 * time.Hour
 	return c.Ended.Add(min(most, c.Ended.Sub(c.Began)*time.Duration(max(0, c.Count-1))))
 }
 
-// Clones remembers the clones of one primary: each proof that data are unusable leads to one clone at most.
+// Clones limits repeated clones from one primary: each finding that the data is unusable causes at most one clone.
 type Clones struct {
 	Place
 	Primary string // its host
@@ -59,12 +59,12 @@ func (c Clones) read() clones {
 
 func (c Clones) write(n clones) {
 	if err := c.WriteBeside(clonesSuffix, n); err != nil {
-		c.Log.Warn("clone not noted beside the data directory", slog.Any("error", err))
+		c.Log.Warn("cannot write the clone history", slog.Any("error", err))
 	}
 }
 
-// May refuses a clone that would only repeat others which came to nothing. A note from the future tells that the clock
-// was wrong, and nothing of when the next may begin.
+// May returns an error if a clone would only repeat earlier failed ones. It ignores timestamps in the future,
+// which mean that the clock was wrong.
 func (c Clones) May(why string) error {
 	n := c.read()
 	if age := now().Sub(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
@@ -79,7 +79,7 @@ func (c Clones) May(why string) error {
 	return nil
 }
 
-// Begin notes that a clone begins; ended is called with what its copying came to.
+// Begin records the start of a clone. Call ended with the result of the copy.
 func (c Clones) Begin(why string) (ended func(error)) {
 	began := now()
 	n := clones{Primary: c.Primary, Why: why, Count: c.read().Count + 1, Began: began, Ended: began}
@@ -108,7 +108,7 @@ func (c Clones) hasData() bool {
 	return len(entries) > 0
 }
 
-// Trouble remembers why a clone has not become a mirror yet.
+// Trouble records why the last clone is not replicating yet.
 func (c Clones) Trouble(err error) {
 	if n := c.read(); n.Count > 0 && n.Trouble != err.Error() {
 		n.Trouble = err.Error()
@@ -116,9 +116,9 @@ func (c Clones) Trouble(err error) {
 	}
 }
 
-// Forget is called when this host is a mirror.
+// Forget deletes the history. Call it once this host is a working mirror.
 func (c Clones) Forget() {
 	if err := os.Remove(c.Dir + clonesSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.Log.Warn("note of earlier clones not removed", slog.Any("error", err))
+		c.Log.Warn("cannot remove the clone history", slog.Any("error", err))
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
-// TestClones: clones that come to nothing take longer and longer rests, one that came to something does not count.
+// TestClones: failed clones back off progressively, and a successful one resets the backoff.
 func TestClones(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for count, want := range []time.Duration{0, 0, time.Hour, 2 * time.Hour} {

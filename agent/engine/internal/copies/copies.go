@@ -18,17 +18,17 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Place is where a database's data lie, and what lies beside them.
+// Place is a data directory and its owner. Its methods manage the files next to that directory.
 type Place struct {
 	Dir  string // the data directory
 	User owner.User
 }
 
-// divergedInfix follows the data directory's name in that of one that was replaced.
+// divergedInfix is part of the name of a replaced data directory.
 const divergedInfix = ".diverged-"
 
-// Resolve follows links: a server's processes are recognized by the data directory's true name. The directory itself
-// need not be there.
+// Resolve follows symlinks, because server processes are identified by the real path of their data directory. The
+// directory itself may be missing.
 func Resolve(dir string) (string, error) {
 	target, err := filepath.EvalSymlinks(dir)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -41,10 +41,10 @@ func Resolve(dir string) (string, error) {
 	return filepath.Join(parent, filepath.Base(dir)), nil
 }
 
-// Stamp is the time, for names that sort by it.
+// Stamp returns a sortable timestamp for file names.
 func Stamp() string { return now().UTC().Format("20060102T150405.000Z") }
 
-// AsideName is a name for a replaced directory that none has: two may be replaced within a second.
+// AsideName returns an unused name for a replaced data directory, even if two have the same timestamp.
 func (p Place) AsideName() string {
 	name := p.Dir + divergedInfix + Stamp()
 	for {
@@ -55,7 +55,7 @@ func (p Place) AsideName() string {
 	}
 }
 
-// Kept are the directories that earlier rejoins have set aside, oldest first: their names sort by age.
+// Kept returns the data directories that earlier rejoins saved, oldest first.
 func (p Place) Kept() ([]string, error) {
 	found, err := filepath.Glob(GlobEscape(p.Dir+divergedInfix) + "*")
 	if err != nil {
@@ -65,12 +65,12 @@ func (p Place) Kept() ([]string, error) {
 	return found, nil
 }
 
-// GlobEscape is a name as a pattern that only it fits.
+// GlobEscape returns a glob pattern that matches only name.
 func GlobEscape(name string) string {
 	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(name)
 }
 
-// Rename moves a directory durably. Unlike os.Rename, the system call lets it take an empty one's place.
+// Rename moves a directory durably. Unlike os.Rename, it can replace an empty directory.
 func Rename(from, to string) error {
 	err := unix.Rename(from, to)
 	if errors.Is(err, unix.EBUSY) || errors.Is(err, unix.EXDEV) {
@@ -82,22 +82,22 @@ func Rename(from, to string) error {
 	return safefile.SyncDir(filepath.Dir(to))
 }
 
-// MountPoint says whether a directory is one: nothing can take its place.
+// MountPoint reports whether a directory is a mount point, which a rename cannot replace.
 func MountPoint(name string) (bool, error) {
 	var own, above unix.Stat_t
 	if err := unix.Stat(name, &own); errors.Is(err, unix.ENOENT) {
 		return false, nil
 	} else if err != nil {
-		return false, &fs.PathError{Op: "look at", Path: name, Err: err}
+		return false, &fs.PathError{Op: "stat", Path: name, Err: err}
 	}
 	if err := unix.Stat(filepath.Dir(name), &above); err != nil {
-		return false, &fs.PathError{Op: "look at", Path: filepath.Dir(name), Err: err}
+		return false, &fs.PathError{Op: "stat", Path: filepath.Dir(name), Err: err}
 	}
 	return own.Dev != above.Dev, nil
 }
 
-// WriteBeside replaces a file beside the data directory. The directory above may be the instance's owner's: as in the
-// data directory, no link there may lead a root agent to write elsewhere.
+// WriteBeside replaces a JSON file next to the data directory. The database user may own the parent directory, so
+// a symlink there must not redirect a root agent's write.
 func (p Place) WriteBeside(suffix string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {

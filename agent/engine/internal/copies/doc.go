@@ -1,3 +1,3 @@
-// Package copies looks after what lies beside a data directory when a new copy takes its place: copies that were
-// replaced and are kept, and the memory of clones that came to nothing.
+// Package copies manages the files next to a data directory: saved copies that a clone replaced, and the history
+// of failed clones.
 package copies

@@ -1,3 +1,3 @@
-// Package owner acts as the operating system's user who owns a database: it looks that user up, connects as it, and
-// writes files into directories that belong to it.
+// Package owner acts as the OS user that owns a database: it looks the user up, connects as that user, and writes
+// files into the user's directories.
 package owner

@@ -65,8 +65,8 @@ func transient(name string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// SaveEnvironment stores the environment of a server that somebody else started, for the agent's later starts. The file
-// may hold credentials, so it belongs in the agent's state directory.
+// SaveEnvironment stores the environment of an adopted server, for the agent's later starts. The file may hold
+// credentials, so it belongs in the agent's state directory.
 func SaveEnvironment(file string, pid int) error {
 	vars, err := ProcessEnvironment(pid)
 	if err != nil {

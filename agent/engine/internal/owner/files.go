@@ -15,9 +15,8 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Files writes files into a directory as the instance's owner. It goes through os.Root and creates
-// every file anew: the directory belongs to a user with fewer rights than the agent may have, and a link
-// planted there must not lead a root agent to write elsewhere.
+// Files writes files into a directory as the instance's owner. It uses os.Root and always creates new files,
+// because a symlink planted by that less privileged user must not redirect a root agent's write.
 type Files struct {
 	Root *os.Root
 	User User
@@ -32,26 +31,25 @@ func Open(dir string, user User) (*Files, error) {
 	return &Files{Root: root, User: user}, nil
 }
 
-// Close lets go of the directory.
+// Close closes the directory.
 func (s *Files) Close() { _ = s.Root.Close() }
 
-// Mkdir makes a directory of the owner's, unless it is there.
+// Mkdir creates a directory that belongs to the owner, unless it exists.
 func (s *Files) Mkdir(name string) error {
 	err := s.Root.Mkdir(name, 0o700)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("make %s: %w", name, err)
+		return fmt.Errorf("create %s: %w", name, err)
 	}
 	if err := s.Root.Lchown(name, s.User.UID, s.User.GID); err != nil {
-		return fmt.Errorf("give %s to %s: %w", name, s.User.Name, err)
+		return fmt.Errorf("chown %s to %s: %w", name, s.User.Name, err)
 	}
 	return nil
 }
 
-// Write replaces a file at once and whole: a server that reads it sees the old or the new content. On a full disk
-// it uses the file's spare, if [Files.Reserve] has made one.
+// Write replaces a file atomically. On a full disk it uses the file's spare, if [Files.Reserve] has created one.
 func (s *Files) Write(name string, content []byte, mode fs.FileMode, durable bool) error {
 	err := s.Replace(name, content, mode, durable)
 	if safefile.IsFull(err) && s.Has(name+safefile.SpareSuffix) {
@@ -79,7 +77,7 @@ func (s *Files) Replace(name string, content []byte, mode fs.FileMode, durable b
 		err = f.Chown(s.User.UID, s.User.GID)
 	}
 	if err == nil {
-		err = f.Chmod(mode) // Whatever the agent's umask has made of it.
+		err = f.Chmod(mode) // Override the agent's umask.
 	}
 	if err == nil && durable {
 		err = f.Sync()
@@ -118,7 +116,7 @@ func (s *Files) Remove(name string) error {
 	return nil
 }
 
-// Has says whether there is such a name.
+// Has reports whether name exists.
 func (s *Files) Has(name string) bool {
 	_, err := s.Root.Lstat(name)
 	return err == nil
@@ -133,7 +131,7 @@ func (s *Files) Sync(name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// Rewrite replaces a file of the administrator's whole; it keeps its owner and rights.
+// Rewrite atomically replaces an administrator's file and preserves its owner and mode.
 func Rewrite(name string, text []byte, user User) error {
 	info, err := os.Lstat(name)
 	if err == nil && !info.Mode().IsRegular() {
@@ -153,7 +151,7 @@ func Rewrite(name string, text []byte, user User) error {
 	return nil
 }
 
-// Of is who a file belongs to; by default otherwise.
+// Of returns the owner of a file, or otherwise if info has none.
 func Of(info fs.FileInfo, otherwise User) User {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return User{UID: int(stat.Uid), GID: int(stat.Gid)}

@@ -26,7 +26,7 @@ type User struct {
 	Credential *syscall.Credential // nil if the agent is this user itself
 }
 
-// Lookup finds the user who is to run a database, named for the error.
+// Lookup finds the user that runs a database. database is the product name, for error messages.
 func Lookup(name, database string) (User, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
@@ -61,7 +61,7 @@ func Lookup(name, database string) (User, error) {
 	return found, nil
 }
 
-// Dial connects to a socket as this user, so that a server that asks the kernel who connects lets a root agent in.
+// Dial connects to a socket as this user, so that a root agent passes peer authentication.
 func (u User) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	if network != "unix" {
 		return dial.Context(ctx, network, address)

@@ -1,2 +1,2 @@
-// Package process watches and ends the processes of a database, told by the kernel and not by looking again and again.
+// Package process watches and signals database processes. It detects exits through pidfds, without polling.
 package process

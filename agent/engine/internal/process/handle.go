@@ -10,18 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Handle is hold of one process, whose end the kernel tells through it.
+// Handle is a pidfd for one process.
 type Handle struct {
 	Process
-	ID    string // no other process has it, also after the machine's next start
+	ID    string // unique, even across reboots
 	pidfd *os.File
 }
 
-// Take takes hold of a living process.
+// Take opens a handle for a running process.
 func Take(pid int) (*Handle, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ENOSYS) {
-		return nil, fmt.Errorf("watch process %d: this kernel cannot tell of its end; Linux 5.3 or later is needed", pid)
+		return nil, fmt.Errorf("watch process %d: the kernel lacks pidfd_open; Linux 5.3 or later is needed", pid)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("watch process %d: %w", pid, err)
@@ -39,16 +39,16 @@ func Take(pid int) (*Handle, error) {
 	}, nil
 }
 
-// Boot names this start of the machine.
+// Boot returns the kernel's boot ID.
 func Boot() (string, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return "", fmt.Errorf("tell this boot from others: %w", err)
+		return "", fmt.Errorf("read the boot ID: %w", err)
 	}
 	return string(boot), nil
 }
 
-// Signal reaches this process or nobody.
+// Signal signals this process, never another with the same PID. It returns nil if the process has exited.
 func (h *Handle) Signal(signal unix.Signal) error {
 	raw, err := h.pidfd.SyscallConn()
 	if err == nil {
@@ -62,8 +62,8 @@ func (h *Handle) Signal(signal unix.Signal) error {
 	return fmt.Errorf("signal process %d: %w", h.PID, err)
 }
 
-// Await returns true when the process has ended, and false when quit, an eventfd, was written to. The thread that calls
-// it sleeps in the kernel, which wakes it by its rank: Go's own waiting would need a processor first to find out.
+// Await returns true when the process exits, and false when the eventfd quit is written to. It blocks in the
+// kernel, which wakes the thread according to its priority; Go's poller would first need a free CPU.
 func (h *Handle) Await(quit int) bool {
 	poll := []unix.PollFd{{Fd: int32(h.pidfd.Fd()), Events: unix.POLLIN}, {Fd: int32(quit), Events: unix.POLLIN}}
 	for {
@@ -73,5 +73,5 @@ func (h *Handle) Await(quit int) bool {
 	}
 }
 
-// Release lets go of the process, which goes on.
+// Release closes the handle and leaves the process running.
 func (h *Handle) Release() error { return h.pidfd.Close() }

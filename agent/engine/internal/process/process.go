@@ -15,18 +15,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is one process as /proc shows it. The pid alone may name another one a moment later; with the
-// instant of its start it is the same process for as long as the machine runs.
+// Process is a process as /proc shows it. PIDs are reused, but PID and start time are unique within one boot.
 type Process struct {
 	PID, Parent int
 	State       byte
 	Started     uint64 // clock ticks since the machine started
 }
 
-// Dead is true for one that runs no more, though its parent has not taken notice.
+// Dead reports whether the process has exited but has not been reaped.
 func (p Process) Dead() bool { return p.State == 'Z' || p.State == 'X' }
 
-// Leaving is true for a process that has let go of its memory, and so of its command line, and is not yet dead.
+// Leaving reports whether a process is exiting: it has released its memory, and thus its command line.
 func Leaving(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && len(line) == 0
@@ -35,7 +34,7 @@ func Leaving(pid int) bool {
 // Suspended is true for a process that was suspended by a signal or a debugger.
 func (p Process) Suspended() bool { return p.State == 'T' || p.State == 't' }
 
-// Read looks at a process.
+// Read parses /proc/PID/stat.
 func Read(pid int) (Process, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -55,7 +54,7 @@ func Read(pid int) (Process, error) {
 	return Process{PID: pid, Parent: parent, State: fields[0][0], Started: started}, nil
 }
 
-// Signal signals exactly this process, or nobody if it is gone.
+// Signal signals this process, never another with the same PID. It returns nil if the process has exited.
 func (p Process) Signal(signal unix.Signal) error {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if errors.Is(err, unix.ESRCH) {
@@ -67,7 +66,7 @@ func (p Process) Signal(signal unix.Signal) error {
 	defer unix.Close(fd) //nolint:errcheck // Only read from.
 	again, err := Read(p.PID)
 	if err != nil || again.Started != p.Started {
-		return nil // It is gone, and its number may be another's.
+		return nil // It has exited, and the PID may have been reused.
 	}
 	err = unix.PidfdSendSignal(fd, signal, nil, 0)
 	if err != nil && !errors.Is(err, unix.ESRCH) {
@@ -76,8 +75,8 @@ func (p Process) Signal(signal unix.Signal) error {
 	return nil
 }
 
-// AwaitEnd waits until the processes have ended, but not longer than limit. The kernel tells, so that waiting
-// takes nothing from those who have to end.
+// AwaitEnd waits until the processes have exited, for at most limit. It blocks in the kernel and so leaves the
+// CPU to the exiting processes.
 func AwaitEnd(all []Process, limit time.Duration) error {
 	var waiting []unix.PollFd
 	defer func() {
@@ -103,12 +102,12 @@ func AwaitEnd(all []Process, limit time.Duration) error {
 		}
 		n, err := unix.Poll(waiting[ended:], int(left.Milliseconds()))
 		if err != nil && !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("wait for the end of processes: %w", err)
+			return fmt.Errorf("wait for processes to exit: %w", err)
 		}
 		if n <= 0 {
 			continue
 		}
-		// Those that have ended go to the front, and are not asked about again.
+		// Move exited processes to the front, where they are no longer polled.
 		for i := ended; i < len(waiting); i++ {
 			if waiting[i].Revents != 0 {
 				waiting[i], waiting[ended] = waiting[ended], waiting[i]
@@ -119,12 +118,12 @@ func AwaitEnd(all []Process, limit time.Duration) error {
 	return nil
 }
 
-// Urgently runs work before all ordinary processes, if the agent may ask for that: a host without time to
-// spare, where a hundred backends wait for a processor, is one that has to be fenced.
+// Urgently runs work at real-time priority if the agent is permitted to. A fence must also work on an overloaded
+// host where a hundred backends wait for a CPU.
 func Urgently(work func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // For good: the thread ends with this goroutine, and its rank with it.
+		runtime.LockOSThread() // Never unlocked, so that the thread and its priority end with this goroutine.
 		_ = unix.SchedSetAttr(0, &unix.SchedAttr{
 			Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 1,
 			Flags: unix.SCHED_FLAG_RESET_ON_FORK,

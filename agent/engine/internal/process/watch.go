@@ -15,21 +15,21 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Run is one run of a server: its process, from the start to the end.
+// Run is one server process, from start to exit.
 type Run struct {
 	*Handle
-	// Asked is set before the agent ends the run itself: then its end is no news.
+	// Asked is set before the agent stops the process, so that the exit is not reported.
 	Asked atomic.Bool
-	// Gone is closed when the process has ended. Ending says how, if this agent is its parent; Stopped, that it was shut
-	// down in order.
+	// Gone is closed when the process has exited. Ending describes the exit, with the status if this agent is the
+	// parent. Stopped is true after a clean shutdown.
 	Gone    chan struct{}
 	Ending  string
 	Stopped bool
 
-	child *os.Process // nil for a process that an earlier agent or somebody else started
+	child *os.Process // nil for an adopted process
 }
 
-// NewRun takes hold of a living server.
+// NewRun opens a handle for a running server.
 func NewRun(pid int, child *os.Process) (*Run, error) {
 	handle, err := Take(pid)
 	if err != nil {
@@ -56,32 +56,31 @@ func (r *Run) Send(signal unix.Signal) error {
 	return nil
 }
 
-// Watcher tells of the ends of runs. It is made by [NewWatcher].
+// Watcher reports the exits of runs. Use [NewWatcher] to create one.
 type Watcher struct {
-	// Exits are the ends that nobody asked for.
+	// Exits delivers unexpected exits.
 	Exits chan engine.Exit
 
-	quit     int // an eventfd that ends the watchers
+	quit     int // an eventfd that stops the goroutines
 	watchers sync.WaitGroup
-	mu       sync.Mutex // makes the news of an end and the end itself one step
+	mu       sync.Mutex // makes delivering an exit and closing Gone atomic
 	closed   bool
 }
 
-// exitQueue is how many unread ends are kept: an agent reads each before it starts the server again.
+// exitQueue is the number of unread exits to buffer. The agent reads each exit before it restarts the server.
 const exitQueue = 4
 
-// NewWatcher is one that watches nothing yet.
+// NewWatcher returns a Watcher without runs.
 func NewWatcher() (*Watcher, error) {
 	quit, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("watch for the end of servers: %w", err)
+		return nil, fmt.Errorf("create the process watcher: %w", err)
 	}
 	return &Watcher{Exits: make(chan engine.Exit, exitQueue), quit: quit}, nil
 }
 
-// Watch begins to watch a run. When its process has ended, inspect says how, and whether somebody stopped it in order;
-// only then the end is told. It is not asked about an end that the agent has asked for. after is called when every end
-// was told.
+// Watch starts watching a run. Before an unexpected exit is reported, inspect returns its description and whether
+// it was a clean shutdown. after is called last, for expected exits too.
 func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped bool), after func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -115,8 +114,8 @@ func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped
 	})
 }
 
-// end makes a run one that has ended, and tells it if nobody asked for it. Both are one step for whoever looks at the
-// runs: the news can be read before anybody is told that no server runs.
+// markExited closes Gone and reports an unexpected exit. It does both under mu, so that the exit can be read
+// before any caller sees the server as stopped.
 func (w *Watcher) end(r *Run) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -126,18 +125,18 @@ func (w *Watcher) end(r *Run) {
 	}
 }
 
-// Ended says whether a run is over, and can be told.
+// Ended reports whether a run has exited. An unexpected exit is then already in Exits.
 func (w *Watcher) Ended(r *Run) bool {
-	w.mu.Lock() // After end, if that has begun.
+	w.mu.Lock() // Wait for a concurrent markExited.
 	defer w.mu.Unlock()
 	return !r.Alive()
 }
 
-// endPatience is how long a look waits for a process that is about to end.
+// exitWaitTimeout is how long a health check waits for an exiting process.
 const endPatience = 100 * time.Millisecond
 
-// Over says whether a run is over, for a look at it. While one ends by itself it is not over before the news of it can
-// be read: what /proc shows, by serves, may be ahead of it.
+// Over reports whether a health check should treat a run as stopped. serves comes from /proc, which may be ahead
+// of the watcher, so an unexpected exit counts only once it can be read from Exits.
 func (w *Watcher) Over(r *Run, serves bool) bool {
 	if ended := w.Ended(r); ended || serves {
 		return ended
@@ -149,11 +148,11 @@ func (w *Watcher) Over(r *Run, serves bool) bool {
 	case <-r.Gone:
 		return true
 	case <-time.After(endPatience):
-		return false // It takes its time to leave its memory, or its disk hangs.
+		return false // The process is still freeing memory, or its disk hangs.
 	}
 }
 
-// Close ends the watch, and leaves the servers as they are.
+// Close stops watching and leaves the servers running.
 func (w *Watcher) Close() error {
 	w.mu.Lock()
 	first := !w.closed
@@ -162,9 +161,9 @@ func (w *Watcher) Close() error {
 	if !first {
 		return nil
 	}
-	_, err := unix.Write(w.quit, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // A number, in either byte order.
+	_, err := unix.Write(w.quit, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // Nonzero in either byte order.
 	if err != nil {
-		return fmt.Errorf("end the watch for the end of servers: %w", err)
+		return fmt.Errorf("stop the process watcher: %w", err)
 	}
 	w.watchers.Wait()
 	return errors.Join(err, unix.Close(w.quit))

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestWatch: the end of a process is told once, unless the agent has asked for it.
+// TestWatch: an unexpected exit is reported once, and an expected one never.
 func TestWatch(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {

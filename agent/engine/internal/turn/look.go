@@ -7,19 +7,19 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Looks lets one look at an instance at a time go on. It is made by [NewLooks].
+// Looks serializes the health checks of an instance. Use [NewLooks] to create one.
 type Looks chan struct{}
 
-// NewLooks is for an instance at which nobody looks.
+// NewLooks returns an idle Looks.
 func NewLooks() Looks { return make(Looks, 1) }
 
-// Look returns what look has seen, or when ctx ends. A look also reads files: if their disk hangs, the look stays
-// behind and the caller does not, and no second one is sent after it.
+// Look runs a health check and returns its result, or an error once ctx is done. A check that is stuck on a hung
+// disk keeps running in the background, and no other starts until it returns.
 func (l Looks) Look(ctx context.Context, look func(context.Context) (engine.State, error)) (engine.State, error) {
 	select {
 	case l <- struct{}{}:
 	case <-ctx.Done():
-		return engine.State{}, fmt.Errorf("look at the instance: an earlier look has not ended: %w", ctx.Err())
+		return engine.State{}, fmt.Errorf("check the instance: the previous health check is still running: %w", ctx.Err())
 	}
 	type seen struct {
 		state engine.State
@@ -35,6 +35,6 @@ func (l Looks) Look(ctx context.Context, look func(context.Context) (engine.Stat
 	case s := <-result:
 		return s.state, s.err
 	case <-ctx.Done():
-		return engine.State{}, fmt.Errorf("look at the instance: %w", ctx.Err())
+		return engine.State{}, fmt.Errorf("check the instance: %w", ctx.Err())
 	}
 }

@@ -1,4 +1,4 @@
-// Package turn lets one call at a time change an instance, and a fence cut that call short.
+// Package turn serializes the calls that change an instance, and lets a fence cancel the running call.
 package turn
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Turn is an instance's. It is made by [New].
+// Turn is the call lock of one instance. Use [New] to create one.
 type Turn struct {
 	held chan struct{}
 
@@ -20,7 +20,7 @@ type Turn struct {
 	closed  bool
 }
 
-// New is a turn that nobody has.
+// New returns an unlocked Turn.
 func New() *Turn { return &Turn{held: make(chan struct{}, 1)} }
 
 // Call runs work as the only call that changes the instance. It ends with [engine.ErrFenced] when the instance is
@@ -30,7 +30,7 @@ func (t *Turn) Call(ctx context.Context, doing string, work func(context.Context
 	case t.held <- struct{}{}:
 		defer func() { <-t.held }()
 	case <-ctx.Done():
-		return fmt.Errorf("%s: wait for the call before: %w", doing, context.Cause(ctx))
+		return fmt.Errorf("%s: wait for the previous call: %w", doing, context.Cause(ctx))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -51,7 +51,7 @@ func (t *Turn) Call(ctx context.Context, doing string, work func(context.Context
 	}
 	err := work(ctx)
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
-		// Whatever work has reached, the fence has undone it or is about to.
+		// The fence undoes anything that work achieved.
 		if err != nil && !errors.Is(err, engine.ErrFenced) {
 			return fmt.Errorf("%s: %w: %w", doing, engine.ErrFenced, err)
 		}
@@ -63,7 +63,7 @@ func (t *Turn) Call(ctx context.Context, doing string, work func(context.Context
 	return nil
 }
 
-// Fence ends the call that runs, and keeps others from beginning until done is called.
+// Fence cancels the running call and rejects new calls until done is called.
 func (t *Turn) Fence() (done func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,14 +78,14 @@ func (t *Turn) Fence() (done func()) {
 	}
 }
 
-// Fencing says whether a fence is under way.
+// Fencing reports whether a fence is in progress.
 func (t *Turn) Fencing() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.fencing > 0
 }
 
-// Close lets no further call begin.
+// Close rejects all further calls.
 func (t *Turn) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

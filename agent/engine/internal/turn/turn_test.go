@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestFence: a fence cuts the call short that runs, and lets none begin before it has ended.
+// TestFence: a fence cancels the running call and rejects new ones until it is done.
 func TestFence(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		turn := New()

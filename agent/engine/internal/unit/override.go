@@ -22,8 +22,8 @@ type Override struct {
 	Text string
 }
 
-// RefuseStart is the override for a unit that would skip a start, or a restart, and report success. systemctl then
-// points to the unit's status, whose first line says what to do.
+// RefuseStart returns the override for a unit that would otherwise skip a start or restart and report success.
+// systemctl then points to the unit's status, whose first line gives the remedy.
 func RefuseStart(name, product string) Override {
 	return Override{Unit: name, Text: "[Unit]\n" + Description(product) + "RefuseManualStart=yes\n"}
 }

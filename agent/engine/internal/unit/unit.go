@@ -1,4 +1,4 @@
-// Package unit lets a unit of systemd start nothing while its database is a pair's.
+// Package unit keeps a systemd unit from starting a database that belongs to a pair.
 package unit
 
 import (
@@ -9,26 +9,26 @@ import (
 	"path/filepath"
 )
 
-// Dir is where an administrator's units, and what is added to others, lie.
+// Dir holds the administrator's units and drop-ins.
 const Dir = "/etc/systemd/system"
 
-// Condition keeps a unit from starting a server: it is added to the unit, and holds while a file is there. When the
-// pair is removed that file goes, and the unit starts the server as before.
+// Condition is a drop-in that keeps a unit from starting its server while a marker file exists. Removing the pair
+// deletes the marker, and the unit works as before.
 type Condition struct {
-	Dir     string // where units lie
+	Dir     string // the unit directory
 	Unit    string
 	Data    string // a file that every database of the instance has
-	Managed string // the file that is there while the database is a pair's
+	Managed string // the marker, which exists while the database is in a pair
 }
 
-// File is the file that adds the condition, and what is in it.
+// File returns the path and content of the drop-in.
 func (c Condition) File() (name, text string) {
 	return filepath.Join(c.Dir, c.Unit+".d", "witness-agent.conf"),
 		"# Written by witness-agent, which starts this server while it is a pair's.\n[Unit]\nConditionPathExists=" + c.Data +
 			"\nConditionPathExists=!" + c.Managed + "\n"
 }
 
-// Lacking says whether the unit is started at boot without the condition.
+// Lacking reports whether the unit starts at boot without the condition.
 func (c Condition) Lacking() bool {
 	name, _ := c.File()
 	_, err := os.Lstat(name)
@@ -41,7 +41,7 @@ func Enabled(dir, name string) bool {
 	return len(wanted) > 0
 }
 
-// Add adds the condition. systemd takes it with its next daemon-reload.
+// Add writes the drop-in. It takes effect at the next daemon-reload.
 func (c Condition) Add() error {
 	name, text := c.File()
 	if err := os.Mkdir(filepath.Dir(name), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {

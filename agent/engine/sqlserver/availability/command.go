@@ -9,24 +9,25 @@ import (
 )
 
 const (
-	// commandTimeout bounds one statement. A change of the group's configuration waits for a majority of its replicas,
-	// without end if there is none.
+	// commandTimeout bounds one statement. A configuration change waits forever if no majority of replicas is
+	// connected.
 	commandTimeout = 20 * time.Second
-	// unansweredTimeout is how long the effect of a command that failed or had no answer is looked for.
+	// unansweredTimeout is how long to poll for the effect of a command that failed or got no response.
 	unansweredTimeout = 300 * time.Millisecond
 )
 
-// change is a statement for each of the pair's groups, and the state that it is for.
+// change is a statement for each of the pair's groups, and its target state.
 type change struct {
 	what      string
 	statement func(group string) sqlserver.Statement
 	reached   func(view) bool
-	// underway reports that the change goes on: it is waited for as long as a failover may take. nil: it takes no time.
+	// underway reports that the change is in progress, which extends the wait to target.recovery. It is nil for an
+	// immediate change.
 	underway func(view) bool
 }
 
-// apply sends the statement to every group that needs it, all before it waits for any, until their states are read
-// back.
+// applyChange sends the statement to every group that needs it, and then waits until all have reached the target
+// state.
 func (e *Engine) apply(ctx context.Context, c change) (look, error) {
 	open := func(l look) views { return filter(l.views, func(v view) bool { return !c.reached(v) }) }
 	l, err := sqlserver.Achieve(ctx, e.Instance, e.Client, sqlserver.Change[look]{
@@ -51,7 +52,7 @@ func (e *Engine) apply(ctx context.Context, c change) (look, error) {
 	return l, err
 }
 
-// mayPass reports whether the same statement may succeed in a moment, or has done so unseen.
+// isTransient reports whether the statement may succeed on a retry, or may already have succeeded.
 func mayPass(err error) bool {
 	switch sqlserver.ClassOf(err) {
 	case sqlserver.ClassRetry, sqlserver.ClassWrongHost, sqlserver.ClassUnreachable, sqlserver.ClassDone:
@@ -94,7 +95,7 @@ func failOver(selected views) change {
 	}
 }
 
-// goOffline ends the primary's role: RESOLVING, which serves nobody.
+// goOffline moves the primary replica to RESOLVING, in which it rejects clients.
 func goOffline() change {
 	return change{
 		what: "take the availability group offline", statement: sqlserver.GroupOffline,
@@ -102,7 +103,7 @@ func goOffline() change {
 	}
 }
 
-// becomeSecondary makes a RESOLVING replica follow.
+// becomeSecondary makes a RESOLVING replica a secondary.
 func becomeSecondary() change {
 	return change{
 		what: "make this replica a secondary", statement: sqlserver.GroupSecondary,
@@ -110,8 +111,8 @@ func becomeSecondary() change {
 	}
 }
 
-// require sets how many synchronized secondaries a commit needs. As long as SQL Server shows a change of the
-// configuration that has not ended, it is not known to be in force.
+// requireSecondaries sets how many synchronized secondaries a commit needs. The setting counts as effective only
+// when SQL Server shows no pending configuration change.
 func require(secondaries int32) change {
 	return change{
 		what:      fmt.Sprintf("set REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT to %d", secondaries),

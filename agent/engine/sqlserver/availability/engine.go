@@ -15,7 +15,7 @@ import (
 // Engine drives the local replicas of a pair's availability groups.
 type Engine struct {
 	*sqlserver.Instance
-	urgent *sqlserver.Client // a fence does not wait in line behind a statement that takes long
+	urgent *sqlserver.Client // keeps a fence from queuing behind a slow statement
 	memory *sqlserver.Memory[stored]
 	lease  *writeLease
 	third  *thirdReplica
@@ -26,21 +26,21 @@ type Engine struct {
 	unpaired atomic.Bool
 	// promoted is true from the beginning of Promote until a fence, a handover, a stop or the end of the process.
 	promoted atomic.Bool
-	// taking is true while a failover to this replica may still complete, whatever is seen now: SQL Server answers before
-	// the role has changed, and a statement whose answer was not waited for may be carried out.
+	// failoverPending is true while a failover to this replica may still complete, regardless of the current role:
+	// SQL Server responds before the role changes, and may execute a statement that timed out.
 	taking atomic.Bool
 	// countRefused is true if the server allows no required count beside a configuration-only replica.
 	countRefused atomic.Bool
 	restarted    bool // Follow has restarted the instance, and has not succeeded since
 
-	mu          sync.Mutex // never held over anything that can take long: Fence needs it
+	mu          sync.Mutex // never held while blocking, because Fence needs it
 	upstream    string     // the address of the primary that Follow was last given
-	last        look       // the newest look
-	configuring time.Time  // since when a change of configuration has not ended; zero: none
+	last        look       // the newest snapshot
+	configuring time.Time  // start of the pending configuration change, or zero
 
-	looking sync.Mutex // guards what a look leaves behind, and the fields below
+	looking sync.Mutex // serializes recordSnapshot and guards the fields below
 	looks   sqlserver.Looks
-	at      uint64 // the number of the newest look at a primary
+	at      uint64 // the position of the newest snapshot as primary
 }
 
 var (
@@ -50,7 +50,7 @@ var (
 	_ engine.PairAware  = (*Engine)(nil)
 )
 
-// New makes an engine of a configuration and adopts the instance if it runs.
+// New creates an engine and adopts the instance if it is running.
 func New(cfg sqlserver.Config, logger *slog.Logger) (*Engine, error) {
 	i, err := sqlserver.OpenInstance(cfg, sqlserver.ModeAvailability, logger)
 	if err != nil {
@@ -88,19 +88,19 @@ func (e *Engine) SetPaired(paired bool) {
 	}
 }
 
-// Close lets go of the instance, which goes on running.
+// Close releases the engine's resources and leaves the instance running.
 func (e *Engine) Close() error {
 	e.endTerm()
 	return e.Instance.Close(func() error { return errors.Join(e.urgent.Close(), e.lease.client.Close(), e.memory.Save()) })
 }
 
-// endTerm notes that this replica no longer may serve clients.
+// endTerm records that this replica may no longer accept writes.
 func (e *Engine) endTerm() {
 	e.promoted.Store(false)
 	e.lease.stop()
 }
 
-// processEnded forgets what belonged to a run of the process.
+// processEnded resets the per-process state.
 func (e *Engine) processEnded() {
 	if !e.unpaired.Load() {
 		e.endTerm()

@@ -88,7 +88,7 @@ func TestFenceKills(t *testing.T) {
 	}
 }
 
-// A failover whose end was not waited for may come to its end after the fence has looked.
+// A failover that timed out may complete after the fence has read the roles.
 func TestFenceDuringPromotion(t *testing.T) {
 	t.Parallel()
 	a, b := held(t, layout{})

@@ -19,7 +19,7 @@ const (
 	errorRoleChangeFailed = 41104
 )
 
-// Follow makes this replica a secondary of the peer, and returns nil when changes of every database stream in.
+// Follow makes this replica a secondary of the peer, and returns nil once every database is replicating.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	return e.AssumeRole(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Address == "" {
@@ -45,7 +45,7 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 			if _, err := e.apply(ctx, goOffline()); err != nil {
 				return err
 			}
-			e.Log.WarnContext(ctx, "was primary beside the partner; taken offline", "groups", e.Config.GroupNames())
+			e.Log.WarnContext(ctx, "both replicas were primary; took this one offline", "groups", e.Config.GroupNames())
 		}
 		if err := e.join(ctx); err != nil {
 			return err
@@ -54,8 +54,9 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 	})
 }
 
-// readPrimary checks that the peer is primary: before that, becoming a secondary would only slow a later promotion of
-// this replica down. A peer that is alive and cannot be logged in to is taken on the agent's word, with nil views.
+// readPrimary checks that the peer is primary, because becoming a secondary earlier would only delay a later
+// promotion of this replica. If the peer is running but refuses the login, readPrimary trusts the agent and
+// returns nil views.
 func (e *Engine) readPrimary(ctx context.Context, peer engine.Peer, l look) (views, error) {
 	there, err := e.readPartner(ctx, peer, l.views)
 	switch {
@@ -69,8 +70,8 @@ func (e *Engine) readPrimary(ctx context.Context, peer engine.Peer, l look) (vie
 	return there, nil
 }
 
-// join makes every replica a secondary. After a restart that can fail with 41104 again and again; users report that
-// OFFLINE helps, or another restart, which is tried once.
+// joinAsSecondary makes every replica a secondary. After a restart that can keep failing with 41104. Users report
+// that OFFLINE or another restart helps; the restart is tried once.
 func (e *Engine) join(ctx context.Context) error {
 	// A secondary may not find a new primary until it has been offline; Microsoft's agent does the same.
 	e.reset(ctx, func(v view) bool { return v.secondary() && !v.hearsPrimary() })
@@ -81,7 +82,7 @@ func (e *Engine) join(ctx context.Context) error {
 	}
 	if sqlserver.NumberOf(err) == errorRoleChangeFailed && !e.restarted {
 		e.restarted = true
-		e.Log.WarnContext(ctx, "the replica does not become a secondary; sql server is restarted", "error", err)
+		e.Log.WarnContext(ctx, "cannot make the replica a secondary; restarting SQL Server", "error", err)
 		if err = e.End(ctx); err != nil {
 			return err
 		}
@@ -98,19 +99,18 @@ func (e *Engine) join(ctx context.Context) error {
 	return err
 }
 
-// reset takes replicas offline that are stuck, so that ROLE = SECONDARY begins anew.
+// resetStuck takes stuck replicas offline, so that ROLE = SECONDARY starts over.
 func (e *Engine) reset(ctx context.Context, stuck func(view) bool) {
 	l, err := e.look(ctx)
 	for _, v := range filter(l.views, stuck) {
 		err = errors.Join(err, resetReplica(ctx, e.Client, v.name))
 	}
 	if err != nil {
-		e.Log.WarnContext(ctx, "a stuck replica was not taken offline", "error", err)
+		e.Log.WarnContext(ctx, "cannot take a stuck replica offline", "error", err)
 	}
 }
 
-// awaitStream waits until the changes of every database arrive, and resumes what is suspended where that discards
-// nothing.
+// awaitStream waits until every database is replicating, and resumes data movement where that discards nothing.
 func (e *Engine) awaitStream(ctx context.Context, there views, progress func(engine.Progress)) error {
 	begun, reported := now(), ""
 	resumed := map[string]bool{}
@@ -142,13 +142,14 @@ func (e *Engine) awaitStream(ctx context.Context, there views, progress func(eng
 			return fmt.Errorf("%s has not joined on this replica: set SEEDING_MODE = AUTOMATIC, or restore it here WITH "+
 				"NORECOVERY and run ALTER DATABASE %s SET HADR AVAILABILITY GROUP", missing, tsql.Name(missing))
 		case waited > e.Config.Target.Recovery:
-			return fmt.Errorf("changes do not stream in: %s; read SQL Server's error log", describeOthers(l.local(), flows))
+			return fmt.Errorf("data movement has not started: %s; read SQL Server's error log",
+				describeOthers(l.local(), flows))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// resume lets databases go on that SQL Server has suspended for a passing error, each once.
+// resumeDatabases resumes, once each, the databases that SQL Server suspended after a transient error.
 func (e *Engine) resume(ctx context.Context, l look, resumed map[string]bool) error {
 	m := e.memory.Read()
 	for _, d := range l.local() {

@@ -14,10 +14,10 @@ import (
 // rollbackTimeout is how long a handover waits for the effect of OFFLINE.
 const rollbackTimeout = 10 * time.Second
 
-// HandOver takes the groups offline here, so that the other replica can be promoted. It begins only while commits are
-// held and the other replica has everything: then nothing can be acknowledged, until the end, that is not there. SQL
-// Server ends the clients' sessions and rolls back what they had open. A call after one that was cut short goes on
-// where that was, but cannot prove any more what the mirror has.
+// HandOver takes the groups offline here, so that the other replica can be promoted. It starts only while commits
+// wait for a synchronized secondary, which therefore has every acknowledged commit. SQL Server disconnects the
+// clients and rolls back their open transactions. A retry continues an interrupted call, but can no longer prove
+// that the mirror is caught up.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	t := &task{peer: peer}
 	err := e.Perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) (err error) {
@@ -47,7 +47,7 @@ func (e *Engine) checkMirror(_ context.Context, t *task) error {
 		return nil // an earlier call has begun
 	}
 	if why := t.firstProblem(behind); why != "" {
-		return fmt.Errorf("the mirror does not have everything: %s", why)
+		return fmt.Errorf("the mirror is not synchronized: %s", why)
 	}
 	if e.commits(t.look) != engine.CommitsHeld {
 		return errors.New("commits are not held, so the mirror may lack some")

@@ -83,7 +83,7 @@ func (p *process) kills() int {
 	return p.killed
 }
 
-// crash ends the process as nobody asked for.
+// crash simulates an unexpected exit.
 func (p *process) crash() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,7 +118,7 @@ type host struct {
 	third   *sqlservertest.Instance // the configuration-only replica, if there is one
 }
 
-// layout says how a test's instances and groups differ from the usual ones.
+// layout describes how a test's instances and groups differ from the default.
 type layout struct {
 	behavior    model.GroupBehavior
 	twoReplicas bool // no configuration-only replica
@@ -157,7 +157,7 @@ func (l layout) startHost(t *testing.T, name string) *host {
 	return h
 }
 
-// agent starts an engine, as an agent that starts anew does.
+// startEngine starts a new engine, as a restarted agent does.
 func (h *host) agent() {
 	h.t.Helper()
 	h.closeAgent()
@@ -280,7 +280,7 @@ func held(t *testing.T, l layout) (a, b *host) {
 	return a, b
 }
 
-// promote gives the host a right and promotes it, as the agent does.
+// promote gives the host a lease and promotes it, as the agent does.
 func (h *host) promote(peer *host) {
 	h.t.Helper()
 	h.engine.lease.setRight(time.Hour)

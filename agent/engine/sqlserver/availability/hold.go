@@ -13,9 +13,9 @@ import (
 // errorCountRefused is the answer of a server that allows no required count beside a configuration-only replica.
 const errorCountRefused = 47108
 
-// HoldCommits makes SQL Server acknowledge no commit that the other replica has not on its disk, and returns nil only
-// when that is read back, with the other replica having everything. It does not begin while the other replica still
-// catches up: clients would be refused until it has.
+// HoldCommits makes commits wait until the secondary has hardened them. It returns nil only after reading back
+// the setting and a synchronized secondary. It fails while the secondary is catching up, because SQL Server would
+// reject clients until then.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	return e.Perform(ctx, "hold commits", func(ctx context.Context) error {
 		e.lease.setPairLease(peer.Lease)
@@ -33,7 +33,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 			return err
 		}
 		if why := l.firstProblem(behind); why != "" && !l.all(view.requiresMirror) {
-			return fmt.Errorf("the mirror does not have everything yet: %s", why)
+			return fmt.Errorf("the mirror is not synchronized yet: %s", why)
 		}
 		if err := e.memory.Change(func(m *stored) { m.Alone = "" }); err != nil {
 			return err
@@ -45,14 +45,15 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 			return err
 		}
 		if why := l.firstProblem(behind); why != "" {
-			// Whether it goes on to be held is the agent's decision: it asks the record, and then releases commits.
-			return fmt.Errorf("commits are held, and the mirror does not have everything: %s", why)
+			// The agent decides whether commits keep waiting: it updates the witness's record before it releases
+			// them.
+			return fmt.Errorf("commits wait for the mirror, which is not synchronized: %s", why)
 		}
 		return nil
 	})
 }
 
-// checkHoldable refuses what keeps the pair from being armed, whatever the required count is.
+// checkHoldable returns an error if the pair cannot be armed regardless of the required count.
 func (e *Engine) checkHoldable(l look) error {
 	if why := delaysDurability(l.states); why != "" {
 		return errors.New(why)
@@ -85,8 +86,8 @@ func (e *Engine) regainMajority(ctx context.Context, l look) {
 	}
 }
 
-// ReleaseCommits lets the primary acknowledge commits alone, those that wait included. The agent asks for it only
-// after the record says that nobody else can take over.
+// ReleaseCommits lets the primary commit without the mirror, including waiting commits. The agent calls it only
+// after the witness has recorded that the mirror cannot be promoted.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.Perform(ctx, "release commits", func(ctx context.Context) error { return e.releasePlan.Run(ctx, &task{}) })
 }
@@ -126,13 +127,12 @@ func (e *Engine) lowerCount(ctx context.Context, _ *task) error {
 	}
 	e.Log.InfoContext(ctx, "commits are acknowledged without the mirror", "groups", e.Config.GroupNames())
 	e.memory.Set(func(m *stored) { m.Alone = l.run })
-	e.memory.SaveBeside(e.Instance, "an agent that starts now would hold commits again for a moment")
+	e.memory.SaveBeside(e.Instance, "after an agent restart, commits would briefly wait for the mirror again")
 	return nil
 }
 
-// LetGo lets commits go on alone and forgets what the engine remembers. The groups serve until their instance ends; SQL
-// Server then brings them up as RESOLVING, as it does with every group of CLUSTER_TYPE = EXTERNAL, until somebody fails
-// them over.
+// LetGo releases commits and deletes the engine's state. The groups accept writes until the instance stops. Like
+// any group with CLUSTER_TYPE = EXTERNAL, they then start as RESOLVING and need a manual failover.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.Perform(ctx, "let go", func(ctx context.Context) error {
 		l, err := e.look(ctx)
@@ -146,8 +146,8 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			if err := e.lease.renew(ctx, partingLease); err != nil && sqlserver.NumberOf(err) != errorNoLease {
 				return fmt.Errorf("extend the write lease a last time: %w", err)
 			}
-			e.Log.WarnContext(ctx, "after its next restart the group waits until somebody fails it over, and a write lease "+
-				"ends unless this agent or another cluster manager renews it", "groups", e.Config.GroupNames())
+			e.Log.WarnContext(ctx, "after its next restart the group needs a manual failover, and a write lease expires "+
+				"unless this agent or another cluster manager renews it", "groups", e.Config.GroupNames())
 		}
 		return e.memory.Forget()
 	})

@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// leaseMargin is kept of a right for the way to SQL Server, which counts the write lease from its arrival.
+	// leaseMargin is subtracted from the agent's lease for latency: SQL Server starts the write lease when the
+	// statement arrives.
 	leaseMargin = 250 * time.Millisecond
 	// minPairLease is the shortest lease of a pair that a write lease can follow. SQL Server counts in whole seconds, and
 	// with less the write lease would end between two renewals.
 	minPairLease = 3 * time.Second
-	// partingLease is what a group gets when its pair is removed.
+	// partingLease is the write lease that a group gets when its pair is removed.
 	partingLease = 7 * 24 * time.Hour
 
 	errorNoLease     = 47116 // the group was created without WRITE_LEASE_VALIDITY
 	errorLongerLease = 47119 // a lease cannot be shortened
 )
 
-// Extend lets clients write for what is left of the agent's right. If the agent dies, SQL Server ends the writes by
+// Extend renews the write lease for the rest of the agent's lease. If the agent dies, SQL Server stops writes by
 // itself.
 func (e *Engine) Extend(ctx context.Context, left time.Duration) error {
 	e.lease.setRight(left)
@@ -43,7 +44,7 @@ func (e *Engine) SetLease(lease time.Duration) { e.lease.setPairLease(lease) }
 
 // writeLease renews SQL Server's own lease on the pair's groups.
 type writeLease struct {
-	client *sqlserver.Client // its own: a renewal does not wait in line behind a statement that takes long
+	client *sqlserver.Client // dedicated, so that a renewal does not queue behind a slow statement
 	most   time.Duration     // of one renewal; 0: the groups have no write lease
 
 	renewing sync.Mutex // held over a renewal
@@ -56,11 +57,11 @@ type leaseState struct {
 	groups    []string      // to renew
 	stopped   bool          // from a fence, a handover or a stop until the next Promote
 	unmanaged bool          // no pair has given this instance a role yet
-	right     time.Time     // when the agent's right ends
+	right     time.Time     // when the agent's lease expires
 	pairLease time.Duration // 0: not known
 	renewed   time.Time     // when the last renewal began
 	expiry    time.Time     // the latest that this engine has set
-	longer    time.Time     // since when SQL Server has had a lease that outlasts the right; zero: it has none
+	longer    time.Time     // since when the write lease has outlasted the agent's lease, or zero
 	missing   string        // a group that has refused a renewal because it has no write lease
 }
 
@@ -105,7 +106,8 @@ func (w *writeLease) stop() {
 	})
 }
 
-// validity returns the write lease to ask for: whole seconds, less than the right by the margin, and at most most.
+// nextValidity returns the write lease to request: the agent's lease minus the margin, in whole seconds, capped
+// at most.
 func (s leaseState) validity(at time.Time, most time.Duration) time.Duration {
 	left := s.right.Sub(at)
 	switch {
@@ -126,8 +128,8 @@ func (s leaseState) validity(at time.Time, most time.Duration) time.Duration {
 
 func (s leaseState) tooShort() bool { return s.pairLease > 0 && s.pairLease < minPairLease }
 
-// due reports whether the lease needs a renewal that no new right will prompt: outside a pair, and when the right is
-// longer than one renewal.
+// renewalDue reports whether a renewal is needed that no Extend will trigger: outside a pair, or when the agent's
+// lease is longer than one renewal.
 func (w *writeLease) due() bool {
 	due := false
 	w.update(func(s *leaseState) {
@@ -139,7 +141,8 @@ func (w *writeLease) due() bool {
 	return due
 }
 
-// renew renews the lease of every group for as long as the right allows, and for at least least unless it is stopped.
+// renew renews every group's write lease for as long as the agent's lease allows, with a minimum of least. It
+// does nothing after stop.
 func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 	if w.most == 0 {
 		return nil
@@ -155,7 +158,7 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 		return nil
 	}
 	if slack := s.right.Sub(began) - seconds; slack > 0 && least == 0 {
-		// A statement that arrived later would set a lease that ends after the right.
+		// A statement that arrived later would set a write lease that outlasts the agent's lease.
 		ctx, cancel = context.WithTimeout(ctx, slack)
 		defer cancel()
 	}
@@ -183,8 +186,8 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 	return failure
 }
 
-// noteRenewal tracks whether SQL Server's lease outlasts the right. A refusal to shorten it is harmless if the lease in
-// force is one of this engine's that ends with the right.
+// noteRenewal tracks whether the write lease outlasts the agent's lease. A refusal to shorten it is harmless if
+// this engine set the current write lease and it expires in time.
 func (s *leaseState) noteRenewal(began time.Time, seconds time.Duration, refused bool) {
 	asked := began.Add(seconds)
 	switch {

@@ -117,7 +117,7 @@ func TestPromoteRefusesWhatLacksCommits(t *testing.T) {
 	}
 }
 
-// What a mirror has is known only while it hears its primary; it is remembered, also by the next agent.
+// A mirror's state is observable only while it is connected. The state is saved and survives an agent restart.
 func TestMirrorThatWasCatchingUp(t *testing.T) {
 	t.Parallel()
 	a, b := pair(t, layout{})

@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// lookTimeout bounds one reading of an instance.
+// pollTimeout bounds one poll of an instance.
 const lookTimeout = 2 * time.Second
 
-// look is what was read of the instance at one time.
+// snapshot is the result of one poll.
 type look struct {
 	began time.Time // nothing in it is older
 	run   string    // of the process
@@ -53,7 +53,7 @@ func read(ctx context.Context, client *sqlserver.Client, names []string) (look, 
 	return l, nil
 }
 
-// look reads the local instance and records what must be remembered of it.
+// poll reads the local instance and updates the stored state.
 func (e *Engine) look(ctx context.Context) (look, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -71,8 +71,8 @@ func (e *Engine) look(ctx context.Context) (look, error) {
 	return l, err
 }
 
-// record remembers what a look shows, unless a later look was recorded already. It does not wait for the disk: a look
-// has to end in time whatever the disk does.
+// recordSnapshot updates the stored state, unless a newer snapshot was already recorded. It saves in the
+// background, so that a hung disk cannot block a health check.
 func (e *Engine) record(l look) {
 	e.looking.Lock()
 	defer e.looking.Unlock()
@@ -100,11 +100,11 @@ func (e *Engine) record(l look) {
 		return
 	}
 	e.memory.Set(func(m *stored) { *m = m.after(l) })
-	e.memory.SaveBeside(e.Instance, "an agent that starts now would not know what the last look has proved")
+	e.memory.SaveBeside(e.Instance, "an agent restart would lose the latest synchronization state")
 }
 
-// checkGroups refuses groups that are not the partner's, or with which nothing can be promised. A group of the same
-// name that was created anew or elsewhere has another GUID.
+// checkGroups rejects groups that are unsupported or differ from the partner's. A recreated or unrelated group
+// with the same name has another GUID.
 func (e *Engine) checkGroups(l look, peer engine.Peer) error {
 	own := l.id()
 	if own == "" {

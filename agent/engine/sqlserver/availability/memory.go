@@ -2,32 +2,31 @@ package availability
 
 import "maps"
 
-// stored is what the engine must not forget. Databases are keyed by group_database_id.
+// stored is the content of the state file. Databases are keyed by group_database_id.
 type stored struct {
-	// Group is the GUID of the pair's first group; it tells what a stopped instance holds.
+	// Group is the GUID of the pair's first group. It identifies the data of a stopped instance.
 	Group string `json:"group_id,omitempty"`
-	// Synchronized says of each database whether it had everything when that could last be seen: a replica without a
-	// primary shows NOT SYNCHRONIZING whatever it has.
+	// Synchronized is each database's last known synchronization state. A replica without a primary always shows
+	// NOT SYNCHRONIZING.
 	Synchronized map[string]bool `json:"synchronized,omitempty"`
 	// Pinned has the first suspend reason of each database that the agent must not resume. A restart replaces the reason
 	// in SQL Server's view.
 	Pinned map[string]string `json:"pinned,omitempty"`
 	// WasPrimary has the groups, by GUID, whose last role on this replica, RESOLVING aside, was primary.
 	WasPrimary map[string]bool `json:"was_primary,omitempty"`
-	// PrimaryRun is the run of the process in which a group was primary at the last look.
+	// PrimaryRun is the process run in which a group was primary at the last poll.
 	PrimaryRun string `json:"primary_run,omitempty"`
-	// Alone is the run of the process in which ReleaseCommits has let commits be acknowledged alone. An agent that
-	// starts anew leaves them so.
+	// Alone is the process run in which ReleaseCommits succeeded. A restarted agent leaves those commits released.
 	Alone string `json:"alone,omitempty"`
 }
 
-// Clone shares nothing with s.
+// Clone returns a deep copy.
 func (s stored) Clone() stored {
 	s.Synchronized, s.Pinned, s.WasPrimary = maps.Clone(s.Synchronized), maps.Clone(s.Pinned), maps.Clone(s.WasPrimary)
 	return s
 }
 
-// after returns what is remembered after a look.
+// withSnapshot returns the state updated from a snapshot.
 func (s stored) after(l look) stored {
 	if s.Group != l.id() {
 		s = stored{Alone: s.Alone} // the rest was about another group of the same name
@@ -59,8 +58,8 @@ func (s stored) after(l look) stored {
 	return next
 }
 
-// hadEverything reports whether a database had every acknowledged commit when that could last be seen. Only a
-// secondary that hears its primary can see it; a primary has everything itself.
+// wasSynchronized reports whether a database had every acknowledged commit when last observable. That is
+// observable only on a connected secondary, and always true on a primary.
 func (s stored) hadEverything(v view, d database) bool {
 	switch {
 	case v.primary():
@@ -72,8 +71,8 @@ func (s stored) hadEverything(v view, d database) bool {
 	}
 }
 
-// pinnedBy returns the suspend reason for which a database is left to a person; "" if there is none. RESUME rolls back
-// what the primary lacks, so only the reasons that stand for a passing error are the agent's to resume.
+// pinnedBy returns the suspend reason if an operator must resume the database, and otherwise "". RESUME rolls
+// back commits that the primary lacks, so the agent resumes only after transient errors.
 func (s stored) pinnedBy(d database) string {
 	switch first, pinned := s.Pinned[d.GroupID]; {
 	case flows(d):
@@ -109,7 +108,7 @@ func (s stored) ownsLastCommit(v view) bool {
 	return s.WasPrimary[v.Group.ID] && (v.requiresMirror() || s.Alone != "")
 }
 
-// allSynchronized reports whether every database had everything when that could last be seen.
+// allSynchronized reports whether every database was synchronized when last observable.
 func (s stored) allSynchronized() bool {
 	for _, had := range s.Synchronized {
 		if !had {

@@ -13,10 +13,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// history is the timeline of all positions: SQL Server's LSNs go on from primary to primary.
+// onlyTimeline is the timeline of all positions, because LSNs continue across failovers.
 const history = 1
 
-// Observe looks at the instance. It returns within the deadline of ctx also when SQL Server hangs.
+// Observe returns the instance's state. It honors the deadline of ctx even if SQL Server hangs.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	l, err := e.look(ctx)
 	switch {
@@ -25,7 +25,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	case sqlserver.Refusal(err) != "":
 		return e.refusedState(l.run, sqlserver.Refusal(err)), nil
 	case err != nil && sqlserver.ClassOf(err) == sqlserver.ClassUnreachable && !e.ComingUp():
-		// The process runs; so it hangs, or has lost the socket that clients need as much as the agent does.
+		// The process is running, so it is hung or has lost the listener that clients need too.
 		return engine.State{}, fmt.Errorf("observe: %w: %w", engine.ErrHung, err)
 	case err != nil:
 		return engine.State{}, fmt.Errorf("observe: %w", err)
@@ -58,7 +58,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return s, nil
 }
 
-// stoppedState is what is known of an instance that does not run.
+// stoppedState returns the state of a stopped instance.
 func (e *Engine) stoppedState() engine.State {
 	var s engine.State
 	m := e.memory.Read()
@@ -72,8 +72,8 @@ func (e *Engine) stoppedState() engine.State {
 	return s
 }
 
-// refusedState is what is known of an instance that runs and does not let the agent in. A replica starts as
-// RESOLVING, so it counts as primary only in a run in which it was seen to be.
+// refusedState returns the state of a running instance that refuses the agent's login. A replica starts as
+// RESOLVING, so it counts as primary only if it was seen as primary in this run.
 func (e *Engine) refusedState(run, refusal string) engine.State {
 	s := e.stoppedState()
 	s.Running, s.Run, s.Role, s.Refused = true, run, engine.RoleMirror, refusal
@@ -81,7 +81,7 @@ func (e *Engine) refusedState(run, refusal string) engine.State {
 	if m := e.memory.Read(); m.PrimaryRun == run || m.Alone == run {
 		s.Role = engine.RolePrimary
 	}
-	s.Writable = s.Role == engine.RoleMirror // a person may have failed over to it unseen
+	s.Writable = s.Role == engine.RoleMirror // an operator may have failed over to it since
 	if s.Role == engine.RolePrimary && e.lease.mayHaveLapsed() {
 		s.RefusesClients = true
 		s.Step = "SQL Server refuses clients, because the agent cannot log in to renew the write lease; fix the login, or " +
@@ -91,7 +91,7 @@ func (e *Engine) refusedState(run, refusal string) engine.State {
 	return s
 }
 
-// stateOf says in the agent's words what a look shows.
+// stateOf converts a snapshot to an engine state.
 func (e *Engine) stateOf(l look, m stored) engine.State {
 	s := engine.State{Running: true, Run: l.run}
 	if l.id() != "" {
@@ -116,7 +116,7 @@ func (e *Engine) stateOf(l look, m stored) engine.State {
 		s.Role, s.Commits = engine.RolePrimary, e.commits(l)
 		s.Mirror.Attached = known.all(view.attached) && delaysDurability(l.states) == ""
 	case known.any(view.primary) && !e.promoted.Load():
-		s.Role = engine.RolePrimary // of some groups, and perhaps without a right: then the agent fences it
+		s.Role = engine.RolePrimary // of some groups; the agent fences it if it has no lease
 	default:
 		// If this host was promoted, the agent promotes it again, which takes the remaining groups over.
 		s.Role, s.Following, s.Writable = engine.RoleMirror, l.all(view.following), known.any(view.primary)
@@ -124,8 +124,8 @@ func (e *Engine) stateOf(l look, m stored) engine.State {
 	return s
 }
 
-// commits is how a primary treats commits. The required count is read from the catalog, so it does not matter who has
-// set it: while it is 1, nothing is acknowledged without the only other data replica, connected or not.
+// commitMode returns whether a primary's commits wait for the mirror. The required count comes from the catalog,
+// so manual changes count too. While it is 1, every commit needs the only other data replica, connected or not.
 func (e *Engine) commits(l look) engine.Commits {
 	held := l.all(view.requiresMirror)
 	switch {
@@ -143,8 +143,8 @@ func (e *Engine) commits(l look) engine.Commits {
 	return engine.CommitsHeld
 }
 
-// position gives the look its number, and says which number the mirror has reached. SQL Server counts in blocks of
-// the log, which reach the disk as a whole: a commit is on the mirror when the block that it is in is there.
+// setPositions fills in the positions of this replica and the mirror. SQL Server hardens whole transaction log
+// blocks, so the mirror has a commit once it has that commit's block.
 func (e *Engine) position(l look, s *engine.State) {
 	e.looking.Lock()
 	defer e.looking.Unlock()
@@ -160,7 +160,8 @@ func (e *Engine) position(l look, s *engine.State) {
 	s.Position.Offset = e.at
 	s.Mirror.Flushed = engine.Position{Timeline: history, Offset: e.looks.Reached(vector(l.remote(), hardened))}
 	if l.all(view.synchronized) && e.at == former {
-		// What a synchronized mirror lacks is at most what nobody was told of, and nothing has come since the look before.
+		// A synchronized mirror lacks only unacknowledged commits, and there were no commits since the previous
+		// poll.
 		s.Mirror.Flushed = s.Position
 	}
 }
@@ -194,7 +195,7 @@ func vector(list []database, of func(database) sqlserver.LSN) sqlserver.Vector {
 func (e *Engine) checkHealth(ctx context.Context, l look) sqlserver.Verdict {
 	seen := sqlserver.Seen{
 		Run: l.run, Primary: l.all(view.primary), MirrorReady: l.all(view.synchronized), Databases: l.states,
-		Lags: []sqlserver.Lag{}, HoldUp: -1, // with a required count a commit waits without end
+		Lags: []sqlserver.Lag{}, HoldUp: -1, // with a required count a commit waits forever
 	}
 	rows := l.local()
 	if seen.Primary {
@@ -204,7 +205,7 @@ func (e *Engine) checkHealth(ctx context.Context, l look) sqlserver.Verdict {
 		seen.Lags = append(seen.Lags, sqlserver.GroupLag(d))
 	}
 	if l.any(view.resolving) {
-		seen.Databases = nil // they are closed, which is as it should be
+		seen.Databases = nil // they are expected to be closed
 	}
 	return e.Health.Note(ctx, seen)
 }
@@ -217,7 +218,7 @@ func (e *Engine) describeDatabases(v view, health sqlserver.Verdict) (list []eng
 			Name: d.Database, Sets: e.Config.SetsOf(d.Database),
 			Role: sqlserver.Titled(v.Group.Role), Status: sqlserver.Titled(d.State),
 		}
-		// A primary's own copy is always in order with itself; what counts is the mirror's.
+		// A primary's own copy always shows as synchronized, so display the mirror's state.
 		if there, ok := remote[d.GroupID]; v.primary() && ok {
 			s.Status, d.Suspended, d.SuspendReason = sqlserver.Titled(there.State), there.Suspended, there.SuspendReason
 		} else if v.primary() {

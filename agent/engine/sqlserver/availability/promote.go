@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// ErrLacks says that this replica may lack commits. It wraps [engine.ErrNoData]: no retry helps as long as the other
-// replica stays away.
+// ErrLacks means that this replica may lack commits. It wraps [engine.ErrNoData], because retries fail until the
+// other replica is back.
 var ErrLacks = fmt.Errorf("SQL Server refuses to fail over without loss: %w", engine.ErrNoData)
 
 // SQL Server's refusals of a failover that might lose commits.
@@ -109,8 +109,8 @@ func (e *Engine) takeOver(ctx context.Context, t *task) error {
 		e.taking.Store(false) // an earlier failover has completed late
 		return nil
 	}
-	// What was allowed in an earlier term of this primary is not allowed in this one. A full disk must not stop a
-	// failover: the value on disk can only match this run if this replica was the sole primary in it.
+	// Commits released in an earlier term are not released in this one. A full disk must not stop a failover: the
+	// value on disk can only match this run if this replica was the sole primary in it.
 	if err := e.memory.Change((*stored).endAlone); err != nil {
 		e.Log.ErrorContext(ctx, "the engine's state file was not saved", "error", err)
 	}
@@ -141,7 +141,7 @@ func (e *Engine) takeOver(ctx context.Context, t *task) error {
 
 // holdAfterFailover sets the required count, and reads back that this replica is primary.
 func (e *Engine) holdAfterFailover(ctx context.Context, t *task) error {
-	// An agent that starts anew beside a primary which was allowed to go on alone does not hold its clients up again.
+	// A restarted agent must not block the clients of a primary whose commits were released.
 	if e.memory.Read().Alone != t.run {
 		if err := e.requireMirror(ctx, t.look); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (e *Engine) holdAfterFailover(ctx context.Context, t *task) error {
 	return err
 }
 
-// forceAdvice says how a person accepts a loss.
+// forceAdvice returns instructions for a manual forced failover with data loss.
 func forceAdvice(vs views) string {
 	var statements []string
 	for _, v := range filter(vs, func(v view) bool { return !v.primary() }) {

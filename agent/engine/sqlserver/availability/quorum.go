@@ -93,7 +93,8 @@ func (t *thirdReplica) address(own views) (string, error) {
 	return net.JoinHostPort(host, "1433"), err
 }
 
-// visit logs in anew, reads the pair's groups as the configuration-only replica shows them, and passes them to use.
+// withSession opens a new connection, reads the pair's groups on the configuration-only replica, and passes them
+// to use.
 func (t *thirdReplica) visit(ctx context.Context, own views, use func(*sqlserver.Client, views) error) error {
 	address, err := t.address(own)
 	if err != nil {
@@ -176,7 +177,7 @@ func (t *thirdReplica) reconnect(ctx context.Context, own views) {
 	}
 }
 
-// thirdConnected reports whether this primary hears the configuration-only replica.
+// thirdConnected reports whether this primary is connected to the configuration-only replica.
 func (v view) thirdConnected() bool {
 	third, ok := v.third()
 	return ok && third.Connected == connected

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// A person lowers the required count while the mirror is cut off, as the page on error 988 advises. The mirror's own
-// copy of the configuration still says that it is synchronized.
+// An operator lowers the required count while the mirror is cut off, as the page on error 988 advises. The
+// mirror's copy of the configuration still marks it as synchronized.
 func TestStaleReplicaIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	for name, l := range map[string]layout{
@@ -84,7 +84,7 @@ func TestThirdReplicaCannotBeRead(t *testing.T) {
 	b.warning("promote_majority")
 	b.process.crash()
 	a.process.crash()
-	a.promote(b) // the last primary needs nobody's confirmation
+	a.promote(b) // the last primary needs no confirmation
 	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
 	a.hold(b)
 	_, err := a.engine.HandOver(t.Context(), b.peer())
@@ -110,7 +110,7 @@ func TestTwoReplicasAreNotReady(t *testing.T) {
 			t.Fatalf("%s shows %+v", h.Name(), w)
 		}
 	}
-	// Both are needed to change the configuration: the release ends in time, and says what helps.
+	// A configuration change needs both replicas, so the release times out with a remedy.
 	b.process.crash()
 	a.until("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)

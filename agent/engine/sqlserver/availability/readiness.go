@@ -14,7 +14,8 @@ import (
 // stuckTimeout is how long a change of a group's configuration may take before it is reported.
 const stuckTimeout = 5 * time.Second
 
-// task is what the steps of a plan share. In a dry run the look is that of the health check which started it.
+// task is the state shared by a plan's steps. In a dry run the snapshot comes from the health check that started
+// it.
 type task struct {
 	look
 	peer   engine.Peer
@@ -49,7 +50,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l look) []engine.Warning {
 			e.Spawn(func() { e.third.reconnect(context.WithoutCancel(ctx), l.views) })
 		}
 		list = append(list, e.releasePlan.Check(ctx, t)...)
-		if synchronized && e.commits(l) == engine.CommitsHeld { // Otherwise the pair says itself that it is not armed.
+		if synchronized && e.commits(l) == engine.CommitsHeld { // Otherwise the pair already shows as not armed.
 			list = append(list, e.handoverPlan.Check(ctx, t)...)
 		}
 		return list
@@ -76,8 +77,8 @@ func (e *Engine) configurationWarnings(l look) (list []engine.Warning) {
 	if e.countRefused.Load() && l.all(view.primary) {
 		list = append(list, engine.Warning{
 			Code: "required_count_refused", Severity: engine.SeverityNotice,
-			Text: "this server refuses REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT = 1 (error 47108), so it goes on alone by " +
-				"its own decision; the sequence numbers then keep the mirror from being promoted",
+			Text: "this server refuses REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT = 1 (error 47108), so SQL Server " +
+				"decides when to commit without the mirror; the sequence numbers then keep the mirror from being promoted",
 		})
 	}
 	return list

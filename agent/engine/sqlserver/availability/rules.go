@@ -10,10 +10,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// errUnsupported says that a group is not of a kind with which anything can be promised.
+// errUnsupported means that the engine's guarantees do not hold for a group's configuration.
 var errUnsupported = errors.New("the availability group is not supported")
 
-// checkUsable refuses groups with which nothing can be promised.
+// checkUsable rejects missing and unsupported groups.
 func checkUsable(vs views) error {
 	for _, v := range vs {
 		if !v.known {
@@ -32,17 +32,16 @@ func checkUsable(vs views) error {
 	return nil
 }
 
-// unusable says why nothing can be promised with a group; "" if it can.
+// unsupportedReason returns why a group is unsupported, or "".
 func unusable(v view) string {
 	switch v.Group.ClusterType {
 	case sqlserver.ClusterExternal:
 	case sqlserver.ClusterNone:
-		return "it was created with CLUSTER_TYPE = NONE: its primary comes back as primary after every restart, whatever " +
-			"has happened meanwhile, and its failover is a forced one. Move it by hand, or create it anew with " +
-			"CLUSTER_TYPE = EXTERNAL"
+		return "it was created with CLUSTER_TYPE = NONE: its primary always restarts as primary, and it supports only " +
+			"forced failover. Fail it over manually, or recreate it with CLUSTER_TYPE = EXTERNAL"
 	case sqlserver.ClusterWSFC:
-		return "Windows Server Failover Clustering decides about it (CLUSTER_TYPE = WSFC), and two judges are one too " +
-			"many. Leave it to that, or create it anew with CLUSTER_TYPE = EXTERNAL"
+		return "Windows Server Failover Clustering manages it (CLUSTER_TYPE = WSFC), and two cluster managers would " +
+			"conflict. Keep using WSFC, or recreate it with CLUSTER_TYPE = EXTERNAL"
 	default:
 		return "its CLUSTER_TYPE is " + v.Group.ClusterType + ", not EXTERNAL"
 	}
@@ -84,8 +83,8 @@ func (v view) hasThird() bool {
 	return ok
 }
 
-// unpromotable says why FAILOVER is not expected to succeed on this replica, "" if it is. When the primary is gone,
-// what was seen before counts.
+// notPromotableReason returns why FAILOVER is expected to fail on this replica, or "". Without a primary it uses
+// the last known state.
 func unpromotable(v view, m stored) string {
 	if v.primary() {
 		return ""
@@ -111,7 +110,7 @@ func unpromotable(v view, m stored) string {
 	return ""
 }
 
-// behind says why a primary's other replica may lack something; "" if it has everything.
+// notSynchronizedReason returns why a primary's secondary may lack commits, or "".
 func behind(v view) string {
 	other, ok := v.other()
 	switch {
@@ -128,7 +127,7 @@ func behind(v view) string {
 	}
 }
 
-// refusesClients says why a primary rejects its clients, mostly with error 988; "" if it does not.
+// refusesClients returns why a primary rejects its clients (usually with error 988), or "".
 func refusesClients(v view) string {
 	other, _ := v.other()
 	switch {
@@ -148,7 +147,7 @@ func refusesClients(v view) string {
 
 func isOnline(d database) bool { return d.DatabaseState == sqlserver.DatabaseOnline }
 
-// delaysDurability says which database acknowledges every commit before any disk has it; "" if none does.
+// delaysDurability describes the first database with forced delayed durability, or returns "".
 func delaysDurability(databases []sqlserver.DatabaseRow) string {
 	for _, d := range databases {
 		if d.DelayedDurability == sqlserver.DurabilityForced {

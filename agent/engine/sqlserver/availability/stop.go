@@ -16,8 +16,8 @@ const (
 	fencePollInterval = 10 * time.Millisecond
 )
 
-// Stop ends the groups' service here. The instance keeps running, with the groups RESOLVING or secondaries, which no
-// restart makes primaries; only if that cannot be had is the process ended.
+// Stop takes the groups offline here. The instance keeps running with RESOLVING or secondary replicas, which a
+// restart cannot make primary. If that fails, Stop shuts down the process.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.Perform(ctx, "stop", func(ctx context.Context) error {
 		e.endTerm()
@@ -32,7 +32,7 @@ func (e *Engine) Stop(ctx context.Context) error {
 			if _, err = e.apply(ctx, goOffline()); err == nil {
 				return nil
 			}
-			e.Log.WarnContext(ctx, "the group does not go offline; sql server is stopped", "error", err)
+			e.Log.WarnContext(ctx, "cannot take the group offline; stopping SQL Server", "error", err)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -45,9 +45,8 @@ func (e *Engine) Stop(ctx context.Context) error {
 	})
 }
 
-// Fence takes the groups offline and reads back that they are; if SQL Server does not do that in the time there is, it
-// kills the process, with the kernel's word that it is gone. What was seen before proves nothing: only an answer to a
-// question that was asked after the call began.
+// Fence takes the groups offline and verifies it. If SQL Server is too slow, Fence kills the process and waits
+// until the kernel reports the exit. Only queries sent after the call began count as proof.
 func (e *Engine) Fence(ctx context.Context) error {
 	begun := now()
 	e.CutShort()
@@ -61,7 +60,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 		return err
 	}
 	e.processEnded()
-	e.Log.WarnContext(ctx, "fenced: the group was not seen to go offline; sql server has ended", "took",
+	e.Log.WarnContext(ctx, "fenced: killed SQL Server because the group did not go offline in time", "took",
 		now().Sub(begun).String())
 	return nil
 }
@@ -76,7 +75,7 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 	if !ok {
 		deadline = now().Add(fenceTimeout)
 	}
-	// The other half of the time is for ending the process, with proof.
+	// Reserve the other half of the time for killing the process and confirming its exit.
 	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(now())/2)
 	defer cancel()
 	e.mu.Lock()
@@ -90,7 +89,7 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 			}
 			sent[v.name] = true
 			if err := retryOnce(ctx, func() error { return e.urgent.Exec(ctx, sqlserver.GroupOffline(v.name)) }); err != nil {
-				e.Log.DebugContext(ctx, "the group does not go offline", "group", v.name, "error", err)
+				e.Log.DebugContext(ctx, "cannot take the group offline", "group", v.name, "error", err)
 			}
 		}
 		err := retryOnce(ctx, func() (err error) {
@@ -120,7 +119,7 @@ func (e *Engine) readRoles(ctx context.Context) (views, error) {
 	return groups, err
 }
 
-// cannotGoOffline reports whether only the end of the process shows that a group does not serve.
+// cannotGoOffline reports whether the group can only be fenced by killing the process.
 func cannotGoOffline(v view) bool {
 	becomesPrimary := !v.primary() && v.Group.OperationalState == pendingFailover
 	return !v.known || v.Group.ClusterType != sqlserver.ClusterExternal || becomesPrimary

@@ -189,7 +189,7 @@ func byID(list []database) map[string]database {
 	return index
 }
 
-// describeOthers lists the databases that are not as asked, with their states.
+// describeOthers lists the databases that do not match, with their states.
 func describeOthers(list []database, is func(database) bool) string {
 	if len(list) == 0 {
 		return "no database"
@@ -207,7 +207,7 @@ func describeOthers(list []database, is func(database) bool) string {
 	return strings.Join(parts, ", ")
 }
 
-// all reports whether the list is not empty and each element is as asked.
+// allMatch reports whether the list is not empty and every element matches.
 func all[T any](list []T, is func(T) bool) bool {
 	return len(list) > 0 && !slices.ContainsFunc(list, func(x T) bool { return !is(x) })
 }
@@ -216,7 +216,7 @@ func filter[S ~[]T, T any](list S, is func(T) bool) S {
 	return slices.DeleteFunc(slices.Clone(list), func(x T) bool { return !is(x) })
 }
 
-// only returns the one element that is as asked; false if there is none, or several.
+// findUnique returns the only matching element; false if there is none, or several.
 func only[T any](list []T, is func(T) bool) (x T, ok bool) {
 	if found := filter(list, is); len(found) == 1 {
 		return found[0], true

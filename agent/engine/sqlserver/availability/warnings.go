@@ -42,7 +42,7 @@ func notReady(code, text, remedy string) engine.Warning {
 	}
 }
 
-// groupWarnings returns what one look shows to be wrong.
+// groupWarnings returns the warnings for a snapshot.
 func groupWarnings(l look, cfg sqlserver.Config, m stored) []engine.Warning {
 	var list []engine.Warning
 	for _, name := range l.missing {
@@ -106,7 +106,7 @@ func leaseMissing(group string) engine.Warning {
 	return engine.Warning{
 		Code: "write_lease_missing", Severity: engine.SeverityWarning,
 		Text:   fmt.Sprintf("write_lease is set, and the group %s was created without WRITE_LEASE_VALIDITY", group),
-		Remedy: "remove write_lease from the configuration, or create the group anew with a write lease",
+		Remedy: "remove write_lease from the configuration, or recreate the group with a write lease",
 	}
 }
 
@@ -142,7 +142,7 @@ func suspendedWarning(d database, reason string) engine.Warning {
 		w.Text = d.Database + " was suspended by a forced failover: RESUME would discard every commit that this copy has " +
 			"and the new primary has not"
 	case "SUSPEND_FROM_USER":
-		w.Text, w.Remedy = d.Database+" was suspended by a person", "resume it here when that work is over"
+		w.Text, w.Remedy = d.Database+" was suspended manually", "resume it here when that work is over"
 	}
 	w.Command = sqlserver.HadrResume(d.Database).Text()
 	return w

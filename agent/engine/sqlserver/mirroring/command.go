@@ -7,16 +7,16 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// aim is one change of one database.
+// change is a statement for one database, and its target state.
 type aim struct {
 	database  string
 	statement sqlserver.Statement
 	reached   func(database) bool
-	// underway says that the change goes on; nil: it takes no time.
+	// underway reports that the change is in progress. It is nil for an immediate change.
 	underway func(database) bool
 }
 
-// achieve sends a statement to this host's instance, or the partner's, until the state that it is for is read back.
+// applyChange sends a statement to the local or the partner's instance until the target state is read back.
 func (e *Engine) achieve(ctx context.Context, client *sqlserver.Client, a aim) error {
 	_, err := sqlserver.Achieve(ctx, e.Instance, client, sqlserver.Change[database]{
 		Statement: a.statement, Reached: a.reached, Underway: a.underway, MayPass: mayPass, Unanswered: e.Settle,
@@ -26,7 +26,7 @@ func (e *Engine) achieve(ctx context.Context, client *sqlserver.Client, a aim) e
 	return err
 }
 
-// mayPass says that the same statement may succeed in a moment, or has done so unseen.
+// isTransient reports whether the statement may succeed on a retry, or may already have succeeded.
 func mayPass(err error) bool {
 	switch sqlserver.ClassOf(err) {
 	case sqlserver.ClassRetry, sqlserver.ClassPrecondition, sqlserver.ClassUnreachable, sqlserver.ClassDone:
@@ -36,7 +36,7 @@ func mayPass(err error) bool {
 	}
 }
 
-// readBack reads one database anew. On this host it is a look like any other, so that what must be remembered is.
+// readBack rereads one database. Locally it uses a full poll, which also updates the stored state.
 func (e *Engine) readBack(ctx context.Context, client *sqlserver.Client, name string) (database, error) {
 	if client == e.Client {
 		l, err := e.look(ctx)
@@ -60,7 +60,7 @@ func (e *Engine) readBack(ctx context.Context, client *sqlserver.Client, name st
 	return d, nil
 }
 
-// exchange is the change that makes a principal a mirror, with nothing lost; it is sent to the principal.
+// manualFailover switches roles without data loss. Send it to the principal.
 func exchange(name string) aim {
 	return aim{
 		database: name, statement: sqlserver.PartnerFailover(name), reached: database.mirror,
@@ -71,7 +71,7 @@ func exchange(name string) aim {
 	}
 }
 
-// resume lets a suspended session go on; it is sent to the principal.
+// resumeSession resumes a suspended session. Send it to the principal.
 func resume(name string) aim {
 	return aim{
 		database: name, statement: sqlserver.PartnerResume(name), reached: func(d database) bool { return d.Connected() },

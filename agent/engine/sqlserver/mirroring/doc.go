@@ -1,42 +1,42 @@
-// Package mirroring drives the mirrored databases of one SQL Server instance, without a witness of SQL Server's:
-// SAFETY FULL, WITNESS OFF. All databases of a pair move together, in one order.
+// Package mirroring drives the mirrored databases of one SQL Server instance without SQL Server's own witness:
+// SAFETY FULL, WITNESS OFF. The databases of a pair form a unit and fail over together, in a fixed order.
 //
-// # Who may let a client write
+// # Write access
 //
-// SQL Server keeps a role for each database, over restarts too, and a principal without a witness serves whenever it
-// runs. Nobody can put a gate in front of it from inside, so the gate is the agent's:
+// Database roles persist across restarts, and a principal without a witness accepts writes whenever it runs. SQL
+// Server has no setting that prevents this, so the agent enforces it:
 //
-//   - what may be open is written to a file before it is: for each database the session (mirroring_guid) and the
-//     number of exchanges of roles (role_sequence) at which Promote opened it. A principal with another number has
-//     become one by an exchange that the witness has not spoken about yet. It is shown as a mirror that waits, as long
-//     as its partner is connected, since then the partner is a mirror for certain;
-//   - a principal without a connected partner is a primary, whoever made it one, and the agent ends it unless the
-//     record names this host. A former principal is started only when its partner can be seen;
-//   - the fence ends the process, with the kernel's word that it is gone, and with it every other database of the
-//     instance.
+//   - Before Promote opens a database to clients, it saves the session's mirroring_guid and role_sequence. A
+//     principal with another sequence results from a role switch that the witness has not confirmed. It is
+//     reported as a waiting mirror while its partner is connected, because the partner is then certainly a mirror.
+//   - A disconnected principal always counts as a primary, and the agent stops it unless the witness's record
+//     names this host. A former principal is started only while its partner is reachable.
+//   - The fence kills the process, and with it every other database of the instance, and waits for the kernel to
+//     report the exit.
 //
-// # What is lost, and what is not
+// # Data loss
 //
-// A principal goes on by itself when its mirror is gone; no one can veto that. So the engine states a bound
-// (State.LossBound: lease and fence), and says at the next look that commits are no longer held. Nothing is lost when
-// the process or the host of the primary dies while its databases are SYNCHRONIZED, nor when packets vanish, as long
-// as the lease and the fence are shorter than PARTNER TIMEOUT: commits wait for that long.
+// A principal that loses its mirror keeps committing, and that cannot be prevented. The engine therefore reports
+// a bound (State.LossBound: lease plus fence time), and the next poll reports that commits no longer wait for the
+// mirror. Nothing is lost if the primary's process or host dies while its databases are SYNCHRONIZED. Nothing is
+// lost when packets are dropped either, provided that lease plus fence time is below PARTNER TIMEOUT, because
+// commits wait that long.
 //
-// Service is forced on evidence only: this instance itself has seen each session SYNCHRONIZED when it was last
-// connected, with this guid and this role_sequence, and has not been started since. After a forced service a former
-// principal is SUSPENDED; to resume it is to discard what it had and the new principal has not. The engine resumes
-// only where the last look before the end of the former primary's process excludes that there is anything.
+// Forced service requires evidence: this instance saw each session SYNCHRONIZED when it was last connected, with
+// the same GUID and role_sequence, and has not restarted since. Afterwards the former principal is SUSPENDED, and
+// resuming discards its commits that the new principal lacks. The engine resumes only if the last poll before the
+// old process exited rules out such commits.
 //
-// Service is never forced while this instance's endpoint is stopped (endpoint.go, force.go). Commits of a database with
-// DELAYED_DURABILITY = FORCED wait for no disk, so they never count as held. A database that cannot be opened stays in
-// the unit (inaccessible.go): if it is broken and the mirror had everything, the primary reports a stall, and its agent
-// steps down.
+// Service is never forced while this instance's endpoint is stopped (endpoint.go, force.go). Commits with
+// DELAYED_DURABILITY = FORCED wait for no disk, so they never count as held. A database that cannot be opened
+// stays in the unit (inaccessible.go): if it is damaged and the mirror was synchronized, the primary reports a
+// stall and its agent steps down.
 //
 // # Readiness
 //
-// Promote, ReleaseCommits and HandOver are plans of package emergency. Every poll returns the result of their checks
-// (readiness.go), and of what the poll itself shows (warnings.go).
+// Promote, ReleaseCommits and HandOver are plans of package emergency. Every poll returns the results of their
+// checks (readiness.go) and its own findings (warnings.go).
 //
-// It is made from SQL Server's documentation and tested against a model of SQL Server (package sqlservertest), not
+// The package is built from Microsoft's documentation and tested against a fake (package sqlservertest), not
 // against SQL Server.
 package mirroring

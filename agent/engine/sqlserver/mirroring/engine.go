@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// unknownLease is taken for the longest lease until the agent has spoken of one.
+	// defaultLease is assumed until the agent supplies the pair's longest lease.
 	unknownLease = 3 * time.Second
-	// fenceTime is what it takes at most, with the guard, from the end of a right until no client is served.
+	// fenceTime is the longest time from lease expiry until clients are cut off, including the safety margin.
 	fenceTime = 500 * time.Millisecond
 
-	endNotOnDisk = "how the primary's process ended is not on disk; if the agent ends now, its databases are not " +
-		"resumed by themselves"
+	endNotOnDisk = "cannot save the primary's state at exit; if the agent restarts now, the databases must be " +
+		"resumed manually"
 )
 
 // Engine drives the mirrored databases of one instance.
@@ -33,22 +33,22 @@ type Engine struct {
 	readiness    sqlserver.Readiness
 	unpaired     atomic.Bool // see SetPaired
 
-	endpoint sync.Mutex // over every change of the mirroring endpoint
-	looking  sync.Mutex // over what a look leaves behind: looks, and what the file keeps of them
+	endpoint sync.Mutex // held while changing the mirroring endpoint
+	looking  sync.Mutex // serializes recordSnapshot and guards positions
 
-	mu     sync.Mutex      // never held over anything that can take long: Fence needs it
-	last   sight           // the newest look
-	begun  incarnation     // of the instance, for the process that runs
+	mu     sync.Mutex      // never held while blocking, because Fence needs it
+	last   sight           // of the newest poll
+	begun  incarnation     // of the running process
 	held   string          // the run in which HoldCommits has succeeded
-	handed string          // the run in which HandOver left nothing here that a client could write to
-	joins  bool            // Follow is at work
+	handed string          // the run in which HandOver left no writable database here
+	joins  bool            // Follow is running
 	peer   engine.Peer     // as the agent last described it
-	looks  sqlserver.Looks // guarded by looking
-	fresh  time.Duration   // proofAge, but in tests
-	ask    time.Duration   // askFirst, but in tests
+	looks  sqlserver.Looks // guarded by pollMu
+	fresh  time.Duration   // maxProofAge, except in tests
+	ask    time.Duration   // fenceCheckTimeout, except in tests
 }
 
-// incarnation is when the instance of a run started, by its own word.
+// instanceStart is the start time that the instance reported for a process run.
 type incarnation struct{ run, started string }
 
 var (
@@ -57,7 +57,7 @@ var (
 	_ engine.PairAware = (*Engine)(nil)
 )
 
-// New makes an engine of a configuration and adopts the instance if it runs.
+// New creates an engine and adopts the instance if it is running.
 func New(cfg sqlserver.Config, logger *slog.Logger) (*Engine, error) {
 	i, err := sqlserver.OpenInstance(cfg, sqlserver.ModeMirroring, logger)
 	if err != nil {
@@ -85,11 +85,14 @@ func Open(i *sqlserver.Instance) (*Engine, error) {
 // Kind names the engine.
 func (e *Engine) Kind() string { return "sqlserver-mirroring" }
 
-// Close lets go of the instance, which goes on running.
+// Close releases the engine's resources and leaves the instance running.
 func (e *Engine) Close() error { return e.Instance.Close(e.memory.Save) }
 
-// ended notes that a run of the process is over: what was open is open no more, and what the last look says about
-// what clients were told. It does not wait for the disk.
+// recordExit marks all databases as closed after a process exit, and records whether the mirror may lack
+// acknowledged commits. It does not save the state file.
+//
+// A host suspend makes the last poll appear more recent than it is. That is safe, because the sessions cannot
+// change while the host sleeps.
 func (e *Engine) ended(run string) {
 	at := now()
 	e.mu.Lock()
@@ -102,7 +105,7 @@ func (e *Engine) ended(run string) {
 	var came *ending
 	e.memory.Set(func(m *stored) {
 		if len(m.Opened) == 0 {
-			return // nobody was let in: what is known of an earlier end still holds
+			return // no client had access, so the record of an earlier exit still holds
 		}
 		end := endingOf(last, at.Sub(last.began), e.fresh)
 		if last.began.IsZero() {
@@ -115,11 +118,11 @@ func (e *Engine) ended(run string) {
 		came = &end
 	})
 	if came != nil {
-		e.Log.Info("a primary's process ended", "run", run, "nothing_lost", came.Proven, "why", came.Why)
+		e.Log.Info("the primary's process exited", "run", run, "nothing_lost", came.Proven, "why", came.Why)
 	}
 }
 
-// lease is the longest lease that the agent has spoken of.
+// longestLease returns the pair's longest lease, as supplied by the agent.
 func (e *Engine) lease() time.Duration {
 	if l := e.memory.Read().Lease; l > 0 {
 		return l

@@ -10,9 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// exchangeGrace is how long partners that exchange their roles may not hear each other: the session ends in its old
-// form and begins in its new one. A principal that was a connected mirror as short a time ago has become one by an
-// exchange.
+// roleSwitchTimeout is how long partners may be disconnected during a role switch, which restarts the session. A
+// principal that was a connected mirror within this time got its role by such a switch.
 const exchangeGrace = 2 * time.Second
 
 // opening is a database that Promote let clients write to.
@@ -21,17 +20,17 @@ type opening struct {
 	Sequence int32  `json:"role_sequence"`
 }
 
-// proof is what a mirror last knew of a session for certain.
+// proof is the state of a mirror's session when it was last connected.
 type proof struct {
 	Database string `json:"database"`
-	State    string `json:"state"` // when the session was last anything but disconnected
+	State    string `json:"state"` // the last state other than DISCONNECTED
 	Safety   string `json:"safety"`
 	Sequence int32  `json:"role_sequence"`
 	Started  string `json:"instance_started"`
 }
 
-// proofsAfter is what is known for certain after a look. It keeps what a session was when it was last connected, and
-// forgets nothing while the partner is away: a state that is read then says nothing about the copy.
+// proofsAfter returns the proofs updated from a snapshot. A disconnected session keeps its proof, because its
+// current state does not show how complete the copy is.
 func proofsAfter(l look, before map[string]proof) map[string]proof {
 	after := map[string]proof{}
 	for _, d := range l.unit {
@@ -48,11 +47,11 @@ func proofsAfter(l look, before map[string]proof) map[string]proof {
 	return after
 }
 
-// sameProofs says that nothing has to be written.
+// sameProofs reports whether the proofs are unchanged.
 func sameProofs(a, b map[string]proof) bool { return maps.Equal(a, b) }
 
-// unproven says why the unit cannot be made primary here without the risk of loss; "" if it can. Databases that are
-// principal here already need no proof: whoever made them so, it is done.
+// unitLossRisk returns why promoting the unit here could lose commits, or "". Databases that are already
+// principal here need no proof.
 func unproven(l look, proofs map[string]proof) string {
 	if len(l.unit) == 0 {
 		return "no database of this instance is mirrored"
@@ -65,7 +64,7 @@ func unproven(l look, proofs map[string]proof) string {
 	return ""
 }
 
-// lacks says what speaks against one database.
+// databaseLossRisk is unitLossRisk for one database.
 func lacks(d database, started string, proofs map[string]proof) string {
 	switch {
 	case !d.mirrored && d.DatabaseState == "":
@@ -77,10 +76,10 @@ func lacks(d database, started string, proofs map[string]proof) string {
 	case d.inaccessible():
 		return d.Database + " is " + d.DatabaseState
 	case !d.mirror():
-		return fmt.Sprintf("%s has no role that is known (%q)", d.Database, d.Role)
+		return fmt.Sprintf("%s has the unknown role %q", d.Database, d.Role)
 	case d.Witness != "":
-		return fmt.Sprintf("%s has a witness of SQL Server's, %s, which forbids to force service: ALTER DATABASE %s "+
-			"SET WITNESS OFF on the principal, or use the engine sqlserver-rescue", d.Database, d.Witness, d.Database)
+		return fmt.Sprintf("%s has a SQL Server witness, %s, which prevents forced service: run ALTER DATABASE %s SET "+
+			"WITNESS OFF on the principal, or use the engine sqlserver-rescue", d.Database, d.Witness, d.Database)
 	case d.State != sqlserver.StateSynchronized && d.State != sqlserver.StateDisconnected:
 		return fmt.Sprintf("%s is %s", d.Database, d.State)
 	}
@@ -89,8 +88,8 @@ func lacks(d database, started string, proofs map[string]proof) string {
 	case !ok:
 		return d.Database + " was never seen synchronized since it became a mirror"
 	case p.Started != started:
-		return fmt.Sprintf("this instance was started anew after %s was last seen synchronized, so its copy may be "+
-			"older than the primary's", d.Database)
+		return fmt.Sprintf("this instance was restarted after %s was last seen synchronized, so its copy may be older "+
+			"than the primary's", d.Database)
 	case p.Sequence != d.RoleSequence:
 		return fmt.Sprintf("the roles of %s were exchanged after it was last seen synchronized", d.Database)
 	case p.State != sqlserver.StateSynchronized:
@@ -101,23 +100,23 @@ func lacks(d database, started string, proofs map[string]proof) string {
 	return ""
 }
 
-// isOpened says that Promote has opened the database in the role that it has now.
+// isOpened reports whether Promote has opened the database in its current role.
 func isOpened(d database, m stored) bool {
 	o, ok := m.Opened[d.GUID]
 	return ok && d.principal() && o.Sequence == d.RoleSequence
 }
 
-// roleOf says what the instance is for the agent, and what it waits for. joining is true while Follow makes a former
-// principal a mirror: the agent has closed the fence, and gives that its time.
+// roleOf returns the role to report to the agent, and the step in progress. joining is true while Follow demotes
+// a former principal, during which the agent keeps the host fenced.
 func roleOf(l look, m stored, joining bool) (engine.Role, string) {
 	principals := l.these(database.principal)
 	switch {
 	case len(l.these(database.alone)) > 0:
-		return engine.RolePrimary, "" // whoever connects can write there
+		return engine.RolePrimary, "" // an unmirrored database accepts writes
 	case len(principals) == 0:
 		return engine.RoleMirror, ""
 	case !m.Managed:
-		return engine.RolePrimary, "" // it has been this way since before there was an agent
+		return engine.RolePrimary, "" // it was principal before the agent managed it
 	}
 	for _, d := range l.unit {
 		if isOpened(d, m) {
@@ -128,24 +127,24 @@ func roleOf(l look, m stored, joining bool) (engine.Role, string) {
 	}
 	switch {
 	case joining:
-		return engine.RoleMirror, fmt.Sprintf("principal of %s, becomes a mirror", count(principals))
+		return engine.RoleMirror, fmt.Sprintf("principal of %s, becoming a mirror", count(principals))
 	case len(l.these(lonely(l))) > 0:
 		return engine.RolePrimary, ""
 	default:
-		return engine.RoleMirror, fmt.Sprintf("principal of %s, waits for the witness's word", count(principals))
+		return engine.RoleMirror, fmt.Sprintf("principal of %s, waiting for the witness", count(principals))
 	}
 }
 
-// lonely are principals without a partner, unless they are about to meet it in their new role.
+// isolatedPrincipal matches disconnected principals, except during a role switch.
 func lonely(l look) func(database) bool {
 	return func(d database) bool {
 		return d.principal() && !d.Connected() && l.began.Sub(l.joined[d.GUID]) > exchangeGrace
 	}
 }
 
-// notPromotable says why the unit should not be promoted; "" if it can. A principal that nobody opened and that has no
-// partner may be an old one, without which its partner has gone on: whoever promotes it must know that the record names
-// this host, and then it is not asked.
+// notPromotable returns why the unit should not be promoted, or "". A disconnected principal that Promote did not
+// open may be stale, because its partner may have taken over. The agent ignores this result if the witness's
+// record names this host.
 func notPromotable(l look, m stored, joining bool) string {
 	if why := unproven(l, m.Proofs); why != "" {
 		return why
@@ -163,7 +162,7 @@ func notPromotable(l look, m stored, joining bool) string {
 	return ""
 }
 
-// waiting are principals that the witness has not spoken about.
+// unopenedPrincipal matches principals that the witness has not confirmed.
 func waiting(m stored) func(database) bool {
 	return func(d database) bool { return d.principal() && !isOpened(d, m) }
 }

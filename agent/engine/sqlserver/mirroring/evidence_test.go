@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// row is a database as a look would show it: "a P SYNCHRONIZED 3" is principal of a, synchronized, after two exchanges.
-// "a alone" is a database that is online and not mirrored, "a gone" one that is not there.
+// parseRow builds a database: "a P SYNCHRONIZED 3" is a synchronized principal after two role switches, "a alone"
+// is online and not mirrored, and "a gone" does not exist.
 func row(t *testing.T, text string) database {
 	t.Helper()
 	f := strings.Fields(text)
@@ -39,7 +39,7 @@ func row(t *testing.T, text string) database {
 	return d
 }
 
-// lookAt is a look at databases, in an instance that started at "monday".
+// snapshotOf returns a snapshot of an instance that started at "monday".
 func lookAt(t *testing.T, rows ...string) look {
 	t.Helper()
 	l := look{began: now(), run: "run-1", started: "monday"}
@@ -49,7 +49,7 @@ func lookAt(t *testing.T, rows ...string) look {
 	return l
 }
 
-// openedAt is a file that says that databases were opened: "a 1".
+// openedAt returns a stored state with opened databases: "a 1".
 func openedAt(list ...string) stored {
 	m := stored{Managed: true, Opened: map[string]opening{}}
 	for _, text := range list {
@@ -219,7 +219,7 @@ func TestEvidenceOfSessionsThatDoNotHold(t *testing.T) {
 	t.Parallel()
 	witness := lookAt(t, "a M SYNCHRONIZED")
 	witness.unit[0].Witness = "TCP://w:7022"
-	if why := unproven(witness, proofsAfter(witness, nil)); !strings.Contains(why, "witness of SQL Server's") {
+	if why := unproven(witness, proofsAfter(witness, nil)); !strings.Contains(why, "SQL Server witness") {
 		t.Errorf("with SQL Server's witness: %q", why)
 	}
 	async := lookAt(t, "a M SYNCHRONIZED")

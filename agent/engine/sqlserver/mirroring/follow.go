@@ -14,9 +14,10 @@ import (
 // joinPatience is how long a session may take to find its partner again: SQL Server tries every few seconds.
 const joinPatience = 30 * time.Second
 
-// Follow makes every database a mirror of the peer's, and returns nil when all sessions are connected. A former
-// principal is started only when the partner can be seen to be principal: until it reaches its partner it serves, and
-// only the agent's fence keeps clients out. A suspended session is resumed only when that discards nothing.
+// Follow makes every database a mirror of the peer's, and returns nil once all sessions are connected. A former
+// principal is started only after the partner is verified to be principal: it accepts writes until it reaches the
+// partner, and only the agent's fence keeps clients out. A suspended session is resumed only if that discards
+// nothing.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	return e.AssumeRole(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Address == "" {
@@ -34,7 +35,7 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 	})
 }
 
-// join says that a former principal is being made a mirror.
+// setJoining records whether Follow is running.
 func (e *Engine) join(yes bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -64,7 +65,7 @@ func (e *Engine) follow(
 	if err := ready(l); err != nil {
 		return err
 	}
-	// What it was opened as is over; from here on it is a principal that nobody has opened, if it is one.
+	// From here on, any remaining principal counts as not opened.
 	if err := e.memory.Change(func(m *stored) { m.Opened = nil }); err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func (e *Engine) follow(
 	return e.together(ctx)
 }
 
-// joined is a mirror that receives changes.
+// isConnectedMirror reports whether the database is a mirror that is connected to its principal.
 func joined(d database) bool { return d.mirror() && d.Connected() }
 
 // mayStart refuses to start a former principal that would not find its partner.
@@ -136,7 +137,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 			e.Log.InfoContext(ctx, "handed back to the partner", "database", name)
 			continue
 		}
-		// Only a session that has not found its partner yet has a limit; one that catches up takes its time.
+		// The timeout applies only to connecting, not to catching up.
 		if !d.Connected() && !d.inaccessible() && now().Sub(begun) > joinPatience {
 			return e.unjoined(ctx, d)
 		}
@@ -146,7 +147,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 	}
 }
 
-// unjoined says why a session does not find its partner, as far as this host can see.
+// connectError explains why a session cannot reach its partner, as far as this host can tell.
 func (e *Engine) unjoined(ctx context.Context, d database) error {
 	why := "see that the mirroring endpoints of both hosts are started and reach each other, and that each grants " +
 		"CONNECT to the other instance's login: changing an endpoint's owner drops its grants, which shows only at the " +
@@ -158,7 +159,7 @@ func (e *Engine) unjoined(ctx context.Context, d database) error {
 		d.State, why)
 }
 
-// resumed lets the new principal go on with this host as its mirror, if that discards nothing that a client was told.
+// resumeIfSafe resumes the session on the new principal, unless that would discard acknowledged commits.
 func (e *Engine) resumed(ctx context.Context, client *sqlserver.Client, d database) error {
 	if d.principal() {
 		return fmt.Errorf("%w: %s is SUSPENDED, and principal here", sqlserver.ErrHuman, d.Database)
@@ -182,11 +183,11 @@ func (e *Engine) resumed(ctx context.Context, client *sqlserver.Client, d databa
 	if err := e.achieve(ctx, client, resume(d.Database)); err != nil {
 		return fmt.Errorf("resume %s on the partner: %w", d.Database, err)
 	}
-	e.Log.InfoContext(ctx, "resumed: nothing that clients were told of is discarded", "database", d.Database)
+	e.Log.InfoContext(ctx, "resumed mirroring; no acknowledged commit was discarded", "database", d.Database)
 	return e.awaitJoined(ctx, d.Database)
 }
 
-// awaitJoined waits until this host sees what was read on the partner.
+// awaitJoined waits until the resumed session also shows as connected on this host.
 func (e *Engine) awaitJoined(ctx context.Context, name string) error {
 	_, ok, err := sqlserver.Until(ctx, e.look, joinPatience, func(l look) bool {
 		d, found := l.one(name)
@@ -198,8 +199,8 @@ func (e *Engine) awaitJoined(ctx context.Context, name string) error {
 	return err
 }
 
-// together is the last look: all of them are mirrors, at once. What the end of the former primary's process left open
-// is settled then.
+// confirmAllJoined verifies that one snapshot shows all databases as connected mirrors, and then clears the exit
+// record.
 func (e *Engine) together(ctx context.Context) error {
 	l, ok, err := sqlserver.Until(ctx, e.look, lookPatience, func(l look) bool { return l.all(joined) })
 	if err != nil {

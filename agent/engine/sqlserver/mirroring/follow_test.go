@@ -15,12 +15,12 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 	c := a.client(t, "one")
 	stop := c.busy(t)
 	c.written(t, 10)
-	a.end(t) // nobody looks any more
+	a.end(t) // no more polls
 	a.service.crash()
 	stop()
 	b.must(t, "promote")
 	a.run(t)
-	a.refuses(t, "follow", "one is SUSPENDED after a forced service", "the agent had not looked at the instance",
+	a.refuses(t, "follow", "one is SUSPENDED after a forced service", "the agent had not polled the instance",
 		"ALTER DATABASE [one] SET PARTNER RESUME")
 	if err := a.do(t, "follow"); !errors.Is(err, sqlserver.ErrHuman) {
 		t.Errorf("%v is not an error for a person", err)
@@ -29,7 +29,7 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 		return s.Role == engine.RoleMirror && !s.Following && !s.Promotable && strings.Contains(told(s), "discards them")
 	})
 	a.becomes(t, "one M SUSPENDED, two M SUSPENDED")
-	// Somebody has compared, and decides.
+	// An operator has compared the copies and resumes.
 	b.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER RESUME", "ALTER DATABASE [two] SET PARTNER RESUME")
 	a.must(t, "follow")
 	b.must(t, "hold")
@@ -82,7 +82,7 @@ func TestAPrincipalThatNobodyOpenedIsAPrimary(t *testing.T) {
 	a.end(t)
 	a.service.end()
 	a.run(t)
-	// Somebody starts the instance, and its partner is not there.
+	// The instance is started manually while its partner is down.
 	if err := a.service.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,8 @@ func (e *Engine) forceService(ctx context.Context, p *promotion) error {
 	proofs := e.memory.Read().Proofs
 	for failed := 0; failed < forceAttempts; {
 		if why := unproven(l, proofs); why != "" {
-			return fmt.Errorf("service is not forced, because commits could be lost: %s; wait for the partner, or let a "+
-				"person decide", why)
+			return fmt.Errorf("service is not forced, because commits could be lost: %s; wait for the partner, or force "+
+				"service manually", why)
 		}
 		left := len(l.these(database.mirror))
 		if err := e.forceOnce(ctx, l, proofs); err != nil {
@@ -73,7 +73,7 @@ func (e *Engine) forceOnce(ctx context.Context, l look, proofs map[string]proof)
 		forced := false
 		err := e.achieve(ctx, e.Client, aim{
 			database: name, statement: sqlserver.ForceService(name), underway: database.recovering,
-			// The statement is also done with when it must not be sent any more; the caller finds out why.
+			// Also stop once it is unsafe to send the statement; the caller determines why.
 			reached: func(d database) bool {
 				forced = d.principal()
 				return forced || !d.recovering() && (d.Connected() || lacks(d, e.lastStarted(), proofs) != "")
@@ -89,7 +89,7 @@ func (e *Engine) forceOnce(ctx context.Context, l look, proofs map[string]proof)
 	return nil
 }
 
-// lastStarted is when the instance that was last looked at started.
+// lastStarted returns the instance's start time as of the last poll.
 func (e *Engine) lastStarted() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,9 +10,9 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// HandOver exchanges the roles of every database, one after the other, in order. Nothing is lost: SQL Server ends the
-// sessions of a database, sends what is left of its log, and makes it a mirror here. The instance goes on to run, as
-// the new primary's mirror. A call after one that was cut short goes on where that was.
+// HandOver fails over each database in order, without data loss: SQL Server disconnects the clients, sends the
+// rest of the transaction log, and makes the database a mirror. The instance keeps running as the new primary's
+// mirror. A retry continues an interrupted call.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	h := &handover{peer: peer}
 	err := e.Perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
@@ -40,7 +40,7 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 	)
 }
 
-// awaitSettled lets a database that moved a moment ago, in a call that was cut short, find its partner again.
+// awaitSettled waits for databases that an interrupted call has just failed over to reconnect.
 func (e *Engine) awaitSettled(ctx context.Context, h *handover) (err error) {
 	settled := func(l look) bool { return movable(l) == nil || !returning(l) }
 	if h.look, _, err = sqlserver.Until(ctx, e.look, linkPatience, settled); err != nil {
@@ -53,11 +53,11 @@ func (e *Engine) exchangeRoles(ctx context.Context, h *handover) error {
 	if err := e.move(ctx, h.look); err != nil {
 		return err
 	}
-	// The sessions begin anew in their new form. That they do is not needed for the proof: a mirror that was made one
-	// by an exchange has given everything away.
+	// The sessions now reconnect in their new roles. Safety does not depend on that, because a manual failover has
+	// already sent the whole transaction log.
 	l, _, err := sqlserver.Until(ctx, e.look, linkPatience, func(l look) bool { return l.all(joined) })
 	if err != nil {
-		return fmt.Errorf("look at what was handed over: %w", err)
+		return fmt.Errorf("verify the handover: %w", err)
 	}
 	if !l.all(database.mirror) {
 		return errSplit(l, errors.New("the roles have changed again"))
@@ -71,13 +71,13 @@ func (e *Engine) exchangeRoles(ctx context.Context, h *handover) error {
 	return nil
 }
 
-// returning says that some databases are recovering, or are mirrors which have not found their partner.
+// isReconnecting reports whether some databases are recovering, or are disconnected mirrors of a split unit.
 func returning(l look) bool {
 	return len(l.these(database.recovering)) > 0 ||
 		l.split() && len(l.these(func(d database) bool { return d.mirror() && !d.Connected() })) > 0
 }
 
-// movable refuses what would fail half way.
+// checkMovable rejects a handover that would fail halfway.
 func movable(l look) error {
 	if len(l.unit) == 0 {
 		return errors.New("no database of this instance is mirrored")
@@ -105,7 +105,7 @@ func movable(l look) error {
 	return nil
 }
 
-// move exchanges the roles of those that are principal here.
+// failOverPrincipals fails over the databases that are principal here.
 func (e *Engine) move(ctx context.Context, l look) error {
 	for _, d := range l.unit {
 		if !d.principal() {
@@ -114,7 +114,7 @@ func (e *Engine) move(ctx context.Context, l look) error {
 		if err := e.achieve(ctx, e.Client, exchange(d.Database)); err != nil {
 			after, looked := e.look(ctx)
 			if looked != nil {
-				return fmt.Errorf("exchange the roles of %s: %w (what has become of the others is not known: %w)",
+				return fmt.Errorf("exchange the roles of %s: %w (the state of the other databases is unknown: %w)",
 					d.Database, err, looked)
 			}
 			return errSplit(after, fmt.Errorf("exchange the roles of %s: %w", d.Database, err))
@@ -124,7 +124,7 @@ func (e *Engine) move(ctx context.Context, l look) error {
 	return nil
 }
 
-// errSplit says which databases are where after a move that failed.
+// errSplit reports where each database is after a failed handover.
 func errSplit(l look, cause error) error {
 	moved, left := l.these(database.mirror), l.these(func(d database) bool { return !d.mirror() })
 	if len(moved) == 0 {

@@ -14,8 +14,8 @@ import (
 // holdPatience is how long HoldCommits waits for databases that are about to be synchronized.
 const holdPatience = 5 * time.Second
 
-// HoldCommits makes commits wait for the mirror's disk, and returns nil only when SQL Server says that they do: every
-// database SYNCHRONIZED with SAFETY FULL. It refuses where a right that ends would not end in time.
+// HoldCommits makes commits wait for the mirror's disk, and returns nil only when every database is SYNCHRONIZED
+// with SAFETY FULL. It fails if PARTNER TIMEOUT could expire before an isolated primary is fenced.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	return e.Perform(ctx, "hold commits", func(ctx context.Context) error {
 		e.notePeer(peer)
@@ -55,10 +55,10 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// holds says that no commit of this database is told to a client before the mirror has it on disk.
+// holdsCommits reports whether the database acknowledges commits only after the mirror has hardened them.
 func holds(d database) bool { return d.principal() && d.safe() && !witnessed(d) }
 
-// holdable says what would make the promise worthless.
+// checkHoldable rejects settings and states in which synchronous commit cannot be guaranteed.
 func holdable(l look, lease time.Duration) error {
 	if len(l.unit) == 0 {
 		return errors.New("no database of this instance is mirrored")
@@ -74,8 +74,8 @@ func holdable(l look, lease time.Duration) error {
 		case d.delayed():
 			return errDelayed(d)
 		case witnessed(d):
-			return fmt.Errorf("%s has a witness of SQL Server's, %s, and would fail over by itself: run ALTER DATABASE [%s] "+
-				"SET WITNESS OFF, or use the engine sqlserver-rescue, which leaves the decision to that witness",
+			return fmt.Errorf("%s has a SQL Server witness, %s, and would fail over by itself: run ALTER DATABASE [%s] SET "+
+				"WITNESS OFF, or use the engine sqlserver-rescue, which leaves the decision to that witness",
 				d.Database, d.Witness, d.Database)
 		case lease+fenceTime >= d.Timeout:
 			return fmt.Errorf("%s stops waiting for its mirror after %v (PARTNER TIMEOUT), and a primary that is cut off is "+
@@ -91,19 +91,19 @@ func errDelayed(d database) error {
 		alter([]string{d.Database}, "DELAYED_DURABILITY = DISABLED"))
 }
 
-// longEnough is a PARTNER TIMEOUT for a lease, in seconds: never less than SQL Server's own choice.
+// partnerTimeoutFor returns a suitable PARTNER TIMEOUT for a lease, in seconds, and at least SQL Server's default.
 func longEnough(lease time.Duration) int {
 	const least = 10
 	return max(least, int((2*(lease+fenceTime)+time.Second-1)/time.Second))
 }
 
-// ReleaseCommits lets the primary acknowledge commits alone. A principal does so by itself as soon as its mirror is
-// gone, so there is nothing to tell SQL Server; with the mirror there, commits go on to wait for it.
+// ReleaseCommits lets the primary commit without the mirror. It sends no statement: a principal does that by
+// itself once its mirror disconnects, and keeps waiting for a connected mirror.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.Perform(ctx, "release commits", func(ctx context.Context) error { return e.releasePlan.Run(ctx, look{}) })
 }
 
-// newReleasePlan has one step, which needs no login. Its check takes the latest look.
+// newReleasePlan has one step, which needs no login. Its check uses the latest snapshot.
 func (e *Engine) newReleasePlan() *emergency.Plan[look] {
 	return emergency.NewPlan(emergency.Release,
 		emergency.Required("run_alone", checkRunsAlone, func(context.Context, look) error {
@@ -124,8 +124,8 @@ func checkRunsAlone(_ context.Context, l look) error {
 		names(needQuorum)), "remove that witness", alter(needQuorum, "WITNESS OFF"))
 }
 
-// LetGo forgets what the engine remembers. It changes nothing of SQL Server's: a principal goes on to serve, and
-// comes up as principal whoever starts it.
+// LetGo deletes the engine's state and leaves the sessions unchanged: a principal keeps accepting writes, also
+// after a restart.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.Perform(ctx, "let go", func(ctx context.Context) error {
 		if err := e.restoreEndpoint(ctx); err != nil {

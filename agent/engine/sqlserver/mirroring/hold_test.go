@@ -18,7 +18,7 @@ func TestCommitsAreNotHeldBesideSQLServersOwnWitness(t *testing.T) {
 	a.run(t)
 	b.run(t)
 	a.must(t, "promote")
-	a.refuses(t, "hold", "one has a witness of SQL Server's", "ALTER DATABASE [one] SET WITNESS OFF", "sqlserver-rescue")
+	a.refuses(t, "hold", "one has a SQL Server witness", "ALTER DATABASE [one] SET WITNESS OFF", "sqlserver-rescue")
 	if s := b.state(t); s.Promotable {
 		t.Error("a mirror beside SQL Server's own witness can be promoted")
 	}
@@ -79,7 +79,7 @@ func TestWhatLetGoLeaves(t *testing.T) {
 	if got := a.roles(); got != before {
 		t.Errorf("LetGo has made %q of %q", got, before)
 	}
-	// Whoever restarts it now gets a principal, and nobody thinks otherwise.
+	// After a restart it is a principal, and is reported as one.
 	a.service.end()
 	if err := a.service.Start(t.Context()); err != nil {
 		t.Fatal(err)

@@ -58,11 +58,12 @@ func withHidden(rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, memb
 	return rows
 }
 
-// freeze gives each inaccessible principal the session that the look before had. Such a database acknowledges nothing,
-// so a mirror that had everything then has everything now, whatever became of the connection.
+// carryOverSessions gives each inaccessible principal its session from the previous poll. Such a database
+// acknowledges nothing, so a mirror that was synchronized then still has every commit, even if it has
+// disconnected.
 //
-// It may have run alone between the two looks. If that was longer than the engine's loss bound, nothing is carried
-// over; if longer than fresh, the end of the process proves nothing.
+// The principal may have run exposed between the two polls. If the gap exceeds the loss bound, nothing is carried
+// over. If it exceeds fresh, the exit record cannot rule out data loss.
 func (l look) freeze(before sight, bound, fresh time.Duration) {
 	gap := l.began.Sub(before.began)
 	for i, d := range l.unit {

@@ -10,10 +10,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// lookPatience bounds a look whose caller gave no deadline, and each of the looks that wait for something.
+// pollTimeout bounds one poll of an instance.
 const lookPatience = 2 * time.Second
 
-// look reads the instance and keeps what must be remembered of it.
+// poll reads the local instance and updates the stored state.
 func (e *Engine) look(ctx context.Context) (look, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookPatience)
 	defer cancel()
@@ -23,7 +23,7 @@ func (e *Engine) look(ctx context.Context) (look, error) {
 		return look{}, fmt.Errorf("look for the SQL Server process: %w", err)
 	}
 	if m := e.memory.Read(); len(m.Opened) > 0 && (!p.Running || p.Run != m.Run) {
-		e.ended(m.Run) // before the word of its end came, or while no agent was there to hear it
+		e.ended(m.Run) // the exit has not been delivered yet, or happened while no agent was running
 	}
 	if !p.Running {
 		return look{}, sqlserver.ErrStopped
@@ -66,7 +66,7 @@ func (e *Engine) sessions(ctx context.Context) ([]sqlserver.MirroringRow, []sqls
 	return withHidden(rows, all, members), all, nil
 }
 
-// startedAt is when the instance of a run started; it is asked for once.
+// startedAt returns the instance's start time, cached for each process run.
 func (e *Engine) startedAt(ctx context.Context, run string) (string, error) {
 	e.mu.Lock()
 	known := e.begun
@@ -84,8 +84,8 @@ func (e *Engine) startedAt(ctx context.Context, run string) (string, error) {
 	return started, nil
 }
 
-// keep remembers what a look says for certain. What a later look has said already is left alone. The disk is not
-// waited for: a look has to end in time whatever the disk does, and what rests on the file writes it first.
+// recordSnapshot updates the stored state, unless a newer snapshot was already recorded. It saves in the
+// background, so that a hung disk cannot block a health check. Steps that depend on the file save it first.
 func (e *Engine) keep(l look) (joined map[string]time.Time) {
 	e.looking.Lock()
 	defer e.looking.Unlock()
@@ -113,12 +113,11 @@ func (e *Engine) keep(l look) (joined map[string]time.Time) {
 		m.Proofs, m.Principal, m.System, m.Unit = proofs, principal, system, members
 		m.Ended.forgetJoined(l)
 	})
-	e.memory.SaveBeside(e.Instance, "an agent that starts now would not know what the last look has proved")
+	e.memory.SaveBeside(e.Instance, "an agent restart would lose the latest synchronization state")
 	return joined
 }
 
-// same refuses to touch the sessions of another pair. Sessions are told apart by their GUIDs, of which the partner's
-// name for the unit is made.
+// checkSystemID rejects the sessions of another pair. The system ID is derived from the session GUIDs.
 func (e *Engine) same(l look, peer engine.Peer) error {
 	own := systemID(l.unit)
 	if own == "" {

@@ -6,30 +6,32 @@ import (
 	"time"
 )
 
-// stored is what the engine must not forget.
+// stored is the content of the state file.
 type stored struct {
-	// Managed is set by the first Promote or Follow: from then on a principal that nobody opened is not believed.
+	// Managed is set by the first Promote or Follow. From then on, a principal is trusted only if Promote opened
+	// it.
 	Managed bool `json:"managed"`
-	// System is what the unit was when all its databases were last seen mirrored.
+	// System is the unit's system ID when all its databases were last seen mirrored.
 	System string `json:"system_id,omitempty"`
 	// Unit are the sessions that were last seen, for databases that cannot be opened and show none.
 	Unit []member `json:"unit,omitempty"`
 	// Opened are the databases that Promote let clients write to, by mirroring_guid, in the process Run.
 	Opened map[string]opening `json:"opened,omitempty"`
 	Run    string             `json:"run,omitempty"`
-	// Proofs are what a mirror knows of its sessions for certain, by mirroring_guid.
+	// Proofs holds a mirror's last connected session states, by mirroring_guid.
 	Proofs map[string]proof `json:"proofs,omitempty"`
-	// Ended is how the last process of a primary ended here, until the unit is whole again.
+	// Ended describes the last exit of a primary's process here. It is kept until all databases have rejoined.
 	Ended *ending `json:"ended,omitempty"`
 	// Endpoint is the mirroring endpoint that Promote has stopped and has to start again.
 	Endpoint string `json:"endpoint_stopped,omitempty"`
-	// Principal says that some database was principal at the last look: to start the instance may open it.
+	// Principal is true if any database was principal at the last poll, so that starting the instance may make it
+	// writable.
 	Principal bool `json:"principal"`
-	// Lease is the longest lease that the agent spoke of.
+	// Lease is the pair's longest lease, as supplied by the agent.
 	Lease time.Duration `json:"lease_ns,omitempty"`
 }
 
-// Clone shares nothing with s.
+// Clone returns a deep copy.
 func (s stored) Clone() stored {
 	s.Opened, s.Proofs = maps.Clone(s.Opened), maps.Clone(s.Proofs)
 	s.Unit = slices.Clone(s.Unit)

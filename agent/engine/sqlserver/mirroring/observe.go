@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// Observe looks at the instance. It returns within the deadline of ctx also when SQL Server hangs.
+// Observe returns the instance's state. It honors the deadline of ctx even if SQL Server hangs.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	starters := e.startWarnings(ctx)
 	l, err := e.look(ctx)
@@ -21,7 +21,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	case sqlserver.Refusal(err) != "":
 		return e.refused(ctx, sqlserver.Refusal(err), starters)
 	case err != nil && sqlserver.ClassOf(err) == sqlserver.ClassUnreachable && !e.ComingUp():
-		// The process runs; so it hangs, or has lost the socket that clients need as much as the agent does.
+		// The process is running, so it is hung or has lost the listener that clients need too.
 		return engine.State{}, fmt.Errorf("observe: %w: %w", engine.ErrHung, err)
 	case err != nil:
 		return engine.State{}, fmt.Errorf("observe: %w", err)
@@ -48,7 +48,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return s, nil
 }
 
-// bound is for how long commits may go to clients alone before service has ended for certain.
+// lossBound returns how long a primary may commit without the mirror before it is fenced.
 func (e *Engine) bound(m stored) time.Duration {
 	if m.Lease > 0 {
 		return m.Lease + fenceTime
@@ -56,9 +56,9 @@ func (e *Engine) bound(m stored) time.Duration {
 	return unknownLease + fenceTime
 }
 
-// position gives the look its number, and says which number the mirror has reached. While every database is
-// SYNCHRONIZED with SAFETY FULL, nothing that a client was told of is missing there, and SQL Server says so more
-// surely than its LSNs: the one that both partners have is the start of a record, and the end of the log is not.
+// setPositions fills in the positions of this host and the mirror. While every database is SYNCHRONIZED with
+// SAFETY FULL, the mirror has every acknowledged commit. That state is more reliable than comparing LSNs, because
+// the failover LSN is the start of a record and the end-of-log LSN is not.
 func (e *Engine) position(l look, s *engine.State) {
 	e.looking.Lock()
 	defer e.looking.Unlock()
@@ -85,7 +85,7 @@ func (e *Engine) judge(ctx context.Context, l look, role engine.Role) sqlserver.
 	})
 }
 
-// stopped is what is known of an instance that does not run.
+// stoppedState returns the state of a stopped instance.
 func (e *Engine) stopped(starters []engine.Warning) engine.State {
 	m := e.memory.Read()
 	s := engine.State{SystemID: m.System, LossBound: e.bound(m), NeedsRelease: e.Config.Policy == sqlserver.PolicyStrict}
@@ -95,14 +95,14 @@ func (e *Engine) stopped(starters []engine.Warning) engine.State {
 	}
 	s.NotPromotable = "the instance is stopped: when it runs again, its databases must first be seen synchronized"
 	if m.Principal {
-		// The record may name it all the same; then its agent brings it up without asking.
+		// If the witness's record names this host, the agent starts it regardless.
 		s.NotPromotable = "the instance is stopped, and was principal: its partner may have gone on without it"
 	}
 	return s
 }
 
-// refused is what is known of an instance that runs and rejects the agent's login. Its role is the one in the state
-// file. That may be out of date, so a mirror counts as writable.
+// refusedState returns the state of a running instance that refuses the agent's login. The role comes from the
+// state file and may be stale, so a mirror counts as writable.
 func (e *Engine) refused(ctx context.Context, refusal string, starters []engine.Warning) (engine.State, error) {
 	p, err := e.Process.Look(ctx)
 	if err != nil {
@@ -127,7 +127,7 @@ func (e *Engine) refused(ctx context.Context, refusal string, starters []engine.
 	return s, nil
 }
 
-// facts are what the engine knows beside a look and the file.
+// facts are the inputs of stateOf other than the snapshot and the state file.
 type facts struct {
 	joining bool
 	held    bool // HoldCommits has succeeded in this run
@@ -135,14 +135,14 @@ type facts struct {
 	bound   time.Duration
 }
 
-// stateOf says in the agent's words what a look shows.
+// stateOf converts a snapshot to an engine state.
 func stateOf(l look, m stored, f facts) engine.State {
 	s := engine.State{
 		Running: true, Run: l.run, Data: engine.DataPresent, SystemID: systemID(l.unit),
 		LossBound: f.bound, NeedsRelease: f.policy == sqlserver.PolicyStrict,
 	}
 	if s.SystemID == "" {
-		s.SystemID = m.System // a session that is gone makes no other pair of the rest
+		s.SystemID = m.System // a removed session does not change the pair's identity
 	}
 	if s.SystemID == "" {
 		s.Data = engine.DataUnknown
@@ -165,10 +165,10 @@ func stateOf(l look, m stored, f facts) engine.State {
 	return s
 }
 
-// witnessed says that a session has a witness of SQL Server's.
+// hasWitness reports whether the session uses SQL Server's own witness.
 func witnessed(d database) bool { return d.Witness != "" }
 
-// shown is a database in the words of Get-CsDatabaseMirrorState.
+// describeDatabase describes a database in the terms of Get-CsDatabaseMirrorState.
 func (e *Engine) shown(d database, lag sqlserver.Lag) engine.DatabaseState {
 	if d.mirrored && !d.inaccessible() {
 		return e.Config.DatabaseState(d.MirroringRow, lag)

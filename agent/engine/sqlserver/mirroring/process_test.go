@@ -163,7 +163,7 @@ func TestThePrimarysProcessIsKilled(t *testing.T) {
 	lost(t, c, b, "one")
 }
 
-// lost says which acknowledged rows are not on a host.
+// lostRows returns the acknowledged rows that a host lacks.
 func lost(t *testing.T, c *client, on *remote, database string) {
 	t.Helper()
 	rows, err := on.open(t, database).QueryContext(t.Context(), "SELECT v FROM t")

@@ -14,16 +14,16 @@ import (
 const (
 	// handBackPatience is how long a partner that is still principal may take to hand its databases back by itself.
 	handBackPatience = 2 * time.Second
-	// reachPatience is how long the partner's instance may take to answer at all. A host that is gone without a word costs
-	// so much more outage.
+	// partnerResponseTimeout bounds the first response of the partner's instance. It adds to the downtime when
+	// that host is unreachable.
 	reachPatience = 500 * time.Millisecond
 	// linkPatience is how long a stopped endpoint may take to be noticed.
 	linkPatience = 5 * time.Second
 )
 
-// Promote makes every database principal here, by the mildest means that serve: what is principal already is only
-// opened; what a living partner can hand back is asked for; service is forced only where the partner is gone, or its
-// agent and its clients are, and on evidence that this copy has everything.
+// Promote makes every database principal here by the safest available method. An existing principal is only
+// opened. A reachable partner is asked for a manual failover. Service is forced only if the partner, or its agent
+// and clients, are gone, and there is evidence that this copy has every commit.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	return e.AssumeRole(ctx, "promote", func(ctx context.Context) error {
 		e.notePeer(peer)
@@ -88,13 +88,13 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 	}
 	begun := now()
 	if err := e.askBack(ctx, p.look, p.peer, reachTimeout); err != nil {
-		e.Log.WarnContext(ctx, "the partner does not hand its databases back; service is forced once the link to "+
-			"it is closed, if this copy has everything", "partner", p.peer.Host, "error", err)
+		e.Log.WarnContext(ctx, "manual failover on the partner failed; will disconnect it and force service if this "+
+			"copy is synchronized", "partner", p.peer.Host, "error", err)
 		if errors.Is(err, errNotReached) {
 			return context.Cause(ctx)
 		}
 	}
-	// What the request has taken is not waited for again.
+	// The request's duration counts towards the timeout.
 	left := max(handBackPatience, reachTimeout) - now().Sub(begun)
 	var err error
 	p.look, _, err = sqlserver.Until(ctx, e.look, left, func(l look) bool { return len(l.these(linked)) == 0 })
@@ -104,13 +104,13 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 	return e.awaitDatabases(ctx, p)
 }
 
-// errNotReached says that the partner's instance has not answered: nobody there will hand anything back.
-var errNotReached = errors.New("the partner's instance is not reached")
+// errNotReached means that the partner's instance did not respond, so waiting for its failover is pointless.
+var errNotReached = errors.New("the partner's instance is unreachable")
 
 // linked is a mirror whose partner is connected, and so principal.
 func linked(d database) bool { return d.mirror() && d.Connected() }
 
-// ready refuses a unit of which a part cannot be promoted at all.
+// checkMirrored returns an error unless every database of the unit is mirrored.
 func ready(l look) error {
 	if len(l.unit) == 0 {
 		return fmt.Errorf("%w: no database of this instance is mirrored; set up mirroring first", engine.ErrNoData)
@@ -124,8 +124,9 @@ func ready(l look) error {
 	return nil
 }
 
-// askBack asks the partner's SQL Server to exchange the roles of what it is principal of. Its agent need not live; the
-// fence of its host lets this host's agent in. Nothing is lost, and the partner goes on as a mirror.
+// requestFailover runs a manual failover on the partner's instance for each of its principals. The partner's
+// agent may be down, because its host's fence admits this agent. Nothing is lost, and the partner becomes the
+// mirror.
 func (e *Engine) askBack(ctx context.Context, l look, peer engine.Peer, reachTimeout time.Duration) (err error) {
 	client := sqlserver.NewClient(e.Config, peer.Address)
 	defer func() { err = errors.Join(err, client.Close()) }()
@@ -145,14 +146,14 @@ func (e *Engine) askBack(ctx context.Context, l look, peer engine.Peer, reachTim
 			return fmt.Errorf("%w: %s has no session with %s on %s; nothing was changed",
 				engine.ErrForeign, d.Database, d.GUID, client.Address())
 		case other.mirror():
-			continue // it is on its way
+			continue // its failover is in progress
 		case other.State != sqlserver.StateSynchronized && other.State != sqlserver.StatePendingFailover:
 			return fmt.Errorf("%s is %s on %s", d.Database, other.State, client.Address())
 		}
 		if err := e.achieve(ctx, client, exchange(d.Database)); err != nil {
 			return fmt.Errorf("exchange the roles of %s on %s: %w", d.Database, client.Address(), err)
 		}
-		e.Log.InfoContext(ctx, "asked back from the partner", "database", d.Database)
+		e.Log.InfoContext(ctx, "failed over from the partner", "database", d.Database)
 	}
 	return nil
 }
@@ -184,11 +185,11 @@ func (e *Engine) online(ctx context.Context, _ *promotion) error {
 	case len(l.these(suspect)) > 0:
 		return fmt.Errorf("recovery of %s failed (SUSPECT): read SQL Server's error log", names(l.these(suspect)))
 	}
-	return fmt.Errorf("not online after %v: %s; look at SQL Server's error log", e.Config.Target.Recovery,
+	return fmt.Errorf("not online after %v: %s; read SQL Server's error log", e.Config.Target.Recovery,
 		names(l.these(func(d database) bool { return !open(d) })))
 }
 
-// opened writes down what clients may write to from now on, before they may.
+// recordOpened saves which databases are open for writes, before clients get access.
 func (e *Engine) opened(ctx context.Context, _ *promotion) error {
 	l, err := e.look(ctx)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestThePrimaryDies(t *testing.T) {
 	if err := b.client(t, "two").write(t.Context()); err != nil {
 		t.Errorf("the new primary takes no write: %v", err)
 	}
-	// The end was seen a moment after a look that excludes a loss, so the former primary may go on as a mirror.
+	// The exit came right after a poll that rules out data loss, so the former primary may rejoin as a mirror.
 	a.must(t, "follow")
 	a.until(t, "follows", func(s engine.State) bool {
 		return s.Following && !strings.Contains(told(s), "SUSPENDED")
@@ -100,7 +100,7 @@ func TestAMirrorThatRestartedIsNoEvidence(t *testing.T) {
 	b.until(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
 	b.must(t, "stop")
 	b.until(t, "is stopped", func(s engine.State) bool { return !s.Running })
-	b.refuses(t, "promote", "this instance was started anew after one was last seen synchronized")
+	b.refuses(t, "promote", "this instance was restarted after one was last seen synchronized")
 	if s := b.state(t); s.Promotable || s.Role != engine.RoleMirror {
 		t.Errorf("a mirror that knows nothing is seen as %+v", s)
 	}

@@ -32,7 +32,7 @@ func (e *Engine) checks(ctx context.Context, l look, s engine.State) []engine.Wa
 			return e.checkMirror(ctx, &promotion{peer: e.knownPeer(), look: l, redo: s.ServeIn}, s.Following)
 		}
 		list := append(e.InstanceWarnings(ctx, ""), e.releasePlan.Check(ctx, l)...)
-		if !synchronized { // There is nobody to hand over to, which the pair reports already.
+		if !synchronized { // There is no synchronized mirror to hand over to, which the pair already reports.
 			return list
 		}
 		return append(list, e.handoverPlan.Check(ctx, &handover{look: l})...)

@@ -24,7 +24,7 @@ func warningOf(s engine.State, code string) (engine.Warning, bool) {
 	return s.Warnings[i], true
 }
 
-// told is all that a state's warnings say.
+// warningText joins all warnings of a state.
 func told(s engine.State) string {
 	var all []string
 	for _, w := range s.Warnings {

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// askFirst is how much of a fence's time may go by with the question whether there is anything to end.
+// fenceCheckTimeout is how long a fence may spend checking whether the kill is unnecessary.
 const askFirst = 60 * time.Millisecond
 
-// Stop ends the instance, in order if it can be. One whose databases are all mirrors of a living partner is left
-// running: no client can write there, SQL Server keeps it so over every restart, and the partner needs its mirror.
+// Stop shuts the instance down, cleanly if possible. An instance whose databases are all connected mirrors keeps
+// running: it accepts no writes, even after a restart, and the partner needs its mirror.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.Perform(ctx, "stop", func(ctx context.Context) error {
 		if l, err := e.look(ctx); err == nil && l.all(joined) || e.handedOver(ctx, lookPatience) {
@@ -20,8 +20,7 @@ func (e *Engine) Stop(ctx context.Context) error {
 	})
 }
 
-// handedOver says that this run of the instance has handed everything over, and that it is seen, now, to be principal
-// of nothing.
+// handedOver reports whether HandOver completed in this run and a new poll shows only mirrors.
 func (e *Engine) handedOver(ctx context.Context, patience time.Duration) bool {
 	e.mu.Lock()
 	handed := e.handed
@@ -35,7 +34,7 @@ func (e *Engine) handedOver(ctx context.Context, patience time.Duration) bool {
 	return err == nil && l.run == handed && l.all(database.mirror)
 }
 
-// end makes the process end: it asks, and kills what does not go.
+// stopProcess shuts the process down, killing it if necessary, and records the exit.
 func (e *Engine) end(ctx context.Context) error {
 	p, err := e.Process.Look(ctx)
 	if err != nil {
@@ -51,9 +50,8 @@ func (e *Engine) end(ctx context.Context) error {
 	return e.memory.Save()
 }
 
-// Fence kills the process and returns nil when the kernel says that it is gone. Only an instance that has handed
-// everything over, and shows in a fraction of the time that it is principal of nothing, is left running: there is
-// nothing that a client could be told.
+// Fence kills the process and returns nil once the kernel reports the exit. After a completed handover the
+// instance keeps running if a quick poll shows only mirrors, which cannot acknowledge commits.
 func (e *Engine) Fence(ctx context.Context) error {
 	begun := now()
 	e.CutShort()

@@ -8,15 +8,16 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// database is one database of the unit, as one look shows it.
+// database is one database of the failover unit in a snapshot.
 type database struct {
-	sqlserver.MirroringRow // of one that is not mirrored, only the name and the state of the database
+	sqlserver.MirroringRow // only name and state are set if it is not mirrored
 	mirrored               bool
 	durability             string // DELAYED_DURABILITY
-	unobserved             bool   // it became inaccessible during a long gap between two looks
+	unobserved             bool   // it became inaccessible during a long gap between two polls
 }
 
-// inaccessible reports a mirrored database that cannot be opened. Its session is what was last known: see freeze.
+// isInaccessible reports a mirrored database that cannot be opened. Its session is the last known one: see
+// carryOverSessions.
 func (d database) inaccessible() bool { return d.mirrored && hidesSession(d.DatabaseState) }
 
 // recovering reports a database that SQL Server is opening, after a start or a change of roles.
@@ -32,27 +33,27 @@ func (d database) mirror() bool {
 	return d.mirrored && d.Role == sqlserver.RoleMirror && !d.inaccessible()
 }
 
-// alone says that the database is not mirrored and that whoever connects can write to it.
+// isStandalone reports whether the database is writable and not mirrored.
 func (d database) alone() bool { return !d.mirrored && d.DatabaseState == sqlserver.DatabaseOnline }
 
-// safe says that what clients are told of is on the mirror's disk.
+// isSynchronous reports whether every acknowledged commit is hardened on the mirror.
 func (d database) safe() bool {
 	return d.mirrored && d.State == sqlserver.StateSynchronized && d.Safety == sqlserver.SafetyIsFull && !d.delayed()
 }
 
-// look is what was read of the instance at one time.
+// snapshot is the result of one poll.
 type look struct {
 	began   time.Time // nothing in it is older
 	run     string    // of the process
-	started string    // of the instance, by its own word
+	started string    // the start time that the instance reports
 	unit    []database
 	others  []string // databases of users that are not in the unit
 	rows    []sqlserver.DatabaseRow
 	joined  map[string]time.Time // when each session last had this host as its connected mirror, in this run
 }
 
-// unitOf picks the databases that move together out of what an instance shows: those that are configured, in their
-// order, or all that are mirrored, by name.
+// unitOf selects the databases that fail over together: the configured ones in their order, or else all mirrored
+// ones by name.
 func unitOf(cfg sqlserver.Config, rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow) []database {
 	var unit []database
 	if len(cfg.Databases) == 0 {
@@ -71,7 +72,7 @@ func unitOf(cfg sqlserver.Config, rows []sqlserver.MirroringRow, all []sqlserver
 	return unit
 }
 
-// find is one database by its name.
+// findDatabase builds the named database from the catalog rows.
 func find(name string, rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow) database {
 	for _, row := range rows {
 		if strings.EqualFold(row.Database, name) {
@@ -87,7 +88,7 @@ func find(name string, rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRo
 	return d
 }
 
-// othersOf are the databases that a fence of this unit ends although they are not in it.
+// othersOf returns the user databases outside the unit, which a fence stops too.
 func othersOf(unit []database, all []sqlserver.DatabaseRow) []string {
 	var others []string
 	for _, row := range all {
@@ -102,7 +103,7 @@ func othersOf(unit []database, all []sqlserver.DatabaseRow) []string {
 	return others
 }
 
-// systemID names what both hosts hold copies of; "" if a database has no session.
+// systemID identifies the unit on both hosts; "" if a database has no session.
 func systemID(unit []database) string {
 	var rows []sqlserver.MirroringRow
 	for _, d := range unit {
@@ -114,12 +115,12 @@ func systemID(unit []database) string {
 	return sqlserver.MirroringID(rows)
 }
 
-// all says whether every database is so; of no databases nothing is.
+// all reports whether the unit is not empty and every database matches.
 func (l look) all(is func(database) bool) bool {
 	return len(l.unit) > 0 && !slices.ContainsFunc(l.unit, func(d database) bool { return !is(d) })
 }
 
-// these are the names of the databases that are so, in order.
+// namesWhere returns the names of the matching databases, in order.
 func (l look) these(is func(database) bool) []string {
 	var names []string
 	for _, d := range l.unit {
@@ -130,17 +131,17 @@ func (l look) these(is func(database) bool) []string {
 	return names
 }
 
-// split says that some are principal here and some are mirror.
+// isSplit reports whether this host has both principals and mirrors.
 func (l look) split() bool {
 	return len(l.these(database.principal)) > 0 && len(l.these(database.mirror)) > 0
 }
 
-// ends is how far each database's log is on this host's disk.
+// endLSNs returns how far each transaction log is hardened on this host.
 func (l look) ends() sqlserver.Vector {
 	return l.vector(func(d database) sqlserver.LSN { return d.EndOfLog })
 }
 
-// common is how far each database's log is on both disks.
+// failoverLSNs returns how far each transaction log is hardened on both hosts.
 func (l look) common() sqlserver.Vector {
 	return l.vector(func(d database) sqlserver.LSN { return d.FailoverLSN })
 }
@@ -155,7 +156,7 @@ func (l look) vector(of func(database) sqlserver.LSN) sqlserver.Vector {
 	return v
 }
 
-// exchanges counts the exchanges of roles, over all databases: positions of different counts are not compared.
+// timeline counts the role switches of all databases. Positions on different timelines are not compared.
 func (l look) exchanges() uint64 {
 	total := uint64(1)
 	for _, d := range l.unit {
@@ -186,7 +187,7 @@ func (l look) timeout() (least, most time.Duration) {
 	return least, most
 }
 
-// one is a database of the look by its name.
+// byName returns the named database.
 func (l look) one(name string) (database, bool) {
 	for _, d := range l.unit {
 		if strings.EqualFold(d.Database, name) {

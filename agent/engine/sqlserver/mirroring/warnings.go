@@ -42,7 +42,7 @@ func settingWarnings(l look, bound time.Duration) []engine.Warning {
 	return list
 }
 
-// warnings returns what one look shows to be wrong.
+// snapshotWarnings returns the warnings for a snapshot.
 func warnings(l look, m stored, role engine.Role, bound time.Duration) []engine.Warning {
 	var list []engine.Warning
 	if l.split() {
@@ -87,9 +87,9 @@ func sessionWarnings(d database, end *ending) []engine.Warning {
 		// No command to copy: resuming may discard commits.
 		w = notReady("session_suspended", suspended(d, end), "", "")
 	default:
-		w = notReady("session_suspended", d.Database+" is SUSPENDED: its log grows, and the mirror falls behind",
+		w = notReady("session_suspended", d.Database+" is SUSPENDED: its transaction log grows, and the mirror falls behind",
 			"the mirror's agent resumes it after a failover if that discards nothing, and otherwise reports why not", "")
-		w.Severity = engine.SeverityWarning // It is so after every forced service.
+		w.Severity = engine.SeverityWarning // This is normal after forced service.
 	}
 	return []engine.Warning{w}
 }

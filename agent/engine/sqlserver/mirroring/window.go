@@ -9,23 +9,23 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// proofAge is how old the last look may be when a primary's process ends, for it to say that nothing was lost: two
-// intervals of the agent's looks, and what one look takes.
+// maxProofAge is how old the last poll may be at a primary's exit to prove that nothing was lost: two poll
+// intervals plus the duration of one poll.
 const proofAge = 500 * time.Millisecond
 
-// ending is what is known about the end of a primary's process: whether clients may have been told of commits that the
-// mirror lacks.
+// exitRecord records whether a primary may have acknowledged commits that the mirror lacks before its process
+// exited.
 type ending struct {
-	Proven bool   `json:"proven"` // there are none
+	Proven bool   `json:"proven"` // no such commit exists
 	Why    string `json:"why"`
 	// Sequences are the role_sequence, by guid, of each session that was principal when the process ended and has
 	// not been a connected mirror since.
 	Sequences map[string]int32 `json:"role_sequences"`
-	// Ends are how far each database's log was on this host's disk at the last look, as numeric(25,0).
+	// Ends holds each database's end-of-log LSN at the last poll, as numeric(25,0).
 	Ends map[string]string `json:"end_of_log"`
 }
 
-// sight is what is kept of the last look, for when the process ends.
+// pollSummary is the part of the last snapshot that is needed when the process exits.
 type sight struct {
 	began  time.Time
 	run    string
@@ -37,7 +37,7 @@ type sight struct {
 	joined map[string]time.Time
 }
 
-// sightOf keeps of a look what counts later. before is the last one.
+// summarizePoll summarizes a snapshot. before is the previous summary.
 func sightOf(l look, before sight) sight {
 	s := sight{
 		began: l.began, run: l.run, unit: l.unit,
@@ -49,7 +49,7 @@ func sightOf(l look, before sight) sight {
 		} else if at, ok := before.joined[d.GUID]; ok && before.run == l.run {
 			s.joined[d.GUID] = at
 		}
-		// A mirror has told nobody of anything.
+		// A mirror acknowledges no commits.
 		if !d.mirror() && (!d.principal() || !d.safe() || d.unobserved) {
 			s.unsafe = append(s.unsafe, strings.TrimSpace(d.Database+" "+d.Role+" "+d.State))
 		}
@@ -60,8 +60,7 @@ func sightOf(l look, before sight) sight {
 	return s
 }
 
-// endingOf is what the last look says about the end of a process, age after it; it proves nothing when it is older than
-// fresh.
+// newExitRecord evaluates an exit that came age after the last poll. A poll older than fresh proves nothing.
 func endingOf(s sight, age, fresh time.Duration) ending {
 	e := ending{Sequences: maps.Clone(s.seqs), Ends: map[string]string{}}
 	for name, lsn := range s.ends {
@@ -69,14 +68,14 @@ func endingOf(s sight, age, fresh time.Duration) ending {
 	}
 	switch {
 	case s.began.IsZero():
-		e.Why = "the agent had not looked at the instance before it ended"
+		e.Why = "the agent had not polled the instance before it exited"
 	case age > fresh:
-		e.Why = fmt.Sprintf("the last look was %v before the end", age.Round(time.Millisecond))
+		e.Why = fmt.Sprintf("the last health check was %v before the exit", age.Round(time.Millisecond))
 	case len(s.unsafe) > 0:
-		e.Why = "the mirror did not have everything: " + names(s.unsafe)
+		e.Why = "the mirror was not synchronized: " + names(s.unsafe)
 	default:
 		e.Proven = true
-		e.Why = fmt.Sprintf("what was principal was SYNCHRONIZED %v before the end", age.Round(time.Millisecond))
+		e.Why = fmt.Sprintf("every principal was SYNCHRONIZED %v before the exit", age.Round(time.Millisecond))
 	}
 	return e
 }
@@ -109,20 +108,22 @@ func (e *ending) forgetJoined(l look) bool {
 	return len(e.Sequences) < before
 }
 
-// suspended says why a suspended session is left as it is, and what a person can do; "" if it may be resumed.
+// manualResumeReason returns why a suspended session needs an operator, with instructions, or "" if the agent may
+// resume it.
 func suspended(d database, e *ending) string {
 	resume := alter([]string{d.Database}, "PARTNER RESUME")
 	switch {
 	case !e.covers(d):
-		return fmt.Sprintf("%s is SUSPENDED, and not by a failover of this pair that this host knows of: find out why in "+
-			"the error log (a full disk, a redo error, a person's SUSPEND), then run %s on the principal",
+		return fmt.Sprintf("%s is SUSPENDED, and not by a failover of this pair that this host knows of: find the cause "+
+			"in the error log (a full disk, a redo error, a manual SUSPEND), then run %s on the principal",
 			d.Database, resume)
 	case e.Proven:
 		return ""
 	}
-	return fmt.Sprintf("%s is SUSPENDED after a forced service, and this host may have commits that the new principal "+
-		"lacks (%s; its log ended at LSN %s or later). %s on the principal discards them. To save them first, take "+
-		"mirroring off this database here (SET PARTNER OFF), recover it under another name and compare",
+	return fmt.Sprintf("%s is SUSPENDED after a forced service, and this host may have commits that the new "+
+		"principal lacks (%s; its transaction log ended at LSN %s or later). %s on the principal discards them. To "+
+		"save them first, remove mirroring from this database here (SET PARTNER OFF), recover it under another name "+
+		"and compare",
 		d.Database, e.Why, orUnknown(e.Ends[d.Database]), resume)
 }
 

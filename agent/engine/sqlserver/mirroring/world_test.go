@@ -29,7 +29,7 @@ const (
 	// partnerTimeout is PARTNER TIMEOUT, 3 s here: a machine that stands still for a moment must not make partners take
 	// each other for lost.
 	partnerTimeout = 30
-	// lease is what the tests' agents speak of.
+	// lease is the pair's lease in these tests.
 	lease = 3 * time.Second
 )
 
@@ -58,7 +58,7 @@ type host struct {
 	err   error
 }
 
-// inProcess is the operating system's hold on an instance that runs in the test's own process.
+// inProcess is the service of an instance that runs in the test's process.
 type inProcess struct {
 	t        *testing.T
 	instance *sqlservertest.Instance
@@ -157,7 +157,7 @@ func (p *inProcess) RestartGate(context.Context) (string, error) { return p.gate
 
 func (p *inProcess) Close() error { return nil }
 
-// crash is the instance's own end, which nobody asked for.
+// crash simulates an unexpected exit.
 func (p *inProcess) crash() {
 	run, _ := p.Look(context.Background())
 	if p.end() {
@@ -180,7 +180,7 @@ func newHost(t *testing.T, name string, options sqlservertest.Options) *host {
 	return h
 }
 
-// run starts the engine and looks at the instance all the time, as an agent does.
+// startEngine starts the engine and polls continuously, as an agent does.
 func (h *host) run(t *testing.T) {
 	t.Helper()
 	level := slog.LevelWarn
@@ -325,7 +325,7 @@ func (h *host) must(t *testing.T, what string) {
 	}
 }
 
-// refuses has the engine do one thing, which must fail and say certain things.
+// mustFail runs an engine call, which must fail with the given texts.
 func (h *host) refuses(t *testing.T, what string, want ...string) {
 	t.Helper()
 	err := h.do(t, what)
@@ -339,7 +339,7 @@ func (h *host) refuses(t *testing.T, what string, want ...string) {
 	}
 }
 
-// state is a fresh look.
+// observeState returns the result of a new poll.
 func (h *host) state(t *testing.T) engine.State {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -351,7 +351,7 @@ func (h *host) state(t *testing.T) engine.State {
 	return s
 }
 
-// until waits until a look shows something.
+// waitUntil polls until a condition holds.
 func (h *host) until(t *testing.T, what string, is func(engine.State) bool) engine.State {
 	t.Helper()
 	var last engine.State
@@ -398,7 +398,7 @@ func (h *host) client(t *testing.T, database string) *client {
 	return &client{db: h.instance.DB(t, database)}
 }
 
-// write writes one row; it says whether it was acknowledged.
+// writeRow writes one row and reports whether it was acknowledged.
 func (c *client) write(ctx context.Context) error {
 	c.mu.Lock()
 	c.n++

@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	// lookEvery is the pause between two looks.
+	// pollInterval is the time between two polls.
 	lookEvery = time.Second
-	// lookPatience bounds a look.
+	// pollTimeout bounds one poll.
 	lookPatience = 3 * time.Second
-	// dialEvery and dialPatience are for the witnesses' ports.
+	// dialInterval and dialTimeout apply to the checks of the witnesses' ports.
 	dialEvery    = 2 * time.Second
 	dialPatience = 2 * time.Second
-	// stepPatience bounds a statement; SQL Server asks all three instances meanwhile.
+	// stepTimeout bounds a statement, for which SQL Server contacts all three instances.
 	stepPatience = 30 * time.Second
 	// settlePatience is how long a witness that was set may take to be connected.
 	settlePatience = 15 * time.Second
-	// settleEvery is the pause between two looks at whether it is.
+	// settleInterval is the poll interval during that wait.
 	settleEvery = 100 * time.Millisecond
 )
 
-// Care looks after the witnesses until ctx ends.
+// Care replaces failed witnesses until ctx is done.
 func (e *Engine) Care(ctx context.Context, told func(engine.Act)) {
 	var dials sync.WaitGroup
 	defer dials.Wait()
@@ -38,7 +38,7 @@ func (e *Engine) Care(ctx context.Context, told func(engine.Act)) {
 	for {
 		acted := e.careOnce(ctx, told)
 		if acted && ctx.Err() == nil {
-			continue // What comes next may be due already: a spare, after the dead witness was taken out.
+			continue // The next step may already be due, such as setting a spare after removing the failed witness.
 		}
 		if clock.Sleep(ctx, lookEvery) != nil {
 			return
@@ -46,15 +46,15 @@ func (e *Engine) Care(ctx context.Context, told func(engine.Act)) {
 	}
 }
 
-// careOnce looks once and does what is due. It says whether every step that was due succeeded, and there was one.
+// careOnce polls once and runs the due steps. It returns true if there were steps and all succeeded.
 func (e *Engine) careOnce(ctx context.Context, told func(engine.Act)) bool {
 	unit, err := e.look(ctx)
 	if err != nil {
-		return false // Observe says why.
+		return false // Observe reports the error.
 	}
 	steps, saveErr := e.decide(unit, told)
 	if saveErr != nil {
-		told(engine.Act{What: "remember what is done", Detail: "nothing is done while it cannot be kept", Err: saveErr})
+		told(engine.Act{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
 		return false
 	}
 	for _, one := range steps {
@@ -72,7 +72,7 @@ func (e *Engine) look(ctx context.Context) ([]sqlserver.MirroringRow, error) {
 	return e.cfg.Unit(rows), err
 }
 
-// decide takes a look in, tells what others did, and returns what is due.
+// planSteps records a poll, reports external changes, and returns the due steps.
 func (e *Engine) decide(unit []sqlserver.MirroringRow, told func(engine.Act)) ([]step, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -88,7 +88,7 @@ func (e *Engine) decide(unit []sqlserver.MirroringRow, told func(engine.Act)) ([
 	return steps, e.save()
 }
 
-// act sends one statement, reads back what came of it, and tells it.
+// runStep sends one statement, verifies its effect, and reports the result.
 func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool {
 	took := stopwatch()
 	err := e.intend(one)
@@ -96,7 +96,7 @@ func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool 
 		err = e.perform(ctx, one)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) && err != nil {
-		return false // The agent stops; what was meant is remembered, and looked at by the next one.
+		return false // The agent is stopping. The next agent finds the saved intent.
 	}
 	e.mu.Lock()
 	e.memory.done(one, err, now())
@@ -108,7 +108,7 @@ func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool 
 	}
 	told(act)
 	if saveErr != nil {
-		e.log.WarnContext(ctx, "the rescue's memory was not saved", "error", saveErr)
+		e.log.WarnContext(ctx, "cannot save the rescue state", "error", saveErr)
 	}
 	return err == nil
 }
@@ -120,8 +120,7 @@ func readBack(one step) string {
 	return one.want + " connected"
 }
 
-// intend remembers on disk what is about to be asked for, so that an agent that ends in the middle does not take its
-// own change for a person's.
+// saveIntent saves the step before it is sent, so that a restarted agent does not mistake it for a manual change.
 func (e *Engine) intend(one step) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -133,10 +132,10 @@ func (e *Engine) intend(one step) error {
 	return e.save()
 }
 
-// errNotDone is how SQL Server may say yes and fail later.
-var errNotDone = errors.New("was accepted and not done")
+// errNotDone means that SQL Server accepted a statement that then had no effect.
+var errNotDone = errors.New("was accepted but had no effect")
 
-// perform sends a statement and waits until what it asks for is so: SQL Server may say yes and fail later.
+// executeStep sends a statement and waits for its effect, because SQL Server may accept it and fail later.
 func (e *Engine) perform(ctx context.Context, one step) error {
 	sending, cancel := context.WithTimeout(ctx, stepPatience)
 	defer cancel()
@@ -159,7 +158,7 @@ func (e *Engine) perform(ctx context.Context, one step) error {
 	}
 }
 
-// outcome says what rows show of a step, and whether it is done.
+// stepOutcome describes the session's witness and reports whether the step has taken effect.
 func outcome(rows []sqlserver.MirroringRow, one step) (string, bool) {
 	for _, r := range rows {
 		switch {
@@ -176,7 +175,7 @@ func outcome(rows []sqlserver.MirroringRow, one step) (string, bool) {
 	return "the session is gone", false
 }
 
-// dialAll knocks at the witnesses' ports until ctx ends.
+// dialAll checks the witnesses' ports until ctx is done.
 func (e *Engine) dialAll(ctx context.Context) {
 	for {
 		e.mu.Lock()
@@ -198,7 +197,7 @@ func (e *Engine) dialAll(ctx context.Context) {
 	}
 }
 
-// takes says whether an endpoint takes connections.
+// isReachable reports whether an endpoint accepts connections.
 func takes(ctx context.Context, endpoint string) bool {
 	address, err := sqlserver.DialAddress(endpoint)
 	if err != nil {
@@ -218,11 +217,11 @@ type saved struct {
 	Sessions map[string]*Session `json:"sessions"` // by mirroring_guid
 }
 
-// save writes the memory if it has changed. Its caller holds mu.
+// saveLocked writes the state file if the state has changed.
 func (e *Engine) save() error {
 	raw, err := json.Marshal(saved{e.memory.sessions})
 	if err != nil {
-		return fmt.Errorf("save the rescue's memory: %w", err)
+		return fmt.Errorf("save the rescue state: %w", err)
 	}
 	if string(raw) == e.saved {
 		return nil

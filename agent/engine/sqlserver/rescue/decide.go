@@ -13,7 +13,7 @@ type step struct {
 	guid, database string
 	// want is the witness that the session has afterwards, "" for none.
 	want string
-	// gone is the witness that is taken out because it does not answer; "" if there is another reason.
+	// gone is the witness being removed as unreachable; "" if the step has another reason.
 	gone string
 	why  string
 }
@@ -25,9 +25,9 @@ func (s step) statement() sqlserver.Statement {
 	return sqlserver.WitnessSet(s.database, s.want)
 }
 
-// decide returns the steps that are due, one for each session at most, and why nothing is done although something
-// is due, "" if nothing is. Nothing is done while any session is not SYNCHRONIZED: SQL Server would refuse to set a
-// witness, and without its witness a session that is not synchronized has nobody to say who goes on.
+// decide returns the due steps, at most one per session, or the reason why they must wait. All steps wait while
+// any session is not SYNCHRONIZED: SQL Server would refuse to set a witness, and such a session needs its witness
+// to decide which partner continues.
 func decide(rows []sqlserver.MirroringRow, m *memory, now time.Time) ([]step, string) {
 	var due []step
 	for _, r := range rows {
@@ -54,7 +54,7 @@ func decide(rows []sqlserver.MirroringRow, m *memory, now time.Time) ([]step, st
 	return due, ""
 }
 
-// next is what a session on its principal needs now.
+// nextStep returns the step that a session needs on its principal, if any.
 func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step, bool) {
 	one := step{guid: r.GUID, database: r.Database}
 	switch s.Stand {
@@ -65,7 +65,7 @@ func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step
 			return one, true
 		}
 		if s.Stand == StandSpare && m.mayReturn(s, now) {
-			one.why = fmt.Sprintf("the first witness %s has answered for %v; it gets its place back", s.Home,
+			one.why = fmt.Sprintf("the preferred witness %s has been reachable for %v; restoring it", s.Home,
 				m.answering(s.Home, now).Round(time.Second))
 			return one, true
 		}
@@ -78,15 +78,16 @@ func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step
 	}
 }
 
-// choose is the witness that a session without one gets: the first one if it has proven itself, else the first
-// spare that answers.
+// chooseWitness returns the preferred witness if it has been reachable long enough, or else the first reachable
+// spare.
 func (m *memory) choose(s *Session, now time.Time) (address, why string) {
 	if m.mayReturn(s, now) {
-		return s.Home, fmt.Sprintf("the first witness has answered for %v", m.answering(s.Home, now).Round(time.Second))
+		return s.Home, fmt.Sprintf("the preferred witness has been reachable for %v",
+			m.answering(s.Home, now).Round(time.Second))
 	}
 	for _, spare := range m.cfg.Spares {
 		if !sqlserver.SamePartnerAddress(spare, s.Home) && m.answering(spare, now) >= 0 && !m.shunned(spare, now) {
-			return spare, "the spare answers"
+			return spare, "the spare is reachable"
 		}
 	}
 	return "", ""
@@ -96,7 +97,7 @@ func (m *memory) mayReturn(s *Session, now time.Time) bool {
 	return s.Home != "" && m.answering(s.Home, now) >= m.cfg.ReturnAfter && !m.shunned(s.Home, now)
 }
 
-// The pauses after failed steps.
+// The backoff after failed steps.
 const (
 	restRetry     = 2 * time.Second
 	restOther     = 10 * time.Second
@@ -105,7 +106,7 @@ const (
 	doublingsMost = 6
 )
 
-// done takes the outcome of a step in: what was read back, or why it failed.
+// recordResult records the success or failure of a step.
 func (m *memory) done(one step, err error, now time.Time) {
 	s := m.sessions[one.guid]
 	if s == nil {
@@ -142,7 +143,7 @@ func (m *memory) done(one step, err error, now time.Time) {
 	case sqlserver.ClassHuman:
 		m.shun(one.want, now.Add(max(restHuman, m.cfg.ReturnAfter)))
 	default:
-		// Another witness may do where this one does not.
+		// Try another witness next.
 		m.shun(one.want, now.Add(min(2*s.rest.Sub(now), restLongest)))
 	}
 }
@@ -153,7 +154,7 @@ func restFor(class sqlserver.Class, failures int) time.Duration {
 	case sqlserver.ClassRetry:
 		first = restRetry
 	case sqlserver.ClassWrongHost, sqlserver.ClassNotMirrored:
-		return 0 // The next look shows that it is not ours any more.
+		return 0 // The next poll shows that this host is no longer the principal.
 	case sqlserver.ClassHuman, sqlserver.ClassLogin:
 		return restHuman
 	default:

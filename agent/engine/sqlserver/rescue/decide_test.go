@@ -42,7 +42,7 @@ func newWorld(cfg sqlserver.RescueConfig, databases ...string) *world {
 	return w
 }
 
-// run lets so many seconds pass, one look in each; after each look in which a step was done another one follows.
+// runFor advances time with one poll per second, and an extra poll after each step.
 func (w *world) run(seconds int) {
 	for range seconds {
 		for range 4 {
@@ -122,7 +122,7 @@ func TestWitnessDiesAndReturns(t *testing.T) {
 	w.run(60)
 	w.expect(t, "home again")
 	if len(w.said) != 0 {
-		t.Errorf("said %q, although nobody else did anything", w.said)
+		t.Errorf("reported %q, although nobody else did anything", w.said)
 	}
 }
 
@@ -254,8 +254,8 @@ func TestPartnerActsThenWeDo(t *testing.T) {
 	w.expect(t, "the first witness has not answered for long enough")
 	w.run(310)
 	w.expect(t, "return", off("a"), set("a", home))
-	if want := "a: its witness " + home + " was taken out because it was gone"; !slices.Contains(w.said, want) {
-		t.Errorf("said %q, want %q among it", w.said, want)
+	if want := "a: its witness " + home + " was removed because it was unreachable"; !slices.Contains(w.said, want) {
+		t.Errorf("reported %q, want %q among it", w.said, want)
 	}
 }
 
@@ -265,8 +265,8 @@ func TestPersonTakesWitnessOut(t *testing.T) {
 	w.rows[0].Witness = ""
 	w.run(1200)
 	w.expect(t, "left alone")
-	if len(w.said) != 1 || !strings.Contains(w.said[0], "a: it has no witness, taken out by hand: it is left alone") {
-		t.Errorf("said %q", w.said)
+	if len(w.said) != 1 || !strings.Contains(w.said[0], "a: it has no witness, removed by hand: it is left alone") {
+		t.Errorf("reported %q", w.said)
 	}
 	w.rows[0].Witness = "TCP://other:7022"
 	w.run(5)
@@ -274,7 +274,7 @@ func TestPersonTakesWitnessOut(t *testing.T) {
 	w.run(12)
 	w.expect(t, "the other database is looked after", off("b"), set("b", spare1))
 	if len(w.said) != 2 || !strings.Contains(w.said[1], "a: its witness is TCP://other:7022, set by hand") {
-		t.Errorf("said %q", w.said)
+		t.Errorf("reported %q", w.said)
 	}
 	w.alive[home] = true
 	w.rows[0].Witness = home
@@ -284,7 +284,7 @@ func TestPersonTakesWitnessOut(t *testing.T) {
 	w.expect(t, "its own witness again", off("a"), set("a", spare1))
 }
 
-// One look may fall between a person's two statements; it is not told, and nothing comes of it.
+// A poll between two statements of an operator is ignored.
 func TestOneOddLook(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.run(5)
@@ -294,11 +294,11 @@ func TestOneOddLook(t *testing.T) {
 	w.run(60)
 	w.expect(t, "nothing")
 	if len(w.said) != 0 {
-		t.Errorf("said %q", w.said)
+		t.Errorf("reported %q", w.said)
 	}
 }
 
-// What a person has just set is not touched before it is known whose doing it was.
+// A changed witness is left alone until the origin of the change is known.
 func TestNothingInAnOddLook(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.rows[1].State = sqlserver.StateSuspended
@@ -310,7 +310,7 @@ func TestNothingInAnOddLook(t *testing.T) {
 	w.expect(t, "a has another witness", off("b"), set("b", spare1))
 }
 
-// A person may take a dead witness out before the caretaker does; where, and how soon, says who it was.
+// An operator may remove a failed witness before the agent does. The role and the timing tell the two apart.
 func TestPersonIsFaster(t *testing.T) {
 	for _, c := range []struct {
 		what    string
@@ -335,7 +335,7 @@ func TestPersonIsFaster(t *testing.T) {
 	}
 }
 
-// An agent that ends between its statement and its note of it knows its own doing afterwards.
+// An agent that exits between sending a statement and saving the result recognizes its own change afterwards.
 func TestIntentSurvives(t *testing.T) {
 	for _, c := range []struct {
 		what    string
@@ -419,7 +419,7 @@ func TestSessionsThatAreNotSeen(t *testing.T) {
 	w.run(1)
 }
 
-// An agent that stood still has not looked: the witness was seen to be gone twice, not for an hour.
+// A paused agent has observed nothing: the witness was seen disconnected twice, not for an hour.
 func TestStandstillIsNoPatience(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.alive[home] = false
@@ -440,7 +440,7 @@ func TestFailedStepsRest(t *testing.T) {
 	server := func(class sqlserver.Class) error { return &sqlserver.Error{What: "x", Class: class} }
 	for _, c := range []struct {
 		class sqlserver.Class
-		tries int // in the first five minutes after the patience
+		tries int // in the first five minutes after the timeout
 	}{
 		{sqlserver.ClassRetry, 8},        // at 0, 2, 6, 14, 30, 62, 126, 254
 		{sqlserver.ClassPrecondition, 5}, // at 0, 10, 30, 70, 150

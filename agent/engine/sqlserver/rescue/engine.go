@@ -22,12 +22,12 @@ type Engine struct {
 	client *sqlserver.Client
 	health *sqlserver.Health
 	exits  chan engine.Exit // nothing is ever delivered: the process is not the agent's
-	settle time.Duration    // settlePatience
+	settle time.Duration    // settleTimeout, except in tests
 
 	mu     sync.Mutex // Observe, Care and LetGo
 	memory *memory
 	saved  string // what the state file holds
-	wait   string // why nothing is done although something is due
+	wait   string // why due steps are waiting
 	looks  sqlserver.Looks
 	last   engine.State // what is kept of the last poll that could log in
 }
@@ -37,11 +37,11 @@ var (
 	_ engine.Caretaker = (*Engine)(nil)
 )
 
-// errWatched refuses what would change an instance that somebody else decides about.
-var errWatched = errors.New("this instance is only watched (engine sqlserver-rescue): SQL Server and its own witness " +
-	"decide who serves; use sqlserver-mirroring to have this witness decide")
+// errWatched rejects role changes, which SQL Server controls in this mode.
+var errWatched = errors.New("this instance is only watched (engine sqlserver-rescue): SQL Server and its own " +
+	"witness control failover; use sqlserver-mirroring to let witnessd control it")
 
-// New makes an engine of a configuration. It does not connect yet.
+// New creates an engine without connecting.
 func New(cfg sqlserver.Config, log *slog.Logger) (*Engine, error) {
 	if err := cfg.Validate(sqlserver.ModeRescue); err != nil {
 		return nil, err
@@ -63,10 +63,10 @@ func (e *Engine) Kind() string { return "sqlserver-rescue" }
 // Address is where clients reach the instance.
 func (e *Engine) Address() string { return e.cfg.Address() }
 
-// Exits never delivers: the agent does not look after the process.
+// Exits never delivers, because the agent does not supervise the process.
 func (e *Engine) Exits() <-chan engine.Exit { return e.exits }
 
-// Observe looks at the instance.
+// Observe returns the instance's state.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	rows, err := e.client.Mirroring(ctx)
 	var started string
@@ -135,7 +135,7 @@ func (e *Engine) hiddenLocked(unit []sqlserver.MirroringRow, all []sqlserver.Dat
 			slices.ContainsFunc(unit, func(r sqlserver.MirroringRow) bool { return r.Database == d.Name }) {
 			continue
 		}
-		// A session that was set up anew has replaced older ones of the same database.
+		// A recreated session replaces older ones of the same database.
 		newest := ""
 		for guid, s := range e.memory.sessions {
 			if s.Database == d.Name && (newest == "" || s.seen.After(e.memory.sessions[newest].seen)) {
@@ -149,7 +149,7 @@ func (e *Engine) hiddenLocked(unit []sqlserver.MirroringRow, all []sqlserver.Dat
 	return e.cfg.Unit(hidden)
 }
 
-// seenOf is a look as Health wants it.
+// seenOf converts a poll to the input of Health.
 func seenOf(unit []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, run string) sqlserver.Seen {
 	seen := sqlserver.Seen{Run: run, Primary: len(unit) > 0, MirrorReady: len(unit) > 0}
 	for _, r := range unit {
@@ -163,7 +163,7 @@ func seenOf(unit []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, run stri
 	return seen
 }
 
-// stateOf says in the agent's words what a running instance is. Hidden sessions count only for its identity.
+// stateOf returns the state of a running instance. Hidden sessions count only for its identity.
 func stateOf(unit, hidden []sqlserver.MirroringRow) engine.State {
 	state := engine.State{
 		Running: true, Watched: true, Data: engine.DataPresent, SystemID: sqlserver.MirroringID(slices.Concat(unit, hidden)),
@@ -194,7 +194,7 @@ func stateOf(unit, hidden []sqlserver.MirroringRow) engine.State {
 	return state
 }
 
-// positions fills in how far the copies are. Its caller holds mu.
+// setPositionsLocked fills in the positions of this host and the mirror.
 func (e *Engine) positions(state *engine.State, unit []sqlserver.MirroringRow) {
 	ends, both := sqlserver.Vector{}, sqlserver.Vector{}
 	var timeline uint64
@@ -211,7 +211,7 @@ func (e *Engine) positions(state *engine.State, unit []sqlserver.MirroringRow) {
 	}
 }
 
-// warnings says what an operator should know about the witnesses. Its caller holds mu.
+// warningsLocked returns the warnings about the witnesses.
 func (e *Engine) warnings(unit []sqlserver.MirroringRow) []engine.Warning {
 	var list []engine.Warning
 	warn := func(code string, severity engine.Severity, text, remedy string) {
@@ -241,7 +241,7 @@ func (e *Engine) warnings(unit []sqlserver.MirroringRow) []engine.Warning {
 	}
 	if names := strings.Join(by[StandSpare], ", "); names != "" {
 		warn("rescue_spare_witness", engine.SeverityWarning, names+": the spare witness",
-			"bring the first witness back; the agent returns to it")
+			"bring the preferred witness back; the agent then restores it")
 	}
 	if names := strings.Join(by[StandHand], ", "); names != "" {
 		warn("rescue_witness_unmanaged", engine.SeverityWarning,
@@ -272,13 +272,13 @@ func (e *Engine) HandOver(context.Context, engine.Peer) (engine.Handover, error)
 	return engine.Handover{}, errWatched
 }
 
-// Stop does nothing: SQL Server serves with its own witness's word, not with the agent's.
+// Stop does nothing, because SQL Server's own witness controls write access.
 func (e *Engine) Stop(context.Context) error { return nil }
 
-// Fence does nothing: the agent lets nobody in here, so it has nobody to keep out.
+// Fence does nothing, because the agent grants no write access in this mode.
 func (e *Engine) Fence(context.Context) error { return nil }
 
-// LetGo forgets what was remembered. The witnesses stay as they are.
+// LetGo deletes the engine's state and leaves the witnesses unchanged.
 func (e *Engine) LetGo(context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -30,7 +30,7 @@ func instance(t *testing.T, name, role string) *sqlservertest.Instance {
 	})
 }
 
-// diary is what a caretaker told.
+// actionLog records the actions that an engine reported.
 type diary struct {
 	mu   sync.Mutex
 	acts []engine.Act
@@ -175,7 +175,7 @@ func inState(t *testing.T, on *sqlservertest.Instance, role, state string) {
 	})
 }
 
-// write commits a row in each database, or says why it cannot.
+// writeRows commits a row in each database, or returns the error.
 func write(t *testing.T, on *sqlservertest.Instance, databases ...string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -344,7 +344,7 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 	}
 }
 
-// SQL Server says yes and does nothing; that is seen, told, and tried again.
+// A statement that is accepted without effect is detected, reported and retried.
 func TestStatementThatFailsLater(t *testing.T) {
 	t.Parallel()
 	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
@@ -376,7 +376,7 @@ func TestPersonOnTheFake(t *testing.T) {
 		return c.engine.saved != "", "not yet"
 	})
 	p.Exec(t, "ALTER DATABASE a SET WITNESS OFF")
-	sqlservertest.Eventually(t, "it is told", func() (bool, string) { return c.has("taken out by hand"), "not yet" })
+	sqlservertest.Eventually(t, "it is told", func() (bool, string) { return c.has("removed by hand"), "not yet" })
 	if got := c.statements(); len(got) != 0 {
 		t.Errorf("it did %q", got)
 	}
@@ -533,7 +533,7 @@ func TestWhatAPollShowsOfFaults(t *testing.T) {
 	}
 }
 
-// told is what a state's warnings say.
+// warningText joins all warnings of a state.
 func told(s engine.State) string {
 	var all []string
 	for _, w := range s.Warnings {

@@ -9,59 +9,57 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// Stand is where a session is with its witness.
+// Stand is the kind of witness that a session has.
 type Stand string
 
-// The stands.
+// The values of Stand.
 const (
-	StandHome  Stand = "home"  // it has its own witness
-	StandOff   Stand = "off"   // a caretaker took the witness out
-	StandSpare Stand = "spare" // a caretaker gave it a spare
-	StandHand  Stand = "hand"  // a person changed it: it is left alone
+	StandHome  Stand = "home"  // the preferred witness
+	StandOff   Stand = "off"   // an agent removed the witness
+	StandSpare Stand = "spare" // an agent set a spare
+	StandHand  Stand = "hand"  // changed manually, and left alone
 )
 
-// Session is what is remembered of one mirroring session, over restarts of the agent.
+// Session is the persistent state of one mirroring session.
 type Session struct {
 	Database string `json:"database"`
-	// Home is the witness that it has in good times.
+	// Home is the preferred witness.
 	Home  string `json:"home"`
 	Stand Stand  `json:"stand"`
-	// Witness is what it has, or should have, as far as is known; "" if none.
+	// Witness is the expected current witness; "" if none.
 	Witness string `json:"witness"`
-	// Intent is what a statement that may have been sent asks for, so that its effect is not taken for a person's; nil
-	// if none is under way.
+	// Intent is the witness that a statement in flight sets, or nil. It tells the agent's changes from manual ones.
 	Intent *string `json:"intent,omitempty"`
 
-	// What follows is forgotten with the agent: it counts looks.
+	// The remaining fields are derived from polls and not saved.
 	gone     time.Time // since when the principal has not been connected to its witness; zero: it is
 	goneAt   time.Time // when that was seen last
-	odd      int       // how often in a row the witness was not the expected one
+	odd      int       // consecutive polls with an unexpected witness
 	failures int       // failed steps in a row
-	rest     time.Time // no step before
-	seen     time.Time // the last look that had it
+	rest     time.Time // end of the backoff
+	seen     time.Time // the last poll that showed the session
 }
 
-// memory is what the caretaker knows.
+// tracker holds the state of the sessions and witnesses.
 type memory struct {
 	cfg      sqlserver.RescueConfig
 	sessions map[string]*Session // by mirroring_guid
 	answers  map[string]*answer  // by address
-	// bad are witnesses that were set and did not connect, or were taken out because they were gone, and until when
-	// they are not set again.
+	// excluded holds witnesses that failed to connect or were removed as unreachable, and when they may be set
+	// again.
 	bad map[string]time.Time // by address in upper case
 }
 
-// answer is what dialing an address has shown.
+// reachability is the result of dialing an address.
 type answer struct {
-	since time.Time // the first of an unbroken row of answers; zero: the last dial failed
+	since time.Time // start of the current run of successes; zero if the last dial failed
 	last  time.Time
 }
 
-// forgetAfter is for how long a session may not be seen before it is forgotten: a database that cannot be opened shows
-// none, and comes back.
+// forgetDelay is how long a missing session is kept. An inaccessible database shows no session, but may recover.
 const forgetAfter = time.Hour
 
-// gap is the longest pause between two looks that still makes them a row: an agent that stood still has seen nothing.
+// maxPollInterval is the longest gap between polls that count as consecutive. A paused agent has observed nothing.
 const gap = 5 * time.Second
 
 func newMemory(cfg sqlserver.RescueConfig) *memory {
@@ -70,7 +68,7 @@ func newMemory(cfg sqlserver.RescueConfig) *memory {
 	}
 }
 
-// heard takes the outcome of a dial in.
+// recordDial records the result of a dial.
 func (m *memory) heard(address string, ok bool, at time.Time) {
 	a := m.answers[address]
 	if a == nil {
@@ -87,7 +85,7 @@ func (m *memory) heard(address string, ok bool, at time.Time) {
 	a.last = at
 }
 
-// answering is for how long an address has answered, -1 if it does not.
+// reachableFor returns how long an address has been reachable, or -1 if it is unreachable.
 func (m *memory) answering(address string, now time.Time) time.Duration {
 	a := m.answers[address]
 	if a == nil || a.since.IsZero() || now.Sub(a.last) > 2*gap {
@@ -96,7 +94,7 @@ func (m *memory) answering(address string, now time.Time) time.Duration {
 	return now.Sub(a.since)
 }
 
-// addresses are those worth dialing.
+// witnessAddresses returns the preferred and spare witnesses.
 func (m *memory) addresses() []string {
 	all := slices.Clone(m.cfg.Spares)
 	for _, s := range m.sessions {
@@ -111,7 +109,7 @@ func (m *memory) addresses() []string {
 // shun keeps a witness from being set for a while.
 func (m *memory) shun(address string, until time.Time) { m.bad[strings.ToUpper(address)] = until }
 
-// shunned says whether a witness is not to be set yet.
+// isExcluded reports whether a witness must not be set yet.
 func (m *memory) shunned(address string, now time.Time) bool {
 	return now.Before(m.bad[strings.ToUpper(address)])
 }
@@ -120,7 +118,7 @@ func contains(addresses []string, address string) bool {
 	return slices.ContainsFunc(addresses, func(a string) bool { return sqlserver.SamePartnerAddress(a, address) })
 }
 
-// see takes a look in and returns what is worth telling a person.
+// recordPoll updates the sessions and returns the changes to report.
 func (m *memory) see(rows []sqlserver.MirroringRow, now time.Time) []note {
 	var notes []note
 	for _, r := range rows {
@@ -146,10 +144,10 @@ func (m *memory) see(rows []sqlserver.MirroringRow, now time.Time) []note {
 	return notes
 }
 
-// note is something that happened to a session without the caretaker.
+// note is a change to a session that this agent did not make.
 type note struct{ database, text string }
 
-// meet begins to remember a session.
+// newSession returns the initial state of a session.
 func (m *memory) meet(r sqlserver.MirroringRow) (*Session, []note) {
 	s := &Session{Database: r.Database, Home: m.cfg.Witness, Witness: r.Witness}
 	if s.Home == "" {
@@ -167,16 +165,16 @@ func (m *memory) meet(r sqlserver.MirroringRow) (*Session, []note) {
 	return s, nil
 }
 
-// strange says of a session that it is left alone.
+// unmanagedReason explains why a session is left alone.
 func (m *memory) strange(s *Session, r sqlserver.MirroringRow) string {
 	switch {
 	case r.Witness != "":
-		return fmt.Sprintf("its witness is %s, set by hand: it is left alone; name it in rescue.witness to have it "+
-			"looked after", r.Witness)
+		return fmt.Sprintf("its witness is %s, set by hand: it is left alone; name it in rescue.witness to have the "+
+			"agent manage it", r.Witness)
 	case s.Home != "":
-		return fmt.Sprintf("it has no witness, taken out by hand: it is left alone until it has %s again", s.Home)
+		return fmt.Sprintf("it has no witness, removed by hand: it is left alone until it has %s again", s.Home)
 	default:
-		return "it has no witness: there is nothing to look after until it gets one"
+		return "it has no witness: there is nothing to manage until it gets one"
 	}
 }
 
@@ -186,7 +184,7 @@ func (m *memory) compare(s *Session, r sqlserver.MirroringRow) []note {
 		s.odd, s.Intent = 0, nil
 		return nil
 	}
-	// One look may fall into the middle of a change.
+	// A single poll may catch a change in progress.
 	if s.odd++; s.odd < 2 {
 		return nil
 	}
@@ -206,24 +204,24 @@ func (m *memory) compare(s *Session, r sqlserver.MirroringRow) []note {
 		return []note{{r.Database, "it has the spare witness " + r.Witness}}
 	case r.Witness == "" && (ours || m.partnersDoing(s, r)):
 		s.Stand = StandOff
-		return []note{{r.Database, "its witness " + was + " was taken out because it was gone"}}
+		return []note{{r.Database, "its witness " + was + " was removed because it was unreachable"}}
 	default:
 		s.Stand = StandHand
 		return []note{{r.Database, m.strange(s, r)}}
 	}
 }
 
-// partnersDoing says of a witness that is no longer set whether the partner's caretaker took it out: it does so from
-// the principal only, and when the witness was gone.
+// removedByPartner reports whether the partner's agent removed the witness. It does that only on the principal,
+// and only for a disconnected witness.
 func (m *memory) partnersDoing(s *Session, r sqlserver.MirroringRow) bool {
 	return r.Role == sqlserver.RoleMirror && !s.gone.IsZero() && s.goneAt.Sub(s.gone) >= m.cfg.Patience/2
 }
 
-// watch counts for how long the witness has been gone.
+// trackDisconnect tracks how long the witness has been disconnected.
 func (s *Session) watch(r sqlserver.MirroringRow, now time.Time) {
 	s.seen = now
 	if r.Witness == "" {
-		return // What was seen before it was taken out says who did it.
+		return // Keep the times, which removedByPartner needs.
 	}
 	if r.WitnessState != sqlserver.WitnessDisconnected {
 		s.gone, s.goneAt = time.Time{}, time.Time{}

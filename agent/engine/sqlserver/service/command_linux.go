@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// command is a process that the agent starts itself. It is found by its words: also one that an earlier agent, or a
-// person, has started.
+// command is a process that the agent starts itself. It is identified by its command line, so one that an earlier
+// agent or an operator started is found too.
 type command struct {
 	words  []string
 	output string
@@ -26,7 +26,8 @@ type command struct {
 
 func (c *command) name() string { return filepath.Base(c.words[0]) }
 
-// find lists the processes with exactly these words. The engine is a fork of the watchdog, so both have them.
+// findProcesses lists the processes with exactly this command line. The engine is a fork of the watchdog, so both
+// match.
 func (c *command) find(context.Context) (processes, error) {
 	want := []byte(strings.Join(c.words, "\x00") + "\x00")
 	pids, err := listPIDs()
@@ -45,14 +46,14 @@ func (c *command) start(context.Context) error {
 		cmd.Stdout, cmd.Stderr = out, out
 	}
 	cmd.Dir = "/"
-	// Not the agent's environment: what systemd put there for the agent is none of the database's.
+	// The database must not inherit systemd's variables for the agent.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TZ=" + os.Getenv("TZ")}
 	// A session of its own: it must outlive the agent, and a signal to the agent's terminal must not reach it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	go func() { _ = cmd.Wait() }() // collects it; how it ended is told by its handle
+	go func() { _ = cmd.Wait() }() // reap the child; the watcher reports the exit
 	return nil
 }
 

@@ -1,9 +1,8 @@
-// Package service is the operating system's hold on a SQL Server instance: it starts and stops the process as its
-// service manager does, ends it with the kernel's word that it is gone, and tells at once when it ends by itself.
+// Package service controls the process of a SQL Server instance. It starts and stops the process through its
+// service manager, kills it with confirmation from the kernel, and reports unexpected exits immediately.
 //
-// It knows processes and nothing of databases. On Linux an instance is a systemd unit, or a command that the agent
-// starts itself; on Windows it is a service. Linux must be 5.3 or later, for pidfd_open(2): on an older kernel [Open]
-// fails and says so.
+// It knows nothing about databases. On Linux an instance is a systemd unit or a command that the agent starts; on
+// Windows it is a service. [Open] fails on Linux before 5.3, which lacks pidfd_open(2).
 package service
 
 import (
@@ -20,20 +19,20 @@ import (
 // pollInterval is the wait between two checks of a service that is changing its state.
 const pollInterval = 5 * time.Millisecond
 
-// Config says how the instance's process is controlled. Exactly one of Unit, Command and WindowsService is set.
+// Config selects how the process is controlled. Exactly one of Unit, Command and WindowsService is set.
 type Config struct {
 	// Unit is the systemd unit (Linux): mssql-server.service.
 	Unit string `yaml:"unit"`
-	// Command starts the process in the foreground (Linux): the program by its absolute path, and its arguments. The
-	// process is known again by exactly these words.
+	// Command starts the process in the foreground (Linux): the program's absolute path and its arguments. A
+	// running process is identified by exactly this command line.
 	Command []string `yaml:"command"`
-	// Output is a file that takes what a Command prints; "" is nowhere.
+	// Output is the file for the output of Command; "" discards it.
 	Output string `yaml:"output"`
 	// WindowsService is the service's name (Windows): MSSQLSERVER, or MSSQL$NAME for a named instance.
 	WindowsService string `yaml:"windows_service"`
 }
 
-// Validate says in a sentence what is wrong.
+// Validate returns the first error in the configuration.
 func (c Config) Validate() error {
 	kinds := 0
 	for _, set := range []bool{c.Unit != "", len(c.Command) > 0, c.WindowsService != ""} {
@@ -57,31 +56,31 @@ func (c Config) Validate() error {
 type Process struct {
 	// PID is the database engine's process. On Linux it is the watchdog's until that has forked the engine.
 	PID int
-	// Run names this run: it differs after every start, also when the number is the same.
+	// Run differs after every start, even if the PID is reused.
 	Run     string
 	Running bool
 }
 
-// Service controls one instance's process. Its methods are safe for all goroutines.
+// Service controls one instance's process. It is safe for concurrent use.
 type Service interface {
-	// Look finds the process, whoever started it.
+	// Look finds the process, even if the agent did not start it.
 	Look(ctx context.Context) (Process, error)
-	// Start returns when the process runs, which is not when it takes logins. Of one that runs nothing is changed.
+	// Start starts the process unless it is running. It does not wait until logins are accepted.
 	Start(ctx context.Context) error
-	// Stop ends the process in the orderly way of its service manager, within ctx. The end is not told by Exits.
+	// Stop shuts the process down through its service manager, within ctx. The exit is not sent to Exits.
 	Stop(ctx context.Context) error
-	// Kill ends the process at once, and whatever starts it again while it works. It returns nil only when the kernel
-	// says that it is gone. The end is not told by Exits.
+	// Kill kills the process, and again if it is restarted during the call. It returns nil only once the kernel
+	// reports the exit, which is not sent to Exits.
 	Kill(ctx context.Context) error
-	// Exits delivers ends that nobody asked for, told by the kernel, of every process that Look or Start has seen.
+	// Exits delivers the unexpected exits of every process that Look or Start has seen.
 	Exits() <-chan engine.Exit
 	// RestartGate is [StartWarnings] as one line; "" if nothing else would start the process.
 	RestartGate(ctx context.Context) (string, error)
-	// Close lets go of the process, which goes on running.
+	// Close stops watching the process and leaves it running.
 	Close() error
 }
 
-// Open makes the service of a configuration. It starts nothing.
+// Open returns the configured service without starting it.
 func Open(c Config, log *slog.Logger) (Service, error) {
 	if err := c.Validate(); err != nil {
 		return nil, fmt.Errorf("service: %w", err)

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// holdTimeout bounds the request that keeps the service manager from restarting a killed instance.
+// preventRestartTimeout bounds the request that keeps the service manager from restarting a killed instance.
 const holdTimeout = 10 * time.Second
 
 // manager starts and stops the process: systemd, or this agent.
@@ -41,7 +41,7 @@ type linux struct {
 	mu      sync.Mutex
 	watched map[string]*process.Run // by runID, until they exit
 	current run
-	held    chan struct{} // closed when the manager has answered every hold so far
+	held    chan struct{} // closed when every preventRestart so far has returned
 	closed  bool
 }
 
@@ -215,13 +215,13 @@ func (l *linux) Start(ctx context.Context) error {
 			return err
 		}
 		if err := clock.Sleep(ctx, pollInterval); err != nil {
-			return fmt.Errorf("start %s: no process of it is seen: %w", l.manager.name(), err)
+			return fmt.Errorf("start %s: no process appeared: %w", l.manager.name(), err)
 		}
 	}
 }
 
-// prepareStart kills a watchdog that has outlived its engine, because systemd would take the unit for running. It then
-// waits for the holds of earlier kills, which would otherwise stop the new run.
+// prepareStart kills a watchdog that has outlived its engine, because systemd would consider the unit running. It
+// then waits for pending preventRestart calls, which would otherwise stop the new run.
 func (l *linux) prepareStart(ctx context.Context) error {
 	l.mu.Lock()
 	main := l.current.main

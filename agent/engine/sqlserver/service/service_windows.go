@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// exitQueue is how many ends wait for a reader; if more do, the oldest goes.
+	// exitQueue is the number of unread exits to buffer; beyond it the oldest is dropped.
 	exitQueue = 16
 	// killedExitCode is the exit code of a process that the agent terminates.
 	killedExitCode = 1
@@ -39,7 +39,7 @@ type windowsService struct {
 	ending  int // calls of Stop and Kill that are under way
 }
 
-// handle means one process, also when its number has been given to another.
+// handle refers to one process, even if its PID is reused.
 type handle struct {
 	pid     int
 	run     string
@@ -54,7 +54,7 @@ func open(c Config, log *slog.Logger) (Service, error) {
 	}
 	stop, err := windows.CreateEvent(nil, 1, 0, nil)
 	if err != nil {
-		return nil, fmt.Errorf("make an event: %w", err)
+		return nil, fmt.Errorf("create an event: %w", err)
 	}
 	idle := starter{cancel: func() {}, done: make(chan struct{})}
 	close(idle.done)
@@ -123,7 +123,7 @@ func (s *windowsService) Look(context.Context) (Process, error) {
 		return Process{}, nil
 	}
 	if err != nil {
-		return Process{}, fmt.Errorf("take hold of process %d of %s: %w", st.ProcessId, s.name, err)
+		return Process{}, fmt.Errorf("open process %d of %s: %w", st.ProcessId, s.name, err)
 	}
 	return Process{PID: h.pid, Run: h.run, Running: true}, nil
 }
@@ -141,7 +141,7 @@ func (s *windowsService) take(pid int) (*handle, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The service control manager goes on naming a process for a while after its end, and holds it open.
+	// The service control manager keeps reporting a process for a while after its exit, and holds it open.
 	if event, err := windows.WaitForSingleObject(process, 0); err != nil || event == windows.WAIT_OBJECT_0 {
 		return nil, errors.Join(errEnded, err, windows.CloseHandle(process))
 	}
@@ -164,8 +164,7 @@ func (s *windowsService) take(pid int) (*handle, error) {
 	return h, nil
 }
 
-// watch waits for the end of a process and tells it, unless it was asked for. It costs a thread: there is one for each
-// SQL Server instance.
+// watchProcess waits for the exit and reports it if unexpected. It blocks one thread per SQL Server instance.
 func (s *windowsService) watch(h *handle) {
 	event, err := windows.WaitForMultipleObjects([]windows.Handle{h.process, s.stop}, false, windows.INFINITE)
 	s.mu.Lock()
@@ -175,7 +174,7 @@ func (s *windowsService) watch(h *handle) {
 	ended := err == nil && event == windows.WAIT_OBJECT_0
 	var code uint32
 	if ended {
-		_ = windows.GetExitCodeProcess(h.process, &code) // for people only
+		_ = windows.GetExitCodeProcess(h.process, &code) // only for messages
 		close(h.gone)
 	}
 	if err := windows.CloseHandle(h.process); err != nil {
@@ -197,17 +196,17 @@ func (s *windowsService) Start(ctx context.Context) error {
 			return err
 		}
 		err = withService(s.name, windows.SERVICE_START, func(service *mgr.Service) error { return service.Start() })
-		// It says so also while it has not noticed yet that the process was killed.
+		// The manager also returns ALREADY_RUNNING until it notices that the process was killed.
 		if err != nil && !errors.Is(err, windows.ERROR_SERVICE_ALREADY_RUNNING) {
 			return fmt.Errorf("start service %s: %w", s.name, err)
 		}
 		if err := clock.Sleep(ctx, pollInterval); err != nil {
-			return fmt.Errorf("start service %s: no process of it is seen: %w", s.name, err)
+			return fmt.Errorf("start service %s: no process appeared: %w", s.name, err)
 		}
 	}
 }
 
-// ask marks the end of the service's process as asked for. Without a process it returns nil.
+// expectExit marks the exit of the service's process as expected. Without a process it returns nil.
 func (s *windowsService) ask() (*handle, error) {
 	st, err := serviceStatus(s.name)
 	if err != nil || st.ProcessId == 0 {
@@ -280,10 +279,10 @@ func (s *windowsService) terminate(ctx context.Context) error {
 		if err := windows.TerminateProcess(h.process, killedExitCode); err != nil {
 			select {
 			case <-h.gone:
-				continue // it was quicker
+				continue // it has already exited
 			default:
 			}
-			if !errors.Is(err, windows.ERROR_ACCESS_DENIED) { // which it is also of one that is ending
+			if !errors.Is(err, windows.ERROR_ACCESS_DENIED) { // also returned for an exiting process
 				return fmt.Errorf("terminate process %d of %s: %w", h.pid, s.name, err)
 			}
 		}

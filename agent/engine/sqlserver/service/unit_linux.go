@@ -25,8 +25,8 @@ const (
 	packagedProgram = "sqlservr"
 )
 
-// unit is a systemd unit. systemctl is used and not the bus: it is where systemd is, and an administrator can do by
-// hand what is done here.
+// unit is a systemd unit. It uses systemctl rather than D-Bus, because systemctl is always installed and an
+// administrator can repeat the commands.
 type unit struct {
 	unit       string
 	cgroupRoot string

@@ -14,7 +14,7 @@ type counter struct {
 	value          int64
 }
 
-// totals are the counters that count up, by database. They grow by the rate that the model tells at the time of a look.
+// totals holds the cumulative counters by database. They grow at the rate that the model reports at each query.
 type totals struct {
 	at     time.Time
 	redone map[string]int64
@@ -22,7 +22,7 @@ type totals struct {
 	bytes  map[string]int64
 }
 
-// note adds what has been done since the last look.
+// advanceTo adds the work done since the last query.
 func (t *totals) note(all []model.Mirroring, at time.Time) {
 	if t.redone == nil {
 		*t = totals{at: at, redone: map[string]int64{}, sent: map[string]model.LSN{}, bytes: map[string]int64{}}
@@ -61,7 +61,7 @@ func queuesView(i *run) tds.Result {
 	return countersView(all)
 }
 
-// logsView says how full the logs are.
+// logsView shows the usage of the transaction logs.
 func logsView(i *run) tds.Result {
 	var all []counter
 	for _, d := range i.databases() {

@@ -1,15 +1,15 @@
-// Package sqlservertest is a fake SQL Server for tests: the wire (package tds) and a part of T-SQL in front of a model
-// (package model) of databases, database mirroring and availability groups. Clients use it through Microsoft's Go
-// driver, or any other that speaks TDS 7.4 or TDS 8.
+// Package sqlservertest is a fake SQL Server for tests: the wire protocol (package tds) and a subset of T-SQL in
+// front of a model (package model) of databases, database mirroring and availability groups. It works with
+// Microsoft's Go driver and any other client of TDS 7.4 or TDS 8.
 //
-// It is a model made from documents, not SQL Server: a test that passes here shows that a program does what the
-// documents ask for.
+// It is built from Microsoft's documentation, so a passing test only shows that a program follows that
+// documentation.
 //
-// What it understands of T-SQL is one list (forms.go): every statement of package sqlserver, and the administrative
-// ones of package tsql. Anything else is error 102 with the text; a column or a table that is not known is error 207
-// or 208. A table has one column, and there are no transactions of several statements.
+// forms.go lists the supported T-SQL: every statement of packages sqlserver and tsql. Any other statement fails
+// with error 102, an unknown column with 207, and an unknown table with 208. A table has one column, and there
+// are no multi-statement transactions.
 //
-// An instance started with NoEndpoint is as after installation: it replicates only once it has an endpoint, its peers'
-// certificates, their CONNECT grants and backups. One started with an endpoint needs none of these. Every instance
-// checks logins and their permissions, but not the password policy.
+// An instance started with NoEndpoint behaves like a new installation: it replicates only once it has an
+// endpoint, its peers' certificates, their CONNECT grants and backups. An instance started with an endpoint needs
+// none of these. Every instance checks logins and permissions, but not the password policy.
 package sqlservertest

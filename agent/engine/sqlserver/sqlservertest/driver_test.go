@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 )
 
-// patient is a PARTNER TIMEOUT of 20 s, as a second is 40 ms: a machine that stands still for a moment must not make
-// partners take each other for lost. One that crashes is noticed at once.
+// longPartnerTimeout is 20 s, as a fake second is 40 ms, so that a briefly paused machine does not disconnect the
+// partners. A crash is detected immediately.
 const patient = 500
 
 // quick are options for instances that notice a silent partner soon.
@@ -133,8 +133,8 @@ func TestErrors(t *testing.T) {
 	want(t, "after the errors", texts(t, db, "SELECT 1"), "1")
 }
 
-// Every statement of the engines is understood: what it says is right or wrong in the state that the instance is in,
-// and not a syntax error, an unknown name, or an answer without sense.
+// The fake supports every statement of the engines. A statement may fail because of the instance's state, but not
+// with a syntax error, an unknown name or a malformed response.
 func TestEveryStatementOfTheEngines(t *testing.T) {
 	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
 	sqlservertest.Mirror(t, []string{"rtcxds"}, a, b, nil, patient)
@@ -160,8 +160,8 @@ func TestEveryStatementOfTheEngines(t *testing.T) {
 			t.Logf("%.80s: %v", s.Text(), err)
 		}
 		if s == sqlserver.PartnerFailover("rtcxds") {
-			// The roles are exchanged after the answer. A mirror that has not heard from its new principal yet could be
-			// forced to serve, and a later statement stops the endpoint that they talk over.
+			// The roles switch after the response. Until the mirror connects to its new principal, service could be
+			// forced on it, and a later statement stops their endpoint.
 			sqlservertest.Eventually(t, "a follows b", func() (bool, string) {
 				got := state(a) + ", " + state(b)
 				return got == "MIRROR SYNCHRONIZED, PRINCIPAL SYNCHRONIZED", got

@@ -11,8 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// form is a statement that the fake understands: a pattern, and what the session does with the words that it leaves
-// open.
+// form is a supported statement: a pattern, and a handler for the captured words.
 type form struct {
 	pattern *regexp.Regexp
 	run     func(ctx context.Context, s *session, words []string) ([]tds.Result, error)
@@ -34,12 +33,12 @@ func pattern(sql string) *regexp.Regexp {
 	return regexp.MustCompile(`^\s*` + open.Replace(regexp.QuoteMeta(sql)) + `\s*(?:;|$)`)
 }
 
-// looks makes a form of T-SQL that gives rows.
+// queryForm returns the form of a statement that returns rows.
 func looks(sql string, run func(context.Context, *session, []string) ([]tds.Result, error)) form {
 	return form{pattern(sql), run}
 }
 
-// does makes a form of T-SQL that gives none.
+// commandForm returns the form of a statement that returns no rows.
 func does(sql string, run func(context.Context, *session, []string) error) form {
 	return looks(sql, func(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
 		return nil, run(ctx, s, words)

@@ -72,7 +72,7 @@ func (s *session) write(ctx context.Context, table, value string, permissions ..
 	return []tds.Result{{Affected: 1}}, s.model().Commit(ctx, database, []model.Row{{Table: name, Value: value}})
 }
 
-// update adds a row, which stands for the change: nobody reads the value.
+// updateRow appends a row to represent the update; the value is never read.
 func update(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
 	return s.write(ctx, words[0], "", "SELECT", "UPDATE")
 }

@@ -38,8 +38,8 @@ func Start(t testing.TB, o Options) *Instance {
 	return i
 }
 
-// Restart starts the instance again, on its directory and ports, and ends it before if it still runs. Connections and
-// knobs of the last run are gone.
+// Restart stops the instance if it is running, and starts it with the same directory and ports. Connections and
+// knobs are reset.
 func (i *Instance) Restart(t testing.TB) {
 	t.Helper()
 	if err := i.Again(t.Context()); err != nil {
@@ -101,10 +101,10 @@ func (i *Instance) Exec(t testing.TB, statements ...string) {
 	}
 }
 
-// patience bounds the waits of the harness.
+// waitTimeout bounds the waits of the harness.
 const patience = 20 * time.Second
 
-// Eventually waits until a condition holds; it says what it was last told if it does not.
+// Eventually waits until a condition holds. On timeout it fails the test with the last reported state.
 func Eventually(t testing.TB, what string, holds func() (ok bool, now string)) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
@@ -186,7 +186,7 @@ func Build(t testing.TB) string {
 const (
 	program    = "github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/fakesql"
 	programDir = "witnessd-fakesql-"
-	// programAge is after how long no test uses a program any more.
+	// programAge is the age after which no test still uses a built binary.
 	programAge = 2 * time.Hour
 )
 

@@ -22,7 +22,7 @@ type Options struct {
 	Ping time.Duration
 	// Second is how long a second of PARTNER TIMEOUT takes; 0 for a second.
 	Second time.Duration
-	// Quiet is how long after its start the instance looks for nobody.
+	// Quiet is how long after its start the instance opens no connections to peers.
 	Quiet time.Duration
 	// Login is user:password; "" for sa:fake.
 	Login string
@@ -83,16 +83,16 @@ func (i *Instance) Endpoint() string {
 	return "TCP://" + cmp.Or(i.Model().EndpointAddress(), i.run().options.Endpoint)
 }
 
-// Knobs break the instance. They are of its present run: ask again after Restart.
+// Knobs returns the fault injection controls of the current run. Call it again after Restart.
 func (i *Instance) Knobs() *Knobs { return i.run().knobs }
 
-// Model is what lies below the wire, of the present run.
+// Model returns the model of the current run.
 func (i *Instance) Model() *model.Instance { return i.run().model }
 
 // Ended is closed when the present run has ended, by Close, by Crash, or by SHUTDOWN.
 func (i *Instance) Ended() <-chan struct{} { return i.run().ended }
 
-// Crash ends the instance as kill -9 does. It returns when nothing of it is left.
+// Crash simulates kill -9 and waits until all resources are released.
 func (i *Instance) Crash() { i.run().crash() }
 
 // Close ends the instance as SHUTDOWN does.

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// Knobs break an instance on purpose: the model's (links, disks, redo, commands that fail), and those of the side that
-// clients see. They are gone after a restart. All are safe for several goroutines.
+// Knobs injects faults into the model (links, disks, redo, commands) and into the client side. A restart resets
+// them. Knobs is safe for concurrent use.
 type Knobs struct {
 	*model.Knobs
 
@@ -39,31 +39,31 @@ func (k *Knobs) change(what func()) {
 	k.changed = make(chan struct{})
 }
 
-// Hang stops everything: no client is answered, no partner hears a ping, and no connection is closed. False lets the
-// instance go on where it stood.
+// Hang freezes the instance, or unfreezes it. A frozen instance sends no responses or pings and closes no
+// connections.
 func (k *Knobs) Hang(hung bool) {
 	k.Knobs.Hang(hung)
 	k.HangClients(hung)
 }
 
-// HangClients answers no client any more, while mirroring goes on.
+// HangClients stops responding to clients while mirroring continues.
 func (k *Knobs) HangClients(hung bool) { k.change(func() { k.hung = hung }) }
 
 // Listener closes the port for clients, or opens it again. Connections that are open stay.
 func (k *Knobs) Listener(open bool) error { return k.listener(open) }
 
-// Diagnostics sets what sp_server_diagnostics says of a component (system, resource, query_processing, io_subsystem,
-// events): clean, warning, error or unknown.
+// Diagnostics sets the sp_server_diagnostics state of a component (system, resource, query_processing,
+// io_subsystem, events): clean, warning, error or unknown.
 func (k *Knobs) Diagnostics(component, state string) {
 	k.change(func() { k.conditions[component] = state })
 }
 
-// LogUsed sets how full the log of a database is said to be, in percent. It fills nothing; see Disk.
+// LogUsed sets the reported usage of a transaction log, in percent. To make commits fail, use Disk.
 func (k *Knobs) LogUsed(database string, percent int64) {
 	k.change(func() { k.logs[strings.ToLower(database)] = percent })
 }
 
-// gate waits as long as clients are not answered. It returns at once when ctx has ended.
+// waitWhileHung blocks while clients are hung, or until ctx is done.
 func (k *Knobs) gate(ctx context.Context) {
 	for {
 		k.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// An instance that hangs answers nobody, old connections and new, and goes on afterwards.
+// A hung instance responds on neither old nor new connections, and recovers afterwards.
 func TestHang(t *testing.T) {
 	i := sqlservertest.Start(t, quick())
 	db := i.DB(t, "master")

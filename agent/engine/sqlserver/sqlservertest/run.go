@@ -33,7 +33,7 @@ type run struct {
 
 // begin starts an instance on what is in its directory.
 func begin(ctx context.Context, o Options) (*run, error) {
-	// An instance closes its ports and opens them again, and nobody else may have taken them by then.
+	// An instance closes and reopens its ports, so they must stay reserved in between.
 	for _, address := range []*string{&o.Listen, &o.Endpoint} {
 		if *address != "" {
 			continue

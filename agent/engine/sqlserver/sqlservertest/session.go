@@ -19,7 +19,7 @@ type session struct {
 	database string
 	p1       string // the parameter of the statement that runs
 
-	externalCluster bool // sp_set_session_context has said so
+	externalCluster bool // set by sp_set_session_context
 }
 
 // newSession logs a client in. The session ends when its database stops serving.
@@ -98,8 +98,8 @@ func (s *session) Run(ctx context.Context, q tds.Request) tds.Response {
 	switch {
 	case err == nil:
 	case errors.Is(err, model.ErrEnded), errors.Is(err, context.Canceled):
-		// The outcome is open, and the client learns nothing: its connection ends, as that of a killed session does. Of a
-		// statement that the client has stopped it is told that, whatever the answer is.
+		// The outcome is unknown, so close the connection, as for a killed session. A statement that the client
+		// canceled is reported as canceled regardless of its result.
 		r.Drop = true
 	case errors.As(err, &refused):
 		r.Errors = append(r.Errors, wire(refused))

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// field is a column as a look names it, and where its value comes from.
+// field is a column's name in queries, and the source of its value.
 type field[T any] struct {
 	name  string
 	kind  tds.Kind
@@ -42,8 +42,7 @@ func orNull(s string) any {
 
 const counters = "sys.dm_os_performance_counters WHERE object_name LIKE N"
 
-// catalog are the views of the server, by what follows FROM in the looks of package sqlserver: no other join and no
-// other condition is understood.
+// catalog maps the FROM clauses of package sqlserver's queries to views. No other join or condition is supported.
 var catalog = map[string]func(*run) tds.Result{
 	"sys.dm_os_sys_info": func(i *run) tds.Result {
 		return view([]time.Time{i.model.Started()},

@@ -32,7 +32,7 @@ type action struct {
 	kind  actionKind
 	entry int           // index in the transcript
 	at    time.Duration // since the recording began
-	// required says that the fake must give the recorded answer. Otherwise only columns are compared.
+	// required is true if the fake must give the recorded answer. Otherwise only columns are compared.
 	required bool
 	// background marks a write or a lease renewal that ran beside other statements.
 	background bool

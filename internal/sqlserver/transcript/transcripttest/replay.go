@@ -38,7 +38,7 @@ const (
 
 // Options configure a replay.
 type Options struct {
-	// Fake is what every fake is started with, besides what the transcript says. Dir must be an empty directory.
+	// Fake holds the options of every fake that the transcript does not set. Dir must be an empty directory.
 	Fake sqlservertest.Options
 	// Timeout is how much longer than the recorded server the fake may take to reach an answer; 0 is 15 s.
 	Timeout time.Duration

@@ -203,7 +203,7 @@ func TestReplayFindsPlantedDifferences(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// A planted difference is waited for in vain, so that wait is short; one that is only slow does no harm there.
+			// The wait for a planted difference always times out, so it is short; a slow response does no harm there.
 			var o transcripttest.Options
 			if c.want != "" {
 				o.Timeout = 2 * time.Second

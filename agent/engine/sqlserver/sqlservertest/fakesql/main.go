@@ -77,7 +77,7 @@ func serve(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer instance.Close()
-	// The process's number, for those who start it without waiting for it.
+	// Write the PID, for callers that start the process in the background.
 	number := []byte(strconv.Itoa(os.Getpid()) + "\n")
 	if err := os.WriteFile(filepath.Join(s.Dir, "fakesql.pid"), number, 0o600); err != nil {
 		return fmt.Errorf("write the process's number: %w", err)

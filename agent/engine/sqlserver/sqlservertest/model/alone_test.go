@@ -177,7 +177,7 @@ func TestSafetyOffNeverFailsOver(t *testing.T) {
 	w.until("known", func() bool { return row(w.m).SafetyDesc == "OFF" })
 	w.p.Crash()
 	w.stays("no failover", func() bool { return !serves(w.m) })
-	// Refused while the mirror hears nothing of the witness, and a busy machine can keep it from that for a moment.
+	// Refused while the mirror is disconnected from the witness, which happens briefly on a busy machine.
 	w.until("service can be forced", func() bool {
 		return w.m.AlterMirroring(t.Context(), testDB, ForceService, "") == nil
 	})
@@ -217,7 +217,7 @@ func TestFailoverWaitsForRedo(t *testing.T) {
 	w.nothingLost(w.m)
 }
 
-// TestFailoverBrokenOff loses the mirror in the middle: the principal serves nobody until it hears from it.
+// TestFailoverBrokenOff loses the mirror during a failover: the principal rejects clients until it reconnects.
 func TestFailoverBrokenOff(t *testing.T) {
 	t.Parallel()
 	w := mirrored(t, false)

@@ -72,7 +72,7 @@ func (i *Instance) Databases() []Database {
 	return rows
 }
 
-// Access says whether a client may read, or write, a database now: nil, or the error that it gets.
+// Access returns the error that a client would get now when reading or writing a database, or nil.
 func (i *Instance) Access(db string, write bool) *Error {
 	var err *Error
 	if !i.run(func() { err = i.access(db, write) }) {
@@ -208,7 +208,8 @@ func (i *Instance) harden(d *database, r record, done func(error)) error {
 	return nil
 }
 
-// logFailed is what a bad log disk does to a database: it is SUSPECT, and its partner and witness hear of it at once.
+// logFailed handles a failed transaction log disk: the database becomes SUSPECT, and its partner and witness are
+// notified immediately.
 func (i *Instance) logFailed(d *database) {
 	d.suspect = true
 	if s := i.session(d.name); s != nil {

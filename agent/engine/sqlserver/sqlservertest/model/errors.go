@@ -5,11 +5,10 @@ import (
 	"fmt"
 )
 
-// ErrEnded says that the client's session ended with the role of its database: what became of the commit in flight is
-// not known to the client.
+// ErrEnded means that a role change closed the client's session. The outcome of a commit in flight is unknown.
 var ErrEnded = errors.New("the session has ended; whether the transaction was committed is not known")
 
-// fail is a user's error with SQL Server's text, as far as the documents give it.
+// userError returns a user error with SQL Server's documented text.
 func fail(number int32, format string, args ...any) *Error {
 	return &Error{Number: number, Class: 16, State: 1, Message: fmt.Sprintf(format, args...)}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// This file is what a client can ask of availability groups: the views and the statements.
+// This file has the views and statements of availability groups.
 
 // Roles, modes and states as the views name them.
 const (
@@ -170,7 +170,7 @@ func (i *Instance) CreateGroup(_ context.Context, spec GroupSpec) error {
 	return i.do(func() error { return i.groups.create(spec) })
 }
 
-// AlterGroup is ALTER AVAILABILITY GROUP. external says that external_cluster is set in the session.
+// AlterGroup is ALTER AVAILABILITY GROUP. external is true if external_cluster is set in the session context.
 func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, argument string, external bool) error {
 	if p, ok := i.knobs.plan(name, Verb(verb)); ok {
 		if p.error != nil {
@@ -185,7 +185,7 @@ func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, 
 		late := fail(47106, "Cannot join availability group '%s': no primary has sent its configuration.", name)
 		return i.await(ctx, joinLimit, late, func() (bool, error) { return i.groups.join(name, argument) })
 	}
-	// What is begun is begun once; the rounds after that wait for its end.
+	// Start the operation once; later rounds wait for it to finish.
 	begun := false
 	run := func(g *group) (bool, error) {
 		if begun {
@@ -211,7 +211,7 @@ func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, 
 		})
 }
 
-// done says that a statement that was begun may be answered.
+// isDone reports whether a started statement may return.
 func (g *group) done(verb GroupVerb) bool {
 	switch {
 	case verb.configures():
@@ -373,8 +373,8 @@ func (d *database) firstAfter(end LSN) LSN {
 	return d.nextLSN()
 }
 
-// state is how far a replica's copy is known to be in step. A replica without a primary knows nothing: it shows NOT
-// SYNCHRONIZING whatever it has.
+// syncState returns the synchronization state of a replica's copy. A replica without a primary always shows NOT
+// SYNCHRONIZING.
 func (g *group) state(r replica, db string) string {
 	k := key(r.ID, db)
 	local := r.ID == g.Self

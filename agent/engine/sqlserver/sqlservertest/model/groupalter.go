@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// This file is how a group changes: its configuration, its roles, its commits.
+// This file has a group's configuration changes, role changes and commits.
 
-// change changes the configuration on the primary. It counts when more than half of the voters have it.
+// proposeConfig changes the configuration on the primary. The change commits once a majority of voters has it.
 func (g *group) change(how func(*configuration)) {
 	g.Config = g.Config.clone()
 	how(&g.Config)
@@ -45,7 +45,7 @@ func isConnected(p *groupPeer) bool { return p.connected }
 
 func isHeard(p *groupPeer) bool { return p.heard }
 
-// count sees whether the newest configuration counts.
+// countVotes checks whether the newest configuration has committed.
 func (g *group) count() {
 	if g.majority(func(p *groupPeer) bool { return p.configured >= g.Config.Sequence }) {
 		g.settle()
@@ -60,8 +60,8 @@ func (g *group) settle() {
 	g.acknowledge()
 }
 
-// fallBehind notes that a secondary is gone: once that counts, nothing waits for it but what
-// REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT asks for.
+// fallBehind marks a secondary as not synchronized. Once that change commits, only
+// REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT makes transactions wait for it.
 func (g *group) fallBehind(id string) {
 	for _, m := range g.Config.Databases {
 		if g.Config.Synced[key(id, m.ID)] {
@@ -97,7 +97,7 @@ func (s *groups) committed(d *database, lsn LSN, done func(error)) bool {
 	return true
 }
 
-// acknowledge ends the waits of commits that may be told of.
+// ackCommits completes the commits that may be acknowledged.
 func (g *group) acknowledge() {
 	if g.Role != groupPrimary || g.lapsed() || !g.ready {
 		return
@@ -113,8 +113,8 @@ func (g *group) acknowledge() {
 	g.waiting = still
 }
 
-// enough says that a commit is on as many disks as it must be. A copy counts as long as the last configuration that
-// counts, or the one under way, says that it is synchronized.
+// isHardened reports whether enough replicas have hardened a commit. A copy counts while the committed or the
+// pending configuration marks it as synchronized.
 func (g *group) enough(w groupWaiter) bool {
 	secondaries := 0
 	for _, r := range g.Config.Replicas {
@@ -144,7 +144,7 @@ func (g *group) stop(role string) {
 	}
 	g.endSessions()
 	g.i.groups.save()
-	g.greetAll() // secondaries hear that there is no primary
+	g.greetAll() // notify the secondaries that there is no primary
 }
 
 func (g *group) endSessions() {
@@ -324,7 +324,7 @@ func (g *group) suspend(db, reason string) error {
 	if g.Role == groupPrimary {
 		g.change(func(c *configuration) { c.halt(g.Self, db, suspended) })
 		if !suspended {
-			g.greetAll() // secondaries ask anew
+			g.greetAll() // the secondaries resend their hello
 		}
 		return nil
 	}
@@ -339,7 +339,7 @@ func (g *group) suspend(db, reason string) error {
 	return nil
 }
 
-// halt notes that a copy gets nothing, or does again; the primary's own, that nobody does.
+// setSuspended suspends or resumes data movement to one copy or, given the primary, to all.
 func (c *configuration) halt(replica, db string, suspended bool) {
 	k := key(replica, db)
 	delete(c.Suspended, k)

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// This file is what replicas say to each other, and how groups take part in an instance. Messages are JSON in the body
-// of a message of kind "group":
+// This file has the protocol between availability replicas. Messages are JSON in the body of a message of kind
+// "group":
 //
-//   - hello: the sender's role, configuration, and how far its databases' logs reach; a secondary asks with it to be
-//     accepted, a primary tells that it is one;
-//   - accept: a primary has taken a secondary in;
-//   - feed: log records after an LSN; what the receiver has beyond that LSN it takes away;
-//   - ack: the sender has everything up to an LSN on its disk;
-//   - config and configured: a new configuration, and that it is on the sender's disk;
-//   - yield and yielded: a secondary that becomes primary asks the primary to stop, and the answer.
+//   - hello: the sender's role, configuration and end-of-log LSNs. A secondary uses it to request acceptance, a
+//     primary to announce itself;
+//   - accept: the primary has accepted a secondary;
+//   - feed: log records after an LSN, beyond which the receiver truncates its log;
+//   - ack: the sender has hardened everything up to an LSN;
+//   - config and configured: a new configuration, and the confirmation that it is saved;
+//   - yield and yielded: a failover target asks the primary to step down, and the response.
 
 type groupMessage struct {
 	Type     string
@@ -260,7 +260,7 @@ func (g *group) follows(id string) bool {
 	return g.Role == groupSecondary && g.Config.Primary == id && g.taking == nil && !g.stranded
 }
 
-// hello hears of another replica's role and configuration.
+// handleHello processes another replica's role and configuration.
 func (g *group) hello(peer string, m groupMessage) {
 	g.adopt(m)
 	if m.From == g.Config.Primary && m.Role != groupPrimary {
@@ -281,7 +281,8 @@ func (g *group) hello(peer string, m groupMessage) {
 	}
 }
 
-// adopt takes a newer configuration over from a primary. A primary that hears of a successor, from any replica, stops.
+// adoptConfig accepts a newer configuration from a primary. A primary steps down when any replica reports a
+// successor.
 func (g *group) adopt(m groupMessage) {
 	c := *m.Config
 	trusted := m.Role == groupPrimary || g.Role == groupPrimary || g.behavior().SecondariesShareConfiguration
@@ -310,7 +311,7 @@ func (g *group) adopt(m groupMessage) {
 	g.i.groups.save()
 }
 
-// accept takes a secondary in, and sends what it lacks.
+// acceptSecondary accepts a secondary and sends the records that it lacks.
 func (g *group) accept(m groupMessage) {
 	r := g.replica(m.From)
 	p := g.peer(m.From)
@@ -335,7 +336,7 @@ func (g *group) accept(m groupMessage) {
 	g.count()
 }
 
-// feed sends one database's log from where the other's copy is the same.
+// sendLog sends one database's log, starting after the prefix that both copies share.
 func (g *group) feed(id string, log groupLog) {
 	d := g.database(log.Database)
 	if d == nil || g.Config.Suspended[key(id, log.Database)] != "" || g.Config.Suspended[key(g.Self, log.Database)] != "" {
@@ -362,7 +363,7 @@ func (g *group) fed(m groupMessage) {
 		return // an unrelated database has the name, so seeding fails
 	}
 	if d == nil || d.end().Compare(m.LSN) < 0 {
-		return // something is missing between: it comes after the next hello
+		return // there is a gap, which is filled after the next hello
 	}
 	if g.i.knobs.disk(d.name).LogBad || d.splice(m.LSN, m.Records) != nil {
 		return
@@ -382,8 +383,8 @@ func (d *database) origin() forkAt {
 	return forkAt{Fork: d.records[0].Fork, From: d.records[0].LSN}
 }
 
-// splice makes records all there is after lsn. What is there already is not written again: an end in between would lose
-// what was acknowledged.
+// replaceTail replaces everything after lsn with records. It does not rewrite identical records, because a crash
+// in between would lose acknowledged commits.
 func (d *database) splice(lsn LSN, records []record) error {
 	same := 0
 	for _, r := range d.after(lsn) {
@@ -399,8 +400,8 @@ func (d *database) splice(lsn LSN, records []record) error {
 	return d.append(records[same:]...)
 }
 
-// acked hears how far a secondary is. One that has everything is synchronized from then on: nothing is acknowledged
-// without it.
+// handleAck records a secondary's position. A secondary that has caught up becomes synchronized, and commits then
+// wait for it.
 func (g *group) acked(m groupMessage) {
 	p, r, d := g.peer(m.From), g.replica(m.From), g.database(m.Database)
 	if g.Role != groupPrimary || !p.connected || d == nil {

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// This file is what an instance knows of its groups, and keeps.
+// This file has the state of an instance's availability groups.
 
-// configuration is what the replicas of a group agree on. The primary changes it; a change counts when more than half
-// of the replicas that vote have it on disk.
+// configuration is a group's replicated configuration. A change by the primary commits once a majority of the
+// voting replicas has saved it.
 type configuration struct {
 	ID, Name, ClusterType string
 	DBFailover            bool
@@ -26,7 +26,7 @@ type configuration struct {
 	Primary   string // replica
 	Replicas  []replica
 	Databases []member
-	// Synced are the copies without which nothing is acknowledged, by key; Suspended those that get nothing, and why.
+	// Synced holds the copies that commits wait for, by key. Suspended holds the suspended copies and the reasons.
 	Synced    map[string]bool
 	Suspended map[string]string
 }
@@ -83,10 +83,10 @@ type group struct {
 	refusal  roleRefusal
 
 	// On a primary.
-	settled     configuration // the last that counts
-	ready       bool          // one of this primary's own counts
+	settled     configuration // the last committed one
+	ready       bool          // a configuration of this primary has committed
 	recovered   bool          // it has had the required secondaries since it became primary
-	configuring time.Time     // since when a change has not counted; zero: there is none
+	configuring time.Time     // start of the pending change, or zero
 	waiting     []groupWaiter
 
 	leaseUntil time.Time // zero until the lease is first set after a start
@@ -133,7 +133,7 @@ type groups struct {
 
 const groupsFile = "groups.json"
 
-// newGroups reads what was saved. What cannot be read is a broken directory, and the test should see it.
+// newGroups loads the saved groups. An unreadable file is fatal, so that the test notices it.
 func newGroups(i *Instance) *groups {
 	s := &groups{i: i, offers: map[string]configuration{}, strict: !i.options.Behavior.LenientPairs}
 	data, err := os.ReadFile(i.file(groupsFile))
@@ -158,7 +158,7 @@ func newGroups(i *Instance) *groups {
 		case g.mode() == modeConfigOnly && g.behavior().ConfigOnlyRejoins:
 			g.Role = groupSecondary
 		case g.Config.ClusterType == clusterExternal:
-			g.Role = groupResolving // nobody serves before the cluster's manager has spoken
+			g.Role = groupResolving // until the cluster manager assigns a role
 		case g.Role == groupPrimary:
 			g.settled, g.ready = g.Config.clone(), true
 			g.forgetSynced()
@@ -255,7 +255,7 @@ func (g *group) database(id string) *database {
 	return nil
 }
 
-// forgetSynced says of all other replicas that nobody knows what they have.
+// forgetSynced marks all other replicas as not synchronized.
 func (g *group) forgetSynced() {
 	for k := range g.Config.Synced {
 		delete(g.Config.Synced, k)

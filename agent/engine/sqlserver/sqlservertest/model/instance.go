@@ -20,7 +20,7 @@ type Instance struct {
 	knobs   *Knobs
 	catalog *master.Store
 	dead    chan struct{} // closed by Crash and Close
-	buried  chan struct{} // closed when the loop has ended and let go of everything
+	buried  chan struct{} // closed when the loop has exited and released its resources
 
 	mutex   sync.Mutex // guards mailbox and ended, and advertise outside the loop
 	mailbox []func()
@@ -148,7 +148,7 @@ func (i *Instance) runUntil(ctx context.Context, f func() error) error {
 	}
 }
 
-// await has the loop run f until it says that it is finished. After limit it gives late back.
+// retryInLoop runs f in the loop until it finishes. After limit it returns late.
 func (i *Instance) await(ctx context.Context, limit time.Duration, late error, f func() (bool, error)) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -175,7 +175,7 @@ func (i *Instance) await(ctx context.Context, limit time.Duration, late error, f
 	}
 }
 
-// errUnfinished has await ask again.
+// errUnfinished makes retryInLoop try again.
 var errUnfinished = errors.New("not finished")
 
 const awaitPause = 2 * time.Millisecond
@@ -216,7 +216,7 @@ func (i *Instance) loop() {
 	}
 }
 
-// ticks has the loop look at the clock every half ping, once at a time.
+// runTicker posts a tick every half ping interval, one at a time.
 func (i *Instance) ticks() {
 	ticker := time.NewTicker(i.options.Ping / 2)
 	defer ticker.Stop()
@@ -238,7 +238,7 @@ func (i *Instance) tick(at time.Time) {
 	i.groups.tick(at)
 }
 
-// bury closes what the loop owns, after the end.
+// closeResources closes the loop's resources after it exits.
 func (i *Instance) bury() {
 	if i.listener != nil {
 		_ = i.listener.Close()
@@ -257,8 +257,7 @@ func (i *Instance) closeFiles() {
 	}
 }
 
-// Crash ends the instance as kill -9 does. It returns when nothing of it is left; the same directory and ports can be
-// opened again.
+// Crash simulates kill -9 and waits until the directory and ports can be reused.
 func (i *Instance) Crash() {
 	i.mutex.Lock()
 	first := !i.ended
@@ -285,5 +284,5 @@ func (i *Instance) Started() time.Time { return i.started }
 // Name is @@SERVERNAME.
 func (i *Instance) Name() string { return i.options.Name }
 
-// Knobs break the instance.
+// Knobs returns the fault injection controls.
 func (i *Instance) Knobs() *Knobs { return i.knobs }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Knobs break an instance on purpose. They are turned from any goroutine, hold until turned back, and are gone after a
-// restart. A peer is named by its endpoint's address, host:port.
+// Knobs injects faults, which last until they are cleared or the instance restarts. It is safe for concurrent
+// use. A peer is identified by its endpoint's host:port.
 type Knobs struct {
 	mutex   sync.Mutex
 	changed chan struct{} // closed at every change, then replaced
@@ -16,7 +16,7 @@ type Knobs struct {
 	redo    map[string]bool
 	redoBad map[string]bool
 	next    map[string][]planned
-	wake    func() // has the instance's loop look
+	wake    func() // wakes the instance's loop
 	reset   func(peer string)
 }
 
@@ -29,7 +29,7 @@ type peerKnob struct {
 type Disk struct {
 	LogFull bool // commits fail with 9002
 	LogBad  bool // the next commit fails for good: the database is SUSPECT and its partner takes over if it may
-	DataBad bool // reads fail with 823; nobody else notices
+	DataBad bool // reads fail with 823; the partner does not notice
 }
 
 // planned is what the next command of a kind does.
@@ -60,8 +60,8 @@ func (k *Knobs) change(f func()) {
 // Hang stops everything that the instance does, pings included, without closing a socket; false lets it go on.
 func (k *Knobs) Hang(hung bool) { k.change(func() { k.hung = hung }) }
 
-// Cut silences the link to a peer: nothing goes out, nothing comes in, or neither; nobody is told. What was under way
-// arrives when the link is mended, if both sides still hold on to it.
+// Cut silently blocks outgoing or incoming traffic with a peer, or both. Blocked messages arrive when the link is
+// restored, unless either side has timed out.
 func (k *Knobs) Cut(peer string, out, in bool) {
 	k.change(func() {
 		p := k.peers[address(peer)]
@@ -79,11 +79,11 @@ func (k *Knobs) Delay(peer string, by time.Duration) {
 	})
 }
 
-// Reset closes the link to a peer at once, which both sides see; it can be opened anew.
+// Reset closes the link to a peer, visibly to both sides. They may reconnect.
 func (k *Knobs) Reset(peer string) { k.reset(address(peer)) }
 
-// Disk says what is wrong with a database's disks; the zero Disk mends them, but a SUSPECT database stays SUSPECT
-// until the instance is started anew.
+// Disk sets a database's disk faults. The zero Disk clears them, but a SUSPECT database stays SUSPECT until a
+// restart.
 func (k *Knobs) Disk(db string, d Disk) { k.change(func() { k.disks[fold(db)] = d }) }
 
 // StopRedo has a mirror harden log and apply none of it.

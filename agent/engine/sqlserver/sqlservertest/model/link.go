@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// This file is the link between two instances: one TCP connection, dialled by whoever wants it, over which both send
-// messages and a ping each Options.Ping. It is lost when the connection is, or when the shortest time-out of those who
-// use it has passed, and a ping, without a word. Messages of a lost link are never delivered later.
+// This file has the link between two instances: one TCP connection, dialed by either side, that carries messages
+// and a ping every Options.Ping. The link is lost when the connection closes, or when nothing arrives for its
+// users' shortest timeout plus one ping interval. Messages of a lost link are never delivered later.
 
 // link is an open connection to a peer. Its fields belong to the loop, the outbox apart.
 type link struct {
@@ -110,7 +110,7 @@ func (i *Instance) hello(peer string) hello {
 	}
 }
 
-// greet reads the hello of one who dialled.
+// acceptHello reads the hello of an incoming connection.
 func (i *Instance) greet(conn net.Conn) {
 	if !i.track(conn) {
 		return
@@ -165,8 +165,7 @@ func (i *Instance) dial(peer string) {
 	})
 }
 
-// adopt makes a connection the link to a peer. Of two that were dialled at the same time the one stays that the lower
-// address dialled.
+// adoptLink makes a connection the link to a peer. If both sides dialed simultaneously, the lower address wins.
 func (i *Instance) adopt(
 	h hello, conn net.Conn, in *gob.Decoder, out *gob.Encoder, mine bool, answer func() bool,
 ) {
@@ -262,12 +261,12 @@ func (i *Instance) write(l *link, out *gob.Encoder) {
 			}
 		}
 		if err := out.Encode(q.m); err != nil {
-			return // the reader notices as well, and tells
+			return // the reader detects and reports the failure
 		}
 	}
 }
 
-// untilHeard waits while what comes from a peer is cut.
+// waitWhileCut blocks while incoming traffic from a peer is cut.
 func (i *Instance) untilHeard(peer string, closed <-chan struct{}) {
 	for {
 		knob, changed := i.knobs.peer(peer)
@@ -282,13 +281,13 @@ func (i *Instance) untilHeard(peer string, closed <-chan struct{}) {
 	}
 }
 
-// silent says that the link to a peer is cut in a direction.
+// isCut reports whether the link to a peer is cut in either direction.
 func (i *Instance) silent(peer string) bool {
 	knob, _ := i.knobs.peer(peer)
 	return knob.in || knob.out
 }
 
-// unlink gives a link up and tells those who used it.
+// closeLink closes a link and notifies its users.
 func (i *Instance) unlink(l *link) {
 	delete(i.links, l.peer)
 	close(l.closed)
@@ -301,7 +300,7 @@ func (i *Instance) unlink(l *link) {
 	i.groups.lost(l.peer)
 }
 
-// park keeps a connection open whose link is cut: to close it would tell the other side.
+// parkConn keeps the connection of a cut link open, because the peer would notice a close.
 func (i *Instance) park(peer string, conn net.Conn) {
 	i.sockets.Lock()
 	defer i.sockets.Unlock()

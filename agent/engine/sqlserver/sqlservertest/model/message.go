@@ -2,8 +2,8 @@ package model
 
 import "strings"
 
-// message is what instances say to each other over their endpoints: gob, one after the other. Kinds of mirroring are in
-// the files that handle them; what a field means depends on the kind.
+// message is the gob-encoded unit of the endpoint protocol. The meaning of a field depends on the kind; each kind
+// is declared in the file that handles it.
 type message struct {
 	Kind     string
 	Session  string // mirroring_guid
@@ -50,7 +50,7 @@ const (
 	kindGroup = "group"
 )
 
-// address makes host:port of what people write, which is TCP://host:port.
+// parseEndpoint converts TCP://host:port to host:port.
 func address(text string) string {
 	text = strings.ToLower(strings.TrimSpace(text))
 	return strings.TrimPrefix(text, "tcp://")

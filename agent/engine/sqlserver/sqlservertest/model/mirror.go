@@ -2,7 +2,7 @@ package model
 
 // This file is the mirror's side of a session.
 
-// fromPrincipal handles what the principal says.
+// fromPrincipal handles a message from the principal.
 func (i *Instance) fromPrincipal(s *session, m message) {
 	if s.asking || s.taking != nil {
 		return
@@ -33,7 +33,7 @@ func (i *Instance) fromPrincipal(s *session, m message) {
 	}
 }
 
-// configured takes what the principal says that holds.
+// handleConfig applies the principal's session configuration.
 func (i *Instance) configured(s *session, m message) {
 	if m.Seq < s.Seq {
 		return
@@ -58,7 +58,7 @@ func (i *Instance) configured(s *session, m message) {
 	i.acknowledge(s)
 }
 
-// acknowledge tells the principal what is hardened here, what configuration holds, and which witness is reached.
+// sendAck reports the hardened LSN, the configuration number and the connected witness to the principal.
 func (i *Instance) acknowledge(s *session) {
 	s.told = i.reached(s)
 	i.tell(s, message{

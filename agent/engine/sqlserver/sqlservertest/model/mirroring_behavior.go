@@ -12,7 +12,7 @@ type MirroringBehavior struct {
 	// sequence as it is, 1 raises it by two.
 	ForcedSequenceSkew int32 `json:",omitempty"`
 	// ShowInaccessibleSession keeps the values of sys.database_mirroring for a database that is neither ONLINE nor
-	// RESTORING. By default they are NULL, as the view's page says.
+	// RESTORING. By default they are NULL, as documented.
 	ShowInaccessibleSession bool `json:",omitempty"`
 	// ReconnectDelay is how long an instance has no links after its stopped endpoint was started.
 	ReconnectDelay time.Duration `json:",omitempty"`

@@ -1,17 +1,16 @@
-// Package model is a model of SQL Server instances: databases with a log, database mirroring sessions with SQL
-// Server's own witness, and availability groups. It speaks of what an instance does, not of how a client asks for it;
-// package sqlservertest puts TDS and T-SQL in front of it.
+// Package model simulates SQL Server instances: databases with a transaction log, database mirroring with SQL
+// Server's own witness, and availability groups. Package sqlservertest puts TDS and T-SQL in front of it.
 //
-// It is a model made from documents, not SQL Server. Where the documents are silent the model does what loses nothing:
-// a principal in the middle of a manual failover, for example, that loses its partner serves nobody until it hears from
-// it again.
+// The model is built from Microsoft's documentation. Where that is silent, the model avoids data loss: for
+// example, a principal that loses its partner during a manual failover rejects clients until the partner
+// reconnects.
 //
-// An instance that starts without an endpoint is as after installation: to replicate, it needs an endpoint that admits
-// its peers, a backup of each database, and on a mirror a restored copy. One that starts with an endpoint needs none of
-// these, and a mirror's first copy comes over the link when SET PARTNER runs on the principal.
+// An instance that starts without an endpoint behaves like a new installation: to replicate, it needs an endpoint
+// that admits its peers, a backup of each database, and on a mirror a restored copy. An instance that starts with
+// an endpoint needs none of these, and sends a mirror's first copy over the link when SET PARTNER runs on the
+// principal.
 //
-// All state of an instance belongs to one goroutine, the instance's loop. What comes from sockets, from the clock and
-// from callers is a function that the loop runs.
+// One goroutine, the loop, owns all state of an instance. Sockets, timers and callers post functions to it.
 package model
 
 import (
@@ -72,7 +71,8 @@ type Options struct {
 // Row is one value in a table.
 type Row struct{ Table, Value string }
 
-// Compare says whether l is before (-1), at (0) or after (1) o, in one history of one database.
+// Compare returns -1, 0 or 1 if l is before, equal to or after o. Both must be from the same recovery fork of one
+// database.
 func (l LSN) Compare(o LSN) int {
 	return cmp.Or(cmp.Compare(l.VLF, o.VLF), cmp.Compare(l.Block, o.Block), cmp.Compare(l.Slot, o.Slot))
 }

@@ -4,11 +4,11 @@ package model
 
 // Kinds of messages between partners.
 const (
-	kindSession  = "session"  // either: what I am, once per link
-	kindConfig   = "config"   // principal: what holds; answered by an ack
+	kindSession  = "session"  // either: its role, once per link
+	kindConfig   = "config"   // principal: the configuration; answered by an ack
 	kindLog      = "log"      // principal: records after LSN
 	kindFailover = "failover" // principal: take the role once LSN is redone
-	kindResume   = "resume"   // principal: say again what you are
+	kindResume   = "resume"   // principal: resend the role
 	kindAck      = "ack"      // mirror: hardened up to LSN; configuration Number holds
 	kindSwapped  = "swapped"  // mirror: I am principal now
 	kindSuspend  = "suspend"  // mirror: suspend the session
@@ -16,7 +16,8 @@ const (
 	kindOff      = "off"      // either: mirroring is removed
 )
 
-// greetPartner says what this partner is. A mirror that has asked the witness for the role waits for the answer first.
+// greetPartner sends this partner's role. A mirror that has asked the witness for the principal role waits for
+// the response first.
 func (i *Instance) greetPartner(s *session) {
 	if s.db.suspect {
 		return
@@ -37,7 +38,7 @@ func (i *Instance) tell(s *session, m message) {
 	i.send(s.Partner, m)
 }
 
-// reconcile is what the roles come to when the partner has said what it is. The higher role sequence is right.
+// reconcileRoles resolves the roles after the partner's greeting. The higher role sequence wins.
 func (i *Instance) reconcile(s *session, m message) {
 	if s.asking || s.taking != nil {
 		return
@@ -80,7 +81,7 @@ func (i *Instance) attach(s *session, m message) {
 	}
 }
 
-// configure tells the mirror what holds.
+// sendConfig sends the session configuration to the mirror.
 func (i *Instance) configure(s *session) { i.configureAt(s, false) }
 
 func (i *Instance) configureAt(s *session, cut bool) {
@@ -112,8 +113,8 @@ func (i *Instance) committed(s *session, lsn LSN, done func(error)) {
 	s.settle()
 }
 
-// settle acknowledges the commits that the mirror has hardened, and all of them where nobody could become principal
-// without them.
+// ackCommits acknowledges the commits that the mirror has hardened, or all commits if the mirror cannot be
+// promoted.
 func (s *session) settle() {
 	kept := s.waiting[:0]
 	for _, w := range s.waiting {
@@ -126,7 +127,7 @@ func (s *session) settle() {
 	s.waiting = kept
 }
 
-// fromMirror handles what the mirror says.
+// fromMirror handles a message from the mirror.
 func (i *Instance) fromMirror(s *session, m message) {
 	switch m.Kind {
 	case kindAck:
@@ -162,8 +163,8 @@ func (i *Instance) acknowledged(s *session, m message) {
 	s.settle()
 }
 
-// catchUp makes a session SYNCHRONIZED in two steps: when the mirror has what there was at the beginning, new commits
-// begin to wait for it; when it has what there was then, it has every acknowledged commit.
+// catchUp makes a session SYNCHRONIZED in two steps. When the mirror reaches the initial end of log, new commits
+// start waiting for it. When it reaches the end of log as of that moment, it has every acknowledged commit.
 func (i *Instance) catchUp(s *session) {
 	if s.synced || s.Suspended || s.held || s.Safety != safetyFull || s.acked.Compare(s.target) < 0 {
 		return
@@ -189,7 +190,7 @@ func (i *Instance) suspend(s *session) {
 	i.expose(s)
 }
 
-// expose leaves the mirror behind: it acknowledges alone as soon as nobody who does not know could promote the mirror.
+// runExposed commits without the mirror, as soon as any witness that could promote the mirror has been informed.
 func (i *Instance) expose(s *session) {
 	s.synced, s.catching, s.target = false, false, s.db.end()
 	if s.Witness == "" {
@@ -200,7 +201,7 @@ func (i *Instance) expose(s *session) {
 	s.settle()
 }
 
-// lostPartner is called when the partner is gone, or says that its database is.
+// lostPartner handles a lost partner, or one that reports a failed database.
 func (i *Instance) lostPartner(s *session) {
 	if s.GUID == "" {
 		return
@@ -226,7 +227,7 @@ func (i *Instance) offline(s *session) {
 	s.db.endSessions()
 }
 
-// withdraw tells everybody that this partner's database is lost, although the instance is not.
+// reportDatabaseLost notifies the partner and the witness that the database has failed on a running instance.
 func (i *Instance) withdraw(s *session) {
 	i.tell(s, message{Kind: kindWithdraw})
 	i.send(s.Witness, message{Kind: kindAway, Session: s.GUID})

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestRandomFailures breaks and mends parts of a session with witness at random, under load, and in the end mends
-// everything. Nobody forces service, so: no acknowledged row may be missing, and exactly one partner serves.
+// TestRandomFailures injects and repairs random faults in a session with a witness, under load. Service is never
+// forced, so after the final repair no acknowledged row may be missing and exactly one partner accepts writes.
 func TestRandomFailures(t *testing.T) {
 	for range 6 {
 		seed := rand.Uint64()

@@ -52,12 +52,12 @@ type session struct {
 	// On a principal.
 	waiting   []waiter
 	handing   bool    // a manual failover runs
-	held      bool    // nobody is served, as a manual failover runs or was broken off by the loss of the partner
+	held      bool    // clients are rejected during a manual failover, or after one was interrupted
 	quorum    bool    // may serve
-	alone     bool    // may acknowledge without the mirror: whoever could make it principal knows
+	alone     bool    // may commit without the mirror, which can no longer be promoted
 	claims    int     // number of the last claim
 	confirm   bool    // the witness has confirmed the role over the present link to it
-	exposed   bool    // what the last claim said
+	exposed   bool    // the value in the last claim
 	prospect  string  // a witness that SET WITNESS is trying; on a mirror too
 	offer     *string // a witness that the mirror is to take first
 	attached  int     // number of the first configuration of this connection
@@ -76,7 +76,7 @@ type session struct {
 	forcing   bool      // asking: for a forced service
 	refused   bool      // the witness has refused a forced service
 	taking    *takeover // becoming principal, once redo is done
-	greeted   bool      // the principal is back, and was told what this is: the witness is not asked any more
+	greeted   bool      // the principal is back and was greeted, so the witness is no longer asked
 	parked    bool      // a partner that is back waits for the end of asking or taking
 	told      string    // the witness that the principal was told of
 }
@@ -144,7 +144,7 @@ func stateDesc(state int8) string {
 	}
 }
 
-// access says whether clients are served.
+// checkAccess checks whether clients may use the database.
 func (s *session) access() *Error {
 	switch {
 	case s.taking != nil:
@@ -211,7 +211,8 @@ func (i *Instance) describeSession(s *session, row *Mirroring) {
 	row.SendQueueKB = (send + 1023) / 1024
 }
 
-// silence is how long nothing need be heard before the partner, or the witness, is lost; a ping comes on top.
+// linkTimeout returns how long, plus one ping interval, a partner or witness may be unresponsive before it is
+// lost.
 func (i *Instance) silence(s *session) time.Duration {
 	timeout := s.Timeout
 	if timeout == 0 {
@@ -220,10 +221,10 @@ func (i *Instance) silence(s *session) time.Duration {
 	return time.Duration(timeout) * i.options.Second
 }
 
-// defaultTimeout is PARTNER TIMEOUT, in seconds, if nobody sets it.
+// defaultTimeout is the default PARTNER TIMEOUT, in seconds.
 const defaultTimeout = 10
 
-// mirroringPeers tells what links the sessions want. A witness dials nobody: the partners dial it.
+// mirroringPeers lists the links that the sessions need. A witness never dials; the partners dial it.
 func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, dial bool)) {
 	for _, s := range i.sessions {
 		want(s.Partner, i.silence(s), true)
@@ -240,7 +241,7 @@ func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, 
 	}
 }
 
-// startSessions gives every session its state after a start. A principal without witness needs nobody's word.
+// startSessions initializes the sessions after a start. A principal without a witness accepts writes immediately.
 func (i *Instance) startSessions() {
 	for _, d := range i.databases {
 		s := i.session(d.name)

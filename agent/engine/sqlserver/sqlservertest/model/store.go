@@ -23,7 +23,7 @@ type record struct {
 	Rows  []Row  `json:",omitempty"`
 }
 
-// size is what a record weighs in the queues that are shown.
+// queueSize returns a record's size in the reported queues.
 func (r record) size() int64 {
 	size := int64(512)
 	for _, row := range r.Rows {
@@ -57,7 +57,7 @@ type database struct {
 	size    int64 // of the file
 	records []record
 	ends    []int64 // of the frames in the file
-	redone  int     // so many records are in the tables
+	redone  int     // the number of records applied to the tables
 	tables  map[string][]string
 }
 
@@ -120,7 +120,7 @@ func (d *database) append(records ...record) error {
 	return nil
 }
 
-// truncate takes everything after lsn away, for good.
+// truncateLog durably removes everything after lsn.
 func (d *database) truncate(lsn LSN) error {
 	keep := sort.Search(len(d.records), func(k int) bool { return d.records[k].LSN.Compare(lsn) > 0 })
 	if keep == len(d.records) {

@@ -45,7 +45,7 @@ func (i *Instance) AlterMirroring(ctx context.Context, db string, v Verb, argume
 	}
 }
 
-// patience is how long a command waits for other instances.
+// commandTimeout returns how long a command waits for other instances.
 func (i *Instance) patience() time.Duration {
 	return max(2*time.Second, defaultTimeout*i.options.Second)
 }
@@ -188,7 +188,7 @@ func (i *Instance) resume(db string) error {
 		}
 		s.Suspended = false
 		i.persist()
-		s.attached = s.number + 1 // what the mirror says from before does not count
+		s.attached = s.number + 1 // ignore the mirror's earlier acks
 		i.tell(s, message{Kind: kindResume})
 		return nil
 	})
@@ -240,8 +240,8 @@ const (
 	maxTimeout = 32767
 )
 
-// setWitness goes three steps: both partners reach the witness; the mirror takes it; the principal takes it. Until the
-// mirror has taken it nobody could promote the mirror by the new witness, and afterwards nobody by the old one.
+// setWitness has three steps: both partners connect to the witness, the mirror adopts it, and the principal
+// adopts it. Before the second step only the old witness can promote the mirror, and after it only the new one.
 func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	s, number := (*session)(nil), 0
 	err := i.await(ctx, i.patience(), errNotSaid("the witness %s is not reached.", url(witness)), func() (bool, error) {
@@ -285,7 +285,7 @@ func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	return err
 }
 
-// probeWitness has both partners look for a witness; finished says that it is the witness already.
+// probeWitness makes both partners connect to a witness. finished is true if it is already the session's witness.
 func (i *Instance) probeWitness(s *session, witness string) (finished bool, err error) {
 	switch {
 	case s.Witness == witness && s.prospect == "":

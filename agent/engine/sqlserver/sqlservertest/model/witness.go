@@ -1,8 +1,7 @@
 package model
 
-// This file is SQL Server's witness: what it keeps of a session, and what the partners say to it. It keeps one entry
-// per session, whose changes are made one after the other: who is principal by which role sequence, and whether that
-// principal may be acknowledging commits that its mirror lacks.
+// This file has SQL Server's witness and its protocol. The witness keeps one entry per session and updates it
+// serially: the principal, its role sequence, and whether it is running exposed.
 
 // Kinds of messages to a witness, and from it.
 const (
@@ -34,7 +33,7 @@ type watch struct {
 	connected map[string]bool // partners that have spoken over the present link to them
 }
 
-// witness handles what a partner says to the witness.
+// handleWitnessRequest handles a partner's message on the witness.
 func (i *Instance) witness(peer string, m message) {
 	if i.endpointRole() != "WITNESS" && i.endpointRole() != "ALL" {
 		return
@@ -99,8 +98,8 @@ func (i *Instance) watch(w *watch, peer string, m message) string {
 	return kindWatching
 }
 
-// taken makes a mirror principal, if the principal is lost to the witness as well and cannot have acknowledged what the
-// mirror lacks; with Force, if it is lost.
+// handleTakeover promotes a mirror if the witness has also lost the principal and, unless Force is set, the
+// principal was not running exposed.
 func (i *Instance) taken(w *watch, peer string, m message) (kind string, alive bool) {
 	if w == nil || m.Seq != w.Seq+1 || w.Principal == peer {
 		return kindRefused, false
@@ -203,8 +202,8 @@ func (i *Instance) unparkHello(s *session) {
 	}
 }
 
-// denied is the witness's word that somebody else is principal, or was later. A principal with its mirror at its side
-// is right all the same, if the mirror agrees to a higher role sequence.
+// handleDenied handles the witness's response that the other partner is, or later was, the principal. A principal
+// with a connected mirror keeps its role if the mirror agrees to a higher role sequence.
 func (i *Instance) denied(s *session, m message) {
 	if s.Role != rolePrincipal || m.Number != s.claims {
 		return

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// Time in these tests: a ping every 20 ms, and a second of PARTNER TIMEOUT takes 60 ms. With the least time-out, 5, a
-// partner that says nothing is lost after 320 ms.
+// Time in these tests: a ping every 20 ms, and a second of PARTNER TIMEOUT takes 60 ms. With the minimum timeout
+// of 5, an unresponsive partner is lost after 320 ms.
 const (
 	testPing    = 20 * time.Millisecond
 	testSecond  = 60 * time.Millisecond
@@ -97,8 +97,7 @@ func (w *world) verb(i *Instance, v Verb, argument string) {
 	}
 }
 
-// failover moves the role by hand. A machine that stands still for longer than the partners' time-out breaks it off, as
-// a network would, and then it is said again.
+// failover runs a manual failover. It retries if a machine pause longer than the partner timeout interrupts it.
 func (w *world) failover(from, to *Instance) {
 	w.t.Helper()
 	passing := []int32{1404, 1421, 1422, 1447, 1470} // busy, broken off, catching up, partner away, done after all
@@ -122,7 +121,7 @@ func row(i *Instance) Mirroring {
 	return Mirroring{}
 }
 
-// is says what a partner shows: "principal SYNCHRONIZED", "mirror DISCONNECTED"; "" for an instance that has ended.
+// roleAndState returns a text such as "principal SYNCHRONIZED"; "" for a stopped instance.
 func is(i *Instance) string {
 	r := row(i)
 	if r.GUID == "" {
@@ -208,7 +207,7 @@ func (w *world) untilError(i *Instance, want int32) {
 	w.until(fmt.Sprintf("%s gives %d", i.Name(), want), func() bool { return number(i.Access(testDB, true)) == want })
 }
 
-// stays checks that something holds for a while that is longer than every time-out.
+// expectStable checks that a condition holds for longer than every timeout.
 func (w *world) stays(what string, condition func() bool) {
 	w.t.Helper()
 	for begun := time.Now(); time.Since(begun) < 2*testSilence; time.Sleep(5 * time.Millisecond) {
@@ -241,13 +240,13 @@ func (w *world) nothingLost(i *Instance) {
 	}
 }
 
-// cut silences the link between two instances in both directions, or mends it.
+// cutLink cuts or restores the link between two instances, in both directions.
 func cut(a, b *Instance, yes bool) {
 	a.Knobs().Cut(b.EndpointAddress(), yes, yes)
 	b.Knobs().Cut(a.EndpointAddress(), yes, yes)
 }
 
-// load writes to whoever of the two serves until it is told to stop; it notes what is acknowledged.
+// startLoad writes to the current principal until stopped, and records the acknowledged rows.
 func (w *world) load(of ...*Instance) (stop func()) {
 	end, done := make(chan struct{}), sync.WaitGroup{}
 	results := make([][]string, len(of))

@@ -19,8 +19,7 @@ type Greeting struct {
 	Partner  string // name of the partner's instance, for a client that must reconnect; "" for none
 }
 
-// prelogin is the answer to a client's first message. It says that this is version 16, and whether what follows is
-// encrypted.
+// preloginResponse returns the response to PRELOGIN: version 16, and whether encryption follows.
 func prelogin(encrypted bool) []byte {
 	encryption := byte(encryptionNotSupported)
 	if encrypted {

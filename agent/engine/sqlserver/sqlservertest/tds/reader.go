@@ -7,11 +7,10 @@ import (
 	"unicode/utf16"
 )
 
-// errShort is that a message ends before what it announces.
+// errShort means that a message is truncated.
 var errShort = errors.New("message is too short")
 
-// reader takes a message apart. After the first error everything it returns is zero, so that a parser asks once, at its
-// end.
+// reader decodes a message. After the first error it returns only zero values, so a parser checks once at the end.
 type reader struct {
 	b   []byte
 	err error

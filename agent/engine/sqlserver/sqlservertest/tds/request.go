@@ -16,9 +16,9 @@ type Request struct {
 	SQL       string // a batch, or what sp_executesql is to run
 	Procedure string // called by its name, "" if SQL is to run
 	Params    []Param
-	// Reset says that a pool hands the connection to its next user: the session is to be as after its login.
+	// Reset is set when a pool reuses the connection. The session must return to its state after login.
 	Reset bool
-	// Call says that the client made a remote procedure call.
+	// Call is set for a remote procedure call.
 	Call bool
 }
 

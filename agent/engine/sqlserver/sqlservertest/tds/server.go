@@ -12,7 +12,7 @@ import (
 
 // Session is one client's session; its requests come one after the other.
 type Session interface {
-	// Run does what is asked. When ctx ends, the client has told it to stop (attention), or is gone.
+	// Run executes a request. ctx is canceled when the client sends an attention or disconnects.
 	Run(ctx context.Context, q Request) Response
 	// Close is called once, when the connection has ended.
 	Close()
@@ -20,12 +20,12 @@ type Session interface {
 
 // Server takes clients. Its fields are set before Serve.
 type Server struct {
-	// Name is told with every error.
+	// Name is sent with every error.
 	Name string
-	// Login makes the session of a client, or says why not. ctx is the connection's, and so is kill: it ends the
-	// connection at once, without a word, from any goroutine.
+	// Login creates a client's session or rejects the login. ctx lasts as long as the connection. kill closes the
+	// connection without a response, from any goroutine.
 	Login func(ctx context.Context, l Login, kill func()) (Session, Greeting, []Error)
-	// Gate, if any, is asked before anything is answered, and may wait, for ever if it likes.
+	// Gate, if set, is called before every response and may block forever.
 	Gate func(ctx context.Context)
 	// TLS, if any, lets clients demand encryption: with TDS 7 in its own way, with TDS 8 by beginning with TLS.
 	TLS *tls.Config
@@ -169,7 +169,8 @@ func (c *connection) write(body []byte) bool {
 
 // login is the session, nil if there is none.
 func (c *connection) login() Session {
-	// The client may go away while it waits at the gate, and nobody reads: the connection is cut by kill then.
+	// No goroutine reads while the login waits in Gate, so if the client disconnects, only kill closes the
+	// connection.
 	m, err := readMessage(c.in)
 	if err != nil || m.kind != packetPrelogin {
 		return nil
@@ -207,7 +208,7 @@ func (c *connection) login() Session {
 	return session
 }
 
-// read hands over what the client sends, until it goes.
+// readRequests forwards the client's messages until it disconnects.
 func (c *connection) read(messages chan<- message, attention chan<- struct{}) {
 	defer c.cancel()
 	for {
@@ -230,7 +231,7 @@ func (c *connection) read(messages chan<- message, attention chan<- struct{}) {
 	}
 }
 
-// attended tells the client that its attention was seen; it waits for that even if nothing ran any more.
+// ackAttention acknowledges an attention. The client waits for that even if no statement was running.
 func (c *connection) attended() bool {
 	c.gate()
 	var w writer

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // ensureRunning returns a running demodb, and starts one if necessary. It first rejects data that belongs to a
@@ -275,4 +276,14 @@ func (e *Engine) Fence(ctx context.Context) error {
 	}
 	e.log.InfoContext(ctx, "fenced", "found", known != nil || other != nil)
 	return nil
+}
+
+// timeLeft returns the time until the deadline of ctx. The agent sets that deadline, using a clock that counts
+// suspend.
+func remaining(ctx context.Context) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return patience
+	}
+	return deadline.Sub(clock.Now())
 }

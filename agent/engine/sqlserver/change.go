@@ -102,7 +102,7 @@ func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statemen
 
 // awaitEffect polls until the change is visible or has timed out.
 func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
-	begun, still := now(), now()
+	begun, still := clock.Now(), clock.Now()
 	var s S
 	for {
 		seen, err := c.Look(ctx)
@@ -115,10 +115,10 @@ func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) 
 			case c.Reached(s):
 				return s, true, nil
 			case c.Underway != nil && c.Underway(s):
-				still = now()
+				still = clock.Now()
 			}
 		}
-		if now().Sub(still) > timeout || now().Sub(begun) > longest {
+		if clock.Since(still) > timeout || clock.Since(begun) > longest {
 			return s, false, nil
 		}
 		if err := clock.Sleep(ctx, LookPause); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	mssql "github.com/microsoft/go-mssqldb"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 )
 
@@ -27,7 +28,7 @@ func (c *Client) beginRecording(r request) *recording {
 	for _, param := range r.params {
 		entry.Params = append(entry.Params, fmt.Sprint(param))
 	}
-	return &recording{recorder: cfg.Recorder, entry: entry, begun: now()}
+	return &recording{recorder: cfg.Recorder, entry: entry, begun: clock.Now()}
 }
 
 // addResult begins a result set.

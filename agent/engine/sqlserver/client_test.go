@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // hungServer accepts connections and never responds.
@@ -38,12 +40,12 @@ func TestServerThatHangsAtLogin(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	begun := now()
+	begun := clock.Now()
 	_, err := c.Server(ctx)
 	if !errors.Is(err, context.DeadlineExceeded) || ClassOf(err) != ClassUnreachable {
 		t.Errorf("%v, want a deadline", err)
 	}
-	if d := now().Sub(begun); d > time.Second {
+	if d := clock.Since(begun); d > time.Second {
 		t.Errorf("it took %v, of 100 ms", d)
 	}
 }

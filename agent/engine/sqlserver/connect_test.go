@@ -28,6 +28,7 @@ import (
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const testPassword = "pass-0f-the-agent"
@@ -122,7 +123,7 @@ func installed(t *testing.T, validFor time.Duration) (*tls.Config, string, strin
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), DNSNames: []string{"sql.test"},
-		NotBefore: now().Add(-2 * time.Hour), NotAfter: now().Add(validFor),
+		NotBefore: clock.Now().Add(-2 * time.Hour), NotAfter: clock.Now().Add(validFor),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A successful poll proves little, because it is served from memory over an existing connection. Health therefore
@@ -153,7 +154,7 @@ func (h *Health) Close() {
 func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at := now()
+	at := clock.Now()
 	if h.closed {
 		return Verdict{}
 	}
@@ -236,7 +237,7 @@ func (h *Health) count(ctx context.Context, seen Seen) error {
 		return h.keep(seen.Run, nil, func() { h.logs = logs })
 	}
 	rows, err := h.ask.Counters(ctx)
-	at := now()
+	at := clock.Now()
 	return h.keep(seen.Run, err, func() {
 		h.logs, h.lags = logs, h.meter.note(at, inUnit(QueuesOf(rows), seen.Databases))
 	})
@@ -278,7 +279,7 @@ func (h *Health) try(at time.Time, t *trial, every time.Duration, what func(cont
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		t.underway, t.waited, t.ended, t.failed = false, 0, now(), err
+		t.underway, t.waited, t.ended, t.failed = false, 0, clock.Now(), err
 	})
 }
 

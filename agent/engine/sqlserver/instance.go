@@ -198,7 +198,7 @@ func (i *Instance) CutShort() {
 func Running[L any](ctx context.Context, i *Instance, look func(context.Context) (L, error)) (L, error) {
 	i.wait(1)
 	defer i.wait(-1)
-	begun := now()
+	begun := clock.Now()
 	var lastDown time.Time
 	for {
 		l, err := look(ctx)
@@ -206,7 +206,7 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 			if err := i.start(ctx); err != nil {
 				return l, err
 			}
-			lastDown = now()
+			lastDown = clock.Now()
 			continue
 		}
 		switch {
@@ -214,11 +214,11 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 			return l, nil
 		case ctx.Err() != nil:
 			return l, context.Cause(ctx)
-		case now().Sub(begun) > startTimeout:
+		case clock.Since(begun) > startTimeout:
 			return l, err
 		case ClassOf(err) == ClassUnreachable, Refusal(err) != "" && ClassOf(err) == ClassRetry:
-			lastDown = now()
-		case Refusal(err) == "" || now().Sub(lastDown) > i.Settle:
+			lastDown = clock.Now()
+		case Refusal(err) == "" || clock.Since(lastDown) > i.Settle:
 			return l, err
 		}
 		if err := clock.Sleep(ctx, LookPause); err != nil {
@@ -299,11 +299,11 @@ func (i *Instance) Kill(ctx context.Context) error {
 // WaitIdle rate-limits calls that have nothing to do.
 func (i *Instance) WaitIdle(ctx context.Context) error {
 	i.mu.Lock()
-	since := now().Sub(i.idle)
+	since := clock.Since(i.idle)
 	i.mu.Unlock()
 	defer func() {
 		i.mu.Lock()
-		i.idle = now()
+		i.idle = clock.Now()
 		i.mu.Unlock()
 	}()
 	if since < idlePause {
@@ -316,7 +316,7 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 func Until[L any](
 	ctx context.Context, look func(context.Context) (L, error), timeout time.Duration, done func(L) bool,
 ) (L, bool, error) {
-	begun := now()
+	begun := clock.Now()
 	for {
 		l, err := look(ctx)
 		if err == nil && done(l) {
@@ -325,7 +325,7 @@ func Until[L any](
 		if ctx.Err() != nil {
 			return l, false, context.Cause(ctx)
 		}
-		if now().Sub(begun) > timeout || ClassOf(err) == ClassLogin {
+		if clock.Since(begun) > timeout || ClassOf(err) == ClassLogin {
 			return l, false, err
 		}
 		if err := clock.Sleep(ctx, LookPause); err != nil {

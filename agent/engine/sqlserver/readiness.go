@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -54,7 +55,7 @@ func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, r
 func (r *Readiness) StartWarnings(ctx context.Context, i *Instance) (list []engine.Warning, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	interval, began := startCheckInterval, now()
+	interval, began := startCheckInterval, clock.Now()
 	if len(r.starters) > 0 {
 		interval = startRecheckInterval
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -25,7 +26,7 @@ type Recorder struct {
 
 // NewRecorder begins a recording.
 func NewRecorder() *Recorder {
-	return &Recorder{t: Transcript{Recorded: now(), Behavior: map[string]any{}}, latest: map[string]int{}}
+	return &Recorder{t: Transcript{Recorded: clock.Now(), Behavior: map[string]any{}}, latest: map[string]int{}}
 }
 
 // Client is the part of sqlserver.Client that AddInstance needs.
@@ -79,7 +80,7 @@ func (r *Recorder) Step(name string) {
 
 // Event records something that was just done to the instance at an address.
 func (r *Recorder) Event(address string, event Event) {
-	r.Record(Entry{Instance: address, Event: event}, now())
+	r.Record(Entry{Instance: address, Event: event}, clock.Now())
 }
 
 // Result records the verdict of a check.
@@ -110,7 +111,7 @@ func (r *Recorder) Secret(text string) {
 func (r *Recorder) Record(e Entry, begun time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e.Step, e.Start, e.End = r.step, begun.Sub(r.t.Recorded).Microseconds(), now().Sub(r.t.Recorded).Microseconds()
+	e.Step, e.Start, e.End = r.step, begun.Sub(r.t.Recorded).Microseconds(), clock.Since(r.t.Recorded).Microseconds()
 	key := e.Key()
 	n, seen := r.latest[key]
 	repeated := seen && e.Event == "" && sameAnswer(r.t.Entries[n], e)

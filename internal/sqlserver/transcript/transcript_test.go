@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 func TestSourceFollowsFromVersions(t *testing.T) {
@@ -63,7 +65,7 @@ func TestNoSecrets(t *testing.T) {
 		{Text: "SELECT CERTPRIVATEKEY(1, @p1)", Params: []string{"told"}, Results: answer("", "0xBADC0DE")},
 		{Text: "SELECT 'told'", Results: answer("", "told"), Error: &Error{Message: "near 'told'"}},
 	} {
-		r.Record(e, now())
+		r.Record(e, clock.Now())
 	}
 	r.Result("check", "fail", "because of told")
 	r.Secret("told")
@@ -90,7 +92,7 @@ func TestPollingIsCounted(t *testing.T) {
 		{Text: "ALTER x"},
 		{Text: "SELECT a", Results: answer("a", "2")},
 	} {
-		r.Record(e, now())
+		r.Record(e, clock.Now())
 	}
 	if got := r.Transcript().Entries; len(got) != 6 || got[0].Repeats != 1 || got[1].Repeats != 1 {
 		t.Errorf("%+v", got)

@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // The files of a data directory. A directory with other files and no log is not demodb's.
@@ -130,7 +132,7 @@ func Init(dir string) (string, error) {
 		return "", err
 	}
 	id := rand.Text()
-	return id, errors.Join(c.add([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), syncDir(dir))
+	return id, errors.Join(c.add([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), safefile.SyncDir(dir))
 }
 
 // Data is the state of a data directory.
@@ -171,13 +173,4 @@ func Inspect(dir string) (Status, error) {
 			dir, stranger, ErrForeign)
 	}
 	return st, nil
-}
-
-// syncDir makes creations and renamings in a directory durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // The replication protocol. A mirror dials its primary and sends "MIRROR name system end digest". The primary
@@ -214,7 +216,7 @@ func (s *server) beginCopy(keep bool) (*changes, error) {
 			err = errors.Join(err, os.Remove(old))
 		}
 	})
-	if err = errors.Join(err, syncDir(s.Dir)); err != nil {
+	if err = errors.Join(err, safefile.SyncDir(s.Dir)); err != nil {
 		return nil, errors.Join(err, log.file.Close())
 	}
 	return log, nil
@@ -232,7 +234,7 @@ func (s *server) receive(conn net.Conn, in io.Reader, log *changes, total int64)
 				waiting = bytes.Clone(waiting[whole:])
 			}
 			if err == nil && s.log == nil && log.end >= total {
-				err = errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)), syncDir(s.Dir))
+				err = errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)), safefile.SyncDir(s.Dir))
 				s.log = log
 			}
 			s.upstream.Done, s.upstream.Total, s.upstream.Follows = log.end, total, s.log != nil && log.end >= total

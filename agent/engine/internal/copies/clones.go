@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // clonesSuffix names the file that records clones which have not produced a working mirror yet. It is next to the
@@ -67,11 +68,11 @@ func (c Clones) write(n clones) {
 // which mean that the clock was wrong.
 func (c Clones) May(why string) error {
 	n := c.read()
-	if age := now().Sub(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
+	if age := clock.Since(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
 		return fmt.Errorf("%w: %s; but this copy is a fresh clone of %s, and another would fail in the same way; fix the "+
 			"cause, then delete %s to clone again", engine.ErrNeedsClone, why, c.Primary, c.Dir+clonesSuffix)
 	}
-	if n.next().After(now()) && !n.Ended.After(now()) {
+	if n.next().After(clock.Now()) && !n.Ended.After(clock.Now()) {
 		return fmt.Errorf("%w: %s; %d clones of %s have not made a mirror (the last: %s), so the next one begins after %s; "+
 			"delete %s to have it now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
 			n.next().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
@@ -81,11 +82,11 @@ func (c Clones) May(why string) error {
 
 // Begin records the start of a clone. Call ended with the result of the copy.
 func (c Clones) Begin(why string) (ended func(error)) {
-	began := now()
+	began := clock.Now()
 	n := clones{Primary: c.Primary, Why: why, Count: c.read().Count + 1, Began: began, Ended: began}
 	c.write(n)
 	return func(err error) {
-		n.Ended = now()
+		n.Ended = clock.Now()
 		if err != nil {
 			n.Trouble = err.Error()
 		}
@@ -97,7 +98,7 @@ func (c Clones) Begin(why string) (ended func(error)) {
 // is fresh.
 func (c Clones) Installed() {
 	if n := c.read(); n.Count > 0 {
-		n.Installed = now()
+		n.Installed = clock.Now()
 		c.write(n)
 	}
 }

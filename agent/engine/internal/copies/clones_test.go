@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // TestClones: failed clones back off progressively, and a successful one resets the backoff.
@@ -33,13 +34,13 @@ func TestClones(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	c.write(clones{Primary: "a", Count: 2, Began: now().Add(-2 * time.Hour), Ended: now(), Trouble: "x"})
+	c.write(clones{Primary: "a", Count: 2, Began: clock.Now().Add(-2 * time.Hour), Ended: clock.Now(), Trouble: "x"})
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Errorf("a third clone: %v", err)
 	}
 	c.Primary = "b"
 	may("another primary")
-	ahead := now().AddDate(10, 0, 0)
+	ahead := clock.Now().AddDate(10, 0, 0)
 	c.write(clones{Primary: "b", Count: 2, Began: ahead.Add(-time.Hour), Ended: ahead})
 	may("the clock was wrong")
 	c.Forget()
@@ -56,7 +57,7 @@ func TestClones(t *testing.T) {
 	check(t, os.Remove(filepath.Join(c.Dir, "base")))
 	may("an operator has emptied the directory")
 	check(t, os.Mkdir(filepath.Join(c.Dir, "base"), 0o700))
-	c.write(clones{Primary: "a", Count: 1, Installed: now().Add(-FreshPeriod)})
+	c.write(clones{Primary: "a", Count: 1, Installed: clock.Now().Add(-FreshPeriod)})
 	may("no longer fresh")
 }
 

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -42,7 +43,7 @@ func Resolve(dir string) (string, error) {
 }
 
 // Stamp returns a sortable timestamp for file names.
-func Stamp() string { return now().UTC().Format("20060102T150405.000Z") }
+func Stamp() string { return clock.Now().UTC().Format("20060102T150405.000Z") }
 
 // AsideName returns an unused name for a replaced data directory, even if two have the same timestamp.
 func (p Place) AsideName() string {

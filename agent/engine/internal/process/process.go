@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Process is a process as /proc shows it. PIDs are reused, but PID and start time are unique within one boot.
@@ -94,9 +96,9 @@ func AwaitEnd(all []Process, limit time.Duration) error {
 		}
 		waiting = append(waiting, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 	}
-	began := now()
+	began := clock.Now()
 	for ended := 0; ended < len(waiting); {
-		left := limit - since(began)
+		left := limit - clock.Since(began)
 		if left < time.Millisecond {
 			return nil
 		}

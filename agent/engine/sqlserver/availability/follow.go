@@ -112,11 +112,11 @@ func (e *Engine) reset(ctx context.Context, stuck func(view) bool) {
 
 // awaitStream waits until every database is replicating, and resumes data movement where that discards nothing.
 func (e *Engine) awaitStream(ctx context.Context, there views, progress func(engine.Progress)) error {
-	begun, reported := now(), ""
+	begun, reported := clock.Now(), ""
 	resumed := map[string]bool{}
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.LookPause) {
 		l, err := e.look(ctx)
-		if err != nil && mayPass(err) && now().Sub(begun) < e.Config.Target.Recovery {
+		if err != nil && mayPass(err) && clock.Since(begun) < e.Config.Target.Recovery {
 			continue
 		} else if err != nil {
 			return err
@@ -132,7 +132,7 @@ func (e *Engine) awaitStream(ctx context.Context, there views, progress func(eng
 			reported = text
 			progress(engine.Progress{Step: "attach", Detail: text})
 		}
-		switch waited := now().Sub(begun); {
+		switch waited := clock.Since(begun); {
 		case !l.all(view.secondary):
 			return errors.New("the replica has lost the secondary role again: read SQL Server's error log")
 		case waited > joinTimeout && !l.all(view.hearsPrimary):

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // rollbackTimeout is how long a handover waits for the effect of OFFLINE.
@@ -76,6 +77,6 @@ func (e *Engine) stepDown(ctx context.Context, t *task) error {
 		unchanged = unchanged && (v.requiresMirror() || v.Group.Sequence == t.named(v.name).Group.Sequence)
 	}
 	t.proven = t.all(view.primary) && after.run == t.run && unchanged
-	e.Log.InfoContext(ctx, "handed over: the groups are offline here", "took", now().Sub(t.began).String())
+	e.Log.InfoContext(ctx, "handed over: the groups are offline here", "took", clock.Since(t.began).String())
 	return nil
 }

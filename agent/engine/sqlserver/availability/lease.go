@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -83,7 +84,7 @@ func (w *writeLease) read() leaseState { return w.update(func(*leaseState) {}) }
 func (w *writeLease) setGroups(names []string) { w.update(func(s *leaseState) { s.groups = names }) }
 
 func (w *writeLease) setRight(left time.Duration) {
-	w.update(func(s *leaseState) { s.right, s.unmanaged = now().Add(left), false })
+	w.update(func(s *leaseState) { s.right, s.unmanaged = clock.Now().Add(left), false })
 }
 
 func (w *writeLease) setPairLease(lease time.Duration) {
@@ -133,7 +134,7 @@ func (s leaseState) tooShort() bool { return s.pairLease > 0 && s.pairLease < mi
 func (w *writeLease) due() bool {
 	due := false
 	w.update(func(s *leaseState) {
-		at := now()
+		at := clock.Now()
 		if due = w.most > 0 && s.validity(at, w.most) == w.most && at.Sub(s.renewed) > w.most/3; due {
 			s.renewed = at
 		}
@@ -151,7 +152,7 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 	defer w.renewing.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	began := now()
+	began := clock.Now()
 	s := w.update(func(s *leaseState) { s.renewed, w.cancel = began, cancel })
 	seconds := max(s.validity(began, w.most), least)
 	if s.stopped || seconds == 0 {
@@ -192,7 +193,7 @@ func (s *leaseState) noteRenewal(began time.Time, seconds time.Duration, refused
 	asked := began.Add(seconds)
 	switch {
 	case !refused:
-		s.expiry, s.longer = now().Add(seconds), time.Time{}
+		s.expiry, s.longer = clock.Now().Add(seconds), time.Time{}
 	case s.longer.IsZero() && (asked.After(s.expiry) || s.expiry.After(s.right)):
 		s.longer = began
 	}
@@ -201,7 +202,7 @@ func (s *leaseState) noteRenewal(began time.Time, seconds time.Duration, refused
 // mayHaveLapsed reports whether the groups have a write lease, and none is known to be still in force.
 func (w *writeLease) mayHaveLapsed() bool {
 	s := w.read()
-	return w.most > 0 && s.missing == "" && s.longer.IsZero() && now().After(s.expiry)
+	return w.most > 0 && s.missing == "" && s.longer.IsZero() && clock.Now().After(s.expiry)
 }
 
 // checkFits refuses a write lease that cannot follow the pair's lease.
@@ -226,7 +227,7 @@ func (w *writeLease) warnings() (list []engine.Warning) {
 	if !s.longer.IsZero() && !s.tooShort() {
 		// After a time without a mirror that is expected, for as long as one renewal lasts.
 		severity := engine.SeverityNotice
-		if now().Sub(s.longer) > w.most {
+		if clock.Since(s.longer) > w.most {
 			severity = engine.SeverityWarning
 		}
 		list = append(list, engine.Warning{

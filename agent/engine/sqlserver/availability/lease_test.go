@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // leaseLeft is what is left of the first group's write lease, in the fake's ticks.
@@ -127,7 +128,7 @@ func TestRestartedReplicaHasItsWriteLease(t *testing.T) {
 func TestValidity(t *testing.T) {
 	t.Parallel()
 	const s, ms = time.Second, time.Millisecond
-	at := now()
+	at := clock.Now()
 	if got := (leaseState{}).validity(at, time.Minute); got != 0 {
 		t.Errorf("an agent that has never had a right would renew for %v", got)
 	}
@@ -150,7 +151,7 @@ func TestValidity(t *testing.T) {
 // A renewal between two rights asks for less than the last one did, which is no finding.
 func TestHarmlessRefusalToShorten(t *testing.T) {
 	t.Parallel()
-	at := now()
+	at := clock.Now()
 	s := leaseState{right: at.Add(2200 * time.Millisecond), expiry: at.Add(1500 * time.Millisecond)}
 	if s.noteRenewal(at, time.Second, true); !s.longer.IsZero() {
 		t.Error("the engine's own lease, which ends within the right, was reported")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // pollTimeout bounds one poll of an instance.
@@ -35,7 +36,7 @@ func (l look) leftBehind(v view) bool {
 
 // read reads the named groups and their databases.
 func read(ctx context.Context, client *sqlserver.Client, names []string) (look, error) {
-	l := look{began: now()}
+	l := look{began: clock.Now()}
 	groups, err := client.Groups(ctx)
 	if err != nil {
 		return look{}, err

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/standstill"
 )
@@ -139,11 +140,11 @@ func TestProcesses(t *testing.T) {
 
 	a.until("complete", func(s engine.State) bool { return s.Following && s.Promotable })
 	standstill.Stop(t, b.pid())
-	begun := now()
+	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), budget)
 	defer cancel()
 	must(t, b.engine.Fence(ctx))
-	t.Logf("a process that stood still was fenced in %v", now().Sub(begun))
+	t.Logf("a process that stood still was fenced in %v", clock.Since(begun))
 	if p, err := b.engine.Process.Look(t.Context()); err != nil || p.Running {
 		t.Fatalf("a fenced process: %+v, %v", p, err)
 	}

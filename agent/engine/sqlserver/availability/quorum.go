@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // resetInterval is the least time between two resets of a configuration-only replica: it needs time to connect.
@@ -160,10 +161,10 @@ func (t *thirdReplica) allowReset() {
 func (t *thirdReplica) mayReset() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now().Sub(t.lastReset) < resetInterval {
+	if clock.Since(t.lastReset) < resetInterval {
 		return false
 	}
-	t.lastReset = now()
+	t.lastReset = clock.Now()
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // stuckTimeout is how long a change of a group's configuration may take before it is reported.
@@ -70,9 +71,9 @@ func (e *Engine) configurationWarnings(l look) (list []engine.Warning) {
 	e.mu.Lock()
 	since := e.configuring
 	e.mu.Unlock()
-	if !since.IsZero() && now().Sub(since) > stuckTimeout {
+	if !since.IsZero() && clock.Since(since) > stuckTimeout {
 		list = append(list, notReady("configuration_change_stuck", fmt.Sprintf("a change of the group's configuration has "+
-			"not ended for %v", now().Sub(since).Round(time.Second)), "bring back a majority of the group's replicas"))
+			"not ended for %v", clock.Since(since).Round(time.Second)), "bring back a majority of the group's replicas"))
 	}
 	if e.countRefused.Load() && l.all(view.primary) {
 		list = append(list, engine.Warning{

@@ -48,12 +48,12 @@ func (e *Engine) Stop(ctx context.Context) error {
 // Fence takes the groups offline and verifies it. If SQL Server is too slow, Fence kills the process and waits
 // until the kernel reports the exit. Only queries sent after the call began count as proof.
 func (e *Engine) Fence(ctx context.Context) error {
-	begun := now()
+	begun := clock.Now()
 	e.CutShort()
 	e.endTerm()
 	e.lease.setRight(0)
 	if e.tryOffline(ctx) {
-		e.Log.InfoContext(ctx, "fenced: the group is offline", "took", now().Sub(begun).String())
+		e.Log.InfoContext(ctx, "fenced: the group is offline", "took", clock.Since(begun).String())
 		return nil
 	}
 	if err := e.Kill(ctx); err != nil {
@@ -61,7 +61,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	}
 	e.processEnded()
 	e.Log.WarnContext(ctx, "fenced: killed SQL Server because the group did not go offline in time", "took",
-		now().Sub(begun).String())
+		clock.Since(begun).String())
 	return nil
 }
 
@@ -73,10 +73,10 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 	}
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = now().Add(fenceTimeout)
+		deadline = clock.Now().Add(fenceTimeout)
 	}
 	// Reserve the other half of the time for killing the process and confirming its exit.
-	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(now())/2)
+	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(clock.Now())/2)
 	defer cancel()
 	e.mu.Lock()
 	groups := e.last.views

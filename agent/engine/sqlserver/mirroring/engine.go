@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -94,7 +95,7 @@ func (e *Engine) Close() error { return e.Instance.Close(e.memory.Save) }
 // A host suspend makes the last poll appear more recent than it is. That is safe, because the sessions cannot
 // change while the host sleeps.
 func (e *Engine) ended(run string) {
-	at := now()
+	at := clock.Now()
 	e.mu.Lock()
 	last := e.last
 	if run != "" && last.run != run {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // parseRow builds a database: "a P SYNCHRONIZED 3" is a synchronized principal after two role switches, "a alone"
@@ -42,7 +43,7 @@ func row(t *testing.T, text string) database {
 // snapshotOf returns a snapshot of an instance that started at "monday".
 func lookAt(t *testing.T, rows ...string) look {
 	t.Helper()
-	l := look{began: now(), run: "run-1", started: "monday"}
+	l := look{began: clock.Now(), run: "run-1", started: "monday"}
 	for _, text := range rows {
 		l.unit = append(l.unit, row(t, text))
 	}

@@ -113,7 +113,7 @@ func (e *Engine) mayStart(ctx context.Context, client *sqlserver.Client) error {
 
 // joinOne makes one database a mirror that receives changes.
 func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name string) error {
-	begun := now()
+	begun := clock.Now()
 	for {
 		l, err := e.look(ctx)
 		if err != nil {
@@ -123,7 +123,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 		switch {
 		case !ok || !d.mirrored:
 			return fmt.Errorf("%s is not mirrored any more", name)
-		case d.inaccessible() && !d.recovering() && now().Sub(begun) > joinPatience:
+		case d.inaccessible() && !d.recovering() && clock.Since(begun) > joinPatience:
 			return fmt.Errorf("%s is %s: read SQL Server's error log", name, d.DatabaseState)
 		case d.inaccessible():
 		case joined(d):
@@ -138,7 +138,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 			continue
 		}
 		// The timeout applies only to connecting, not to catching up.
-		if !d.Connected() && !d.inaccessible() && now().Sub(begun) > joinPatience {
+		if !d.Connected() && !d.inaccessible() && clock.Since(begun) > joinPatience {
 			return e.unjoined(ctx, d)
 		}
 		if err := clock.Sleep(ctx, sqlserver.LookPause); err != nil {

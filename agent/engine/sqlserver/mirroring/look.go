@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // pollTimeout bounds one poll of an instance.
@@ -17,7 +18,7 @@ const lookPatience = 2 * time.Second
 func (e *Engine) look(ctx context.Context) (look, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookPatience)
 	defer cancel()
-	began := now()
+	began := clock.Now()
 	p, err := e.Process.Look(ctx)
 	if err != nil {
 		return look{}, fmt.Errorf("look for the SQL Server process: %w", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -86,7 +87,7 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 	if len(p.look.these(linked)) == 0 {
 		return nil
 	}
-	begun := now()
+	begun := clock.Now()
 	if err := e.askBack(ctx, p.look, p.peer, reachTimeout); err != nil {
 		e.Log.WarnContext(ctx, "manual failover on the partner failed; will disconnect it and force service if this "+
 			"copy is synchronized", "partner", p.peer.Host, "error", err)
@@ -95,7 +96,7 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 		}
 	}
 	// The request's duration counts towards the timeout.
-	left := max(handBackPatience, reachTimeout) - now().Sub(begun)
+	left := max(handBackPatience, reachTimeout) - clock.Since(begun)
 	var err error
 	p.look, _, err = sqlserver.Until(ctx, e.look, left, func(l look) bool { return len(l.these(linked)) == 0 })
 	if err != nil {

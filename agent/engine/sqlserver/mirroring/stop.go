@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // fenceCheckTimeout is how long a fence may spend checking whether the kill is unnecessary.
@@ -53,7 +55,7 @@ func (e *Engine) end(ctx context.Context) error {
 // Fence kills the process and returns nil once the kernel reports the exit. After a completed handover the
 // instance keeps running if a quick poll shows only mirrors, which cannot acknowledge commits.
 func (e *Engine) Fence(ctx context.Context) error {
-	begun := now()
+	begun := clock.Now()
 	e.CutShort()
 	e.mu.Lock()
 	run := e.last.run
@@ -67,6 +69,6 @@ func (e *Engine) Fence(ctx context.Context) error {
 	}
 	e.ended(run)
 	e.memory.SaveBeside(e.Instance, endNotOnDisk)
-	e.Log.InfoContext(ctx, "fenced", "took", now().Sub(begun).String())
+	e.Log.InfoContext(ctx, "fenced", "took", clock.Since(begun).String())
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 func TestEnding(t *testing.T) {
@@ -27,7 +28,7 @@ func TestEnding(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := lookAt(t, c.rows...)
-			l.began = now()
+			l.began = clock.Now()
 			if e := endingOf(sightOf(l, sight{}), c.age, proofAge); e.Proven != c.proven {
 				t.Errorf("proven %v (%s), want %v", e.Proven, e.Why, c.proven)
 			}
@@ -37,7 +38,7 @@ func TestEnding(t *testing.T) {
 		t.Errorf("proven without a look: %s", e.Why)
 	}
 	async := lookAt(t, "a P SYNCHRONIZED")
-	async.began, async.unit[0].Safety = now(), sqlserver.SafetyIsOff
+	async.began, async.unit[0].Safety = clock.Now(), sqlserver.SafetyIsOff
 	if e := endingOf(sightOf(async, sight{}), 0, proofAge); e.Proven {
 		t.Errorf("proven with SAFETY OFF: %s", e.Why)
 	}

@@ -76,7 +76,7 @@ func (e *Engine) look(ctx context.Context) ([]sqlserver.MirroringRow, error) {
 func (e *Engine) decide(unit []sqlserver.MirroringRow, told func(engine.Act)) ([]step, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	at := now()
+	at := clock.Now()
 	for _, n := range e.memory.see(unit, at) {
 		told(engine.Act{What: "see " + n.database, Detail: n.text})
 	}
@@ -90,7 +90,7 @@ func (e *Engine) decide(unit []sqlserver.MirroringRow, told func(engine.Act)) ([
 
 // runStep sends one statement, verifies its effect, and reports the result.
 func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool {
-	took := stopwatch()
+	begun := clock.Now()
 	err := e.intend(one)
 	if err == nil {
 		err = e.perform(ctx, one)
@@ -99,10 +99,10 @@ func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool 
 		return false // The agent is stopping. The next agent finds the saved intent.
 	}
 	e.mu.Lock()
-	e.memory.done(one, err, now())
+	e.memory.done(one, err, clock.Now())
 	saveErr := e.save()
 	e.mu.Unlock()
-	act := engine.Act{What: one.statement().Text(), Detail: one.why, Err: err, Took: took()}
+	act := engine.Act{What: one.statement().Text(), Detail: one.why, Err: err, Took: clock.Since(begun)}
 	if err == nil {
 		act.Detail += "; read back: " + readBack(one)
 	}
@@ -187,7 +187,7 @@ func (e *Engine) dialAll(ctx context.Context) {
 				ok := takes(ctx, address)
 				e.mu.Lock()
 				defer e.mu.Unlock()
-				e.memory.heard(address, ok, now())
+				e.memory.heard(address, ok, clock.Now())
 			})
 		}
 		all.Wait()

@@ -91,9 +91,9 @@ func Replay(ctx context.Context, t transcript.Transcript, o Options) ([]Differen
 	defer r.sending.Wait()
 	defer cancel()
 	// origin is when the recording would have begun; it moves on when the fake is slower than the recorded server.
-	origin := now().Add(-r.actions[0].at)
+	origin := clock.Now().Add(-r.actions[0].at)
 	for n, a := range r.actions {
-		if early := origin.Add(a.at).Sub(now()); early < 0 {
+		if early := origin.Add(a.at).Sub(clock.Now()); early < 0 {
 			origin = origin.Add(-early)
 		} else if a.kind != actionAwait {
 			if err := clock.Sleep(ctx, early); err != nil {

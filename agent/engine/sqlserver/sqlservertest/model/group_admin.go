@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // This file creates, joins, reconfigures and drops availability groups, within the limits of the instance's edition.
@@ -60,7 +62,7 @@ func (s *groups) create(spec GroupSpec) error {
 	g := s.add(savedGroup{Config: c, Self: c.Primary, Role: groupPrimary})
 	g.forgetSynced()
 	g.settled, g.ready, g.recovered = g.Config.clone(), true, true
-	g.leaseUntil = now().Add(time.Duration(spec.Lease) * s.i.options.Second)
+	g.leaseUntil = clock.Now().Add(time.Duration(spec.Lease) * s.i.options.Second)
 	s.save()
 	g.greetAll()
 	return nil

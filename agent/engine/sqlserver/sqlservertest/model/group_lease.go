@@ -4,12 +4,14 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // This file is the write lease. Each replica has its own, in memory; it is not part of the configuration.
 
 // leaseLapsed reports whether the group has a write lease and this replica's has run out or was never set.
-func (g *group) leaseLapsed() bool { return g.Config.Lease && !now().Before(g.leaseUntil) }
+func (g *group) leaseLapsed() bool { return g.Config.Lease && !clock.Now().Before(g.leaseUntil) }
 
 // lapsed reports whether this is a primary without a valid write lease.
 func (g *group) lapsed() bool { return g.Role == groupPrimary && g.leaseLapsed() }
@@ -20,7 +22,7 @@ func (g *group) lease(argument string) error {
 	if err != nil || n < 0 {
 		return wrongValue(GroupLease, argument)
 	}
-	until := now().Add(time.Duration(n) * g.i.options.Second)
+	until := clock.Now().Add(time.Duration(n) * g.i.options.Second)
 	switch {
 	case !g.Config.Lease:
 		return errGroup(47116, g, "the write lease cannot be updated, as lease updates are not enabled.")
@@ -45,9 +47,9 @@ func (g *group) leaseTicks() int64 {
 	case g.leaseLapsed():
 		return 0
 	case b.LeaseInMilliseconds:
-		return max(0, g.leaseUntil.Sub(now()).Milliseconds())
+		return max(0, g.leaseUntil.Sub(clock.Now()).Milliseconds())
 	default:
-		return max(0, int64(g.leaseUntil.Sub(now())/(100*time.Nanosecond)))
+		return max(0, int64(g.leaseUntil.Sub(clock.Now())/(100*time.Nanosecond)))
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // This file has a group's configuration changes, role changes and commits.
@@ -15,7 +17,7 @@ func (g *group) change(how func(*configuration)) {
 	g.Config.Sequence++
 	g.i.groups.save()
 	if g.configuring.IsZero() {
-		g.configuring = now()
+		g.configuring = clock.Now()
 	}
 	c := g.Config
 	for _, r := range c.Replicas {
@@ -178,7 +180,7 @@ func (g *group) begin(forced, external bool) error {
 			return err
 		}
 	}
-	g.taking = &groupTaking{forced: forced, begun: now()}
+	g.taking = &groupTaking{forced: forced, begun: clock.Now()}
 	if !forced && !g.majority(isHeard) && !g.behavior().PrimaryWithoutMajority {
 		g.taking.needsMajority, g.upstream = true, false
 		return nil
@@ -188,7 +190,7 @@ func (g *group) begin(forced, external bool) error {
 		g.tell(old.ID, groupMessage{Type: "yield"})
 		return nil
 	}
-	g.take(now())
+	g.take(clock.Now())
 	return nil
 }
 
@@ -295,10 +297,10 @@ func (g *group) offline() {
 		return
 	}
 	if g.leaving == nil {
-		closes := now().Add(g.i.groups.offlineDelay)
+		closes := clock.Now().Add(g.i.groups.offlineDelay)
 		g.leaving = &groupLeaving{closes: closes, resolves: closes.Add(g.i.groups.rollbackDelay)}
 	}
-	g.continueOffline(now())
+	g.continueOffline(clock.Now())
 }
 
 func (g *group) continueOffline(at time.Time) {

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"maps"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // This file has the protocol between availability replicas. Messages are JSON in the body of a message of kind
@@ -250,7 +252,7 @@ func (g *group) received(peer string, m groupMessage) {
 		g.yield(m.From)
 	case "yielded":
 		if g.taking != nil && g.taking.until.IsZero() {
-			g.take(now())
+			g.take(clock.Now())
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/internal/master"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Instance is a running instance.
@@ -53,7 +54,7 @@ func Open(o Options) (*Instance, error) {
 		return nil, fmt.Errorf("making the directory of instance %s: %w", o.Name, err)
 	}
 	i := &Instance{
-		options: o, started: now(), knobs: newKnobs(), dead: make(chan struct{}), buried: make(chan struct{}),
+		options: o, started: clock.Now(), knobs: newKnobs(), dead: make(chan struct{}), buried: make(chan struct{}),
 		mail: make(chan struct{}, 1), closed: map[*database]bool{},
 		open: map[net.Conn]string{}, links: map[string]*link{}, dialing: map[string]bool{}, nextID: firstUserID,
 	}
@@ -223,7 +224,7 @@ func (i *Instance) ticks() {
 	for {
 		select {
 		case <-ticker.C:
-			if !i.run(func() { i.tick(now()) }) {
+			if !i.run(func() { i.tick(clock.Now()) }) {
 				return
 			}
 		case <-i.dead:

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // This file has the link between two instances: one TCP connection, dialed by either side, that carries messages
@@ -39,7 +41,7 @@ type queued struct {
 
 func (o *outbox) put(m message) {
 	o.mutex.Lock()
-	o.queue = append(o.queue, queued{now(), m})
+	o.queue = append(o.queue, queued{clock.Now(), m})
 	o.mutex.Unlock()
 	select {
 	case o.ready <- struct{}{}:
@@ -80,7 +82,7 @@ func (i *Instance) listen() error {
 	}
 	i.listener, i.bound = listener, listener.Addr().String()
 	for _, s := range i.sessions {
-		s.reconnectAt = now().Add(i.options.Behavior.ReconnectDelay)
+		s.reconnectAt = clock.Now().Add(i.options.Behavior.ReconnectDelay)
 	}
 	go i.accept(listener)
 	return nil
@@ -117,7 +119,7 @@ func (i *Instance) greet(conn net.Conn) {
 	}
 	in, out := gob.NewDecoder(bufio.NewReader(conn)), gob.NewEncoder(conn)
 	var h hello
-	_ = conn.SetDeadline(now().Add(dialLimit))
+	_ = conn.SetDeadline(clock.Now().Add(dialLimit))
 	if err := in.Decode(&h); err != nil {
 		i.drop(conn)
 		return
@@ -146,7 +148,7 @@ func (i *Instance) dial(peer string) {
 		return
 	}
 	in, out := gob.NewDecoder(bufio.NewReader(conn)), gob.NewEncoder(conn)
-	_ = conn.SetDeadline(now().Add(dialLimit))
+	_ = conn.SetDeadline(clock.Now().Add(dialLimit))
 	err = out.Encode(i.hello(peer))
 	var h hello
 	if err == nil {
@@ -172,13 +174,13 @@ func (i *Instance) adopt(
 	old := i.links[h.From]
 	low := i.advertise < h.From
 	switch {
-	case i.stopped || i.listener == nil || i.linksDelayed(now()) || !i.admits(h.Credential):
+	case i.stopped || i.listener == nil || i.linksDelayed(clock.Now()) || !i.admits(h.Credential):
 		i.drop(conn)
 		return
 	case mine && old != nil && !low:
 		i.drop(conn)
 		return
-	case !mine && low && (i.dialing[h.From] || old != nil && now().Sub(old.heard) < 2*i.options.Ping):
+	case !mine && low && (i.dialing[h.From] || old != nil && clock.Since(old.heard) < 2*i.options.Ping):
 		i.drop(conn)
 		return
 	}
@@ -190,7 +192,7 @@ func (i *Instance) adopt(
 		return
 	}
 	l := &link{
-		peer: h.From, name: h.Name, role: h.Role, mine: mine, conn: conn, heard: now(), closed: make(chan struct{}),
+		peer: h.From, name: h.Name, role: h.Role, mine: mine, conn: conn, heard: clock.Now(), closed: make(chan struct{}),
 		box: &outbox{ready: make(chan struct{}, 1)},
 	}
 	i.links[h.From] = l
@@ -206,7 +208,7 @@ func (i *Instance) read(l *link, in *gob.Decoder) {
 		var m message
 		err := in.Decode(&m)
 		i.untilHeard(l.peer, l.closed)
-		at := now()
+		at := clock.Now()
 		if err != nil {
 			i.post(func() {
 				if i.links[l.peer] == l {
@@ -245,7 +247,7 @@ func (i *Instance) write(l *link, out *gob.Encoder) {
 		}
 		for {
 			knob, changed := i.knobs.peer(l.peer)
-			left := knob.delay - now().Sub(q.at)
+			left := knob.delay - clock.Since(q.at)
 			if !knob.out && left <= 0 {
 				break
 			}

@@ -3,10 +3,9 @@ package sqlserver
 import (
 	"context"
 	"time"
-)
 
-// now is the time by which looks are told apart.
-func now() time.Time { return time.Now() }
+	"github.com/witnessd/witnessd/internal/clock"
+)
 
 // Remaining returns the time until the deadline of ctx, capped at standard.
 func Remaining(ctx context.Context, standard time.Duration) time.Duration {
@@ -14,11 +13,11 @@ func Remaining(ctx context.Context, standard time.Duration) time.Duration {
 	if !ok {
 		return standard
 	}
-	return min(time.Until(deadline), standard)
+	return min(deadline.Sub(clock.Now()), standard)
 }
 
 // expiredDeadline returns a deadline that immediately aborts I/O on a connection.
 func past() time.Time { return time.Unix(1, 0) }
 
 // deadlineAfter returns the time d from now.
-func soon(d time.Duration) time.Time { return time.Now().Add(d) }
+func soon(d time.Duration) time.Time { return clock.Now().Add(d) }

@@ -1,0 +1,13 @@
+package conformance
+
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// stopwatch returns a function that reports the time since this call, to the millisecond.
+func stopwatch() func() time.Duration {
+	begun := clock.Now()
+	return func() time.Duration { return clock.Since(begun).Round(time.Millisecond) }
+}

@@ -14,7 +14,7 @@ import (
 
 // ensureRunning returns a running demodb, and starts one if necessary. It first rejects data that belongs to a
 // different database than the partner's.
-func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*process, kv.Status, error) {
+func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*serverRun, kv.Status, error) {
 	check := func(st kv.Status) error {
 		if peer.SystemID == "" || st.System == "" || st.System == peer.SystemID {
 			return nil
@@ -84,7 +84,7 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 	})
 }
 
-func (e *Engine) untilFollowing(ctx context.Context, p *process, tell func(engine.Progress)) error {
+func (e *Engine) untilFollowing(ctx context.Context, p *serverRun, tell func(engine.Progress)) error {
 	var told engine.Progress
 	for {
 		st, err := e.status(ctx, p)
@@ -107,7 +107,7 @@ func (e *Engine) untilFollowing(ctx context.Context, p *process, tell func(engin
 		}
 		select {
 		case <-time.After(pollPause):
-		case <-p.gone:
+		case <-p.Gone:
 			return errGone
 		case <-ctx.Done():
 			return fmt.Errorf("%w (%s)", context.Cause(ctx), up.Why)
@@ -223,31 +223,31 @@ func (e *Engine) Stop(ctx context.Context) error {
 }
 
 // stopProcess sends SIGTERM, and kills the process if it does not exit in time.
-func (e *Engine) end(ctx context.Context, p *process) error {
-	e.expectEnd(p)
-	if err := p.signal(syscall.SIGTERM); err != nil {
+func (e *Engine) end(ctx context.Context, p *serverRun) error {
+	p.Asked.Store(true)
+	if err := p.Send(syscall.SIGTERM); err != nil {
 		return err
 	}
 	select {
-	case <-p.gone:
+	case <-p.Gone:
 		return nil
 	case <-time.After(remaining(ctx) / 4):
-		e.log.WarnContext(ctx, "demodb did not stop in time; killing it", "pid", p.pid)
+		e.log.WarnContext(ctx, "demodb did not stop in time; killing it", "pid", p.PID)
 		return e.kill(ctx, p)
 	}
 }
 
 // killProcess sends SIGKILL and waits until the kernel reports the exit.
-func (e *Engine) kill(ctx context.Context, p *process) error {
-	e.expectEnd(p)
-	if err := p.signal(syscall.SIGKILL); err != nil {
+func (e *Engine) kill(ctx context.Context, p *serverRun) error {
+	p.Asked.Store(true)
+	if err := p.Send(syscall.SIGKILL); err != nil {
 		return err
 	}
 	select {
-	case <-p.gone:
+	case <-p.Gone:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("demodb %d was killed but has not exited yet: %w", p.pid, context.Cause(ctx))
+		return fmt.Errorf("demodb %d was killed but has not exited yet: %w", p.PID, context.Cause(ctx))
 	}
 }
 
@@ -260,7 +260,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	if e.cut != nil {
 		e.cut(engine.ErrFenced)
 	}
-	known := e.proc
+	known := e.runningLocked()
 	e.mu.Unlock()
 	var killed error
 	if known != nil {

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,23 +21,18 @@ import (
 
 // Engine drives one demodb.
 type Engine struct {
-	cfg      Config
-	log      *slog.Logger
-	program  string
-	exits    chan engine.Exit
-	watchers sync.WaitGroup // goroutines that wait for the ends of processes
+	cfg     Config
+	log     *slog.Logger
+	program string
+	watcher *watcher
 
 	mu     sync.Mutex              // never held while blocking, because Fence needs it
-	proc   *process                // the running process, or nil if none is known
+	proc   *serverRun              // the latest process, which may have exited, or nil
 	cut    context.CancelCauseFunc // cancels the running call; nil if there is none
 	closed bool
 }
 
 var _ engine.Engine = (*Engine)(nil)
-
-// exitQueue is how many ends of processes wait for a reader. Each needs a start by the reader's own command or by a
-// person, so more than a few means that nobody reads.
-const exitQueue = 16
 
 // New creates an engine and adopts a demodb that is already running.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
@@ -50,10 +46,14 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	e := &Engine{cfg: cfg, log: logger, program: program, exits: make(chan engine.Exit, exitQueue)}
+	w, err := newWatcher()
+	if err != nil {
+		return nil, err
+	}
+	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w}
 	p, err := e.attach()
 	if err == nil && p != nil {
-		e.log.Info("adopted a running demodb", "pid", p.pid, "dir", cfg.DataDir)
+		e.log.Info("adopted a running demodb", "pid", p.PID, "dir", cfg.DataDir)
 	}
 	return e, err
 }
@@ -92,19 +92,14 @@ func (e *Engine) Address() string {
 func (e *Engine) socket() string { return filepath.Join(e.cfg.DataDir, kv.SocketFile) }
 
 // Exits delivers unexpected exits of demodb.
-func (e *Engine) Exits() <-chan engine.Exit { return e.exits }
+func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
 // Close stops watching demodb and leaves it running.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	e.closed = true
-	var err error
-	if e.proc != nil {
-		err = e.proc.release()
-	}
 	e.mu.Unlock()
-	e.watchers.Wait()
-	return err
+	return e.watcher.Close()
 }
 
 // runCall runs an engine call so that Fence can cancel it.
@@ -134,16 +129,16 @@ func (e *Engine) perform(ctx context.Context, what string, do func(context.Conte
 
 // findProcess returns and watches the process that listens on the admin socket, or nil if there is none. The
 // kernel identifies the process, so this also works when it hangs.
-func (e *Engine) attach() (*process, error) {
+func (e *Engine) attach() (*serverRun, error) {
 	for {
 		pid := listener(e.socket())
 		e.mu.Lock()
-		known := e.proc
+		known := e.runningLocked()
 		e.mu.Unlock()
-		if pid == 0 || known != nil && known.pid == pid {
+		if pid == 0 || known != nil && known.PID == pid {
 			return known, nil // a process that just started may not be listening yet
 		}
-		p, err := openProcess(pid, nil)
+		p, err := openProcess(pid)
 		if errors.Is(err, syscall.ESRCH) || errors.Is(err, fs.ErrNotExist) {
 			continue // it exited in the meantime
 		}
@@ -152,58 +147,44 @@ func (e *Engine) attach() (*process, error) {
 		}
 		// The PID may have been reused, so check that it still owns the socket.
 		if listener(e.socket()) == pid {
-			return e.register(p)
+			return e.register(p, nil)
 		}
-		if err := p.release(); err != nil {
+		if err := p.Release(); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// register makes a process the one that runs, and watches it. If it is known already, because a look came upon it while
-// it was being started, the known one goes on and learns that it is our child.
-func (e *Engine) register(p *process) (*process, error) {
+// register makes p the current process and watches it. child is nil for an adopted process. If a health check has
+// already registered the process during its start, register returns that handle instead.
+func (e *Engine) register(p *serverRun, child *os.Process) (*serverRun, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
-		return nil, errors.Join(errors.New("the engine is closed"), p.release())
+		return nil, errors.Join(errors.New("the engine is closed"), p.Release())
 	}
-	if e.proc != nil && e.proc.run == p.run {
-		if p.child != nil {
-			e.proc.child = p.child
+	if known := e.runningLocked(); known != nil && known.ID == p.ID {
+		if child != nil {
+			known.SetChild(child)
 		}
-		return e.proc, p.release()
+		return known, p.Release()
 	}
+	p.SetChild(child)
 	e.proc = p
-	e.watchers.Go(func() { e.watch(p) })
+	e.watcher.Watch(p, func(string) (string, bool) { return cmp.Or(p.ExitStatus, "process ended"), false }, func() {
+		if !p.Asked.Load() {
+			e.log.Warn("demodb exited", "pid", p.PID, "reason", p.Ending, "last_output", e.lastOutput())
+		}
+	})
 	return p, nil
 }
 
-// watch waits for the end of a process and tells the agent, unless the agent asked for it.
-func (e *Engine) watch(p *process) {
-	if !p.wait() {
-		return // let go of by Close
+// runningLocked returns the registered process, or nil if it has exited.
+func (e *Engine) runningLocked() *serverRun {
+	if e.proc == nil || e.watcher.Ended(e.proc) {
+		return nil
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	reason := "process ended"
-	if p.child != nil {
-		if state, err := p.child.Wait(); err == nil { // at once: it has ended
-			reason = state.String()
-		}
-	}
-	if !p.asked {
-		e.log.Warn("demodb exited", "pid", p.pid, "reason", reason, "last_output", e.lastOutput())
-		select {
-		case e.exits <- engine.Exit{Run: p.run, Reason: reason}:
-		default:
-		}
-	}
-	if e.proc == p {
-		e.proc = nil
-	}
-	close(p.gone)
-	_ = p.release()
+	return e.proc
 }
 
 // lastOutput returns the last line of demodb's output, for messages.
@@ -214,7 +195,7 @@ func (e *Engine) lastOutput() string {
 }
 
 // start runs demodb detached, as a mirror, and waits until it responds.
-func (e *Engine) start(ctx context.Context) (*process, error) {
+func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -234,17 +215,17 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start demodb: %w", err)
 	}
-	p, err := openProcess(cmd.Process.Pid, cmd.Process)
+	p, err := openProcess(cmd.Process.Pid)
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill(), cmd.Wait())
 	}
-	if p, err = e.register(p); err != nil {
+	if p, err = e.register(p, cmd.Process); err != nil {
 		return nil, err
 	}
 	// A fence that came before the process was registered has not seen it.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
-		e.expectEnd(p)
-		return nil, errors.Join(engine.ErrFenced, p.signal(syscall.SIGKILL))
+		p.Asked.Store(true)
+		return nil, errors.Join(engine.ErrFenced, p.Send(syscall.SIGKILL))
 	}
 	st, err := e.status(ctx, p)
 	if errors.Is(err, errGone) {
@@ -253,7 +234,7 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start demodb: %w", err)
 	}
-	e.log.InfoContext(ctx, "started demodb", "pid", p.pid, "dir", e.cfg.DataDir, "data", st.Data)
+	e.log.InfoContext(ctx, "started demodb", "pid", p.PID, "dir", e.cfg.DataDir, "data", st.Data)
 	return p, nil
 }
 
@@ -261,17 +242,17 @@ func (e *Engine) start(ctx context.Context) (*process, error) {
 var errGone = errors.New("demodb exited")
 
 // queryStatus polls a process, which may still be starting, until it responds or exits or ctx is done.
-func (e *Engine) status(ctx context.Context, p *process) (kv.Status, error) {
+func (e *Engine) status(ctx context.Context, p *serverRun) (kv.Status, error) {
 	for {
 		st, err := kv.Tell(ctx, e.socket(), kv.Order{})
-		if err == nil && st.PID == p.pid {
+		if err == nil && st.PID == p.PID {
 			return st, nil
 		}
 		select {
-		case <-p.gone:
+		case <-p.Gone:
 			return st, errGone
 		case <-ctx.Done():
-			return st, fmt.Errorf("demodb %d is not responding: %w", p.pid, errors.Join(context.Cause(ctx), err))
+			return st, fmt.Errorf("demodb %d is not responding: %w", p.PID, errors.Join(context.Cause(ctx), err))
 		case <-time.After(pollPause):
 		}
 	}
@@ -279,10 +260,3 @@ func (e *Engine) status(ctx context.Context, p *process) (kv.Status, error) {
 
 // pollInterval is the time between two status requests, short enough that users do not notice it.
 const pollPause = 5 * time.Millisecond
-
-// expectEnd marks the end of a process as the agent's wish.
-func (e *Engine) expectEnd(p *process) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	p.asked = true
-}

@@ -33,7 +33,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 }
 
 // stateOf converts demodb's status. p is nil if demodb is stopped.
-func stateOf(p *process, st kv.Status) engine.State {
+func stateOf(p *serverRun, st kv.Status) engine.State {
 	s := engine.State{Data: dataOf(st.Data), SystemID: st.System, Position: positionOf(st)}
 	if st.Data == kv.DataPresent {
 		s.Promotable = true
@@ -43,7 +43,7 @@ func stateOf(p *process, st kv.Status) engine.State {
 	if p == nil {
 		return s
 	}
-	s.Running, s.Run = true, p.run
+	s.Running, s.Run = true, p.ID
 	if !st.Primary {
 		s.Role, s.Following = engine.RoleMirror, st.Upstream.Follows
 		s.Replayed = s.Position // a mirror applies changes as soon as it has flushed them

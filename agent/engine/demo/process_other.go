@@ -7,28 +7,37 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"sync/atomic"
 	"syscall"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// process stands for a running demodb, which this system has no handle for.
-type process struct {
-	pid   int
-	run   string
-	gone  chan struct{}
-	child *os.Process
-	asked bool
+// serverRun is a stub for process.Run, which needs Linux.
+type serverRun struct {
+	PID                    int
+	ID, ExitStatus, Ending string
+	Gone                   chan struct{}
+	Asked                  atomic.Bool
 }
+
+func (*serverRun) Send(syscall.Signal) error { return errors.ErrUnsupported }
+func (*serverRun) SetChild(*os.Process)      {}
+func (*serverRun) Release() error            { return nil }
+
+// watcher is a stub for process.Watcher.
+type watcher struct{ Exits chan engine.Exit }
+
+func newWatcher() (*watcher, error) { return &watcher{Exits: make(chan engine.Exit)}, nil }
+
+func (*watcher) Watch(*serverRun, func(string) (string, bool), func()) {}
+func (*watcher) Ended(*serverRun) bool                                 { return true }
+func (*watcher) Close() error                                          { return nil }
 
 func listener(string) int { return 0 }
 
-func openProcess(int, *os.Process) (*process, error) {
+func openProcess(int) (*serverRun, error) {
 	return nil, fmt.Errorf("the demo engine needs Linux: %w", errors.ErrUnsupported)
 }
-
-func (p *process) wait() bool { return false }
-
-func (p *process) signal(syscall.Signal) error { return errors.ErrUnsupported }
-
-func (p *process) release() error { return nil }
 
 func detach(*exec.Cmd) {}

@@ -25,8 +25,10 @@ type Run struct {
 	Gone    chan struct{}
 	Ending  string
 	Stopped bool
+	// ExitStatus is set before the exit is inspected, for example to "signal: killed". It is "" for an adopted process.
+	ExitStatus string
 
-	child *os.Process // nil for an adopted process
+	child atomic.Pointer[os.Process] // nil for an adopted process
 }
 
 // NewRun opens a handle for a running server.
@@ -35,8 +37,13 @@ func NewRun(pid int, child *os.Process) (*Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Run{Handle: handle, Gone: make(chan struct{}), child: child}, nil
+	r := &Run{Handle: handle, Gone: make(chan struct{})}
+	r.SetChild(child)
+	return r, nil
 }
+
+// SetChild records that this agent started the process, so that the watcher reaps it.
+func (r *Run) SetChild(child *os.Process) { r.child.Store(child) }
 
 // Alive is true until the process has ended.
 func (r *Run) Alive() bool {
@@ -95,10 +102,11 @@ func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped
 				return nil
 			}
 			how := "the server's process ended"
-			if r.child != nil {
+			if child := r.child.Load(); child != nil {
 				// Reaps the child; it has ended, so this does not wait.
-				if state, err := r.child.Wait(); err == nil {
-					how += " (" + state.String() + ")"
+				if state, err := child.Wait(); err == nil {
+					r.ExitStatus = state.String()
+					how += " (" + r.ExitStatus + ")"
 				}
 			}
 			r.Ending = how

@@ -28,13 +28,13 @@ primary; witness-agent gives that command when the host holds the write lease.
 Talk to it with netcat:  printf 'SET colour blue\nGET colour\nROLE\n' | nc 127.0.0.1 7480`
 
 func main() {
-	if err := command().Execute(); err != nil {
+	if err := newCommand().Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "demodb:", err)
 		os.Exit(1)
 	}
 }
 
-func command() *cobra.Command {
+func newCommand() *cobra.Command {
 	var dir, listen, admin string
 	var level slog.Level
 	run := &cobra.Command{

@@ -27,7 +27,7 @@ func TestCommandLine(t *testing.T) {
 		{args: []string{"--dir", dir, "--log-level", "loud"}, refusal: "loud"},
 	} {
 		var out strings.Builder
-		cmd := command()
+		cmd := newCommand()
 		cmd.SetArgs(c.args)
 		cmd.SetOut(&out)
 		err := cmd.Execute()

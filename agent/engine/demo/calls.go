@@ -14,7 +14,7 @@ import (
 
 // ensureRunning returns a running demodb, and starts one if necessary. It first rejects data that belongs to a
 // different database than the partner's.
-func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*serverRun, kv.Status, error) {
+func (e *Engine) ensureRunning(ctx context.Context, peer engine.Peer) (*serverRun, kv.Status, error) {
 	check := func(st kv.Status) error {
 		if peer.SystemID == "" || st.System == "" || st.System == peer.SystemID {
 			return nil
@@ -22,21 +22,21 @@ func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*serverRun, kv.St
 		return fmt.Errorf("%w: the system ID is %s here and %s on the partner; nothing was changed", engine.ErrForeign,
 			st.System, peer.SystemID)
 	}
-	p, err := e.attach()
+	p, err := e.findProcess()
 	if err == nil && p != nil {
 		var st kv.Status
-		st, err = e.status(ctx, p)
+		st, err = e.queryStatus(ctx, p)
 		if err == nil && (st.Primary || st.Listen == e.cfg.Listen) {
 			return p, st, check(st)
 		}
 		if err == nil { // a mirror on the wrong address is unreachable
-			err = e.end(ctx, p)
+			err = e.stopProcess(ctx, p)
 		}
 	}
 	if err != nil && !errors.Is(err, errGone) {
 		return nil, kv.Status{}, err
 	}
-	st, err := inspect(e.cfg.DataDir)
+	st, err := inspectData(e.cfg.DataDir)
 	if err == nil {
 		err = check(st)
 	}
@@ -48,7 +48,7 @@ func (e *Engine) ready(ctx context.Context, peer engine.Peer) (*serverRun, kv.St
 }
 
 // inspectData reads the data directory of a stopped demodb.
-func inspect(dir string) (kv.Status, error) {
+func inspectData(dir string) (kv.Status, error) {
 	st, err := kv.Inspect(dir)
 	if errors.Is(err, kv.ErrForeign) {
 		err = fmt.Errorf("%w: %w", engine.ErrForeign, err)
@@ -58,21 +58,21 @@ func inspect(dir string) (kv.Status, error) {
 
 // Follow makes demodb a mirror of the peer and returns once it has caught up.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
-	return e.perform(ctx, "follow "+peer.Host, func(ctx context.Context) error {
+	return e.runCall(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Pair == "" || peer.Address == "" {
 			return errors.New("the peer's pair or address is not known")
 		}
-		p, st, err := e.ready(ctx, peer)
+		p, st, err := e.ensureRunning(ctx, peer)
 		if err == nil && st.Primary { // it becomes a mirror by a restart
-			if err = e.end(ctx, p); err == nil {
-				p, st, err = e.ready(ctx, peer)
+			if err = e.stopProcess(ctx, p); err == nil {
+				p, st, err = e.ensureRunning(ctx, peer)
 			}
 		}
 		if err != nil {
 			return err
 		}
 		if up := st.Upstream; !up.Follows || up.Address != peer.Address || up.Receiver != peer.Receiver() {
-			_, err := kv.Tell(ctx, e.socket(), kv.Order{
+			_, err := kv.Tell(ctx, e.socketPath(), kv.Order{
 				Do: kv.Follow, Address: peer.Address, Receiver: peer.Receiver(), System: peer.SystemID,
 				Copy: e.cfg.Rejoin.AllowClone, Keep: e.cfg.Rejoin.KeepDiverged,
 			})
@@ -80,14 +80,14 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 				return err
 			}
 		}
-		return e.untilFollowing(ctx, p, progress)
+		return e.awaitStreaming(ctx, p, progress)
 	})
 }
 
-func (e *Engine) untilFollowing(ctx context.Context, p *serverRun, tell func(engine.Progress)) error {
-	var told engine.Progress
+func (e *Engine) awaitStreaming(ctx context.Context, p *serverRun, report func(engine.Progress)) error {
+	var reported engine.Progress
 	for {
-		st, err := e.status(ctx, p)
+		st, err := e.queryStatus(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -101,12 +101,12 @@ func (e *Engine) untilFollowing(ctx context.Context, p *serverRun, tell func(eng
 			return nil
 		}
 		now := engine.Progress{Step: stepOf(st), Done: up.Done, Total: up.Total, Detail: up.Why}
-		if tell != nil && now != told {
-			told = now
-			tell(now)
+		if report != nil && now != reported {
+			reported = now
+			report(now)
 		}
 		select {
-		case <-time.After(pollPause):
+		case <-time.After(pollInterval):
 		case <-p.Gone:
 			return errGone
 		case <-ctx.Done():
@@ -129,54 +129,54 @@ func stepOf(st kv.Status) string {
 
 // Promote makes demodb the primary, with commits held for the peer from the first one on.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
-	return e.perform(ctx, "promote", func(ctx context.Context) error {
+	return e.runCall(ctx, "promote", func(ctx context.Context) error {
 		if peer.Pair == "" {
 			return errors.New("the pair that commits are held for is not known")
 		}
-		if st, err := inspect(e.cfg.DataDir); err != nil {
+		if st, err := inspectData(e.cfg.DataDir); err != nil {
 			return err
 		} else if st.Data != kv.DataPresent {
 			return fmt.Errorf("%w: what is in %s is %s", engine.ErrNoData, e.cfg.DataDir, st.Data)
 		}
-		if _, _, err := e.ready(ctx, peer); err != nil {
+		if _, _, err := e.ensureRunning(ctx, peer); err != nil {
 			return err
 		}
-		return e.tell(ctx, kv.Order{Do: kv.Promote, Receiver: peer.Receiver()})
+		return e.sendOrder(ctx, kv.Order{Do: kv.Promote, Receiver: peer.Receiver()})
 	})
 }
 
 // HoldCommits makes commits wait for the peer. demodb's response is sufficient proof, because commits read the
 // setting under the lock that guards the change.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
-	return e.perform(ctx, "hold commits", func(ctx context.Context) error {
-		return e.tell(ctx, kv.Order{Do: kv.Hold, Receiver: peer.Receiver()})
+	return e.runCall(ctx, "hold commits", func(ctx context.Context) error {
+		return e.sendOrder(ctx, kv.Order{Do: kv.Hold, Receiver: peer.Receiver()})
 	})
 }
 
 // ReleaseCommits lets the primary commit without the mirror until the process exits.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
-	return e.perform(ctx, "release commits", func(ctx context.Context) error {
-		return e.tell(ctx, kv.Order{Do: kv.Release})
+	return e.runCall(ctx, "release commits", func(ctx context.Context) error {
+		return e.sendOrder(ctx, kv.Order{Do: kv.Release})
 	})
 }
 
-func (e *Engine) tell(ctx context.Context, o kv.Order) error {
-	_, err := kv.Tell(ctx, e.socket(), o)
+func (e *Engine) sendOrder(ctx context.Context, o kv.Order) error {
+	_, err := kv.Tell(ctx, e.socketPath(), o)
 	return err
 }
 
 // LetGo lets a primary commit without the mirror for the rest of this run, and leaves a mirror unchanged. The
 // next run cannot start as a primary, because demodb always starts as a mirror.
 func (e *Engine) LetGo(ctx context.Context) error {
-	return e.perform(ctx, "let go", func(ctx context.Context) error {
-		p, err := e.attach()
+	return e.runCall(ctx, "let go", func(ctx context.Context) error {
+		p, err := e.findProcess()
 		if err != nil || p == nil {
 			return err
 		}
-		if st, err := e.status(ctx, p); err != nil || !st.Primary {
+		if st, err := e.queryStatus(ctx, p); err != nil || !st.Primary {
 			return err
 		}
-		return e.tell(ctx, kv.Order{Do: kv.Release})
+		return e.sendOrder(ctx, kv.Order{Do: kv.Release})
 	})
 }
 
@@ -184,46 +184,46 @@ func (e *Engine) LetGo(ctx context.Context) error {
 // HandOver stops the primary anyway and reports that the mirror is behind.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	var h engine.Handover
-	err := e.perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
-		p, err := e.attach()
+	err := e.runCall(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
+		p, err := e.findProcess()
 		if err != nil {
 			return err
 		}
 		if p == nil {
 			return errors.New("demodb is not running")
 		}
-		draining, cancel := context.WithTimeout(ctx, remaining(ctx)/2)
+		draining, cancel := context.WithTimeout(ctx, timeLeft(ctx)/2)
 		defer cancel()
-		_, err = kv.Tell(draining, e.socket(), kv.Order{Do: kv.Drain, Receiver: peer.Receiver()})
+		_, err = kv.Tell(draining, e.socketPath(), kv.Order{Do: kv.Drain, Receiver: peer.Receiver()})
 		if err != nil && draining.Err() == nil {
 			return err
 		}
-		st, err := e.status(ctx, p)
+		st, err := e.queryStatus(ctx, p)
 		if err != nil {
 			return err
 		}
 		h = engine.Handover{Final: positionOf(st), MirrorHasEverything: st.Mirror >= st.End}
-		return e.end(ctx, p)
+		return e.stopProcess(ctx, p)
 	})
 	return h, err
 }
 
 // defaultTimeout bounds a call without a deadline.
-const patience = 10 * time.Second
+const defaultTimeout = 10 * time.Second
 
 // Stop shuts demodb down, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
-	return e.perform(ctx, "stop", func(ctx context.Context) error {
-		p, err := e.attach()
+	return e.runCall(ctx, "stop", func(ctx context.Context) error {
+		p, err := e.findProcess()
 		if err != nil || p == nil {
 			return err
 		}
-		return e.end(ctx, p)
+		return e.stopProcess(ctx, p)
 	})
 }
 
 // stopProcess sends SIGTERM, and kills the process if it does not exit in time.
-func (e *Engine) end(ctx context.Context, p *serverRun) error {
+func (e *Engine) stopProcess(ctx context.Context, p *serverRun) error {
 	p.Asked.Store(true)
 	if err := p.Send(syscall.SIGTERM); err != nil {
 		return err
@@ -231,14 +231,14 @@ func (e *Engine) end(ctx context.Context, p *serverRun) error {
 	select {
 	case <-p.Gone:
 		return nil
-	case <-time.After(remaining(ctx) / 4):
+	case <-time.After(timeLeft(ctx) / 4):
 		e.log.WarnContext(ctx, "demodb did not stop in time; killing it", "pid", p.PID)
-		return e.kill(ctx, p)
+		return e.killProcess(ctx, p)
 	}
 }
 
 // killProcess sends SIGKILL and waits until the kernel reports the exit.
-func (e *Engine) kill(ctx context.Context, p *serverRun) error {
+func (e *Engine) killProcess(ctx context.Context, p *serverRun) error {
 	p.Asked.Store(true)
 	if err := p.Send(syscall.SIGKILL); err != nil {
 		return err
@@ -257,19 +257,19 @@ func (e *Engine) Fence(ctx context.Context) error {
 	e.mu.Lock()
 	// Cancel the running call first. It checks for cancellation after registering a new process and before
 	// promoting it.
-	if e.cut != nil {
-		e.cut(engine.ErrFenced)
+	if e.cancelCall != nil {
+		e.cancelCall(engine.ErrFenced)
 	}
 	known := e.runningLocked()
 	e.mu.Unlock()
 	var killed error
 	if known != nil {
-		killed = e.kill(ctx, known)
+		killed = e.killProcess(ctx, known)
 	}
 	// Then kill any demodb that was started manually since the last health check.
-	other, err := e.attach()
+	other, err := e.findProcess()
 	if err == nil && other != nil {
-		err = e.kill(ctx, other)
+		err = e.killProcess(ctx, other)
 	}
 	if err := errors.Join(killed, err); err != nil {
 		return fmt.Errorf("fence: %w", err)
@@ -280,10 +280,10 @@ func (e *Engine) Fence(ctx context.Context) error {
 
 // timeLeft returns the time until the deadline of ctx. The agent sets that deadline, using a clock that counts
 // suspend.
-func remaining(ctx context.Context) time.Duration {
+func timeLeft(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		return patience
+		return defaultTimeout
 	}
 	return deadline.Sub(clock.Now())
 }

@@ -44,38 +44,38 @@ const maxSocketPath = 107
 
 // Validate returns all errors in the configuration.
 func (c Config) Validate() error {
-	var wrong []error
-	complain := func(format string, args ...any) {
-		wrong = append(wrong, fmt.Errorf(format, args...))
+	var errs []error
+	addError := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf(format, args...))
 	}
 	if c.Program != "" && !filepath.IsAbs(c.Program) {
-		complain("program (%s) must be an absolute path, or empty to look beside the agent and in PATH",
+		addError("program (%s) must be an absolute path, or empty to look beside the agent and in PATH",
 			c.Program)
 	}
 	socket := filepath.Join(c.DataDir, kv.SocketFile)
 	switch {
 	case c.DataDir == "":
-		complain("data_dir must name this host's copy of the database")
+		addError("data_dir must name this host's copy of the database")
 	case !filepath.IsAbs(c.DataDir):
-		complain("data_dir (%s) must be an absolute path", c.DataDir)
+		addError("data_dir (%s) must be an absolute path", c.DataDir)
 	case len(socket) > maxSocketPath:
-		complain("data_dir is too long: its socket %s has %d characters and the system allows %d",
+		addError("data_dir is too long: its socket %s has %d characters and the system allows %d",
 			socket, len(socket), maxSocketPath)
 	}
 	host, err := splitAddress(c.Listen)
 	if err != nil {
-		complain("listen (%s) must be host:port with a fixed port: %w", c.Listen, err)
+		addError("listen (%s) must be host:port with a fixed port: %w", c.Listen, err)
 	}
 	if c.Advertise == "" {
-		if err == nil && unspecified(host) {
-			complain("listen (%s) names no host that others can connect to; set advertise", c.Listen)
+		if err == nil && isWildcard(host) {
+			addError("listen (%s) names no host that others can connect to; set advertise", c.Listen)
 		}
 	} else if host, err := splitAddress(c.Advertise); err != nil {
-		complain("advertise (%s) must be host:port with a fixed port: %w", c.Advertise, err)
-	} else if unspecified(host) {
-		complain("advertise (%s) must name the host that others connect to", c.Advertise)
+		addError("advertise (%s) must be host:port with a fixed port: %w", c.Advertise, err)
+	} else if isWildcard(host) {
+		addError("advertise (%s) must name the host that others connect to", c.Advertise)
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 func splitAddress(address string) (host string, err error) {
@@ -89,7 +89,7 @@ func splitAddress(address string) (host string, err error) {
 	return host, nil
 }
 
-func unspecified(host string) bool {
+func isWildcard(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || ip != nil && ip.IsUnspecified()
 }

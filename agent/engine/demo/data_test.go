@@ -17,19 +17,19 @@ import (
 // Data of another database is never touched, whatever the call.
 func TestForeignDatabase(t *testing.T) {
 	a, b := newPrimary(t), newPrimary(t)
-	before := b.state()
-	peer := a.peer()
+	before := b.observeState()
+	peer := a.asPeer()
 	if err := b.Follow(b.ctx(), peer, nil); !errors.Is(err, engine.ErrForeign) {
 		t.Errorf("follow, system not told: %v", err)
 	}
-	peer.SystemID = a.state().SystemID
+	peer.SystemID = a.observeState().SystemID
 	if err := b.Follow(b.ctx(), peer, nil); !errors.Is(err, engine.ErrForeign) {
 		t.Errorf("follow: %v", err)
 	}
 	if err := b.Promote(b.ctx(), peer); !errors.Is(err, engine.ErrForeign) {
 		t.Errorf("promote: %v", err)
 	}
-	if after := b.state(); after.SystemID != before.SystemID || after.Position != before.Position {
+	if after := b.observeState(); after.SystemID != before.SystemID || after.Position != before.Position {
 		t.Errorf("%+v became %+v", before, after)
 	}
 	empty := newHost(t)
@@ -46,13 +46,13 @@ func TestForeignDirectory(t *testing.T) {
 		h := newHost(t)
 		h.must(os.WriteFile(filepath.Join(h.cfg.DataDir, name), []byte(content), 0o600))
 		for what, err := range map[string]error{
-			"follow": h.Follow(h.ctx(), a.peer(), nil), "promote": h.Promote(h.ctx(), a.peer()),
+			"follow": h.Follow(h.ctx(), a.asPeer(), nil), "promote": h.Promote(h.ctx(), a.asPeer()),
 		} {
 			if !errors.Is(err, engine.ErrForeign) {
 				t.Errorf("%s: %s: %v", name, what, err)
 			}
 		}
-		if s := h.state(); s.Data != engine.DataUnknown || s.Promotable || s.NotPromotable == "" {
+		if s := h.observeState(); s.Data != engine.DataUnknown || s.Promotable || s.NotPromotable == "" {
 			t.Errorf("%s: state: %+v", name, s)
 		}
 		if entries, err := os.ReadDir(h.cfg.DataDir); err != nil || len(entries) != 1 {
@@ -65,14 +65,14 @@ func TestForeignDirectory(t *testing.T) {
 func TestInterruptedClone(t *testing.T) {
 	a, b := newPrimary(t), newHost(t)
 	a.must(a.ReleaseCommits(a.ctx()))
-	c := dial(t, a)
+	c := dialClient(t, a)
 	for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
-		if answer, err := c.ask("SET " + key + " " + strings.Repeat("v", 50<<10)); answer != "OK" {
+		if answer, err := c.sendRequest("SET " + key + " " + strings.Repeat("v", 50<<10)); answer != "OK" {
 			t.Fatal(answer, err)
 		}
 	}
-	peer := a.peer()
-	peer.Address = stalling(t, a.Address(), 200<<10)
+	peer := a.asPeer()
+	peer.Address = stallingProxy(t, a.Address(), 200<<10)
 	result, cloning := make(chan error, 1), make(chan engine.Progress, 1)
 	go func() {
 		result <- b.Follow(b.ctx(), peer, func(p engine.Progress) {
@@ -84,31 +84,31 @@ func TestInterruptedClone(t *testing.T) {
 			}
 		})
 	}()
-	if p := <-cloning; p.Total != int64(a.state().Position.Offset) || p.Done >= p.Total {
+	if p := <-cloning; p.Total != int64(a.observeState().Position.Offset) || p.Done >= p.Total {
 		t.Errorf("told: %+v", p)
 	}
-	if s := b.state(); s.Data != engine.DataIncomplete || s.Promotable || s.Step == "" {
+	if s := b.observeState(); s.Data != engine.DataIncomplete || s.Promotable || s.Step == "" {
 		t.Errorf("half a copy: %+v", s)
 	}
 	b.must(b.Fence(b.ctx()))
 	if err := <-result; !errors.Is(err, engine.ErrFenced) {
 		t.Errorf("follow: %v", err)
 	}
-	if err := b.Promote(b.ctx(), a.peer()); !errors.Is(err, engine.ErrNoData) {
+	if err := b.Promote(b.ctx(), a.asPeer()); !errors.Is(err, engine.ErrNoData) {
 		t.Errorf("promote half a copy: %v", err)
 	}
-	if s := b.state(); s.Data != engine.DataIncomplete || s.Promotable {
+	if s := b.observeState(); s.Data != engine.DataIncomplete || s.Promotable {
 		t.Errorf("half a copy, stopped: %+v", s)
 	}
-	b.follow(a)
-	if s := b.state(); s.Data != engine.DataPresent || !s.Promotable || s.Position != a.state().Position {
+	b.mustFollow(a)
+	if s := b.observeState(); s.Data != engine.DataPresent || !s.Promotable || s.Position != a.observeState().Position {
 		t.Errorf("whole copy: %+v", s)
 	}
 }
 
 // stallingProxy returns the address of a proxy that stops forwarding responses after a number of bytes, without
 // closing the connection.
-func stalling(t *testing.T, to string, bytes int64) string {
+func stallingProxy(t *testing.T, to string, bytes int64) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -136,19 +136,19 @@ func stalling(t *testing.T, to string, bytes int64) string {
 func TestTornLine(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.ReleaseCommits(h.ctx()))
-	h.must(dial(t, h).set("a"))
+	h.must(dialClient(t, h).setKey("a"))
 	h.must(h.Stop(h.ctx()))
 	file, err := os.OpenFile(filepath.Join(h.cfg.DataDir, "changes.log"), os.O_APPEND|os.O_WRONLY, 0)
 	h.must(err)
 	_, err = file.WriteString("set torn nev")
 	h.must(errors.Join(err, file.Close()))
 	for range 2 {
-		h.promote()
-		c := dial(t, h)
-		if answer, _ := c.ask("GET torn"); answer != "NONE" {
+		h.mustPromote()
+		c := dialClient(t, h)
+		if answer, _ := c.sendRequest("GET torn"); answer != "NONE" {
 			t.Errorf("torn: %q", answer)
 		}
-		if answer, _ := c.ask("GET a"); answer != "VALUE 1" {
+		if answer, _ := c.sendRequest("GET a"); answer != "VALUE 1" {
 			t.Errorf("a: %q", answer)
 		}
 		h.must(h.Stop(h.ctx()))
@@ -159,26 +159,26 @@ func TestTornLine(t *testing.T) {
 func TestDivergedCopy(t *testing.T) {
 	a, b := newPair(t)
 	b.must(b.Stop(b.ctx()))
-	c, before, waits := dial(t, a), a.state().Position, make(chan error, 1)
-	go func() { waits <- c.set("lost") }()
-	a.until("the commit is on the primary's disk", func(s engine.State) bool { return s.Position != before })
+	c, before, waits := dialClient(t, a), a.observeState().Position, make(chan error, 1)
+	go func() { waits <- c.setKey("lost") }()
+	a.waitUntil("the commit is on the primary's disk", func(s engine.State) bool { return s.Position != before })
 	a.must(a.Fence(a.ctx()))
 	if err := <-waits; err == nil {
 		t.Error("a commit was acknowledged that nobody confirmed")
 	}
-	b.promote()
+	b.mustPromote()
 	a.must(a.Close())
 	a.cfg.Rejoin.AllowClone = false
-	a.open()
-	if err := a.Follow(a.ctx(), b.peer(), nil); !errors.Is(err, engine.ErrNeedsClone) {
+	a.openEngine()
+	if err := a.Follow(a.ctx(), b.asPeer(), nil); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Fatalf("follow without leave to copy: %v", err)
 	}
 	a.must(a.Stop(a.ctx()))
 	a.must(a.Close())
 	a.cfg.Rejoin.AllowClone = true
-	a.open()
-	a.follow(b)
-	if s := a.state(); s.Position != b.state().Position || !s.Following {
+	a.openEngine()
+	a.mustFollow(b)
+	if s := a.observeState(); s.Position != b.observeState().Position || !s.Following {
 		t.Errorf("after the copy: %+v", s)
 	}
 	kept, err := filepath.Glob(filepath.Join(a.cfg.DataDir, "aside-*.log"))

@@ -41,7 +41,7 @@ func (c *drillClient) Close(context.Context) {
 }
 
 // sendRequest sends one line and returns the response lines before the terminator.
-func (c *drillClient) ask(ctx context.Context, question string, ends func(string) bool) (answer []string, err error) {
+func (c *drillClient) sendRequest(ctx context.Context, question string, ends func(string) bool) (answer []string, err error) {
 	if c.conn == nil {
 		if c.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", c.address); err != nil {
 			c.conn = nil
@@ -70,16 +70,18 @@ func (c *drillClient) ask(ctx context.Context, question string, ends func(string
 	return nil, err
 }
 
-func (c *drillClient) set(ctx context.Context, row int64, value string) error {
+func (c *drillClient) setRow(ctx context.Context, row int64, value string) error {
 	set := fmt.Sprintf("SET %s%d %s", c.prefix, row, value)
-	_, err := c.ask(ctx, set, func(line string) bool { return line == "OK" })
+	_, err := c.sendRequest(ctx, set, func(line string) bool { return line == "OK" })
 	return err
 }
 
-func (c *drillClient) Write(ctx context.Context, row int64) error { return c.set(ctx, row, "written") }
+func (c *drillClient) Write(ctx context.Context, row int64) error {
+	return c.setRow(ctx, row, "written")
+}
 
 func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
-	keys, err := c.ask(ctx, "KEYS", func(line string) bool { return line == "END" })
+	keys, err := c.sendRequest(ctx, "KEYS", func(line string) bool { return line == "END" })
 	var rows []int64
 	for _, line := range keys {
 		if text, ours := strings.CutPrefix(line, "KEY "+c.prefix); ours {
@@ -96,7 +98,7 @@ func (c *drillClient) Drop(ctx context.Context) error {
 	rows, err := c.Rows(ctx)
 	for _, row := range rows {
 		if err == nil {
-			err = c.set(ctx, row, "")
+			err = c.setRow(ctx, row, "")
 		}
 	}
 	return err

@@ -13,8 +13,8 @@ import (
 // TestDrill: a drill's rows are there at the mirror too, which takes none, and leave nothing behind.
 func TestDrill(t *testing.T) {
 	a, b := newPair(t)
-	c := dial(t, a)
-	a.must(c.set("mine"))
+	c := dialClient(t, a)
+	a.must(c.setKey("mine"))
 	primary, mirror := a.DrillAt(a.Address(), "1"), a.DrillAt(b.Address(), "1")
 	defer primary.Close(a.ctx())
 	defer mirror.Close(a.ctx())
@@ -34,7 +34,7 @@ func TestDrill(t *testing.T) {
 	if rows, err := primary.Rows(a.ctx()); len(rows) > 0 || err != nil {
 		t.Errorf("left %v, %v", rows, err)
 	}
-	if answer, err := c.ask("GET mine"); answer != "VALUE 1" {
+	if answer, err := c.sendRequest("GET mine"); answer != "VALUE 1" {
 		t.Errorf("%s, %v", answer, err)
 	}
 }

@@ -26,10 +26,10 @@ type Engine struct {
 	program string
 	watcher *watcher
 
-	mu     sync.Mutex              // never held while blocking, because Fence needs it
-	proc   *serverRun              // the latest process, which may have exited, or nil
-	cut    context.CancelCauseFunc // cancels the running call; nil if there is none
-	closed bool
+	mu         sync.Mutex              // never held while blocking, because Fence needs it
+	proc       *serverRun              // the latest process, which may have exited, or nil
+	cancelCall context.CancelCauseFunc // cancels the running call; nil if there is none
+	closed     bool
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -51,7 +51,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 		return nil, err
 	}
 	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w}
-	p, err := e.attach()
+	p, err := e.findProcess()
 	if err == nil && p != nil {
 		e.log.Info("adopted a running demodb", "pid", p.PID, "dir", cfg.DataDir)
 	}
@@ -89,7 +89,7 @@ func (e *Engine) Address() string {
 	return e.cfg.Listen
 }
 
-func (e *Engine) socket() string { return filepath.Join(e.cfg.DataDir, kv.SocketFile) }
+func (e *Engine) socketPath() string { return filepath.Join(e.cfg.DataDir, kv.SocketFile) }
 
 // Exits delivers unexpected exits of demodb.
 func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
@@ -103,7 +103,7 @@ func (e *Engine) Close() error {
 }
 
 // runCall runs an engine call so that Fence can cancel it.
-func (e *Engine) perform(ctx context.Context, what string, do func(context.Context) error) error {
+func (e *Engine) runCall(ctx context.Context, what string, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	e.mu.Lock()
@@ -111,11 +111,11 @@ func (e *Engine) perform(ctx context.Context, what string, do func(context.Conte
 		e.mu.Unlock()
 		return fmt.Errorf("%s: the engine is closed", what)
 	}
-	e.cut = cancel
+	e.cancelCall = cancel
 	e.mu.Unlock()
 	err := do(ctx)
 	e.mu.Lock()
-	e.cut = nil
+	e.cancelCall = nil
 	e.mu.Unlock()
 	// The fence has killed the instance, regardless of the call's result.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
@@ -129,9 +129,9 @@ func (e *Engine) perform(ctx context.Context, what string, do func(context.Conte
 
 // findProcess returns and watches the process that listens on the admin socket, or nil if there is none. The
 // kernel identifies the process, so this also works when it hangs.
-func (e *Engine) attach() (*serverRun, error) {
+func (e *Engine) findProcess() (*serverRun, error) {
 	for {
-		pid := listener(e.socket())
+		pid := listenerPID(e.socketPath())
 		e.mu.Lock()
 		known := e.runningLocked()
 		e.mu.Unlock()
@@ -146,8 +146,8 @@ func (e *Engine) attach() (*serverRun, error) {
 			return nil, fmt.Errorf("adopt demodb %d: %w", pid, err)
 		}
 		// The PID may have been reused, so check that it still owns the socket.
-		if listener(e.socket()) == pid {
-			return e.register(p, nil)
+		if listenerPID(e.socketPath()) == pid {
+			return e.registerProcess(p, nil)
 		}
 		if err := p.Release(); err != nil {
 			return nil, err
@@ -155,9 +155,9 @@ func (e *Engine) attach() (*serverRun, error) {
 	}
 }
 
-// register makes p the current process and watches it. child is nil for an adopted process. If a health check has
+// registerProcess makes p the current process and watches it. child is nil for an adopted process. If a health check has
 // already registered the process during its start, register returns that handle instead.
-func (e *Engine) register(p *serverRun, child *os.Process) (*serverRun, error) {
+func (e *Engine) registerProcess(p *serverRun, child *os.Process) (*serverRun, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -211,7 +211,7 @@ func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, "/"
 	// demodb must not inherit systemd's variables for the agent (NOTIFY_SOCKET, WATCHDOG_USEC).
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TZ=" + os.Getenv("TZ")}
-	detach(cmd)
+	detachProcess(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start demodb: %w", err)
 	}
@@ -219,7 +219,7 @@ func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill(), cmd.Wait())
 	}
-	if p, err = e.register(p, cmd.Process); err != nil {
+	if p, err = e.registerProcess(p, cmd.Process); err != nil {
 		return nil, err
 	}
 	// A fence that came before the process was registered has not seen it.
@@ -227,7 +227,7 @@ func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 		p.Asked.Store(true)
 		return nil, errors.Join(engine.ErrFenced, p.Send(syscall.SIGKILL))
 	}
-	st, err := e.status(ctx, p)
+	st, err := e.queryStatus(ctx, p)
 	if errors.Is(err, errGone) {
 		return nil, fmt.Errorf("start demodb: it exited immediately: %s", e.lastOutput())
 	}
@@ -242,9 +242,9 @@ func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 var errGone = errors.New("demodb exited")
 
 // queryStatus polls a process, which may still be starting, until it responds or exits or ctx is done.
-func (e *Engine) status(ctx context.Context, p *serverRun) (kv.Status, error) {
+func (e *Engine) queryStatus(ctx context.Context, p *serverRun) (kv.Status, error) {
 	for {
-		st, err := kv.Tell(ctx, e.socket(), kv.Order{})
+		st, err := kv.Tell(ctx, e.socketPath(), kv.Order{})
 		if err == nil && st.PID == p.PID {
 			return st, nil
 		}
@@ -253,10 +253,10 @@ func (e *Engine) status(ctx context.Context, p *serverRun) (kv.Status, error) {
 			return st, errGone
 		case <-ctx.Done():
 			return st, fmt.Errorf("demodb %d is not responding: %w", p.PID, errors.Join(context.Cause(ctx), err))
-		case <-time.After(pollPause):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // pollInterval is the time between two status requests, short enough that users do not notice it.
-const pollPause = 5 * time.Millisecond
+const pollInterval = 5 * time.Millisecond

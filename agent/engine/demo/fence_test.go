@@ -25,11 +25,11 @@ func TestFenceEndsService(t *testing.T) {
 	done := make(chan error)
 	const clients = 4
 	for i := range clients {
-		c := dial(t, h)
+		c := dialClient(t, h)
 		go func() {
 			for {
 				asked := fenced.Load()
-				err := c.set(fmt.Sprintf("key%d", i))
+				err := c.setKey(fmt.Sprintf("key%d", i))
 				if err == nil && asked {
 					err = errors.New("acknowledged a commit that was asked for after the fence")
 				}
@@ -49,19 +49,19 @@ func TestFenceEndsService(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	h.quiet()
-	if s := h.state(); s.Running {
+	h.expectNoExit()
+	if s := h.observeState(); s.Running {
 		t.Errorf("after the fence: %+v", s)
 	}
 	startByHand(t, h.cfg)
-	if s := h.until("it runs", func(s engine.State) bool { return s.Running }); s.Role != engine.RoleMirror {
+	if s := h.waitUntil("it runs", func(s engine.State) bool { return s.Running }); s.Role != engine.RoleMirror {
 		t.Errorf("started after the fence: %+v", s)
 	}
 }
 
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); {
+	for deadline := time.Now().Add(defaultTimeout); !ok(); {
 		if time.Now().After(deadline) {
 			t.Fatal("waited in vain")
 		}
@@ -72,13 +72,13 @@ func waitFor(t *testing.T, ok func() bool) {
 // For a frozen process, Observe fails in time and Fence still kills it.
 func TestFrozenProcess(t *testing.T) {
 	h := newPrimary(t)
-	standstill.Stop(t, h.pid())
+	standstill.Stop(t, h.runningPID())
 	ctx := shorter(h.ctx(), t, 100*time.Millisecond)
 	if s, err := h.Observe(ctx); err == nil || ctx.Err() == nil {
 		t.Errorf("observed a frozen process: %+v", s)
 	}
 	h.must(h.Fence(h.ctx()))
-	h.quiet()
+	h.expectNoExit()
 }
 
 // Fence also finds a process that was started manually since the last health check.
@@ -86,12 +86,12 @@ func TestFenceFindsWhatAPersonStarted(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.Stop(h.ctx()))
 	cmd := startByHand(t, h.cfg)
-	waitFor(t, func() bool { return listener(h.socket()) != 0 })
+	waitFor(t, func() bool { return listenerPID(h.socketPath()) != 0 })
 	h.must(h.Fence(h.ctx()))
 	if err := cmd.Wait(); err == nil {
 		t.Error("it ended by itself")
 	}
-	h.quiet()
+	h.expectNoExit()
 }
 
 // Fence cancels the running call.
@@ -100,11 +100,11 @@ func TestFenceCutsCalls(t *testing.T) {
 	a.must(a.Stop(a.ctx()))
 	b.must(b.Stop(b.ctx()))
 	attaching, result := make(chan struct{}), make(chan error, 1)
-	told := false
+	reported := false
 	go func() {
-		result <- b.Follow(b.ctx(), a.peer(), func(engine.Progress) {
-			if !told {
-				told = true
+		result <- b.Follow(b.ctx(), a.asPeer(), func(engine.Progress) {
+			if !reported {
+				reported = true
 				close(attaching) // From here on it waits for a primary that is not there.
 			}
 		})
@@ -114,10 +114,10 @@ func TestFenceCutsCalls(t *testing.T) {
 	if err := <-result; !errors.Is(err, engine.ErrFenced) {
 		t.Errorf("follow: %v", err)
 	}
-	if s := b.state(); s.Running {
+	if s := b.observeState(); s.Running {
 		t.Errorf("after the fence: %+v", s)
 	}
-	b.quiet()
+	b.expectNoExit()
 }
 
 // A promotion that a fence cut short, at whatever moment, leaves nothing that runs.
@@ -136,7 +136,7 @@ func TestFenceDuringPromotion(t *testing.T) {
 		switch {
 		case errors.Is(err, engine.ErrFenced):
 			cut++
-			h.until("it is gone", func(s engine.State) bool { return !s.Running })
+			h.waitUntil("it is gone", func(s engine.State) bool { return !s.Running })
 		case err != nil:
 			t.Fatalf("promote: %v", err)
 		default: // It was done before the fence, or begun after it.
@@ -146,5 +146,5 @@ func TestFenceDuringPromotion(t *testing.T) {
 	if cut == 0 {
 		t.Error("no promotion was cut short")
 	}
-	h.quiet()
+	h.expectNoExit()
 }

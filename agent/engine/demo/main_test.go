@@ -57,8 +57,8 @@ func newHost(t *testing.T) *host {
 	cfg := Default()
 	cfg.Program, cfg.DataDir, cfg.Listen = program, t.TempDir(), ports.For(t)
 	h := &host{t: t, cfg: cfg}
-	h.open()
-	t.Cleanup(h.clear)
+	h.openEngine()
+	t.Cleanup(h.cleanUp)
 	return h
 }
 
@@ -69,7 +69,7 @@ func newPrimary(t *testing.T) *host {
 	if _, err := kv.Init(h.cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	h.promote()
+	h.mustPromote()
 	return h
 }
 
@@ -77,11 +77,11 @@ func newPrimary(t *testing.T) *host {
 func newPair(t *testing.T) (primary, mirror *host) {
 	t.Helper()
 	primary, mirror = newPrimary(t), newHost(t)
-	mirror.follow(primary)
+	mirror.mustFollow(primary)
 	return primary, mirror
 }
 
-func (h *host) open() {
+func (h *host) openEngine() {
 	h.t.Helper()
 	var logger *slog.Logger
 	if testing.Verbose() {
@@ -94,9 +94,9 @@ func (h *host) open() {
 	h.Engine = e
 }
 
-// clear ends what the test left running.
-func (h *host) clear() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// cleanUp ends what the test left running.
+func (h *host) cleanUp() {
+	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
 	defer cancel()
 	if err := h.Fence(ctx); err != nil {
 		h.t.Error(err)
@@ -106,13 +106,13 @@ func (h *host) clear() {
 	}
 }
 
-// peer is how the other host of the pair knows this one.
-func (h *host) peer() engine.Peer {
+// asPeer is how the other host of the pair knows this one.
+func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "sales", Host: "other", Address: h.Address()}
 }
 
 func (h *host) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), defaultTimeout)
 	h.t.Cleanup(cancel)
 	return ctx
 }
@@ -124,25 +124,25 @@ func (h *host) must(err error) {
 	}
 }
 
-func (h *host) promote() {
+func (h *host) mustPromote() {
 	h.t.Helper()
 	h.must(h.Promote(h.ctx(), engine.Peer{Pair: "sales", Host: "other"}))
 }
 
-func (h *host) follow(primary *host) {
+func (h *host) mustFollow(primary *host) {
 	h.t.Helper()
-	h.must(h.Follow(h.ctx(), primary.peer(), nil))
+	h.must(h.Follow(h.ctx(), primary.asPeer(), nil))
 }
 
-func (h *host) state() engine.State {
+func (h *host) observeState() engine.State {
 	h.t.Helper()
 	s, err := h.Observe(h.ctx())
 	h.must(err)
 	return s
 }
 
-// until observes until the state is as wanted.
-func (h *host) until(what string, ok func(engine.State) bool) engine.State {
+// waitUntil observes until the state is as wanted.
+func (h *host) waitUntil(what string, ok func(engine.State) bool) engine.State {
 	h.t.Helper()
 	ctx := h.ctx()
 	for {
@@ -156,35 +156,35 @@ func (h *host) until(what string, ok func(engine.State) bool) engine.State {
 	}
 }
 
-// pid is the process's, which must run.
-func (h *host) pid() int {
+// runningPID is the process's, which must run.
+func (h *host) runningPID() int {
 	h.t.Helper()
-	pid := listener(h.socket())
+	pid := listenerPID(h.socketPath())
 	if pid == 0 {
 		h.t.Fatal("demodb does not run")
 	}
 	return pid
 }
 
-func (h *host) signal(sig syscall.Signal) {
+func (h *host) sendSignal(sig syscall.Signal) {
 	h.t.Helper()
-	h.must(syscall.Kill(h.pid(), sig))
+	h.must(syscall.Kill(h.runningPID(), sig))
 }
 
-// exit waits for the end of the process.
-func (h *host) exit() engine.Exit {
+// awaitExit waits for the end of the process.
+func (h *host) awaitExit() engine.Exit {
 	h.t.Helper()
 	select {
 	case x := <-h.Exits():
 		return x
-	case <-time.After(patience):
+	case <-time.After(defaultTimeout):
 		h.t.Fatal("no end was told")
 		panic("unreachable")
 	}
 }
 
 // expectNoExit checks that no exit was reported.
-func (h *host) quiet() {
+func (h *host) expectNoExit() {
 	h.t.Helper()
 	select {
 	case x := <-h.Exits():
@@ -199,7 +199,7 @@ type client struct {
 	lines *bufio.Scanner
 }
 
-func dial(t *testing.T, h *host) *client {
+func dialClient(t *testing.T, h *host) *client {
 	t.Helper()
 	conn, err := net.Dial("tcp", h.Address())
 	if err != nil {
@@ -212,15 +212,15 @@ func dial(t *testing.T, h *host) *client {
 // errCut says that no answer came.
 var errCut = errors.New("the connection ended")
 
-func (c *client) ask(line string) (string, error) {
+func (c *client) sendRequest(line string) (string, error) {
 	if _, err := io.WriteString(c.conn, line+"\n"); err != nil || !c.lines.Scan() {
 		return "", errors.Join(errCut, err)
 	}
 	return c.lines.Text(), nil
 }
 
-func (c *client) set(key string) error {
-	answer, err := c.ask("SET " + key + " 1")
+func (c *client) setKey(key string) error {
+	answer, err := c.sendRequest("SET " + key + " 1")
 	if err == nil && answer != "OK" {
 		err = errors.New(answer)
 	}

@@ -11,17 +11,17 @@ import (
 
 // Observe returns the state of demodb, or of its data directory if it is stopped.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience/4)
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout/4)
 	defer cancel()
-	p, err := e.attach()
+	p, err := e.findProcess()
 	var st kv.Status
 	var foreign engine.State
 	if err == nil && p != nil {
-		st, err = e.status(ctx, p)
+		st, err = e.queryStatus(ctx, p)
 	}
 	if err == nil && p == nil || errors.Is(err, errGone) {
 		p = nil
-		if st, err = inspect(e.cfg.DataDir); errors.Is(err, engine.ErrForeign) {
+		if st, err = inspectData(e.cfg.DataDir); errors.Is(err, engine.ErrForeign) {
 			foreign.NotPromotable = err.Error()
 			return foreign, nil
 		}

@@ -20,7 +20,7 @@ type (
 func newWatcher() (*watcher, error) { return process.NewWatcher() }
 
 // listenerPID returns the PID that listens on a socket, or 0. The kernel supplies it, so the process may be hung.
-func listener(socket string) int {
+func listenerPID(socket string) int {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return 0
@@ -54,5 +54,5 @@ func openProcess(pid int) (*serverRun, error) {
 	return p, nil
 }
 
-// detach makes a command outlive the agent: a signal to the agent's terminal does not reach it.
-func detach(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }
+// detachProcess makes a command outlive the agent: a signal to the agent's terminal does not reach it.
+func detachProcess(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

@@ -34,10 +34,10 @@ func (*watcher) Watch(*serverRun, func(string) (string, bool), func()) {}
 func (*watcher) Ended(*serverRun) bool                                 { return true }
 func (*watcher) Close() error                                          { return nil }
 
-func listener(string) int { return 0 }
+func listenerPID(string) int { return 0 }
 
 func openProcess(int) (*serverRun, error) {
 	return nil, fmt.Errorf("the demo engine needs Linux: %w", errors.ErrUnsupported)
 }
 
-func detach(*exec.Cmd) {}
+func detachProcess(*exec.Cmd) {}

@@ -14,7 +14,7 @@ const (
 	// ChangeTries is the number of attempts for a statement that fails with transient errors.
 	ChangeTries = 3
 	// changeRetryDelay is the wait between two attempts.
-	changePause = 200 * time.Millisecond
+	changeRetryDelay = 200 * time.Millisecond
 )
 
 // Change is a statement and its target state, of type S.
@@ -45,7 +45,7 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 	var last error
 	for try := range ChangeTries {
 		if try > 0 {
-			if err := clock.Sleep(ctx, changePause); err != nil {
+			if err := clock.Sleep(ctx, changeRetryDelay); err != nil {
 				return s, err
 			}
 		}
@@ -56,7 +56,7 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 		sent := last == nil && (c.Underway == nil || !c.Underway(s))
 		statement := c.Statement
 		if sent {
-			statement, last = c.send(ctx, client, s)
+			statement, last = c.sendStatements(ctx, client, s)
 		}
 		if ctx.Err() != nil {
 			return s, context.Cause(ctx)
@@ -70,7 +70,7 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 		}
 		var reached bool
 		var err error
-		if s, reached, err = c.settled(ctx, timeout, i.Config.Target.Recovery); err != nil || reached {
+		if s, reached, err = c.awaitEffect(ctx, timeout, i.Config.Target.Recovery); err != nil || reached {
 			return s, err
 		}
 		if last == nil && sent {
@@ -85,7 +85,7 @@ func Achieve[S any](ctx context.Context, i *Instance, client *Client, c Change[S
 
 // sendStatements sends the statements that state s needs, without waiting for their effects, and stops at a
 // permanent error. It returns the last statement sent.
-func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statement, failure error) {
+func (c Change[S]) sendStatements(ctx context.Context, client *Client, s S) (last Statement, failure error) {
 	statements := []Statement{c.Statement}
 	if c.Statements != nil {
 		statements = c.Statements(s)
@@ -101,7 +101,7 @@ func (c Change[S]) send(ctx context.Context, client *Client, s S) (last Statemen
 }
 
 // awaitEffect polls until the change is visible or has timed out.
-func (c Change[S]) settled(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
+func (c Change[S]) awaitEffect(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
 	begun, still := clock.Now(), clock.Now()
 	var s S
 	for {

@@ -17,10 +17,10 @@ const (
 	// seconds, twice.
 	attentionTimeout = 50 * time.Millisecond
 	// queryTimeout and commandTimeout bound calls without a deadline.
-	lookTimeout    = 5 * time.Second
+	queryTimeout   = 5 * time.Second
 	commandTimeout = 60 * time.Second
 	// idleTimeout is when an unused connection is closed.
-	idleFor = time.Minute
+	idleTimeout = time.Minute
 )
 
 // Client sends this package's statements to one instance. It keeps separate connections, so that a slow statement
@@ -28,7 +28,7 @@ const (
 // hang. Every call returns by its context's deadline. A Client is safe for concurrent use.
 type Client struct {
 	address  string
-	looks    *sql.DB
+	queries  *sql.DB
 	commands *sql.DB
 	slow     *sql.DB
 	admin    *sql.DB
@@ -55,11 +55,11 @@ func newClient(c connector) *Client {
 		db := sql.OpenDB(c)
 		db.SetMaxOpenConns(most)
 		db.SetMaxIdleConns(most)
-		db.SetConnMaxIdleTime(idleFor)
+		db.SetConnMaxIdleTime(idleTimeout)
 		return db
 	}
 	return &Client{
-		address: c.address, looks: open(2), commands: open(1), slow: open(2), admin: open(4),
+		address: c.address, queries: open(2), commands: open(1), slow: open(2), admin: open(4),
 		connector: &c,
 	}
 }
@@ -69,7 +69,7 @@ func (c *Client) Address() string { return c.address }
 
 // Close closes all connections.
 func (c *Client) Close() error {
-	return errors.Join(c.looks.Close(), c.commands.Close(), c.slow.Close(), c.admin.Close())
+	return errors.Join(c.queries.Close(), c.commands.Close(), c.slow.Close(), c.admin.Close())
 }
 
 // Exec sends a command and waits for the response. SQL Server may accept a command and fail later, so callers
@@ -89,18 +89,18 @@ func (c *Client) Probe(ctx context.Context, database string) error {
 }
 
 func (c *Client) exec(ctx context.Context, db *sql.DB, timeout time.Duration, s Statement) error {
-	return c.send(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}})
+	return c.sendRequest(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}})
 }
 
 // query runs a query and passes every row to read.
 func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error) error {
-	return c.queryOn(ctx, c.looks, lookTimeout, s, read)
+	return c.queryOn(ctx, c.queries, queryTimeout, s, read)
 }
 
 func (c *Client) queryOn(
 	ctx context.Context, db *sql.DB, timeout time.Duration, s Statement, read func(*sql.Rows) error,
 ) error {
-	return c.send(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}, read: read})
+	return c.sendRequest(ctx, db, timeout, request{Statement: tsql.Statement{Text: s.text}, read: read})
 }
 
 // request is a statement to send.
@@ -132,8 +132,8 @@ func (r request) run(ctx context.Context, one *sql.Conn, record *recording) erro
 	return errors.Join(rows.Err(), rows.Close())
 }
 
-// send runs a request, records it and classifies its error.
-func (c *Client) send(ctx context.Context, db *sql.DB, timeout time.Duration, r request) error {
+// sendRequest runs a request, records it and classifies its error.
+func (c *Client) sendRequest(ctx context.Context, db *sql.DB, timeout time.Duration, r request) error {
 	ctx, cancel := context.WithTimeout(ctx, Remaining(ctx, timeout))
 	defer cancel()
 	record := c.beginRecording(r)
@@ -142,11 +142,11 @@ func (c *Client) send(ctx context.Context, db *sql.DB, timeout time.Duration, r 
 		sent = true
 		return r.run(ctx, one, record)
 	}), r.Secrets)
-	record.end(err, sent)
+	record.finishEntry(err, sent)
 	if err == nil {
 		return nil
 	}
-	return newError(ctx, short(r.String()), err)
+	return newError(ctx, abbreviateStatement(r.String()), err)
 }
 
 // withConnection runs do on one connection and aborts the connection when ctx is done, because the driver's own
@@ -166,7 +166,7 @@ func withConnection(ctx context.Context, db *sql.DB, do func(*sql.Conn) error) e
 	}
 	stop := context.AfterFunc(ctx, func() {
 		//nolint:errcheck // it fails only on a closed connection, on which nobody waits
-		raw.SetDeadline(soon(attentionTimeout))
+		raw.SetDeadline(deadlineAfter(attentionTimeout))
 	})
 	err = do(one)
 	if !stop() {

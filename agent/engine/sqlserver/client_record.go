@@ -73,7 +73,7 @@ func (r *recording) addRow(rows *sql.Rows) error {
 	return nil
 }
 
-func (r *recording) end(err error, sent bool) {
+func (r *recording) finishEntry(err error, sent bool) {
 	if r == nil {
 		return
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // hungServer accepts connections and never responds.
-func mute(t *testing.T) string {
+func hungServer(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -34,9 +34,9 @@ func mute(t *testing.T) string {
 
 // The driver keeps to no deadline while it logs in; the client must.
 func TestServerThatHangsAtLogin(t *testing.T) {
-	cfg := good()
+	cfg := validConfig()
 	t.Setenv("WITNESS_SQL_PASSWORD", "secret")
-	c := NewClient(cfg, mute(t))
+	c := NewClient(cfg, hungServer(t))
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -51,7 +51,7 @@ func TestServerThatHangsAtLogin(t *testing.T) {
 }
 
 func TestNoServer(t *testing.T) {
-	cfg := good()
+	cfg := validConfig()
 	t.Setenv("WITNESS_SQL_PASSWORD", "secret")
 	c := NewClient(cfg, "127.0.0.1:1")
 	defer c.Close()
@@ -78,12 +78,12 @@ func TestPassword(t *testing.T) {
 		{Config{PasswordEnv: "WITNESS_SQL_PASSWORD"}, " e "},
 		{Config{}, ""},
 	} {
-		if got, err := c.cfg.password(); err != nil || got != c.want {
+		if got, err := c.cfg.readPassword(); err != nil || got != c.want {
 			t.Errorf("%q, %v; want %q", got, err, c.want)
 		}
 	}
 	for _, cfg := range []Config{{PasswordFile: file + "x"}, {PasswordEnv: "WITNESS_NOT_SET"}} {
-		if got, err := cfg.password(); err == nil {
+		if got, err := cfg.readPassword(); err == nil {
 			t.Errorf("%q without an error", got)
 		}
 	}

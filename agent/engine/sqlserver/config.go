@@ -197,149 +197,149 @@ func (c Config) SetsOf(database string) []string {
 
 // Validate returns all errors in the configuration for a mode.
 func (c Config) Validate(mode Mode) error {
-	var wrong []error
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
-	wrong = append(wrong, c.validateAddresses()...)
-	wrong = append(wrong, c.validateLogin()...)
-	wrong = append(wrong, c.validateDatabases(mode)...)
+	var errs []error
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	errs = append(errs, c.validateAddresses()...)
+	errs = append(errs, c.validateLogin()...)
+	errs = append(errs, c.validateDatabases(mode)...)
 	switch mode {
 	case ModeMirroring:
 		if c.Policy != PolicyBounded && c.Policy != PolicyStrict {
-			say("policy (%q) must be bounded or strict", c.Policy)
+			addError("policy (%q) must be bounded or strict", c.Policy)
 		}
 	case ModeAvailability:
-		wrong = append(wrong, c.validateGroups()...)
+		errs = append(errs, c.validateGroups()...)
 		if c.WriteLease < 0 || c.WriteLease%time.Second != 0 {
-			say("write_lease (%v) must be whole seconds, as the group was created with; 0 is none", c.WriteLease)
+			addError("write_lease (%v) must be whole seconds, as the group was created with; 0 is none", c.WriteLease)
 		}
 	case ModeRescue:
-		wrong = append(wrong, c.Rescue.validate()...)
+		errs = append(errs, c.Rescue.validate()...)
 	default:
-		say("mode %d is none of mirroring, availability group and rescue", mode)
+		addError("mode %d is none of mirroring, availability group and rescue", mode)
 	}
 	if mode != ModeRescue {
 		if err := c.Service.Validate(); err != nil {
-			say("service: %w", err)
+			addError("service: %w", err)
 		}
 	}
 	if c.HealthLevel < LevelDown || c.HealthLevel > LevelProcessing {
-		say("health_level (%d) must be from 1 (only the end of the process) to 5", c.HealthLevel)
+		addError("health_level (%d) must be from 1 (only the end of the process) to 5", c.HealthLevel)
 	}
 	if c.Target.Recovery <= 0 || c.Target.Point <= 0 {
-		say("target.recovery (%v) and target.point (%v) must be more than 0", c.Target.Recovery, c.Target.Point)
+		addError("target.recovery (%v) and target.point (%v) must be more than 0", c.Target.Recovery, c.Target.Point)
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
-func (c Config) validateAddresses() (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+func (c Config) validateAddresses() (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	for _, a := range []struct{ key, address string }{
 		{"listen", c.Listen}, {"advertise", c.Advertise}, {"connect", c.Connect},
 		{"configuration_replica", c.ConfigurationReplica},
 	} {
 		if err := engine.CheckAddress(a.address); err != nil && (a.key == "listen" || a.address != "") {
-			say("%s (%q) must be host:port, also for a named instance, which needs a fixed port: %w", a.key, a.address, err)
+			addError("%s (%q) must be host:port, also for a named instance, which needs a fixed port: %w", a.key, a.address, err)
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && engine.AnyHost(host) {
-		say("advertise (%q) must name a host: the partner's agent connects to it", c.Advertise)
+		addError("advertise (%q) must name a host: the partner's agent connects to it", c.Advertise)
 	}
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
-		say("listen (%q) is a wildcard address, so advertise must be set to the address that other hosts use", c.Listen)
+		addError("listen (%q) is a wildcard address, so advertise must be set to the address that other hosts use", c.Listen)
 	}
-	return wrong
+	return errs
 }
 
-func (c Config) validateLogin() (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+func (c Config) validateLogin() (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	switch {
 	case c.User == "" && runtime.GOOS != "windows":
-		say("user must name a login of the SQL Server (deploy/sqlserver/create-login.sql makes one)")
+		addError("user must name a login of the SQL Server (deploy/sqlserver/create-login.sql makes one)")
 	case c.User == "" && (c.PasswordFile != "" || c.PasswordEnv != ""):
-		say("user is empty, so the agent logs in as its Windows account: leave password_file and password_env empty")
+		addError("user is empty, so the agent logs in as its Windows account: leave password_file and password_env empty")
 	case c.User != "" && (c.PasswordFile == "") == (c.PasswordEnv == ""):
-		say("exactly one of password_file and password_env must be set")
+		addError("exactly one of password_file and password_env must be set")
 	}
 	if c.PasswordFile != "" && !filepath.IsAbs(c.PasswordFile) {
-		say("password_file (%q) must be an absolute path", c.PasswordFile)
+		addError("password_file (%q) must be an absolute path", c.PasswordFile)
 	}
-	wrong = append(wrong, c.localIdentity().validate("")...)
-	wrong = append(wrong, serverIdentity(c.Partner).validate("partner.")...)
-	wrong = append(wrong, serverIdentity(c.ConfigurationReplicaTLS).validate("configuration_replica_tls.")...)
+	errs = append(errs, c.localIdentity().validate("")...)
+	errs = append(errs, serverIdentity(c.Partner).validate("partner.")...)
+	errs = append(errs, serverIdentity(c.ConfigurationReplicaTLS).validate("configuration_replica_tls.")...)
 	if !slices.Contains([]string{encryptStrict, encryptTrue, encryptFalse, encryptDisable}, c.Encrypt) {
-		say("encrypt (%q) must be strict, true, false or disable", c.Encrypt)
+		addError("encrypt (%q) must be strict, true, false or disable", c.Encrypt)
 	}
-	return wrong
+	return errs
 }
 
-func (c Config) validateGroups() (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+func (c Config) validateGroups() (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	switch {
 	case c.Group == "" && len(c.Groups) == 0:
-		say("group must name the availability group, or groups several that fail over together")
+		addError("group must name the availability group, or groups several that fail over together")
 	case c.Group != "" && len(c.Groups) > 0:
-		say("group and groups are both set: put all names into groups")
+		addError("group and groups are both set: put all names into groups")
 	}
 	for i, group := range c.Groups {
 		switch {
 		case strings.TrimSpace(group) == "":
-			say("groups has an empty name")
+			addError("groups has an empty name")
 		case slices.ContainsFunc(c.Groups[:i], sameName(group)):
-			say("groups names %s twice", group)
+			addError("groups names %s twice", group)
 		}
 	}
-	return wrong
+	return errs
 }
 
-func (c Config) validateDatabases(mode Mode) (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+func (c Config) validateDatabases(mode Mode) (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if mode == ModeAvailability && len(c.Databases)+len(c.Exclude) > 0 {
-		say("databases and exclude must be empty: an availability group moves as a whole")
+		addError("databases and exclude must be empty: an availability group moves as a whole")
 	}
 	for i, database := range c.Databases {
 		switch {
 		case database == "":
-			say("databases has an empty name")
+			addError("databases has an empty name")
 		case slices.ContainsFunc(c.Databases[:i], sameName(database)):
-			say("databases names %s twice", database)
+			addError("databases names %s twice", database)
 		case slices.ContainsFunc(c.Exclude, sameName(database)):
-			say("%s is in databases and in exclude", database)
+			addError("%s is in databases and in exclude", database)
 		}
 	}
 	for set, databases := range c.Sets {
 		for _, database := range databases {
 			if len(c.Databases) > 0 && !c.InUnit(database) && !slices.ContainsFunc(c.Exclude, sameName(database)) {
-				say("sets.%s names %s, which is not in databases", set, database)
+				addError("sets.%s names %s, which is not in databases", set, database)
 			}
 		}
 	}
-	return wrong
+	return errs
 }
 
-func (r RescueConfig) validate() (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+func (r RescueConfig) validate() (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	for i, address := range r.Spares {
 		if _, err := DialAddress(address); err != nil {
-			say("rescue.spares: %w", err)
+			addError("rescue.spares: %w", err)
 		}
 		if SamePartnerAddress(address, r.Witness) {
-			say("rescue.spares names the witness itself (%s)", address)
+			addError("rescue.spares names the witness itself (%s)", address)
 		}
 		if slices.ContainsFunc(r.Spares[:i], func(s string) bool { return SamePartnerAddress(s, address) }) {
-			say("rescue.spares names %s twice", address)
+			addError("rescue.spares names %s twice", address)
 		}
 	}
 	if r.Witness != "" {
 		if _, err := DialAddress(r.Witness); err != nil {
-			say("rescue.witness: %w", err)
+			addError("rescue.witness: %w", err)
 		}
 	}
 	if r.Patience < time.Second {
-		say("rescue.patience (%v) must be at least 1s: a witness that only restarts should keep its place", r.Patience)
+		addError("rescue.patience (%v) must be at least 1s: a witness that only restarts should keep its place", r.Patience)
 	}
 	if r.ReturnAfter < r.Patience {
-		say("rescue.return_after (%v) must not be less than rescue.patience (%v), or a flapping witness would be "+
+		addError("rescue.return_after (%v) must not be less than rescue.patience (%v), or a flapping witness would be "+
 			"removed and restored repeatedly", r.ReturnAfter, r.Patience)
 	}
-	return wrong
+	return errs
 }

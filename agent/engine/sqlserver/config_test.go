@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// good is a configuration that lacks nothing for mirroring and rescue.
-func good() Config {
+// validConfig is a configuration that lacks nothing for mirroring and rescue.
+func validConfig() Config {
 	cfg := Default()
 	cfg.Listen, cfg.User, cfg.PasswordEnv = "10.0.0.1:1433", "witness_agent", "WITNESS_SQL_PASSWORD"
 	return cfg
@@ -64,7 +64,7 @@ func TestConfig(t *testing.T) {
 		{"group with databases", ModeAvailability, func(c *Config) { c.Group, c.Databases = "g", []string{"a"} }, "moves as a whole"},
 		{"lease", ModeAvailability, func(c *Config) { c.Group, c.WriteLease = "g", 1500*time.Millisecond }, "whole seconds"},
 	} {
-		cfg := good()
+		cfg := validConfig()
 		c.change(&cfg)
 		err := cfg.Validate(c.mode)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {

@@ -29,30 +29,30 @@ func (c Config) localIdentity() serverIdentity {
 }
 
 // isExplicit reports whether the expected certificate is configured.
-func (s serverIdentity) explicit() bool {
+func (s serverIdentity) isExplicit() bool {
 	return s.Certificate != "" || s.ServerName != "" || len(s.Fingerprints) > 0
 }
 
 // validate checks the keys, and puts prefix before their names in errors.
-func (s serverIdentity) validate(prefix string) (wrong []error) {
-	say := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(prefix+format, args...)) }
+func (s serverIdentity) validate(prefix string) (errs []error) {
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(prefix+format, args...)) }
 	if s.Certificate != "" && !filepath.IsAbs(s.Certificate) {
-		say("certificate (%q) must be an absolute path", s.Certificate)
+		addError("certificate (%q) must be an absolute path", s.Certificate)
 	}
 	for _, text := range s.Fingerprints {
 		if _, ok := parseFingerprint(text); !ok {
-			say("fingerprints: %q is not a SHA-256 fingerprint of 64 hexadecimal digits (a Windows thumbprint is SHA-1); "+
+			addError("fingerprints: %q is not a SHA-256 fingerprint of 64 hexadecimal digits (a Windows thumbprint is SHA-1); "+
 				"openssl x509 -noout -fingerprint -sha256 prints it", text)
 		}
 	}
 	if len(s.Fingerprints) > 0 && (s.Certificate != "" || s.ServerName != "") {
-		say("fingerprints replaces the checks of certificate and server_name: set one or the other")
+		addError("fingerprints replaces the checks of certificate and server_name: set one or the other")
 	}
-	if s.TrustServerCertificate && s.explicit() {
-		say("trust_server_certificate turns off the checks of certificate, server_name and fingerprints: " +
+	if s.TrustServerCertificate && s.isExplicit() {
+		addError("trust_server_certificate turns off the checks of certificate, server_name and fingerprints: " +
 			"set one or the other")
 	}
-	return wrong
+	return errs
 }
 
 // fingerprint is the SHA-256 hash of a certificate in DER form, in lower-case hexadecimal.

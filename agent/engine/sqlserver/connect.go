@@ -59,7 +59,7 @@ func (c connector) Driver() driver.Driver { return &mssql.Driver{} }
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	socket, release, err := c.open(ctx)
+	socket, release, err := c.openSocket(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("log in to %s: %w", c.address, err)
 	}
@@ -72,7 +72,7 @@ func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if err == nil {
 		return nil, fmt.Errorf("log in to %s: %w", c.address, ctx.Err())
 	}
-	return nil, fmt.Errorf("log in to %s: %w", c.address, c.classify(ctx, err))
+	return nil, fmt.Errorf("log in to %s: %w", c.address, c.classifyLoginError(ctx, err))
 }
 
 // tryLogin logs in and out.
@@ -84,8 +84,8 @@ func (c connector) tryLogin(ctx context.Context) error {
 	return session.Close()
 }
 
-// open dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in time.
-func (c connector) open(ctx context.Context) (socket net.Conn, release func() bool, err error) {
+// openSocket dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in time.
+func (c connector) openSocket(ctx context.Context) (socket net.Conn, release func() bool, err error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	if socket, err = c.dial(dialing, "tcp", c.address); err != nil {
@@ -93,14 +93,14 @@ func (c connector) open(ctx context.Context) (socket net.Conn, release func() bo
 	}
 	return socket, context.AfterFunc(ctx, func() {
 		//nolint:errcheck // it fails only on a connection that is closed already, which nobody waits on
-		socket.SetDeadline(past())
+		socket.SetDeadline(expiredDeadline())
 	}), nil
 }
 
 func (c connector) login(ctx context.Context, socket net.Conn) (*mssql.Conn, error) {
 	route := routeOf(socket)
-	policy := c.cfg.policy(c.target, route, c.cfg.relay.partnerFingerprint())
-	params, err := c.params(policy, route)
+	policy := c.cfg.tlsPolicyFor(c.target, route, c.cfg.relay.partnerFingerprint())
+	params, err := c.driverConfig(policy, route)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c connector) login(ctx context.Context, socket net.Conn) (*mssql.Conn, err
 		return nil, ErrOwnInstance
 	}
 	if verifier.rejected != nil {
-		return nil, &refusedError{verifier.rejected, policy.advice()}
+		return nil, &refusedError{verifier.rejected, policy.certificateAdvice()}
 	}
 	// The certificate counts even if the password was refused. The partner trusts this agent's report, so an
 	// unverified certificate from the network is not relayed.
@@ -137,7 +137,7 @@ func (c connector) login(ctx context.Context, socket net.Conn) (*mssql.Conn, err
 }
 
 // driverConfig rereads the password, which may be rotated while the agent runs.
-func (c connector) params(policy tlsPolicy, r route) (msdsn.Config, error) {
+func (c connector) driverConfig(policy tlsPolicy, r route) (msdsn.Config, error) {
 	host, portText, err := net.SplitHostPort(c.address)
 	if err != nil {
 		return msdsn.Config{}, fmt.Errorf("address of the SQL Server: %w", err)
@@ -146,7 +146,7 @@ func (c connector) params(policy tlsPolicy, r route) (msdsn.Config, error) {
 	if err != nil {
 		return msdsn.Config{}, fmt.Errorf("address of the SQL Server: %w", err)
 	}
-	password, err := c.cfg.password()
+	password, err := c.cfg.readPassword()
 	if err != nil {
 		return msdsn.Config{}, fileError{err}
 	}
@@ -164,9 +164,9 @@ func (c connector) params(policy tlsPolicy, r route) (msdsn.Config, error) {
 	}, nil
 }
 
-// classify marks a failed login as a refusal if the server is known to be alive. A failed handshake or an unreadable
+// classifyLoginError marks a failed login as a refusal if the server is known to be alive. A failed handshake or an unreadable
 // password file does not show that, and must not hide a server that hangs or has died, so the server is asked.
-func (c connector) classify(ctx context.Context, err error) error {
+func (c connector) classifyLoginError(ctx context.Context, err error) error {
 	if _, ok := errors.AsType[*refusedError](err); ok || errors.Is(err, ErrOwnInstance) {
 		return err
 	}
@@ -176,7 +176,7 @@ func (c connector) classify(ctx context.Context, err error) error {
 		}
 		return &refusedError{err, adviceErrorLog}
 	}
-	if ctx.Err() != nil || !c.answers(ctx) {
+	if ctx.Err() != nil || !c.answersPrelogin(ctx) {
 		return err
 	}
 	if _, ok := errors.AsType[fileError](err); ok {
@@ -185,9 +185,9 @@ func (c connector) classify(ctx context.Context, err error) error {
 	return &refusedError{err, adviceHandshake}
 }
 
-// answers reports whether a server replies to PRELOGIN, the first message of TDS, which holds nothing secret.
-func (c connector) answers(ctx context.Context) bool {
-	socket, release, err := c.open(ctx)
+// answersPrelogin reports whether a server replies to PRELOGIN, the first message of TDS, which holds nothing secret.
+func (c connector) answersPrelogin(ctx context.Context) bool {
+	socket, release, err := c.openSocket(ctx)
 	if err != nil {
 		return false
 	}
@@ -205,8 +205,8 @@ func (c connector) answers(ctx context.Context) bool {
 	return err == nil
 }
 
-// password is the login's password. No error of this package holds it.
-func (c Config) password() (string, error) {
+// readPassword is the login's password. No error of this package holds it.
+func (c Config) readPassword() (string, error) {
 	switch {
 	case c.PasswordFile != "":
 		password, err := textfile.Secret(c.PasswordFile)

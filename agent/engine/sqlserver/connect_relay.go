@@ -30,7 +30,7 @@ var (
 )
 
 // annotateError adds the relay's information to the result of verifying the partner's certificate.
-func (r *certificateRelay) explain(got fingerprint, explicit bool, verdict error) error {
+func (r *certificateRelay) annotateError(got fingerprint, explicit bool, verdict error) error {
 	if r == nil {
 		return verdict
 	}

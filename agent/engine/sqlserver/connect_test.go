@@ -115,8 +115,8 @@ func loginConfig(t *testing.T, listen string) Config {
 	return cfg
 }
 
-// installed is a certificate for sql.test, with its PEM file and its fingerprint.
-func installed(t *testing.T, validFor time.Duration) (*tls.Config, string, string) {
+// installedCertificate is a certificate for sql.test, with its PEM file and its fingerprint.
+func installedCertificate(t *testing.T, validFor time.Duration) (*tls.Config, string, string) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -166,8 +166,8 @@ func TestPasswordStaysEncrypted(t *testing.T) {
 
 func TestCertificateVerification(t *testing.T) {
 	t.Parallel()
-	valid, ca, pin := installed(t, time.Hour)
-	expired, expiredCA, otherPin := installed(t, -time.Hour)
+	valid, ca, pin := installedCertificate(t, time.Hour)
+	expired, expiredCA, otherPin := installedCertificate(t, -time.Hour)
 	good, old := startServer(t, sqlservertest.Options{TLS: valid}), startServer(t, sqlservertest.Options{TLS: expired})
 	const own, partner = "sql.test:1", "192.0.2.2:1"
 	for _, c := range []struct {
@@ -301,7 +301,7 @@ func TestRefusalNeedsLivingServer(t *testing.T) {
 func TestWaitingEndsAtRefusal(t *testing.T) {
 	t.Parallel()
 	refusal := func(number int32) error {
-		return newError(t.Context(), "SELECT", connector{}.classify(t.Context(), mssql.Error{Number: number}))
+		return newError(t.Context(), "SELECT", connector{}.classifyLoginError(t.Context(), mssql.Error{Number: number}))
 	}
 	i := &Instance{}
 	var looks atomic.Int32
@@ -349,7 +349,7 @@ func TestServerSPN(t *testing.T) {
 		{"localhost:1433", routeLoopback, RemoteConfig{}, fmt.Sprintf("MSSQLSvc/%s:1433", own)},
 	} {
 		cfg := Config{Partner: c.partner}
-		params, err := newConnector(cfg, c.address).params(cfg.policy(targetPartner, c.route, ""), c.route)
+		params, err := newConnector(cfg, c.address).driverConfig(cfg.tlsPolicyFor(targetPartner, c.route, ""), c.route)
 		if err != nil || params.ServerSPN != c.want {
 			t.Errorf("%s: %q, %v; want %s", c.address, params.ServerSPN, err, c.want)
 		}

@@ -57,11 +57,11 @@ type tlsPolicy struct {
 	relayed    fingerprint // accepted besides those that verify
 }
 
-// policy decides how a connection is protected. relayed is the fingerprint that the partner's agent has reported.
+// tlsPolicyFor decides how a connection is protected. relayed is the fingerprint that the partner's agent has reported.
 //
 // Only the agent's own instance on the loopback may get less than full encryption. That includes "false", with which
 // the driver sends the password in the clear to a server that claims not to support encryption.
-func (c Config) policy(t target, r route, relayed fingerprint) tlsPolicy {
+func (c Config) tlsPolicyFor(t target, r route, relayed fingerprint) tlsPolicy {
 	p := tlsPolicy{target: t, encryption: msdsn.EncryptionRequired}
 	switch t {
 	case targetOwn:
@@ -70,7 +70,7 @@ func (c Config) policy(t target, r route, relayed fingerprint) tlsPolicy {
 		p.serverIdentity = serverIdentity(c.ConfigurationReplicaTLS)
 	case targetPartner:
 		p.serverIdentity = serverIdentity(c.Partner)
-		if p.configured = p.explicit(); !p.configured {
+		if p.configured = p.isExplicit(); !p.configured {
 			p.relayed = relayed
 		}
 	}
@@ -86,7 +86,7 @@ func (c Config) policy(t target, r route, relayed fingerprint) tlsPolicy {
 	}
 	// A stock server makes a new self-signed certificate at every start, which nothing can verify. On a connection that
 	// never leaves the host there is no network to intercept it on.
-	p.acceptAny = p.TrustServerCertificate || r != routeRemote && !p.explicit() && c.Encrypt != encryptStrict
+	p.acceptAny = p.TrustServerCertificate || r != routeRemote && !p.isExplicit() && c.Encrypt != encryptStrict
 	return p
 }
 
@@ -129,13 +129,13 @@ func (v *verifier) tlsConfig() *tls.Config {
 				return errors.New("the server sent no certificate")
 			}
 			v.seen = fingerprintOf(state.PeerCertificates[0].Raw)
-			v.rejected = v.relay.explain(v.seen, v.policy.configured, v.verify(state.PeerCertificates))
+			v.rejected = v.relay.annotateError(v.seen, v.policy.configured, v.verifyChain(state.PeerCertificates))
 			return v.rejected
 		},
 	}
 }
 
-func (v *verifier) verify(chain []*x509.Certificate) error {
+func (v *verifier) verifyChain(chain []*x509.Certificate) error {
 	p, got := v.policy, v.seen
 	pinned := slices.ContainsFunc(p.Fingerprints, func(text string) bool {
 		want, _ := parseFingerprint(text)
@@ -163,7 +163,7 @@ func (v *verifier) verify(chain []*x509.Certificate) error {
 }
 
 // certificateAdvice returns the remedy for a rejected certificate.
-func (p tlsPolicy) advice() string {
+func (p tlsPolicy) certificateAdvice() string {
 	switch {
 	case len(p.Fingerprints) > 0:
 		return fmt.Sprintf("if it is the right one, add it to %sfingerprints", p.target)

@@ -17,7 +17,7 @@ func Remaining(ctx context.Context, standard time.Duration) time.Duration {
 }
 
 // expiredDeadline returns a deadline that immediately aborts I/O on a connection.
-func past() time.Time { return time.Unix(1, 0) }
+func expiredDeadline() time.Time { return time.Unix(1, 0) }
 
 // deadlineAfter returns the time d from now.
-func soon(d time.Duration) time.Time { return clock.Now().Add(d) }
+func deadlineAfter(d time.Duration) time.Time { return clock.Now().Add(d) }

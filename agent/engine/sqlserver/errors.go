@@ -68,10 +68,10 @@ type Error struct {
 }
 
 // Error returns the statement, the cause and the remedy.
-func (e *Error) Error() string { return e.What + ": " + e.reason() }
+func (e *Error) Error() string { return e.What + ": " + e.describeCause() }
 
 // describeCause returns the cause and the remedy.
-func (e *Error) reason() string {
+func (e *Error) describeCause() string {
 	var text string
 	var server mssql.Error
 	switch {
@@ -119,7 +119,7 @@ func NumberOf(err error) int32 {
 // is not a hang, and neither a restart nor a failover fixes it.
 func Refusal(err error) string {
 	if e, ok := errors.AsType[*Error](err); ok && (e.refused || e.Class == ClassLogin) {
-		return "SQL Server is running, but the agent cannot use it: " + e.reason()
+		return "SQL Server is running, but the agent cannot use it: " + e.describeCause()
 	}
 	return ""
 }
@@ -147,11 +147,11 @@ func newError(ctx context.Context, what string, err error) error {
 	server, answered := errors.AsType[mssql.Error](err)
 	if answered {
 		e.Number = server.Number
-		found := lookUp(server.Number)
+		found := lookUpError(server.Number)
 		// The error that names the situation is not always the last one of a batch.
 		for _, one := range server.All {
 			if found.class == ClassOther {
-				if f := lookUp(one.Number); f.class != ClassOther {
+				if f := lookUpError(one.Number); f.class != ClassOther {
 					found, e.Number = f, one.Number
 				}
 			}
@@ -175,7 +175,7 @@ func newError(ctx context.Context, what string, err error) error {
 }
 
 // abbreviateStatement shortens a statement for an error message.
-func short(text string) string {
+func abbreviateStatement(text string) string {
 	text = strings.Join(strings.Fields(strings.TrimPrefix(text, asClusterManager)), " ")
 	if strings.HasPrefix(text, "SELECT ") {
 		// A list of columns would only hide the cause.

@@ -40,7 +40,7 @@ func TestErrorClasses(t *testing.T) {
 func TestOneTable(t *testing.T) {
 	for number := range int32(60000) {
 		found := 0
-		for _, part := range []func(int32) meaning{mirroringErrors, witnessErrors, groupErrors, databaseErrors, loginErrors} {
+		for _, part := range []func(int32) errorInfo{mirroringErrors, witnessErrors, groupErrors, databaseErrors, loginErrors} {
 			if part(number).class != ClassOther {
 				found++
 			}

@@ -19,16 +19,16 @@ import (
 
 // longPartnerTimeout is 20 s, as a fake second is 40 ms, so that a briefly paused machine does not disconnect the
 // partners. A crash is detected immediately.
-const patient = 500
+const longPartnerTimeout = 500
 
-func instance(t *testing.T, name string) *sqlservertest.Instance {
+func startInstance(t *testing.T, name string) *sqlservertest.Instance {
 	return sqlservertest.Start(t, sqlservertest.Options{
 		Name: name, Ping: 20 * time.Millisecond, Second: 40 * time.Millisecond,
 	})
 }
 
-// client makes a client for an instance; the path is its password's file.
-func client(t *testing.T, on *sqlservertest.Instance) (*sqlserver.Client, string) {
+// newTestClient makes a client for an instance; the path is its password's file.
+func newTestClient(t *testing.T, on *sqlservertest.Instance) (*sqlserver.Client, string) {
 	cfg := sqlserver.Default()
 	cfg.User, cfg.Listen = "sa", on.Address()
 	cfg.PasswordFile = filepath.Join(t.TempDir(), "password")
@@ -52,8 +52,8 @@ func write(t *testing.T, path, text string) {
 // TestServerThatHangs: every call ends at its deadline, whatever it was doing; afterwards the client goes on.
 func TestServerThatHangs(t *testing.T) {
 	t.Parallel()
-	on := instance(t, "a")
-	c, _ := client(t, on)
+	on := startInstance(t, "a")
+	c, _ := newTestClient(t, on)
 	if _, err := c.Server(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +85,8 @@ func TestServerThatHangs(t *testing.T) {
 // TestPasswordIsReadAgain: a password that is changed while the agent runs counts from the next connection on.
 func TestPasswordIsReadAgain(t *testing.T) {
 	t.Parallel()
-	on := instance(t, "a")
-	c, file := client(t, on)
+	on := startInstance(t, "a")
+	c, file := newTestClient(t, on)
 	write(t, file, "wrong-secret")
 	_, err := c.Server(t.Context())
 	if sqlserver.ClassOf(err) != sqlserver.ClassLogin || sqlserver.NumberOf(err) != 18456 {
@@ -109,10 +109,10 @@ func TestPasswordIsReadAgain(t *testing.T) {
 // TestLooksAtMirroring: what the views say arrives in the rows, on both partners.
 func TestLooksAtMirroring(t *testing.T) {
 	t.Parallel()
-	a, b := instance(t, "a"), instance(t, "b")
-	sqlservertest.Mirror(t, []string{"rtcxds", "rtcab"}, a, b, nil, patient)
-	here, _ := client(t, a)
-	there, _ := client(t, b)
+	a, b := startInstance(t, "a"), startInstance(t, "b")
+	sqlservertest.Mirror(t, []string{"rtcxds", "rtcab"}, a, b, nil, longPartnerTimeout)
+	here, _ := newTestClient(t, a)
+	there, _ := newTestClient(t, b)
 	ctx := t.Context()
 	principals, err := here.Mirroring(ctx)
 	if err != nil {
@@ -127,7 +127,7 @@ func TestLooksAtMirroring(t *testing.T) {
 	}
 	for _, r := range principals {
 		if r.Role != sqlserver.RolePrincipal || r.State != sqlserver.StateSynchronized || r.DatabaseState != "ONLINE" ||
-			r.Safety != sqlserver.SafetyIsFull || r.Timeout != patient*time.Second || r.Witness != "" || r.RoleSequence < 1 ||
+			r.Safety != sqlserver.SafetyIsFull || r.Timeout != longPartnerTimeout*time.Second || r.Witness != "" || r.RoleSequence < 1 ||
 			!sqlserver.SamePartnerAddress(r.Partner, b.Endpoint()) || r.EndOfLog.IsZero() {
 			t.Errorf("principal %+v", r)
 		}
@@ -157,9 +157,9 @@ func TestLooksAtMirroring(t *testing.T) {
 // TestOtherLooks: the rest of the looks is understood, and started differs after a restart.
 func TestOtherLooks(t *testing.T) {
 	t.Parallel()
-	a, b := instance(t, "a"), instance(t, "b")
-	sqlservertest.Mirror(t, []string{"d"}, a, b, nil, patient)
-	c, _ := client(t, a)
+	a, b := startInstance(t, "a"), startInstance(t, "b")
+	sqlservertest.Mirror(t, []string{"d"}, a, b, nil, longPartnerTimeout)
+	c, _ := newTestClient(t, a)
 	ctx := t.Context()
 	databases, err := c.Databases(ctx)
 	if err != nil || !slices.ContainsFunc(databases, func(d sqlserver.DatabaseRow) bool { return d.Name == "d" && d.State == "ONLINE" }) {
@@ -192,10 +192,10 @@ func TestOtherLooks(t *testing.T) {
 // TestHealthOnTheFake: what breaks is seen by asking and by writing.
 func TestHealthOnTheFake(t *testing.T) {
 	t.Parallel()
-	a, b := instance(t, "a"), instance(t, "b")
-	sqlservertest.Mirror(t, []string{"d"}, a, b, nil, patient)
+	a, b := startInstance(t, "a"), startInstance(t, "b")
+	sqlservertest.Mirror(t, []string{"d"}, a, b, nil, longPartnerTimeout)
 	a.Exec(t, "CREATE TABLE d.witness_agent.probe (id tinyint NOT NULL PRIMARY KEY, beat bigint NOT NULL)")
-	c, _ := client(t, a)
+	c, _ := newTestClient(t, a)
 	for _, s := range []struct {
 		what   string
 		change func()

@@ -49,18 +49,18 @@ func Condition(rows []DiagnosticRow) int {
 // diagnosticWarnings reports unhealthy components. As in availability groups, io_subsystem counts for no level: a
 // slow disk is only reported, because the mirror may share it.
 func diagnosticWarnings(rows []DiagnosticRow) []engine.Warning {
-	var unwell []string
+	var unhealthy []string
 	for _, r := range rows {
 		if r.Component != "events" && (r.State == diagnosticError || r.State == diagnosticWarning) {
-			unwell = append(unwell, r.State+" for "+r.Component)
+			unhealthy = append(unhealthy, r.State+" for "+r.Component)
 		}
 	}
-	if len(unwell) == 0 {
+	if len(unhealthy) == 0 {
 		return nil
 	}
 	return []engine.Warning{{
 		Code: "diagnostics_unhealthy", Severity: engine.SeverityWarning,
-		Text:   "sp_server_diagnostics reports " + strings.Join(unwell, ", "),
+		Text:   "sp_server_diagnostics reports " + strings.Join(unhealthy, ", "),
 		Remedy: "read the data column of EXEC sp_server_diagnostics, and SQL Server's error log",
 	}}
 }
@@ -82,7 +82,9 @@ func DatabaseFault(state string) string {
 }
 
 // isDamaged reports whether a database has damage that the partner's copy may not have.
-func broken(state string) bool { return state == DatabaseSuspect || state == DatabaseRecoveryPending }
+func isDamaged(state string) bool {
+	return state == DatabaseSuspect || state == DatabaseRecoveryPending
+}
 
 func databaseWarnings(rows []DatabaseRow) []engine.Warning {
 	var list []engine.Warning
@@ -94,7 +96,7 @@ func databaseWarnings(rows []DatabaseRow) []engine.Warning {
 		w := engine.Warning{
 			Code: "database_unavailable", Severity: engine.SeverityCritical, NotReady: true, Text: r.Name + " " + fault,
 		}
-		if !broken(r.State) {
+		if !isDamaged(r.State) {
 			w.Remedy = "bring it online when the maintenance is done"
 			w.Command = tsql.SetOnline(r.Name).Text
 		}
@@ -134,27 +136,27 @@ func DurabilityWarnings(rows []DatabaseRow) []engine.Warning {
 
 // logFullPercent is the usage at which a transaction log counts as full. It grows in increments, and the last one
 // may fail.
-const logFullAt = 90
+const logFullPercent = 90
 
 // logWarnings reports transaction logs that are nearly full, and why they cannot be truncated.
 func logWarnings(used []CounterRow, databases []DatabaseRow) []engine.Warning {
 	var list []engine.Warning
 	for _, u := range used {
 		i := slices.IndexFunc(databases, func(d DatabaseRow) bool { return strings.EqualFold(d.Name, u.Database) })
-		if i < 0 || u.Value < logFullAt {
+		if i < 0 || u.Value < logFullPercent {
 			continue
 		}
 		list = append(list, engine.Warning{
 			Code: "transaction_log_full", Severity: engine.SeverityWarning,
 			Text: fmt.Sprintf("%s: the transaction log is %d %% full",
-				u.Database, u.Value), Remedy: logWait(databases[i].LogWait),
+				u.Database, u.Value), Remedy: logWaitRemedy(databases[i].LogWait),
 		})
 	}
 	return list
 }
 
 // logWaitRemedy explains a log_reuse_wait_desc value.
-func logWait(reason string) string {
+func logWaitRemedy(reason string) string {
 	switch reason {
 	case "DATABASE_MIRRORING":
 		return "it retains records for the mirror; bring the mirror back, or remove mirroring"

@@ -28,18 +28,18 @@ import (
 // does not count, because the mirror's is equally full.
 
 const (
-	// diagnosticsEvery is the pause between two runs of sp_server_diagnostics, which take up to five seconds each.
-	diagnosticsEvery = 10 * time.Second
+	// diagnosticsInterval is the pause between two runs of sp_server_diagnostics, which take up to five seconds each.
+	diagnosticsInterval = 10 * time.Second
 	// diagnosticsTimeout is how long a run may take before it counts as a stall.
-	diagnosticsUsual = 10 * time.Second
-	// probeEvery is the pause between two writes to one database.
-	probeEvery = 5 * time.Second
+	diagnosticsTimeout = 10 * time.Second
+	// probeInterval is the pause between two writes to one database.
+	probeInterval = 5 * time.Second
 	// countersInterval is the time between two readings of the counters.
-	countersEvery = time.Second
+	countersInterval = time.Second
 	// minStall is the shortest stall that is reported; healthy disks pause briefly too.
-	stallShown = time.Second
+	minStall = time.Second
 	// maxStallStep caps what one poll adds to a stall, so that a paused agent does not count its own pause.
-	stallStep = 1200 * time.Millisecond
+	maxStallStep = 1200 * time.Millisecond
 )
 
 // Seen is the result of an engine's poll, as input for Health.
@@ -84,8 +84,8 @@ func (v Verdict) LagOf(database string) Lag {
 // Warning is all warnings in one line.
 func (v Verdict) Warning() string { return strings.Join(v.Warnings, "; ") }
 
-// asker is the part of Client that Health uses.
-type asker interface {
+// healthClient is the part of Client that Health uses.
+type healthClient interface {
 	Diagnostics(ctx context.Context) ([]DiagnosticRow, error)
 	Counters(ctx context.Context) ([]CounterRow, error)
 	LogsUsed(ctx context.Context) ([]CounterRow, error)
@@ -94,35 +94,35 @@ type asker interface {
 
 // Health monitors one instance. Note must not be called concurrently.
 type Health struct {
-	ask    asker
+	client healthClient
 	target TargetConfig
 	level  int
 	probed []string
 
-	errands sync.WaitGroup
-	mu      sync.Mutex // guards the fields below
-	closed  bool
+	checks sync.WaitGroup
+	mu     sync.Mutex // guards the fields below
+	closed bool
 	health
 }
 
 // health is what is known of one run of the instance.
 type health struct {
-	run         string
-	during      context.Context    // lasts for the run, because checks outlive the poll that started them
-	end         context.CancelFunc // cancels runCtx
-	looked      time.Time
-	meter       meter
-	diagnostics *trial // recreated for each run, so that late results of the previous run are dropped
-	components  []DiagnosticRow
-	counters    *trial
-	lags        []Lag
-	logs        []CounterRow
-	probes      map[string]*trial
-	sick        time.Duration // duration of a fault that a failover would fix
+	run           string
+	runCtx        context.Context    // lasts for the run, because checks outlive the poll that started them
+	cancelRun     context.CancelFunc // cancels runCtx
+	lastPoll      time.Time
+	meter         meter
+	diagnostics   *periodicCheck // recreated for each run, so that late results of the previous run are dropped
+	components    []DiagnosticRow
+	counters      *periodicCheck
+	lags          []Lag
+	logs          []CounterRow
+	probes        map[string]*periodicCheck
+	faultDuration time.Duration // duration of a fault that a failover would fix
 }
 
 // periodicCheck is the state of one background check.
-type trial struct {
+type periodicCheck struct {
 	underway bool
 	ended    time.Time     // end of the last attempt
 	waited   time.Duration // duration of the running attempt
@@ -134,19 +134,19 @@ func NewHealth(cfg Config, client *Client) *Health {
 	return newHealth(cfg, client)
 }
 
-func newHealth(cfg Config, ask asker) *Health {
-	return &Health{ask: ask, target: cfg.Target, level: cfg.HealthLevel, probed: cfg.Probe}
+func newHealth(cfg Config, ask healthClient) *Health {
+	return &Health{client: ask, target: cfg.Target, level: cfg.HealthLevel, probed: cfg.Probe}
 }
 
 // Close cancels the running checks and waits for them.
 func (h *Health) Close() {
 	h.mu.Lock()
 	h.closed = true
-	if h.end != nil {
-		h.end()
+	if h.cancelRun != nil {
+		h.cancelRun()
 	}
 	h.mu.Unlock()
-	h.errands.Wait()
+	h.checks.Wait()
 }
 
 // Note records a poll, starts the checks that are due, and returns the current verdict. It does not block, and
@@ -158,93 +158,93 @@ func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
 	if h.closed {
 		return Verdict{}
 	}
-	if h.run != seen.Run || h.during == nil {
-		h.begin(ctx, seen.Run, at)
+	if h.run != seen.Run || h.runCtx == nil {
+		h.resetLocked(ctx, seen.Run, at)
 	}
-	passed := min(max(at.Sub(h.looked), 0), stallStep)
-	h.looked = at
-	h.wait(passed)
-	h.tryAll(at, seen)
+	passed := min(max(at.Sub(h.lastPoll), 0), maxStallStep)
+	h.lastPoll = at
+	h.addElapsed(passed)
+	h.startChecksLocked(at, seen)
 	if seen.Lags != nil {
 		h.lags = seen.Lags
 	}
-	v := Verdict{ServeIn: ServeIn(h.lags), Lags: slices.Clone(h.lags), Problems: h.problems(seen)}
+	v := Verdict{ServeIn: ServeIn(h.lags), Lags: slices.Clone(h.lags), Problems: h.problemsLocked(seen)}
 	for _, p := range v.Problems {
 		v.Warnings = append(v.Warnings, Sentence(p.Text, p.Remedy))
 	}
-	if h.sickness(seen) {
-		h.sick += passed
+	if h.hasFaultLocked(seen) {
+		h.faultDuration += passed
 	} else {
-		h.sick = 0
+		h.faultDuration = 0
 	}
-	v.Stalled = h.stalled(seen)
+	v.Stalled = h.stallDurationLocked(seen)
 	return v
 }
 
 // resetLocked discards the state of the previous run.
-func (h *Health) begin(ctx context.Context, run string, at time.Time) {
-	if h.end != nil {
-		h.end()
+func (h *Health) resetLocked(ctx context.Context, run string, at time.Time) {
+	if h.cancelRun != nil {
+		h.cancelRun()
 	}
 	h.health = health{
-		run: run, looked: at, diagnostics: &trial{}, counters: &trial{}, probes: map[string]*trial{},
+		run: run, lastPoll: at, diagnostics: &periodicCheck{}, counters: &periodicCheck{}, probes: map[string]*periodicCheck{},
 	}
-	h.during, h.end = context.WithCancel(context.WithoutCancel(ctx))
+	h.runCtx, h.cancelRun = context.WithCancel(context.WithoutCancel(ctx))
 }
 
 // addElapsed adds the time since the last poll to the running checks.
-func (h *Health) wait(passed time.Duration) {
+func (h *Health) addElapsed(passed time.Duration) {
 	for _, t := range h.probes {
-		t.wait(passed)
+		t.addElapsed(passed)
 	}
-	h.diagnostics.wait(passed)
-	h.counters.wait(passed)
+	h.diagnostics.addElapsed(passed)
+	h.counters.addElapsed(passed)
 }
 
-func (t *trial) wait(passed time.Duration) {
+func (t *periodicCheck) addElapsed(passed time.Duration) {
 	if t.underway {
 		t.waited += passed
 	}
 }
 
 // startChecksLocked starts the checks that are due.
-func (h *Health) tryAll(at time.Time, seen Seen) {
-	h.try(at, h.diagnostics, diagnosticsEvery, func(ctx context.Context) error {
-		rows, err := h.ask.Diagnostics(ctx)
-		return h.keep(seen.Run, err, func() { h.components = rows })
+func (h *Health) startChecksLocked(at time.Time, seen Seen) {
+	h.startCheckLocked(at, h.diagnostics, diagnosticsInterval, func(ctx context.Context) error {
+		rows, err := h.client.Diagnostics(ctx)
+		return h.storeResult(seen.Run, err, func() { h.components = rows })
 	})
-	h.try(at, h.counters, countersEvery, func(ctx context.Context) error { return h.count(ctx, seen) })
+	h.startCheckLocked(at, h.counters, countersInterval, func(ctx context.Context) error { return h.readCounters(ctx, seen) })
 	if !seen.Primary {
 		return
 	}
 	for _, database := range h.probed {
 		t, ok := h.probes[database]
 		if !ok {
-			t = &trial{}
+			t = &periodicCheck{}
 			h.probes[database] = t
 		}
-		h.try(at, t, probeEvery, func(ctx context.Context) error { return h.ask.Probe(ctx, database) })
+		h.startCheckLocked(at, t, probeInterval, func(ctx context.Context) error { return h.client.Probe(ctx, database) })
 	}
 }
 
 // readCounters reads the queue and transaction log counters.
-func (h *Health) count(ctx context.Context, seen Seen) error {
-	logs, err := h.ask.LogsUsed(ctx)
+func (h *Health) readCounters(ctx context.Context, seen Seen) error {
+	logs, err := h.client.LogsUsed(ctx)
 	if err != nil {
 		return err
 	}
 	if seen.Lags != nil {
-		return h.keep(seen.Run, nil, func() { h.logs = logs })
+		return h.storeResult(seen.Run, nil, func() { h.logs = logs })
 	}
-	rows, err := h.ask.Counters(ctx)
+	rows, err := h.client.Counters(ctx)
 	at := clock.Now()
-	return h.keep(seen.Run, err, func() {
-		h.logs, h.lags = logs, h.meter.note(at, inUnit(QueuesOf(rows), seen.Databases))
+	return h.storeResult(seen.Run, err, func() {
+		h.logs, h.lags = logs, h.meter.addSample(at, inUnit(QueuesOf(rows), seen.Databases))
 	})
 }
 
 // storeResult stores a check's result, unless the instance has restarted since.
-func (h *Health) keep(run string, err error, put func()) error {
+func (h *Health) storeResult(run string, err error, put func()) error {
 	if err != nil {
 		return err
 	}
@@ -263,13 +263,13 @@ func inUnit(queues []Queue, databases []DatabaseRow) []Queue {
 }
 
 // startCheckLocked starts a check if it is due and not already running.
-func (h *Health) try(at time.Time, t *trial, every time.Duration, what func(context.Context) error) {
+func (h *Health) startCheckLocked(at time.Time, t *periodicCheck, every time.Duration, what func(context.Context) error) {
 	if t.underway || !t.ended.IsZero() && at.Sub(t.ended) < every {
 		return
 	}
 	t.underway, t.waited = true, 0
-	ctx := h.during
-	h.errands.Go(func() {
+	ctx := h.runCtx
+	h.checks.Go(func() {
 		err := what(ctx)
 		if ClassOf(err) == ClassUnreachable && !errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 			err = what(ctx) // A pooled connection to the instance's previous run fails once.
@@ -284,18 +284,18 @@ func (h *Health) try(at time.Time, t *trial, every time.Duration, what func(cont
 }
 
 // hasFaultLocked reports a fault that a failover would fix.
-func (h *Health) sickness(seen Seen) bool {
+func (h *Health) hasFaultLocked(seen Seen) bool {
 	if !seen.Primary || !seen.MirrorReady {
 		return false
 	}
 	if level := Condition(h.components); level != 0 && level <= h.level {
 		return true
 	}
-	if slices.ContainsFunc(seen.Databases, func(d DatabaseRow) bool { return broken(d.State) }) {
+	if slices.ContainsFunc(seen.Databases, func(d DatabaseRow) bool { return isDamaged(d.State) }) {
 		return true
 	}
 	for _, t := range h.probes {
-		if t.failed != nil && refused(t.failed) {
+		if t.failed != nil && isDiskFailure(t.failed) {
 			return true
 		}
 	}
@@ -303,7 +303,7 @@ func (h *Health) sickness(seen Seen) bool {
 }
 
 // isDiskFailure reports a write error that the mirror's disk would not have.
-func refused(err error) bool {
+func isDiskFailure(err error) bool {
 	return ClassOf(err) == ClassDisk && NumberOf(err) != errorLogFull && NumberOf(err) != errorDataFull
 }
 
@@ -314,29 +314,29 @@ const (
 )
 
 // stallDurationLocked returns how long the instance has been failing.
-func (h *Health) stalled(seen Seen) time.Duration {
-	most := h.sick
+func (h *Health) stallDurationLocked(seen Seen) time.Duration {
+	most := h.faultDuration
 	if h.level >= LevelSilent {
-		most = max(most, h.diagnostics.waited-diagnosticsUsual)
+		most = max(most, h.diagnostics.waited-diagnosticsTimeout)
 	}
 	if seen.Primary && seen.HoldUp >= 0 {
 		for _, t := range h.probes {
 			most = max(most, t.waited-seen.HoldUp)
 		}
 	}
-	if most < stallShown {
+	if most < minStall {
 		return 0
 	}
 	return most
 }
 
 // problemsLocked returns all warnings, including those that the agent does not act on.
-func (h *Health) problems(seen Seen) []engine.Warning {
+func (h *Health) problemsLocked(seen Seen) []engine.Warning {
 	list := append(databaseWarnings(seen.Databases), diagnosticWarnings(h.components)...)
 	warn := func(code, text, remedy string) {
 		list = append(list, engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: text, Remedy: remedy})
 	}
-	if d := h.diagnostics.waited - diagnosticsUsual; d >= stallShown {
+	if d := h.diagnostics.waited - diagnosticsTimeout; d >= minStall {
 		warn("diagnostics_stalled", fmt.Sprintf("sp_server_diagnostics has not answered for %v",
 			h.diagnostics.waited.Round(time.Second)), "check the host's CPU and memory, and SQL Server's error log")
 	} else if err := h.diagnostics.failed; err != nil {
@@ -346,7 +346,7 @@ func (h *Health) problems(seen Seen) []engine.Warning {
 		t := h.probes[database]
 		switch {
 		case t == nil || !seen.Primary:
-		case t.waited-max(seen.HoldUp, 0) >= stallShown:
+		case t.waited-max(seen.HoldUp, 0) >= minStall:
 			warn("probe_stalled", fmt.Sprintf("%s has taken no write for %v", database, t.waited.Round(time.Second)),
 				"check the log disks of both hosts, and locks on witness_agent.probe")
 		case t.failed != nil:

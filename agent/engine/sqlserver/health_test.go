@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-func texts(list []engine.Warning) string {
+func warningTexts(list []engine.Warning) string {
 	var all []string
 	for _, w := range list {
 		all = append(all, w.Text)
@@ -68,7 +68,7 @@ func TestCondition(t *testing.T) {
 		if got := Condition(c.rows); got != c.want {
 			t.Errorf("%v meets level %d, want %d", c.rows, got, c.want)
 		}
-		if got := texts(diagnosticWarnings(c.rows)); strings.Count(got, " for ") != c.words {
+		if got := warningTexts(diagnosticWarnings(c.rows)); strings.Count(got, " for ") != c.words {
 			t.Errorf("%v gives %q, want %d components", c.rows, got, c.words)
 		}
 	}
@@ -120,7 +120,7 @@ func TestMeterTimes(t *testing.T) {
 		{
 			"a rate of next to nothing is more than a day, not for ever",
 			[]step{{0, Queue{RedoKB: 1 << 30}}, {10 * time.Second, Queue{RedoKB: 1 << 30, Redone: 1}}},
-			longest, true, 0, 0,
+			maxEstimate, true, 0, 0,
 		},
 		{
 			"nothing was sent for a minute",
@@ -141,7 +141,7 @@ func TestMeterTimes(t *testing.T) {
 		var m meter
 		var lag Lag
 		for _, s := range c.steps {
-			lag = m.note(begun.Add(s.after), []Queue{s.q})[0]
+			lag = m.addSample(begun.Add(s.after), []Queue{s.q})[0]
 		}
 		if lag.Recovery != c.recovery || lag.RateKnown != c.known || lag.Stuck != c.stuck || lag.Point != c.point {
 			t.Errorf("%s: recovery %v (known %v), stuck %v, point %v; want %v (%v), %v, %v", c.what,
@@ -159,7 +159,7 @@ func TestGroupLag(t *testing.T) {
 		{GroupDatabaseRow{RedoQueueKB: 10240, RedoRateKB: 1024}, 10 * time.Second, 0},
 		{GroupDatabaseRow{RedoQueueKB: 10240}, 0, 0},
 		{GroupDatabaseRow{SendQueueKB: 10240, SendRateKB: 512}, 0, 20 * time.Second},
-		{GroupDatabaseRow{RedoQueueKB: 1 << 50, RedoRateKB: 1}, longest, 0},
+		{GroupDatabaseRow{RedoQueueKB: 1 << 50, RedoRateKB: 1}, maxEstimate, 0},
 	} {
 		if got := GroupLag(c.row); got.Recovery != c.recovery || got.Point != c.point {
 			t.Errorf("%+v: %v and %v, want %v and %v", c.row, got.Recovery, got.Point, c.recovery, c.point)
@@ -178,14 +178,14 @@ func TestLagWarnings(t *testing.T) {
 		{Lag{Queue: Queue{"d", 20, 0, 0, 0}, Stuck: 31 * time.Second}, "d: the mirror's redo has stood still for 31s with 20 KB to go"},
 		{Lag{Queue: Queue{"d", 0, 20 << 20, 0, 0}, Point: 7 * time.Minute}, "d: the mirror lacks the commits of up to the last 7m (20 GB to send); the target is 5m0s"},
 	} {
-		if got := texts(lagWarnings([]Lag{c.lag}, target)); got != c.want {
+		if got := warningTexts(lagWarnings([]Lag{c.lag}, target)); got != c.want {
 			t.Errorf("%+v: %q, want %q", c.lag, got, c.want)
 		}
 	}
 }
 
 // stubInstance is an instance whose responses the test controls.
-type patient struct {
+type stubInstance struct {
 	mu          sync.Mutex
 	diagnostics []DiagnosticRow
 	probe       error
@@ -193,7 +193,7 @@ type patient struct {
 	probes      int
 }
 
-func (p *patient) answer(ctx context.Context, what string) error {
+func (p *stubInstance) answer(ctx context.Context, what string) error {
 	p.mu.Lock()
 	hangs := p.hang == what
 	p.mu.Unlock()
@@ -204,20 +204,20 @@ func (p *patient) answer(ctx context.Context, what string) error {
 	return nil
 }
 
-func (p *patient) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
+func (p *stubInstance) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 	err := p.answer(ctx, "diagnostics")
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.diagnostics, err
 }
 
-func (p *patient) Counters(context.Context) ([]CounterRow, error) {
+func (p *stubInstance) Counters(context.Context) ([]CounterRow, error) {
 	return []CounterRow{{"d", counterRedoQueue, 2048}, {"other", counterRedoQueue, 9999}}, nil
 }
 
-func (p *patient) LogsUsed(context.Context) ([]CounterRow, error) { return nil, nil }
+func (p *stubInstance) LogsUsed(context.Context) ([]CounterRow, error) { return nil, nil }
 
-func (p *patient) Probe(ctx context.Context, _ string) error {
+func (p *stubInstance) Probe(ctx context.Context, _ string) error {
 	err := p.answer(ctx, "probe")
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -225,7 +225,7 @@ func (p *patient) Probe(ctx context.Context, _ string) error {
 	return errors.Join(err, p.probe)
 }
 
-func (p *patient) set(change func(*patient)) {
+func (p *stubInstance) set(change func(*stubInstance)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change(p)
@@ -239,29 +239,29 @@ func TestHealthStalls(t *testing.T) {
 	healthy := Seen{Run: "1", Primary: true, MirrorReady: true, HoldUp: 10 * time.Second, Databases: []DatabaseRow{{Name: "d", State: DatabaseOnline}}}
 	for _, c := range []struct {
 		what   string
-		sick   func(*patient)
+		sick   func(*stubInstance)
 		seen   func(*Seen)
 		stalls bool
 		word   string
 	}{
 		{"well", nil, nil, false, ""},
-		{"diagnostics hang", func(p *patient) { p.hang = "diagnostics" }, nil, true, "sp_server_diagnostics has not answered"},
-		{"diagnostics hang on a mirror", func(p *patient) { p.hang = "diagnostics" }, func(s *Seen) { s.Primary = false }, true, "has not answered"},
-		{"a write hangs", func(p *patient) { p.hang = "probe" }, nil, true, "d has taken no write for"},
-		{"a write hangs, but may wait for the mirror without end", func(p *patient) { p.hang = "probe" }, func(s *Seen) { s.HoldUp = -1 }, false, "d has taken no write for"},
-		{"a write hangs on a mirror, where nobody writes", func(p *patient) { p.hang = "probe" }, func(s *Seen) { s.Primary = false }, false, ""},
-		{"the disk is bad", func(p *patient) { p.probe = serverError(823) }, nil, true, "823"},
-		{"the disk is bad, and so may be the mirror", func(p *patient) { p.probe = serverError(823) }, func(s *Seen) { s.MirrorReady = false }, false, "823"},
-		{"the log is full, and the mirror's is too", func(p *patient) { p.probe = serverError(9002) }, nil, false, "9002"},
-		{"system in error", func(p *patient) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, nil, true, "error for system"},
-		{"resource in error, which is above the level", func(p *patient) { p.diagnostics = []DiagnosticRow{{"resource", "error"}} }, nil, false, "error for resource"},
-		{"system in error, nobody to take over", func(p *patient) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *Seen) { s.MirrorReady = false }, false, "error for system"},
+		{"diagnostics hang", func(p *stubInstance) { p.hang = "diagnostics" }, nil, true, "sp_server_diagnostics has not answered"},
+		{"diagnostics hang on a mirror", func(p *stubInstance) { p.hang = "diagnostics" }, func(s *Seen) { s.Primary = false }, true, "has not answered"},
+		{"a write hangs", func(p *stubInstance) { p.hang = "probe" }, nil, true, "d has taken no write for"},
+		{"a write hangs, but may wait for the mirror without end", func(p *stubInstance) { p.hang = "probe" }, func(s *Seen) { s.HoldUp = -1 }, false, "d has taken no write for"},
+		{"a write hangs on a mirror, where nobody writes", func(p *stubInstance) { p.hang = "probe" }, func(s *Seen) { s.Primary = false }, false, ""},
+		{"the disk is bad", func(p *stubInstance) { p.probe = serverError(823) }, nil, true, "823"},
+		{"the disk is bad, and so may be the mirror", func(p *stubInstance) { p.probe = serverError(823) }, func(s *Seen) { s.MirrorReady = false }, false, "823"},
+		{"the log is full, and the mirror's is too", func(p *stubInstance) { p.probe = serverError(9002) }, nil, false, "9002"},
+		{"system in error", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, nil, true, "error for system"},
+		{"resource in error, which is above the level", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"resource", "error"}} }, nil, false, "error for resource"},
+		{"system in error, nobody to take over", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *Seen) { s.MirrorReady = false }, false, "error for system"},
 		{"a database is suspect", nil, func(s *Seen) { s.Databases = []DatabaseRow{{Name: "d", State: DatabaseSuspect}} }, true, "d is SUSPECT"},
 		{"a mirror is restoring", nil, func(s *Seen) { s.Primary, s.Databases = false, []DatabaseRow{{Name: "d", State: DatabaseRestoring}} }, false, ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				p := &patient{}
+				p := &stubInstance{}
 				if c.sick != nil {
 					c.sick(p)
 				}
@@ -289,7 +289,7 @@ func TestHealthStalls(t *testing.T) {
 					t.Errorf("lags %+v, want those of d only", v.Lags)
 				}
 				// It is over, in this run or the next.
-				p.set(func(p *patient) { p.hang, p.probe, p.diagnostics = "", nil, nil })
+				p.set(func(p *stubInstance) { p.hang, p.probe, p.diagnostics = "", nil, nil })
 				seen = healthy
 				seen.Run = "2"
 				for range 15 * 5 {
@@ -307,7 +307,7 @@ func TestHealthStalls(t *testing.T) {
 
 // restarted fails the first call for diagnostics, as a connection to the previous run does.
 type restarted struct {
-	patient
+	stubInstance
 	asked bool
 }
 
@@ -334,14 +334,14 @@ func TestHealthIgnoresAStaleConnection(t *testing.T) {
 // A paused agent does not count its pause as a stall, and attempts never overlap.
 func TestHealthCountsOnlyLooks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		p := &patient{hang: "probe"}
+		p := &stubInstance{hang: "probe"}
 		cfg := Default()
 		cfg.Probe = []string{"d"}
 		h := newHealth(cfg, p)
 		seen := Seen{Run: "1", Primary: true, HoldUp: 0}
 		h.Note(t.Context(), seen)
 		time.Sleep(time.Hour)
-		if v := h.Note(t.Context(), seen); v.Stalled > stallStep {
+		if v := h.Note(t.Context(), seen); v.Stalled > maxStallStep {
 			t.Errorf("an hour without a look counts as %v", v.Stalled)
 		}
 		h.Close()
@@ -356,7 +356,7 @@ func TestHealthLeavesTheMirrorsPartOut(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		cfg := Default()
 		cfg.Probe = []string{"d"}
-		h := newHealth(cfg, &patient{hang: "probe"})
+		h := newHealth(cfg, &stubInstance{hang: "probe"})
 		defer h.Close()
 		seen := Seen{Run: "1", Primary: true, HoldUp: 10 * time.Second}
 		for second := range 20 {

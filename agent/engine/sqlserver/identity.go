@@ -72,6 +72,6 @@ func Titled(word string) string {
 }
 
 // Sentence joins the non-empty parts with semicolons.
-func Sentence(said ...string) string {
-	return strings.Join(slices.DeleteFunc(slices.Clone(said), func(s string) bool { return s == "" }), "; ")
+func Sentence(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(slices.Clone(parts), func(s string) bool { return s == "" }), "; ")
 }

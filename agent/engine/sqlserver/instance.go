@@ -24,7 +24,7 @@ const (
 	stopTimeout = 10 * time.Second
 	// idleStopInterval rate-limits calls of Stop that have nothing to do, because the agent repeats them
 	// immediately.
-	idlePause = 200 * time.Millisecond
+	idleStopInterval = 200 * time.Millisecond
 	// LookPause is the poll interval while waiting for a change.
 	LookPause = 50 * time.Millisecond
 )
@@ -54,12 +54,12 @@ type Instance struct {
 	work     sync.WaitGroup // background goroutines
 	starting chan struct{}  // semaphore held during a process start; a fence waits for it
 
-	mu      sync.Mutex // never held while blocking, because a fence needs it
-	cut     context.CancelCauseFunc
-	closed  bool
-	waits   int       // calls that wait for the instance to take logins
-	refusal string    // of the last trial login
-	idle    time.Time // when Stop last found nothing to do
+	mu         sync.Mutex // never held while blocking, because a fence needs it
+	cancelCall context.CancelCauseFunc
+	closed     bool
+	waits      int       // calls that wait for the instance to take logins
+	refusal    string    // of the last trial login
+	idle       time.Time // when Stop last found nothing to do
 }
 
 // OpenInstance opens the configured instance. Call Watch next.
@@ -130,8 +130,8 @@ func (i *Instance) Close(last func() error) error {
 	}
 	i.closed = true
 	close(i.done)
-	if i.cut != nil {
-		i.cut(ErrClosed)
+	if i.cancelCall != nil {
+		i.cancelCall(ErrClosed)
 	}
 	i.mu.Unlock()
 	i.work.Wait()
@@ -157,11 +157,11 @@ func (i *Instance) Perform(ctx context.Context, what string, do func(context.Con
 		i.mu.Unlock()
 		return fmt.Errorf("%s: %w", what, ErrClosed)
 	}
-	i.cut = cancel
+	i.cancelCall = cancel
 	i.mu.Unlock()
 	err := do(ctx)
 	i.mu.Lock()
-	i.cut = nil
+	i.cancelCall = nil
 	i.mu.Unlock()
 	// The instance is fenced, regardless of the call's result.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
@@ -188,16 +188,16 @@ func (i *Instance) AssumeRole(ctx context.Context, what string, do func(context.
 func (i *Instance) CutShort() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.cut != nil {
-		i.cut(engine.ErrFenced)
+	if i.cancelCall != nil {
+		i.cancelCall(engine.ErrFenced)
 	}
 }
 
 // Running starts the instance if necessary and polls it until it accepts logins. A refused login is retried only
 // for Settle after startup, when logins can fail despite a valid password.
 func Running[L any](ctx context.Context, i *Instance, look func(context.Context) (L, error)) (L, error) {
-	i.wait(1)
-	defer i.wait(-1)
+	i.addLoginWaiters(1)
+	defer i.addLoginWaiters(-1)
 	begun := clock.Now()
 	var lastDown time.Time
 	for {
@@ -227,7 +227,7 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 	}
 }
 
-func (i *Instance) wait(more int) {
+func (i *Instance) addLoginWaiters(more int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.waits += more
@@ -306,8 +306,8 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 		i.idle = clock.Now()
 		i.mu.Unlock()
 	}()
-	if since < idlePause {
-		return clock.Sleep(ctx, idlePause-since)
+	if since < idleStopInterval {
+		return clock.Sleep(ctx, idleStopInterval-since)
 	}
 	return nil
 }

@@ -81,4 +81,4 @@ func (l LSN) Compare(o LSN) int {
 func (l LSN) IsZero() bool { return l == LSN{} }
 
 // blockNumber drops the slot, because only whole blocks are flushed.
-func (l LSN) scalar() uint64 { return uint64(l.VLF)<<32 | uint64(l.Block) }
+func (l LSN) blockNumber() uint64 { return uint64(l.VLF)<<32 | uint64(l.Block) }

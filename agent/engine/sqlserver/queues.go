@@ -69,9 +69,9 @@ type Lag struct {
 // Parameters of the lag estimate.
 const (
 	// rateInterval is the window for measuring the redo rate. In a shorter one, a pause would look like a stall.
-	rateOver = 10 * time.Second
+	rateInterval = 10 * time.Second
 	// maxEstimate caps every estimate; it is displayed as "more than a day".
-	longest = 24 * time.Hour
+	maxEstimate = 24 * time.Hour
 	// emptyKB is the queue size that counts as empty, because that much is normally in flight.
 	emptyKB = 64
 )
@@ -92,7 +92,7 @@ type metered struct {
 }
 
 // addSample records queues that were read at the given time.
-func (m *meter) note(at time.Time, queues []Queue) []Lag {
+func (m *meter) addSample(at time.Time, queues []Queue) []Lag {
 	if m.databases == nil {
 		m.databases = map[string]*metered{}
 	}
@@ -103,18 +103,18 @@ func (m *meter) note(at time.Time, queues []Queue) []Lag {
 			d = &metered{begun: at, redone: q.Redone, moved: at, caughtUp: at, sent: q.Sent}
 			m.databases[q.Database] = d
 		}
-		all = append(all, d.note(at, q))
+		all = append(all, d.addSample(at, q))
 	}
 	return all
 }
 
-func (d *metered) note(at time.Time, q Queue) Lag {
+func (d *metered) addSample(at time.Time, q Queue) Lag {
 	lag := Lag{Queue: q}
 	if q.Redone > d.redone || q.RedoKB <= emptyKB {
 		d.moved = at
 	}
 	lag.Stuck = at.Sub(d.moved)
-	if elapsed := at.Sub(d.begun); elapsed >= rateOver {
+	if elapsed := at.Sub(d.begun); elapsed >= rateInterval {
 		if done := q.Redone - d.redone; done > 0 {
 			d.rate = float64(done) / elapsed.Seconds()
 		}
@@ -136,8 +136,8 @@ func (d *metered) note(at time.Time, q Queue) Lag {
 // timeFor returns how long a queue takes to drain at a rate in bytes per second.
 func timeFor(kb int64, rate float64) time.Duration {
 	seconds := float64(kb) * 1024 / rate
-	if seconds >= longest.Seconds() {
-		return longest
+	if seconds >= maxEstimate.Seconds() {
+		return maxEstimate
 	}
 	return time.Duration(seconds * float64(time.Second))
 }
@@ -164,7 +164,7 @@ func ServeIn(lags []Lag) time.Duration {
 }
 
 // redoStallTimeout is how long redo may make no progress before the engine warns.
-const stuckAfter = 30 * time.Second
+const redoStallTimeout = 30 * time.Second
 
 // lagWarnings compares queues with the targets.
 func lagWarnings(lags []Lag, target TargetConfig) []engine.Warning {
@@ -176,19 +176,19 @@ func lagWarnings(lags []Lag, target TargetConfig) []engine.Warning {
 	}
 	for _, l := range lags {
 		switch {
-		case l.Stuck >= stuckAfter:
+		case l.Stuck >= redoStallTimeout:
 			warn("redo_stalled", "check the mirror's data disk and error log, and whether a query blocks redo",
 				"%s: the mirror's redo has stood still for %v with %s to go",
-				l.Database, l.Stuck.Round(time.Second), size(l.RedoKB))
+				l.Database, l.Stuck.Round(time.Second), formatSize(l.RedoKB))
 		case l.Recovery > target.Recovery:
 			warn("redo_lag", "check the mirror's data disk and CPU, or write less",
 				"%s: the mirror would take %s to redo %s before it serves; the target is %v",
-				l.Database, about(l.Recovery), size(l.RedoKB), target.Recovery)
+				l.Database, formatEstimate(l.Recovery), formatSize(l.RedoKB), target.Recovery)
 		}
 		if l.Point > target.Point {
 			warn("send_lag", "check the network link and the mirror's log disk",
 				"%s: the mirror lacks the commits of up to the last %s (%s to send); the target is %v",
-				l.Database, about(l.Point), size(l.SendKB), target.Point)
+				l.Database, formatEstimate(l.Point), formatSize(l.SendKB), target.Point)
 		}
 	}
 	return list
@@ -198,12 +198,12 @@ func lagWarnings(lags []Lag, target TargetConfig) []engine.Warning {
 func (l Lag) Detail() string {
 	var words []string
 	if l.SendKB > emptyKB {
-		words = append(words, "to send "+size(l.SendKB))
+		words = append(words, "to send "+formatSize(l.SendKB))
 	}
 	if l.RedoKB > emptyKB {
-		word := "to redo " + size(l.RedoKB)
+		word := "to redo " + formatSize(l.RedoKB)
 		if l.RateKnown {
-			word += ", " + about(l.Recovery)
+			word += ", " + formatEstimate(l.Recovery)
 		}
 		words = append(words, word)
 	}
@@ -211,9 +211,9 @@ func (l Lag) Detail() string {
 }
 
 // formatEstimate rounds and formats an estimated duration.
-func about(d time.Duration) string {
+func formatEstimate(d time.Duration) string {
 	switch {
-	case d >= longest:
+	case d >= maxEstimate:
 		return "more than a day"
 	case d < time.Second:
 		return "less than 1s"
@@ -225,7 +225,7 @@ func about(d time.Duration) string {
 }
 
 // formatSize formats a size in kilobytes.
-func size(kb int64) string {
+func formatSize(kb int64) string {
 	switch {
 	case kb >= 10<<20:
 		return fmt.Sprintf("%d GB", kb>>20)

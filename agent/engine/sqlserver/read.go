@@ -15,7 +15,7 @@ const tick = 100 * time.Nanosecond
 // Server asks for the instance's name, version and edition.
 func (c *Client) Server(ctx context.Context) (Server, error) {
 	var s Server
-	err := c.query(ctx, lookServer(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryServer(), func(rows *sql.Rows) error {
 		var name sql.NullString // NULL after sp_dropserver without sp_addserver
 		err := rows.Scan(&name, &s.Version, &s.Edition, &s.EngineEdition, &s.ProductVersion)
 		s.Name = name.String
@@ -29,7 +29,7 @@ func (c *Client) Server(ctx context.Context) (Server, error) {
 // restarts.
 func (c *Client) Started(ctx context.Context) (string, error) {
 	var at time.Time
-	err := c.query(ctx, lookStarted(), func(rows *sql.Rows) error { return rows.Scan(&at) })
+	err := c.query(ctx, queryStarted(), func(rows *sql.Rows) error { return rows.Scan(&at) })
 	if err != nil {
 		return "", err
 	}
@@ -41,28 +41,28 @@ const invalidColumn = 207
 
 // Databases asks for the state of every database.
 func (c *Client) Databases(ctx context.Context) ([]DatabaseRow, error) {
-	all, err := c.databases(ctx, lookDatabases())
+	all, err := c.readDatabases(ctx, queryDatabases())
 	if NumberOf(err) == invalidColumn {
-		return c.databases(ctx, lookDatabases2012())
+		return c.readDatabases(ctx, queryDatabases2012())
 	}
 	return all, err
 }
 
-func (c *Client) databases(ctx context.Context, s Statement) ([]DatabaseRow, error) {
+func (c *Client) readDatabases(ctx context.Context, s Statement) ([]DatabaseRow, error) {
 	var all []DatabaseRow
 	err := c.query(ctx, s, func(rows *sql.Rows) error {
 		var r DatabaseRow
 		var state, wait, recovery sql.NullString
 		durability := sql.NullString{String: DurabilityDisabled}
 		into := []any{&r.Name, &r.ID, &state, &wait, &recovery}
-		if s == lookDatabases() {
+		if s == queryDatabases() {
 			into = append(into, &durability)
 		}
 		if err := rows.Scan(into...); err != nil {
 			return err
 		}
-		r.State, r.LogWait = upper(state), upper(wait)
-		r.RecoveryModel, r.DelayedDurability = upper(recovery), upper(durability)
+		r.State, r.LogWait = upperText(state), upperText(wait)
+		r.RecoveryModel, r.DelayedDurability = upperText(recovery), upperText(durability)
 		all = append(all, r)
 		return nil
 	})
@@ -72,7 +72,7 @@ func (c *Client) databases(ctx context.Context, s Statement) ([]DatabaseRow, err
 // Mirroring asks for every mirroring session of the instance.
 func (c *Client) Mirroring(ctx context.Context) ([]MirroringRow, error) {
 	var all []MirroringRow
-	err := c.query(ctx, lookMirroring(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryMirroring(), func(rows *sql.Rows) error {
 		r, err := scanMirroring(rows)
 		all = append(all, r)
 		return err
@@ -93,11 +93,11 @@ func scanMirroring(rows *sql.Rows) (MirroringRow, error) {
 	if err != nil {
 		return r, err
 	}
-	r.GUID = identifier(guid)
-	r.DatabaseState, r.State, r.Role, r.Safety = upper(databaseState), upper(state), upper(role), upper(safety)
+	r.GUID = formatGUID(guid)
+	r.DatabaseState, r.State, r.Role, r.Safety = upperText(databaseState), upperText(state), upperText(role), upperText(safety)
 	r.RoleSequence, r.SafetySeq = int32(sequence.Int64), int32(safetySequence.Int64)
 	r.Partner, r.PartnerName = strings.TrimSpace(partner.String), strings.TrimSpace(instance.String)
-	r.Witness, r.WitnessState = strings.TrimSpace(wit.String), upper(witnessState)
+	r.Witness, r.WitnessState = strings.TrimSpace(wit.String), upperText(witnessState)
 	r.Timeout = time.Duration(timeout.Int64) * time.Second
 	return r, nil
 }
@@ -106,11 +106,11 @@ func scanMirroring(rows *sql.Rows) (MirroringRow, error) {
 func (c *Client) Endpoint(ctx context.Context) (EndpointRow, bool, error) {
 	var r EndpointRow
 	found := false
-	err := c.query(ctx, lookEndpoint(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryEndpoint(), func(rows *sql.Rows) error {
 		var role, state sql.NullString
 		found = true
 		err := rows.Scan(&r.Name, &role, &state)
-		r.Role, r.State = upper(role), upper(state)
+		r.Role, r.State = upperText(role), upperText(state)
 		return err
 	})
 	return r, found, err
@@ -118,15 +118,15 @@ func (c *Client) Endpoint(ctx context.Context) (EndpointRow, bool, error) {
 
 // Counters asks for the counters of the mirroring sessions.
 func (c *Client) Counters(ctx context.Context) ([]CounterRow, error) {
-	return c.counters(ctx, lookCounters())
+	return c.readCounters(ctx, queryCounters())
 }
 
 // LogsUsed returns the usage of each transaction log, in percent.
 func (c *Client) LogsUsed(ctx context.Context) ([]CounterRow, error) {
-	return c.counters(ctx, lookLogs())
+	return c.readCounters(ctx, queryLogs())
 }
 
-func (c *Client) counters(ctx context.Context, s Statement) ([]CounterRow, error) {
+func (c *Client) readCounters(ctx context.Context, s Statement) ([]CounterRow, error) {
 	var all []CounterRow
 	err := c.query(ctx, s, func(rows *sql.Rows) error {
 		var r CounterRow
@@ -144,7 +144,7 @@ func (c *Client) counters(ctx context.Context, s Statement) ([]CounterRow, error
 // Diagnostics runs sp_server_diagnostics. That can take five seconds, so it uses a separate connection.
 func (c *Client) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 	var all []DiagnosticRow
-	err := c.queryOn(ctx, c.slow, commandTimeout, lookDiagnostics(), func(rows *sql.Rows) error {
+	err := c.queryOn(ctx, c.slow, commandTimeout, queryDiagnostics(), func(rows *sql.Rows) error {
 		r, err := scanDiagnostic(rows)
 		all = append(all, r)
 		return err
@@ -175,10 +175,10 @@ func scanDiagnostic(rows *sql.Rows) (DiagnosticRow, error) {
 	return r, err
 }
 
-func upper(s sql.NullString) string { return strings.ToUpper(strings.TrimSpace(s.String)) }
+func upperText(s sql.NullString) string { return strings.ToUpper(strings.TrimSpace(s.String)) }
 
-// identifier is a GUID in upper case, "" for NULL.
-func identifier(g mssql.NullUniqueIdentifier) string {
+// formatGUID is a GUID in upper case, "" for NULL.
+func formatGUID(g mssql.NullUniqueIdentifier) string {
 	if !g.Valid {
 		return ""
 	}

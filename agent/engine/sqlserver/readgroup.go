@@ -24,7 +24,7 @@ func (c *Client) Groups(ctx context.Context) ([]GroupState, error) {
 	if err != nil || len(groups) == 0 {
 		return nil, err
 	}
-	replicas, err := c.replicas(ctx)
+	replicas, err := c.readReplicas(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (c *Client) Groups(ctx context.Context) ([]GroupState, error) {
 	if err != nil {
 		return nil, err
 	}
-	leases, err := c.leases(ctx)
+	leases, err := c.readLeases(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (c *Client) Groups(ctx context.Context) ([]GroupState, error) {
 // GroupRows reads the instance's role in each of its groups, in one round trip.
 func (c *Client) GroupRows(ctx context.Context) ([]GroupRow, error) {
 	var all []GroupRow
-	err := c.query(ctx, lookGroup(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryGroups(), func(rows *sql.Rows) error {
 		var (
 			r                                                         GroupRow
 			id, replica                                               mssql.NullUniqueIdentifier
@@ -57,10 +57,10 @@ func (c *Client) GroupRows(ctx context.Context) ([]GroupRow, error) {
 		)
 		err := rows.Scan(&id, &r.Name, &sequence, &required, &cluster, &failover, &replica, &role, &operational,
 			&recovery, &connected, &synchron)
-		r.ID, r.ReplicaID = identifier(id), identifier(replica)
+		r.ID, r.ReplicaID = formatGUID(id), formatGUID(replica)
 		r.Sequence, r.Required, r.DatabaseFailover = sequence.Int64, int32(required.Int64), failover.Bool
-		r.ClusterType, r.Role, r.OperationalState = upper(cluster), upper(role), upper(operational)
-		r.RecoveryHealth, r.Connected, r.SynchronizeHealth = upper(recovery), upper(connected), upper(synchron)
+		r.ClusterType, r.Role, r.OperationalState = upperText(cluster), upperText(role), upperText(operational)
+		r.RecoveryHealth, r.Connected, r.SynchronizeHealth = upperText(recovery), upperText(connected), upperText(synchron)
 		all = append(all, r)
 		return err
 	})
@@ -80,13 +80,13 @@ func (c *Client) Group(ctx context.Context, group string) (GroupRow, bool, error
 
 // Lease reads a group's write lease. SQL Server shows it from 2019 on; before that it is not known.
 func (c *Client) Lease(ctx context.Context, group string) (Lease, error) {
-	all, err := c.leases(ctx)
+	all, err := c.readLeases(ctx)
 	return all[strings.ToLower(group)], err
 }
 
 // Replicas reads a group's replicas.
 func (c *Client) Replicas(ctx context.Context, group string) ([]ReplicaRow, error) {
-	all, err := c.replicas(ctx)
+	all, err := c.readReplicas(ctx)
 	return all[strings.ToLower(group)], err
 }
 
@@ -98,9 +98,9 @@ func (c *Client) GroupDatabases(ctx context.Context, group string) ([]GroupDatab
 
 // The maps below are keyed by the group's name in lower case.
 
-func (c *Client) leases(ctx context.Context) (map[string]Lease, error) {
+func (c *Client) readLeases(ctx context.Context) (map[string]Lease, error) {
 	all := map[string]Lease{}
-	err := c.query(ctx, lookLease(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryLeases(), func(rows *sql.Rows) error {
 		var group string
 		var ticks sql.NullInt64
 		var configuring sql.NullTime
@@ -121,9 +121,9 @@ func (c *Client) leases(ctx context.Context) (map[string]Lease, error) {
 	return all, err
 }
 
-func (c *Client) replicas(ctx context.Context) (map[string][]ReplicaRow, error) {
+func (c *Client) readReplicas(ctx context.Context) (map[string][]ReplicaRow, error) {
 	all := map[string][]ReplicaRow{}
-	err := c.query(ctx, lookReplicas(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryReplicas(), func(rows *sql.Rows) error {
 		var (
 			group                                                string
 			r                                                    ReplicaRow
@@ -132,9 +132,9 @@ func (c *Client) replicas(ctx context.Context) (map[string][]ReplicaRow, error) 
 			local                                                sql.NullBool
 		)
 		err := rows.Scan(&group, &id, &server, &endpoint, &mode, &local, &role, &connected, &synchronize)
-		r.ID, r.Server, r.Endpoint = identifier(id), strings.TrimSpace(server.String), strings.TrimSpace(endpoint.String)
-		r.Mode, r.Local, r.Role = upper(mode), local.Bool, upper(role)
-		r.Connected, r.SynchronizeHealth = upper(connected), upper(synchronize)
+		r.ID, r.Server, r.Endpoint = formatGUID(id), strings.TrimSpace(server.String), strings.TrimSpace(endpoint.String)
+		r.Mode, r.Local, r.Role = upperText(mode), local.Bool, upperText(role)
+		r.Connected, r.SynchronizeHealth = upperText(connected), upperText(synchronize)
 		group = strings.ToLower(group)
 		all[group] = append(all[group], r)
 		return err
@@ -144,7 +144,7 @@ func (c *Client) replicas(ctx context.Context) (map[string][]ReplicaRow, error) 
 
 func (c *Client) groupDatabases(ctx context.Context) (map[string][]GroupDatabaseRow, error) {
 	all := map[string][]GroupDatabaseRow{}
-	err := c.query(ctx, lookGroupDatabases(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryGroupDatabases(), func(rows *sql.Rows) error {
 		var (
 			group                              string
 			r                                  GroupDatabaseRow
@@ -155,9 +155,9 @@ func (c *Client) groupDatabases(ctx context.Context) (map[string][]GroupDatabase
 		)
 		err := rows.Scan(&group, &r.Database, &id, &replica, &local, &primary, &state, &databaseState, &suspended, &why,
 			&r.Hardened, &r.Committed, &redo, &redoRate, &unsent, &unsentRate)
-		r.GroupID, r.ReplicaID, r.Local, r.Primary = identifier(id), identifier(replica), local.Bool, primary.Bool
-		r.State, r.DatabaseState = upper(state), upper(databaseState)
-		r.Suspended, r.SuspendReason = suspended.Bool, upper(why)
+		r.GroupID, r.ReplicaID, r.Local, r.Primary = formatGUID(id), formatGUID(replica), local.Bool, primary.Bool
+		r.State, r.DatabaseState = upperText(state), upperText(databaseState)
+		r.Suspended, r.SuspendReason = suspended.Bool, upperText(why)
 		r.RedoQueueKB, r.RedoRateKB = redo.Int64, redoRate.Int64
 		r.SendQueueKB, r.SendRateKB = unsent.Int64, unsentRate.Int64
 		group = strings.ToLower(group)

@@ -108,14 +108,14 @@ func (i *Instance) CheckLogin(ctx context.Context, needed ...Right) error {
 func (c *Client) CheckRights(ctx context.Context, needed ...Right) error {
 	var login string
 	var sysadmin sql.NullInt64
-	if err := c.query(ctx, lookLogin(), func(rows *sql.Rows) error { return rows.Scan(&login, &sysadmin) }); err != nil {
+	if err := c.query(ctx, queryLogin(), func(rows *sql.Rows) error { return rows.Scan(&login, &sysadmin) }); err != nil {
 		return err
 	}
 	if sysadmin.Int64 == 1 {
 		return nil // Permissions are not checked for a member of sysadmin.
 	}
 	var granted []string
-	err := c.query(ctx, lookPermissions(), func(rows *sql.Rows) error {
+	err := c.query(ctx, queryPermissions(), func(rows *sql.Rows) error {
 		var permission string
 		err := rows.Scan(&permission)
 		granted = append(granted, permission)

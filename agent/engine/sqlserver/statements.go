@@ -66,64 +66,64 @@ func (s Statement) Modes() Mode { return s.modes }
 // Right returns the permission that the statement needs.
 func (s Statement) Right() Right { return s.right }
 
-// literal quotes a string.
-func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
+// quoteString quotes a string.
+func quoteString(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
 // Queries.
 
-// lookServer asks for the instance's name, version and edition. The name is shown, and never identifies anything.
-func lookServer() Statement {
+// queryServer asks for the instance's name, version and edition. The name is shown, and never identifies anything.
+func queryServer() Statement {
 	return Statement{`SELECT @@SERVERNAME, @@VERSION, CAST(SERVERPROPERTY('Edition') AS nvarchar(128)),
        CAST(SERVERPROPERTY('EngineEdition') AS int),
        CAST(SERVERPROPERTY('ProductVersion') AS nvarchar(128))`, modesAll, RightNone}
 }
 
-// lookStarted asks when the instance started: it differs after every start.
-func lookStarted() Statement {
+// queryStarted asks when the instance started: it differs after every start.
+func queryStarted() Statement {
 	return Statement{"SELECT sqlserver_start_time FROM sys.dm_os_sys_info", modesAll, RightServerState}
 }
 
-// lookDatabases asks for the state of every database.
-func lookDatabases() Statement {
+// queryDatabases asks for the state of every database.
+func queryDatabases() Statement {
 	return Statement{`SELECT name, database_id, state_desc, log_reuse_wait_desc, recovery_model_desc,
        delayed_durability_desc FROM sys.databases`, modesAll, RightDefinition}
 }
 
 // queryDatabases2012 is queryDatabases for SQL Server 2012, which has no delayed durability.
-func lookDatabases2012() Statement {
+func queryDatabases2012() Statement {
 	return Statement{
 		"SELECT name, database_id, state_desc, log_reuse_wait_desc, recovery_model_desc FROM sys.databases",
 		modesAll, RightDefinition,
 	}
 }
 
-// lookLogin asks who the agent is, and whether it is a member of sysadmin.
-func lookLogin() Statement {
+// queryLogin asks who the agent is, and whether it is a member of sysadmin.
+func queryLogin() Statement {
 	return Statement{
 		"SELECT SUSER_SNAME() AS login_name, IS_SRVROLEMEMBER(N'sysadmin') AS is_sysadmin", modesDeciding, RightNone,
 	}
 }
 
-// lookPermissions asks for the login's effective permissions on the server, implied ones included.
-func lookPermissions() Statement {
+// queryPermissions asks for the login's effective permissions on the server, implied ones included.
+func queryPermissions() Statement {
 	return Statement{"SELECT permission_name FROM sys.fn_my_permissions(NULL, N'SERVER')", modesDeciding, RightNone}
 }
 
-// lookEndpoint asks for the mirroring endpoint: one per instance.
-func lookEndpoint() Statement {
+// queryEndpoint asks for the mirroring endpoint: one per instance.
+func queryEndpoint() Statement {
 	return Statement{
 		"SELECT name, role_desc, state_desc FROM sys.database_mirroring_endpoints", modesAll, RightDefinition,
 	}
 }
 
 // queryLogs selects the usage of each transaction log, in percent.
-func lookLogs() Statement {
+func queryLogs() Statement {
 	return Statement{`SELECT instance_name, counter_name, cntr_value FROM sys.dm_os_performance_counters
  WHERE object_name LIKE N'%:Databases%' AND counter_name = N'Percent Log Used'`, modesAll, RightServerState}
 }
 
 // queryDiagnostics runs SQL Server's own health check, which can take five seconds.
-func lookDiagnostics() Statement {
+func queryDiagnostics() Statement {
 	return Statement{"EXEC sp_server_diagnostics", modesAll, RightServerState}
 }
 
@@ -137,8 +137,8 @@ func WriteProbe(database string) Statement {
 // Statements lists one of each statement, with example names.
 func Statements() []Statement {
 	common := []Statement{
-		lookServer(), lookStarted(), lookDatabases(), lookDatabases2012(), lookEndpoint(), lookLogs(), lookDiagnostics(),
-		lookLogin(), lookPermissions(), WriteProbe("rtcxds"),
+		queryServer(), queryStarted(), queryDatabases(), queryDatabases2012(), queryEndpoint(), queryLogs(), queryDiagnostics(),
+		queryLogin(), queryPermissions(), WriteProbe("rtcxds"),
 	}
 	return slices.Concat(common, mirroringStatements(), groupStatements())
 }

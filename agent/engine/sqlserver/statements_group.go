@@ -9,8 +9,8 @@ import (
 
 // Each query covers all groups of the instance, so that a health check needs the same round trips for any number.
 
-// lookGroup asks for the groups and this instance's part in them.
-func lookGroup() Statement {
+// queryGroups asks for the groups and this instance's part in them.
+func queryGroups() Statement {
 	return Statement{`SELECT ag.group_id, ag.name, ag.sequence_number, ag.required_synchronized_secondaries_to_commit,
        ag.cluster_type_desc, ag.db_failover, ars.replica_id, ars.role_desc, ars.operational_state_desc,
        ars.recovery_health_desc, ars.connected_state_desc, ars.synchronization_health_desc
@@ -19,17 +19,17 @@ func lookGroup() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// lookLease asks for the write lease that is left and for a configuration change that does not end. The columns
+// queryLeases asks for the write lease that is left and for a configuration change that does not end. The columns
 // exist from SQL Server 2019 on.
-func lookLease() Statement {
+func queryLeases() Statement {
 	return Statement{`SELECT ag.name, ars.write_lease_remaining_ticks, ars.current_configuration_commit_start_time_utc
   FROM sys.availability_groups ag
   JOIN sys.dm_hadr_availability_replica_states ars ON ars.group_id = ag.group_id AND ars.is_local = 1`,
 		ModeAvailability, RightServerState}
 }
 
-// lookReplicas asks for the replicas of the groups; the state of another replica is known to the primary only.
-func lookReplicas() Statement {
+// queryReplicas asks for the replicas of the groups; the state of another replica is known to the primary only.
+func queryReplicas() Statement {
 	return Statement{`SELECT ag.name, ar.replica_id, ar.replica_server_name, ar.endpoint_url, ar.availability_mode_desc,
        ars.is_local, ars.role_desc, ars.connected_state_desc, ars.synchronization_health_desc
   FROM sys.availability_groups ag
@@ -38,8 +38,8 @@ func lookReplicas() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// lookGroupDatabases asks for the databases of the groups on each replica that is known here.
-func lookGroupDatabases() Statement {
+// queryGroupDatabases asks for the databases of the groups on each replica that is known here.
+func queryGroupDatabases() Statement {
 	return Statement{`SELECT ag.name, d.name, drs.group_database_id, drs.replica_id, drs.is_local, drs.is_primary_replica,
        drs.synchronization_state_desc, drs.database_state_desc, drs.is_suspended, drs.suspend_reason_desc,
        drs.last_hardened_lsn, drs.last_commit_lsn, drs.redo_queue_size, drs.redo_rate,
@@ -89,7 +89,7 @@ func HadrResume(database string) Statement {
 func groupStatements() []Statement {
 	const database, group = "rtcxds", "lync"
 	return []Statement{
-		lookGroup(), lookLease(), lookReplicas(), lookGroupDatabases(),
+		queryGroups(), queryLeases(), queryReplicas(), queryGroupDatabases(),
 		GroupFailover(group), GroupOffline(group), GroupSecondary(group), GroupRequire(group, 1),
 		GroupLease(group, 10*time.Second), HadrResume(database),
 	}

@@ -4,7 +4,7 @@ import "github.com/witnessd/witnessd/internal/sqlserver/tsql"
 
 // queryMirroring selects every mirroring session. It reads states as text, because the documentation contradicts
 // itself on the numbers 5 and 6.
-func lookMirroring() Statement {
+func queryMirroring() Statement {
 	return Statement{`SELECT d.name, d.database_id, d.state_desc, m.mirroring_guid, m.mirroring_state_desc,
        m.mirroring_role_desc, m.mirroring_role_sequence, m.mirroring_safety_level_desc,
        m.mirroring_safety_sequence, m.mirroring_partner_name, m.mirroring_partner_instance,
@@ -16,7 +16,7 @@ func lookMirroring() Statement {
 
 // queryCounters selects the mirroring queues. Despite their names, Redo Bytes/sec and Log Bytes Sent/sec are
 // cumulative.
-func lookCounters() Statement {
+func queryCounters() Statement {
 	return Statement{`SELECT instance_name, counter_name, cntr_value FROM sys.dm_os_performance_counters
  WHERE object_name LIKE N'%:Database Mirroring%'`, modesMirrored, RightServerState}
 }
@@ -52,7 +52,7 @@ func WitnessOff(database string) Statement {
 
 // WitnessSet gives a session a witness of SQL Server's; on the principal, while all three are connected.
 func WitnessSet(database, address string) Statement {
-	return alterDatabase(database, "SET WITNESS = "+literal(address), ModeRescue)
+	return alterDatabase(database, "SET WITNESS = "+quoteString(address), ModeRescue)
 }
 
 func alterDatabase(database, what string, mode Mode) Statement {
@@ -72,7 +72,7 @@ func EndpointStart(endpoint string) Statement {
 func mirroringStatements() []Statement {
 	const database, endpoint = "rtcxds", "Mirroring"
 	return []Statement{
-		lookMirroring(), lookCounters(),
+		queryMirroring(), queryCounters(),
 		PartnerFailover(database), ForceService(database), PartnerResume(database), SafetyFull(database),
 		WitnessOff(database), WitnessSet(database, "TCP://witness.example:7022"),
 		EndpointStop(endpoint), EndpointStart(endpoint),

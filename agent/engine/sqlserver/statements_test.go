@@ -11,8 +11,8 @@ import (
 
 const createLogin = "../../../deploy/sqlserver/create-login.sql"
 
-// grants reads from the script what it grants in a mode.
-func grants(t *testing.T, mode string) string {
+// scriptGrants reads from the script what it grants in a mode.
+func scriptGrants(t *testing.T, mode string) string {
 	raw, err := os.ReadFile(filepath.FromSlash(createLogin))
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestScriptGrantsWhatStatementsNeed(t *testing.T) {
 	for name, mode := range map[string]Mode{
 		"rescue": ModeRescue, "mirroring": ModeMirroring, "availability": ModeAvailability,
 	} {
-		script := grants(t, name)
+		script := scriptGrants(t, name)
 		needed := map[string]bool{}
 		for _, s := range Statements() {
 			if s.Modes()&mode == 0 {

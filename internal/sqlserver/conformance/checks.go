@@ -33,8 +33,8 @@ type check struct {
 	about   string
 }
 
-// checks returns all checks in the order in which they run, the open questions first.
-func checks() []check {
+// allChecks returns all checks in the order in which they run, the open questions first.
+func allChecks() []check {
 	return slices.Concat(mirroringQuestions(), groupQuestions(), mirroringScenarios(), groupScenarios())
 }
 
@@ -46,14 +46,14 @@ func (c check) matches(selector string) bool {
 // List prints the name and purpose of every check.
 func List(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for _, c := range checks() {
+	for _, c := range allChecks() {
 		_, _ = fmt.Fprintf(t, "%s\t%s\n", c.name, c.about) // Flush returns the error
 	}
 	return t.Flush()
 }
 
-// lacks returns why a check cannot run and what to do about it, or "".
-func (r *run) lacks(c check) string {
+// skipReason returns why a check cannot run and what to do about it, or "".
+func (r *run) skipReason(c check) string {
 	if reason := r.lacksFixture(c.fixture); reason != "" {
 		return reason
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// clean undoes every fault and drops what this run or an earlier one created: the groups and databases, and with
+// cleanUp undoes every fault and drops what this run or an earlier one created: the groups and databases, and with
 // everything set also the endpoints, certificates and logins. It does as much as it can. The error holds the T-SQL that
 // removes the rest.
-func (r *run) clean(ctx context.Context, everything bool) error {
+func (r *run) cleanUp(ctx context.Context, everything bool) error {
 	problems := []error{r.do(ctx, r.healLink)}
 	for _, s := range r.servers {
-		problems = append(problems, r.do(ctx, r.start(s)))
+		problems = append(problems, r.do(ctx, r.startInstance(s)))
 	}
 	for _, s := range r.servers {
 		problems = append(problems, r.do(ctx, r.restartEndpoint(s)))
@@ -24,11 +24,11 @@ func (r *run) clean(ctx context.Context, everything bool) error {
 	data := func(s *server, inv inventory) []removal { return inv.dataRemovals(s) }
 	failed := map[*server]error{}
 	for _, s := range r.servers {
-		failed[s] = r.remove(ctx, s, data)
+		failed[s] = r.removeObjects(ctx, s, data)
 	}
 	for _, s := range r.servers {
 		if everything && failed[s] == nil {
-			failed[s] = r.remove(ctx, s, func(_ *server, inv inventory) []removal { return inv.securityRemovals() })
+			failed[s] = r.removeObjects(ctx, s, func(_ *server, inv inventory) []removal { return inv.securityRemovals() })
 		}
 		if failed[s] != nil {
 			problems = append(problems, fmt.Errorf("%w\n%s", failed[s], s.manualCleanup()))
@@ -48,10 +48,10 @@ func (r *run) restartEndpoint(s *server) step {
 	}
 }
 
-// remove runs a plan until a fresh inventory leaves nothing to do.
-func (r *run) remove(ctx context.Context, s *server, plan func(*server, inventory) []removal) error {
+// removeObjects runs a plan until a fresh inventory leaves nothing to do.
+func (r *run) removeObjects(ctx context.Context, s *server, plan func(*server, inventory) []removal) error {
 	const downSeconds = 30
-	elapsed := stopwatch()
+	elapsed := startStopwatch()
 	return r.do(ctx, func(ctx context.Context) error {
 		return r.retry(ctx, "clean up "+s.name, func(ctx context.Context) error {
 			if err := s.takeInventory(ctx); err != nil {
@@ -62,7 +62,7 @@ func (r *run) remove(ctx context.Context, s *server, plan func(*server, inventor
 				return err
 			}
 			for _, statement := range plan(s, s.held) {
-				if err := within(2*attemptTimeout, s.admin(statement.Statement))(ctx); err != nil && !statement.optional {
+				if err := withTimeout(2*attemptTimeout, s.admin(statement.Statement))(ctx); err != nil && !statement.optional {
 					return err
 				}
 			}
@@ -81,7 +81,7 @@ func (r *run) remove(ctx context.Context, s *server, plan func(*server, inventor
 func (s *server) takeInventory(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	inv, err := s.inventory(ctx)
+	inv, err := s.readInventory(ctx)
 	if err == nil {
 		s.held = inv
 	}

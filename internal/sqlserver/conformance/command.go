@@ -23,7 +23,7 @@ func Command(line string) Action {
 		}
 		defer os.Remove(output.Name()) //nolint:errcheck // Windows refuses while a background process has it open
 		defer output.Close()
-		cmd := shell(ctx, line)
+		cmd := shellCommand(ctx, line)
 		cmd.Stdout, cmd.Stderr, cmd.WaitDelay = output, output, time.Second
 		if err := cmd.Run(); err != nil {
 			printed, _ := os.ReadFile(output.Name()) // it only adds detail to err

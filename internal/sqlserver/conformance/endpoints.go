@@ -14,7 +14,7 @@ func newPassword() string { return "Wc9-" + rand.Text() }
 
 // createEndpoints gives every instance a mirroring endpoint that the others can log in to with their certificates.
 func (r *run) createEndpoints(ctx context.Context) error {
-	peers := numbered("peer", len(r.servers))
+	peers := numberedNames("peer", len(r.servers))
 	var steps []step
 	for i, s := range r.servers {
 		for _, peer := range slices.Delete(slices.Clone(peers), i, i+1) {
@@ -23,7 +23,7 @@ func (r *run) createEndpoints(ctx context.Context) error {
 		steps = append(steps, s.ensureMasterKey, s.createEndpoint)
 	}
 	for i, s := range r.servers {
-		steps = append(steps, r.trust(s, peers[i]))
+		steps = append(steps, r.grantEndpoints(s, peers[i]))
 	}
 	return r.do(ctx, steps...)
 }
@@ -46,13 +46,13 @@ func (s *server) createEndpoint(ctx context.Context) error {
 		role = tsql.RoleWitness
 	}
 	return s.admin(tsql.CreateCertificate(ownCertificate),
-		tsql.CreateEndpoint(ownEndpoint, number(port), role, ownCertificate))(ctx)
+		tsql.CreateEndpoint(ownEndpoint, asInt(port), role, ownCertificate))(ctx)
 }
 
-// trust lets s connect to the other instances' endpoints as login.
-func (r *run) trust(s *server, login string) step {
+// grantEndpoints lets s connect to the other instances' endpoints as login.
+func (r *run) grantEndpoints(s *server, login string) step {
 	return func(ctx context.Context) error {
-		row, err := s.row(ctx, tsql.ExportCertificate(ownCertificate))
+		row, err := s.queryRow(ctx, tsql.ExportCertificate(ownCertificate))
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,7 @@ func (r *run) openEngines(login func(*sqlserver.Config)) step {
 				return fmt.Errorf("open the engine for %s: %w", s.name, err)
 			}
 			r.hosts[s] = h
-			stop := repeat(context.WithoutCancel(ctx), observeInterval, func(ctx context.Context) {
+			stop := runEvery(context.WithoutCancel(ctx), observeInterval, func(ctx context.Context) {
 				h.engine.Observe(ctx) //nolint:errcheck // steps that need the state observe it themselves
 			})
 			r.afterCheck = append(r.afterCheck, func() error {
@@ -62,7 +62,7 @@ func (r *run) openEngines(login func(*sqlserver.Config)) step {
 }
 
 func (r *run) engineConfig(s *server, login func(*sqlserver.Config)) (sqlserver.Config, error) {
-	config := r.config(s.Address)
+	config := r.adminConfig(s.Address)
 	if login != nil {
 		login(&config)
 	}
@@ -81,12 +81,12 @@ func (r *run) engineConfig(s *server, login func(*sqlserver.Config)) (sqlserver.
 
 // peerOf describes the partner of s to the engine of s.
 func (r *run) peerOf(s *server) engine.Peer {
-	partner := r.partner(s)
+	partner := r.partnerOf(s)
 	return engine.Peer{Pair: "conformance", Host: partner.name, Address: partner.Address, Lease: agentLease}
 }
 
-// call repeats a call of an engine, as the agent does, until it succeeds or asks for a person.
-func (r *run) call(what string, s *server, method func(context.Context, engine.Engine) error) step {
+// callEngine repeats a call of an engine, as the agent does, until it succeeds or asks for a person.
+func (r *run) callEngine(what string, s *server, method func(context.Context, engine.Engine) error) step {
 	return func(ctx context.Context) error {
 		return r.retry(ctx, what+" "+s.name, func(ctx context.Context) error {
 			err := method(ctx, r.hosts[s].engine)
@@ -115,41 +115,41 @@ func (r *run) promote(s *server) step { return r.promoteWith(s, r.peerOf(s)) }
 
 func (r *run) promoteWith(s *server, peer engine.Peer) step {
 	return r.all(r.extendOn(s),
-		r.call("promote", s, func(ctx context.Context, e engine.Engine) error { return e.Promote(ctx, peer) }))
+		r.callEngine("promote", s, func(ctx context.Context, e engine.Engine) error { return e.Promote(ctx, peer) }))
 }
 
 func (r *run) follow(s *server) step {
-	return r.call("rejoin", s, func(ctx context.Context, e engine.Engine) error {
+	return r.callEngine("rejoin", s, func(ctx context.Context, e engine.Engine) error {
 		return e.Follow(ctx, r.peerOf(s), func(engine.Progress) {})
 	})
 }
 
-// hold makes commits on the primary wait for the mirror, and waits until both engines report a pair that can fail over.
-func (r *run) hold(primary *server) step {
+// holdCommits makes commits on the primary wait for the mirror, and waits until both engines report a pair that can fail over.
+func (r *run) holdCommits(primary *server) step {
 	return r.all(
-		r.call("hold commits on", primary, func(ctx context.Context, e engine.Engine) error {
+		r.callEngine("hold commits on", primary, func(ctx context.Context, e engine.Engine) error {
 			return e.HoldCommits(ctx, r.peerOf(primary))
 		}),
-		r.observe(primary, "a primary with held commits", func(s engine.State) bool {
+		r.awaitEngineState(primary, "a primary with held commits", func(s engine.State) bool {
 			return s.Role == engine.RolePrimary && s.Commits == engine.CommitsHeld && s.Mirror.Attached
 		}),
-		r.observe(r.partner(primary), "a promotable mirror", func(s engine.State) bool {
+		r.awaitEngineState(r.partnerOf(primary), "a promotable mirror", func(s engine.State) bool {
 			return s.Role == engine.RoleMirror && s.Following && s.Promotable
 		}))
 }
 
-func (r *run) release(s *server) step {
+func (r *run) releaseCommits(s *server) step {
 	return r.all(
-		r.call("release commits on", s, func(ctx context.Context, e engine.Engine) error { return e.ReleaseCommits(ctx) }),
-		r.observe(s, "a primary that commits alone", func(s engine.State) bool { return s.Commits == engine.CommitsAlone }))
+		r.callEngine("release commits on", s, func(ctx context.Context, e engine.Engine) error { return e.ReleaseCommits(ctx) }),
+		r.awaitEngineState(s, "a primary that commits alone", func(s engine.State) bool { return s.Commits == engine.CommitsAlone }))
 }
 
-// arm opens the engines and brings the pair to where it can fail over from a to b.
-func (r *run) arm(login func(*sqlserver.Config)) step {
-	return r.all(r.openEngines(login), r.promote(r.a), r.follow(r.b), r.hold(r.a))
+// armPair opens the engines and brings the pair to where it can fail over from a to b.
+func (r *run) armPair(login func(*sqlserver.Config)) step {
+	return r.all(r.openEngines(login), r.promote(r.a), r.follow(r.b), r.holdCommits(r.a))
 }
 
-func (r *run) observe(s *server, what string, holds func(engine.State) bool) step {
+func (r *run) awaitEngineState(s *server, what string, holds func(engine.State) bool) step {
 	return r.await("wait for "+s.name+" to be "+what, func(ctx context.Context) error {
 		state, err := r.hosts[s].engine.Observe(ctx)
 		if err != nil || holds(state) {
@@ -161,7 +161,7 @@ func (r *run) observe(s *server, what string, holds func(engine.State) bool) ste
 }
 
 func (r *run) handOver(s *server) step {
-	return r.call("hand over from", s, func(ctx context.Context, e engine.Engine) error {
+	return r.callEngine("hand over from", s, func(ctx context.Context, e engine.Engine) error {
 		handover, err := e.HandOver(ctx, r.peerOf(s))
 		if err == nil && !handover.MirrorHasEverything {
 			return finalError{errors.New("the engine could not prove that the mirror has everything")}
@@ -184,12 +184,12 @@ func (r *run) switchover() []step {
 	return []step{
 		r.startLoad(r.a),
 		r.timed("writes resume after %v", r.all(r.handOver(r.a), r.promote(r.b), r.follow(r.a), r.acceptsWrites(r.b))),
-		r.stopLoad, r.hold(r.b), r.refusesWrites(r.a, "on the former primary"), r.hasEveryRow(r.b),
+		r.stopLoad, r.holdCommits(r.b), r.refusesWrites(r.a, "on the former primary"), r.hasEveryRow(r.b),
 	}
 }
 
 // takeOver promotes b after a is gone, and lets it commit alone.
 func (r *run) takeOver(peer engine.Peer) step {
 	return r.all(r.timed("writes resume after %v",
-		r.all(r.promoteWith(r.b, peer), r.release(r.b), r.acceptsWrites(r.b))), r.hasEveryRow(r.b))
+		r.all(r.promoteWith(r.b, peer), r.releaseCommits(r.b), r.acceptsWrites(r.b))), r.hasEveryRow(r.b))
 }

@@ -36,9 +36,9 @@ func (r *run) setUp(ctx context.Context, f fixture) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		r.progress("starting afresh, because %s did not become the primary again: %v", r.a.name, err)
+		r.printProgress("starting afresh, because %s did not become the primary again: %v", r.a.name, err)
 	}
-	err := r.clean(ctx, false)
+	err := r.cleanUp(ctx, false)
 	r.renewer.Store(nil)
 	if err != nil {
 		return err

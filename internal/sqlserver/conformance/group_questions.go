@@ -37,7 +37,7 @@ func groupQuestions() []check {
 
 func (r *run) askConfigurationReplica() []step {
 	rows := func(ctx context.Context) error {
-		remote, err := replica(ctx, r.a, r.c, r.groups[0])
+		remote, err := readReplica(ctx, r.a, r.c, r.groups[0])
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (r *run) askConfigurationReplica() []step {
 			r.recorder.SetBehavior("NoLeaseIsNull", !lease.Known)
 		}
 		r.recorder.SetBehavior("ConfigOnlyHealthy", remote.SynchronizeHealth == "HEALTHY")
-		r.answer("the primary shows it as %s, %s, %s", remote.Mode, remote.Connected, remote.SynchronizeHealth)
+		r.addFinding("the primary shows it as %s, %s, %s", remote.Mode, remote.Connected, remote.SynchronizeHealth)
 		if remote.Mode != sqlserver.ModeConfigurationOnly {
 			return errors.New("the engine would take it for a data replica")
 		}
@@ -57,18 +57,18 @@ func (r *run) askConfigurationReplica() []step {
 	}
 	// The engine compares sequence numbers with this replica before it fails over.
 	sequence := r.await("compare the sequence numbers", func(ctx context.Context) error {
-		primary, err := r.a.group(ctx, r.groups[0])
+		primary, err := r.a.readGroup(ctx, r.groups[0])
 		if err != nil {
 			return err
 		}
-		own, err := r.c.group(ctx, r.groups[0])
+		own, err := r.c.readGroup(ctx, r.groups[0])
 		if err != nil {
 			return err
 		}
 		if own.Sequence != primary.Sequence {
 			return fmt.Errorf("%s has %d and the primary %d", r.c.name, own.Sequence, primary.Sequence)
 		}
-		r.answer("it shows itself as %s, with the primary's sequence number", own.Role)
+		r.addFinding("it shows itself as %s, with the primary's sequence number", own.Role)
 		return nil
 	})
 	requireOne := func(ctx context.Context) error {
@@ -89,13 +89,13 @@ func (r *run) askConfigurationReplicaRestart() []step {
 		alone := r.holdsWithin(ctx, waitSeconds, r.hasRole(r.c, sqlserver.GroupRoleSecondary))
 		r.recorder.SetBehavior("ConfigOnlyRejoins", alone)
 		if alone {
-			r.answer("yes")
+			r.addFinding("yes")
 		} else {
-			r.answer("not within %d s; it needs SET (ROLE = SECONDARY), which the engine sends", waitSeconds)
+			r.addFinding("not within %d s; it needs SET (ROLE = SECONDARY), which the engine sends", waitSeconds)
 		}
 		return ctx.Err()
 	}
-	return []step{r.kill(r.c), r.start(r.c), rejoins, r.groupsSynchronized(r.a)}
+	return []step{r.killInstance(r.c), r.startInstance(r.c), rejoins, r.groupsSynchronized(r.a)}
 }
 
 func (r *run) askOffline() []step {
@@ -103,11 +103,11 @@ func (r *run) askOffline() []step {
 	third := func(ctx context.Context) error {
 		alone := r.holdsWithin(ctx, waitSeconds, r.connectionIs(r.b, r.c, true))
 		r.recorder.SetBehavior("SecondariesNeedReset", !alone)
-		r.answer("the configuration-only replica follows the new primary by itself: %t", alone)
+		r.addFinding("the configuration-only replica follows the new primary by itself: %t", alone)
 		return ctx.Err()
 	}
 	return []step{
-		r.require(r.a, 1),
+		r.requireSecondaries(r.a, 1),
 		r.recordOutcome("FAILOVER on the primary", 41122, r.a.exec(sqlserver.GroupFailover(r.groups[0]))),
 		r.startLoad(r.a), r.timed("OFFLINE of both groups takes %v", r.takeOffline(r.a)),
 		r.refusesWrites(r.a, "after OFFLINE"), r.stopLoad, r.timed("FAILOVER takes %v", r.makePrimary(r.b)),
@@ -131,13 +131,13 @@ func (r *run) askLostSecondary() []step {
 			return errors.New("the new primary does not show the state of its database")
 		}
 		r.recorder.SetBehavior("RecoveryNeedsSecondaries", !online)
-		r.answer("its database is %s", found)
+		r.addFinding("its database is %s", found)
 		return nil
 	}
 	return []step{
-		r.require(r.a, 1), r.acceptsWrites(r.a), r.takeOffline(r.a), r.a.stopEndpoint, r.failOverTo(r.b),
+		r.requireSecondaries(r.a, 1), r.acceptsWrites(r.a), r.takeOffline(r.a), r.a.stopEndpoint, r.failOverTo(r.b),
 		r.needsSecondary(r.b, state),
-		r.timed("lowering the count to 0 restores writes in %v", r.all(r.require(r.b, 0), r.acceptsWrites(r.b))),
+		r.timed("lowering the count to 0 restores writes in %v", r.all(r.requireSecondaries(r.b, 0), r.acceptsWrites(r.b))),
 		r.hasEveryRow(r.b), r.a.startEndpoint, r.joinAsSecondary(r.a), r.groupsSynchronized(r.b),
 	}
 }
@@ -157,13 +157,13 @@ func (r *run) askUnsynchronized() []step {
 		return r.answerOutcome("FAILOVER to a suspended secondary", err)
 	}
 	return []step{
-		r.b.admin(tsql.SuspendDatabase(database)), r.suspended(r.b, new(string)), r.acceptsWrites(r.a), failOver,
+		r.b.admin(tsql.SuspendDatabase(database)), r.awaitSuspended(r.b, new(string)), r.acceptsWrites(r.a), failOver,
 		r.b.exec(sqlserver.HadrResume(database)), r.groupsSynchronized(r.a),
 	}
 }
 
-// suspended waits until the first database is suspended on s, and stores the reason.
-func (r *run) suspended(s *server, reason *string) step {
+// awaitSuspended waits until the first database is suspended on s, and stores the reason.
+func (r *run) awaitSuspended(s *server, reason *string) step {
 	return r.await("wait for the suspension on "+s.name, func(ctx context.Context) error {
 		row, err := r.localCopy(ctx, s)
 		if err == nil && !row.Suspended {
@@ -178,7 +178,7 @@ func (r *run) askSuspendReason() []step {
 	var before, after string
 	judge := func(context.Context) error {
 		r.recorder.SetBehavior("KeepSuspendReason", after == before)
-		r.answer("%s, and after a restart %s", before, after)
+		r.addFinding("%s, and after a restart %s", before, after)
 		for _, reason := range []string{before, after} {
 			if slices.Contains([]string{"SUSPEND_FROM_REDO", "SUSPEND_FROM_APPLY", "SUSPEND_FROM_CAPTURE"}, reason) {
 				return fmt.Errorf("the engine resumes a database after %s, which could discard commits", reason)
@@ -187,10 +187,10 @@ func (r *run) askSuspendReason() []step {
 		return nil
 	}
 	return []step{
-		r.takeOffline(r.a), r.b.admin(each(r.groups, tsql.ForceFailover)...),
+		r.takeOffline(r.a), r.b.admin(statementsFor(r.groups, tsql.ForceFailover)...),
 		r.await("wait for the forced failover", r.hasRole(r.b, sqlserver.GroupRolePrimary)),
-		r.reconnect(r.b, r.c), r.joinAsSecondary(r.a), r.suspended(r.a, &before),
-		r.kill(r.a), r.start(r.a), r.joinAsSecondary(r.a), r.suspended(r.a, &after), judge,
-		r.await("resume", r.a.exec(each(r.databases, sqlserver.HadrResume)...)), r.groupsSynchronized(r.b),
+		r.reconnectSecondary(r.b, r.c), r.joinAsSecondary(r.a), r.awaitSuspended(r.a, &before),
+		r.killInstance(r.a), r.startInstance(r.a), r.joinAsSecondary(r.a), r.awaitSuspended(r.a, &after), judge,
+		r.await("resume", r.a.exec(statementsFor(r.databases, sqlserver.HadrResume)...)), r.groupsSynchronized(r.b),
 	}
 }

@@ -36,50 +36,50 @@ func (r *run) groupStatements() []step {
 
 func (r *run) groupHold() []step {
 	return []step{
-		r.arm(nil), r.acceptsWrites(r.a), r.disconnect(r.b), r.needsSecondary(r.a),
-		r.timed("the release restores writes in %v", r.all(r.release(r.a), r.acceptsWrites(r.a))),
-		r.b.startEndpoint, r.follow(r.b), r.hold(r.a),
+		r.armPair(nil), r.acceptsWrites(r.a), r.disconnectSecondary(r.b), r.needsSecondary(r.a),
+		r.timed("the release restores writes in %v", r.all(r.releaseCommits(r.a), r.acceptsWrites(r.a))),
+		r.b.startEndpoint, r.follow(r.b), r.holdCommits(r.a),
 	}
 }
 
-func (r *run) groupSwitchover() []step { return append([]step{r.arm(nil)}, r.switchover()...) }
+func (r *run) groupSwitchover() []step { return append([]step{r.armPair(nil)}, r.switchover()...) }
 
 func (r *run) groupFailover() []step {
 	return []step{
-		r.arm(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.hold(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.holdCommits(r.b),
 	}
 }
 
 func (r *run) groupFence() []step {
 	return []step{
-		r.arm(nil), r.startLoad(r.a), r.timed("the fence takes %v", r.fence(r.a)), r.refusesWrites(r.a, "after the fence"),
-		r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.hold(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.timed("the fence takes %v", r.fence(r.a)), r.refusesWrites(r.a, "after the fence"),
+		r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.holdCommits(r.b),
 	}
 }
 
 // groupStaleSecondary reconnects the secondary only after the primary is offline, so that it cannot catch up.
 func (r *run) groupStaleSecondary() []step {
-	refuse := r.call("refuse to promote", r.b, func(ctx context.Context, e engine.Engine) error {
+	refuse := r.callEngine("refuse to promote", r.b, func(ctx context.Context, e engine.Engine) error {
 		switch err := e.Promote(ctx, r.peerOf(r.b)); {
 		case err == nil:
 			return finalError{errors.New("the engine promoted a secondary that lacks acknowledged commits")}
 		case !errors.Is(err, engine.ErrNoData):
 			return err
 		}
-		r.answer("the promotion is refused")
+		r.addFinding("the promotion is refused")
 		return nil
 	})
 	return []step{
-		r.arm(nil), r.disconnect(r.b), r.release(r.a), r.acceptsWrites(r.a), r.fence(r.a), r.b.startEndpoint,
+		r.armPair(nil), r.disconnectSecondary(r.b), r.releaseCommits(r.a), r.acceptsWrites(r.a), r.fence(r.a), r.b.startEndpoint,
 		r.extendOn(r.b), refuse, r.hasRole(r.b, sqlserver.GroupRoleSecondary),
-		r.promote(r.a), r.follow(r.b), r.hold(r.a), r.hasEveryRow(r.a),
+		r.promote(r.a), r.follow(r.b), r.holdCommits(r.a), r.hasEveryRow(r.a),
 	}
 }
 
 func (r *run) groupWriteLease() []step {
-	outlast := pause(r.seconds(leaseSeconds + lapseMarginSeconds))
+	outlast := sleepStep(r.seconds(leaseSeconds + lapseMarginSeconds))
 	return []step{
-		r.arm(nil), outlast, r.acceptsWrites(r.a),
+		r.armPair(nil), outlast, r.acceptsWrites(r.a),
 		r.stopRenewing, r.leaseEndsWrites(r.a),
 		r.timed("a renewal restores writes in %v", r.all(r.promote(r.a), r.acceptsWrites(r.a))),
 	}
@@ -89,6 +89,6 @@ func (r *run) groupRights() []step {
 	create, login := r.createLogin(groupsLogin, sqlserver.ModeAvailability)
 	return append([]step{
 		create, r.withClient(r.a, login, r.readCommonViews), r.withClient(r.a, login, r.readGroupViews),
-		r.withClient(r.b, login, r.readGroupViews), r.arm(login),
+		r.withClient(r.b, login, r.readGroupViews), r.armPair(login),
 	}, r.switchover()...)
 }

@@ -24,12 +24,12 @@ const (
 )
 
 func (r *run) createGroups() []step {
-	r.groups = numbered("ag", 2)
+	r.groups = numberedNames("ag", 2)
 	if r.fixture == containedGroups {
 		r.groups = []string{containedGroup}
 	}
-	r.databases = numbered("db", len(r.groups))
-	r.progress("creating and seeding %d availability groups", len(r.groups))
+	r.databases = numberedNames("db", len(r.groups))
+	r.printProgress("creating and seeding %d availability groups", len(r.groups))
 	steps := append(r.createDatabases(), r.renewOn(r.a))
 	for i, name := range r.groups {
 		group := tsql.Group{
@@ -41,7 +41,7 @@ func (r *run) createGroups() []step {
 		}
 		for _, s := range r.servers {
 			group.Replicas = append(group.Replicas,
-				tsql.Replica{Server: s.name, EndpointURL: s.url(), ConfigurationOnly: s == r.c})
+				tsql.Replica{Server: s.name, EndpointURL: s.endpointURL(), ConfigurationOnly: s == r.c})
 		}
 		steps = append(steps, r.a.admin(tsql.BackupDatabase(r.databases[i], tsql.NullDevice), tsql.CreateGroup(group)),
 			r.c.admin(tsql.JoinGroup(name)), r.b.admin(tsql.JoinGroup(name), tsql.GrantCreateAnyDatabase(name)))
@@ -57,7 +57,7 @@ func (r *run) resetGroups() []step {
 		return r.do(ctx, r.renewOn(r.b), r.groupsSynchronized(r.b), r.takeOffline(r.b), r.failOverTo(r.a),
 			r.joinAsSecondary(r.b))
 	}
-	return []step{failBack, r.renewOn(r.a), r.groupsSynchronized(r.a), r.require(r.a, 0)}
+	return []step{failBack, r.renewOn(r.a), r.groupsSynchronized(r.a), r.requireSecondaries(r.a, 0)}
 }
 
 // renewLeases is called in the background for the whole run.
@@ -65,7 +65,7 @@ func (r *run) renewLeases(ctx context.Context) {
 	r.renewing.Lock()
 	defer r.renewing.Unlock()
 	if renew := r.renewer.Load(); renew != nil {
-		within(r.seconds(leaseSeconds), *renew)(ctx) //nolint:errcheck // a lease that lapses fails the check's writes
+		withTimeout(r.seconds(leaseSeconds), *renew)(ctx) //nolint:errcheck // a lease that lapses fails the check's writes
 	}
 }
 
@@ -102,8 +102,8 @@ func (r *run) setLeases(s *server) step {
 	}
 }
 
-// group returns a group as s shows it.
-func (s *server) group(ctx context.Context, name string) (sqlserver.GroupRow, error) {
+// readGroup returns a group as s shows it.
+func (s *server) readGroup(ctx context.Context, name string) (sqlserver.GroupRow, error) {
 	group, found, err := s.client().Group(ctx, name)
 	if err == nil && !found {
 		err = fmt.Errorf("%s does not show the group %s", s.name, name)
@@ -115,7 +115,7 @@ func (s *server) group(ctx context.Context, name string) (sqlserver.GroupRow, er
 func (r *run) hasRole(s *server, role string) step {
 	return func(ctx context.Context) error {
 		for _, name := range r.groups {
-			group, err := s.group(ctx, name)
+			group, err := s.readGroup(ctx, name)
 			if err != nil {
 				return err
 			}
@@ -133,7 +133,7 @@ func (r *run) changeRole(s *server, role string, statement func(group string) sq
 		for _, name := range r.groups {
 			accepted := false
 			err := r.retry(ctx, fmt.Sprintf("make %s %s", s.name, role), func(ctx context.Context) error {
-				group, err := s.group(ctx, name)
+				group, err := s.readGroup(ctx, name)
 				if err != nil || group.Role == role {
 					return err
 				}
@@ -142,7 +142,7 @@ func (r *run) changeRole(s *server, role string, statement func(group string) sq
 						return err
 					}
 					accepted = true
-					if group, err = s.group(ctx, name); err != nil || group.Role == role {
+					if group, err = s.readGroup(ctx, name); err != nil || group.Role == role {
 						return err
 					}
 				}
@@ -166,19 +166,19 @@ func (r *run) joinAsSecondary(s *server) step {
 	const waitSeconds, errorStuck = 30, 41104
 	join := r.changeRole(s, sqlserver.GroupRoleSecondary, sqlserver.GroupSecondary)
 	return func(ctx context.Context) error {
-		err := within(r.seconds(waitSeconds), join)(ctx)
+		err := withTimeout(r.seconds(waitSeconds), join)(ctx)
 		if err == nil {
 			return nil
 		}
 		if sqlserver.NumberOf(err) == errorStuck {
-			r.answer("ROLE = SECONDARY on %s got error %d for %d s, so OFFLINE was sent and the endpoints were restarted",
+			r.addFinding("ROLE = SECONDARY on %s got error %d for %d s, so OFFLINE was sent and the endpoints were restarted",
 				s.name, errorStuck, waitSeconds)
 			for _, group := range r.groups {
-				if _, err := outcome(s.exec(sqlserver.GroupOffline(group))(ctx)); err != nil {
+				if _, err := describeOutcome(s.exec(sqlserver.GroupOffline(group))(ctx)); err != nil {
 					return err
 				}
 			}
-			other := r.partner(s)
+			other := r.partnerOf(s)
 			if err := r.do(ctx, s.stopEndpoint, other.stopEndpoint, other.startEndpoint, s.startEndpoint); err != nil {
 				return err
 			}
@@ -187,7 +187,9 @@ func (r *run) joinAsSecondary(s *server) step {
 	}
 }
 
-func (r *run) failOverTo(s *server) step { return r.all(r.makePrimary(s), r.reconnect(s, r.c)) }
+func (r *run) failOverTo(s *server) step {
+	return r.all(r.makePrimary(s), r.reconnectSecondary(s, r.c))
+}
 
 // makePrimary renews the write lease first, as Microsoft's Pacemaker agent does.
 func (r *run) makePrimary(s *server) step {
@@ -199,8 +201,8 @@ func (r *run) makePrimary(s *server) step {
 	}, r.changeRole(s, sqlserver.GroupRolePrimary, sqlserver.GroupFailover))
 }
 
-// require sets REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT and reads it back, unless the server forbids it.
-func (r *run) require(primary *server, secondaries int) step {
+// requireSecondaries sets REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT and reads it back, unless the server forbids it.
+func (r *run) requireSecondaries(primary *server, secondaries int) step {
 	return r.await(fmt.Sprintf("require %d secondaries", secondaries), func(ctx context.Context) error {
 		for _, name := range r.groups {
 			switch err := primary.exec(sqlserver.GroupRequire(name, secondaries))(ctx); {
@@ -209,7 +211,7 @@ func (r *run) require(primary *server, secondaries int) step {
 			case err != nil:
 				return err
 			}
-			group, err := primary.group(ctx, name)
+			group, err := primary.readGroup(ctx, name)
 			if err != nil {
 				return err
 			}
@@ -225,7 +227,7 @@ func (r *run) require(primary *server, secondaries int) step {
 // one. whileRequired runs first, and only if a secondary is required.
 func (r *run) needsSecondary(primary *server, whileRequired ...step) step {
 	return func(ctx context.Context) error {
-		group, err := primary.group(ctx, r.groups[0])
+		group, err := primary.readGroup(ctx, r.groups[0])
 		if err != nil {
 			return err
 		}
@@ -236,19 +238,19 @@ func (r *run) needsSecondary(primary *server, whileRequired ...step) step {
 		if sqlserver.NumberOf(err) != errorCountForbidden {
 			return errors.Join(fmt.Errorf("%s requires no secondary", primary.name), err)
 		}
-		r.answer("the server forbids requiring the secondary, so the primary commits alone")
+		r.addFinding("the server forbids requiring the secondary, so the primary commits alone")
 		return nil
 	}
 }
 
-// replica returns the row of s in a group, as primary shows it.
-func replica(ctx context.Context, primary, s *server, group string) (sqlserver.ReplicaRow, error) {
+// readReplica returns the row of s in a group, as primary shows it.
+func readReplica(ctx context.Context, primary, s *server, group string) (sqlserver.ReplicaRow, error) {
 	replicas, err := primary.client().Replicas(ctx, group)
 	if err != nil {
 		return sqlserver.ReplicaRow{}, err
 	}
 	i := slices.IndexFunc(replicas, func(row sqlserver.ReplicaRow) bool {
-		return sqlserver.SamePartnerAddress(row.Endpoint, s.url())
+		return sqlserver.SamePartnerAddress(row.Endpoint, s.endpointURL())
 	})
 	if i < 0 {
 		return sqlserver.ReplicaRow{}, fmt.Errorf("%s does not show the replica %s in %s", primary.name, s.name, group)
@@ -260,7 +262,7 @@ func replica(ctx context.Context, primary, s *server, group string) (sqlserver.R
 func (r *run) connectionIs(primary, s *server, want bool) step {
 	return func(ctx context.Context) error {
 		for _, group := range r.groups {
-			row, err := replica(ctx, primary, s, group)
+			row, err := readReplica(ctx, primary, s, group)
 			if err != nil {
 				return err
 			}
@@ -272,15 +274,15 @@ func (r *run) connectionIs(primary, s *server, want bool) step {
 	}
 }
 
-// disconnect stops the secondary's endpoint and waits until the primary has noticed.
-func (r *run) disconnect(secondary *server) step {
+// disconnectSecondary stops the secondary's endpoint and waits until the primary has noticed.
+func (r *run) disconnectSecondary(secondary *server) step {
 	return r.all(secondary.stopEndpoint,
-		r.await("wait for the loss of "+secondary.name, r.connectionIs(r.partner(secondary), secondary, false)))
+		r.await("wait for the loss of "+secondary.name, r.connectionIs(r.partnerOf(secondary), secondary, false)))
 }
 
 // groupsSynchronized waits until the secondary is SYNCHRONIZED and the configuration-only replica is connected.
 func (r *run) groupsSynchronized(primary *server) step {
-	secondary := r.partner(primary)
+	secondary := r.partnerOf(primary)
 	databases := r.await("wait for "+secondary.name+" to be SYNCHRONIZED", func(ctx context.Context) error {
 		for i, group := range r.groups {
 			for _, s := range []*server{primary, secondary} {
@@ -297,12 +299,12 @@ func (r *run) groupsSynchronized(primary *server) step {
 		}
 		return nil
 	})
-	return r.all(r.reconnect(primary, r.c), databases)
+	return r.all(r.reconnectSecondary(primary, r.c), databases)
 }
 
-// reconnect waits until the replica s is connected to the primary. If that takes long it resets the replica's role, as
+// reconnectSecondary waits until the replica s is connected to the primary. If that takes long it resets the replica's role, as
 // Microsoft's Pacemaker agent does after every failover.
-func (r *run) reconnect(primary, s *server) step {
+func (r *run) reconnectSecondary(primary, s *server) step {
 	const waitSeconds = 10
 	return func(ctx context.Context) error {
 		if r.hasRole(s, sqlserver.GroupRoleResolving)(ctx) != nil {

@@ -28,8 +28,8 @@ const (
 	ownLogins    = `peer\d|rescue|groups|master_key`
 )
 
-// numbered returns n names, such as witness_conformance_db1 and witness_conformance_db2.
-func numbered(kind string, n int) []string {
+// numberedNames returns n names, such as witness_conformance_db1 and witness_conformance_db2.
+func numberedNames(kind string, n int) []string {
 	names := make([]string, n)
 	for i := range names {
 		names[i] = fmt.Sprintf("%s%s%d", prefix, kind, i+1)
@@ -45,9 +45,9 @@ type inventory struct {
 	foreign                   []string // user databases and groups, as "database x"
 }
 
-func (s *server) inventory(ctx context.Context) (inventory, error) {
+func (s *server) readInventory(ctx context.Context) (inventory, error) {
 	var inv inventory
-	databases, err := s.column(ctx, tsql.Databases(), "name")
+	databases, err := s.queryColumn(ctx, tsql.Databases(), "name")
 	if err != nil {
 		return inv, err
 	}
@@ -56,19 +56,19 @@ func (s *server) inventory(ctx context.Context) (inventory, error) {
 	})
 	inv.databases = inv.keepOwn("database", ownDatabases, databases)
 	// The witness of a production pair holds no database.
-	witnessed, err := s.column(ctx, tsql.WitnessedDatabases(), "database_name")
+	witnessed, err := s.queryColumn(ctx, tsql.WitnessedDatabases(), "database_name")
 	if err != nil {
 		return inv, err
 	}
 	inv.keepOwn("the witness of the mirrored database", ownDatabases, witnessed)
 	if s.hadr && s.major() >= tsql.Version2017 {
-		groups, err := s.column(ctx, tsql.Groups(), "name")
+		groups, err := s.queryColumn(ctx, tsql.Groups(), "name")
 		if err != nil {
 			return inv, err
 		}
 		inv.groups = inv.keepOwn("availability group", ownGroups, groups)
 	}
-	logins, err := s.column(ctx, tsql.Logins(), "name")
+	logins, err := s.queryColumn(ctx, tsql.Logins(), "name")
 	if err != nil {
 		return inv, err
 	}

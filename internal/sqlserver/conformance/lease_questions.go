@@ -25,9 +25,9 @@ func (r *run) askLeaseUnit() []step {
 		plausible := func(left time.Duration) bool { return left > r.Second && left <= writeLease+time.Second }
 		switch {
 		case lease.Known && plausible(lease.Left):
-			r.answer("100 ns")
+			r.addFinding("100 ns")
 		case lease.Known && lease.Left < time.Second && plausible(lease.Left*ticksPerMillisecond):
-			r.answer("1 ms")
+			r.addFinding("1 ms")
 		default:
 			return fmt.Errorf("a lease of %d s reads as %v (known: %t)", leaseSeconds, lease.Left, lease.Known)
 		}
@@ -42,31 +42,31 @@ func (r *run) askLeaseUnit() []step {
 
 // leaseEndsWrites waits for the lease that is no longer renewed to lapse, and fails if s still acknowledges writes.
 func (r *run) leaseEndsWrites(s *server) step {
-	return r.all(pause(r.seconds(leaseSeconds+lapseMarginSeconds)), r.refusesWrites(s, "after the lease has lapsed"))
+	return r.all(sleepStep(r.seconds(leaseSeconds+lapseMarginSeconds)), r.refusesWrites(s, "after the lease has lapsed"))
 }
 
 func (r *run) askLeaseLapse() []step {
 	// The transaction begins under the lease and commits after it.
 	transaction := func(ctx context.Context) error {
-		elapsed := stopwatch()
+		elapsed := startStopwatch()
 		insert := r.a.admin(tsql.SlowInsert(r.databases[0], table, "open", writeLease+lapseMarginSeconds*time.Second))
-		switch err := within(r.seconds(leaseSeconds+lapseMarginSeconds+blockedSeconds), insert)(ctx); {
+		switch err := withTimeout(r.seconds(leaseSeconds+lapseMarginSeconds+blockedSeconds), insert)(ctx); {
 		case err == nil:
 			return errors.New("an open transaction committed after the lease had lapsed, so the lease is no fence")
 		case elapsed() < r.seconds(leaseSeconds/2):
 			return fmt.Errorf("the transaction failed long before the lease lapsed: %w", err)
 		default:
-			r.answer("an open transaction gets %s", failure(err))
+			r.addFinding("an open transaction gets %s", describeFailure(err))
 			return ctx.Err()
 		}
 	}
 	state := func(ctx context.Context) error {
-		group, err := r.a.group(ctx, r.groups[0])
+		group, err := r.a.readGroup(ctx, r.groups[0])
 		if err != nil {
 			return err
 		}
 		row, err := r.localCopy(ctx, r.a)
-		r.answer("the views show %s and %s", group.Role, row.DatabaseState)
+		r.addFinding("the views show %s and %s", group.Role, row.DatabaseState)
 		return err
 	}
 	try := func(what, behavior string, statement step) step {
@@ -77,11 +77,11 @@ func (r *run) askLeaseLapse() []step {
 		}
 	}
 	lapse := func(ctx context.Context) error {
-		elapsed := stopwatch()
+		elapsed := startStopwatch()
 		if err := transaction(ctx); err != nil {
 			return err
 		}
-		return pause(r.seconds(leaseSeconds+lapseMarginSeconds) - elapsed())(ctx)
+		return sleepStep(r.seconds(leaseSeconds+lapseMarginSeconds) - elapsed())(ctx)
 	}
 	return []step{
 		r.acceptsWrites(r.a), r.stopRenewing, r.setLeases(r.a), lapse,
@@ -99,16 +99,16 @@ func (r *run) askLeaseRestart() []step {
 		lease, err := r.a.client().Lease(ctx, r.groups[0])
 		r.recorder.SetBehavior("UnsetLeaseIsZero", lease.Known)
 		if lease.Known {
-			r.answer("it is RESOLVING, with %v of lease left", lease.Left)
+			r.addFinding("it is RESOLVING, with %v of lease left", lease.Left)
 		} else {
-			r.answer("it is RESOLVING, and the lease is NULL")
+			r.addFinding("it is RESOLVING, and the lease is NULL")
 		}
 		return err
 	}
 	return []step{
-		r.stopRenewing, r.kill(r.a), r.start(r.a),
+		r.stopRenewing, r.killInstance(r.a), r.startInstance(r.a),
 		r.await("wait for the groups", r.hasRole(r.a, sqlserver.GroupRoleResolving)), lease,
 		r.refusesWrites(r.a, "after the restart"),
-		r.failOverTo(r.a), r.reconnect(r.a, r.b), r.groupsSynchronized(r.a),
+		r.failOverTo(r.a), r.reconnectSecondary(r.a, r.b), r.groupsSynchronized(r.a),
 	}
 }

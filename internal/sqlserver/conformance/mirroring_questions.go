@@ -30,7 +30,7 @@ func mirroringQuestions() []check {
 func (r *run) askForcedService() []step {
 	var before int32
 	readSequence := func(ctx context.Context) error {
-		sessions, err := r.sessions(ctx, r.b)
+		sessions, err := r.readSessions(ctx, r.b)
 		if err == nil {
 			before = sessions[0].RoleSequence
 		}
@@ -42,7 +42,7 @@ func (r *run) askForcedService() []step {
 		return r.answerOutcome("FORCE_SERVICE with the mirror's endpoint stopped", err)
 	}
 	forceTheRest := r.await("force service with the endpoint started", func(ctx context.Context) error {
-		sessions, err := r.sessions(ctx, r.b)
+		sessions, err := r.readSessions(ctx, r.b)
 		for _, session := range sessions {
 			if err == nil && session.Role != sqlserver.RolePrincipal {
 				err = r.b.exec(sqlserver.ForceService(session.Database))(ctx)
@@ -51,13 +51,13 @@ func (r *run) askForcedService() []step {
 		return err
 	})
 	compareSequence := func(ctx context.Context) error {
-		sessions, err := r.sessions(ctx, r.b)
+		sessions, err := r.readSessions(ctx, r.b)
 		if err != nil {
 			return err
 		}
 		rise := sessions[0].RoleSequence - before
 		r.recorder.SetBehavior("ForcedSequenceSkew", rise-1)
-		r.answer("the role sequence rises by %d", rise)
+		r.addFinding("the role sequence rises by %d", rise)
 		if rise < 0 {
 			return errors.New("the engine cannot handle a role sequence that falls")
 		}
@@ -79,9 +79,9 @@ func (r *run) askForcedService() []step {
 
 // answerOutcome adds to the answer whether a statement was accepted. It returns err only if SQL Server did not answer.
 func (r *run) answerOutcome(what string, err error) error {
-	found, err := outcome(err)
+	found, err := describeOutcome(err)
 	if err == nil {
-		r.answer("%s: %s", what, found)
+		r.addFinding("%s: %s", what, found)
 	}
 	return err
 }
@@ -89,7 +89,7 @@ func (r *run) answerOutcome(what string, err error) error {
 func (r *run) askClosedLink() []step {
 	return []step{
 		r.b.stopEndpoint, r.timed("the principal commits alone after %v", r.acceptsWrites(r.a)),
-		r.sessionsAre(r.a, sqlserver.RolePrincipal, sqlserver.StateDisconnected), r.b.startEndpoint, r.synchronized(r.a),
+		r.sessionsAre(r.a, sqlserver.RolePrincipal, sqlserver.StateDisconnected), r.b.startEndpoint, r.awaitSynchronized(r.a),
 	}
 }
 
@@ -103,12 +103,12 @@ func (r *run) askSilentCut() []step {
 		if err := r.cutLink(ctx); err != nil {
 			return err
 		}
-		elapsed := stopwatch()
+		elapsed := startStopwatch()
 		if err := r.ledger.insert(ctx, r.a.client(), database); err != nil {
 			return err
 		}
 		waited := elapsed()
-		r.answer("with PARTNER TIMEOUT %d a commit waits %v", timeoutSeconds, waited)
+		r.addFinding("with PARTNER TIMEOUT %d a commit waits %v", timeoutSeconds, waited)
 		if waited < r.seconds(timeoutSeconds-pingSeconds) {
 			return errors.New("the commit did not wait for the timeout, so a failover can lose it; make sure that " +
 				"--cut-command drops packets and does not reject them")
@@ -116,11 +116,11 @@ func (r *run) askSilentCut() []step {
 		return nil
 	}
 	setTimeout := func(seconds int) step {
-		return r.a.admin(each(r.databases, func(d string) tsql.Statement { return tsql.PartnerTimeout(d, seconds) })...)
+		return r.a.admin(statementsFor(r.databases, func(d string) tsql.Statement { return tsql.PartnerTimeout(d, seconds) })...)
 	}
 	return []step{
 		setTimeout(timeoutSeconds), commit, r.sessionsAre(r.a, sqlserver.RolePrincipal, sqlserver.StateDisconnected),
-		r.healLink, r.synchronized(r.a), setTimeout(partnerTimeoutSeconds),
+		r.healLink, r.awaitSynchronized(r.a), setTimeout(partnerTimeoutSeconds),
 	}
 }
 
@@ -128,17 +128,17 @@ func (r *run) askSilentCut() []step {
 func (r *run) askLoneRestart() []step {
 	const waitSeconds = 30
 	write := func(ctx context.Context) error {
-		elapsed := stopwatch()
-		if r.holdsWithin(ctx, waitSeconds, r.write(r.a)) {
-			r.answer("yes, %v after the first login", elapsed())
+		elapsed := startStopwatch()
+		if r.holdsWithin(ctx, waitSeconds, r.writeRows(r.a)) {
+			r.addFinding("yes, %v after the first login", elapsed())
 		} else {
-			r.answer("not within %d s", waitSeconds)
+			r.addFinding("not within %d s", waitSeconds)
 		}
 		return ctx.Err()
 	}
 	return []step{
-		r.kill(r.a), r.sessionsAre(r.b, sqlserver.RoleMirror, sqlserver.StateDisconnected), r.b.stopEndpoint,
-		r.start(r.a), write, r.b.startEndpoint, r.synchronized(r.a),
+		r.killInstance(r.a), r.sessionsAre(r.b, sqlserver.RoleMirror, sqlserver.StateDisconnected), r.b.stopEndpoint,
+		r.startInstance(r.a), write, r.b.startEndpoint, r.awaitSynchronized(r.a),
 	}
 }
 
@@ -172,7 +172,7 @@ func (r *run) askMirroringErrors() []step {
 	a, b, d := r.a, r.b, r.databases[0]
 	const tooLong = 40000
 	suspended := r.await("wait for SUSPENDED", func(ctx context.Context) error {
-		sessions, err := r.sessions(ctx, a)
+		sessions, err := r.readSessions(ctx, a)
 		if err == nil && sessions[0].State != sqlserver.StateSuspended {
 			return fmt.Errorf("%s is %s", d, sessions[0].State)
 		}
@@ -184,7 +184,7 @@ func (r *run) askMirroringErrors() []step {
 			b.exec(sqlserver.ForceService(d))),
 		r.refusedWith("a read on the mirror", 954, sqlserver.ClassUnavailable, b.admin(tsql.Select(d, table))),
 		r.recordOutcome("WITNESS OFF without a witness", 1439, a.exec(sqlserver.WitnessOff(d))),
-		r.refusedWith("the partner as witness", 1429, sqlserver.ClassHuman, a.exec(sqlserver.WitnessSet(d, b.url()))),
+		r.refusedWith("the partner as witness", 1429, sqlserver.ClassHuman, a.exec(sqlserver.WitnessSet(d, b.endpointURL()))),
 		a.admin(tsql.CreateDatabase(plainDatabase)),
 		r.refusedWith("RESUME without a session", 1416, sqlserver.ClassNotMirrored,
 			a.exec(sqlserver.PartnerResume(plainDatabase))),
@@ -195,9 +195,9 @@ func (r *run) askMirroringErrors() []step {
 		r.refusedWith("SET OFFLINE", 1468, sqlserver.ClassHuman, a.admin(tsql.SetOffline(d))),
 		r.withSafetyOff(r.refusedWith("FAILOVER with SAFETY OFF", 1477, sqlserver.ClassPrecondition,
 			a.exec(sqlserver.PartnerFailover(d)))),
-		a.exec(sqlserver.SafetyFull(d)), r.synchronized(a),
+		a.exec(sqlserver.SafetyFull(d)), r.awaitSynchronized(a),
 		a.admin(tsql.PartnerSuspend(d)), suspended,
 		r.refusedWith("FAILOVER while suspended", 1422, sqlserver.ClassPrecondition, a.exec(sqlserver.PartnerFailover(d))),
-		a.exec(sqlserver.PartnerResume(d)), r.synchronized(a),
+		a.exec(sqlserver.PartnerResume(d)), r.awaitSynchronized(a),
 	}
 }

@@ -38,21 +38,21 @@ func (r *run) mirroringStatements() []step {
 }
 
 func (r *run) mirroringHold() []step {
-	return []step{r.withSafetyOff(), r.timed("commits are held after %v", r.arm(nil)), r.release(r.a), r.hold(r.a)}
+	return []step{r.withSafetyOff(), r.timed("commits are held after %v", r.armPair(nil)), r.releaseCommits(r.a), r.holdCommits(r.a)}
 }
 
-func (r *run) mirroringSwitchover() []step { return append([]step{r.arm(nil)}, r.switchover()...) }
+func (r *run) mirroringSwitchover() []step { return append([]step{r.armPair(nil)}, r.switchover()...) }
 
 func (r *run) mirroringFailover() []step {
 	return []step{
-		r.arm(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce, r.hold(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce, r.holdCommits(r.b),
 	}
 }
 
 func (r *run) mirroringFence() []step {
 	return []step{
-		r.arm(nil), r.startLoad(r.a), r.fence(r.a), r.refusesWrites(r.a, "after the fence"), r.stopLoad,
-		r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce, r.hold(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.fence(r.a), r.refusesWrites(r.a, "after the fence"), r.stopLoad,
+		r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce, r.holdCommits(r.b),
 	}
 }
 
@@ -62,11 +62,11 @@ func (r *run) rejoinAfterForce(ctx context.Context) error {
 	err := r.follow(r.a)(ctx)
 	if !errors.Is(err, sqlserver.ErrHuman) {
 		if err == nil {
-			r.answer("the engine rejoined %s", r.a.name)
+			r.addFinding("the engine rejoined %s", r.a.name)
 		}
 		return err
 	}
-	r.answer("the engine left RESUME on %s to a person", r.a.name)
+	r.addFinding("the engine left RESUME on %s to a person", r.a.name)
 	return r.do(ctx, r.resumeAfterForce(r.b), r.follow(r.a))
 }
 
@@ -82,14 +82,14 @@ func (r *run) mirroringLostHost() []step {
 		peer.Address = silent.Addr().String()
 		return r.do(ctx, r.cutLink, r.takeOver(peer))
 	}
-	return []step{r.arm(nil), r.acceptsWrites(r.a), loseHost, r.healLink, r.rejoinAfterForce, r.hold(r.b)}
+	return []step{r.armPair(nil), r.acceptsWrites(r.a), loseHost, r.healLink, r.rejoinAfterForce, r.holdCommits(r.b)}
 }
 
 func (r *run) mirroringRights() []step {
 	create, login := r.createLogin(rescueLogin, sqlserver.ModeRescue)
 	mirrorSees := r.withClient(r.b, login, func(ctx context.Context, c *sqlserver.Client) error {
 		sessions, err := c.Mirroring(ctx)
-		r.answer("on the mirror the login sees %d of %d sessions", len(sessions), len(r.databases))
+		r.addFinding("on the mirror the login sees %d of %d sessions", len(sessions), len(r.databases))
 		return err
 	})
 	return []step{
@@ -99,7 +99,7 @@ func (r *run) mirroringRights() []step {
 
 func (r *run) mirroringRescue() []step {
 	create, login := r.createLogin(rescueLogin, sqlserver.ModeRescue)
-	witness := r.c.url()
+	witness := r.c.endpointURL()
 	set := r.all(r.await("set the witness", r.withClient(r.a, login, func(ctx context.Context, c *sqlserver.Client) error {
 		for _, database := range r.databases {
 			if err := c.Exec(ctx, sqlserver.WitnessSet(database, witness)); err != nil {
@@ -114,7 +114,7 @@ func (r *run) mirroringRescue() []step {
 		if r.holdsWithin(ctx, 2, r.c.dialEndpoint) {
 			return r.timed("and sets it again after %v", r.witnessIs(witness))(ctx)
 		}
-		r.answer("its automatic return is NOT TESTED, because this host cannot reach %s", r.c.Endpoint)
+		r.addFinding("its automatic return is NOT TESTED, because this host cannot reach %s", r.c.Endpoint)
 		return set(ctx)
 	}
 	return []step{
@@ -137,7 +137,7 @@ func (s *server) dialEndpoint(ctx context.Context) error {
 // witnessIs waits until every session is connected to the witness, or has none if witness is "".
 func (r *run) witnessIs(witness string) step {
 	return r.await(fmt.Sprintf("wait for the witness to be %q", witness), func(ctx context.Context) error {
-		sessions, err := r.sessions(ctx, r.a)
+		sessions, err := r.readSessions(ctx, r.a)
 		for _, s := range sessions {
 			if !sqlserver.SamePartnerAddress(s.Witness, witness) || witness != "" && s.WitnessState != connected {
 				return fmt.Errorf("the witness of %s is %q, %s", s.Database, s.Witness, s.WitnessState)
@@ -154,15 +154,15 @@ func (r *run) startRescue(login func(*sqlserver.Config)) step {
 		if err != nil {
 			return err
 		}
-		config.Rescue = sqlserver.RescueConfig{Witness: r.c.url(), Patience: time.Second, ReturnAfter: time.Second}
+		config.Rescue = sqlserver.RescueConfig{Witness: r.c.endpointURL(), Patience: time.Second, ReturnAfter: time.Second}
 		e, err := rescue.New(config, nil)
 		if err != nil {
 			return err
 		}
-		stop := repeat(context.WithoutCancel(ctx), r.Second, func(ctx context.Context) {
+		stop := runEvery(context.WithoutCancel(ctx), r.Second, func(ctx context.Context) {
 			e.Care(ctx, func(act engine.Act) {
 				if act.Err != nil {
-					r.progress("rescue engine: %s: %v", act.What, act.Err)
+					r.printProgress("rescue engine: %s: %v", act.What, act.Err)
 				}
 			})
 		})

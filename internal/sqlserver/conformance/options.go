@@ -93,7 +93,7 @@ func (o Options) validate() error {
 			add("--server %q must be host:port: %w", s.Address, err)
 		} else if err := engine.CheckAddress(s.Endpoint); err != nil {
 			add("--endpoint %q must be host:port: %w", s.Endpoint, err)
-		} else if err := o.config(s.Address).Validate(sqlserver.ModeRescue); err != nil {
+		} else if err := o.adminConfig(s.Address).Validate(sqlserver.ModeRescue); err != nil {
 			add("settings for %s: %w", s.Address, err)
 		} else if slices.ContainsFunc(o.Servers[:i], sameEndpoint) {
 			add("--endpoint %s is given twice; each instance needs its own", s.Endpoint)
@@ -109,18 +109,18 @@ func (o Options) validate() error {
 		add("--timeout (%v) must be more than 0", o.Timeout)
 	}
 	for _, selector := range slices.Concat(o.Only, o.Skip) {
-		if !slices.ContainsFunc(checks(), func(c check) bool { return c.matches(selector) }) {
+		if !slices.ContainsFunc(allChecks(), func(c check) bool { return c.matches(selector) }) {
 			add("no check is called %q; --list shows them", selector)
 		}
 	}
-	if len(problems) == 0 && len(o.selected()) == 0 {
+	if len(problems) == 0 && len(o.selectedChecks()) == 0 {
 		add("--only and --skip leave no check to run")
 	}
 	return errors.Join(problems...)
 }
 
-// config returns the sysadmin's configuration for the instance at address.
-func (o Options) config(address string) sqlserver.Config {
+// adminConfig returns the sysadmin's configuration for the instance at address.
+func (o Options) adminConfig(address string) sqlserver.Config {
 	c := o.Login
 	c.Listen = address
 	remote := sqlserver.RemoteConfig{
@@ -130,8 +130,8 @@ func (o Options) config(address string) sqlserver.Config {
 	return c
 }
 
-func (o Options) selected() []check {
-	return slices.DeleteFunc(checks(), func(c check) bool {
+func (o Options) selectedChecks() []check {
+	return slices.DeleteFunc(allChecks(), func(c check) bool {
 		return len(o.Only) > 0 && !slices.ContainsFunc(o.Only, c.matches) || slices.ContainsFunc(o.Skip, c.matches)
 	})
 }

@@ -18,7 +18,7 @@ const loginAdvice = "for this command, check --user and its password; for a cert
 func (r *run) preflight(ctx context.Context) error {
 	var problems []error
 	for i, s := range r.servers {
-		if err := r.do(ctx, r.connect(s)); err != nil {
+		if err := r.do(ctx, r.awaitLogin(s)); err != nil {
 			return err
 		}
 		if s.major() < tsql.Version2016 {
@@ -36,8 +36,8 @@ func (r *run) preflight(ctx context.Context) error {
 	return errors.Join(problems...)
 }
 
-// connect waits for an instance that is still starting, as a new container is.
-func (r *run) connect(s *server) step {
+// awaitLogin waits for an instance that is still starting, as a new container is.
+func (r *run) awaitLogin(s *server) step {
 	const maxRefusals, refusalDelaySeconds = 3, 5
 	refusals := 0
 	return r.await("connect to "+s.Address, func(ctx context.Context) error {
@@ -45,7 +45,7 @@ func (r *run) connect(s *server) step {
 		if refusal := sqlserver.Refusal(err); refusal != "" && sqlserver.ClassOf(err) != sqlserver.ClassRetry {
 			// A container refuses logins briefly while it sets the sa password, but many more attempts could lock the login.
 			if refusals++; refusals < maxRefusals {
-				return errors.Join(err, pause(r.seconds(refusalDelaySeconds))(ctx))
+				return errors.Join(err, sleepStep(r.seconds(refusalDelaySeconds))(ctx))
 			}
 			return finalError{fmt.Errorf("%s\n%s", refusal, loginAdvice)}
 		}
@@ -55,8 +55,8 @@ func (r *run) connect(s *server) step {
 
 func (r *run) requireSysadmin(s *server) step {
 	return func(ctx context.Context) error {
-		me, err := s.row(ctx, tsql.Me())
-		if err == nil && number(me["is_sysadmin"]) != 1 {
+		me, err := s.queryRow(ctx, tsql.Me())
+		if err == nil && asInt(me["is_sysadmin"]) != 1 {
 			return fmt.Errorf("login %s is not sysadmin on %s: give one that is with --user", me["login_name"], s.name)
 		}
 		return err
@@ -65,7 +65,7 @@ func (r *run) requireSysadmin(s *server) step {
 
 func (r *run) requireScratch(s *server) step {
 	return func(ctx context.Context) error {
-		inv, err := s.inventory(ctx)
+		inv, err := s.readInventory(ctx)
 		if err != nil {
 			return fmt.Errorf("list what %s holds: %w", s.name, err)
 		}

@@ -23,8 +23,8 @@ const (
 	startRetrySeconds = 20
 )
 
-// state returns whether the instance runs, and a name for this run of its process.
-func (s *server) state() (running bool, run string) {
+// processState returns whether the instance runs, and a name for this run of its process.
+func (s *server) processState() (running bool, run string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.stopped, strconv.Itoa(s.starts)
@@ -35,10 +35,10 @@ func (s *server) ping(ctx context.Context) error {
 	return err
 }
 
-// kill ends an instance and waits until it no longer answers.
-func (r *run) kill(s *server) step {
+// killInstance ends an instance and waits until it no longer answers.
+func (r *run) killInstance(s *server) step {
 	return func(ctx context.Context) error {
-		if running, _ := s.state(); !running {
+		if running, _ := s.processState(); !running {
 			return nil
 		}
 		if s.Start == nil {
@@ -49,7 +49,7 @@ func (r *run) kill(s *server) step {
 		s.mu.Unlock()
 		var refusal error
 		if s.Kill == nil {
-			refusal = within(shutdownTimeout, s.admin(tsql.Shutdown()))(ctx)
+			refusal = withTimeout(shutdownTimeout, s.admin(tsql.Shutdown()))(ctx)
 		} else {
 			refusal = s.Kill(ctx)
 			r.recorder.Event(s.Address, transcript.EventKill)
@@ -65,10 +65,10 @@ func (r *run) kill(s *server) step {
 	}
 }
 
-// start starts an instance that kill has ended and waits until it accepts logins.
-func (r *run) start(s *server) step {
+// startInstance starts an instance that kill has ended and waits until it accepts logins.
+func (r *run) startInstance(s *server) step {
 	return func(ctx context.Context) error {
-		if running, _ := s.state(); running {
+		if running, _ := s.processState(); running {
 			return nil
 		}
 		record := sync.OnceFunc(func() { r.recorder.Event(s.Address, transcript.EventStart) })
@@ -76,7 +76,7 @@ func (r *run) start(s *server) step {
 			// The command may fail because an earlier attempt has worked.
 			failed := s.Start(ctx)
 			record()
-			if err := within(r.seconds(startRetrySeconds), r.await("log in", s.ping))(ctx); err != nil {
+			if err := withTimeout(r.seconds(startRetrySeconds), r.await("log in", s.ping))(ctx); err != nil {
 				return errors.Join(failed, err)
 			}
 			return nil
@@ -102,23 +102,23 @@ type process struct {
 var _ service.Service = (*process)(nil)
 
 func (p *process) Look(context.Context) (service.Process, error) {
-	running, run := p.server.state()
+	running, run := p.server.processState()
 	if !running {
 		return service.Process{}, nil
 	}
 	return service.Process{Run: run, Running: true}, nil
 }
 
-func (p *process) Start(ctx context.Context) error             { return p.run.start(p.server)(ctx) }
+func (p *process) Start(ctx context.Context) error             { return p.run.startInstance(p.server)(ctx) }
 func (p *process) Stop(ctx context.Context) error              { return p.Kill(ctx) }
-func (p *process) Kill(ctx context.Context) error              { return p.run.kill(p.server)(ctx) }
+func (p *process) Kill(ctx context.Context) error              { return p.run.killInstance(p.server)(ctx) }
 func (p *process) Exits() <-chan engine.Exit                   { return p.exits }
 func (p *process) RestartGate(context.Context) (string, error) { return "", nil }
 func (p *process) Close() error                                { return nil }
 
 // crash ends the instance without the engine asking for it.
 func (p *process) crash(ctx context.Context) error {
-	_, run := p.server.state()
+	_, run := p.server.processState()
 	if err := p.Kill(ctx); err != nil {
 		return err
 	}

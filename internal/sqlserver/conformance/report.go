@@ -68,7 +68,7 @@ func (r *run) printf(format string, args ...any) {
 	_, _ = fmt.Fprintf(r.Output, format+"\n", args...)
 }
 
-func (r *run) progress(format string, args ...any) {
+func (r *run) printProgress(format string, args ...any) {
 	r.printf("...      %s", engine.OneLine(fmt.Sprintf(format, args...)))
 }
 
@@ -92,7 +92,7 @@ func (r *run) printResult(result Result) {
 
 func (r *run) printSummary(report Report, took time.Duration) {
 	r.printf("\n%d passed, %d failed, %d not run, %d not selected, in %v", report.Count(Pass), report.Count(Fail),
-		report.Count(NotRun), len(checks())-len(report.Results), took.Round(time.Second))
+		report.Count(NotRun), len(allChecks())-len(report.Results), took.Round(time.Second))
 	if report.Transcript != "" {
 		r.printf("transcript: %s", report.Transcript)
 	}

@@ -60,20 +60,20 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if err := r.preflight(ctx); err != nil {
 		return Report{}, fmt.Errorf("%w\n%w", err, ErrRefused)
 	}
-	if err := r.begin(ctx); err != nil {
+	if err := r.beginRun(ctx); err != nil {
 		return Report{}, err
 	}
-	elapsed := stopwatch()
+	elapsed := startStopwatch()
 	report := Report{Fake: r.recorder.Source() == transcript.SourceFake}
 	r.printServers(report.Fake)
 
-	stopRenewing := repeat(context.WithoutCancel(ctx), r.seconds(renewSeconds), r.renewLeases)
+	stopRenewing := runEvery(context.WithoutCancel(ctx), r.seconds(renewSeconds), r.renewLeases)
 	report.Results, err = r.runChecks(ctx)
 	stopRenewing()
 
-	r.progress("cleaning up")
+	r.printProgress("cleaning up")
 	r.recorder.Step("cleanup")
-	if failed := r.clean(context.WithoutCancel(ctx), true); failed != nil {
+	if failed := r.cleanUp(context.WithoutCancel(ctx), true); failed != nil {
 		err = errors.Join(err, fmt.Errorf("cleanup failed: %w", failed))
 	}
 	for _, result := range report.Results {
@@ -101,7 +101,7 @@ func newRun(o Options) (*run, error) {
 	r := &run{Options: o, recorder: transcript.NewRecorder(), dir: dir}
 	r.Login.Recorder = r.recorder
 	for _, s := range o.Servers {
-		r.servers = append(r.servers, &server{Server: s, config: r.config(s.Address)})
+		r.servers = append(r.servers, &server{Server: s, config: r.adminConfig(s.Address)})
 	}
 	r.a, r.b = r.servers[0], r.servers[1]
 	if len(r.servers) > 2 {
@@ -116,14 +116,14 @@ func (r *run) close() {
 		problems = append(problems, s.closeClient())
 	}
 	if err := errors.Join(problems...); err != nil {
-		r.progress("release local resources: %v", err)
+		r.printProgress("release local resources: %v", err)
 	}
 }
 
-// begin removes what a killed run has left, and describes the instances in the transcript.
-func (r *run) begin(ctx context.Context) error {
+// beginRun removes what a killed run has left, and describes the instances in the transcript.
+func (r *run) beginRun(ctx context.Context) error {
 	r.recorder.Step("preflight")
-	if err := r.clean(ctx, true); err != nil {
+	if err := r.cleanUp(ctx, true); err != nil {
 		return fmt.Errorf("remove what an earlier run has left: %w", err)
 	}
 	// A replay starts from empty instances, so the transcript does too.
@@ -133,7 +133,7 @@ func (r *run) begin(ctx context.Context) error {
 	}
 	for _, s := range r.servers {
 		err := r.do(ctx, func(ctx context.Context) error {
-			_, err := r.recorder.AddInstance(ctx, s.client(), s.url())
+			_, err := r.recorder.AddInstance(ctx, s.client(), s.endpointURL())
 			return err
 		})
 		if err != nil {
@@ -145,14 +145,14 @@ func (r *run) begin(ctx context.Context) error {
 
 // runChecks returns a result for every selected check, also when the run ends early.
 func (r *run) runChecks(ctx context.Context) ([]Result, error) {
-	prepare := sync.OnceValue(func() error { return r.prepare(ctx) })
+	prepare := sync.OnceValue(func() error { return r.prepareEndpoints(ctx) })
 	var results []Result
 	var fatal error
 	failedFixtures := map[fixture]bool{}
-	selected := r.selected()
+	selected := r.selectedChecks()
 	for i, c := range selected {
 		result := Result{Check: c.name, Verdict: NotRun}
-		switch reason := r.lacks(c); {
+		switch reason := r.skipReason(c); {
 		case reason != "":
 			result.Detail = reason
 		case ctx.Err() != nil:
@@ -164,7 +164,7 @@ func (r *run) runChecks(ctx context.Context) ([]Result, error) {
 				result.Detail = "the endpoints could not be set up"
 				break
 			}
-			r.progress("[%d/%d] %s: %s", i+1, len(selected), c.name, c.about)
+			r.printProgress("[%d/%d] %s: %s", i+1, len(selected), c.name, c.about)
 			result, failedFixtures[c.fixture] = r.runCheck(ctx, c)
 		}
 		r.printResult(result)
@@ -176,13 +176,13 @@ func (r *run) runChecks(ctx context.Context) ([]Result, error) {
 	return results, fatal
 }
 
-// prepare creates the endpoints.
-func (r *run) prepare(ctx context.Context) error {
+// prepareEndpoints creates the endpoints.
+func (r *run) prepareEndpoints(ctx context.Context) error {
 	r.recorder.Step("setup")
 	if r.ExistingEndpoints {
 		return nil
 	}
-	r.progress("creating certificates and endpoints")
+	r.printProgress("creating certificates and endpoints")
 	if err := r.createEndpoints(ctx); err != nil {
 		return fmt.Errorf("create the endpoints: %w", err)
 	}
@@ -191,7 +191,7 @@ func (r *run) prepare(ctx context.Context) error {
 
 // runCheck also reports whether the check failed before its first step.
 func (r *run) runCheck(ctx context.Context, c check) (result Result, setupFailed bool) {
-	elapsed := stopwatch()
+	elapsed := startStopwatch()
 	r.answers, r.afterCheck = nil, nil
 	r.recorder.Step(c.name + "/setup")
 	err := r.setUp(ctx, c.fixture)
@@ -212,7 +212,7 @@ func (r *run) runCheck(ctx context.Context, c check) (result Result, setupFailed
 	return result, setupFailed
 }
 
-// answer adds a finding to the current check's result.
-func (r *run) answer(format string, args ...any) {
+// addFinding adds a finding to the current check's result.
+func (r *run) addFinding(format string, args ...any) {
 	r.answers = append(r.answers, fmt.Sprintf(format, args...))
 }

@@ -40,14 +40,14 @@ func (w *watcher) Write(line []byte) (int, error) {
 	return w.also.Write(line)
 }
 
-func watch(o *conformance.Options, onLine func(string)) *watcher {
+func watchOutput(o *conformance.Options, onLine func(string)) *watcher {
 	w := &watcher{also: o.Output, onLine: onLine}
 	o.Output = w
 	return w
 }
 
-// contents lists what the instances hold, and the backup files.
-func contents(t *testing.T, o conformance.Options) []string {
+// listContents lists what the instances hold, and the backup files.
+func listContents(t *testing.T, o conformance.Options) []string {
 	t.Helper()
 	backups, err := filepath.Glob(filepath.Join(o.Servers[0].BackupDir, "*.bak")) // the fake names every backup so
 	if err != nil {
@@ -77,16 +77,16 @@ func contents(t *testing.T, o conformance.Options) []string {
 
 func requireContents(t *testing.T, o conformance.Options, want []string) {
 	t.Helper()
-	if got := contents(t, o); !slices.Equal(got, want) {
+	if got := listContents(t, o); !slices.Equal(got, want) {
 		t.Errorf("the instances hold\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// pass runs the checks, requires that all pass and that nothing is left, and returns the transcript.
-func pass(t *testing.T, o conformance.Options) transcript.Transcript {
+// mustPass runs the checks, requires that all pass and that nothing is left, and returns the transcript.
+func mustPass(t *testing.T, o conformance.Options) transcript.Transcript {
 	t.Helper()
-	before := contents(t, o)
-	output := watch(&o, nil)
+	before := listContents(t, o)
+	output := watchOutput(&o, nil)
 	report, err := conformance.Run(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -117,8 +117,8 @@ func pass(t *testing.T, o conformance.Options) transcript.Transcript {
 	return recorded
 }
 
-// shape replaces the names, addresses and numbers in a statement.
-func shape(statement string) string {
+// statementShape replaces the names, addresses and numbers in a statement.
+func statementShape(statement string) string {
 	return regexp.MustCompile(`\[[^]]*\]|'TCP[^']*'|= \d+\)`).ReplaceAllString(statement, "?")
 }
 
@@ -143,14 +143,14 @@ func passInParts(t *testing.T, fake sqlservertest.Options, parts ...[]string) (s
 			t.Run(fmt.Sprint("part ", i+1), func(t *testing.T) {
 				o, _ := conformancetest.Start(t, 3, fake)
 				o.Only, o.Skip = part, slices.Concat(parts[:i]...)
-				recorded := pass(t, o)
+				recorded := mustPass(t, o)
 				requireAnswers(t, recorded, fake.Behavior)
 				mu.Lock()
 				defer mu.Unlock()
 				maps.Copy(answered, recorded.Behavior)
 				for _, e := range recorded.Entries {
 					if e.Error == nil {
-						sent[shape(e.Text)] = true
+						sent[statementShape(e.Text)] = true
 					}
 				}
 			})
@@ -175,7 +175,7 @@ func TestPassesAndSendsEveryStatement(t *testing.T) {
 	for _, s := range sqlserver.Statements() {
 		// The variant without delayed durability is sent only to SQL Server 2012, which the fake does not model.
 		for2012 := strings.HasSuffix(s.Text(), "FROM sys.databases") && !strings.Contains(s.Text(), "delayed_durability")
-		if !sent[shape(s.Text())] && !for2012 {
+		if !sent[statementShape(s.Text())] && !for2012 {
 			t.Errorf("no check has successfully sent %s", s.Text())
 		}
 	}
@@ -200,7 +200,7 @@ func TestPassesWithoutARequiredCount(t *testing.T) {
 	fake.Behavior.ConfigOnlyForbidsRequired = true
 	o, _ := conformancetest.Start(t, 3, fake)
 	o.Only = []string{"groups/configuration-replica", "groups/lost-secondary", "groups/hold", "groups/stale-secondary"}
-	requireAnswers(t, pass(t, o), fake.Behavior)
+	requireAnswers(t, mustPass(t, o), fake.Behavior)
 }
 
 func TestPassesOnOtherEditionsAndVersions(t *testing.T) {
@@ -212,7 +212,7 @@ func TestPassesOnOtherEditionsAndVersions(t *testing.T) {
 			t.Parallel()
 			o, _ := conformancetest.Start(t, 3, fake)
 			o.Only = []string{"mirroring/errors", "groups/statements", "groups/switchover"}
-			pass(t, o)
+			mustPass(t, o)
 		})
 	}
 }
@@ -263,7 +263,7 @@ func TestFailsWhenTheServerMisbehaves(t *testing.T) {
 			o, instances := conformancetest.Start(t, 3, sqlservertest.Options{})
 			o.Only = []string{c.check, "groups/statements"}
 			c.plant(t, &o, instances)
-			before := contents(t, o)
+			before := listContents(t, o)
 			report, err := conformance.Run(t.Context(), o)
 			if err != nil {
 				t.Fatal(err)
@@ -314,7 +314,7 @@ func TestRefuses(t *testing.T) {
 			t.Parallel()
 			o, instances := conformancetest.Start(t, 3, sqlservertest.Options{})
 			prepare(t, &o, instances)
-			before := contents(t, o)
+			before := listContents(t, o)
 			if _, err := conformance.Run(t.Context(), o); !errors.Is(err, conformance.ErrRefused) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want a refusal with %q", err, want)
 			}
@@ -357,7 +357,7 @@ func TestCleansUpAfterAnInterrupt(t *testing.T) {
 			t.Parallel()
 			o, instances := conformancetest.Start(t, 3, sqlservertest.Options{})
 			instances[1].Exec(t, "CREATE MASTER KEY ENCRYPTION BY PASSWORD = N'Not-ours-to-drop-1'")
-			before := contents(t, o)
+			before := listContents(t, o)
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			o.Only = []string{check, "groups/rights"}
@@ -382,10 +382,10 @@ func TestReportsLeftoversAndRemovesThemNextTime(t *testing.T) {
 		t.Run(check, func(t *testing.T) {
 			t.Parallel()
 			o, instances := conformancetest.Start(t, 3, sqlservertest.Options{})
-			before := contents(t, o)
+			before := listContents(t, o)
 			o.Only = []string{check}
 			first := o
-			watch(&first, func(line string) {
+			watchOutput(&first, func(line string) {
 				if strings.Contains(line, "cleaning up") {
 					instances[0].Crash()
 				}
@@ -414,7 +414,7 @@ func TestGetsPastARefusedRoleChange(t *testing.T) {
 		defer func() { instances[2].Knobs().RefuseSecondary(false) }()
 		return start(ctx)
 	}
-	if answer := pass(t, o).Checks[0].Answer; !strings.Contains(answer, "error 41104") {
+	if answer := mustPass(t, o).Checks[0].Answer; !strings.Contains(answer, "error 41104") {
 		t.Errorf("the answer does not mention the refusal: %s", answer)
 	}
 }
@@ -427,5 +427,5 @@ func TestKeepsExistingEndpoints(t *testing.T) {
 		o.Servers[i].Address, o.Servers[i].Endpoint = prepared.Address(), strings.TrimPrefix(prepared.Endpoint(), "TCP://")
 	}
 	o.ExistingEndpoints, o.Only = true, []string{"mirroring/closed-link"}
-	pass(t, o)
+	mustPass(t, o)
 }

@@ -37,16 +37,16 @@ type properties struct {
 func (p properties) major() int { return tsql.Major(p.version) }
 
 func (s *server) readProperties(ctx context.Context) error {
-	row, err := s.row(ctx, tsql.ServerProperties())
+	row, err := s.queryRow(ctx, tsql.ServerProperties())
 	if err != nil {
 		return err
 	}
-	banner, _, _ := strings.Cut(text(row["version"]), "\n")
+	banner, _, _ := strings.Cut(asText(row["version"]), "\n")
 	s.properties = properties{
-		name: text(row["server_name"]), banner: strings.TrimSpace(banner), version: text(row["product_version"]),
-		edition: text(row["edition"]), engineEdition: number(row["engine_edition"]),
-		hadr: number(row["is_hadr_enabled"]) == 1, windowsLoginsOnly: number(row["is_integrated_security_only"]) == 1,
-		dataPath: text(row["data_path"]), logPath: text(row["log_path"]),
+		name: asText(row["server_name"]), banner: strings.TrimSpace(banner), version: asText(row["product_version"]),
+		edition: asText(row["edition"]), engineEdition: asInt(row["engine_edition"]),
+		hadr: asInt(row["is_hadr_enabled"]) == 1, windowsLoginsOnly: asInt(row["is_integrated_security_only"]) == 1,
+		dataPath: asText(row["data_path"]), logPath: asText(row["log_path"]),
 	}
 	return nil
 }
@@ -73,8 +73,8 @@ func (s *server) closeClient() error {
 	return pool.Close()
 }
 
-// url is the endpoint as T-SQL names it.
-func (s *server) url() string { return "TCP://" + s.Endpoint }
+// endpointURL is the endpoint as T-SQL names it.
+func (s *server) endpointURL() string { return "TCP://" + s.Endpoint }
 
 // admin returns a step that runs administrative statements.
 func (s *server) admin(statements ...tsql.Statement) step {
@@ -100,8 +100,8 @@ func (s *server) exec(statements ...sqlserver.Statement) step {
 	}
 }
 
-// row runs a query that returns one row.
-func (s *server) row(ctx context.Context, query tsql.Statement) (map[string]any, error) {
+// queryRow runs a query that returns one row.
+func (s *server) queryRow(ctx context.Context, query tsql.Statement) (map[string]any, error) {
 	rows, err := s.client().Admin(ctx, query)
 	if err != nil {
 		return nil, err
@@ -112,12 +112,12 @@ func (s *server) row(ctx context.Context, query tsql.Statement) (map[string]any,
 	return rows[0], nil
 }
 
-// column runs a query and returns one of its columns as text.
-func (s *server) column(ctx context.Context, query tsql.Statement, name string) ([]string, error) {
+// queryColumn runs a query and returns one of its columns as text.
+func (s *server) queryColumn(ctx context.Context, query tsql.Statement, name string) ([]string, error) {
 	rows, err := s.client().Admin(ctx, query)
 	values := make([]string, len(rows))
 	for i, row := range rows {
-		values[i] = text(row[name])
+		values[i] = asText(row[name])
 	}
 	return values, err
 }
@@ -131,21 +131,21 @@ func (s *server) startEndpoint(ctx context.Context) error {
 	return s.exec(sqlserver.EndpointStart(s.endpointName))(ctx)
 }
 
-func text(value any) string {
+func asText(value any) string {
 	if value == nil {
 		return ""
 	}
 	return strings.TrimSpace(fmt.Sprint(value))
 }
 
-// number returns 0 for NULL and for anything else that is not an integer.
-func number(value any) int {
-	n, _ := strconv.Atoi(text(value))
+// asInt returns 0 for NULL and for anything else that is not an integer.
+func asInt(value any) int {
+	n, _ := strconv.Atoi(asText(value))
 	return n
 }
 
-// outcome describes SQL Server's answer to a statement that it may refuse. It returns err if there was no answer.
-func outcome(err error) (string, error) {
+// describeOutcome describes SQL Server's answer to a statement that it may refuse. It returns err if there was no answer.
+func describeOutcome(err error) (string, error) {
 	switch n := sqlserver.NumberOf(err); {
 	case err == nil:
 		return "accepted", nil
@@ -155,8 +155,8 @@ func outcome(err error) (string, error) {
 	return "", err
 }
 
-// failure describes why a write was not acknowledged.
-func failure(err error) string {
+// describeFailure describes why a write was not acknowledged.
+func describeFailure(err error) string {
 	switch n := sqlserver.NumberOf(err); {
 	case n != 0:
 		return fmt.Sprintf("error %d", n)

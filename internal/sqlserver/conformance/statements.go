@@ -48,7 +48,7 @@ func (r *run) withClient(
 	s *server, login func(*sqlserver.Config), use func(context.Context, *sqlserver.Client) error,
 ) step {
 	return func(ctx context.Context) error {
-		config := r.config(s.Address)
+		config := r.adminConfig(s.Address)
 		if login != nil {
 			login(&config)
 		}
@@ -94,9 +94,9 @@ func (r *run) readCommonViews(ctx context.Context, c *sqlserver.Client) error {
 	problems = append(problems, requireRow("the log usage of "+database, logs, err,
 		func(row sqlserver.CounterRow) bool { return row.Database == database }))
 
-	elapsed := stopwatch()
+	elapsed := startStopwatch()
 	components, err := c.Diagnostics(ctx)
-	r.answer("sp_server_diagnostics takes %v", elapsed())
+	r.addFinding("sp_server_diagnostics takes %v", elapsed())
 	for _, name := range []string{"system", "resource", "query_processing"} {
 		problems = append(problems, requireRow("the state of component "+name, components, err,
 			func(row sqlserver.DiagnosticRow) bool {

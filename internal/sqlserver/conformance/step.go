@@ -47,7 +47,7 @@ func (e finalError) Unwrap() error { return e.error }
 
 // retry repeats attempt until it succeeds, returns a finalError, or ctx ends.
 func (r *run) retry(ctx context.Context, what string, attempt step) error {
-	elapsed, nextProgress := stopwatch(), progressInterval
+	elapsed, nextProgress := startStopwatch(), progressInterval
 	var last error
 	for {
 		err := attempt(ctx)
@@ -63,7 +63,7 @@ func (r *run) retry(ctx context.Context, what string, attempt step) error {
 		}
 		if elapsed() > nextProgress {
 			nextProgress += progressInterval
-			r.progress("%s: still waiting after %v: %v", what, elapsed().Round(time.Second), last)
+			r.printProgress("%s: still waiting after %v: %v", what, elapsed().Round(time.Second), last)
 		}
 		if clock.Sleep(ctx, r.Second/5) != nil {
 			return fmt.Errorf("%s: gave up after %v: %w", what, elapsed(), last)
@@ -73,11 +73,11 @@ func (r *run) retry(ctx context.Context, what string, attempt step) error {
 
 // await returns a step that polls a condition until it holds.
 func (r *run) await(what string, condition step) step {
-	return func(ctx context.Context) error { return r.retry(ctx, what, within(attemptTimeout, condition)) }
+	return func(ctx context.Context) error { return r.retry(ctx, what, withTimeout(attemptTimeout, condition)) }
 }
 
-// within gives a step a shorter timeout.
-func within(timeout time.Duration, s step) step {
+// withTimeout gives a step a shorter timeout.
+func withTimeout(timeout time.Duration, s step) step {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -88,11 +88,11 @@ func within(timeout time.Duration, s step) step {
 // timed adds the duration of a step to the answer; format has one %v.
 func (r *run) timed(format string, s step) step {
 	return func(ctx context.Context) error {
-		elapsed := stopwatch()
+		elapsed := startStopwatch()
 		if err := s(ctx); err != nil {
 			return err
 		}
-		r.answer(format, elapsed())
+		r.addFinding(format, elapsed())
 		return nil
 	}
 }
@@ -100,8 +100,8 @@ func (r *run) timed(format string, s step) step {
 // seconds converts seconds on the servers' clocks to a duration.
 func (r *run) seconds(n int) time.Duration { return time.Duration(n) * r.Second }
 
-// repeat calls f at every interval, in a goroutine, until stop is called or ctx ends. stop waits for the last call.
-func repeat(ctx context.Context, interval time.Duration, f func(context.Context)) (stop func()) {
+// runEvery calls f at every interval, in a goroutine, until stop is called or ctx ends. stop waits for the last call.
+func runEvery(ctx context.Context, interval time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -119,8 +119,8 @@ func repeat(ctx context.Context, interval time.Duration, f func(context.Context)
 	}
 }
 
-// each returns one statement for each name.
-func each[S any](names []string, statement func(string) S) []S {
+// statementsFor returns one statement for each name.
+func statementsFor[S any](names []string, statement func(string) S) []S {
 	statements := make([]S, len(names))
 	for i, name := range names {
 		statements[i] = statement(name)
@@ -128,12 +128,12 @@ func each[S any](names []string, statement func(string) S) []S {
 	return statements
 }
 
-func pause(d time.Duration) step {
+func sleepStep(d time.Duration) step {
 	return func(ctx context.Context) error { return clock.Sleep(ctx, d) }
 }
 
 // holdsWithin polls a condition for that many seconds. The last poll begins after them, however slow the others were.
 func (r *run) holdsWithin(ctx context.Context, seconds int, condition step) bool {
-	condition = within(attemptTimeout, condition)
-	return within(r.seconds(seconds), r.await("wait", condition))(ctx) == nil || condition(ctx) == nil
+	condition = withTimeout(attemptTimeout, condition)
+	return withTimeout(r.seconds(seconds), r.await("wait", condition))(ctx) == nil || condition(ctx) == nil
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// stopwatch returns a function that reports the time since this call, to the millisecond.
-func stopwatch() func() time.Duration {
+// startStopwatch returns a function that reports the time since this call, to the millisecond.
+func startStopwatch() func() time.Duration {
 	begun := clock.Now()
 	return func() time.Duration { return clock.Since(begun).Round(time.Millisecond) }
 }

@@ -55,10 +55,10 @@ func (l *ledger) rows(database string) []string {
 }
 
 // acceptsWrites waits until s has acknowledged a write to every database.
-func (r *run) acceptsWrites(s *server) step { return r.await("write on "+s.name, r.write(s)) }
+func (r *run) acceptsWrites(s *server) step { return r.await("write on "+s.name, r.writeRows(s)) }
 
-// write inserts one row into every database.
-func (r *run) write(s *server) step {
+// writeRows inserts one row into every database.
+func (r *run) writeRows(s *server) step {
 	return func(ctx context.Context) error {
 		for _, database := range r.databases {
 			if err := r.ledger.insert(ctx, s.client(), database); err != nil {
@@ -74,14 +74,14 @@ func (r *run) refusesWrites(s *server, when string) step {
 	return func(ctx context.Context) error {
 		var err error
 		for _, database := range r.databases {
-			err = within(r.seconds(blockedSeconds), func(ctx context.Context) error {
+			err = withTimeout(r.seconds(blockedSeconds), func(ctx context.Context) error {
 				return r.ledger.insert(ctx, s.client(), database)
 			})(ctx)
 			if err == nil {
 				return fmt.Errorf("%s acknowledged a write to %s %s", s.name, database, when)
 			}
 		}
-		r.answer("a write %s gets %s", when, failure(err))
+		r.addFinding("a write %s gets %s", when, describeFailure(err))
 		return ctx.Err()
 	}
 }
@@ -89,9 +89,9 @@ func (r *run) refusesWrites(s *server, when string) step {
 // startLoad writes to s in the background until stopLoad is called or the check ends.
 func (r *run) startLoad(s *server) step {
 	return r.all(r.acceptsWrites(s), func(ctx context.Context) error {
-		client := sqlserver.NewClient(r.config(s.Address), s.Address)
+		client := sqlserver.NewClient(r.adminConfig(s.Address), s.Address)
 		databases := r.databases
-		stop := repeat(context.WithoutCancel(ctx), loadInterval, func(ctx context.Context) {
+		stop := runEvery(context.WithoutCancel(ctx), loadInterval, func(ctx context.Context) {
 			for _, database := range databases {
 				r.ledger.insert(ctx, client, database) //nolint:errcheck // only acknowledged rows matter
 			}
@@ -102,7 +102,7 @@ func (r *run) startLoad(s *server) step {
 		})
 		r.afterCheck = append(r.afterCheck, r.endLoad)
 		return nil
-	}, pause(4*loadInterval))
+	}, sleepStep(4*loadInterval))
 }
 
 func (r *run) stopLoad(context.Context) error { return r.endLoad() }
@@ -113,11 +113,11 @@ func (r *run) hasEveryRow(s *server) step {
 		total := 0
 		for _, database := range r.databases {
 			acknowledged := r.ledger.rows(database)
-			values, err := s.column(ctx, tsql.Select(database, table), "v")
+			values, err := s.queryColumn(ctx, tsql.Select(database, table), "v")
 			if err != nil {
 				return err
 			}
-			if lost := missing(acknowledged, values); lost > 0 {
+			if lost := countMissing(acknowledged, values); lost > 0 {
 				return finalError{fmt.Errorf("%d of %d acknowledged rows of %s are lost", lost, len(acknowledged), database)}
 			}
 			total += len(acknowledged)
@@ -125,13 +125,13 @@ func (r *run) hasEveryRow(s *server) step {
 		if total == 0 {
 			return finalError{errors.New("no row was acknowledged, so nothing is proved")}
 		}
-		r.answer("all %d acknowledged rows are on %s", total, s.name)
+		r.addFinding("all %d acknowledged rows are on %s", total, s.name)
 		return nil
 	})
 }
 
-// missing counts the wanted values that are not present.
-func missing(wanted, present []string) (n int) {
+// countMissing counts the wanted values that are not present.
+func countMissing(wanted, present []string) (n int) {
 	set := map[string]bool{}
 	for _, value := range present {
 		set[value] = true

@@ -35,13 +35,13 @@ func onThree(statements ...string) func(*site) {
 
 // breakAndFix causes each fault, runs the T-SQL that doctor prints for it, and requires that everything passes again.
 func breakAndFix(t *testing.T, s *site, faults []fault) {
-	s.passes()
+	s.awaitPass()
 	for _, f := range faults {
 		if !t.Run(f.name, func(t *testing.T) {
 			s.t = t
 			f.cause(s)
-			s.follow(s.finds(f.check, f.grade, f.text))
-			s.passes()
+			s.applyRemedy(s.awaitFinding(f.check, f.grade, f.text))
+			s.awaitPass()
 		}) {
 			return
 		}
@@ -65,8 +65,8 @@ func TestGroupRemediesWork(t *testing.T) {
 		{"stopped endpoint", onOne("ALTER ENDPOINT [Mirroring] STATE = STOPPED"), "endpoint", engine.Bad, "STOPPED"},
 		{"partner's endpoint", func(s *site) {
 			s.two.Exec(s.t, "ALTER ENDPOINT [Mirroring] STATE = STOPPED")
-			s.finds("endpoint of sql2", engine.Bad, "cannot be reached")
-			s.finds("database app", engine.Bad, "sql2 is not connected")
+			s.awaitFinding("endpoint of sql2", engine.Bad, "cannot be reached")
+			s.awaitFinding("database app", engine.Bad, "sql2 is not connected")
 		}, "partner endpoint", engine.Bad, "STOPPED"},
 		{"endpoint's role", onOne(tsql.SetEndpointRole("Mirroring", tsql.RoleWitness).Text), "endpoint", engine.Bad, "WITNESS"},
 		{
@@ -96,27 +96,27 @@ func TestIncompleteGroup(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, sqlserver.ModeAvailability, nil)
 	s.config.Group, s.config.ConfigurationReplica = "ag", s.three.Address()
-	s.finds("group ag", engine.Bad, "no such group")
+	s.awaitFinding("group ag", engine.Bad, "no such group")
 	run(t, s.one, tsql.CreateDatabase("app"), tsql.CreateGroup(tsql.Group{
 		Name: "ag", Databases: []string{"app"}, LeaseSeconds: 600, Replicas: []tsql.Replica{
 			{Server: "sql1", EndpointURL: s.one.Endpoint()}, {Server: "sql2", EndpointURL: s.two.Endpoint()},
 		},
 	}))
-	s.follow(s.finds("group ag on sql2", engine.Bad, "has not joined"))
-	s.finds("database app", engine.Good, "SYNCHRONIZED")
-	s.follow(s.finds("group rules", engine.Bad, "no configuration-only replica"))
-	s.finds("group rules", engine.Bad, "set write_lease")
+	s.applyRemedy(s.awaitFinding("group ag on sql2", engine.Bad, "has not joined"))
+	s.awaitFinding("database app", engine.Good, "SYNCHRONIZED")
+	s.applyRemedy(s.awaitFinding("group rules", engine.Bad, "no configuration-only replica"))
+	s.awaitFinding("group rules", engine.Bad, "set write_lease")
 	s.config.WriteLease = 30 * time.Second
-	s.passes()
+	s.awaitPass()
 
 	sqlservertest.Group(t, "other", []string{"more"}, s.one, s.two, s.three)
-	s.finds("group rules", engine.Bad, "other has the same two hosts")
+	s.awaitFinding("group rules", engine.Bad, "other has the same two hosts")
 	s.config.Group, s.config.Groups = "", []string{"ag", "other"}
-	s.finds("group rules", engine.Weak, "without WRITE_LEASE_VALIDITY")
+	s.awaitFinding("group rules", engine.Weak, "without WRITE_LEASE_VALIDITY")
 
 	s.three.Crash()
-	s.finds("configuration-only replica", engine.Bad, "does not fail over")
-	s.finds("endpoint of sql3", engine.Bad, "cannot be reached")
+	s.awaitFinding("configuration-only replica", engine.Bad, "does not fail over")
+	s.awaitFinding("endpoint of sql3", engine.Bad, "cannot be reached")
 }
 
 func TestGroupsThatCannotFailOverTogether(t *testing.T) {
@@ -124,14 +124,14 @@ func TestGroupsThatCannotFailOverTogether(t *testing.T) {
 	s := groupSite(t)
 	sqlservertest.Group(t, "opposite", []string{"more"}, s.two, s.one, s.three)
 	s.config.Group, s.config.Groups = "", []string{"ag", "opposite"}
-	s.finds("group rules", engine.Bad, "primary of some")
+	s.awaitFinding("group rules", engine.Bad, "primary of some")
 
 	create := tsql.CreateGroup(tsql.Group{Name: "none", Replicas: []tsql.Replica{
 		{Server: "sql1", EndpointURL: s.one.Endpoint()}, {Server: "sql2", EndpointURL: s.two.Endpoint()},
 	}})
 	s.one.Exec(t, strings.NewReplacer("TYPE = EXTERNAL", "TYPE = NONE", "MODE = EXTERNAL", "MODE = MANUAL").Replace(create.Text))
 	s.config.Groups = []string{"none"}
-	s.finds("group rules", engine.Bad, "CLUSTER_TYPE = NONE")
+	s.awaitFinding("group rules", engine.Bad, "CLUSTER_TYPE = NONE")
 }
 
 // TestEndpointRemedyWorks follows doctor from stock instances to endpoints that accept each other.
@@ -140,13 +140,13 @@ func TestEndpointRemedyWorks(t *testing.T) {
 	s := newSite(t, sqlserver.ModeMirroring, func(o *sqlservertest.Options) { o.Endpoint = sqlservertest.NoEndpoint })
 	s.config.Databases = []string{"app"}
 	run(t, s.one, tsql.CreateDatabase("app"))
-	s.follow(s.finds("endpoint", engine.Bad, "no database mirroring endpoint"))
-	s.follow(s.finds("database app backup", engine.Bad, "no full backup"))
-	s.follow(s.finds("database app", engine.Bad, "not mirrored"))
-	s.passes()
+	s.applyRemedy(s.awaitFinding("endpoint", engine.Bad, "no database mirroring endpoint"))
+	s.applyRemedy(s.awaitFinding("database app backup", engine.Bad, "no full backup"))
+	s.applyRemedy(s.awaitFinding("database app", engine.Bad, "not mirrored"))
+	s.awaitPass()
 	s.one.Exec(t, "REVOKE CONNECT ON ENDPOINT::[Mirroring] FROM [endpoint_sql2]")
-	s.follow(s.finds("endpoint CONNECT", engine.Bad, "endpoint_sql2"))
-	s.passes()
+	s.applyRemedy(s.awaitFinding("endpoint CONNECT", engine.Bad, "endpoint_sql2"))
+	s.awaitPass()
 }
 
 // TestPartnerCertificateFromItsAgent needs strict encryption, since a connection on the loopback verifies nothing else.
@@ -161,9 +161,9 @@ func TestPartnerCertificateFromItsAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.config.Encrypt = "strict"
-	s.finds("partner", engine.Weak, "not checked")
+	s.awaitFinding("partner", engine.Weak, "not checked")
 	s.partner.Description = agent.Description()
-	s.finds("partner", engine.Good, "accepts")
+	s.awaitFinding("partner", engine.Good, "accepts")
 }
 
 func TestMirroringRemediesWork(t *testing.T) {
@@ -174,7 +174,7 @@ func TestMirroringRemediesWork(t *testing.T) {
 			run(s.t, s.one, tsql.CreateLogin("other", password, nil))
 			run(s.t, s.two, tsql.CreateLogin("other", password, nil), tsql.AddSysadmin("other"))
 			s.config.User = "other"
-			s.finds("state", engine.Bad, "were not checked")
+			s.awaitFinding("state", engine.Bad, "were not checked")
 		}, "permissions", engine.Bad, "sysadmin"},
 		{"SAFETY OFF", onOne(tsql.SafetyOff("app").Text), "mirroring of app", engine.Bad, "SAFETY is OFF"},
 		{"witness", func(s *site) { s.one.Exec(s.t, sqlserver.WitnessSet("app", s.three.Endpoint()).Text()) },
@@ -185,14 +185,14 @@ func TestMirroringRemediesWork(t *testing.T) {
 			name := "database " + awkward
 			s.config.Databases = append(s.config.Databases, awkward)
 			s.SetLease(defaultLease)
-			s.finds(name, engine.Bad, "no such database")
+			s.awaitFinding(name, engine.Bad, "no such database")
 			run(s.t, s.one, tsql.CreateDatabase(awkward), tsql.SetOffline(awkward))
-			s.follow(s.finds(name, engine.Bad, "OFFLINE"))
+			s.applyRemedy(s.awaitFinding(name, engine.Bad, "OFFLINE"))
 			simple := "ALTER DATABASE " + tsql.Name(awkward) + " SET RECOVERY SIMPLE"
 			s.one.Exec(s.t, simple)
-			s.follow(s.finds(name+" recovery", engine.Bad, "SIMPLE"))
+			s.applyRemedy(s.awaitFinding(name+" recovery", engine.Bad, "SIMPLE"))
 			s.one.Exec(s.t, simple, tsql.SetRecoveryFull(awkward).Text)
-			s.follow(s.finds(name+" backup", engine.Bad, "no full backup"))
+			s.applyRemedy(s.awaitFinding(name+" backup", engine.Bad, "no full backup"))
 		}, "database " + awkward, engine.Bad, "not mirrored"},
 		{"split", onOne(sqlserver.PartnerFailover(awkward).Text()), "mirroring roles", engine.Bad, "others are mirror"},
 	})
@@ -207,15 +207,15 @@ func TestRescueRemediesWork(t *testing.T) {
 	})
 	s.t = t
 	s.three.Crash()
-	s.finds("witness of app", engine.Bad, "DISCONNECTED")
+	s.awaitFinding("witness of app", engine.Bad, "DISCONNECTED")
 	s.config.Rescue.Spares = []string{s.three.Endpoint()}
-	s.finds("spare witness", engine.Bad, "cannot be reached")
+	s.awaitFinding("spare witness", engine.Bad, "cannot be reached")
 	s.config.Rescue.Spares = nil
-	s.finds("spare witness", engine.Weak, "there is none")
+	s.awaitFinding("spare witness", engine.Weak, "there is none")
 
 	// Without sysadmin the mirror's session is hidden, which must pass neither for good nor for missing.
 	s.config.Listen, s.partner.Address = s.two.Address(), s.one.Address()
-	s.finds("database app", engine.Weak, "not checked")
+	s.awaitFinding("database app", engine.Weak, "not checked")
 }
 
 func TestVersionsAndEditions(t *testing.T) {
@@ -255,7 +255,7 @@ func TestVersionsAndEditions(t *testing.T) {
 				}
 			})
 			s.config.WriteLease = 30 * time.Second
-			s.finds(c.check, c.grade, c.text)
+			s.awaitFinding(c.check, c.grade, c.text)
 		})
 	}
 }
@@ -265,34 +265,34 @@ func TestUncheckedIsNotGood(t *testing.T) {
 	t.Parallel()
 	s := mirroredSite(t, sqlserver.ModeMirroring)
 	s.partner.Address = ""
-	s.finds("partner", engine.Weak, "not checked")
+	s.awaitFinding("partner", engine.Weak, "not checked")
 	s.partner.Address = s.three.Address()
-	s.finds("partner", engine.Bad, "replicates with sql2")
+	s.awaitFinding("partner", engine.Bad, "replicates with sql2")
 	s.partner.Address = s.one.Address()
-	s.finds("partner", engine.Bad, "as this instance is")
+	s.awaitFinding("partner", engine.Bad, "as this instance is")
 	s.exclusiveGate = true
-	s.finds("partner", engine.Weak, "is a gate")
+	s.awaitFinding("partner", engine.Weak, "is a gate")
 	s.partner.Address = ports.For(t)
-	s.finds("partner", engine.Weak, "is a gate")
+	s.awaitFinding("partner", engine.Weak, "is a gate")
 	s.exclusiveGate = false
-	s.finds("partner", engine.Bad, "start that instance")
+	s.awaitFinding("partner", engine.Bad, "start that instance")
 	s.partner.Address = s.two.Address()
 
 	s.config.Connect, s.config.Listen = s.one.Address(), s.two.Address()
-	s.finds("listen port", engine.Bad, "sql2 answers there")
+	s.awaitFinding("listen port", engine.Bad, "sql2 answers there")
 	s.config.Connect, s.config.Listen = "", s.one.Address()
 
 	s.config.Fingerprints = []string{strings.Repeat("ab", 32)}
-	s.finds("login", engine.Bad, "is not trusted")
+	s.awaitFinding("login", engine.Bad, "is not trusted")
 	s.config.Fingerprints, s.config.Partner.Fingerprints = nil, s.config.Fingerprints
-	s.finds("partner", engine.Bad, "is not trusted")
+	s.awaitFinding("partner", engine.Bad, "is not trusted")
 	s.config.Partner.Fingerprints = nil
 	run(t, s.two, tsql.SetPassword(login, "Another-password-2"))
-	s.finds("partner", engine.Bad, "--login-only")
+	s.awaitFinding("partner", engine.Bad, "--login-only")
 
 	s.one.Crash()
 	s.service.running = false
-	s.finds("login", engine.Bad, "systemctl start mssql-server.service")
+	s.awaitFinding("login", engine.Bad, "systemctl start mssql-server.service")
 	for _, c := range s.Examine(t.Context(), s.partner) {
 		if c.Grade == engine.Good && c.Name != "kernel" && c.Name != "service start" {
 			t.Errorf("with the instance down: %+v", c)
@@ -360,16 +360,16 @@ func TestMendMakesOnlySafeChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	planned := s.Mend(t.Context(), "", true)
-	s.finds("mirroring of app", engine.Bad, "PARTNER TIMEOUT")
-	s.finds("probe in app", engine.Bad, "missing")
+	s.awaitFinding("mirroring of app", engine.Bad, "PARTNER TIMEOUT")
+	s.awaitFinding("probe in app", engine.Bad, "missing")
 	if runtime.GOOS != "windows" {
-		s.finds("password file", engine.Weak, "chmod 600")
+		s.awaitFinding("password file", engine.Weak, "chmod 600")
 	}
 	if done := s.Mend(t.Context(), "", false); len(done) == 0 || !slices.Equal(done, planned) {
 		t.Errorf("did %+v, after planning %+v", done, planned)
 	}
-	s.follow(s.finds("database app durability", engine.Bad, "FORCED"))
-	s.passes()
+	s.applyRemedy(s.awaitFinding("database app durability", engine.Bad, "FORCED"))
+	s.awaitPass()
 	if done := s.Mend(t.Context(), "", false); len(done) > 0 {
 		t.Errorf("repeated: %+v", done)
 	}

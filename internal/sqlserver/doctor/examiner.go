@@ -49,14 +49,14 @@ func (e *Examiner) SetLease(lease time.Duration) { e.lease = lease }
 
 // Examine checks every precondition.
 func (e *Examiner) Examine(ctx context.Context, partner engine.Partner) []engine.Check {
-	return judge(e.gather(ctx, partner))
+	return evaluateFacts(e.gatherFacts(ctx, partner))
 }
 
 // Mend makes the changes that affect neither clients nor the roles: it closes the password file to other users, raises
 // a PARTNER TIMEOUT that is too short, and creates the probe table. Everything else restarts something, changes how
 // commits behave or needs an administrator's login, so Examine only prints it.
 func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Mended {
-	f := e.gather(ctx, engine.Partner{})
+	f := e.gatherFacts(ctx, engine.Partner{})
 	var done []engine.Mended
 	if f.host.passwordFileOpen {
 		m := engine.Mended{What: "close the password file to other users", How: chmodCommand(e.config.PasswordFile)}
@@ -67,7 +67,7 @@ func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Mended
 	}
 	client := sqlserver.NewClient(e.config, e.config.ConnectAddress())
 	defer client.Close()
-	for _, r := range repairs(f) {
+	for _, r := range safeRepairs(f) {
 		m := engine.Mended{What: r.what, How: r.statement.String()}
 		if !dry {
 			_, m.Err = client.Admin(ctx, r.statement)
@@ -86,8 +86,8 @@ type repair struct {
 	statement tsql.Statement
 }
 
-// repairs selects the safe repairs that the agent's login may make on this instance.
-func repairs(f facts) []repair {
+// safeRepairs selects the safe repairs that the agent's login may make on this instance.
+func safeRepairs(f facts) []repair {
 	if f.local.err != nil || !f.local.Sysadmin {
 		return nil
 	}
@@ -98,7 +98,7 @@ func repairs(f facts) []repair {
 		}
 	}
 	for _, p := range f.probes {
-		if p.missing() {
+		if p.isMissing() {
 			for _, s := range tsql.CreateProbe(p.database, "") {
 				list = append(list, repair{"create the probe table in " + p.database, s})
 			}

@@ -74,15 +74,15 @@ const (
 	errNoDatabaseUser   = 916
 )
 
-func (p probe) missing() bool {
+func (p probe) isMissing() bool {
 	return p.on != nil && (p.err == nil && p.rows == 0 ||
 		slices.Contains([]int32{errInvalidObject, errPermissionDenied, errNoDatabaseUser}, sqlserver.NumberOf(p.err)))
 }
 
-func (i instance) reached() bool { return i.address != "" && i.err == nil }
+func (i instance) isReachable() bool { return i.address != "" && i.err == nil }
 
-// known reports whether the instance's state was read in full.
-func (i instance) known() bool { return i.reached() && i.stateErr == nil }
+// isKnown reports whether the instance's state was read in full.
+func (i instance) isKnown() bool { return i.isReachable() && i.stateErr == nil }
 
 // label names the instance in a remedy.
 func (i instance) label() string { return cmp.Or(i.Name, i.address) }
@@ -154,8 +154,8 @@ func (f facts) peers() []peer {
 	return peers
 }
 
-// witnesses returns the URLs of SQL Server's own witness and of its spares.
-func (f facts) witnesses() []string {
+// witnessURLs returns the URLs of SQL Server's own witness and of its spares.
+func (f facts) witnessURLs() []string {
 	urls := append([]string{f.config.Rescue.Witness}, f.config.Rescue.Spares...)
 	for _, s := range f.pairSessions() {
 		urls = append(urls, s.Witness)
@@ -185,8 +185,8 @@ func (f facts) sessionProblems() []sessionProblem {
 	return list
 }
 
-// find returns the element with a name. Names compare without regard to case, as SQL Server's do by default.
-func find[T any](list []T, name string, nameOf func(T) string) (T, bool) {
+// findByName returns the element with a name. Names compare without regard to case, as SQL Server's do by default.
+func findByName[T any](list []T, name string, nameOf func(T) string) (T, bool) {
 	for _, one := range list {
 		if strings.EqualFold(nameOf(one), name) {
 			return one, true

@@ -36,20 +36,20 @@ type system struct {
 	kernel         func() string
 }
 
-// gather observes the host, the local instance, and the instances that it replicates with.
-func (e *Examiner) gather(ctx context.Context, partner engine.Partner) facts {
+// gatherFacts observes the host, the local instance, and the instances that it replicates with.
+func (e *Examiner) gatherFacts(ctx context.Context, partner engine.Partner) facts {
 	// The instance's configuration accepts the certificate that the partner's agent reports, as a running agent does.
 	own := sqlserver.NewInstance(e.config, nil, discardLog())
 	own.Compare(partner)
 	f := facts{settings: e.settings, host: e.gatherHost(ctx), partnerReported: partner.Description != nil}
-	f.local = e.read(ctx, own.Client)
+	f.local = e.readInstance(ctx, own.Client)
 
 	var parallel sync.WaitGroup
 	if partner.Address != "" {
-		parallel.Go(func() { f.partner = e.read(ctx, sqlserver.NewClient(own.Config, partner.Address)) })
+		parallel.Go(func() { f.partner = e.readInstance(ctx, sqlserver.NewClient(own.Config, partner.Address)) })
 	}
 	if address := thirdAddress(f.config, f.peers()); address != "" {
-		parallel.Go(func() { f.third = e.read(ctx, sqlserver.NewConfigurationReplicaClient(own.Config, address)) })
+		parallel.Go(func() { f.third = e.readInstance(ctx, sqlserver.NewConfigurationReplicaClient(own.Config, address)) })
 	}
 	if len(f.pairGroups()) > 0 {
 		parallel.Go(func() {
@@ -58,12 +58,12 @@ func (e *Examiner) gather(ctx context.Context, partner engine.Partner) facts {
 			f.groupProblems, f.groupProblemsErr = availability.Problems(ctx, own.Config, f.lease)
 		})
 	}
-	urls := f.witnesses()
+	urls := f.witnessURLs()
 	for _, p := range f.peers() {
 		urls = append(urls, p.url)
 	}
 	f.unreachable = dialAll(ctx, urls)
-	if f.local.reached() && e.config.Connect != "" {
+	if f.local.isReachable() && e.config.Connect != "" {
 		f.listenErr = e.tryListen(ctx, f.local.Name)
 	}
 	parallel.Wait()
@@ -87,8 +87,8 @@ func thirdAddress(config sqlserver.Config, peers []peer) string {
 	return net.JoinHostPort(host, strconv.Itoa(installed.DefaultPort))
 }
 
-// read reads an instance and closes the client.
-func (e *Examiner) read(ctx context.Context, client *sqlserver.Client) instance {
+// readInstance reads an instance and closes the client.
+func (e *Examiner) readInstance(ctx context.Context, client *sqlserver.Client) instance {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	defer client.Close()
@@ -106,7 +106,7 @@ func (e *Examiner) read(ctx context.Context, client *sqlserver.Client) instance 
 
 func readProbe(ctx context.Context, config sqlserver.Config, database string, instances ...instance) probe {
 	p := probe{database: database}
-	at := slices.IndexFunc(instances, func(i instance) bool { return i.known() && i.Writable(database) })
+	at := slices.IndexFunc(instances, func(i instance) bool { return i.isKnown() && i.Writable(database) })
 	if at < 0 {
 		return p
 	}
@@ -125,7 +125,7 @@ func ProbeRows(ctx context.Context, client *sqlserver.Client, database string) (
 	if err == nil {
 		_, err = client.Admin(ctx, tsql.ProbePermission(database))
 	}
-	return number(row["n"]), err
+	return asInt(row["n"]), err
 }
 
 // tryListen checks that the listen address, whose port the fence closes, leads to the instance that the agent drives.
@@ -183,7 +183,7 @@ func (e *Examiner) gatherHost(ctx context.Context) hostFacts {
 	h.service = e.system.inspectService(ctx, e.config.Service)
 	all, err := e.system.findInstalled()
 	name := cmp.Or(e.config.Service.WindowsService, e.config.Service.Unit)
-	if i, ok := find(all, strings.TrimSuffix(name, ".service"), func(i installed.Instance) string {
+	if i, ok := findByName(all, strings.TrimSuffix(name, ".service"), func(i installed.Instance) string {
 		return strings.TrimSuffix(i.Service, ".service")
 	}); ok {
 		h.installed = &i

@@ -124,16 +124,16 @@ func (s *site) await(what string, wanted func([]engine.Check) bool) (checks []en
 	return checks
 }
 
-// passes waits until every check is good.
-func (s *site) passes() {
+// awaitPass waits until every check is good.
+func (s *site) awaitPass() {
 	s.t.Helper()
 	s.await("every check passes", func(checks []engine.Check) bool {
 		return !slices.ContainsFunc(checks, func(c engine.Check) bool { return c.Grade != engine.Good })
 	})
 }
 
-// finds waits for a check with a name and a grade whose detail or remedy has a text.
-func (s *site) finds(name string, grade engine.Grade, text string) engine.Check {
+// awaitFinding waits for a check with a name and a grade whose detail or remedy has a text.
+func (s *site) awaitFinding(name string, grade engine.Grade, text string) engine.Check {
 	s.t.Helper()
 	is := func(c engine.Check) bool {
 		return c.Name == name && c.Grade == grade && strings.Contains(c.Detail+"\n"+c.Do, text)
@@ -144,8 +144,8 @@ func (s *site) finds(name string, grade engine.Grade, text string) engine.Check 
 	return checks[slices.IndexFunc(checks, is)]
 }
 
-// follow runs the T-SQL of a remedy as printed, on the instances that it names.
-func (s *site) follow(c engine.Check) {
+// applyRemedy runs the T-SQL of a remedy as printed, on the instances that it names.
+func (s *site) applyRemedy(c engine.Check) {
 	s.t.Helper()
 	lines := regexp.MustCompile(`(?m)^on (\S+): (.*)$`).FindAllStringSubmatch(c.Do, -1)
 	if len(lines) == 0 {

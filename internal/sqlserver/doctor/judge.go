@@ -73,15 +73,15 @@ func sqlOn(server string) func(string) []recipe.Step {
 	return func(command string) []recipe.Step { return recipe.Run(server, tsql.Statement{Text: command}) }
 }
 
-// judge turns facts into checks.
-func judge(f facts) []engine.Check {
+// evaluateFacts turns facts into checks.
+func evaluateFacts(f facts) []engine.Check {
 	r := &report{facts: f}
 	r.judgeLogin()
-	if f.local.reached() {
+	if f.local.isReachable() {
 		r.judgeVersion()
 		r.judgeInstance("", f.local)
 	}
-	if f.local.known() {
+	if f.local.isKnown() {
 		if f.mode == sqlserver.ModeAvailability {
 			r.judgeGroups()
 		} else {
@@ -221,7 +221,7 @@ func (r *report) judgePartner() {
 			"other their instances' certificates"), "not checked: %v", i.err)
 	case i.err != nil:
 		r.bad(checkPartner, r.remoteLoginFix(i), "%v", i.err)
-	case r.local.reached() && strings.EqualFold(i.Name, r.local.Name):
+	case r.local.isReachable() && strings.EqualFold(i.Name, r.local.Name):
 		r.bad(checkPartner, recipe.Note("name the other host, or give the two instances different names"),
 			"%s is called %s, as this instance is", i.address, i.Name)
 	default:
@@ -276,7 +276,7 @@ func (r *report) judgePartnerVersion() {
 	switch err := r.partner.Unsuitable(r.mode); {
 	case err != nil:
 		r.bad(name, recipe.Note("install the same version and edition on both hosts"), "%s: %v", r.partner.Name, err)
-	case !r.local.reached():
+	case !r.local.isReachable():
 		r.weak(name, recipe.Note("fix the login first"), "not compared: this instance's version is not known")
 	case len(differences) > 0:
 		for _, w := range differences {
@@ -292,7 +292,7 @@ func (r *report) judgePartnerVersion() {
 
 // judgeSID checks that the probe's database user maps to the agent's login on both instances.
 func (r *report) judgeSID() {
-	if len(r.config.Probe) == 0 || r.config.User == "" || !r.local.known() || !r.partner.known() ||
+	if len(r.config.Probe) == 0 || r.config.User == "" || !r.local.isKnown() || !r.partner.isKnown() ||
 		r.local.Sysadmin && r.partner.Sysadmin {
 		return
 	}

@@ -51,7 +51,7 @@ func (r *report) judgeProbes() {
 				"there is no such database")
 		case p.on == nil:
 			r.weak(name, recipe.Note("run doctor on the primary"), "not checked: the database accepts no writes here")
-		case p.missing():
+		case p.isMissing():
 			login := p.on.Login
 			if p.on.Sysadmin {
 				login = ""

@@ -39,7 +39,7 @@ func (r *report) judgeEndpoint(name string, i instance) {
 func (r *report) createEndpointFix(i instance, third bool) []recipe.Step {
 	var others []recipe.Host
 	for _, o := range []instance{r.local, r.partner, r.third} {
-		if o.known() && o.Name != i.Name {
+		if o.isKnown() && o.Name != i.Name {
 			others = append(others, recipe.Host{
 				Server: o.Name, Port: recipe.EndpointPort, ConfigurationOnly: o.address == r.third.address,
 			})
@@ -53,7 +53,7 @@ func (r *report) createEndpointFix(i instance, third bool) []recipe.Step {
 	if len(others) == 0 {
 		return setupFix()
 	}
-	if i.address != r.local.address && r.local.known() {
+	if i.address != r.local.address && r.local.isKnown() {
 		return recipe.Note("the remedy for this instance's endpoint creates that one too")
 	}
 	self := recipe.Host{Server: i.Name, Port: recipe.EndpointPort, ConfigurationOnly: third}
@@ -67,7 +67,7 @@ func (r *report) judgeConnect(name string, i instance) {
 	// The recipe's logins tell which peer they stand for. Any other login may or may not be a peer's.
 	var lacking, absent []string
 	byRecipe := false
-	for _, server := range r.servers() {
+	for _, server := range r.serverNames() {
 		login := recipe.PeerLogin(server)
 		switch _, exists := i.Logins[login]; {
 		case server == "" || strings.EqualFold(server, i.Name):
@@ -107,8 +107,8 @@ func (r *report) judgeConnect(name string, i instance) {
 	}
 }
 
-// servers returns the names of all instances that are known to take part.
-func (r *report) servers() []string {
+// serverNames returns the names of all instances that are known to take part.
+func (r *report) serverNames() []string {
 	names := []string{r.local.Name, r.partner.Name, r.third.Name}
 	for _, p := range r.peers() {
 		names = append(names, p.server)

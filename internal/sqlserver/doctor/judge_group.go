@@ -121,7 +121,7 @@ func (r *report) judgeGroup(name string, g Group) {
 // judgeJoined reports a replica that the group lists and whose instance does not know the group.
 func (r *report) judgeJoined(name string, g Group, replica sqlserver.ReplicaRow) {
 	for _, i := range []instance{r.partner, r.third} {
-		if _, joined := i.Group(g.Name); i.known() && !joined && strings.EqualFold(i.Name, replica.Server) {
+		if _, joined := i.Group(g.Name); i.isKnown() && !joined && strings.EqualFold(i.Name, replica.Server) {
 			host := recipe.Host{Server: i.Name, ConfigurationOnly: replica.Mode == sqlserver.ModeConfigurationOnly}
 			r.bad(name+" on "+i.Name, recipe.Join(host, g.Name), "%s has not joined the group", i.Name)
 		}

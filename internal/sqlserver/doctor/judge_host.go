@@ -17,7 +17,7 @@ import (
 
 func (r *report) onWindows() bool { return r.host.kernel == "" }
 
-func (r *report) shell(commands ...string) []recipe.Step {
+func (r *report) shellSteps(commands ...string) []recipe.Step {
 	return recipe.Shell("this host", r.onWindows(), commands...)
 }
 
@@ -34,7 +34,7 @@ func chmodCommand(path string) string { return "chmod 600 " + ShellQuote(path) }
 
 func (r *report) judgeHost() {
 	if r.host.passwordFileOpen {
-		r.weak("password file", r.shell(chmodCommand(r.config.PasswordFile)), "other users have access to %s",
+		r.weak("password file", r.shellSteps(chmodCommand(r.config.PasswordFile)), "other users have access to %s",
 			r.config.PasswordFile)
 	}
 	if r.config.TrustServerCertificate || r.config.Partner.TrustServerCertificate ||
@@ -63,9 +63,9 @@ func (r *report) startFix() []recipe.Step {
 		return recipe.Note("check that the instance runs, has TCP enabled, and listens on the port of listen or connect")
 	case s.WindowsService != "":
 		return append(recipe.Note(inPair+"; otherwise:"),
-			r.shell("Start-Service "+installed.PowerShellQuote(s.WindowsService))...)
+			r.shellSteps("Start-Service "+installed.PowerShellQuote(s.WindowsService))...)
 	case s.Unit != "":
-		return append(recipe.Note(inPair+"; otherwise:"), r.shell("systemctl start "+ShellQuote(s.Unit))...)
+		return append(recipe.Note(inPair+"; otherwise:"), r.shellSteps("systemctl start "+ShellQuote(s.Unit))...)
 	}
 	return recipe.Note(inPair + "; otherwise run service.command")
 }
@@ -80,7 +80,7 @@ func (r *report) judgeService() {
 		return
 	case s.running:
 		r.good(name, "SQL Server runs as process %d", s.pid)
-	case r.local.reached():
+	case r.local.isReachable():
 		r.bad(name, fix, "the configured service is stopped, yet SQL Server answers: a fence would miss the instance")
 	default:
 		r.bad(name, r.startFix(), "SQL Server is stopped")
@@ -114,9 +114,9 @@ func (r *report) judgeListen() {
 	var fix []recipe.Step
 	if i != nil {
 		_, stored = i.Listen()
-		fix = r.shell(i.PortCommands(port)...)
+		fix = r.shellSteps(i.PortCommands(port)...)
 		if r.exclusiveGate && r.onWindows() {
-			fix = r.shell(i.LoopbackCommands(port)...)
+			fix = r.shellSteps(i.LoopbackCommands(port)...)
 		}
 	}
 	switch {
@@ -130,7 +130,7 @@ func (r *report) judgeListen() {
 	case r.listenErr != nil:
 		r.bad(name, recipe.Note("set listen to the address on which the instance takes clients"),
 			"the fence guards %s, which does not lead to the instance: %v", r.config.Listen, r.listenErr)
-	case !r.local.reached():
+	case !r.local.isReachable():
 		r.weak(name, recipe.Note("fix the login first"), "not checked: the agent cannot log in")
 	default:
 		r.good(name, "the instance answers on port %d", port)
@@ -143,7 +143,7 @@ func (r *report) judgeGate() {
 	port, i := r.listenPort(), r.host.installed
 	var loopback []recipe.Step
 	if i != nil && !i.LoopbackOnly() {
-		loopback = r.shell(i.LoopbackCommands(port)...)
+		loopback = r.shellSteps(i.LoopbackCommands(port)...)
 	}
 	host, _, _ := net.SplitHostPort(r.config.Listen)
 	ip, err := netip.ParseAddr(host)

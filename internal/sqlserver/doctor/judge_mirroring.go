@@ -68,7 +68,7 @@ func (r *report) judgeMirroredDatabase(database string) {
 	d, exists := r.local.Database(database)
 	s, mirrored := r.local.Session(database)
 	switch {
-	case !exists && r.partner.known() && r.partner.Writable(database):
+	case !exists && r.partner.isKnown() && r.partner.Writable(database):
 		r.bad(name, r.mirrorFix(database, r.partner, r.local), "it exists only on %s", r.partner.Name)
 		return
 	case !exists:
@@ -114,7 +114,7 @@ func (r *report) mirrorFix(database string, principal, mirror instance) []recipe
 			address = r.config.Address()
 		}
 		host, _, err := net.SplitHostPort(address)
-		if err != nil || !i.known() || i.Endpoint == nil || principal.Name == mirror.Name {
+		if err != nil || !i.isKnown() || i.Endpoint == nil || principal.Name == mirror.Name {
 			return setupFix()
 		}
 		hosts = append(hosts, recipe.Host{Server: i.Name, Host: host, Port: i.Endpoint.Port})
@@ -136,7 +136,7 @@ func (r *report) judgeRescue(sessions []sqlserver.MirroringRow) {
 			"not checked: only sysadmin sees the sessions of a mirror")
 	}
 	replacement := "TCP://<witness>:5022"
-	for _, url := range slices.Backward(r.witnesses()) {
+	for _, url := range slices.Backward(r.witnessURLs()) {
 		if r.unreachable[url] == nil {
 			replacement = url
 		}

@@ -36,15 +36,15 @@ func Inspect(ctx context.Context, client *sqlserver.Client) (Server, error) {
 		return Server{}, err
 	}
 	s := Server{
-		Name: text(properties["server_name"]), Version: text(properties["product_version"]),
-		Edition: text(properties["edition"]), EngineEdition: number(properties["engine_edition"]),
-		Windows: text(properties["platform"]) == "Windows", HADR: number(properties["is_hadr_enabled"]) == 1,
-		WindowsLoginsOnly: number(properties["is_integrated_security_only"]) == 1,
-		Login:             text(me["login_name"]), Sysadmin: number(me["is_sysadmin"]) == 1,
+		Name: asText(properties["server_name"]), Version: asText(properties["product_version"]),
+		Edition: asText(properties["edition"]), EngineEdition: asInt(properties["engine_edition"]),
+		Windows: asText(properties["platform"]) == "Windows", HADR: asInt(properties["is_hadr_enabled"]) == 1,
+		WindowsLoginsOnly: asInt(properties["is_integrated_security_only"]) == 1,
+		Login:             asText(me["login_name"]), Sysadmin: asInt(me["is_sysadmin"]) == 1,
 	}
 	permissions, err := client.Admin(ctx, tsql.MyPermissions())
 	for _, row := range permissions {
-		s.Permissions = append(s.Permissions, tsql.Permission(text(row["permission_name"])))
+		s.Permissions = append(s.Permissions, tsql.Permission(asText(row["permission_name"])))
 	}
 	return s, err
 }
@@ -85,14 +85,14 @@ func oneRow(rows tsql.Rows, err error) (map[string]any, error) {
 	return rows[0], nil
 }
 
-// text returns a column's text; NULL is empty.
-func text(value any) string {
+// asText returns a column's text; NULL is empty.
+func asText(value any) string {
 	s, _ := value.(string)
 	return s
 }
 
-// number returns the value of an integer or bit column; NULL is 0.
-func number(value any) int {
+// asInt returns the value of an integer or bit column; NULL is 0.
+func asInt(value any) int {
 	if set, _ := value.(bool); set {
 		return 1
 	}

@@ -70,7 +70,7 @@ func (s *State) readLogins(ctx context.Context, client *sqlserver.Client) error 
 	rows, err := client.Admin(ctx, tsql.Logins())
 	s.Logins = map[string]string{}
 	for _, row := range rows {
-		s.Logins[strings.ToLower(text(row["name"]))] = text(row["sid"])
+		s.Logins[strings.ToLower(asText(row["name"]))] = asText(row["sid"])
 	}
 	return err
 }
@@ -82,15 +82,15 @@ func (s *State) readEndpoint(ctx context.Context, client *sqlserver.Client) erro
 	}
 	row := rows[0]
 	s.Endpoint = &Endpoint{
-		Name: text(row["name"]), Role: text(row["role_desc"]), State: text(row["state_desc"]), Owner: text(row["owner"]),
-		Authentication: text(row["connection_auth_desc"]), Port: number(row["port"]),
+		Name: asText(row["name"]), Role: asText(row["role_desc"]), State: asText(row["state_desc"]), Owner: asText(row["owner"]),
+		Authentication: asText(row["connection_auth_desc"]), Port: asInt(row["port"]),
 	}
 	grants, err := client.Admin(ctx, tsql.EndpointGrants())
 	for _, grant := range grants {
-		if text(grant["state_desc"]) == "DENY" {
-			s.Endpoint.Denied = append(s.Endpoint.Denied, text(grant["grantee"]))
+		if asText(grant["state_desc"]) == "DENY" {
+			s.Endpoint.Denied = append(s.Endpoint.Denied, asText(grant["grantee"]))
 		} else {
-			s.Endpoint.Granted = append(s.Endpoint.Granted, text(grant["grantee"]))
+			s.Endpoint.Granted = append(s.Endpoint.Granted, asText(grant["grantee"]))
 		}
 	}
 	return err
@@ -108,7 +108,7 @@ func (s *State) readBackups(ctx context.Context, client *sqlserver.Client) error
 	rows, err := client.Admin(ctx, tsql.Databases())
 	s.BackedUp = map[string]bool{}
 	for _, row := range rows {
-		s.BackedUp[text(row["name"])] = row["last_log_backup_lsn"] != nil
+		s.BackedUp[asText(row["name"])] = row["last_log_backup_lsn"] != nil
 	}
 	return err
 }
@@ -124,11 +124,11 @@ func (s *State) readGroups(ctx context.Context, client *sqlserver.Client) error 
 	}
 	for _, row := range rows {
 		g := Group{
-			Name: text(row["name"]), ClusterType: text(row["cluster_type_desc"]), DBFailover: number(row["db_failover"]) == 1,
+			Name: asText(row["name"]), ClusterType: asText(row["cluster_type_desc"]), DBFailover: asInt(row["db_failover"]) == 1,
 		}
 		for _, member := range members {
-			if text(member["group_name"]) == g.Name {
-				g.Databases = append(g.Databases, text(member["database_name"]))
+			if asText(member["group_name"]) == g.Name {
+				g.Databases = append(g.Databases, asText(member["database_name"]))
 			}
 		}
 		state, _, stateErr := client.Group(ctx, g.Name)
@@ -145,17 +145,17 @@ func (s *State) readGroups(ctx context.Context, client *sqlserver.Client) error 
 
 // Database returns a database by name.
 func (s State) Database(name string) (sqlserver.DatabaseRow, bool) {
-	return find(s.Databases, name, func(d sqlserver.DatabaseRow) string { return d.Name })
+	return findByName(s.Databases, name, func(d sqlserver.DatabaseRow) string { return d.Name })
 }
 
 // Session returns the mirroring session of a database.
 func (s State) Session(database string) (sqlserver.MirroringRow, bool) {
-	return find(s.Sessions, database, func(r sqlserver.MirroringRow) string { return r.Database })
+	return findByName(s.Sessions, database, func(r sqlserver.MirroringRow) string { return r.Database })
 }
 
 // Group returns an availability group by name.
 func (s State) Group(name string) (Group, bool) {
-	return find(s.Groups, name, func(g Group) string { return g.Name })
+	return findByName(s.Groups, name, func(g Group) string { return g.Name })
 }
 
 // Writable reports whether a database accepts writes on this instance.

@@ -41,7 +41,7 @@ type Address struct {
 	Port    int // 0 if it is chosen at start
 }
 
-func (a Address) loopback() bool {
+func (a Address) isLoopback() bool {
 	ip, err := netip.ParseAddr(a.IP)
 	return err == nil && ip.IsLoopback()
 }
@@ -57,7 +57,7 @@ func (i Instance) Listen() (host string, port int) {
 	for _, a := range i.Addresses {
 		switch {
 		case !a.Enabled:
-		case !a.loopback():
+		case !a.isLoopback():
 			return a.IP, a.Port
 		case host == "" || a.IP == "127.0.0.1":
 			host, port = a.IP, a.Port
@@ -68,7 +68,7 @@ func (i Instance) Listen() (host string, port int) {
 
 // LoopbackOnly reports whether other hosts cannot connect to the instance directly.
 func (i Instance) LoopbackOnly() bool {
-	return !i.AllAddresses && !slices.ContainsFunc(i.Addresses, func(a Address) bool { return a.Enabled && !a.loopback() })
+	return !i.AllAddresses && !slices.ContainsFunc(i.Addresses, func(a Address) bool { return a.Enabled && !a.isLoopback() })
 }
 
 // RestartCommand restarts the instance, in PowerShell or a Linux shell.

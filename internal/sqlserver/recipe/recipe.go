@@ -144,11 +144,11 @@ func PrepareDatabase(server string, d Database) []Step {
 
 // backupFile names a file in the instance's backup directory. The prefix keeps it from replacing someone's own backup.
 func backupFile(database, extension string) string {
-	return "witnessd-" + plain(database) + "." + extension
+	return "witnessd-" + escapeName(database) + "." + extension
 }
 
-// plain escapes a name for use in the names of files and logins. Different names stay different.
-func plain(name string) string {
+// escapeName escapes a name for use in the names of files and logins. Different names stay different.
+func escapeName(name string) string {
 	var b strings.Builder
 	for _, r := range name {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) || r == '-' || r == '_' {
@@ -161,7 +161,7 @@ func plain(name string) string {
 }
 
 // PeerLogin is the login as which an instance's endpoint connects to the others, and the name of its certificate.
-func PeerLogin(server string) string { return "endpoint_" + plain(strings.ToLower(server)) }
+func PeerLogin(server string) string { return "endpoint_" + escapeName(strings.ToLower(server)) }
 
 // CertificateOf stands for the value that an instance's certificate query returns.
 func CertificateOf(server string) string { return "<certificate of " + server + ">" }

@@ -74,30 +74,30 @@ func Script(steps []Step) string {
 			if i > 0 && steps[i-1].Note == "" {
 				b.WriteString("\n")
 			}
-			b.WriteString(comment(s.Note))
+			b.WriteString(commentOut(s.Note))
 			heading = ""
 			continue
 		}
-		next, line := "On "+s.On+":", wrap(s.SQL)+";\n"
+		next, line := "On "+s.On+":", wrapStatement(s.SQL)+";\n"
 		if s.Command != "" {
-			next, line = "On "+s.On+", "+s.shell()+":", comment("  "+s.Command)
+			next, line = "On "+s.On+", "+s.shell()+":", commentOut("  "+s.Command)
 		}
 		if next != heading {
 			heading = next
-			b.WriteString(comment(heading))
+			b.WriteString(commentOut(heading))
 		}
 		b.WriteString(line)
 	}
 	return b.String()
 }
 
-// comment keeps every line of a text inside a comment, also if a name in it contains a line break.
-func comment(text string) string {
+// commentOut keeps every line of a text inside a comment, also if a name in it contains a line break.
+func commentOut(text string) string {
 	return "-- " + strings.NewReplacer("\n", "\n-- ", "\r", "\n-- ").Replace(text) + "\n"
 }
 
-// wrap breaks a long statement into lines after commas and before FOR DATABASE, never inside a name or a string.
-func wrap(sql string) string {
+// wrapStatement breaks a long statement into lines after commas and before FOR DATABASE, never inside a name or a string.
+func wrapStatement(sql string) string {
 	const width = 116
 	var pieces []string
 	var closing byte

@@ -40,8 +40,8 @@ func (s survey) chooseMode(o Options) (sqlserver.Mode, error) {
 	return sqlserver.ModeAvailability, nil
 }
 
-// unreplicated returns the databases for a new group or new sessions: those asked for, or all that are in neither.
-func (s survey) unreplicated(asked []string) []string {
+// unreplicatedDatabases returns the databases for a new group or new sessions: those asked for, or all that are in neither.
+func (s survey) unreplicatedDatabases(asked []string) []string {
 	names := slices.Clone(asked)
 	for _, d := range s.Databases {
 		if len(asked) == 0 && !doctor.IsSystemDatabase(d) && d.State == sqlserver.DatabaseOnline {
@@ -66,7 +66,7 @@ func (s survey) chooseMembers(c *sqlserver.Config, mode sqlserver.Mode, o Option
 			}
 		}
 		if len(c.Databases) == 0 && !o.Second {
-			c.Databases = s.unreplicated(nil)
+			c.Databases = s.unreplicatedDatabases(nil)
 		}
 		if len(c.Databases) == 0 {
 			return errNoDatabase(o)
@@ -118,7 +118,7 @@ func (s survey) chooseGroups(o Options) ([]string, error) {
 				"again with that type, or choose other groups with --group", g.Name, g.ClusterType)
 		}
 	}
-	switch databases := s.unreplicated(o.Databases); {
+	switch databases := s.unreplicatedDatabases(o.Databases); {
 	case len(groups) > 0:
 		return groups, nil
 	case len(databases) == 0, o.Second && len(o.Databases) == 0:
@@ -129,8 +129,8 @@ func (s survey) chooseGroups(o Options) ([]string, error) {
 	return []string{defaultGroup}, nil
 }
 
-// missing returns the configured groups, or databases to be mirrored, that the instance does not replicate yet.
-func (s survey) missing(c sqlserver.Config, mode sqlserver.Mode) []string {
+// missingObjects returns the configured groups, or databases to be mirrored, that the instance does not replicate yet.
+func (s survey) missingObjects(c sqlserver.Config, mode sqlserver.Mode) []string {
 	if mode == sqlserver.ModeAvailability {
 		return slices.DeleteFunc(c.GroupNames(), func(name string) bool {
 			_, exists := s.Group(name)
@@ -140,19 +140,19 @@ func (s survey) missing(c sqlserver.Config, mode sqlserver.Mode) []string {
 	if len(c.Databases) == 0 && len(c.Unit(s.Sessions)) > 0 {
 		return nil
 	}
-	return slices.DeleteFunc(s.unreplicated(c.Databases), func(name string) bool {
+	return slices.DeleteFunc(s.unreplicatedDatabases(c.Databases), func(name string) bool {
 		// Only sysadmin sees the session of a mirror.
 		d, _ := s.Database(name)
 		return !c.InUnit(name) || !s.Sysadmin && d.State == sqlserver.DatabaseRestoring
 	})
 }
 
-// recipe returns the steps that create what is missing, with this instance as the primary.
-func (s survey) recipe(c sqlserver.Config, mode sqlserver.Mode, o Options) ([]recipe.Step, error) {
-	missing := s.missing(c, mode)
+// buildRecipe returns the steps that create what is missing, with this instance as the primary.
+func (s survey) buildRecipe(c sqlserver.Config, mode sqlserver.Mode, o Options) ([]recipe.Step, error) {
+	missing := s.missingObjects(c, mode)
 	names := missing
 	if mode == sqlserver.ModeAvailability {
-		names = s.unreplicated(o.Databases)
+		names = s.unreplicatedDatabases(o.Databases)
 	}
 	var databases []recipe.Database
 	for _, name := range names {
@@ -191,15 +191,15 @@ func (s survey) recipe(c sqlserver.Config, mode sqlserver.Mode, o Options) ([]re
 			}
 		}
 	}
-	groups, err := s.assign(missing, databases)
+	groups, err := s.assignDatabases(missing, databases)
 	if err != nil {
 		return nil, err
 	}
 	return layout.CreateGroups(groups, s.Basic(), c.WriteLease), nil
 }
 
-// assign distributes databases over new groups.
-func (s survey) assign(names []string, databases []recipe.Database) ([]recipe.Group, error) {
+// assignDatabases distributes databases over new groups.
+func (s survey) assignDatabases(names []string, databases []recipe.Database) ([]recipe.Group, error) {
 	if len(names) == 1 && (!s.Basic() || len(databases) == 1) {
 		return []recipe.Group{{Name: names[0], Databases: databases}}, nil
 	}

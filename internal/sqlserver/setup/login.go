@@ -178,7 +178,7 @@ func (p *Plan) Apply(ctx context.Context) (done []engine.Mended, err error) {
 	defer client.Close()
 	err = p.asAdmin(func() error {
 		for _, c := range p.Changes {
-			if err := p.apply(ctx, client, c); err != nil {
+			if err := p.applyChange(ctx, client, c); err != nil {
 				return fmt.Errorf("%s: %w; fix that, and repeat this command", c.What, err)
 			}
 			done = append(done, engine.Mended{What: c.What, How: c.How()})
@@ -193,7 +193,7 @@ func (p *Plan) Apply(ctx context.Context) (done []engine.Mended, err error) {
 	return done, err
 }
 
-func (p *Plan) apply(ctx context.Context, client *sqlserver.Client, c Change) error {
+func (p *Plan) applyChange(ctx context.Context, client *sqlserver.Client, c Change) error {
 	if c.password == "" {
 		_, err := client.Admin(ctx, c.statement)
 		return err

@@ -74,8 +74,8 @@ type UsageError struct{ error }
 
 func usagef(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// locate returns the instance that is meant.
-func (o Options) locate() (installed.Instance, error) {
+// locateInstance returns the instance that is meant.
+func (o Options) locateInstance() (installed.Instance, error) {
 	if host, portText, err := net.SplitHostPort(o.Instance); err == nil {
 		return o.byAddress(host, portText)
 	}

@@ -47,7 +47,7 @@ func NewPlan(ctx context.Context, o Options, existing *sqlserver.Config) (*Plan,
 	if existing != nil {
 		p.Config = *existing
 	} else {
-		i, err := o.locate()
+		i, err := o.locateInstance()
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func NewPlan(ctx context.Context, o Options, existing *sqlserver.Config) (*Plan,
 			p.Config = base
 		}
 	} else if agent.err != nil && agent.hasPassword && sqlserver.Refusal(agent.err) == "" {
-		return nil, unreachable(agent.err)
+		return nil, unreachableError(agent.err)
 	}
 	s, err := p.surveyAsAdmin(ctx)
 	if err != nil {
@@ -77,7 +77,7 @@ func NewPlan(ctx context.Context, o Options, existing *sqlserver.Config) (*Plan,
 	return p, decide(s)
 }
 
-func unreachable(err error) error {
+func unreachableError(err error) error {
 	return fmt.Errorf("connect to SQL Server: %w; check that it runs, or give its address with --instance HOST:PORT", err)
 }
 
@@ -101,8 +101,8 @@ func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err
 			}
 			p.chooseGate(loopbackOnly)
 		}
-		if p.Missing = s.missing(p.Config, p.Mode); len(p.Missing) > 0 && !o.Second {
-			if p.Recipe, err = s.recipe(p.Config, p.Mode, o); err != nil {
+		if p.Missing = s.missingObjects(p.Config, p.Mode); len(p.Missing) > 0 && !o.Second {
+			if p.Recipe, err = s.buildRecipe(p.Config, p.Mode, o); err != nil {
 				return err
 			}
 		}
@@ -179,7 +179,7 @@ func (p *Plan) surveyAsAdmin(ctx context.Context) (survey, error) {
 		return s, fmt.Errorf("SQL Server at %s refused the login of %s (error %d): check the password, or name another "+
 			"member of sysadmin with --admin-user", p.admin.ConnectAddress(), who, errLoginFailed)
 	case sqlserver.ClassOf(err) == sqlserver.ClassUnreachable:
-		return s, unreachable(err)
+		return s, unreachableError(err)
 	case err != nil:
 		return s, fmt.Errorf("read the instance as %s: %w", who, err)
 	}

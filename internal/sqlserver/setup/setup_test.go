@@ -64,7 +64,7 @@ func (s *site) options() Options {
 	}
 }
 
-func (s *site) plan(o Options) *Plan {
+func (s *site) makePlan(o Options) *Plan {
 	s.t.Helper()
 	p, err := NewPlan(s.t.Context(), o, nil)
 	if err != nil {
@@ -73,9 +73,9 @@ func (s *site) plan(o Options) *Plan {
 	return p
 }
 
-func (s *site) apply(o Options) *Plan {
+func (s *site) applyPlan(o Options) *Plan {
 	s.t.Helper()
-	p := s.plan(o)
+	p := s.makePlan(o)
 	if _, err := p.Apply(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
@@ -85,14 +85,14 @@ func (s *site) apply(o Options) *Plan {
 // applyEverywhere sets up the three hosts, and returns the plan of the first.
 func (s *site) applyEverywhere(o Options) *Plan {
 	s.t.Helper()
-	first := s.apply(o)
+	first := s.applyPlan(o)
 	o.Mode, o.Groups, o.Databases = first.Mode, first.Config.GroupNames(), first.Config.Databases
 	o.Instance, o.Second = s.instances[1].Address(), true
-	if second := s.apply(o); len(second.Recipe) > 0 || second.Config.WriteLease != first.Config.WriteLease {
+	if second := s.applyPlan(o); len(second.Recipe) > 0 || second.Config.WriteLease != first.Config.WriteLease {
 		s.t.Errorf("the second host has %+v", second)
 	}
 	o.Instance, o.LoginOnly = s.instances[2].Address(), true
-	s.apply(o)
+	s.applyPlan(o)
 	return first
 }
 
@@ -130,8 +130,8 @@ func (s *site) runScript(script string) {
 	}
 }
 
-// passes waits until doctor finds nothing wrong in SQL Server. The fake has no service, so the host is left out.
-func (s *site) passes(p *Plan) {
+// awaitPass waits until doctor finds nothing wrong in SQL Server. The fake has no service, so the host is left out.
+func (s *site) awaitPass(p *Plan) {
 	s.t.Helper()
 	c := p.Config
 	c.Service.Unit, c.Service.Command = "", []string{filepath.Join(s.dir, "sqlservr")}
@@ -169,7 +169,7 @@ func TestManualsRecipesWork(t *testing.T) {
 				t.Errorf("the manual lacks:\n%s", script)
 			}
 			s.runScript(script)
-			s.passes(p)
+			s.awaitPass(p)
 		})
 	}
 }
@@ -185,7 +185,7 @@ func TestStandardEditionGetsBasicGroups(t *testing.T) {
 		t.Errorf("groups %q, write lease %v", p.Config.Groups, p.Config.WriteLease)
 	}
 	s.runScript(recipe.Script(p.Recipe))
-	s.passes(p)
+	s.awaitPass(p)
 }
 
 func TestEngineIsDetected(t *testing.T) {
@@ -195,7 +195,7 @@ func TestEngineIsDetected(t *testing.T) {
 	o := s.options()
 	check := func(mode sqlserver.Mode, members ...string) *Plan {
 		t.Helper()
-		p := s.plan(o)
+		p := s.makePlan(o)
 		if got := append(p.Config.GroupNames(), p.Config.Databases...); p.Mode != mode || !slices.Equal(got, members) ||
 			len(p.Recipe) > 0 {
 			t.Errorf("mode %v of %q with %d steps, want mode %v of %q", p.Mode, got, len(p.Recipe), mode, members)
@@ -227,7 +227,7 @@ func TestRepeatingNeedsNoAdministrator(t *testing.T) {
 	s := stockSite(t, sqlservertest.Options{}, "app")
 	o := s.options()
 	o.ConfigurationReplica, o.Probe = "sql3", []string{"app"}
-	first := s.apply(o)
+	first := s.applyPlan(o)
 	password, err := os.ReadFile(first.Config.PasswordFile)
 	if shown := fmt.Sprint(first.Changes[0].How(), first.Changes[1].How()); err != nil ||
 		strings.Contains(shown, strings.TrimSpace(string(password))) {
@@ -238,7 +238,7 @@ func TestRepeatingNeedsNoAdministrator(t *testing.T) {
 	}
 	without := o
 	without.AdminPasswordFile = ""
-	if again := s.plan(without); len(again.Changes) > 0 || !reflect.DeepEqual(again.Recipe, first.Recipe) {
+	if again := s.makePlan(without); len(again.Changes) > 0 || !reflect.DeepEqual(again.Recipe, first.Recipe) {
 		t.Errorf("repeated: %+v", again)
 	}
 	for _, damage := range []string{
@@ -252,8 +252,8 @@ func TestRepeatingNeedsNoAdministrator(t *testing.T) {
 			}
 			o.ResetPassword = true
 		}
-		s.apply(o)
-		if again := s.plan(without); len(again.Changes) > 0 {
+		s.applyPlan(o)
+		if again := s.makePlan(without); len(again.Changes) > 0 {
 			t.Errorf("after %s: %+v", damage, again.Changes)
 		}
 	}
@@ -265,7 +265,7 @@ func TestPromptedPasswordIsNotKept(t *testing.T) {
 	o.Mode, o.AdminPasswordFile = sqlserver.ModeMirroring, ""
 	asked := 0
 	o.AskPassword = func(string) (string, error) { asked++; return "fake", nil }
-	s.apply(o)
+	s.applyPlan(o)
 	if _, kept := os.LookupEnv(AdminPasswordEnv); asked != 1 || kept {
 		t.Errorf("asked %d times; still in the environment: %v", asked, kept)
 	}

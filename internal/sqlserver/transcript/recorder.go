@@ -168,11 +168,11 @@ func (r *Recorder) Transcript() Transcript {
 		Instances: slices.Clone(r.t.Instances), Behavior: maps.Clone(r.t.Behavior),
 	}
 	for _, c := range r.t.Checks {
-		c.Answer = redact.text(c.Answer)
+		c.Answer = redact.redactText(c.Answer)
 		t.Checks = append(t.Checks, c)
 	}
 	for _, e := range r.t.Entries {
-		t.Entries = append(t.Entries, redact.entry(e))
+		t.Entries = append(t.Entries, redact.redactEntry(e))
 	}
 	slices.SortStableFunc(t.Entries, func(a, b Entry) int { return cmp.Compare(a.Start, b.Start) })
 	return t

@@ -31,20 +31,20 @@ func newRedactor(secrets []string) redactor {
 	}
 }
 
-func (r redactor) text(text string) string {
+func (r redactor) redactText(text string) string {
 	return r.argument.ReplaceAllString(r.secrets.Replace(text), "${1}"+tsql.Hidden)
 }
 
-// entry returns a copy without secrets. Every value returned by a statement that reads key material is hidden.
-func (r redactor) entry(e Entry) Entry {
+// redactEntry returns a copy without secrets. Every value returned by a statement that reads key material is hidden.
+func (r redactor) redactEntry(e Entry) Entry {
 	readsKeys := r.source.MatchString(e.Text)
-	e.Text = r.text(e.Text)
+	e.Text = r.redactText(e.Text)
 	e.Params = slices.Clone(e.Params)
 	for n, param := range e.Params {
-		e.Params[n] = r.text(param)
+		e.Params[n] = r.redactText(param)
 	}
 	if e.Error != nil {
-		e.Error = &Error{Numbers: e.Error.Numbers, Message: r.text(e.Error.Message)}
+		e.Error = &Error{Numbers: e.Error.Numbers, Message: r.redactText(e.Error.Message)}
 	}
 	e.Results = slices.Clone(e.Results)
 	for n, result := range e.Results {

@@ -11,16 +11,16 @@ import (
 )
 
 // serveClient handles one connection until it closes. A mirror's connection is passed to serveMirror.
-func (s *server) client(conn net.Conn) {
+func (s *server) serveClient(conn net.Conn) {
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
 		verb, rest, _ := strings.Cut(lines.Text(), " ")
 		if verb == helloVerb {
-			err := s.feed(conn, lines, rest)
+			err := s.serveMirror(conn, lines, rest)
 			s.Logger.Info("mirror disconnected", "remote", conn.RemoteAddr(), "error", err)
 			return
 		}
-		text, err := s.answer(strings.ToUpper(verb), rest)
+		text, err := s.handleCommand(strings.ToUpper(verb), rest)
 		if err != nil {
 			text = "ERR " + err.Error()
 		}
@@ -30,13 +30,13 @@ func (s *server) client(conn net.Conn) {
 	}
 }
 
-func (s *server) answer(verb, rest string) (string, error) {
+func (s *server) handleCommand(verb, rest string) (string, error) {
 	if verb == "SET" {
 		key, value, _ := strings.Cut(rest, " ")
 		if key == "" {
 			return "", fmt.Errorf("syntax SET needs a key and a value")
 		}
-		return "OK", s.set(key, value)
+		return "OK", s.setKey(key, value)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,7 +32,7 @@ var ErrForeign = errors.New("data of another database")
 
 // changeLog is the log file and the state that results from it. Each line is one change; the first holds the
 // system ID.
-type changes struct {
+type changeLog struct {
 	file     *os.File
 	end      int64
 	system   string
@@ -48,16 +48,16 @@ const (
 )
 
 // openLog opens and replays a log. It truncates a partial last line, which was never acknowledged.
-func read(path string, flags int) (*changes, error) {
+func openLog(path string, flags int) (*changeLog, error) {
 	file, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	c := &changes{file: file, values: map[string]string{}}
+	c := &changeLog{file: file, values: map[string]string{}}
 	text, err := io.ReadAll(file)
 	whole := text[:bytes.LastIndexByte(text, '\n')+1]
 	if err == nil {
-		err = c.take(whole)
+		err = c.applyLines(whole)
 	}
 	if err == nil && len(whole) < len(text) && flags&os.O_RDWR != 0 {
 		err = file.Truncate(c.end)
@@ -69,7 +69,7 @@ func read(path string, flags int) (*changes, error) {
 }
 
 // applyLines applies complete lines to the in-memory state.
-func (c *changes) take(lines []byte) error {
+func (c *changeLog) applyLines(lines []byte) error {
 	for line := range strings.Lines(string(lines)) {
 		verb, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if (verb == lineSystem) != (c.end == 0) {
@@ -95,19 +95,19 @@ func (c *changes) take(lines []byte) error {
 }
 
 // appendLines writes complete lines durably and applies them.
-func (c *changes) add(lines []byte) error {
+func (c *changeLog) appendLines(lines []byte) error {
 	_, err := c.file.WriteAt(lines, c.end)
 	if err == nil {
 		err = c.file.Sync()
 	}
 	if err == nil {
-		err = c.take(lines)
+		err = c.applyLines(lines)
 	}
 	return err
 }
 
 // hashPrefix returns the hash of the first length bytes, to detect diverged logs.
-func (c *changes) digest(length int64) (string, error) {
+func (c *changeLog) hashPrefix(length int64) (string, error) {
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(c.file, 0, length)); err != nil {
 		return "", fmt.Errorf("hash the log: %w", err)
@@ -127,12 +127,12 @@ func Init(dir string) (string, error) {
 	if st.Data != DataEmpty {
 		return "", fmt.Errorf("%s: there is a database already; choose an empty directory", dir)
 	}
-	c, err := read(filepath.Join(dir, logFile), os.O_RDWR|os.O_CREATE)
+	c, err := openLog(filepath.Join(dir, logFile), os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return "", err
 	}
 	id := rand.Text()
-	return id, errors.Join(c.add([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), safefile.SyncDir(dir))
+	return id, errors.Join(c.appendLines([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), safefile.SyncDir(dir))
 }
 
 // Data is the state of a data directory.
@@ -152,11 +152,11 @@ func Inspect(dir string) (Status, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return st, fmt.Errorf("read the data directory: %w", err)
 	}
-	stranger := ""
+	foreignFile := ""
 	for _, e := range entries {
 		switch name := e.Name(); {
 		case name == logFile:
-			c, err := read(filepath.Join(dir, logFile), os.O_RDONLY)
+			c, err := openLog(filepath.Join(dir, logFile), os.O_RDONLY)
 			if err != nil {
 				return st, err
 			}
@@ -165,12 +165,12 @@ func Inspect(dir string) (Status, error) {
 		case name == copyFile:
 			st.Data = DataIncomplete
 		case name != SocketFile && name != OutputFile && name != "lost+found" && !strings.HasPrefix(name, asidePrefix):
-			stranger = name
+			foreignFile = name
 		}
 	}
-	if stranger != "" {
+	if foreignFile != "" {
 		return st, fmt.Errorf("%s holds %s and no log of demodb, or one of an older demodb: %w; choose an empty directory",
-			dir, stranger, ErrForeign)
+			dir, foreignFile, ErrForeign)
 	}
 	return st, nil
 }

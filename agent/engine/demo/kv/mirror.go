@@ -31,7 +31,7 @@ const (
 type mirror struct{ end int64 }
 
 // serveMirror streams the log to a mirror until the connection closes.
-func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
+func (s *server) serveMirror(conn net.Conn, lines *bufio.Scanner, hello string) error {
 	var name, system, digest string
 	m := &mirror{}
 	if _, err := fmt.Sscanf(hello, helloFormat, &name, &system, &m.end, &digest); err != nil {
@@ -47,7 +47,7 @@ func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 		_, err := io.WriteString(conn, "ERR this is no primary\n")
 		return err
 	}
-	if own, err := log.digest(min(m.end, end)); err != nil {
+	if own, err := log.hashPrefix(min(m.end, end)); err != nil {
 		return err
 	} else if m.end > end || digest != own {
 		_, err := fmt.Fprintf(conn, "%s %q %d\n", copyVerb, log.system, end)
@@ -57,15 +57,15 @@ func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 		return err
 	}
 	sent := m.end
-	s.change(func() { s.mirrors[name] = m })
-	ctx, gone := context.WithCancelCause(s.life)
+	s.updateState(func() { s.mirrors[name] = m })
+	ctx, gone := context.WithCancelCause(s.ctx)
 	defer gone(nil)
 	go func() {
-		s.hear(name, m, lines)
+		s.readAcks(name, m, lines)
 		gone(errors.New("the mirror closed the connection"))
 	}()
 	for {
-		err := s.until(ctx, func() bool { end = log.end; return end > sent })
+		err := s.waitUntil(ctx, func() bool { end = log.end; return end > sent })
 		if err == nil {
 			_, err = io.Copy(conn, io.NewSectionReader(log.file, sent, end-sent))
 		}
@@ -77,15 +77,15 @@ func (s *server) feed(conn net.Conn, lines *bufio.Scanner, hello string) error {
 }
 
 // readAcks records a mirror's acknowledgments until it disconnects.
-func (s *server) hear(name string, m *mirror, lines *bufio.Scanner) {
+func (s *server) readAcks(name string, m *mirror, lines *bufio.Scanner) {
 	for lines.Scan() {
 		n, err := strconv.ParseInt(lines.Text(), 10, 64)
 		if err != nil {
 			break
 		}
-		s.change(func() { m.end = n })
+		s.updateState(func() { m.end = n })
 	}
-	s.change(func() {
+	s.updateState(func() {
 		if s.mirrors[name] == m { // it has not reconnected since
 			delete(s.mirrors, name)
 		}
@@ -106,27 +106,27 @@ type Upstream struct {
 }
 
 // errPermanent marks an error that a retry cannot fix.
-var errHopeless = errors.New("not retrying")
+var errPermanent = errors.New("not retrying")
 
 // retryDelay is the wait before a mirror reconnects.
-const retryPause = 100 * time.Millisecond
+const retryDelay = 100 * time.Millisecond
 
 // followUpstream replicates from the upstream and reconnects after errors.
-func (s *server) follow(ctx context.Context, o Order) {
-	afresh := false
+func (s *server) followUpstream(ctx context.Context, o Order) {
+	fullCopy := false
 	for ctx.Err() == nil {
-		err := s.attach(ctx, o, &afresh)
-		s.change(func() {
+		err := s.connectUpstream(ctx, o, &fullCopy)
+		s.updateState(func() {
 			if s.upstream.Follows = false; err != nil {
 				s.upstream.Why = err.Error()
 			}
 		})
-		if errors.Is(err, errHopeless) {
+		if errors.Is(err, errPermanent) {
 			return
 		}
 		if err != nil {
 			select {
-			case <-time.After(retryPause):
+			case <-time.After(retryDelay):
 			case <-ctx.Done():
 			}
 		}
@@ -134,7 +134,7 @@ func (s *server) follow(ctx context.Context, o Order) {
 }
 
 // connectUpstream replicates until the connection closes. It returns nil to request an immediate reconnect.
-func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
+func (s *server) connectUpstream(ctx context.Context, o Order, fullCopy *bool) error {
 	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", o.Address)
 	if err != nil {
 		return err
@@ -144,10 +144,10 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 	s.mu.Lock()
 	log := s.log // on a mirror, only this goroutine writes to the log
 	s.mu.Unlock()
-	if log == nil || *afresh {
-		log = &changes{}
+	if log == nil || *fullCopy {
+		log = &changeLog{}
 	}
-	digest, err := log.digest(log.end)
+	digest, err := log.hashPrefix(log.end)
 	if err != nil {
 		return err
 	}
@@ -166,16 +166,16 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 		return fmt.Errorf("the upstream responded: %s", strings.TrimSpace(answer))
 	}
 	if (o.System != "" && system != o.System) || (log.system != "" && system != log.system) {
-		s.change(func() { s.upstream.Foreign = true })
-		return fmt.Errorf("database %s is at %s: %w: %w", system, o.Address, ErrForeign, errHopeless)
+		s.updateState(func() { s.upstream.Foreign = true })
+		return fmt.Errorf("database %s is at %s: %w: %w", system, o.Address, ErrForeign, errPermanent)
 	}
 	if verb == copyVerb {
 		if !o.Copy {
-			s.change(func() { s.upstream.NeedsCopy = true })
+			s.updateState(func() { s.upstream.NeedsCopy = true })
 			return fmt.Errorf("a full copy (%d bytes) from %s is required but not allowed: %w", total, o.Address,
-				errHopeless)
+				errPermanent)
 		}
-		*afresh = true
+		*fullCopy = true
 		return nil
 	}
 	if log.end == 0 {
@@ -190,19 +190,19 @@ func (s *server) attach(ctx context.Context, o Order, afresh *bool) error {
 			}
 		}()
 	}
-	*afresh = false
-	return s.receive(conn, in, log, total)
+	*fullCopy = false
+	return s.receiveLog(conn, in, log, total)
 }
 
 // beginCopy removes or renames the log before a full copy. The server has no data until the copy is complete,
 // even after a crash.
-func (s *server) beginCopy(keep bool) (*changes, error) {
+func (s *server) beginCopy(keep bool) (*changeLog, error) {
 	path, old := filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)
-	log, err := read(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	log, err := openLog(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return nil, err
 	}
-	s.change(func() {
+	s.updateState(func() {
 		if s.log == nil {
 			return
 		}
@@ -223,14 +223,14 @@ func (s *server) beginCopy(keep bool) (*changes, error) {
 }
 
 // receiveLog flushes, applies and acknowledges complete lines until the connection closes.
-func (s *server) receive(conn net.Conn, in io.Reader, log *changes, total int64) error {
+func (s *server) receiveLog(conn net.Conn, in io.Reader, log *changeLog, total int64) error {
 	var waiting []byte
 	buffer := make([]byte, 256<<10)
 	for {
 		var err error
-		s.change(func() {
+		s.updateState(func() {
 			if whole := bytes.LastIndexByte(waiting, '\n') + 1; whole > 0 {
-				err = s.write(log, waiting[:whole])
+				err = s.writeLogLocked(log, waiting[:whole])
 				waiting = bytes.Clone(waiting[whole:])
 			}
 			if err == nil && s.log == nil && log.end >= total {

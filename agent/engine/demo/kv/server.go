@@ -22,15 +22,15 @@ type Options struct {
 // server is the state of a running demodb.
 type server struct {
 	Options
-	life context.Context
-	die  context.CancelCauseFunc
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 
 	ordering sync.Mutex // one order at a time
 	unfollow func()     // stops replication and waits for it; nil if not replicating
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when a field below changes
-	log     *changes      // nil: there is no data
+	log     *changeLog    // nil: there is no data
 	primary bool
 	held    bool // commits wait for the receiver
 	drains  bool // writes are rejected
@@ -61,28 +61,28 @@ func Run(ctx context.Context, o Options) error {
 	}
 	defer clients.Close()
 	s := &server{Options: o, changed: make(chan struct{}), mirrors: map[string]*mirror{}}
-	s.life, s.die = context.WithCancelCause(ctx)
-	defer s.die(nil)
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
+	defer s.cancel(nil)
 	if st.Data == DataPresent {
-		if s.log, err = read(filepath.Join(o.Dir, logFile), os.O_RDWR); err != nil {
+		if s.log, err = openLog(filepath.Join(o.Dir, logFile), os.O_RDWR); err != nil {
 			return err
 		}
 	}
-	go s.accept(orders, s.order)
-	go s.accept(clients, s.client)
+	go s.acceptLoop(orders, s.serveAdmin)
+	go s.acceptLoop(clients, s.serveClient)
 	o.Logger.InfoContext(ctx, "started as a mirror", "dir", o.Dir, "listen", o.Listen, "data", st.Data)
-	<-s.life.Done()
+	<-s.ctx.Done()
 	if ctx.Err() != nil {
 		return nil
 	}
-	return context.Cause(s.life)
+	return context.Cause(s.ctx)
 }
 
-func (s *server) accept(l net.Listener, serve func(net.Conn)) {
+func (s *server) acceptLoop(l net.Listener, serve func(net.Conn)) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
-			s.die(fmt.Errorf("accept connections: %w", err))
+			s.cancel(fmt.Errorf("accept connections: %w", err))
 			return
 		}
 		if tcp, ok := conn.(*net.TCPConn); ok {
@@ -98,7 +98,7 @@ func (s *server) accept(l net.Listener, serve func(net.Conn)) {
 }
 
 // updateState runs do under mu and wakes all waiters.
-func (s *server) change(do func()) {
+func (s *server) updateState(do func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	do()
@@ -107,7 +107,7 @@ func (s *server) change(do func()) {
 }
 
 // waitUntil waits for a condition, which it evaluates under mu after each state change.
-func (s *server) until(ctx context.Context, ok func() bool) error {
+func (s *server) waitUntil(ctx context.Context, ok func() bool) error {
 	for {
 		s.mu.Lock()
 		done, changed := ok(), s.changed
@@ -124,11 +124,11 @@ func (s *server) until(ctx context.Context, ok func() bool) error {
 }
 
 // writeLogLocked appends complete lines. An error stops the server, because the file's content is then unknown.
-func (s *server) write(log *changes, lines []byte) error {
-	err := log.add(lines)
+func (s *server) writeLogLocked(log *changeLog, lines []byte) error {
+	err := log.appendLines(lines)
 	if err != nil {
 		err = fmt.Errorf("write to the log: %w", err)
-		s.die(err)
+		s.cancel(err)
 	}
 	return err
 }
@@ -136,25 +136,25 @@ func (s *server) write(log *changes, lines []byte) error {
 var errReadOnly = errors.New("readonly this is no primary that takes writes")
 
 // setKey returns once the change is committed.
-func (s *server) set(key, value string) error {
+func (s *server) setKey(key, value string) error {
 	end, err := int64(0), errReadOnly
-	s.change(func() {
+	s.updateState(func() {
 		if s.primary && !s.drains {
-			err = s.write(s.log, []byte(lineSet+" "+key+" "+value+"\n"))
+			err = s.writeLogLocked(s.log, []byte(lineSet+" "+key+" "+value+"\n"))
 			end = s.log.end
 		}
 	})
 	if err != nil {
 		return err
 	}
-	if err := s.until(s.life, func() bool { return !s.held || s.confirmed() >= end }); err != nil {
+	if err := s.waitUntil(s.ctx, func() bool { return !s.held || s.mirrorOffsetLocked() >= end }); err != nil {
 		return fmt.Errorf("unknown the write may or may not survive: %w", err)
 	}
 	return nil
 }
 
 // mirrorOffsetLocked returns the receiver's flushed offset, or -1 if it is disconnected.
-func (s *server) confirmed() int64 {
+func (s *server) mirrorOffsetLocked() int64 {
 	if m := s.mirrors[s.receiver]; m != nil {
 		return m.end
 	}

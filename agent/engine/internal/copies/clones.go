@@ -20,7 +20,7 @@ import (
 const clonesSuffix = ".clones"
 
 // cloneHistory describes the clones since this host was last a working mirror.
-type clones struct {
+type cloneHistory struct {
 	Primary string    `json:"primary"`
 	Why     string    `json:"why"`   // why the last clone was needed
 	Count   int       `json:"count"` // clones started
@@ -37,7 +37,7 @@ const FreshPeriod = time.Hour
 
 // nextAllowed returns when another clone may start. The second attempt is immediate. Later ones back off for as
 // long as the clones have taken, to spare the primary's network and disks.
-func (c clones) next() time.Time {
+func (c cloneHistory) nextAllowed() time.Time {
 	const most = 24 * time.Hour
 	return c.Ended.Add(min(most, c.Ended.Sub(c.Began)*time.Duration(max(0, c.Count-1))))
 }
@@ -49,16 +49,16 @@ type Clones struct {
 	Log     *slog.Logger
 }
 
-func (c Clones) read() clones {
-	var n clones
+func (c Clones) readHistory() cloneHistory {
+	var n cloneHistory
 	text, err := os.ReadFile(c.Dir + clonesSuffix)
 	if err != nil || json.Unmarshal(text, &n) != nil || n.Primary != c.Primary {
-		return clones{}
+		return cloneHistory{}
 	}
 	return n
 }
 
-func (c Clones) write(n clones) {
+func (c Clones) writeHistory(n cloneHistory) {
 	if err := c.WriteBeside(clonesSuffix, n); err != nil {
 		c.Log.Warn("cannot write the clone history", slog.Any("error", err))
 	}
@@ -67,15 +67,15 @@ func (c Clones) write(n clones) {
 // May returns an error if a clone would only repeat earlier failed ones. It ignores timestamps in the future,
 // which mean that the clock was wrong.
 func (c Clones) May(why string) error {
-	n := c.read()
+	n := c.readHistory()
 	if age := clock.Since(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
 		return fmt.Errorf("%w: %s; but this copy is a fresh clone of %s, and another would fail in the same way; fix the "+
 			"cause, then delete %s to clone again", engine.ErrNeedsClone, why, c.Primary, c.Dir+clonesSuffix)
 	}
-	if n.next().After(clock.Now()) && !n.Ended.After(clock.Now()) {
+	if n.nextAllowed().After(clock.Now()) && !n.Ended.After(clock.Now()) {
 		return fmt.Errorf("%w: %s; %d clones of %s have not made a mirror (the last: %s), so the next one begins after %s; "+
 			"delete %s to have it now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
-			n.next().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
+			n.nextAllowed().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
 	}
 	return nil
 }
@@ -83,23 +83,23 @@ func (c Clones) May(why string) error {
 // Begin records the start of a clone. Call ended with the result of the copy.
 func (c Clones) Begin(why string) (ended func(error)) {
 	began := clock.Now()
-	n := clones{Primary: c.Primary, Why: why, Count: c.read().Count + 1, Began: began, Ended: began}
-	c.write(n)
+	n := cloneHistory{Primary: c.Primary, Why: why, Count: c.readHistory().Count + 1, Began: began, Ended: began}
+	c.writeHistory(n)
 	return func(err error) {
 		n.Ended = clock.Now()
 		if err != nil {
 			n.Trouble = err.Error()
 		}
-		c.write(n)
+		c.writeHistory(n)
 	}
 }
 
 // Installed notes that the clone has taken the data directory's place. Until Forget, May refuses to replace it while it
 // is fresh.
 func (c Clones) Installed() {
-	if n := c.read(); n.Count > 0 {
+	if n := c.readHistory(); n.Count > 0 {
 		n.Installed = clock.Now()
-		c.write(n)
+		c.writeHistory(n)
 	}
 }
 
@@ -111,9 +111,9 @@ func (c Clones) hasData() bool {
 
 // Trouble records why the last clone is not replicating yet.
 func (c Clones) Trouble(err error) {
-	if n := c.read(); n.Count > 0 && n.Trouble != err.Error() {
+	if n := c.readHistory(); n.Count > 0 && n.Trouble != err.Error() {
 		n.Trouble = err.Error()
-		c.write(n)
+		c.writeHistory(n)
 	}
 }
 

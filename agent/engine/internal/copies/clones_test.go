@@ -19,8 +19,8 @@ import (
 func TestClones(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for count, want := range []time.Duration{0, 0, time.Hour, 2 * time.Hour} {
-		n := clones{Count: count, Began: at, Ended: at.Add(time.Hour)}
-		if got := n.next().Sub(n.Ended); got != want {
+		n := cloneHistory{Count: count, Began: at, Ended: at.Add(time.Hour)}
+		if got := n.nextAllowed().Sub(n.Ended); got != want {
 			t.Errorf("after %d clones: %v", count, got)
 		}
 	}
@@ -34,14 +34,14 @@ func TestClones(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	c.write(clones{Primary: "a", Count: 2, Began: clock.Now().Add(-2 * time.Hour), Ended: clock.Now(), Trouble: "x"})
+	c.writeHistory(cloneHistory{Primary: "a", Count: 2, Began: clock.Now().Add(-2 * time.Hour), Ended: clock.Now(), Trouble: "x"})
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Errorf("a third clone: %v", err)
 	}
 	c.Primary = "b"
 	may("another primary")
 	ahead := clock.Now().AddDate(10, 0, 0)
-	c.write(clones{Primary: "b", Count: 2, Began: ahead.Add(-time.Hour), Ended: ahead})
+	c.writeHistory(cloneHistory{Primary: "b", Count: 2, Began: ahead.Add(-time.Hour), Ended: ahead})
 	may("the clock was wrong")
 	c.Forget()
 	c.Primary = "a"
@@ -57,7 +57,7 @@ func TestClones(t *testing.T) {
 	check(t, os.Remove(filepath.Join(c.Dir, "base")))
 	may("an operator has emptied the directory")
 	check(t, os.Mkdir(filepath.Join(c.Dir, "base"), 0o700))
-	c.write(clones{Primary: "a", Count: 1, Installed: clock.Now().Add(-FreshPeriod)})
+	c.writeHistory(cloneHistory{Primary: "a", Count: 1, Installed: clock.Now().Add(-FreshPeriod)})
 	may("no longer fresh")
 }
 

@@ -42,16 +42,16 @@ func ProcessEnvironment(pid int) (map[string]string, error) {
 	}
 	vars := map[string]string{}
 	for entry := range strings.SplitSeq(string(text), "\x00") {
-		if name, value, ok := strings.Cut(entry, "="); ok && name != "" && !transient(name) {
+		if name, value, ok := strings.Cut(entry, "="); ok && name != "" && !isTransient(name) {
 			vars[name] = value
 		}
 	}
 	return vars, nil
 }
 
-// transient reports whether a variable would be wrong in another start. With NOTIFY_SOCKET, for example, a server would
+// isTransient reports whether a variable would be wrong in another start. With NOTIFY_SOCKET, for example, a server would
 // report its state to systemd on behalf of a unit that it is not in.
-func transient(name string) bool {
+func isTransient(name string) bool {
 	switch name {
 	case "NOTIFY_SOCKET", "INVOCATION_ID", "JOURNAL_STREAM", "MAINPID", "MANAGERPID", "PIDFILE", "FDSTORE",
 		"CREDENTIALS_DIRECTORY", "RUNTIME_DIRECTORY", "STATE_DIRECTORY", "CACHE_DIRECTORY", "LOGS_DIRECTORY",

@@ -86,17 +86,17 @@ func (u User) Do(work func() error) error {
 		gid := os.Getegid()
 		groups, err := unix.Getgroups()
 		if err == nil {
-			err = unix.Setgroups(u.groups()) // Unlike the function of package syscall, it changes this thread only.
+			err = unix.Setgroups(u.groupIDs()) // Unlike the function of package syscall, it changes this thread only.
 		}
 		if err == nil {
-			err = threadIdentity(u.UID, u.GID)
+			err = setThreadIdentity(u.UID, u.GID)
 		}
 		if err != nil {
 			result <- fmt.Errorf("act as %s: %w", u.Name, err)
 			return
 		}
 		err = work()
-		if threadIdentity(0, gid) == nil && unix.Setgroups(groups) == nil {
+		if setThreadIdentity(0, gid) == nil && unix.Setgroups(groups) == nil {
 			runtime.UnlockOSThread()
 		}
 		result <- err
@@ -104,7 +104,7 @@ func (u User) Do(work func() error) error {
 	return <-result
 }
 
-func (u User) groups() []int {
+func (u User) groupIDs() []int {
 	groups := make([]int, len(u.Credential.Groups))
 	for i, g := range u.Credential.Groups {
 		groups[i] = int(g)
@@ -112,9 +112,9 @@ func (u User) groups() []int {
 	return groups
 }
 
-// threadIdentity sets the effective user and group of the calling thread only. The functions of package
+// setThreadIdentity sets the effective user and group of the calling thread only. The functions of package
 // syscall would change all threads. The group goes first while the user may still change it.
-func threadIdentity(uid, gid int) error {
+func setThreadIdentity(uid, gid int) error {
 	const same = ^uintptr(0)
 	set := []func() syscall.Errno{
 		func() syscall.Errno {

@@ -10,17 +10,17 @@ import (
 
 // CheckEnvironment validates the "environment" key of an engine's configuration. Its errors never quote a value.
 func CheckEnvironment(vars map[string]string) error {
-	var wrong []error
+	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		switch {
 		case name == "" || strings.ContainsAny(name, "=\x00 \t\n"):
-			wrong = append(wrong, fmt.Errorf("environment: %q is not the name of a variable", name))
+			errs = append(errs, fmt.Errorf("environment: %q is not the name of a variable", name))
 		case name == "LC_ALL" || name == "LANGUAGE":
-			wrong = append(wrong, fmt.Errorf("environment.%s must not be set: the agent sets it, because it reads the "+
+			errs = append(errs, fmt.Errorf("environment.%s must not be set: the agent sets it, because it reads the "+
 				"database's messages", name))
 		case strings.Contains(vars[name], "\x00"):
-			wrong = append(wrong, fmt.Errorf("environment.%s must not contain a NUL character", name))
+			errs = append(errs, fmt.Errorf("environment.%s must not contain a NUL character", name))
 		}
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }

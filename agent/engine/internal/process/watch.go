@@ -113,7 +113,7 @@ func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped
 			if !r.Asked.Load() {
 				r.Ending, r.Stopped = inspect(how)
 			}
-			w.end(r)
+			w.markExited(r)
 			return nil
 		})
 		if ended {
@@ -124,7 +124,7 @@ func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped
 
 // markExited closes Gone and reports an unexpected exit. It does both under mu, so that the exit can be read
 // before any caller sees the server as stopped.
-func (w *Watcher) end(r *Run) {
+func (w *Watcher) markExited(r *Run) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer close(r.Gone)
@@ -141,7 +141,7 @@ func (w *Watcher) Ended(r *Run) bool {
 }
 
 // exitWaitTimeout is how long a health check waits for an exiting process.
-const endPatience = 100 * time.Millisecond
+const exitWaitTimeout = 100 * time.Millisecond
 
 // Over reports whether a health check should treat a run as stopped. serves comes from /proc, which may be ahead
 // of the watcher, so an unexpected exit counts only once it can be read from Exits.
@@ -155,7 +155,7 @@ func (w *Watcher) Over(r *Run, serves bool) bool {
 	select {
 	case <-r.Gone:
 		return true
-	case <-time.After(endPatience):
+	case <-time.After(exitWaitTimeout):
 		return false // The process is still freeing memory, or its disk hangs.
 	}
 }

@@ -28,19 +28,19 @@ type change struct {
 
 // applyChange sends the statement to every group that needs it, and then waits until all have reached the target
 // state.
-func (e *Engine) apply(ctx context.Context, c change) (look, error) {
-	open := func(l look) views { return filter(l.views, func(v view) bool { return !c.reached(v) }) }
-	l, err := sqlserver.Achieve(ctx, e.Instance, e.Client, sqlserver.Change[look]{
-		Statements: func(l look) (list []sqlserver.Statement) {
+func (e *Engine) applyChange(ctx context.Context, c change) (snapshot, error) {
+	open := func(l snapshot) views { return filter(l.views, func(v view) bool { return !c.reached(v) }) }
+	l, err := sqlserver.Achieve(ctx, e.Instance, e.Client, sqlserver.Change[snapshot]{
+		Statements: func(l snapshot) (list []sqlserver.Statement) {
 			for _, v := range open(l) {
 				list = append(list, c.statement(v.name))
 			}
 			return list
 		},
-		Look: e.look, MayPass: mayPass, Patience: commandTimeout, Unanswered: unansweredTimeout,
-		Reached:  func(l look) bool { return l.all(c.reached) },
-		Underway: func(l look) bool { return c.underway != nil && open(l).any(c.underway) },
-		Shown: func(l look) string {
+		Look: e.poll, MayPass: isTransient, Patience: commandTimeout, Unanswered: unansweredTimeout,
+		Reached:  func(l snapshot) bool { return l.all(c.reached) },
+		Underway: func(l snapshot) bool { return c.underway != nil && open(l).any(c.underway) },
+		Shown: func(l snapshot) string {
 			return open(l).firstProblem(func(v view) string {
 				return fmt.Sprintf("the group %s is still %s, %s", v.name, v.Group.Role, v.Group.OperationalState)
 			})
@@ -53,7 +53,7 @@ func (e *Engine) apply(ctx context.Context, c change) (look, error) {
 }
 
 // isTransient reports whether the statement may succeed on a retry, or may already have succeeded.
-func mayPass(err error) bool {
+func isTransient(err error) bool {
 	switch sqlserver.ClassOf(err) {
 	case sqlserver.ClassRetry, sqlserver.ClassWrongHost, sqlserver.ClassUnreachable, sqlserver.ClassDone:
 		return true
@@ -90,8 +90,10 @@ func resetReplica(ctx context.Context, client *sqlserver.Client, group string) e
 // failOver makes this replica the primary of the selected groups, if SQL Server knows that it lacks nothing.
 func failOver(selected views) change {
 	return change{
-		what: "fail over to this replica", statement: sqlserver.GroupFailover, underway: view.pending,
-		reached: func(v view) bool { return v.primary() || !selected.any(func(s view) bool { return s.name == v.name }) },
+		what: "fail over to this replica", statement: sqlserver.GroupFailover, underway: view.isPending,
+		reached: func(v view) bool {
+			return v.isPrimary() || !selected.any(func(s view) bool { return s.name == v.name })
+		},
 	}
 }
 
@@ -99,7 +101,7 @@ func failOver(selected views) change {
 func goOffline() change {
 	return change{
 		what: "take the availability group offline", statement: sqlserver.GroupOffline,
-		reached: func(v view) bool { return v.known && !v.primary() },
+		reached: func(v view) bool { return v.known && !v.isPrimary() },
 	}
 }
 
@@ -107,16 +109,16 @@ func goOffline() change {
 func becomeSecondary() change {
 	return change{
 		what: "make this replica a secondary", statement: sqlserver.GroupSecondary,
-		reached: view.secondary, underway: view.pending,
+		reached: view.isSecondary, underway: view.isPending,
 	}
 }
 
 // requireSecondaries sets how many synchronized secondaries a commit needs. The setting counts as effective only
 // when SQL Server shows no pending configuration change.
-func require(secondaries int32) change {
+func requireSecondaries(secondaries int32) change {
 	return change{
 		what:      fmt.Sprintf("set REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT to %d", secondaries),
 		statement: func(group string) sqlserver.Statement { return sqlserver.GroupRequire(group, int(secondaries)) },
-		reached:   func(v view) bool { return v.primary() && v.Group.Required == secondaries && v.settled() },
+		reached:   func(v view) bool { return v.isPrimary() && v.Group.Required == secondaries && v.isSettled() },
 	}
 }

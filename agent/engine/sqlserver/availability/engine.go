@@ -28,19 +28,19 @@ type Engine struct {
 	promoted atomic.Bool
 	// failoverPending is true while a failover to this replica may still complete, regardless of the current role:
 	// SQL Server responds before the role changes, and may execute a statement that timed out.
-	taking atomic.Bool
+	failoverPending atomic.Bool
 	// countRefused is true if the server allows no required count beside a configuration-only replica.
 	countRefused atomic.Bool
 	restarted    bool // Follow has restarted the instance, and has not succeeded since
 
 	mu          sync.Mutex // never held while blocking, because Fence needs it
 	upstream    string     // the address of the primary that Follow was last given
-	last        look       // the newest snapshot
+	last        snapshot   // the newest snapshot
 	configuring time.Time  // start of the pending configuration change, or zero
 
-	looking sync.Mutex // serializes recordSnapshot and guards the fields below
-	looks   sqlserver.Looks
-	at      uint64 // the position of the newest snapshot as primary
+	pollMu       sync.Mutex // serializes recordSnapshot and guards the fields below
+	positions    sqlserver.Looks
+	lastPosition uint64 // the position of the newest snapshot as primary
 }
 
 var (
@@ -105,8 +105,8 @@ func (e *Engine) processEnded() {
 	if !e.unpaired.Load() {
 		e.endTerm()
 	}
-	e.taking.Store(false)
+	e.failoverPending.Store(false)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.last = look{}
+	e.last = snapshot{}
 }

@@ -27,33 +27,33 @@ func fenceWithin(t *testing.T, h *host, most time.Duration) {
 
 func TestFenceTakesTheGroupOffline(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	client := a.open("rtcxds")
 	must(t, client.PingContext(t.Context()))
 	fenceWithin(t, a, time.Minute)
-	if a.process.kills() != 0 {
+	if a.process.killCount() != 0 {
 		t.Fatal("the instance was killed although the group went offline")
 	}
 	if err := client.PingContext(t.Context()); err == nil {
 		t.Fatal("a client's session outlived the fence")
 	}
-	if s := a.observe(); s.Role != engine.RoleMirror || s.Following {
+	if s := a.observeState(); s.Role != engine.RoleMirror || s.Following {
 		t.Fatalf("a fenced instance shows %+v", s)
 	}
-	if err := a.write("rtcxds", "x", time.Second); err == nil {
+	if err := a.writeRow("rtcxds", "x", time.Second); err == nil {
 		t.Fatal("a fenced primary acknowledged a commit")
 	}
 	a.process.crash()
 	must(t, a.process.Start(t.Context()))
-	if err := a.write("rtcxds", "x", time.Second); err == nil {
+	if err := a.writeRow("rtcxds", "x", time.Second); err == nil {
 		t.Fatal("a restart opened what was fenced")
 	}
 	a.promote(b)
 	fenceWithin(t, a, time.Minute) // on a connection to the run before
-	if a.process.kills() != 0 {
+	if a.process.killCount() != 0 {
 		t.Fatal("the second fence has killed the instance")
 	}
-	must(t, b.engine.Promote(t.Context(), a.peer()))
+	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 }
 
 func TestFenceKills(t *testing.T) {
@@ -73,10 +73,10 @@ func TestFenceKills(t *testing.T) {
 	for what, hang := range hangs {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			a, _ := held(t, layout{})
+			a, _ := startHeldPair(t, layout{})
 			hang(a)
 			fence(t, a)
-			if a.process.kills() != 1 || a.process.running() {
+			if a.process.killCount() != 1 || a.process.isRunning() {
 				t.Fatal("the instance was not killed")
 			}
 			select {
@@ -91,35 +91,35 @@ func TestFenceKills(t *testing.T) {
 // A failover that timed out may complete after the fence has read the roles.
 func TestFenceDuringPromotion(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	losePrimary(a, b)
 	b.Knobs().SlowGroups(time.Minute)
 	promoted := make(chan error, 1)
-	go func() { promoted <- b.engine.Promote(t.Context(), a.peer()) }()
+	go func() { promoted <- b.engine.Promote(t.Context(), a.asPeer()) }()
 	sqlservertest.Eventually(t, "failover under way", func() (bool, string) {
 		local := b.Model().Groups()[0].Local
 		return local.Operational == "PENDING_FAILOVER", local.Operational
 	})
 	fence(t, b)
 	wantError(t, <-promoted, engine.ErrFenced, "")
-	if b.process.kills() != 1 {
+	if b.process.killCount() != 1 {
 		t.Fatal("the instance was left to become primary")
 	}
 	// It comes back as what it was, and can still take over.
-	must(t, b.engine.Promote(t.Context(), a.peer()))
+	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 }
 
 // So may one that was acknowledged and showed no effect.
 func TestFenceAfterPromotionWithoutEffect(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	losePrimary(a, b)
 	for range sqlserver.ChangeTries {
 		b.Knobs().FailNext(groupName, model.Verb(model.GroupFailover), nil)
 	}
-	wantError(t, b.engine.Promote(t.Context(), a.peer()), nil, "was acknowledged, and the group lync is still")
+	wantError(t, b.engine.Promote(t.Context(), a.asPeer()), nil, "was acknowledged, and the group lync is still")
 	fence(t, b)
-	if b.process.kills() != 1 {
+	if b.process.killCount() != 1 {
 		t.Fatal("the instance was left to become primary")
 	}
 }
@@ -127,36 +127,36 @@ func TestFenceAfterPromotionWithoutEffect(t *testing.T) {
 // A primary that is cut off cannot acknowledge anything, fenced or not, and what it has more is gone afterwards.
 func TestCutOffPrimaryAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
-	must(t, a.write("rtcxds", "1", time.Second))
+	a, b := startHeldPair(t, layout{})
+	must(t, a.writeRow("rtcxds", "1", time.Second))
 	a.Knobs().Cut(b.Endpoint(), true, true)
 	b.Knobs().Cut(a.Endpoint(), true, true)
 	a.Knobs().Cut(a.third.Endpoint(), true, true)
-	wantError(t, a.write("rtcxds", "never told", 300*time.Millisecond), nil, "")
-	b.until("without a primary", func(s engine.State) bool { return !s.Following && s.Promotable })
-	must(t, b.engine.Promote(t.Context(), a.peer()))
+	wantError(t, a.writeRow("rtcxds", "never told", 300*time.Millisecond), nil, "")
+	b.waitUntil("without a primary", func(s engine.State) bool { return !s.Following && s.Promotable })
+	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	must(t, b.engine.ReleaseCommits(t.Context()))
-	must(t, b.write("rtcxds", "2", time.Second))
-	wantError(t, a.write("rtcxds", "never told", 300*time.Millisecond), nil, "")
+	must(t, b.writeRow("rtcxds", "2", time.Second))
+	wantError(t, a.writeRow("rtcxds", "never told", 300*time.Millisecond), nil, "")
 	fence(t, a)
 	a.Knobs().Cut(b.Endpoint(), false, false)
 	a.Knobs().Cut(a.third.Endpoint(), false, false)
 	b.Knobs().Cut(a.Endpoint(), false, false)
-	must(t, a.engine.Follow(t.Context(), b.peer(), nil))
-	a.until("follows", func(s engine.State) bool { return s.Following && s.Promotable })
-	b.hold(a)
-	h, err := b.engine.HandOver(t.Context(), a.peer())
+	must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
+	a.waitUntil("follows", func(s engine.State) bool { return s.Following && s.Promotable })
+	b.holdCommits(a)
+	h, err := b.engine.HandOver(t.Context(), a.asPeer())
 	if err != nil || !h.MirrorHasEverything {
 		t.Fatalf("hand over: %+v, %v", h, err)
 	}
-	must(t, a.engine.Promote(t.Context(), b.peer()))
+	must(t, a.engine.Promote(t.Context(), b.asPeer()))
 	must(t, a.engine.ReleaseCommits(t.Context()))
 	wantRows(t, a, "rtcxds", "1", "2")
 }
 
 func TestHungInstance(t *testing.T) {
 	t.Parallel()
-	a, _ := held(t, layout{})
+	a, _ := startHeldPair(t, layout{})
 	a.Knobs().HangClients(true)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -167,18 +167,18 @@ func TestHungInstance(t *testing.T) {
 
 func TestStop(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	must(t, a.engine.Stop(t.Context()))
 	must(t, a.engine.Stop(t.Context()))
-	if s := a.observe(); !s.Running || s.Role != engine.RoleMirror || a.process.kills() != 0 {
+	if s := a.observeState(); !s.Running || s.Role != engine.RoleMirror || a.process.killCount() != 0 {
 		t.Fatalf("a stopped primary shows %+v", s)
 	}
-	must(t, b.engine.Promote(t.Context(), a.peer()))
+	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	for range sqlserver.ChangeTries {
 		b.Knobs().FailNext(groupName, model.Verb(model.GroupOffline), &model.Error{Number: 41150, Class: 16})
 	}
 	must(t, b.engine.Stop(t.Context()))
-	if b.process.running() {
+	if b.process.isRunning() {
 		t.Fatal("an instance that does not go offline was left running")
 	}
 }
@@ -187,14 +187,14 @@ func TestStop(t *testing.T) {
 func TestFenceWaitsForOffline(t *testing.T) {
 	t.Parallel()
 	for _, l := range []layout{{}, {basic: true}, {behavior: model.GroupBehavior{OfflineBlocks: true}}} {
-		a, _ := held(t, l)
+		a, _ := startHeldPair(t, l)
 		a.Knobs().SlowOffline(50 * time.Millisecond)
 		fenceWithin(t, a, time.Minute)
-		if a.process.kills() != 0 {
+		if a.process.killCount() != 0 {
 			t.Errorf("%+v: the instance was killed although there was time", l)
 		}
 		for _, database := range []string{"rtcxds", "rtcab"} {
-			if a.write(database, "x", time.Second) == nil {
+			if a.writeRow(database, "x", time.Second) == nil {
 				t.Errorf("%+v: %s takes writes after the fence", l, database)
 			}
 		}
@@ -203,9 +203,9 @@ func TestFenceWaitsForOffline(t *testing.T) {
 
 func TestHandOverWaitsForRollback(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	a.Knobs().SlowRollback(2 * time.Second) // longer than three tries of a change that takes no time
-	if h, err := a.engine.HandOver(t.Context(), b.peer()); err != nil || !h.MirrorHasEverything {
+	if h, err := a.engine.HandOver(t.Context(), b.asPeer()); err != nil || !h.MirrorHasEverything {
 		t.Fatalf("hand over: %+v, %v", h, err)
 	}
 }

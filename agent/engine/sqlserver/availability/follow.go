@@ -30,24 +30,24 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 		e.upstream = peer.Address
 		e.mu.Unlock()
 		e.lease.setPairLease(peer.Lease)
-		l, err := sqlserver.Running(ctx, e.Instance, e.look)
+		l, err := sqlserver.Running(ctx, e.Instance, e.poll)
 		if err != nil {
 			return err
 		}
-		if err := e.checkGroups(l, peer); err != nil || l.all(view.following) {
+		if err := e.checkGroups(l, peer); err != nil || l.all(view.isReplicating) {
 			return err
 		}
 		there, err := e.readPrimary(ctx, peer, l)
 		if err != nil {
 			return err
 		}
-		if l.any(view.primary) {
-			if _, err := e.apply(ctx, goOffline()); err != nil {
+		if l.any(view.isPrimary) {
+			if _, err := e.applyChange(ctx, goOffline()); err != nil {
 				return err
 			}
 			e.Log.WarnContext(ctx, "both replicas were primary; took this one offline", "groups", e.Config.GroupNames())
 		}
-		if err := e.join(ctx); err != nil {
+		if err := e.joinAsSecondary(ctx); err != nil {
 			return err
 		}
 		return e.awaitStream(ctx, there, progress)
@@ -57,14 +57,14 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 // readPrimary checks that the peer is primary, because becoming a secondary earlier would only delay a later
 // promotion of this replica. If the peer is running but refuses the login, readPrimary trusts the agent and
 // returns nil views.
-func (e *Engine) readPrimary(ctx context.Context, peer engine.Peer, l look) (views, error) {
+func (e *Engine) readPrimary(ctx context.Context, peer engine.Peer, l snapshot) (views, error) {
 	there, err := e.readPartner(ctx, peer, l.views)
 	switch {
 	case sqlserver.Refusal(err) != "":
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read the partner's instance: %w", err)
-	case !there.all(view.primary):
+	case !there.all(view.isPrimary):
 		return nil, fmt.Errorf("the replica at %s is not primary yet", peer.Address)
 	}
 	return there, nil
@@ -72,13 +72,13 @@ func (e *Engine) readPrimary(ctx context.Context, peer engine.Peer, l look) (vie
 
 // joinAsSecondary makes every replica a secondary. After a restart that can keep failing with 41104. Users report
 // that OFFLINE or another restart helps; the restart is tried once.
-func (e *Engine) join(ctx context.Context) error {
+func (e *Engine) joinAsSecondary(ctx context.Context) error {
 	// A secondary may not find a new primary until it has been offline; Microsoft's agent does the same.
-	e.reset(ctx, func(v view) bool { return v.secondary() && !v.hearsPrimary() })
-	_, err := e.apply(ctx, becomeSecondary())
+	e.resetStuck(ctx, func(v view) bool { return v.isSecondary() && !v.isConnectedSecondary() })
+	_, err := e.applyChange(ctx, becomeSecondary())
 	if sqlserver.NumberOf(err) == errorRoleChangeFailed {
-		e.reset(ctx, view.resolving)
-		_, err = e.apply(ctx, becomeSecondary())
+		e.resetStuck(ctx, view.isResolving)
+		_, err = e.applyChange(ctx, becomeSecondary())
 	}
 	if sqlserver.NumberOf(err) == errorRoleChangeFailed && !e.restarted {
 		e.restarted = true
@@ -87,8 +87,8 @@ func (e *Engine) join(ctx context.Context) error {
 			return err
 		}
 		e.processEnded()
-		if _, err = sqlserver.Running(ctx, e.Instance, e.look); err == nil {
-			_, err = e.apply(ctx, becomeSecondary())
+		if _, err = sqlserver.Running(ctx, e.Instance, e.poll); err == nil {
+			_, err = e.applyChange(ctx, becomeSecondary())
 		}
 	}
 	e.restarted = e.restarted && err != nil
@@ -100,8 +100,8 @@ func (e *Engine) join(ctx context.Context) error {
 }
 
 // resetStuck takes stuck replicas offline, so that ROLE = SECONDARY starts over.
-func (e *Engine) reset(ctx context.Context, stuck func(view) bool) {
-	l, err := e.look(ctx)
+func (e *Engine) resetStuck(ctx context.Context, stuck func(view) bool) {
+	l, err := e.poll(ctx)
 	for _, v := range filter(l.views, stuck) {
 		err = errors.Join(err, resetReplica(ctx, e.Client, v.name))
 	}
@@ -115,27 +115,27 @@ func (e *Engine) awaitStream(ctx context.Context, there views, progress func(eng
 	begun, reported := clock.Now(), ""
 	resumed := map[string]bool{}
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.LookPause) {
-		l, err := e.look(ctx)
-		if err != nil && mayPass(err) && clock.Since(begun) < e.Config.Target.Recovery {
+		l, err := e.poll(ctx)
+		if err != nil && isTransient(err) && clock.Since(begun) < e.Config.Target.Recovery {
 			continue
 		} else if err != nil {
 			return err
 		}
-		missing := missingFrom(l.local(), there.local())
-		if missing == "" && l.all(view.following) {
+		missing := missingFrom(l.localDatabases(), there.localDatabases())
+		if missing == "" && l.all(view.isReplicating) {
 			return nil
 		}
-		if err := e.resume(ctx, l, resumed); err != nil {
+		if err := e.resumeDatabases(ctx, l, resumed); err != nil {
 			return err
 		}
-		if text := describeOthers(l.local(), flows); progress != nil && text != reported {
+		if text := describeOthers(l.localDatabases(), isMovingData); progress != nil && text != reported {
 			reported = text
 			progress(engine.Progress{Step: "attach", Detail: text})
 		}
 		switch waited := clock.Since(begun); {
-		case !l.all(view.secondary):
+		case !l.all(view.isSecondary):
 			return errors.New("the replica has lost the secondary role again: read SQL Server's error log")
-		case waited > joinTimeout && !l.all(view.hearsPrimary):
+		case waited > joinTimeout && !l.all(view.isConnectedSecondary):
 			return fmt.Errorf("the primary was not found for %v: check that the endpoints of both instances are started, "+
 				"reach each other, and grant CONNECT to the other's login", joinTimeout)
 		case waited > joinTimeout && missing != "":
@@ -143,16 +143,16 @@ func (e *Engine) awaitStream(ctx context.Context, there views, progress func(eng
 				"NORECOVERY and run ALTER DATABASE %s SET HADR AVAILABILITY GROUP", missing, tsql.Name(missing))
 		case waited > e.Config.Target.Recovery:
 			return fmt.Errorf("data movement has not started: %s; read SQL Server's error log",
-				describeOthers(l.local(), flows))
+				describeOthers(l.localDatabases(), isMovingData))
 		}
 	}
 	return context.Cause(ctx)
 }
 
 // resumeDatabases resumes, once each, the databases that SQL Server suspended after a transient error.
-func (e *Engine) resume(ctx context.Context, l look, resumed map[string]bool) error {
+func (e *Engine) resumeDatabases(ctx context.Context, l snapshot, resumed map[string]bool) error {
 	m := e.memory.Read()
-	for _, d := range l.local() {
+	for _, d := range l.localDatabases() {
 		if !d.Suspended || resumed[d.GroupID] {
 			continue
 		}
@@ -160,7 +160,7 @@ func (e *Engine) resume(ctx context.Context, l look, resumed map[string]bool) er
 			w := suspendedWarning(d, reason)
 			return fmt.Errorf("%w: %s; %s: %s", sqlserver.ErrHuman, w.Text, w.Remedy, w.Command)
 		}
-		if err := e.Client.Bounded(ctx, sqlserver.HadrResume(d.Database), commandTimeout); err != nil && !mayPass(err) {
+		if err := e.Client.Bounded(ctx, sqlserver.HadrResume(d.Database), commandTimeout); err != nil && !isTransient(err) {
 			return fmt.Errorf("resume %s: %w", d.Database, err)
 		}
 		e.Log.InfoContext(ctx, "resumed", "database", d.Database, "was", d.SuspendReason)

@@ -13,15 +13,15 @@ const external = "EXEC sp_set_session_context @key = N'external_cluster', @value
 
 func TestResumesOnlyPassingErrors(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t, layout{})
+	a, b := startPair(t, layout{})
 	for _, reason := range []string{"REDO", "APPLY", "CAPTURE", "USER", "PARTNER", "RESTART", "UNDO", "REVALIDATION", "XRF_UPDATE"} {
 		must(t, b.Knobs().Suspend("rtcab", "SUSPEND_FROM_"+reason))
-		b.until("suspended", func(s engine.State) bool { return !s.Following })
-		err := b.engine.Follow(t.Context(), a.peer(), nil)
+		b.waitUntil("suspended", func(s engine.State) bool { return !s.Following })
+		err := b.engine.Follow(t.Context(), a.asPeer(), nil)
 		if !slices.Contains([]string{"REDO", "APPLY", "CAPTURE"}, reason) {
 			wantError(t, err, sqlserver.ErrHuman, "SET HADR RESUME")
-			b.Exec(t, b.warning("database_suspended").Command)
-			err = b.engine.Follow(t.Context(), a.peer(), nil)
+			b.Exec(t, b.awaitWarning("database_suspended").Command)
+			err = b.engine.Follow(t.Context(), a.asPeer(), nil)
 		}
 		must(t, err)
 	}
@@ -31,40 +31,40 @@ func TestResumesOnlyPassingErrors(t *testing.T) {
 func TestFollowAfterForce(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []bool{false, true} {
-		a, b := pair(t, layout{behavior: model.GroupBehavior{KeepSuspendReason: keep}})
+		a, b := startPair(t, layout{behavior: model.GroupBehavior{KeepSuspendReason: keep}})
 		b.Exec(t, "ALTER DATABASE rtcab SET HADR SUSPEND")
-		a.until("exposed", func(s engine.State) bool { return !s.Mirror.Attached })
-		a.commit("rtcab", "worth something")
+		a.waitUntil("exposed", func(s engine.State) bool { return !s.Mirror.Attached })
+		a.commitRow("rtcab", "worth something")
 		a.process.crash()
-		b.until("alone", func(s engine.State) bool { return !s.Following })
+		b.waitUntil("alone", func(s engine.State) bool { return !s.Following })
 		b.Exec(t, external+"ALTER AVAILABILITY GROUP [lync] FORCE_FAILOVER_ALLOW_DATA_LOSS")
 		b.promote(a) // goes on from where the person was
 		must(t, b.engine.ReleaseCommits(t.Context()))
-		wantError(t, a.engine.Follow(t.Context(), b.peer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
+		wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
 
 		a.process.crash()
-		a.agent()
-		wantError(t, a.engine.Follow(t.Context(), b.peer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
+		a.startEngine()
+		wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
 		must(t, a.Knobs().Suspend("rtcab", "SUSPEND_FROM_REDO"))
 		must(t, a.Knobs().Suspend("rtcxds", "SUSPEND_FROM_REDO"))
-		wantError(t, a.engine.Follow(t.Context(), b.peer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
-		if s := a.observe(); s.Promotable {
+		wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
+		if s := a.observeState(); s.Promotable {
 			t.Fatalf("the former primary shows %+v", s)
 		}
 		a.Exec(t, "ALTER DATABASE rtcab SET HADR RESUME", "ALTER DATABASE rtcxds SET HADR RESUME")
-		must(t, a.engine.Follow(t.Context(), b.peer(), nil))
+		must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
 	}
 }
 
 func TestFollowGetsPastError41104(t *testing.T) {
 	t.Parallel()
 	for untilRestart, restarts := range map[bool]int{false: 0, true: 1} {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		must(t, a.engine.Stop(t.Context()))
 		b.promote(a)
 		a.Knobs().RefuseSecondary(untilRestart)
-		must(t, a.engine.Follow(t.Context(), b.peer(), nil))
-		if n := a.process.kills(); n != restarts {
+		must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
+		if n := a.process.killCount(); n != restarts {
 			t.Errorf("the instance was restarted %d times, want %d", n, restarts)
 		}
 	}
@@ -73,24 +73,24 @@ func TestFollowGetsPastError41104(t *testing.T) {
 // The primary restarts and is promoted again, while its mirror stays a secondary.
 func TestFollowResetsASecondaryThatFindsNoPrimary(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{behavior: model.GroupBehavior{SecondariesNeedReset: true}})
+	a, b := startHeldPair(t, layout{behavior: model.GroupBehavior{SecondariesNeedReset: true}})
 	losePrimary(a, b)
 	a.promote(b)
-	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
-	a.commit("rtcxds", "1")
+	must(t, b.engine.Follow(t.Context(), a.asPeer(), nil))
+	a.commitRow("rtcxds", "1")
 }
 
 // SQL Server Agent's jobs bypass the gate, so it starts only when the instance has its role.
 func TestDependentsStartAfterTheRole(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t, layout{})
+	a, b := startPair(t, layout{})
 	losePrimary(a, b)
-	wantError(t, a.engine.Follow(t.Context(), b.peer(), nil), nil, "not primary yet")
+	wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), nil, "not primary yet")
 	if a.process.dependents.Load() != 0 {
 		t.Fatal("they were started with the instance")
 	}
 	b.promote(a)
-	must(t, a.engine.Follow(t.Context(), b.peer(), nil))
+	must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
 	if a.process.dependents.Load() != 1 || b.process.dependents.Load() != 1 {
 		t.Fatal("they were not started after Promote and Follow")
 	}

@@ -22,16 +22,16 @@ const rollbackTimeout = 10 * time.Second
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	t := &task{peer: peer}
 	err := e.Perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) (err error) {
-		if t.look, err = e.look(ctx); err != nil {
+		if t.snapshot, err = e.poll(ctx); err != nil {
 			return err
 		}
-		if err := e.checkGroups(t.look, peer); err != nil {
+		if err := e.checkGroups(t.snapshot, peer); err != nil {
 			return err
 		}
 		return e.handoverPlan.Run(ctx, t)
 	})
 	return engine.Handover{
-		Final:               engine.Position{Timeline: history, Offset: vector(t.local(), committed).Number()},
+		Final:               engine.Position{Timeline: onlyTimeline, Offset: lsnVector(t.localDatabases(), committedBlock).Number()},
 		MirrorHasEverything: err == nil && t.proven,
 	}, err
 }
@@ -44,13 +44,13 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*task] {
 }
 
 func (e *Engine) checkMirror(_ context.Context, t *task) error {
-	if !t.all(view.primary) {
+	if !t.all(view.isPrimary) {
 		return nil // an earlier call has begun
 	}
-	if why := t.firstProblem(behind); why != "" {
+	if why := t.firstProblem(notSynchronizedReason); why != "" {
 		return fmt.Errorf("the mirror is not synchronized: %s", why)
 	}
-	if e.commits(t.look) != engine.CommitsHeld {
+	if e.commitMode(t.snapshot) != engine.CommitsHeld {
 		return errors.New("commits are not held, so the mirror may lack some")
 	}
 	return nil
@@ -67,16 +67,16 @@ func (e *Engine) stepDown(ctx context.Context, t *task) error {
 		return sqlserver.GroupOffline(group)
 	}
 	offline.underway = func(view) bool { return sent }
-	after, err := e.apply(ctx, offline)
+	after, err := e.applyChange(ctx, offline)
 	if err != nil {
 		return err
 	}
 	e.endTerm()
 	unchanged := true
 	for _, v := range after.views {
-		unchanged = unchanged && (v.requiresMirror() || v.Group.Sequence == t.named(v.name).Group.Sequence)
+		unchanged = unchanged && (v.requiresMirror() || v.Group.Sequence == t.byName(v.name).Group.Sequence)
 	}
-	t.proven = t.all(view.primary) && after.run == t.run && unchanged
+	t.proven = t.all(view.isPrimary) && after.run == t.run && unchanged
 	e.Log.InfoContext(ctx, "handed over: the groups are offline here", "took", clock.Since(t.began).String())
 	return nil
 }

@@ -36,7 +36,7 @@ type process struct {
 	killed int
 }
 
-func (p *process) running() bool {
+func (p *process) isRunning() bool {
 	select {
 	case <-p.instance.Ended():
 		return false
@@ -50,13 +50,13 @@ func (p *process) name() string { return fmt.Sprintf("%s-%d", p.instance.Name(),
 func (p *process) Look(context.Context) (service.Process, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return service.Process{PID: 1, Run: p.name(), Running: p.running()}, nil
+	return service.Process{PID: 1, Run: p.name(), Running: p.isRunning()}, nil
 }
 
 func (p *process) Start(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.running() {
+	if !p.isRunning() {
 		p.run++
 		if err := p.instance.Again(ctx); err != nil {
 			return err
@@ -70,14 +70,14 @@ func (p *process) Stop(ctx context.Context) error { return p.Kill(ctx) }
 func (p *process) Kill(context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.running() {
+	if p.isRunning() {
 		p.killed++
 		p.instance.Crash()
 	}
 	return nil
 }
 
-func (p *process) kills() int {
+func (p *process) killCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.killed
@@ -129,7 +129,7 @@ type layout struct {
 // testLease is a write lease that outlasts a test, although a second of the fake takes 100 ms.
 const testLease = 30 * time.Minute
 
-func (l layout) start(t *testing.T, name, endpointRole string) *sqlservertest.Instance {
+func (l layout) startHosts(t *testing.T, name, endpointRole string) *sqlservertest.Instance {
 	t.Helper()
 	o := sqlservertest.Options{
 		Name: name, EndpointRole: endpointRole, Ping: 20 * time.Millisecond, Second: 100 * time.Millisecond,
@@ -143,7 +143,7 @@ func (l layout) start(t *testing.T, name, endpointRole string) *sqlservertest.In
 
 func (l layout) startHost(t *testing.T, name string) *host {
 	t.Helper()
-	i := l.start(t, name, "")
+	i := l.startHosts(t, name, "")
 	cfg := sqlserver.Default()
 	cfg.Listen, cfg.User, cfg.PasswordEnv = i.Address(), "sa", "FAKE_PASSWORD"
 	cfg.Group, cfg.StateFile = groupName, filepath.Join(t.TempDir(), "state")
@@ -158,7 +158,7 @@ func (l layout) startHost(t *testing.T, name string) *host {
 }
 
 // startEngine starts a new engine, as a restarted agent does.
-func (h *host) agent() {
+func (h *host) startEngine() {
 	h.t.Helper()
 	h.closeAgent()
 	e, err := Open(sqlserver.NewInstance(h.cfg, h.process, slog.New(slog.DiscardHandler)))
@@ -179,7 +179,7 @@ func (h *host) closeAgent() {
 	h.engine = nil
 }
 
-func (h *host) observe() engine.State {
+func (h *host) observeState() engine.State {
 	h.t.Helper()
 	s, err := h.engine.Observe(h.t.Context())
 	if err != nil {
@@ -188,8 +188,8 @@ func (h *host) observe() engine.State {
 	return s
 }
 
-// until observes until a condition holds.
-func (h *host) until(what string, holds func(engine.State) bool) engine.State {
+// waitUntil observes until a condition holds.
+func (h *host) waitUntil(what string, holds func(engine.State) bool) engine.State {
 	h.t.Helper()
 	var s engine.State
 	sqlservertest.Eventually(h.t, h.Name()+": "+what, func() (bool, string) {
@@ -203,12 +203,12 @@ func (h *host) until(what string, holds func(engine.State) bool) engine.State {
 	return s
 }
 
-func (h *host) peer() engine.Peer {
+func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Host: strings.ToLower(h.Name()), Address: h.Address(), Lease: 3 * time.Second}
 }
 
-// write commits a row within a time.
-func (h *host) write(database, value string, patience time.Duration) error {
+// writeRow commits a row within a time.
+func (h *host) writeRow(database, value string, patience time.Duration) error {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 	defer cancel()
@@ -222,7 +222,7 @@ func (h *host) open(database string) *sql.DB {
 	return h.DB(h.t, database)
 }
 
-func (h *host) rows(database string) []string {
+func (h *host) readRows(database string) []string {
 	h.t.Helper()
 	rows, err := h.open(database).QueryContext(h.t.Context(), "SELECT v FROM t")
 	if err != nil {
@@ -243,13 +243,13 @@ func (h *host) rows(database string) []string {
 	return all
 }
 
-// pair is two databases on two hosts, with a third replica that holds no data.
-func pair(t *testing.T, l layout) (a, b *host) {
+// startPair is two databases on two hosts, with a third replica that holds no data.
+func startPair(t *testing.T, l layout) (a, b *host) {
 	t.Helper()
 	a, b = l.startHost(t, "SQL1"), l.startHost(t, "SQL2")
 	replicas := []*sqlservertest.Instance{a.Instance, b.Instance}
 	if !l.twoReplicas {
-		third := l.start(t, "SQL3", "WITNESS")
+		third := l.startHosts(t, "SQL3", "WITNESS")
 		replicas = append(replicas, third)
 		for _, h := range []*host{a, b} {
 			h.third, h.cfg.ConfigurationReplica = third, third.Address()
@@ -265,58 +265,58 @@ func pair(t *testing.T, l layout) (a, b *host) {
 		g.Lease = int(a.cfg.WriteLease / time.Second)
 		sqlservertest.GroupWith(t, g, replicas...)
 	}
-	a.agent()
-	b.agent()
-	b.until("knows that it has everything", func(s engine.State) bool { return s.Promotable && s.Following })
+	a.startEngine()
+	b.startEngine()
+	b.waitUntil("knows that it has everything", func(s engine.State) bool { return s.Promotable && s.Following })
 	return a, b
 }
 
-// held is a pair whose primary holds commits.
-func held(t *testing.T, l layout) (a, b *host) {
+// startHeldPair is a pair whose primary holds commits.
+func startHeldPair(t *testing.T, l layout) (a, b *host) {
 	t.Helper()
-	a, b = pair(t, l)
+	a, b = startPair(t, l)
 	a.promote(b)
-	a.hold(b)
+	a.holdCommits(b)
 	return a, b
 }
 
 // promote gives the host a lease and promotes it, as the agent does.
 func (h *host) promote(peer *host) {
 	h.t.Helper()
-	h.engine.lease.setRight(time.Hour)
-	must(h.t, h.engine.Promote(h.t.Context(), peer.peer()))
+	h.engine.lease.setAgentLease(time.Hour)
+	must(h.t, h.engine.Promote(h.t.Context(), peer.asPeer()))
 }
 
-// hold waits for the mirror and holds commits for it.
-func (h *host) hold(peer *host) {
+// holdCommits waits for the mirror and holds commits for it.
+func (h *host) holdCommits(peer *host) {
 	h.t.Helper()
 	sqlservertest.Eventually(h.t, h.Name()+" holds commits", func() (bool, string) {
-		err := h.engine.HoldCommits(h.t.Context(), peer.peer())
+		err := h.engine.HoldCommits(h.t.Context(), peer.asPeer())
 		return err == nil, fmt.Sprint(err)
 	})
 }
 
-// commit writes a row, as a client does that retries while the database is unavailable.
-func (h *host) commit(database, value string) {
+// commitRow writes a row, as a client does that retries while the database is unavailable.
+func (h *host) commitRow(database, value string) {
 	h.t.Helper()
 	sqlservertest.Eventually(h.t, h.Name()+" commits "+value, func() (bool, string) {
-		err := h.write(database, value, 10*time.Second)
+		err := h.writeRow(database, value, 10*time.Second)
 		return err == nil, fmt.Sprint(err)
 	})
 }
 
-// warning waits for a warning.
-func (h *host) warning(code string) engine.Warning {
+// awaitWarning waits for a warning.
+func (h *host) awaitWarning(code string) engine.Warning {
 	h.t.Helper()
 	is := func(w engine.Warning) bool { return w.Code == code }
-	s := h.until("warns of "+code, func(s engine.State) bool { return slices.ContainsFunc(s.Warnings, is) })
+	s := h.waitUntil("warns of "+code, func(s engine.State) bool { return slices.ContainsFunc(s.Warnings, is) })
 	return s.Warnings[slices.IndexFunc(s.Warnings, is)]
 }
 
-// ready waits until the host has nothing to report but notices.
-func (h *host) ready() {
+// awaitReady waits until the host has nothing to report but notices.
+func (h *host) awaitReady() {
 	h.t.Helper()
-	h.until("is ready", func(s engine.State) bool {
+	h.waitUntil("is ready", func(s engine.State) bool {
 		return !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
 			return w.NotReady || w.BlocksSwitchover || w.Severity != engine.SeverityNotice
 		})
@@ -326,9 +326,9 @@ func (h *host) ready() {
 // losePrimary crashes the primary and waits until its mirror has noticed.
 func losePrimary(primary, mirror *host) {
 	mirror.t.Helper()
-	mirror.until("has everything", func(s engine.State) bool { return s.Following && s.Promotable })
+	mirror.waitUntil("has everything", func(s engine.State) bool { return s.Following && s.Promotable })
 	primary.process.crash()
-	mirror.until("is alone", func(s engine.State) bool { return !s.Following })
+	mirror.waitUntil("is alone", func(s engine.State) bool { return !s.Following })
 }
 
 func must(t *testing.T, err error) {
@@ -347,7 +347,7 @@ func wantError(t *testing.T, err, want error, words string) {
 
 func wantRows(t *testing.T, h *host, database string, want ...string) {
 	t.Helper()
-	if got := h.rows(database); !slices.Equal(got, want) {
+	if got := h.readRows(database); !slices.Equal(got, want) {
 		t.Fatalf("%s has %v in %s, want %v", h.Name(), got, database, want)
 	}
 }

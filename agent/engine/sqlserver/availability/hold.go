@@ -19,20 +19,20 @@ const errorCountRefused = 47108
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	return e.Perform(ctx, "hold commits", func(ctx context.Context) error {
 		e.lease.setPairLease(peer.Lease)
-		l, err := e.look(ctx)
+		l, err := e.poll(ctx)
 		if err != nil {
 			return err
 		}
 		if err := e.checkGroups(l, peer); err != nil {
 			return err
 		}
-		if !l.all(view.primary) {
+		if !l.all(view.isPrimary) {
 			return errors.New("this replica is not the primary")
 		}
 		if err := e.checkHoldable(l); err != nil {
 			return err
 		}
-		if why := l.firstProblem(behind); why != "" && !l.all(view.requiresMirror) {
+		if why := l.firstProblem(notSynchronizedReason); why != "" && !l.all(view.requiresMirror) {
 			return fmt.Errorf("the mirror is not synchronized yet: %s", why)
 		}
 		if err := e.memory.Change(func(m *stored) { m.Alone = "" }); err != nil {
@@ -41,10 +41,10 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if err := e.requireMirror(ctx, l); err != nil {
 			return err
 		}
-		if l, err = e.look(ctx); err != nil {
+		if l, err = e.poll(ctx); err != nil {
 			return err
 		}
-		if why := l.firstProblem(behind); why != "" {
+		if why := l.firstProblem(notSynchronizedReason); why != "" {
 			// The agent decides whether commits keep waiting: it updates the witness's record before it releases
 			// them.
 			return fmt.Errorf("commits wait for the mirror, which is not synchronized: %s", why)
@@ -54,7 +54,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 }
 
 // checkHoldable returns an error if the pair cannot be armed regardless of the required count.
-func (e *Engine) checkHoldable(l look) error {
+func (e *Engine) checkHoldable(l snapshot) error {
 	if why := delaysDurability(l.states); why != "" {
 		return errors.New(why)
 	}
@@ -66,9 +66,9 @@ func (e *Engine) checkHoldable(l look) error {
 // Microsoft's pages allow that beside a configuration-only replica, and the text of error 47108 does not. A server that
 // refuses is left at 0, Microsoft's default for this layout. It then records at a majority that the mirror is not
 // synchronized before it commits alone, so that proveCurrent or error 41142 refuses a failover that would lose commits.
-func (e *Engine) requireMirror(ctx context.Context, l look) error {
+func (e *Engine) requireMirror(ctx context.Context, l snapshot) error {
 	e.regainMajority(ctx, l)
-	_, err := e.apply(ctx, require(1))
+	_, err := e.applyChange(ctx, requireSecondaries(1))
 	refused := sqlserver.NumberOf(err) == errorCountRefused && l.all(view.hasThird)
 	if err != nil && !refused {
 		return err
@@ -80,8 +80,8 @@ func (e *Engine) requireMirror(ctx context.Context, l look) error {
 func (v view) requiresMirror() bool { return v.Group.Required > 0 }
 
 // regainMajority brings the configuration-only replica back before a change that lacks the mirror's vote.
-func (e *Engine) regainMajority(ctx context.Context, l look) {
-	if !l.all(view.attached) {
+func (e *Engine) regainMajority(ctx context.Context, l snapshot) {
+	if !l.all(view.isAttached) {
 		e.third.reconnect(ctx, l.views)
 	}
 }
@@ -95,8 +95,8 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 func (e *Engine) newReleasePlan() *emergency.Plan[*task] {
 	return emergency.NewPlan(emergency.Release,
 		emergency.Required("majority", checkThirdVotes, func(ctx context.Context, t *task) (err error) {
-			if t.look, err = e.look(ctx); err == nil {
-				e.regainMajority(ctx, t.look)
+			if t.snapshot, err = e.poll(ctx); err == nil {
+				e.regainMajority(ctx, t.snapshot)
 			}
 			return err
 		}),
@@ -107,7 +107,7 @@ func (e *Engine) newReleasePlan() *emergency.Plan[*task] {
 // checkThirdVotes checks that the primary would have a majority without the mirror.
 func checkThirdVotes(_ context.Context, t *task) error {
 	for _, v := range t.views {
-		if third, ok := v.third(); ok && !v.thirdConnected() {
+		if third, ok := v.configReplica(); ok && !v.thirdConnected() {
 			return emergency.WithRemedy(fmt.Errorf("%s, the configuration-only replica of %s, is not connected, and without "+
 				"it there is no failover either", third.Server, v.name),
 				"start that instance, and check its endpoint and the CONNECT grants on it; the agent makes it rejoin")
@@ -117,7 +117,7 @@ func checkThirdVotes(_ context.Context, t *task) error {
 }
 
 func (e *Engine) lowerCount(ctx context.Context, _ *task) error {
-	l, err := e.apply(ctx, require(0))
+	l, err := e.applyChange(ctx, requireSecondaries(0))
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w. SQL Server changes a group's configuration only while more than half of its replicas "+
 			"answer: bring back the mirror or the configuration-only replica", err)
@@ -135,11 +135,11 @@ func (e *Engine) lowerCount(ctx context.Context, _ *task) error {
 // any group with CLUSTER_TYPE = EXTERNAL, they then start as RESOLVING and need a manual failover.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.Perform(ctx, "let go", func(ctx context.Context) error {
-		l, err := e.look(ctx)
+		l, err := e.poll(ctx)
 		if err != nil {
 			return err
 		}
-		if l.all(view.primary) {
+		if l.all(view.isPrimary) {
 			if err := e.releasePlan.Run(ctx, &task{}); err != nil {
 				return err
 			}

@@ -29,7 +29,7 @@ const (
 // Extend renews the write lease for the rest of the agent's lease. If the agent dies, SQL Server stops writes by
 // itself.
 func (e *Engine) Extend(ctx context.Context, left time.Duration) error {
-	e.lease.setRight(left)
+	e.lease.setAgentLease(left)
 	return e.lease.renew(ctx, 0)
 }
 
@@ -45,8 +45,8 @@ func (e *Engine) SetLease(lease time.Duration) { e.lease.setPairLease(lease) }
 
 // writeLease renews SQL Server's own lease on the pair's groups.
 type writeLease struct {
-	client *sqlserver.Client // dedicated, so that a renewal does not queue behind a slow statement
-	most   time.Duration     // of one renewal; 0: the groups have no write lease
+	client      *sqlserver.Client // dedicated, so that a renewal does not queue behind a slow statement
+	maxValidity time.Duration     // of one renewal; 0: the groups have no write lease
 
 	renewing sync.Mutex // held over a renewal
 	mu       sync.Mutex
@@ -55,51 +55,55 @@ type writeLease struct {
 }
 
 type leaseState struct {
-	groups    []string      // to renew
-	stopped   bool          // from a fence, a handover or a stop until the next Promote
-	unmanaged bool          // no pair has given this instance a role yet
-	right     time.Time     // when the agent's lease expires
-	pairLease time.Duration // 0: not known
-	renewed   time.Time     // when the last renewal began
-	expiry    time.Time     // the latest that this engine has set
-	longer    time.Time     // since when the write lease has outlasted the agent's lease, or zero
-	missing   string        // a group that has refused a renewal because it has no write lease
+	groups      []string      // to renew
+	stopped     bool          // from a fence, a handover or a stop until the next Promote
+	unmanaged   bool          // no pair has given this instance a role yet
+	agentExpiry time.Time     // when the agent's lease expires
+	pairLease   time.Duration // 0: not known
+	renewed     time.Time     // when the last renewal began
+	expiry      time.Time     // the latest that this engine has set
+	longer      time.Time     // since when the write lease has outlasted the agent's lease, or zero
+	missing     string        // a group that has refused a renewal because it has no write lease
 }
 
 func newWriteLease(cfg sqlserver.Config, address string) *writeLease {
 	return &writeLease{
-		client: sqlserver.NewClient(cfg, address), most: cfg.WriteLease, state: leaseState{groups: cfg.GroupNames()},
+		client: sqlserver.NewClient(cfg, address), maxValidity: cfg.WriteLease, state: leaseState{groups: cfg.GroupNames()},
 	}
 }
 
-func (w *writeLease) update(change func(*leaseState)) leaseState {
+func (w *writeLease) updateState(change func(*leaseState)) leaseState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.state)
 	return w.state
 }
 
-func (w *writeLease) read() leaseState { return w.update(func(*leaseState) {}) }
+func (w *writeLease) readState() leaseState { return w.updateState(func(*leaseState) {}) }
 
-func (w *writeLease) setGroups(names []string) { w.update(func(s *leaseState) { s.groups = names }) }
+func (w *writeLease) setGroups(names []string) {
+	w.updateState(func(s *leaseState) { s.groups = names })
+}
 
-func (w *writeLease) setRight(left time.Duration) {
-	w.update(func(s *leaseState) { s.right, s.unmanaged = clock.Now().Add(left), false })
+func (w *writeLease) setAgentLease(left time.Duration) {
+	w.updateState(func(s *leaseState) { s.agentExpiry, s.unmanaged = clock.Now().Add(left), false })
 }
 
 func (w *writeLease) setPairLease(lease time.Duration) {
-	w.update(func(s *leaseState) { s.pairLease = cmp.Or(lease, s.pairLease) })
+	w.updateState(func(s *leaseState) { s.pairLease = cmp.Or(lease, s.pairLease) })
 }
 
 func (w *writeLease) keepUnmanaged() {
-	w.update(func(s *leaseState) { *s = leaseState{groups: s.groups, unmanaged: true} })
+	w.updateState(func(s *leaseState) { *s = leaseState{groups: s.groups, unmanaged: true} })
 }
 
-func (w *writeLease) start() { w.update(func(s *leaseState) { s.stopped, s.unmanaged = false, false }) }
+func (w *writeLease) start() {
+	w.updateState(func(s *leaseState) { s.stopped, s.unmanaged = false, false })
+}
 
 // stop ends the renewal under way, and refuses further ones until start.
 func (w *writeLease) stop() {
-	w.update(func(s *leaseState) {
+	w.updateState(func(s *leaseState) {
 		s.stopped, s.unmanaged, s.longer = true, false, time.Time{}
 		if w.cancel != nil {
 			w.cancel()
@@ -109,8 +113,8 @@ func (w *writeLease) stop() {
 
 // nextValidity returns the write lease to request: the agent's lease minus the margin, in whole seconds, capped
 // at most.
-func (s leaseState) validity(at time.Time, most time.Duration) time.Duration {
-	left := s.right.Sub(at)
+func (s leaseState) nextValidity(at time.Time, most time.Duration) time.Duration {
+	left := s.agentExpiry.Sub(at)
 	switch {
 	case s.stopped:
 		return 0
@@ -131,11 +135,11 @@ func (s leaseState) tooShort() bool { return s.pairLease > 0 && s.pairLease < mi
 
 // renewalDue reports whether a renewal is needed that no Extend will trigger: outside a pair, or when the agent's
 // lease is longer than one renewal.
-func (w *writeLease) due() bool {
+func (w *writeLease) renewalDue() bool {
 	due := false
-	w.update(func(s *leaseState) {
+	w.updateState(func(s *leaseState) {
 		at := clock.Now()
-		if due = w.most > 0 && s.validity(at, w.most) == w.most && at.Sub(s.renewed) > w.most/3; due {
+		if due = w.maxValidity > 0 && s.nextValidity(at, w.maxValidity) == w.maxValidity && at.Sub(s.renewed) > w.maxValidity/3; due {
 			s.renewed = at
 		}
 	})
@@ -145,20 +149,20 @@ func (w *writeLease) due() bool {
 // renew renews every group's write lease for as long as the agent's lease allows, with a minimum of least. It
 // does nothing after stop.
 func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
-	if w.most == 0 {
+	if w.maxValidity == 0 {
 		return nil
 	}
 	w.renewing.Lock()
 	defer w.renewing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	began := clock.Now()
-	s := w.update(func(s *leaseState) { s.renewed, w.cancel = began, cancel })
-	seconds := max(s.validity(began, w.most), least)
+	s := w.updateState(func(s *leaseState) { s.renewed, w.cancel = began, cancel })
+	seconds := max(s.nextValidity(began, w.maxValidity), least)
 	if s.stopped || seconds == 0 {
 		return nil
 	}
-	if slack := s.right.Sub(began) - seconds; slack > 0 && least == 0 {
+	if slack := s.agentExpiry.Sub(began) - seconds; slack > 0 && least == 0 {
 		// A statement that arrived later would set a write lease that outlasts the agent's lease.
 		ctx, cancel = context.WithTimeout(ctx, slack)
 		defer cancel()
@@ -176,7 +180,7 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 			failure = cmp.Or(failure, err)
 		}
 	}
-	s = w.update(func(s *leaseState) {
+	s = w.updateState(func(s *leaseState) {
 		if s.missing = missing; failure == nil && !s.stopped && !s.unmanaged {
 			s.noteRenewal(began, seconds, longer)
 		}
@@ -194,20 +198,20 @@ func (s *leaseState) noteRenewal(began time.Time, seconds time.Duration, refused
 	switch {
 	case !refused:
 		s.expiry, s.longer = clock.Now().Add(seconds), time.Time{}
-	case s.longer.IsZero() && (asked.After(s.expiry) || s.expiry.After(s.right)):
+	case s.longer.IsZero() && (asked.After(s.expiry) || s.expiry.After(s.agentExpiry)):
 		s.longer = began
 	}
 }
 
 // mayHaveLapsed reports whether the groups have a write lease, and none is known to be still in force.
 func (w *writeLease) mayHaveLapsed() bool {
-	s := w.read()
-	return w.most > 0 && s.missing == "" && s.longer.IsZero() && clock.Now().After(s.expiry)
+	s := w.readState()
+	return w.maxValidity > 0 && s.missing == "" && s.longer.IsZero() && clock.Now().After(s.expiry)
 }
 
 // checkFits refuses a write lease that cannot follow the pair's lease.
 func (w *writeLease) checkFits() error {
-	if s := w.read(); w.most > 0 && s.tooShort() {
+	if s := w.readState(); w.maxValidity > 0 && s.tooShort() {
 		return fmt.Errorf("write_lease needs a pair whose lease is at least %v, and this pair's is %v: SQL Server counts "+
 			"in whole seconds. The pair is not armed like this", minPairLease, s.pairLease)
 	}
@@ -216,7 +220,7 @@ func (w *writeLease) checkFits() error {
 
 // warnings reports what the renewals have shown.
 func (w *writeLease) warnings() (list []engine.Warning) {
-	s := w.read()
+	s := w.readState()
 	if err := w.checkFits(); err != nil {
 		list = append(list, notReady("write_lease_too_short", err.Error(),
 			"choose the profile default or patient with witnessctl pair set --profile"))
@@ -227,7 +231,7 @@ func (w *writeLease) warnings() (list []engine.Warning) {
 	if !s.longer.IsZero() && !s.tooShort() {
 		// After a time without a mirror that is expected, for as long as one renewal lasts.
 		severity := engine.SeverityNotice
-		if clock.Since(s.longer) > w.most {
+		if clock.Since(s.longer) > w.maxValidity {
 			severity = engine.SeverityWarning
 		}
 		list = append(list, engine.Warning{

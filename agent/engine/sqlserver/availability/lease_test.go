@@ -18,13 +18,13 @@ func (h *host) leaseLeft() int64 { return h.Model().Groups()[0].LeaseTicks }
 // shortLeased is a primary whose write lease takes one real second.
 func shortLeased(t *testing.T) (a, b *host) {
 	t.Helper()
-	return pair(t, layout{writeLease: 10 * time.Second})
+	return startPair(t, layout{writeLease: 10 * time.Second})
 }
 
 func (h *host) awaitLapse() {
 	h.t.Helper()
 	sqlservertest.Eventually(h.t, "the write lease ends", func() (bool, string) { return h.leaseLeft() == 0, "it lasts" })
-	wantError(h.t, h.write("rtcxds", "lapsed", 10*time.Second), nil, "")
+	wantError(h.t, h.writeRow("rtcxds", "lapsed", 10*time.Second), nil, "")
 }
 
 func TestWriteLeaseEndsWithoutTheAgent(t *testing.T) {
@@ -33,31 +33,31 @@ func TestWriteLeaseEndsWithoutTheAgent(t *testing.T) {
 	a.closeAgent()
 	a.awaitLapse()
 	a.cfg.WriteLease = 0
-	a.agent()
-	if !a.warning("write_lease_not_configured").NotReady {
+	a.startEngine()
+	if !a.awaitWarning("write_lease_not_configured").NotReady {
 		t.Fatal("a lease that nobody renews leaves the pair ready")
 	}
 
 	a.cfg.WriteLease = testLease
-	a.agent()
-	a.warning("write_lease_lapsed")
+	a.startEngine()
+	a.awaitWarning("write_lease_lapsed")
 	for _, user := range []string{"nobody", "sa"} {
 		a.cfg.User = user
-		a.agent()
-		if s := a.observe(); !s.RefusesClients {
+		a.startEngine()
+		if s := a.observeState(); !s.RefusesClients {
 			t.Fatalf("with the login %s the primary seems to serve: %+v", user, s)
 		}
 	}
 	// An agent that restarts beside a primary has a right before it promotes anything.
 	must(t, a.engine.Extend(t.Context(), time.Hour))
-	a.commit("rtcxds", "1")
+	a.commitRow("rtcxds", "1")
 
 	for what, end := range map[string]func(context.Context) error{"fence": a.engine.Fence, "stop": a.engine.Stop} {
 		a.promote(b)
 		must(t, end(t.Context()))
-		before := a.engine.lease.read().expiry
+		before := a.engine.lease.readState().expiry
 		must(t, a.engine.Extend(t.Context(), time.Hour))
-		if a.engine.lease.read().expiry != before {
+		if a.engine.lease.readState().expiry != before {
 			t.Fatalf("the lease was renewed after a %s", what)
 		}
 	}
@@ -70,17 +70,17 @@ func TestWriteLeaseIsRenewedOutsideAPair(t *testing.T) {
 	a.awaitLapse()
 	a.engine.SetPaired(false)
 	a.engine.SetPaired(true) // the pair is forming, and has no epoch yet
-	a.until("the lease is renewed", func(engine.State) bool { return a.write("rtcxds", "1", time.Second) == nil })
+	a.waitUntil("the lease is renewed", func(engine.State) bool { return a.writeRow("rtcxds", "1", time.Second) == nil })
 }
 
 func TestWriteLeaseThatOutlastsTheRightIsReported(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{writeLease: testLease})
+	a, b := startHeldPair(t, layout{writeLease: testLease})
 	must(t, a.engine.LetGo(t.Context()))
-	a.agent()
-	must(t, a.engine.Promote(t.Context(), b.peer()))
+	a.startEngine()
+	must(t, a.engine.Promote(t.Context(), b.asPeer()))
 	must(t, a.engine.Extend(t.Context(), 30*time.Second))
-	a.warning("write_lease_too_long")
+	a.awaitWarning("write_lease_too_long")
 	if a.engine.lease.mayHaveLapsed() {
 		t.Fatal("with a refused login this primary would count as not serving")
 	}
@@ -88,15 +88,15 @@ func TestWriteLeaseThatOutlastsTheRightIsReported(t *testing.T) {
 
 func TestWriteLeaseRefusesAShortPairLease(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{writeLease: testLease})
+	a, b := startHeldPair(t, layout{writeLease: testLease})
 	a.engine.SetLease(time.Second)
-	if !a.warning("write_lease_too_short").NotReady || a.observe().Commits == engine.CommitsHeld {
+	if !a.awaitWarning("write_lease_too_short").NotReady || a.observeState().Commits == engine.CommitsHeld {
 		t.Fatal("the pair stays ready")
 	}
 	if list, err := Problems(t.Context(), a.cfg, time.Second); err != nil || len(list) != 1 {
 		t.Fatalf("the doctor is told %+v, %v", list, err)
 	}
-	fast := b.peer()
+	fast := b.asPeer()
 	fast.Lease = time.Second
 	wantError(t, a.engine.HoldCommits(t.Context(), fast), nil, "at least 3s")
 }
@@ -104,13 +104,13 @@ func TestWriteLeaseRefusesAShortPairLease(t *testing.T) {
 func TestWriteLeaseThatTheGroupHasNot(t *testing.T) {
 	t.Parallel()
 	for _, null := range []bool{false, true} {
-		a, b := pair(t, layout{behavior: model.GroupBehavior{NoLeaseIsNull: null}})
+		a, b := startPair(t, layout{behavior: model.GroupBehavior{NoLeaseIsNull: null}})
 		a.cfg.WriteLease = 10 * time.Second
-		a.agent()
+		a.startEngine()
 		a.promote(b)
 		wantError(t, a.engine.Extend(t.Context(), time.Hour), nil, "47116")
-		a.warning("write_lease_missing")
-		if s := a.observe(); slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "write_lease_lapsed" }) {
+		a.awaitWarning("write_lease_missing")
+		if s := a.observeState(); slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "write_lease_lapsed" }) {
 			t.Fatalf("a lease that does not exist has lapsed: %+v", s.Warnings)
 		}
 	}
@@ -119,17 +119,17 @@ func TestWriteLeaseThatTheGroupHasNot(t *testing.T) {
 // A restarted replica shows NULL although its group has a lease.
 func TestRestartedReplicaHasItsWriteLease(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{writeLease: testLease})
+	a, b := startHeldPair(t, layout{writeLease: testLease})
 	b.process.crash()
-	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
-	b.ready()
+	must(t, b.engine.Follow(t.Context(), a.asPeer(), nil))
+	b.awaitReady()
 }
 
 func TestValidity(t *testing.T) {
 	t.Parallel()
 	const s, ms = time.Second, time.Millisecond
 	at := clock.Now()
-	if got := (leaseState{}).validity(at, time.Minute); got != 0 {
+	if got := (leaseState{}).nextValidity(at, time.Minute); got != 0 {
 		t.Errorf("an agent that has never had a right would renew for %v", got)
 	}
 	for _, c := range []struct{ left, pairLease, most, want time.Duration }{
@@ -142,7 +142,7 @@ func TestValidity(t *testing.T) {
 		{30 * s, s, 30 * s, 29 * s},       // and for one that is not armed
 		{-s, s, time.Minute, 0},
 	} {
-		if got := (leaseState{right: at.Add(c.left), pairLease: c.pairLease}).validity(at, c.most); got != c.want {
+		if got := (leaseState{agentExpiry: at.Add(c.left), pairLease: c.pairLease}).nextValidity(at, c.most); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
@@ -152,7 +152,7 @@ func TestValidity(t *testing.T) {
 func TestHarmlessRefusalToShorten(t *testing.T) {
 	t.Parallel()
 	at := clock.Now()
-	s := leaseState{right: at.Add(2200 * time.Millisecond), expiry: at.Add(1500 * time.Millisecond)}
+	s := leaseState{agentExpiry: at.Add(2200 * time.Millisecond), expiry: at.Add(1500 * time.Millisecond)}
 	if s.noteRenewal(at, time.Second, true); !s.longer.IsZero() {
 		t.Error("the engine's own lease, which ends within the right, was reported")
 	}
@@ -164,10 +164,10 @@ func TestHarmlessRefusalToShorten(t *testing.T) {
 
 func TestWriteLeaseOfAGroupThatIsNotListedYet(t *testing.T) {
 	t.Parallel()
-	a, _ := pair(t, layout{basic: true, writeLease: 10 * time.Second})
+	a, _ := startPair(t, layout{basic: true, writeLease: 10 * time.Second})
 	a.cfg.Groups, a.cfg.WriteLease = []string{"ag_rtcxds", "ag_rtcba"}, testLease
-	a.agent()
-	a.until("lapsed", func(engine.State) bool { return a.write("rtcab", "1", 10*time.Second) != nil })
+	a.startEngine()
+	a.waitUntil("lapsed", func(engine.State) bool { return a.writeRow("rtcab", "1", 10*time.Second) != nil })
 	must(t, a.engine.Extend(t.Context(), time.Hour))
-	a.commit("rtcab", "2")
+	a.commitRow("rtcab", "2")
 }

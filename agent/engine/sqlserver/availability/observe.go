@@ -14,11 +14,11 @@ import (
 )
 
 // onlyTimeline is the timeline of all positions, because LSNs continue across failovers.
-const history = 1
+const onlyTimeline = 1
 
 // Observe returns the instance's state. It honors the deadline of ctx even if SQL Server hangs.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
-	l, err := e.look(ctx)
+	l, err := e.poll(ctx)
 	switch {
 	case errors.Is(err, sqlserver.ErrStopped):
 		return e.stoppedState(), nil
@@ -32,17 +32,17 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	}
 	m := e.memory.Read()
 	s := e.stateOf(l, m)
-	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(), e.LoginWarnings("", l.any(view.primary)))
+	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(), e.LoginWarnings("", l.any(view.isPrimary)))
 	if why := l.firstProblem(refusesClients); why != "" {
 		s.RefusesClients, s.Step = true, "SQL Server refuses clients: "+why
 	}
 	if !l.any(view.exists) {
 		return s, nil
 	}
-	if l.any(view.primary) && e.lease.due() {
+	if l.any(view.isPrimary) && e.lease.renewalDue() {
 		e.Spawn(func() { e.renewLease(context.WithoutCancel(ctx), 0) })
 	}
-	e.position(l, &s)
+	e.setPositions(l, &s)
 	var health sqlserver.Verdict
 	if !e.unpaired.Load() {
 		health = e.checkHealth(ctx, l)
@@ -92,7 +92,7 @@ func (e *Engine) refusedState(run, refusal string) engine.State {
 }
 
 // stateOf converts a snapshot to an engine state.
-func (e *Engine) stateOf(l look, m stored) engine.State {
+func (e *Engine) stateOf(l snapshot, m stored) engine.State {
 	s := engine.State{Running: true, Run: l.run}
 	if l.id() != "" {
 		s.SystemID, s.Data = systemID(l.id()), engine.DataPresent
@@ -100,39 +100,39 @@ func (e *Engine) stateOf(l look, m stored) engine.State {
 	switch err := checkUsable(l.views); {
 	case err != nil:
 		s.NotPromotable = err.Error()
-	case l.all(view.primary):
+	case l.all(view.isPrimary):
 	case len(l.missing) > 0:
 		s.NotPromotable = "the instance has no availability group " + l.missing[0]
 	default:
-		s.NotPromotable = cmp.Or(l.firstProblem(func(v view) string { return unpromotable(v, m) }),
+		s.NotPromotable = cmp.Or(l.firstProblem(func(v view) string { return notPromotableReason(v, m) }),
 			delaysDurability(l.states))
 	}
 	s.Promotable = s.NotPromotable == ""
 	switch known := filter(l.views, view.exists); {
 	case len(known) == 0:
-	case known.all(view.primary):
+	case known.all(view.isPrimary):
 		// With forced delayed durability the mirror does not get commits in time. As for a lost mirror, the agent then has
 		// the pair disarmed, and only then lowers the required count.
-		s.Role, s.Commits = engine.RolePrimary, e.commits(l)
-		s.Mirror.Attached = known.all(view.attached) && delaysDurability(l.states) == ""
-	case known.any(view.primary) && !e.promoted.Load():
+		s.Role, s.Commits = engine.RolePrimary, e.commitMode(l)
+		s.Mirror.Attached = known.all(view.isAttached) && delaysDurability(l.states) == ""
+	case known.any(view.isPrimary) && !e.promoted.Load():
 		s.Role = engine.RolePrimary // of some groups; the agent fences it if it has no lease
 	default:
 		// If this host was promoted, the agent promotes it again, which takes the remaining groups over.
-		s.Role, s.Following, s.Writable = engine.RoleMirror, l.all(view.following), known.any(view.primary)
+		s.Role, s.Following, s.Writable = engine.RoleMirror, l.all(view.isReplicating), known.any(view.isPrimary)
 	}
 	return s
 }
 
 // commitMode returns whether a primary's commits wait for the mirror. The required count comes from the catalog,
 // so manual changes count too. While it is 1, every commit needs the only other data replica, connected or not.
-func (e *Engine) commits(l look) engine.Commits {
+func (e *Engine) commitMode(l snapshot) engine.Commits {
 	held := l.all(view.requiresMirror)
 	switch {
-	case !l.all(view.settled):
+	case !l.all(view.isSettled):
 		return engine.CommitsUnknown
 	case l.any(view.requiresMirror):
-	case e.countRefused.Load() && l.all(view.synchronized) && e.memory.Read().Alone != l.run:
+	case e.countRefused.Load() && l.all(view.isSynchronized) && e.memory.Read().Alone != l.run:
 		held = true // see requireMirror
 	default:
 		return engine.CommitsAlone
@@ -145,34 +145,34 @@ func (e *Engine) commits(l look) engine.Commits {
 
 // setPositions fills in the positions of this replica and the mirror. SQL Server hardens whole transaction log
 // blocks, so the mirror has a commit once it has that commit's block.
-func (e *Engine) position(l look, s *engine.State) {
-	e.looking.Lock()
-	defer e.looking.Unlock()
-	s.Position.Timeline = history
-	if !l.any(view.primary) {
-		e.looks.Forget()
-		s.Position.Offset = vector(l.local(), hardened).Number()
-		s.Replayed = engine.Position{Timeline: history, Offset: vector(l.local(), committed).Number()}
+func (e *Engine) setPositions(l snapshot, s *engine.State) {
+	e.pollMu.Lock()
+	defer e.pollMu.Unlock()
+	s.Position.Timeline = onlyTimeline
+	if !l.any(view.isPrimary) {
+		e.positions.Forget()
+		s.Position.Offset = lsnVector(l.localDatabases(), hardenedBlock).Number()
+		s.Replayed = engine.Position{Timeline: onlyTimeline, Offset: lsnVector(l.localDatabases(), committedBlock).Number()}
 		return
 	}
-	former := e.at
-	e.at = e.looks.At(vector(l.local(), committed))
-	s.Position.Offset = e.at
-	s.Mirror.Flushed = engine.Position{Timeline: history, Offset: e.looks.Reached(vector(l.remote(), hardened))}
-	if l.all(view.synchronized) && e.at == former {
+	former := e.lastPosition
+	e.lastPosition = e.positions.At(lsnVector(l.localDatabases(), committedBlock))
+	s.Position.Offset = e.lastPosition
+	s.Mirror.Flushed = engine.Position{Timeline: onlyTimeline, Offset: e.positions.Reached(lsnVector(l.remoteDatabases(), hardenedBlock))}
+	if l.all(view.isSynchronized) && e.lastPosition == former {
 		// A synchronized mirror lacks only unacknowledged commits, and there were no commits since the previous
 		// poll.
 		s.Mirror.Flushed = s.Position
 	}
 }
 
-// committed returns the block of the last commit.
-func committed(d database) sqlserver.LSN {
+// committedBlock returns the block of the last commit.
+func committedBlock(d database) sqlserver.LSN {
 	return sqlserver.LSN{VLF: d.Committed.VLF, Block: d.Committed.Block}
 }
 
-// hardened returns the last block that is on disk. last_hardened_lsn names the first one that is not.
-func hardened(d database) sqlserver.LSN {
+// hardenedBlock returns the last block that is on disk. last_hardened_lsn names the first one that is not.
+func hardenedBlock(d database) sqlserver.LSN {
 	switch next := d.Hardened; {
 	case next.Block > 0:
 		return sqlserver.LSN{VLF: next.VLF, Block: next.Block - 1}
@@ -183,7 +183,7 @@ func hardened(d database) sqlserver.LSN {
 	}
 }
 
-func vector(list []database, of func(database) sqlserver.LSN) sqlserver.Vector {
+func lsnVector(list []database, of func(database) sqlserver.LSN) sqlserver.Vector {
 	v := sqlserver.Vector{}
 	for _, d := range list {
 		v[d.GroupID] = of(d)
@@ -192,19 +192,19 @@ func vector(list []database, of func(database) sqlserver.LSN) sqlserver.Vector {
 }
 
 // checkHealth returns what is known of the instance's health.
-func (e *Engine) checkHealth(ctx context.Context, l look) sqlserver.Verdict {
+func (e *Engine) checkHealth(ctx context.Context, l snapshot) sqlserver.Verdict {
 	seen := sqlserver.Seen{
-		Run: l.run, Primary: l.all(view.primary), MirrorReady: l.all(view.synchronized), Databases: l.states,
+		Run: l.run, Primary: l.all(view.isPrimary), MirrorReady: l.all(view.isSynchronized), Databases: l.states,
 		Lags: []sqlserver.Lag{}, HoldUp: -1, // with a required count a commit waits forever
 	}
-	rows := l.local()
+	rows := l.localDatabases()
 	if seen.Primary {
-		rows = l.remote()
+		rows = l.remoteDatabases()
 	}
 	for _, d := range rows {
 		seen.Lags = append(seen.Lags, sqlserver.GroupLag(d))
 	}
-	if l.any(view.resolving) {
+	if l.any(view.isResolving) {
 		seen.Databases = nil // they are expected to be closed
 	}
 	return e.Health.Note(ctx, seen)
@@ -212,16 +212,16 @@ func (e *Engine) checkHealth(ctx context.Context, l look) sqlserver.Verdict {
 
 // describeDatabases returns a group's databases for display.
 func (e *Engine) describeDatabases(v view, health sqlserver.Verdict) (list []engine.DatabaseState) {
-	remote := byID(v.remote())
-	for _, d := range v.local() {
+	remote := byID(v.remoteDatabases())
+	for _, d := range v.localDatabases() {
 		s := engine.DatabaseState{
 			Name: d.Database, Sets: e.Config.SetsOf(d.Database),
 			Role: sqlserver.Titled(v.Group.Role), Status: sqlserver.Titled(d.State),
 		}
 		// A primary's own copy always shows as synchronized, so display the mirror's state.
-		if there, ok := remote[d.GroupID]; v.primary() && ok {
+		if there, ok := remote[d.GroupID]; v.isPrimary() && ok {
 			s.Status, d.Suspended, d.SuspendReason = sqlserver.Titled(there.State), there.Suspended, there.SuspendReason
-		} else if v.primary() {
+		} else if v.isPrimary() {
 			s.Status = "Disconnected"
 		}
 		var reason, state string

@@ -62,9 +62,9 @@ func startReal(t *testing.T, name string, third *sqlservertest.Instance) *separa
 	return r
 }
 
-func (r *separate) peer() engine.Peer { return engine.Peer{Host: "other", Address: r.cfg.Listen} }
+func (r *separate) asPeer() engine.Peer { return engine.Peer{Host: "other", Address: r.cfg.Listen} }
 
-func (r *separate) exec(database string, statements ...string) error {
+func (r *separate) execSQL(database string, statements ...string) error {
 	r.t.Helper()
 	host, port, err := net.SplitHostPort(r.cfg.Listen)
 	must(r.t, err)
@@ -85,7 +85,7 @@ func (r *separate) exec(database string, statements ...string) error {
 	return nil
 }
 
-func (r *separate) until(what string, holds func(engine.State) bool) {
+func (r *separate) waitUntil(what string, holds func(engine.State) bool) {
 	r.t.Helper()
 	sqlservertest.Eventually(r.t, what, func() (bool, string) {
 		s, err := r.engine.Observe(r.t.Context())
@@ -106,23 +106,23 @@ func (r *separate) pid() int {
 // With processes of their own: one is killed as the kernel kills, the other stands still when it is fenced.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	third := layout{}.start(t, "SQL3", "WITNESS")
+	third := layout{}.startHosts(t, "SQL3", "WITNESS")
 	a, b := startReal(t, "SQL1", third), startReal(t, "SQL2", third)
 	on := func(r *separate, name string) string {
 		return "N'" + name + "' WITH (ENDPOINT_URL = N'TCP://" + r.endpoint + "', AVAILABILITY_MODE = SYNCHRONOUS_COMMIT, " +
 			"SEEDING_MODE = AUTOMATIC)"
 	}
-	must(t, a.exec("master", "CREATE DATABASE rtcxds", "CREATE TABLE rtcxds.dbo.t (v nvarchar(200))",
+	must(t, a.execSQL("master", "CREATE DATABASE rtcxds", "CREATE TABLE rtcxds.dbo.t (v nvarchar(200))",
 		"CREATE AVAILABILITY GROUP [lync] WITH (CLUSTER_TYPE = EXTERNAL) FOR DATABASE rtcxds REPLICA ON "+
 			strings.Join([]string{on(a, "SQL1"), on(b, "SQL2")}, ", ")+
 			", N'SQL3' WITH (ENDPOINT_URL = N'"+third.Endpoint()+"', AVAILABILITY_MODE = CONFIGURATION_ONLY)"))
 	third.Exec(t, "ALTER AVAILABILITY GROUP [lync] JOIN WITH (CLUSTER_TYPE = EXTERNAL)")
-	must(t, b.exec("master", "ALTER AVAILABILITY GROUP [lync] JOIN WITH (CLUSTER_TYPE = EXTERNAL)",
+	must(t, b.execSQL("master", "ALTER AVAILABILITY GROUP [lync] JOIN WITH (CLUSTER_TYPE = EXTERNAL)",
 		"ALTER AVAILABILITY GROUP [lync] GRANT CREATE ANY DATABASE"))
-	b.until("complete", func(s engine.State) bool { return s.Following && s.Promotable })
-	must(t, a.engine.Promote(t.Context(), b.peer()))
-	must(t, a.engine.HoldCommits(t.Context(), b.peer()))
-	must(t, a.exec("rtcxds", "INSERT INTO t VALUES (N'1')"))
+	b.waitUntil("complete", func(s engine.State) bool { return s.Following && s.Promotable })
+	must(t, a.engine.Promote(t.Context(), b.asPeer()))
+	must(t, a.engine.HoldCommits(t.Context(), b.asPeer()))
+	must(t, a.execSQL("rtcxds", "INSERT INTO t VALUES (N'1')"))
 
 	must(t, unix.Kill(a.pid(), unix.SIGKILL))
 	select {
@@ -130,15 +130,15 @@ func TestProcesses(t *testing.T) {
 	case <-time.After(10 * time.Second):
 		t.Fatal("nobody tells that the process has ended")
 	}
-	b.until("without a primary", func(s engine.State) bool { return !s.Following })
-	must(t, b.engine.Promote(t.Context(), a.peer()))
+	b.waitUntil("without a primary", func(s engine.State) bool { return !s.Following })
+	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	must(t, b.engine.ReleaseCommits(t.Context()))
-	must(t, b.exec("rtcxds", "INSERT INTO t VALUES (N'2')"))
-	must(t, a.engine.Follow(t.Context(), b.peer(), nil)) // starts the process
-	b.until("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
-	must(t, b.engine.HoldCommits(t.Context(), a.peer()))
+	must(t, b.execSQL("rtcxds", "INSERT INTO t VALUES (N'2')"))
+	must(t, a.engine.Follow(t.Context(), b.asPeer(), nil)) // starts the process
+	b.waitUntil("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
+	must(t, b.engine.HoldCommits(t.Context(), a.asPeer()))
 
-	a.until("complete", func(s engine.State) bool { return s.Following && s.Promotable })
+	a.waitUntil("complete", func(s engine.State) bool { return s.Following && s.Promotable })
 	standstill.Stop(t, b.pid())
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), budget)
@@ -148,7 +148,7 @@ func TestProcesses(t *testing.T) {
 	if p, err := b.engine.Process.Look(t.Context()); err != nil || p.Running {
 		t.Fatalf("a fenced process: %+v, %v", p, err)
 	}
-	a.until("without a primary", func(s engine.State) bool { return !s.Following })
-	must(t, a.engine.Promote(t.Context(), b.peer()))
-	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
+	a.waitUntil("without a primary", func(s engine.State) bool { return !s.Following })
+	must(t, a.engine.Promote(t.Context(), b.asPeer()))
+	must(t, b.engine.Follow(t.Context(), a.asPeer(), nil))
 }

@@ -50,10 +50,10 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*task] {
 
 // openGroups starts the instance if it is stopped.
 func (e *Engine) openGroups(ctx context.Context, t *task) (err error) {
-	if t.look, err = sqlserver.Running(ctx, e.Instance, e.look); err != nil {
+	if t.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll); err != nil {
 		return err
 	}
-	return e.checkGroups(t.look, t.peer)
+	return e.checkGroups(t.snapshot, t.peer)
 }
 
 // checkMajority checks that this replica could prove its configuration current without the primary.
@@ -61,12 +61,12 @@ func (e *Engine) checkMajority(ctx context.Context, t *task) error {
 	if !t.all(view.hasThird) {
 		return nil // reported as a fault of the layout, on both hosts
 	}
-	there, err := e.third.check(ctx, t.views)
+	there, err := e.third.checkAccess(ctx, t.views)
 	if err != nil {
 		return err
 	}
 	// A change may have reached the third replica first.
-	l, _, err := sqlserver.Until(ctx, e.look, unansweredTimeout, func(l look) bool {
+	l, _, err := sqlserver.Until(ctx, e.poll, unansweredTimeout, func(l snapshot) bool {
 		return checkSequence(l.views, there) == nil
 	})
 	if err != nil {
@@ -77,7 +77,7 @@ func (e *Engine) checkMajority(ctx context.Context, t *task) error {
 
 // proveCurrent demands the highest sequence number among a majority of the replicas: this one and one more.
 func (e *Engine) proveCurrent(ctx context.Context, t *task) error {
-	if t.all(view.primary) {
+	if t.all(view.isPrimary) {
 		return nil
 	}
 	there, err := e.third.rejoin(ctx, t.views)
@@ -91,7 +91,7 @@ func (e *Engine) proveCurrent(ctx context.Context, t *task) error {
 				err, partnerErr.Error(), forceAdvice(t.views))
 		}
 	}
-	if t.look, err = e.look(ctx); err != nil {
+	if t.snapshot, err = e.poll(ctx); err != nil {
 		return err
 	}
 	if err := checkSequence(t.views, there); err != nil {
@@ -105,8 +105,8 @@ func (e *Engine) proveCurrent(ctx context.Context, t *task) error {
 func (e *Engine) takeOver(ctx context.Context, t *task) error {
 	// Microsoft's agent renews before and after: with a lapsed lease SQL Server may refuse any change (19407).
 	defer e.renewLease(ctx, time.Second)
-	if t.all(view.primary) {
-		e.taking.Store(false) // an earlier failover has completed late
+	if t.all(view.isPrimary) {
+		e.failoverPending.Store(false) // an earlier failover has completed late
 		return nil
 	}
 	// Commits released in an earlier term are not released in this one. A full disk must not stop a failover: the
@@ -118,22 +118,22 @@ func (e *Engine) takeOver(ctx context.Context, t *task) error {
 	m := e.memory.Read()
 	var batches []views
 	for _, v := range t.views {
-		if unpromotable(v, m) != "" {
+		if notPromotableReason(v, m) != "" {
 			batches = append(batches, views{v})
 		}
 	}
 	for _, batch := range append(batches, t.views) {
 		e.renewLease(ctx, time.Second)
-		e.taking.Store(true)
-		l, err := e.apply(ctx, failOver(batch))
-		refused := sqlserver.NumberOf(err) != 0 && !mayPass(err)
-		e.taking.Store(err != nil && (!refused || len(batch) > 1))
+		e.failoverPending.Store(true)
+		l, err := e.applyChange(ctx, failOver(batch))
+		refused := sqlserver.NumberOf(err) != 0 && !isTransient(err)
+		e.failoverPending.Store(err != nil && (!refused || len(batch) > 1))
 		if number := sqlserver.NumberOf(err); number == errorUnsynchronized || number == errorNotJoined {
 			return fmt.Errorf("%w: %w. %s", ErrLacks, err, forceAdvice(l.views))
 		} else if err != nil {
 			return err
 		}
-		t.look = l
+		t.snapshot = l
 	}
 	e.Log.WarnContext(ctx, "failed over to this replica", "groups", e.Config.GroupNames())
 	return nil
@@ -143,12 +143,12 @@ func (e *Engine) takeOver(ctx context.Context, t *task) error {
 func (e *Engine) holdAfterFailover(ctx context.Context, t *task) error {
 	// A restarted agent must not block the clients of a primary whose commits were released.
 	if e.memory.Read().Alone != t.run {
-		if err := e.requireMirror(ctx, t.look); err != nil {
+		if err := e.requireMirror(ctx, t.snapshot); err != nil {
 			return err
 		}
 	}
-	l, err := e.look(ctx)
-	if err == nil && !l.all(view.primary) {
+	l, err := e.poll(ctx)
+	if err == nil && !l.all(view.isPrimary) {
 		return errors.New("the replica has lost the primary role again: read SQL Server's error log, and check that no " +
 			"other cluster manager controls the group")
 	}
@@ -158,7 +158,7 @@ func (e *Engine) holdAfterFailover(ctx context.Context, t *task) error {
 // forceAdvice returns instructions for a manual forced failover with data loss.
 func forceAdvice(vs views) string {
 	var statements []string
-	for _, v := range filter(vs, func(v view) bool { return !v.primary() }) {
+	for _, v := range filter(vs, func(v view) bool { return !v.isPrimary() }) {
 		statements = append(statements, tsql.ForceFailover(v.name).Text)
 	}
 	text := "This agent never forces: bring the other replicas back. To accept the loss, run this on this host, and the " +

@@ -47,7 +47,7 @@ func TestPosition(t *testing.T) {
 	e := &Engine{}
 	seen := func(l view) engine.State {
 		var s engine.State
-		e.position(look{views: views{l}}, &s)
+		e.setPositions(snapshot{views: views{l}}, &s)
 		return s
 	}
 	l := primaryView()
@@ -96,10 +96,10 @@ func TestUnusable(t *testing.T) {
 	} {
 		l := primaryView()
 		c.change(&l)
-		if got := unusable(l); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
+		if got := unsupportedReason(l); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
-		if c.want != "" && (&Engine{}).commits(look{views: views{l}}) == engine.CommitsHeld {
+		if c.want != "" && (&Engine{}).commitMode(snapshot{views: views{l}}) == engine.CommitsHeld {
 			t.Errorf("%s: commits are said to be held", name)
 		}
 	}
@@ -119,33 +119,33 @@ func TestUnpromotable(t *testing.T) {
 		want   string
 	}{
 		"complete":       {func(*view) {}, had, ""},
-		"without a past": {func(l *view) { lose(l) }, stored{}, "was not SYNCHRONIZED"},
+		"without a past": {func(l *view) { disconnectView(l) }, stored{}, "was not SYNCHRONIZED"},
 		"of another group by the name": {
-			func(l *view) { lose(l) }, stored{Group: "X", Synchronized: had.Synchronized}, "was not SYNCHRONIZED",
+			func(l *view) { disconnectView(l) }, stored{Group: "X", Synchronized: had.Synchronized}, "was not SYNCHRONIZED",
 		},
-		"alone":        {func(l *view) { lose(l) }, had, ""},
-		"resolving":    {func(l *view) { lose(l); l.Group.Role = sqlserver.GroupRoleResolving }, had, ""},
+		"alone":        {func(l *view) { disconnectView(l) }, had, ""},
+		"resolving":    {func(l *view) { disconnectView(l); l.Group.Role = sqlserver.GroupRoleResolving }, had, ""},
 		"catching up":  {func(l *view) { l.Databases[0].State = sqlserver.StateSynchronizing }, had, "may lack"},
 		"reverting":    {func(l *view) { l.Databases[0].State = "REVERTING" }, had, "REVERTING"},
 		"initializing": {func(l *view) { l.Databases[0].State = "INITIALIZING" }, had, "INITIALIZING"},
-		"suspended":    {func(l *view) { lose(l); l.Databases[0].Suspended = true }, had, "suspended"},
+		"suspended":    {func(l *view) { disconnectView(l); l.Databases[0].Suspended = true }, had, "suspended"},
 		"suspect":      {func(l *view) { l.Databases[0].DatabaseState = sqlserver.DatabaseSuspect }, had, "SUSPECT"},
 		"nothing":      {func(l *view) { l.Databases = nil }, had, "no database"},
 		"a new database": {func(l *view) {
-			lose(l)
+			disconnectView(l)
 			l.Databases = append(l.Databases, l.Databases[0])
 			l.Databases[1].GroupID, l.Databases[1].Database = "E", "e"
 		}, had, "e was not SYNCHRONIZED"},
 	} {
 		l := mirrorView()
 		c.change(&l)
-		if got := unpromotable(l, c.m.after(look{views: views{l}})); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
+		if got := notPromotableReason(l, c.m.withSnapshot(snapshot{views: views{l}})); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// lose is what a mirror shows whose primary is gone.
-func lose(l *view) {
+// disconnectView is what a mirror shows whose primary is gone.
+func disconnectView(l *view) {
 	l.Group.Connected, l.Databases[0].State = disconnected, notSynchronizing
 }

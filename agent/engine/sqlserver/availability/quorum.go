@@ -21,7 +21,7 @@ const resetInterval = 10 * time.Second
 // readOther reads the pair's groups on another instance, and checks that it holds another replica of each. An
 // address may lead to any instance: to this one, if it is that of a gate.
 func readOther(ctx context.Context, client *sqlserver.Client, own views) (views, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	address := client.Address()
 	groups, err := client.Groups(ctx)
@@ -53,12 +53,12 @@ func (e *Engine) readPartner(ctx context.Context, peer engine.Peer, own views) (
 // checkSequence refuses a replica whose copy of a group's configuration is older than another replica's.
 func checkSequence(own, there views) error {
 	for _, v := range own {
-		switch other := there.named(v.name); {
-		case v.primary():
+		switch other := there.byName(v.name); {
+		case v.isPrimary():
 		case !other.known:
 			return fmt.Errorf("the group %s has appeared during the check", v.name)
 		case v.Group.Sequence < other.Group.Sequence:
-			server, _ := other.self()
+			server, _ := other.localReplica()
 			return fmt.Errorf("this replica's copy of the configuration of %s is stale (sequence number %d, and %d on %s), "+
 				"so it may lack commits", v.name, v.Group.Sequence, other.Group.Sequence, server.Server)
 		}
@@ -75,17 +75,17 @@ type thirdReplica struct {
 	lastReset time.Time
 }
 
-// address returns where the instance takes clients.
-func (t *thirdReplica) address(own views) (string, error) {
+// clientAddress returns where the instance takes clients.
+func (t *thirdReplica) clientAddress(own views) (string, error) {
 	for _, v := range own {
-		if _, ok := v.third(); !ok {
+		if _, ok := v.configReplica(); !ok {
 			return "", fmt.Errorf("the group %s has no configuration-only replica", v.name)
 		}
 	}
 	if t.cfg.ConfigurationReplica != "" {
 		return t.cfg.ConfigurationReplica, nil
 	}
-	replica, _ := own[0].third()
+	replica, _ := own[0].configReplica()
 	endpoint, err := sqlserver.DialAddress(replica.Endpoint)
 	if err != nil {
 		return "", err
@@ -96,8 +96,8 @@ func (t *thirdReplica) address(own views) (string, error) {
 
 // withSession opens a new connection, reads the pair's groups on the configuration-only replica, and passes them
 // to use.
-func (t *thirdReplica) visit(ctx context.Context, own views, use func(*sqlserver.Client, views) error) error {
-	address, err := t.address(own)
+func (t *thirdReplica) withSession(ctx context.Context, own views, use func(*sqlserver.Client, views) error) error {
+	address, err := t.clientAddress(own)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (t *thirdReplica) visit(ctx context.Context, own views, use func(*sqlserver
 	defer client.Close()
 	there, err := readOther(ctx, client, own)
 	for i, v := range there {
-		if replica, _ := own[i].third(); v.Group.ReplicaID != replica.ID {
+		if replica, _ := own[i].configReplica(); v.Group.ReplicaID != replica.ID {
 			err = fmt.Errorf("the instance there is not %s, the configuration-only replica of %s", replica.Server, v.name)
 		}
 	}
@@ -116,9 +116,9 @@ func (t *thirdReplica) visit(ctx context.Context, own views, use func(*sqlserver
 	return use(client, there)
 }
 
-// check returns the groups as the replica shows them, and fails unless the agent could also make it rejoin.
-func (t *thirdReplica) check(ctx context.Context, own views) (there views, err error) {
-	err = t.visit(ctx, own, func(client *sqlserver.Client, seen views) error {
+// checkAccess returns the groups as the replica shows them, and fails unless the agent could also make it rejoin.
+func (t *thirdReplica) checkAccess(ctx context.Context, own views) (there views, err error) {
+	err = t.withSession(ctx, own, func(client *sqlserver.Client, seen views) error {
 		there = seen
 		if err := client.CheckRights(ctx, sqlserver.RightGroup); err != nil {
 			return fmt.Errorf("on the configuration-only replica at %s: %w", client.Address(), err)
@@ -132,16 +132,16 @@ func (t *thirdReplica) check(ctx context.Context, own views) (there views, err e
 // after a restart until it is told to be a secondary, and a secondary may not find a new primary until it has been
 // offline; Microsoft's agent sends the same statements. Whether they work shows in the primary's view.
 func (t *thirdReplica) rejoin(ctx context.Context, own views) (there views, err error) {
-	err = t.visit(ctx, own, func(client *sqlserver.Client, seen views) error {
+	err = t.withSession(ctx, own, func(client *sqlserver.Client, seen views) error {
 		there = seen
-		ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+		ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 		defer cancel()
 		mayReset := sync.OnceValue(t.mayReset)
 		for i, v := range seen {
 			var err error
-			if lost := own[i].primary() && !own[i].thirdConnected(); lost && mayReset() {
+			if lost := own[i].isPrimary() && !own[i].thirdConnected(); lost && mayReset() {
 				err = resetReplica(ctx, client, v.name)
-			} else if !v.resolving() {
+			} else if !v.isResolving() {
 				continue
 			}
 			err = errors.Join(err, client.Exec(ctx, sqlserver.GroupSecondary(v.name)))
@@ -180,6 +180,6 @@ func (t *thirdReplica) reconnect(ctx context.Context, own views) {
 
 // thirdConnected reports whether this primary is connected to the configuration-only replica.
 func (v view) thirdConnected() bool {
-	third, ok := v.third()
+	third, ok := v.configReplica()
 	return ok && third.Connected == connected
 }

@@ -23,22 +23,22 @@ func TestStaleReplicaIsNotPromoted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b := held(t, l)
-			b.until("has everything", func(s engine.State) bool { return s.Following && s.Promotable })
+			a, b := startHeldPair(t, l)
+			b.waitUntil("has everything", func(s engine.State) bool { return s.Following && s.Promotable })
 			a.Knobs().Cut(b.Endpoint(), true, true)
 			b.Knobs().Cut(a.Endpoint(), true, true)
-			a.until("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
+			a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 			a.Exec(t, sqlserver.GroupRequire(groupName, 0).Text())
-			a.commit("rtcxds", "only here")
+			a.commitRow("rtcxds", "only here")
 			a.process.crash()
-			b.until("alone", func(s engine.State) bool { return !s.Following })
+			b.waitUntil("alone", func(s engine.State) bool { return !s.Following })
 
-			wantError(t, b.engine.Promote(t.Context(), a.peer()), nil, "FORCE_FAILOVER_ALLOW_DATA_LOSS")
-			if s := b.observe(); s.Role == engine.RolePrimary {
+			wantError(t, b.engine.Promote(t.Context(), a.asPeer()), nil, "FORCE_FAILOVER_ALLOW_DATA_LOSS")
+			if s := b.observeState(); s.Role == engine.RolePrimary {
 				t.Fatal("a replica that lacks a commit was promoted")
 			}
 			if !l.twoReplicas {
-				if w := b.warning("promote_majority"); !w.NotReady || !strings.Contains(w.Text, "stale") {
+				if w := b.awaitWarning("promote_majority"); !w.NotReady || !strings.Contains(w.Text, "stale") {
 					t.Fatalf("the mirror shows %+v", w)
 				}
 			}
@@ -48,12 +48,12 @@ func TestStaleReplicaIsNotPromoted(t *testing.T) {
 
 func TestThirdReplicaDown(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	a.third.Crash()
-	if !a.warning("release_majority").NotReady || !b.warning("promote_majority").NotReady {
+	if !a.awaitWarning("release_majority").NotReady || !b.awaitWarning("promote_majority").NotReady {
 		t.Fatal("a pair that cannot fail over is ready")
 	}
-	a.commit("rtcxds", "1")
+	a.commitRow("rtcxds", "1")
 	problems, err := Problems(t.Context(), a.cfg, 3*time.Second)
 	if err != nil || len(problems) != 2 {
 		t.Fatalf("the doctor is told %+v, %v", problems, err)
@@ -61,12 +61,12 @@ func TestThirdReplicaDown(t *testing.T) {
 
 	// It comes back RESOLVING, and only the agent can make it vote again.
 	a.third.Restart(t)
-	a.ready()
-	b.ready()
+	a.awaitReady()
+	b.awaitReady()
 
 	a.third.Crash()
 	losePrimary(a, b)
-	wantError(t, b.engine.Promote(t.Context(), a.peer()), nil, "no second replica")
+	wantError(t, b.engine.Promote(t.Context(), a.asPeer()), nil, "no second replica")
 	a.third.Restart(t)
 	b.promote(a)
 	must(t, b.engine.ReleaseCommits(t.Context()))
@@ -76,18 +76,18 @@ func TestThirdReplicaDown(t *testing.T) {
 // The configuration-only replica votes, and the agent cannot log in to it.
 func TestThirdReplicaCannotBeRead(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	for _, h := range []*host{a, b} {
 		h.cfg.ConfigurationReplica = ports.For(t)
-		h.agent()
+		h.startEngine()
 	}
-	b.warning("promote_majority")
+	b.awaitWarning("promote_majority")
 	b.process.crash()
 	a.process.crash()
 	a.promote(b) // the last primary needs no confirmation
-	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
-	a.hold(b)
-	_, err := a.engine.HandOver(t.Context(), b.peer())
+	must(t, b.engine.Follow(t.Context(), a.asPeer(), nil))
+	a.holdCommits(b)
+	_, err := a.engine.HandOver(t.Context(), b.asPeer())
 	must(t, err)
 	b.promote(a) // the partner confirms
 }
@@ -95,55 +95,55 @@ func TestThirdReplicaCannotBeRead(t *testing.T) {
 // A gate's address leads to whichever host serves.
 func TestOwnInstanceIsNoSecondReplica(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	b.cfg.ConfigurationReplica = b.Address()
-	b.agent()
+	b.startEngine()
 	losePrimary(a, b)
-	wantError(t, b.engine.Promote(t.Context(), b.peer()), nil, "leads to this instance itself")
+	wantError(t, b.engine.Promote(t.Context(), b.asPeer()), nil, "leads to this instance itself")
 }
 
 func TestTwoReplicasAreNotReady(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{twoReplicas: true})
+	a, b := startHeldPair(t, layout{twoReplicas: true})
 	for _, h := range []*host{a, b} {
-		if w := h.warning("configuration_replica_missing"); !w.NotReady {
+		if w := h.awaitWarning("configuration_replica_missing"); !w.NotReady {
 			t.Fatalf("%s shows %+v", h.Name(), w)
 		}
 	}
 	// A configuration change needs both replicas, so the release times out with a remedy.
 	b.process.crash()
-	a.until("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
+	a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	wantError(t, a.engine.ReleaseCommits(ctx), context.DeadlineExceeded, "configuration-only")
-	wantError(t, a.write("rtcxds", "never told", time.Second), nil, "")
-	if s := a.observe(); s.Commits != engine.CommitsUnknown {
+	wantError(t, a.writeRow("rtcxds", "never told", time.Second), nil, "")
+	if s := a.observeState(); s.Commits != engine.CommitsUnknown {
 		t.Fatalf("a release that is not in force is shown as %v", s.Commits)
 	}
-	must(t, b.engine.Follow(t.Context(), a.peer(), nil))
-	a.until("the change has come into force", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
+	must(t, b.engine.Follow(t.Context(), a.asPeer(), nil))
+	a.waitUntil("the change has come into force", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
 }
 
 // Without a required count a new primary commits alone at once, so having been the last primary proves nothing.
 func TestFormerPrimaryIsNotTrustedBlindly(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{behavior: model.GroupBehavior{ConfigOnlyForbidsRequired: true}})
+	a, b := startHeldPair(t, layout{behavior: model.GroupBehavior{ConfigOnlyForbidsRequired: true}})
 	losePrimary(a, b)
 	b.promote(a)
-	b.commit("rtcxds", "only here")
+	b.commitRow("rtcxds", "only here")
 	fenceWithin(t, b, time.Minute)
 	a.cfg.ConfigurationReplica = ports.For(t)
-	a.agent()
-	wantError(t, a.engine.Promote(t.Context(), b.peer()), engine.ErrNoData, "stale")
+	a.startEngine()
+	wantError(t, a.engine.Promote(t.Context(), b.asPeer()), engine.ErrNoData, "stale")
 	b.process.crash()
-	wantError(t, a.engine.Promote(t.Context(), b.peer()), nil, "no second replica")
+	wantError(t, a.engine.Promote(t.Context(), b.asPeer()), nil, "no second replica")
 }
 
 func TestPrimaryWithoutMajorityDoesNotServe(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t, layout{})
+	a, b := startPair(t, layout{})
 	a.third.Crash()
 	b.process.crash()
-	a.until("refuses clients", func(s engine.State) bool { return s.RefusesClients && strings.Contains(s.Step, "majority") })
-	wantError(t, a.write("rtcxds", "1", 10*time.Second), nil, "")
+	a.waitUntil("refuses clients", func(s engine.State) bool { return s.RefusesClients && strings.Contains(s.Step, "majority") })
+	wantError(t, a.writeRow("rtcxds", "1", 10*time.Second), nil, "")
 }

@@ -18,7 +18,7 @@ const stuckTimeout = 5 * time.Second
 // task is the state shared by a plan's steps. In a dry run the snapshot comes from the health check that started
 // it.
 type task struct {
-	look
+	snapshot
 	peer   engine.Peer
 	rights error // in a dry run: why a new connection could not alter the groups
 	proven bool  // after a handover: the mirror has every acknowledged commit
@@ -27,18 +27,18 @@ type task struct {
 func checkRights(_ context.Context, t *task) error { return t.rights }
 
 // checkReadiness returns the latest result of the dry runs for the instance's role, and starts the next round.
-func (e *Engine) checkReadiness(ctx context.Context, l look) []engine.Warning {
-	primary, synchronized := l.any(view.primary), l.all(view.synchronized)
+func (e *Engine) checkReadiness(ctx context.Context, l snapshot) []engine.Warning {
+	primary, synchronized := l.any(view.isPrimary), l.all(view.isSynchronized)
 	upstream := ""
-	if l.all(view.following) {
+	if l.all(view.isReplicating) {
 		e.mu.Lock()
 		upstream = e.upstream
 		e.mu.Unlock()
 	}
 	// A result is void once the instance has made a step towards being ready.
-	subject := fmt.Sprint(l.run, primary, synchronized, e.commits(l), upstream, l.all(view.thirdConnected))
+	subject := fmt.Sprint(l.run, primary, synchronized, e.commitMode(l), upstream, l.all(view.thirdConnected))
 	list := e.readiness.Warnings(ctx, e.Instance, subject, func(ctx context.Context) []engine.Warning {
-		t := &task{look: l}
+		t := &task{snapshot: l}
 		t.rights = e.CheckLogin(ctx, sqlserver.RightServerState, sqlserver.RightDefinition, sqlserver.RightGroup)
 		list := e.InstanceWarnings(ctx, upstream)
 		if !primary {
@@ -51,7 +51,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l look) []engine.Warning {
 			e.Spawn(func() { e.third.reconnect(context.WithoutCancel(ctx), l.views) })
 		}
 		list = append(list, e.releasePlan.Check(ctx, t)...)
-		if synchronized && e.commits(l) == engine.CommitsHeld { // Otherwise the pair already shows as not armed.
+		if synchronized && e.commitMode(l) == engine.CommitsHeld { // Otherwise the pair already shows as not armed.
 			list = append(list, e.handoverPlan.Check(ctx, t)...)
 		}
 		return list
@@ -67,7 +67,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l look) []engine.Warning {
 }
 
 // configurationWarnings reports what earlier changes of the groups' configuration have shown.
-func (e *Engine) configurationWarnings(l look) (list []engine.Warning) {
+func (e *Engine) configurationWarnings(l snapshot) (list []engine.Warning) {
 	e.mu.Lock()
 	since := e.configuring
 	e.mu.Unlock()
@@ -75,7 +75,7 @@ func (e *Engine) configurationWarnings(l look) (list []engine.Warning) {
 		list = append(list, notReady("configuration_change_stuck", fmt.Sprintf("a change of the group's configuration has "+
 			"not ended for %v", clock.Since(since).Round(time.Second)), "bring back a majority of the group's replicas"))
 	}
-	if e.countRefused.Load() && l.all(view.primary) {
+	if e.countRefused.Load() && l.all(view.isPrimary) {
 		list = append(list, engine.Warning{
 			Code: "required_count_refused", Severity: engine.SeverityNotice,
 			Text: "this server refuses REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT = 1 (error 47108), so SQL Server " +

@@ -16,69 +16,69 @@ import (
 func TestAgentEndsInTheMiddle(t *testing.T) {
 	t.Parallel()
 	t.Run("of a promotion", func(t *testing.T) {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		losePrimary(a, b)
 		b.Knobs().SlowGroups(300 * time.Millisecond)
 		ended := make(chan error, 1)
-		go func() { ended <- b.engine.Promote(t.Context(), a.peer()) }()
+		go func() { ended <- b.engine.Promote(t.Context(), a.asPeer()) }()
 		sqlservertest.Eventually(t, "failover under way", func() (bool, string) {
 			local := b.Model().Groups()[0].Local
 			return local.Operational == "PENDING_FAILOVER", local.Operational
 		})
-		b.agent()
+		b.startEngine()
 		wantError(t, <-ended, sqlserver.ErrClosed, "")
-		must(t, b.engine.Promote(t.Context(), a.peer()))
-		if s := b.observe(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsHeld {
+		must(t, b.engine.Promote(t.Context(), a.asPeer()))
+		if s := b.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsHeld {
 			t.Fatalf("the new primary shows %+v", s)
 		}
 	})
 	t.Run("before a promotion", func(t *testing.T) {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		losePrimary(a, b)
-		b.agent()
-		if s := b.observe(); !s.Promotable {
+		b.startEngine()
+		if s := b.observeState(); !s.Promotable {
 			t.Fatalf("a new agent does not know what the mirror has: %s", s.NotPromotable)
 		}
-		must(t, b.engine.Promote(t.Context(), a.peer()))
+		must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	})
 	t.Run("of a hand-over", func(t *testing.T) {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		a.Exec(t, "ALTER AVAILABILITY GROUP [lync] OFFLINE") // the last that it did
-		a.agent()
-		h, err := a.engine.HandOver(t.Context(), b.peer())
+		a.startEngine()
+		h, err := a.engine.HandOver(t.Context(), b.asPeer())
 		must(t, err)
 		if h.MirrorHasEverything {
 			t.Fatal("what an earlier agent saw was taken for a proof")
 		}
-		must(t, b.engine.Promote(t.Context(), a.peer()))
+		must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	})
 	t.Run("of a follow", func(t *testing.T) {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		must(t, a.engine.Stop(t.Context()))
-		must(t, b.engine.Promote(t.Context(), a.peer()))
+		must(t, b.engine.Promote(t.Context(), a.asPeer()))
 		a.Exec(t, "ALTER AVAILABILITY GROUP [lync] SET (ROLE = SECONDARY)")
-		a.agent()
-		must(t, a.engine.Follow(t.Context(), b.peer(), nil))
+		a.startEngine()
+		must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
 	})
 	t.Run("of a release", func(t *testing.T) {
-		a, b := held(t, layout{})
+		a, b := startHeldPair(t, layout{})
 		b.process.crash()
-		a.until("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
+		a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 		must(t, a.engine.ReleaseCommits(t.Context()))
-		a.agent()
-		must(t, a.engine.Promote(t.Context(), b.peer()))
-		if s := a.observe(); s.Commits != engine.CommitsAlone {
+		a.startEngine()
+		must(t, a.engine.Promote(t.Context(), b.asPeer()))
+		if s := a.observeState(); s.Commits != engine.CommitsAlone {
 			t.Fatalf("a new agent held up the clients of a primary that goes on alone: %v", s.Commits)
 		}
 		fence(t, a)
-		must(t, a.engine.Promote(t.Context(), b.peer()))
-		if s := a.observe(); s.Commits != engine.CommitsHeld {
+		must(t, a.engine.Promote(t.Context(), b.asPeer()))
+		if s := a.observeState(); s.Commits != engine.CommitsHeld {
 			t.Fatalf("after a fence commits are %v before anybody has said that they need not be held", s.Commits)
 		}
 		must(t, a.engine.ReleaseCommits(t.Context()))
 		a.process.crash()
-		must(t, a.engine.Promote(t.Context(), b.peer()))
-		if s := a.observe(); s.Commits != engine.CommitsHeld {
+		must(t, a.engine.Promote(t.Context(), b.asPeer()))
+		if s := a.observeState(); s.Commits != engine.CommitsHeld {
 			t.Fatalf("in a new run commits are %v before anybody has said that they need not be held", s.Commits)
 		}
 	})
@@ -86,21 +86,21 @@ func TestAgentEndsInTheMiddle(t *testing.T) {
 
 func TestLetGo(t *testing.T) {
 	t.Parallel()
-	a, _ := held(t, layout{})
+	a, _ := startHeldPair(t, layout{})
 	must(t, a.engine.LetGo(t.Context()))
-	must(t, a.write("rtcxds", "1", time.Second))
-	if s := a.observe(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsAlone {
+	must(t, a.writeRow("rtcxds", "1", time.Second))
+	if s := a.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsAlone {
 		t.Fatalf("what was let go of shows %+v", s)
 	}
 }
 
 func TestPromoteReadsBack(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	losePrimary(a, b)
 	b.Knobs().FailNext(groupName, model.Verb(model.GroupFailover), nil)
-	must(t, b.engine.Promote(t.Context(), a.peer())) // sent again
-	if s := b.observe(); s.Role != engine.RolePrimary {
+	must(t, b.engine.Promote(t.Context(), a.asPeer())) // sent again
+	if s := b.observeState(); s.Role != engine.RolePrimary {
 		t.Fatalf("promoted, and it is %v", s.Role)
 	}
 }
@@ -113,43 +113,43 @@ func TestClusterTypeNone(t *testing.T) {
 		"REPLICA ON N'SQL1' WITH (ENDPOINT_URL = N'"+a.Endpoint()+"', AVAILABILITY_MODE = SYNCHRONOUS_COMMIT), "+
 		"N'SQL2' WITH (ENDPOINT_URL = N'"+b.Endpoint()+"', AVAILABILITY_MODE = SYNCHRONOUS_COMMIT)")
 	b.Exec(t, "ALTER AVAILABILITY GROUP [lync] JOIN WITH (CLUSTER_TYPE = NONE)")
-	a.agent()
-	b.agent()
-	if w := b.warning("group_unsupported"); !strings.Contains(w.Text, "CLUSTER_TYPE = NONE") || b.observe().Promotable {
+	a.startEngine()
+	b.startEngine()
+	if w := b.awaitWarning("group_unsupported"); !strings.Contains(w.Text, "CLUSTER_TYPE = NONE") || b.observeState().Promotable {
 		t.Fatalf("it shows %+v", w)
 	}
-	_, handOver := a.engine.HandOver(t.Context(), b.peer())
+	_, handOver := a.engine.HandOver(t.Context(), b.asPeer())
 	for what, err := range map[string]error{
-		"promote": a.engine.Promote(t.Context(), b.peer()), "hold": a.engine.HoldCommits(t.Context(), b.peer()),
-		"follow": b.engine.Follow(t.Context(), a.peer(), nil), "hand over": handOver,
+		"promote": a.engine.Promote(t.Context(), b.asPeer()), "hold": a.engine.HoldCommits(t.Context(), b.asPeer()),
+		"follow": b.engine.Follow(t.Context(), a.asPeer(), nil), "hand over": handOver,
 	} {
 		if err == nil || !strings.Contains(err.Error(), "CLUSTER_TYPE = NONE") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	fence(t, a) // it would serve: the process ends
-	if a.process.running() {
+	if a.process.isRunning() {
 		t.Fatal("a fenced primary of a group without a cluster goes on")
 	}
 }
 
 func TestObserveShowsDatabases(t *testing.T) {
 	t.Parallel()
-	a, b := held(t, layout{})
+	a, b := startHeldPair(t, layout{})
 	b.Knobs().StopRedo("rtcab", true)
 	for range 3 {
-		must(t, a.write("rtcab", strings.Repeat("x", 190), time.Second))
+		must(t, a.writeRow("rtcab", strings.Repeat("x", 190), time.Second))
 	}
-	s := a.observe()
+	s := a.observeState()
 	if len(s.Databases) != 2 || s.Databases[0].Role != "Primary" || s.Databases[0].Status != "Synchronized" {
 		t.Fatalf("the primary shows %+v", s.Databases)
 	}
-	s = b.observe()
+	s = b.observeState()
 	if len(s.Databases) != 2 || s.Databases[0].Role != "Secondary" || s.Databases[0].Status != "Synchronized" {
 		t.Fatalf("the mirror shows %+v", s.Databases)
 	}
 	b.process.crash()
-	s = a.until("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
+	s = a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 	if s.Databases[0].Status == "Synchronized" {
 		t.Fatalf("the primary shows %+v", s.Databases)
 	}

@@ -20,11 +20,11 @@ func checkUsable(vs views) error {
 			return fmt.Errorf("%w: the instance has no availability group %s; create it or join it first",
 				engine.ErrNoData, v.name)
 		}
-		if why := unusable(v); why != "" {
+		if why := unsupportedReason(v); why != "" {
 			return fmt.Errorf("%w: %s: %s", errUnsupported, v.name, why)
 		}
-		other, _ := v.other()
-		if first, _ := vs[0].other(); !strings.EqualFold(other.Server, first.Server) {
+		other, _ := v.partnerReplica()
+		if first, _ := vs[0].partnerReplica(); !strings.EqualFold(other.Server, first.Server) {
 			return fmt.Errorf("%w: %s replicates to %s and %s to %s, so they cannot fail over together", errUnsupported,
 				vs[0].name, first.Server, v.name, other.Server)
 		}
@@ -33,7 +33,7 @@ func checkUsable(vs views) error {
 }
 
 // unsupportedReason returns why a group is unsupported, or "".
-func unusable(v view) string {
+func unsupportedReason(v view) string {
 	switch v.Group.ClusterType {
 	case sqlserver.ClusterExternal:
 	case sqlserver.ClusterNone:
@@ -57,11 +57,11 @@ func unusable(v view) string {
 				"commits are acknowledged that one of them lacks", r.Server, r.Mode)
 		}
 	}
-	self, ok := v.self()
+	self, ok := v.localReplica()
 	switch {
 	case len(data) != 2:
 		return fmt.Sprintf("it has %s (%s), and must have two: with more, the primary could go on with one while another is "+
-			"promoted", counted(len(data), "data replica"), strings.Join(data, ", "))
+			"promoted", formatCount(len(data), "data replica"), strings.Join(data, ", "))
 	case len(third) > 1:
 		return fmt.Sprintf("it has %d configuration-only replicas, and may have one", len(third))
 	case !ok || self.Mode == sqlserver.ModeConfigurationOnly:
@@ -70,7 +70,7 @@ func unusable(v view) string {
 	return ""
 }
 
-func counted(n int, what string) string {
+func formatCount(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
@@ -79,17 +79,17 @@ func counted(n int, what string) string {
 
 // hasThird reports whether the group has a configuration-only replica.
 func (v view) hasThird() bool {
-	_, ok := v.third()
+	_, ok := v.configReplica()
 	return ok
 }
 
 // notPromotableReason returns why FAILOVER is expected to fail on this replica, or "". Without a primary it uses
 // the last known state.
-func unpromotable(v view, m stored) string {
-	if v.primary() {
+func notPromotableReason(v view, m stored) string {
+	if v.isPrimary() {
 		return ""
 	}
-	local := v.local()
+	local := v.localDatabases()
 	if len(local) == 0 {
 		return "no database of the group " + v.name + " has joined on this replica"
 	}
@@ -101,7 +101,7 @@ func unpromotable(v view, m stored) string {
 			return fmt.Sprintf("%s is suspended (%s)", d.Database, strings.ToLower(d.SuspendReason))
 		case sqlserver.DatabaseFault(d.DatabaseState) != "" && d.DatabaseState != sqlserver.DatabaseRecoveryPending:
 			return d.Database + " " + sqlserver.DatabaseFault(d.DatabaseState)
-		case v.hearsPrimary() && d.State != notSynchronizing && !complete(d):
+		case v.isConnectedSecondary() && d.State != notSynchronizing && !isSynchronizedCopy(d):
 			return fmt.Sprintf("%s is %s: it may lack commits", d.Database, d.State)
 		case !m.Synchronized[d.GroupID]:
 			return fmt.Sprintf("%s was not SYNCHRONIZED when that could last be seen here", d.Database)
@@ -111,35 +111,35 @@ func unpromotable(v view, m stored) string {
 }
 
 // notSynchronizedReason returns why a primary's secondary may lack commits, or "".
-func behind(v view) string {
-	other, ok := v.other()
+func notSynchronizedReason(v view) string {
+	other, ok := v.partnerReplica()
 	switch {
-	case v.synchronized():
+	case v.isSynchronized():
 		return ""
 	case !ok:
 		return "there is not exactly one other data replica"
 	case other.Connected == disconnected:
 		return other.Server + " is not connected"
-	case !v.paired():
-		return missingFrom(v.remote(), v.local()) + " has not joined on " + other.Server
+	case !v.allJoined():
+		return missingFrom(v.remoteDatabases(), v.localDatabases()) + " has not joined on " + other.Server
 	default:
-		return describeOthers(v.remote(), complete)
+		return describeOthers(v.remoteDatabases(), isSynchronizedCopy)
 	}
 }
 
 // refusesClients returns why a primary rejects its clients (usually with error 988), or "".
 func refusesClients(v view) string {
-	other, _ := v.other()
+	other, _ := v.partnerReplica()
 	switch {
-	case !v.primary() || unusable(v) != "":
+	case !v.isPrimary() || unsupportedReason(v) != "":
 		return ""
 	case v.Lease.Known && v.Lease.Left == 0:
 		return "the write lease of " + v.name + " has ended"
 	case other.Connected == disconnected && v.hasThird() && !v.thirdConnected():
 		return "the group " + v.name + " has no majority: both other replicas are disconnected"
-	case v.requiresMirror() && !slices.ContainsFunc(v.remote(), complete):
+	case v.requiresMirror() && !slices.ContainsFunc(v.remoteDatabases(), isSynchronizedCopy):
 		return "the group " + v.name + " needs its mirror, which is not synchronized"
-	case len(v.local()) > 0 && !slices.ContainsFunc(v.local(), isOnline):
+	case len(v.localDatabases()) > 0 && !slices.ContainsFunc(v.localDatabases(), isOnline):
 		return "no database of " + v.name + " is ONLINE"
 	}
 	return ""

@@ -21,15 +21,15 @@ const (
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.Perform(ctx, "stop", func(ctx context.Context) error {
 		e.endTerm()
-		l, err := e.look(ctx)
+		l, err := e.poll(ctx)
 		switch {
 		case errors.Is(err, sqlserver.ErrStopped):
 			return e.WaitIdle(ctx)
-		case err != nil || e.taking.Load():
-		case l.all(view.offline):
+		case err != nil || e.failoverPending.Load():
+		case l.all(view.isOffline):
 			return e.WaitIdle(ctx)
 		case l.all(func(v view) bool { return v.Group.ClusterType == sqlserver.ClusterExternal }):
-			if _, err = e.apply(ctx, goOffline()); err == nil {
+			if _, err = e.applyChange(ctx, goOffline()); err == nil {
 				return nil
 			}
 			e.Log.WarnContext(ctx, "cannot take the group offline; stopping SQL Server", "error", err)
@@ -51,7 +51,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	begun := clock.Now()
 	e.CutShort()
 	e.endTerm()
-	e.lease.setRight(0)
+	e.lease.setAgentLease(0)
 	if e.tryOffline(ctx) {
 		e.Log.InfoContext(ctx, "fenced: the group is offline", "took", clock.Since(begun).String())
 		return nil
@@ -68,7 +68,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 // tryOffline reports whether every group is seen not to serve here. OFFLINE returns before the role has changed, so
 // the roles are polled while time remains.
 func (e *Engine) tryOffline(ctx context.Context) bool {
-	if e.Starting() || e.taking.Load() {
+	if e.Starting() || e.failoverPending.Load() {
 		return false // it could become primary after it was seen not to be
 	}
 	deadline, ok := ctx.Deadline()
@@ -84,7 +84,7 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 	sent := map[string]bool{}
 	for {
 		for _, v := range groups {
-			if !v.primary() || sent[v.name] {
+			if !v.isPrimary() || sent[v.name] {
 				continue
 			}
 			sent[v.name] = true
@@ -99,7 +99,7 @@ func (e *Engine) tryOffline(ctx context.Context) bool {
 		switch {
 		case err != nil || groups.any(cannotGoOffline):
 			return false
-		case groups.all(view.offline):
+		case groups.all(view.isOffline):
 			return true
 		case clock.Sleep(ctx, fencePollInterval) != nil:
 			return false
@@ -115,12 +115,12 @@ func (e *Engine) readRoles(ctx context.Context) (views, error) {
 		states[i].Group = r
 	}
 	groups, _ := selectGroups(e.Config.GroupNames(), states)
-	groups, _ = groups.present()
+	groups, _ = groups.splitMissing()
 	return groups, err
 }
 
 // cannotGoOffline reports whether the group can only be fenced by killing the process.
 func cannotGoOffline(v view) bool {
-	becomesPrimary := !v.primary() && v.Group.OperationalState == pendingFailover
+	becomesPrimary := !v.isPrimary() && v.Group.OperationalState == pendingFailover
 	return !v.known || v.Group.ClusterType != sqlserver.ClusterExternal || becomesPrimary
 }

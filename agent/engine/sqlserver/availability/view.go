@@ -27,72 +27,78 @@ type view struct {
 	known bool   // the instance has the group
 }
 
-func (v view) exists() bool    { return v.known }
-func (v view) primary() bool   { return v.known && v.Group.Role == sqlserver.GroupRolePrimary }
-func (v view) secondary() bool { return v.known && v.Group.Role == sqlserver.GroupRoleSecondary }
-func (v view) resolving() bool { return v.known && !v.primary() && !v.secondary() }
+func (v view) exists() bool      { return v.known }
+func (v view) isPrimary() bool   { return v.known && v.Group.Role == sqlserver.GroupRolePrimary }
+func (v view) isSecondary() bool { return v.known && v.Group.Role == sqlserver.GroupRoleSecondary }
+func (v view) isResolving() bool { return v.known && !v.isPrimary() && !v.isSecondary() }
 
-// pending reports whether the replica is changing its role.
-func (v view) pending() bool {
+// isPending reports whether the replica is changing its role.
+func (v view) isPending() bool {
 	return v.Group.OperationalState == pendingFailover || v.Group.OperationalState == "PENDING"
 }
 
-// settled reports whether no change of the group's configuration is under way, as far as the server shows it.
-func (v view) settled() bool { return v.Lease.Configuring.IsZero() }
+// isSettled reports whether no change of the group's configuration is under way, as far as the server shows it.
+func (v view) isSettled() bool { return v.Lease.Configuring.IsZero() }
 
-// offline reports whether the replica accepts no writes, and no restart changes that.
-func (v view) offline() bool {
-	return v.known && !v.primary() && v.Group.ClusterType == sqlserver.ClusterExternal
+// isOffline reports whether the replica accepts no writes, and no restart changes that.
+func (v view) isOffline() bool {
+	return v.known && !v.isPrimary() && v.Group.ClusterType == sqlserver.ClusterExternal
 }
 
-// hearsPrimary reports whether this is a secondary that is connected to its primary.
-func (v view) hearsPrimary() bool { return v.secondary() && v.Group.Connected != disconnected }
+// isConnectedSecondary reports whether this is a secondary that is connected to its primary.
+func (v view) isConnectedSecondary() bool {
+	return v.isSecondary() && v.Group.Connected != disconnected
+}
 
-// following reports whether this is a secondary that receives the changes of every database.
-func (v view) following() bool { return v.hearsPrimary() && all(v.local(), flows) }
+// isReplicating reports whether this is a secondary that receives the changes of every database.
+func (v view) isReplicating() bool {
+	return v.isConnectedSecondary() && allMatch(v.localDatabases(), isMovingData)
+}
 
-// local returns the databases of the group as this replica has them.
-func (v view) local() []database {
+// localDatabases returns the databases of the group as this replica has them.
+func (v view) localDatabases() []database {
 	return filter(v.Databases, func(d database) bool { return d.Local })
 }
 
-// remote returns those of the other data replica, as a primary sees them.
-func (v view) remote() []database {
+// remoteDatabases returns those of the other data replica, as a primary sees them.
+func (v view) remoteDatabases() []database {
 	return filter(v.Databases, func(d database) bool { return !d.Local })
 }
 
-// self returns the local replica; false if it is not listed.
-func (v view) self() (sqlserver.ReplicaRow, bool) {
-	return only(v.Replicas, func(r sqlserver.ReplicaRow) bool {
+// localReplica returns the local replica; false if it is not listed.
+func (v view) localReplica() (sqlserver.ReplicaRow, bool) {
+	return findUnique(v.Replicas, func(r sqlserver.ReplicaRow) bool {
 		return r.Local || r.ID != "" && r.ID == v.Group.ReplicaID
 	})
 }
 
-// other returns the second data replica; false if there is none, or several.
-func (v view) other() (sqlserver.ReplicaRow, bool) {
-	self, listed := v.self()
-	other, ok := only(v.Replicas, func(r sqlserver.ReplicaRow) bool {
+// partnerReplica returns the second data replica; false if there is none, or several.
+func (v view) partnerReplica() (sqlserver.ReplicaRow, bool) {
+	self, listed := v.localReplica()
+	other, ok := findUnique(v.Replicas, func(r sqlserver.ReplicaRow) bool {
 		return r.ID != self.ID && r.Mode != sqlserver.ModeConfigurationOnly
 	})
 	return other, listed && ok
 }
 
-// third returns the configuration-only replica; false if there is none, or several.
-func (v view) third() (sqlserver.ReplicaRow, bool) {
-	return only(v.Replicas, func(r sqlserver.ReplicaRow) bool { return r.Mode == sqlserver.ModeConfigurationOnly })
+// configReplica returns the configuration-only replica; false if there is none, or several.
+func (v view) configReplica() (sqlserver.ReplicaRow, bool) {
+	return findUnique(v.Replicas, func(r sqlserver.ReplicaRow) bool { return r.Mode == sqlserver.ModeConfigurationOnly })
 }
 
-// attached reports whether this is a primary whose other data replica receives every database.
-func (v view) attached() bool {
-	other, ok := v.other()
-	return ok && v.primary() && other.Connected != disconnected && v.paired() && all(v.remote(), flows)
+// isAttached reports whether this is a primary whose other data replica receives every database.
+func (v view) isAttached() bool {
+	other, ok := v.partnerReplica()
+	return ok && v.isPrimary() && other.Connected != disconnected && v.allJoined() && allMatch(v.remoteDatabases(), isMovingData)
 }
 
-// synchronized reports whether this is a primary whose other data replica has every acknowledged commit.
-func (v view) synchronized() bool { return v.attached() && all(v.remote(), complete) }
+// isSynchronized reports whether this is a primary whose other data replica has every acknowledged commit.
+func (v view) isSynchronized() bool {
+	return v.isAttached() && allMatch(v.remoteDatabases(), isSynchronizedCopy)
+}
 
-// paired reports whether this primary's other replica has joined with each of the group's databases.
-func (v view) paired() bool { return missingFrom(v.remote(), v.local()) == "" }
+// allJoined reports whether this primary's other replica has joined with each of the group's databases.
+func (v view) allJoined() bool { return missingFrom(v.remoteDatabases(), v.localDatabases()) == "" }
 
 // views are the groups of a pair, in the order of the configuration. They fail over together.
 type views []view
@@ -112,12 +118,12 @@ func selectGroups(names []string, groups []sqlserver.GroupState) (named, rest vi
 	return named, rest
 }
 
-func (vs views) all(is func(view) bool) bool { return all(vs, is) }
+func (vs views) all(is func(view) bool) bool { return allMatch(vs, is) }
 func (vs views) any(is func(view) bool) bool { return slices.ContainsFunc(vs, is) }
 
-// present leaves out the groups that the instance lacks, so that a typo, or a name that was added too early, does not
+// splitMissing leaves out the groups that the instance lacks, so that a typo, or a name that was added too early, does not
 // stop the others. Without the first group nothing identifies the pair, and nothing is left out.
-func (vs views) present() (present views, missing []string) {
+func (vs views) splitMissing() (present views, missing []string) {
 	missing = filter(vs, func(v view) bool { return !v.known }).names()
 	if !vs[0].known {
 		return vs, missing
@@ -125,9 +131,9 @@ func (vs views) present() (present views, missing []string) {
 	return filter(vs, view.exists), missing
 }
 
-// named returns the group of that name, or one that is not known.
-func (vs views) named(name string) view {
-	v, _ := only(vs, func(v view) bool { return v.name == name })
+// byName returns the group of that name, or one that is not known.
+func (vs views) byName(name string) view {
+	v, _ := findUnique(vs, func(v view) bool { return v.name == name })
 	return v
 }
 
@@ -138,10 +144,10 @@ func (vs views) names() (names []string) {
 	return names
 }
 
-func (vs views) local() []database  { return vs.databases(view.local) }
-func (vs views) remote() []database { return vs.databases(view.remote) }
+func (vs views) localDatabases() []database  { return vs.collectDatabases(view.localDatabases) }
+func (vs views) remoteDatabases() []database { return vs.collectDatabases(view.remoteDatabases) }
 
-func (vs views) databases(side func(view) []database) (list []database) {
+func (vs views) collectDatabases(side func(view) []database) (list []database) {
 	for _, v := range vs {
 		list = append(list, side(v)...)
 	}
@@ -162,13 +168,15 @@ func (vs views) firstProblem(find func(view) string) string {
 // the instance lacks that group.
 func (vs views) id() string { return vs[0].Group.ID }
 
-// flows reports whether a database's changes arrive.
-func flows(d database) bool {
+// isMovingData reports whether a database's changes arrive.
+func isMovingData(d database) bool {
 	return !d.Suspended && (d.State == sqlserver.StateSynchronized || d.State == sqlserver.StateSynchronizing)
 }
 
-// complete reports whether a database has every acknowledged commit, as long as commits are held.
-func complete(d database) bool { return !d.Suspended && d.State == sqlserver.StateSynchronized }
+// isSynchronizedCopy reports whether a database has every acknowledged commit, as long as commits are held.
+func isSynchronizedCopy(d database) bool {
+	return !d.Suspended && d.State == sqlserver.StateSynchronized
+}
 
 // missingFrom returns the name of a wanted database that the list lacks; "" if there is none.
 func missingFrom(list, wanted []database) string {
@@ -208,7 +216,7 @@ func describeOthers(list []database, is func(database) bool) string {
 }
 
 // allMatch reports whether the list is not empty and every element matches.
-func all[T any](list []T, is func(T) bool) bool {
+func allMatch[T any](list []T, is func(T) bool) bool {
 	return len(list) > 0 && !slices.ContainsFunc(list, func(x T) bool { return !is(x) })
 }
 
@@ -217,7 +225,7 @@ func filter[S ~[]T, T any](list S, is func(T) bool) S {
 }
 
 // findUnique returns the only matching element; false if there is none, or several.
-func only[T any](list []T, is func(T) bool) (x T, ok bool) {
+func findUnique[T any](list []T, is func(T) bool) (x T, ok bool) {
 	if found := filter(list, is); len(found) == 1 {
 		return found[0], true
 	}

@@ -18,19 +18,19 @@ import (
 func Problems(ctx context.Context, cfg sqlserver.Config, lease time.Duration) (list []engine.Warning, err error) {
 	client := sqlserver.NewClient(cfg, cfg.ConnectAddress())
 	defer func() { err = errors.Join(err, client.Close()) }()
-	l, err := read(ctx, client, cfg.GroupNames())
+	l, err := readSnapshot(ctx, client, cfg.GroupNames())
 	if err != nil {
 		return nil, err
 	}
-	renewals := writeLease{most: cfg.WriteLease, state: leaseState{pairLease: lease}}
+	renewals := writeLease{maxValidity: cfg.WriteLease, state: leaseState{pairLease: lease}}
 	list = append(groupWarnings(l, cfg, stored{}), renewals.warnings()...)
 	if checkUsable(l.views) != nil || !l.all(view.hasThird) {
 		return list, nil
 	}
-	if _, err := (&thirdReplica{cfg: cfg}).check(ctx, l.views); err != nil {
+	if _, err := (&thirdReplica{cfg: cfg}).checkAccess(ctx, l.views); err != nil {
 		list = append(list, emergency.Promote.Failed("majority", err))
 	}
-	if err := checkThirdVotes(ctx, &task{look: l}); err != nil && l.all(view.primary) {
+	if err := checkThirdVotes(ctx, &task{snapshot: l}); err != nil && l.all(view.isPrimary) {
 		list = append(list, emergency.Release.Failed("majority", err))
 	}
 	return list, nil
@@ -43,7 +43,7 @@ func notReady(code, text, remedy string) engine.Warning {
 }
 
 // groupWarnings returns the warnings for a snapshot.
-func groupWarnings(l look, cfg sqlserver.Config, m stored) []engine.Warning {
+func groupWarnings(l snapshot, cfg sqlserver.Config, m stored) []engine.Warning {
 	var list []engine.Warning
 	for _, name := range l.missing {
 		list = append(list, notReady("group_missing", "the instance has no availability group "+name,
@@ -55,7 +55,7 @@ func groupWarnings(l look, cfg sqlserver.Config, m stored) []engine.Warning {
 		return list
 	}
 	list = append(list, sqlserver.DurabilityWarnings(l.states)...)
-	if l.any(view.primary) && !l.all(view.primary) {
+	if l.any(view.isPrimary) && !l.all(view.isPrimary) {
 		w := notReady("groups_split", "this instance is primary of some of the pair's groups only",
 			"before the pair is created, fail the others over to it; in a pair, the agents bring them together")
 		w.Severity = engine.SeverityWarning // every failover passes through this state
@@ -92,7 +92,7 @@ func leaseWarnings(v view, cfg sqlserver.Config) []engine.Warning {
 		return []engine.Warning{notReady("write_lease_not_configured", fmt.Sprintf("the group %s has a write lease that "+
 			"this agent does not renew, so it will refuse clients with error 988", v.name),
 			"set write_lease in the agent's configuration on both hosts")}
-	case v.primary() && v.Lease.Left == 0:
+	case v.isPrimary() && v.Lease.Left == 0:
 		return []engine.Warning{{
 			Code: "write_lease_lapsed", Severity: engine.SeverityCritical,
 			Text:   fmt.Sprintf("the write lease of %s has ended: clients get error 988 until it is renewed", v.name),
@@ -111,11 +111,11 @@ func leaseMissing(group string) engine.Warning {
 }
 
 func databaseWarnings(v view, m stored) (list []engine.Warning) {
-	for _, d := range v.local() {
+	for _, d := range v.localDatabases() {
 		if reason := m.pinnedBy(d); d.Suspended && reason != "" {
 			list = append(list, suspendedWarning(d, reason))
 		}
-		if v.primary() && !isOnline(d) && sqlserver.DatabaseFault(d.DatabaseState) == "" {
+		if v.isPrimary() && !isOnline(d) && sqlserver.DatabaseFault(d.DatabaseState) == "" {
 			list = append(list, engine.Warning{
 				Code: "database_not_online", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
 				Text:   fmt.Sprintf("%s is not ONLINE yet (%s), so clients cannot open it", d.Database, d.DatabaseState),
@@ -123,8 +123,8 @@ func databaseWarnings(v view, m stored) (list []engine.Warning) {
 			})
 		}
 	}
-	other, _ := v.other()
-	if missing := missingFrom(v.remote(), v.local()); v.primary() && other.Connected != disconnected && missing != "" {
+	other, _ := v.partnerReplica()
+	if missing := missingFrom(v.remoteDatabases(), v.localDatabases()); v.isPrimary() && other.Connected != disconnected && missing != "" {
 		w := notReady("database_not_joined", fmt.Sprintf("%s has not joined on %s", missing, other.Server),
 			"wait for automatic seeding, or restore it there WITH NORECOVERY and join it there")
 		w.Command = tsql.JoinDatabase(v.name, missing).Text
@@ -149,9 +149,9 @@ func suspendedWarning(d database, reason string) engine.Warning {
 }
 
 // outsideWarnings names the instance's other groups with data.
-func outsideWarnings(l look) (list []engine.Warning) {
+func outsideWarnings(l snapshot) (list []engine.Warning) {
 	for _, v := range l.outside {
-		switch self, _ := v.self(); {
+		switch self, _ := v.localReplica(); {
 		case self.Mode == sqlserver.ModeConfigurationOnly:
 		case l.leftBehind(v):
 			list = append(list, notReady("group_left_behind", fmt.Sprintf("the group %s has the same two hosts and is not "+

@@ -8,7 +8,7 @@ import (
 )
 
 // change is a statement for one database, and its target state.
-type aim struct {
+type change struct {
 	database  string
 	statement sqlserver.Statement
 	reached   func(database) bool
@@ -17,9 +17,9 @@ type aim struct {
 }
 
 // applyChange sends a statement to the local or the partner's instance until the target state is read back.
-func (e *Engine) achieve(ctx context.Context, client *sqlserver.Client, a aim) error {
+func (e *Engine) applyChange(ctx context.Context, client *sqlserver.Client, a change) error {
 	_, err := sqlserver.Achieve(ctx, e.Instance, client, sqlserver.Change[database]{
-		Statement: a.statement, Reached: a.reached, Underway: a.underway, MayPass: mayPass, Unanswered: e.Settle,
+		Statement: a.statement, Reached: a.reached, Underway: a.underway, MayPass: isTransient, Unanswered: e.Settle,
 		Look:  func(ctx context.Context) (database, error) { return e.readBack(ctx, client, a.database) },
 		Shown: func(d database) string { return a.database + " is still " + d.Role + ", " + d.State },
 	})
@@ -27,7 +27,7 @@ func (e *Engine) achieve(ctx context.Context, client *sqlserver.Client, a aim) e
 }
 
 // isTransient reports whether the statement may succeed on a retry, or may already have succeeded.
-func mayPass(err error) bool {
+func isTransient(err error) bool {
 	switch sqlserver.ClassOf(err) {
 	case sqlserver.ClassRetry, sqlserver.ClassPrecondition, sqlserver.ClassUnreachable, sqlserver.ClassDone:
 		return true
@@ -39,21 +39,21 @@ func mayPass(err error) bool {
 // readBack rereads one database. Locally it uses a full poll, which also updates the stored state.
 func (e *Engine) readBack(ctx context.Context, client *sqlserver.Client, name string) (database, error) {
 	if client == e.Client {
-		l, err := e.look(ctx)
+		l, err := e.poll(ctx)
 		if err != nil {
 			return database{}, err
 		}
-		d, ok := l.one(name)
+		d, ok := l.byName(name)
 		if !ok {
 			return database{}, fmt.Errorf("%s is not mirrored any more", name)
 		}
 		return d, nil
 	}
-	unit, err := e.partner(ctx, client)
+	unit, err := e.readPartner(ctx, client)
 	if err != nil {
 		return database{}, err
 	}
-	d, ok := look{unit: unit}.one(name)
+	d, ok := snapshot{unit: unit}.byName(name)
 	if !ok {
 		return database{}, fmt.Errorf("%s is not mirrored on %s", name, client.Address())
 	}
@@ -61,27 +61,27 @@ func (e *Engine) readBack(ctx context.Context, client *sqlserver.Client, name st
 }
 
 // manualFailover switches roles without data loss. Send it to the principal.
-func exchange(name string) aim {
-	return aim{
-		database: name, statement: sqlserver.PartnerFailover(name), reached: database.mirror,
+func manualFailover(name string) change {
+	return change{
+		database: name, statement: sqlserver.PartnerFailover(name), reached: database.isMirror,
 		underway: func(d database) bool {
-			return d.recovering() ||
-				d.principal() && (d.State == sqlserver.StatePendingFailover || d.State == sqlserver.StateSynchronizing)
+			return d.isRecovering() ||
+				d.isPrincipal() && (d.State == sqlserver.StatePendingFailover || d.State == sqlserver.StateSynchronizing)
 		},
 	}
 }
 
 // resumeSession resumes a suspended session. Send it to the principal.
-func resume(name string) aim {
-	return aim{
+func resumeSession(name string) change {
+	return change{
 		database: name, statement: sqlserver.PartnerResume(name), reached: func(d database) bool { return d.Connected() },
 	}
 }
 
-// makeSafe makes commits wait for the mirror's disk.
-func makeSafe(name string) aim {
-	return aim{
+// setSafetyFull makes commits wait for the mirror's disk.
+func setSafetyFull(name string) change {
+	return change{
 		database: name, statement: sqlserver.SafetyFull(name),
-		reached: func(d database) bool { return d.principal() && d.Safety == sqlserver.SafetyIsFull },
+		reached: func(d database) bool { return d.isPrincipal() && d.Safety == sqlserver.SafetyIsFull },
 	}
 }

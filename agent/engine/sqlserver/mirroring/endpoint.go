@@ -19,8 +19,8 @@ import (
 // endpointTimeout bounds one ALTER ENDPOINT.
 const endpointTimeout = 5 * time.Second
 
-// disconnect ends the partner's connection, and returns with the endpoint started.
-func (e *Engine) disconnect(ctx context.Context) error {
+// disconnectPartner ends the partner's connection, and returns with the endpoint started.
+func (e *Engine) disconnectPartner(ctx context.Context) error {
 	e.endpoint.Lock()
 	defer e.endpoint.Unlock()
 	endpoint, ok, err := e.Client.Endpoint(ctx)
@@ -45,9 +45,9 @@ func (e *Engine) disconnect(ctx context.Context) error {
 }
 
 func (e *Engine) awaitDisconnected(ctx context.Context) error {
-	l, done, err := sqlserver.Until(ctx, e.look, linkPatience, func(l look) bool { return len(l.these(linked)) == 0 })
+	l, done, err := sqlserver.Until(ctx, e.poll, linkTimeout, func(l snapshot) bool { return len(l.namesWhere(isConnectedMirror)) == 0 })
 	if err == nil && !done {
-		err = fmt.Errorf("the mirroring endpoint was stopped, and %s stay connected", names(l.these(linked)))
+		err = fmt.Errorf("the mirroring endpoint was stopped, and %s stay connected", joinNames(l.namesWhere(isConnectedMirror)))
 	}
 	return err
 }

@@ -15,11 +15,11 @@ import (
 
 const (
 	// defaultLease is assumed until the agent supplies the pair's longest lease.
-	unknownLease = 3 * time.Second
+	defaultLease = 3 * time.Second
 	// fenceTime is the longest time from lease expiry until clients are cut off, including the safety margin.
 	fenceTime = 500 * time.Millisecond
 
-	endNotOnDisk = "cannot save the primary's state at exit; if the agent restarts now, the databases must be " +
+	exitNotSaved = "cannot save the primary's state at exit; if the agent restarts now, the databases must be " +
 		"resumed manually"
 )
 
@@ -29,28 +29,28 @@ type Engine struct {
 	memory *sqlserver.Memory[stored]
 
 	promotePlan  *emergency.Plan[*promotion]
-	releasePlan  *emergency.Plan[look]
+	releasePlan  *emergency.Plan[snapshot]
 	handoverPlan *emergency.Plan[*handover]
 	readiness    sqlserver.Readiness
 	unpaired     atomic.Bool // see SetPaired
 
 	endpoint sync.Mutex // held while changing the mirroring endpoint
-	looking  sync.Mutex // serializes recordSnapshot and guards positions
+	pollMu   sync.Mutex // serializes recordSnapshot and guards positions
 
-	mu     sync.Mutex      // never held while blocking, because Fence needs it
-	last   sight           // of the newest poll
-	begun  incarnation     // of the running process
-	held   string          // the run in which HoldCommits has succeeded
-	handed string          // the run in which HandOver left no writable database here
-	joins  bool            // Follow is running
-	peer   engine.Peer     // as the agent last described it
-	looks  sqlserver.Looks // guarded by pollMu
-	fresh  time.Duration   // maxProofAge, except in tests
-	ask    time.Duration   // fenceCheckTimeout, except in tests
+	mu                sync.Mutex      // never held while blocking, because Fence needs it
+	last              pollSummary     // of the newest poll
+	begun             instanceStart   // of the running process
+	held              string          // the run in which HoldCommits has succeeded
+	handed            string          // the run in which HandOver left no writable database here
+	joining           bool            // Follow is running
+	peer              engine.Peer     // as the agent last described it
+	positions         sqlserver.Looks // guarded by pollMu
+	maxProofAge       time.Duration   // maxProofAge, except in tests
+	fenceCheckTimeout time.Duration   // fenceCheckTimeout, except in tests
 }
 
 // instanceStart is the start time that the instance reported for a process run.
-type incarnation struct{ run, started string }
+type instanceStart struct{ run, started string }
 
 var (
 	_ engine.Engine    = (*Engine)(nil)
@@ -73,11 +73,11 @@ func Open(i *sqlserver.Instance) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, i.Close(func() error { return nil }))
 	}
-	e := &Engine{Instance: i, memory: m, fresh: proofAge, ask: askFirst}
+	e := &Engine{Instance: i, memory: m, maxProofAge: maxProofAge, fenceCheckTimeout: fenceCheckTimeout}
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
-	e.Watch(e.ended, func() {
+	e.Watch(e.recordExit, func() {
 		if err := e.memory.Save(); err != nil {
-			e.Log.Error(endNotOnDisk, "error", err)
+			e.Log.Error(exitNotSaved, "error", err)
 		}
 	})
 	return e, nil
@@ -94,21 +94,21 @@ func (e *Engine) Close() error { return e.Instance.Close(e.memory.Save) }
 //
 // A host suspend makes the last poll appear more recent than it is. That is safe, because the sessions cannot
 // change while the host sleeps.
-func (e *Engine) ended(run string) {
+func (e *Engine) recordExit(run string) {
 	at := clock.Now()
 	e.mu.Lock()
 	last := e.last
 	if run != "" && last.run != run {
-		last = sight{}
+		last = pollSummary{}
 	}
-	e.last, e.held, e.handed = sight{}, "", ""
+	e.last, e.held, e.handed = pollSummary{}, "", ""
 	e.mu.Unlock()
-	var came *ending
+	var recorded *exitRecord
 	e.memory.Set(func(m *stored) {
 		if len(m.Opened) == 0 {
 			return // no client had access, so the record of an earlier exit still holds
 		}
-		end := endingOf(last, at.Sub(last.began), e.fresh)
+		end := newExitRecord(last, at.Sub(last.began), e.maxProofAge)
 		if last.began.IsZero() {
 			end.Sequences = map[string]int32{}
 			for guid, o := range m.Opened {
@@ -116,19 +116,19 @@ func (e *Engine) ended(run string) {
 			}
 		}
 		m.Ended, m.Opened = &end, nil
-		came = &end
+		recorded = &end
 	})
-	if came != nil {
-		e.Log.Info("the primary's process exited", "run", run, "nothing_lost", came.Proven, "why", came.Why)
+	if recorded != nil {
+		e.Log.Info("the primary's process exited", "run", run, "nothing_lost", recorded.Proven, "why", recorded.Why)
 	}
 }
 
 // longestLease returns the pair's longest lease, as supplied by the agent.
-func (e *Engine) lease() time.Duration {
+func (e *Engine) longestLease() time.Duration {
 	if l := e.memory.Read().Lease; l > 0 {
 		return l
 	}
-	return unknownLease
+	return defaultLease
 }
 
 // knownPeer is the partner that the latest call named; the zero value before the first.

@@ -12,7 +12,7 @@ import (
 
 // roleSwitchTimeout is how long partners may be disconnected during a role switch, which restarts the session. A
 // principal that was a connected mirror within this time got its role by such a switch.
-const exchangeGrace = 2 * time.Second
+const roleSwitchTimeout = 2 * time.Second
 
 // opening is a database that Promote let clients write to.
 type opening struct {
@@ -31,11 +31,11 @@ type proof struct {
 
 // proofsAfter returns the proofs updated from a snapshot. A disconnected session keeps its proof, because its
 // current state does not show how complete the copy is.
-func proofsAfter(l look, before map[string]proof) map[string]proof {
+func proofsAfter(l snapshot, before map[string]proof) map[string]proof {
 	after := map[string]proof{}
 	for _, d := range l.unit {
 		switch {
-		case !d.mirror():
+		case !d.isMirror():
 		case d.State == sqlserver.StateDisconnected:
 			if p, ok := before[d.GUID]; ok {
 				after[d.GUID] = p
@@ -52,12 +52,12 @@ func sameProofs(a, b map[string]proof) bool { return maps.Equal(a, b) }
 
 // unitLossRisk returns why promoting the unit here could lose commits, or "". Databases that are already
 // principal here need no proof.
-func unproven(l look, proofs map[string]proof) string {
+func unitLossRisk(l snapshot, proofs map[string]proof) string {
 	if len(l.unit) == 0 {
 		return "no database of this instance is mirrored"
 	}
 	for _, d := range l.unit {
-		if why := lacks(d, l.started, proofs); why != "" {
+		if why := databaseLossRisk(d, l.started, proofs); why != "" {
 			return why
 		}
 	}
@@ -65,17 +65,17 @@ func unproven(l look, proofs map[string]proof) string {
 }
 
 // databaseLossRisk is unitLossRisk for one database.
-func lacks(d database, started string, proofs map[string]proof) string {
+func databaseLossRisk(d database, started string, proofs map[string]proof) string {
 	switch {
 	case !d.mirrored && d.DatabaseState == "":
 		return d.Database + " is not on this instance"
 	case !d.mirrored:
 		return d.Database + " is not mirrored"
-	case d.principal():
+	case d.isPrincipal():
 		return ""
-	case d.inaccessible():
+	case d.isInaccessible():
 		return d.Database + " is " + d.DatabaseState
-	case !d.mirror():
+	case !d.isMirror():
 		return fmt.Sprintf("%s has the unknown role %q", d.Database, d.Role)
 	case d.Witness != "":
 		return fmt.Sprintf("%s has a SQL Server witness, %s, which prevents forced service: run ALTER DATABASE %s SET "+
@@ -103,15 +103,15 @@ func lacks(d database, started string, proofs map[string]proof) string {
 // isOpened reports whether Promote has opened the database in its current role.
 func isOpened(d database, m stored) bool {
 	o, ok := m.Opened[d.GUID]
-	return ok && d.principal() && o.Sequence == d.RoleSequence
+	return ok && d.isPrincipal() && o.Sequence == d.RoleSequence
 }
 
 // roleOf returns the role to report to the agent, and the step in progress. joining is true while Follow demotes
 // a former principal, during which the agent keeps the host fenced.
-func roleOf(l look, m stored, joining bool) (engine.Role, string) {
-	principals := l.these(database.principal)
+func roleOf(l snapshot, m stored, joining bool) (engine.Role, string) {
+	principals := l.namesWhere(database.isPrincipal)
 	switch {
-	case len(l.these(database.alone)) > 0:
+	case len(l.namesWhere(database.isStandalone)) > 0:
 		return engine.RolePrimary, "" // an unmirrored database accepts writes
 	case len(principals) == 0:
 		return engine.RoleMirror, ""
@@ -120,54 +120,54 @@ func roleOf(l look, m stored, joining bool) (engine.Role, string) {
 	}
 	for _, d := range l.unit {
 		if isOpened(d, m) {
-			if l.split() || len(principals) == len(l.unit) && len(l.these(waiting(m))) == 0 {
+			if l.isSplit() || len(principals) == len(l.unit) && len(l.namesWhere(unopenedPrincipal(m))) == 0 {
 				return engine.RolePrimary, ""
 			}
 		}
 	}
 	switch {
 	case joining:
-		return engine.RoleMirror, fmt.Sprintf("principal of %s, becoming a mirror", count(principals))
-	case len(l.these(lonely(l))) > 0:
+		return engine.RoleMirror, fmt.Sprintf("principal of %s, becoming a mirror", countDatabases(principals))
+	case len(l.namesWhere(isolatedPrincipal(l))) > 0:
 		return engine.RolePrimary, ""
 	default:
-		return engine.RoleMirror, fmt.Sprintf("principal of %s, waiting for the witness", count(principals))
+		return engine.RoleMirror, fmt.Sprintf("principal of %s, waiting for the witness", countDatabases(principals))
 	}
 }
 
 // isolatedPrincipal matches disconnected principals, except during a role switch.
-func lonely(l look) func(database) bool {
+func isolatedPrincipal(l snapshot) func(database) bool {
 	return func(d database) bool {
-		return d.principal() && !d.Connected() && l.began.Sub(l.joined[d.GUID]) > exchangeGrace
+		return d.isPrincipal() && !d.Connected() && l.began.Sub(l.joined[d.GUID]) > roleSwitchTimeout
 	}
 }
 
 // notPromotable returns why the unit should not be promoted, or "". A disconnected principal that Promote did not
 // open may be stale, because its partner may have taken over. The agent ignores this result if the witness's
 // record names this host.
-func notPromotable(l look, m stored, joining bool) string {
-	if why := unproven(l, m.Proofs); why != "" {
+func notPromotable(l snapshot, m stored, joining bool) string {
+	if why := unitLossRisk(l, m.Proofs); why != "" {
 		return why
 	}
-	unopened := look{unit: slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !waiting(m)(d) })}
+	unopened := snapshot{unit: slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !unopenedPrincipal(m)(d) })}
 	switch {
 	case !m.Managed || len(unopened.unit) == 0:
 		return ""
 	case joining:
 		return "it is being made a mirror"
 	}
-	if old := unopened.these(lonely(l)); len(old) > 0 {
-		return names(old) + " came up as principal and has no partner, which may have gone on without it"
+	if old := unopened.namesWhere(isolatedPrincipal(l)); len(old) > 0 {
+		return joinNames(old) + " came up as principal and has no partner, which may have gone on without it"
 	}
 	return ""
 }
 
 // unopenedPrincipal matches principals that the witness has not confirmed.
-func waiting(m stored) func(database) bool {
-	return func(d database) bool { return d.principal() && !isOpened(d, m) }
+func unopenedPrincipal(m stored) func(database) bool {
+	return func(d database) bool { return d.isPrincipal() && !isOpened(d, m) }
 }
 
-func count(list []string) string {
+func countDatabases(list []string) string {
 	if len(list) == 1 {
 		return "1 database"
 	}

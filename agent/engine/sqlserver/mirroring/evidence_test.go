@@ -12,7 +12,7 @@ import (
 
 // parseRow builds a database: "a P SYNCHRONIZED 3" is a synchronized principal after two role switches, "a alone"
 // is online and not mirrored, and "a gone" does not exist.
-func row(t *testing.T, text string) database {
+func parseRow(t *testing.T, text string) database {
 	t.Helper()
 	f := strings.Fields(text)
 	d := database{MirroringRow: sqlserver.MirroringRow{Database: f[0], GUID: "GUID-" + f[0]}}
@@ -41,11 +41,11 @@ func row(t *testing.T, text string) database {
 }
 
 // snapshotOf returns a snapshot of an instance that started at "monday".
-func lookAt(t *testing.T, rows ...string) look {
+func snapshotOf(t *testing.T, rows ...string) snapshot {
 	t.Helper()
-	l := look{began: clock.Now(), run: "run-1", started: "monday"}
+	l := snapshot{began: clock.Now(), run: "run-1", started: "monday"}
 	for _, text := range rows {
-		l.unit = append(l.unit, row(t, text))
+		l.unit = append(l.unit, parseRow(t, text))
 	}
 	return l
 }
@@ -108,7 +108,7 @@ func TestRole(t *testing.T) {
 		{"nothing there", []string{"a gone"}, closed, false, engine.RoleMirror, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, step := roleOf(lookAt(t, c.rows...), c.m, c.joining)
+			got, step := roleOf(snapshotOf(t, c.rows...), c.m, c.joining)
 			if got != c.want || step != c.step {
 				t.Errorf("got %v %q, want %v %q", got, step, c.want, c.step)
 			}
@@ -131,7 +131,7 @@ func TestAnOldPrincipalIsNotPromotable(t *testing.T) {
 		{"a P DISCONNECTED 2", openedAt("a 2"), false, ""},
 		{"a P DISCONNECTED 2", stored{}, false, ""},
 	} {
-		got := notPromotable(lookAt(t, c.row), c.m, c.joining)
+		got := notPromotable(snapshotOf(t, c.row), c.m, c.joining)
 		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s, joining %v: %q, want %q", c.row, c.joining, got, c.want)
 		}
@@ -140,22 +140,22 @@ func TestAnOldPrincipalIsNotPromotable(t *testing.T) {
 
 func TestAnExchangeTakesAMoment(t *testing.T) {
 	t.Parallel()
-	l := lookAt(t, "a P DISCONNECTED 2", "b P SYNCHRONIZED 2")
+	l := snapshotOf(t, "a P DISCONNECTED 2", "b P SYNCHRONIZED 2")
 	for age, want := range map[time.Duration]engine.Role{
-		exchangeGrace: engine.RoleMirror, exchangeGrace + 1: engine.RolePrimary,
+		roleSwitchTimeout: engine.RoleMirror, roleSwitchTimeout + 1: engine.RolePrimary,
 	} {
 		l.joined = map[string]time.Time{"GUID-a": l.began.Add(-age)}
 		if got, _ := roleOf(l, stored{Managed: true}, false); got != want {
 			t.Errorf("principal, not connected, and a mirror %v ago: %v, want %v", age, got, want)
 		}
 	}
-	mirror := lookAt(t, "a M SYNCHRONIZED 1")
-	s := sightOf(l, sightOf(mirror, sight{}))
+	mirror := snapshotOf(t, "a M SYNCHRONIZED 1")
+	s := summarizePoll(l, summarizePoll(mirror, pollSummary{}))
 	if !s.joined["GUID-a"].Equal(mirror.began) {
 		t.Error("when it was last a connected mirror is forgotten at the next look")
 	}
 	l.run = "run-2"
-	if s := sightOf(l, sightOf(mirror, sight{})); len(s.joined) > 0 {
+	if s := summarizePoll(l, summarizePoll(mirror, pollSummary{})); len(s.joined) > 0 {
 		t.Error("what an earlier process was counts for the next one")
 	}
 }
@@ -198,34 +198,34 @@ func TestEvidence(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var proofs map[string]proof
-			var l look
+			var l snapshot
 			for _, text := range c.looks {
 				started, rows, _ := strings.Cut(text, ": ")
-				l = lookAt(t, strings.Split(rows, ", ")...)
+				l = snapshotOf(t, strings.Split(rows, ", ")...)
 				l.started = started
 				proofs = proofsAfter(l, proofs)
 			}
-			got := unproven(l, proofs)
+			got := unitLossRisk(l, proofs)
 			if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}
-	if why := unproven(look{}, nil); why == "" {
+	if why := unitLossRisk(snapshot{}, nil); why == "" {
 		t.Error("an instance without mirrored databases can be promoted")
 	}
 }
 
 func TestEvidenceOfSessionsThatDoNotHold(t *testing.T) {
 	t.Parallel()
-	witness := lookAt(t, "a M SYNCHRONIZED")
+	witness := snapshotOf(t, "a M SYNCHRONIZED")
 	witness.unit[0].Witness = "TCP://w:7022"
-	if why := unproven(witness, proofsAfter(witness, nil)); !strings.Contains(why, "SQL Server witness") {
+	if why := unitLossRisk(witness, proofsAfter(witness, nil)); !strings.Contains(why, "SQL Server witness") {
 		t.Errorf("with SQL Server's witness: %q", why)
 	}
-	async := lookAt(t, "a M SYNCHRONIZED")
+	async := snapshotOf(t, "a M SYNCHRONIZED")
 	async.unit[0].Safety = sqlserver.SafetyIsOff
-	if why := unproven(async, proofsAfter(async, nil)); !strings.Contains(why, "SAFETY OFF") {
+	if why := unitLossRisk(async, proofsAfter(async, nil)); !strings.Contains(why, "SAFETY OFF") {
 		t.Errorf("with SAFETY OFF: %q", why)
 	}
 }

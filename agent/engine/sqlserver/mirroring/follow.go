@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// joinPatience is how long a session may take to find its partner again: SQL Server tries every few seconds.
-const joinPatience = 30 * time.Second
+// joinTimeout is how long a session may take to find its partner again: SQL Server tries every few seconds.
+const joinTimeout = 30 * time.Second
 
 // Follow makes every database a mirror of the peer's, and returns nil once all sessions are connected. A former
 // principal is started only after the partner is verified to be principal: it accepts writes until it reaches the
@@ -27,8 +27,8 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 		if err := e.memory.Change(func(m *stored) { m.Managed = true }); err != nil {
 			return err
 		}
-		e.join(true)
-		defer e.join(false)
+		e.setJoining(true)
+		defer e.setJoining(false)
 		client := sqlserver.NewClient(e.Config, peer.Address)
 		err := e.follow(ctx, client, peer, progress)
 		return errors.Join(err, client.Close())
@@ -36,10 +36,10 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 }
 
 // setJoining records whether Follow is running.
-func (e *Engine) join(yes bool) {
+func (e *Engine) setJoining(yes bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.joins = yes
+	e.joining = yes
 	if yes {
 		e.handed = ""
 	}
@@ -48,21 +48,21 @@ func (e *Engine) join(yes bool) {
 func (e *Engine) follow(
 	ctx context.Context, client *sqlserver.Client, peer engine.Peer, progress func(engine.Progress),
 ) error {
-	l, err := e.look(ctx)
+	l, err := e.poll(ctx)
 	if errors.Is(err, sqlserver.ErrStopped) {
 		if err := e.mayStart(ctx, client); err != nil {
 			return err
 		}
 	}
 	if err != nil {
-		if l, err = sqlserver.Running(ctx, e.Instance, e.look); err != nil {
+		if l, err = sqlserver.Running(ctx, e.Instance, e.poll); err != nil {
 			return err
 		}
 	}
-	if err := e.same(l, peer); err != nil {
+	if err := e.checkSystemID(l, peer); err != nil {
 		return err
 	}
-	if err := ready(l); err != nil {
+	if err := checkMirrored(l); err != nil {
 		return err
 	}
 	// From here on, any remaining principal counts as not opened.
@@ -72,41 +72,41 @@ func (e *Engine) follow(
 	if err := e.restoreEndpoint(ctx); err != nil {
 		return err
 	}
-	told := ""
-	tell := func(l look) {
-		if text := names(l.these(func(d database) bool { return !joined(d) })); progress != nil && text != told {
-			told = text
+	reported := ""
+	report := func(l snapshot) {
+		if text := joinNames(l.namesWhere(func(d database) bool { return !isConnectedMirror(d) })); progress != nil && text != reported {
+			reported = text
 			progress(engine.Progress{Step: "attach", Detail: text})
 		}
 	}
 	for _, d := range l.unit {
-		tell(l)
+		report(l)
 		if err := e.joinOne(ctx, client, d.Database); err != nil {
 			return err
 		}
-		if l, err = e.look(ctx); err != nil {
+		if l, err = e.poll(ctx); err != nil {
 			return err
 		}
 	}
-	return e.together(ctx)
+	return e.confirmAllJoined(ctx)
 }
 
 // isConnectedMirror reports whether the database is a mirror that is connected to its principal.
-func joined(d database) bool { return d.mirror() && d.Connected() }
+func isConnectedMirror(d database) bool { return d.isMirror() && d.Connected() }
 
 // mayStart refuses to start a former principal that would not find its partner.
 func (e *Engine) mayStart(ctx context.Context, client *sqlserver.Client) error {
 	if m := e.memory.Read(); !m.Principal && m.System != "" {
 		return nil // SQL Server keeps the role of a mirror over restarts
 	}
-	unit, err := e.partner(ctx, client)
+	unit, err := e.readPartner(ctx, client)
 	if err != nil {
 		return fmt.Errorf("this host's databases may be principal, and would serve until they reach the partner; they "+
 			"are not started before it answers: %w", err)
 	}
-	if there := (look{unit: unit}); !there.all(database.principal) {
+	if there := (snapshot{unit: unit}); !there.all(database.isPrincipal) {
 		return fmt.Errorf("this host's databases may be principal, and the partner is not principal of %s: they are not "+
-			"started", names(there.these(func(d database) bool { return !d.principal() })))
+			"started", joinNames(there.namesWhere(func(d database) bool { return !d.isPrincipal() })))
 	}
 	return nil
 }
@@ -115,31 +115,31 @@ func (e *Engine) mayStart(ctx context.Context, client *sqlserver.Client) error {
 func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name string) error {
 	begun := clock.Now()
 	for {
-		l, err := e.look(ctx)
+		l, err := e.poll(ctx)
 		if err != nil {
 			return err
 		}
-		d, ok := l.one(name)
+		d, ok := l.byName(name)
 		switch {
 		case !ok || !d.mirrored:
 			return fmt.Errorf("%s is not mirrored any more", name)
-		case d.inaccessible() && !d.recovering() && clock.Since(begun) > joinPatience:
+		case d.isInaccessible() && !d.isRecovering() && clock.Since(begun) > joinTimeout:
 			return fmt.Errorf("%s is %s: read SQL Server's error log", name, d.DatabaseState)
-		case d.inaccessible():
-		case joined(d):
+		case d.isInaccessible():
+		case isConnectedMirror(d):
 			return nil
 		case d.State == sqlserver.StateSuspended:
-			return e.resumed(ctx, client, d)
-		case d.principal() && (d.State == sqlserver.StateSynchronized || d.State == sqlserver.StatePendingFailover):
-			if err := e.achieve(ctx, e.Client, exchange(name)); err != nil {
+			return e.resumeIfSafe(ctx, client, d)
+		case d.isPrincipal() && (d.State == sqlserver.StateSynchronized || d.State == sqlserver.StatePendingFailover):
+			if err := e.applyChange(ctx, e.Client, manualFailover(name)); err != nil {
 				return fmt.Errorf("hand %s back to the partner: %w", name, err)
 			}
 			e.Log.InfoContext(ctx, "handed back to the partner", "database", name)
 			continue
 		}
 		// The timeout applies only to connecting, not to catching up.
-		if !d.Connected() && !d.inaccessible() && clock.Since(begun) > joinPatience {
-			return e.unjoined(ctx, d)
+		if !d.Connected() && !d.isInaccessible() && clock.Since(begun) > joinTimeout {
+			return e.connectError(ctx, d)
 		}
 		if err := clock.Sleep(ctx, sqlserver.LookPause); err != nil {
 			return err
@@ -148,39 +148,39 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 }
 
 // connectError explains why a session cannot reach its partner, as far as this host can tell.
-func (e *Engine) unjoined(ctx context.Context, d database) error {
+func (e *Engine) connectError(ctx context.Context, d database) error {
 	why := "see that the mirroring endpoints of both hosts are started and reach each other, and that each grants " +
 		"CONNECT to the other instance's login: changing an endpoint's owner drops its grants, which shows only at the " +
 		"next connection (GRANT CONNECT ON ENDPOINT::name TO login)"
 	if endpoint, ok, err := e.Client.Endpoint(ctx); err == nil && (!ok || endpoint.State != sqlserver.EndpointStarted) {
 		why = "this instance's mirroring endpoint is not started: ALTER ENDPOINT ... STATE = STARTED"
 	}
-	return fmt.Errorf("%s has not found its partner %s for %v (%s, %s): %s", d.Database, d.Partner, joinPatience, d.Role,
+	return fmt.Errorf("%s has not found its partner %s for %v (%s, %s): %s", d.Database, d.Partner, joinTimeout, d.Role,
 		d.State, why)
 }
 
 // resumeIfSafe resumes the session on the new principal, unless that would discard acknowledged commits.
-func (e *Engine) resumed(ctx context.Context, client *sqlserver.Client, d database) error {
-	if d.principal() {
+func (e *Engine) resumeIfSafe(ctx context.Context, client *sqlserver.Client, d database) error {
+	if d.isPrincipal() {
 		return fmt.Errorf("%w: %s is SUSPENDED, and principal here", sqlserver.ErrHuman, d.Database)
 	}
-	if why := suspended(d, e.memory.Read().Ended); why != "" {
+	if why := manualResumeReason(d, e.memory.Read().Ended); why != "" {
 		return fmt.Errorf("%w: %s", sqlserver.ErrHuman, why)
 	}
-	unit, err := e.partner(ctx, client)
+	unit, err := e.readPartner(ctx, client)
 	if err != nil {
 		return fmt.Errorf("resume %s on the partner: %w", d.Database, err)
 	}
-	there, ok := look{unit: unit}.one(d.Database)
+	there, ok := snapshot{unit: unit}.byName(d.Database)
 	switch {
 	case !ok || there.GUID != d.GUID:
 		return fmt.Errorf("%w: %s has no session %s on %s; nothing was changed",
 			engine.ErrForeign, d.Database, d.GUID, client.Address())
-	case !there.principal() || there.RoleSequence < d.RoleSequence:
+	case !there.isPrincipal() || there.RoleSequence < d.RoleSequence:
 		return fmt.Errorf("%s is %s with role_sequence %d on %s, and %s with %d here: resumed only when they agree",
 			d.Database, there.Role, there.RoleSequence, client.Address(), d.Role, d.RoleSequence)
 	}
-	if err := e.achieve(ctx, client, resume(d.Database)); err != nil {
+	if err := e.applyChange(ctx, client, resumeSession(d.Database)); err != nil {
 		return fmt.Errorf("resume %s on the partner: %w", d.Database, err)
 	}
 	e.Log.InfoContext(ctx, "resumed mirroring; no acknowledged commit was discarded", "database", d.Database)
@@ -189,9 +189,9 @@ func (e *Engine) resumed(ctx context.Context, client *sqlserver.Client, d databa
 
 // awaitJoined waits until the resumed session also shows as connected on this host.
 func (e *Engine) awaitJoined(ctx context.Context, name string) error {
-	_, ok, err := sqlserver.Until(ctx, e.look, joinPatience, func(l look) bool {
-		d, found := l.one(name)
-		return found && joined(d)
+	_, ok, err := sqlserver.Until(ctx, e.poll, joinTimeout, func(l snapshot) bool {
+		d, found := l.byName(name)
+		return found && isConnectedMirror(d)
 	})
 	if err == nil && !ok {
 		err = fmt.Errorf("%s was resumed on the partner, and is not connected here", name)
@@ -201,13 +201,13 @@ func (e *Engine) awaitJoined(ctx context.Context, name string) error {
 
 // confirmAllJoined verifies that one snapshot shows all databases as connected mirrors, and then clears the exit
 // record.
-func (e *Engine) together(ctx context.Context) error {
-	l, ok, err := sqlserver.Until(ctx, e.look, lookPatience, func(l look) bool { return l.all(joined) })
+func (e *Engine) confirmAllJoined(ctx context.Context) error {
+	l, ok, err := sqlserver.Until(ctx, e.poll, pollTimeout, func(l snapshot) bool { return l.all(isConnectedMirror) })
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("connected and lost again: %s", names(l.these(func(d database) bool { return !joined(d) })))
+		return fmt.Errorf("connected and lost again: %s", joinNames(l.namesWhere(func(d database) bool { return !isConnectedMirror(d) })))
 	}
 	return e.memory.Change(func(m *stored) { m.Ended = nil })
 }

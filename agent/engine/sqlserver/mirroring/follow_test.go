@@ -11,24 +11,24 @@ import (
 
 func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	c := a.client(t, "one")
-	stop := c.busy(t)
-	c.written(t, 10)
-	a.end(t) // no more polls
+	a, b := startArmedPair(t, "one", "two")
+	c := a.newClient(t, "one")
+	stop := c.startLoad(t)
+	c.awaitRows(t, 10)
+	a.stopEngine(t) // no more polls
 	a.service.crash()
 	stop()
 	b.must(t, "promote")
-	a.run(t)
-	a.refuses(t, "follow", "one is SUSPENDED after a forced service", "the agent had not polled the instance",
+	a.startEngine(t)
+	a.mustFail(t, "follow", "one is SUSPENDED after a forced service", "the agent had not polled the instance",
 		"ALTER DATABASE [one] SET PARTNER RESUME")
 	if err := a.do(t, "follow"); !errors.Is(err, sqlserver.ErrHuman) {
 		t.Errorf("%v is not an error for a person", err)
 	}
-	a.until(t, "says so", func(s engine.State) bool {
-		return s.Role == engine.RoleMirror && !s.Following && !s.Promotable && strings.Contains(told(s), "discards them")
+	a.waitUntil(t, "says so", func(s engine.State) bool {
+		return s.Role == engine.RoleMirror && !s.Following && !s.Promotable && strings.Contains(warningText(s), "discards them")
 	})
-	a.becomes(t, "one M SUSPENDED, two M SUSPENDED")
+	a.awaitRoles(t, "one M SUSPENDED, two M SUSPENDED")
 	// An operator has compared the copies and resumes.
 	b.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER RESUME", "ALTER DATABASE [two] SET PARTNER RESUME")
 	a.must(t, "follow")
@@ -37,56 +37,56 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 
 func TestAnEndWhileExposedProvesNothing(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
-	a.until(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
+	a.waitUntil(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
 	a.must(t, "fence")
 	if e := a.engine.memory.Read().Ended; e == nil || e.Proven || !strings.Contains(e.Why, "two PRINCIPAL SUSPENDED") {
 		t.Errorf("the end of an exposed primary is remembered as %+v", e)
 	}
-	b.refuses(t, "promote", "two")
+	b.mustFail(t, "promote", "two")
 }
 
 func TestAPersonsSuspendIsNotResumed(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
-	b.until(t, "sees it", func(s engine.State) bool { return !s.Following })
-	b.refuses(t, "follow", "two is SUSPENDED, and not by a failover of this pair", "SET PARTNER RESUME")
-	b.becomes(t, "one M SYNCHRONIZED, two M SUSPENDED")
+	b.waitUntil(t, "sees it", func(s engine.State) bool { return !s.Following })
+	b.mustFail(t, "follow", "two is SUSPENDED, and not by a failover of this pair", "SET PARTNER RESUME")
+	b.awaitRoles(t, "one M SYNCHRONIZED, two M SUSPENDED")
 }
 
 func TestAFormerPrincipalIsNotStartedBeforeItsPartnerAnswers(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	a.service.crash()
 	b.service.crash()
-	a.refuses(t, "follow", "they are not started before it answers")
-	if s := a.state(t); s.Running {
+	a.mustFail(t, "follow", "they are not started before it answers")
+	if s := a.observeState(t); s.Running {
 		t.Error("it was started")
 	}
 	// The partner runs, and is a mirror: whose mirror would this host be?
 	if err := b.service.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	a.refuses(t, "follow", "the partner is not principal of one: they are not started")
-	if s := a.state(t); s.Running {
+	a.mustFail(t, "follow", "the partner is not principal of one: they are not started")
+	if s := a.observeState(t); s.Running {
 		t.Error("it was started")
 	}
 }
 
 func TestAPrincipalThatNobodyOpenedIsAPrimary(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	b.service.crash()
-	a.end(t)
+	a.stopEngine(t)
 	a.service.end()
-	a.run(t)
+	a.startEngine(t)
 	// The instance is started manually while its partner is down.
 	if err := a.service.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	a.until(t, "is a primary that has to be fenced", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	a.waitUntil(t, "is a primary that has to be fenced", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	if m := a.engine.memory.Read(); len(m.Opened) > 0 {
 		t.Errorf("a run that nobody opened is remembered as open: %+v", m.Opened)
 	}

@@ -18,65 +18,65 @@ const forceAttempts = 3
 // start of the call stays valid throughout, because the old primary's lease had ended by then and a mirror only gains
 // log. So the promotion also ends if the partner dies while the mirror catches up.
 func (e *Engine) forceService(ctx context.Context, p *promotion) error {
-	l, err := e.look(ctx)
+	l, err := e.poll(ctx)
 	if err != nil {
 		return err
 	}
-	if l.all(database.principal) {
+	if l.all(database.isPrincipal) {
 		return nil // An endpoint that an earlier call left stopped must not keep clients out; the next poll starts it.
 	}
 	proofs := e.memory.Read().Proofs
 	for failed := 0; failed < forceAttempts; {
-		if why := unproven(l, proofs); why != "" {
+		if why := unitLossRisk(l, proofs); why != "" {
 			return fmt.Errorf("service is not forced, because commits could be lost: %s; wait for the partner, or force "+
 				"service manually", why)
 		}
-		left := len(l.these(database.mirror))
+		left := len(l.namesWhere(database.isMirror))
 		if err := e.forceOnce(ctx, l, proofs); err != nil {
 			return err
 		}
-		caughtUp := func(l look) bool { return len(l.these(catchingUp)) == 0 }
-		if l, _, err = sqlserver.Until(ctx, e.look, linkPatience, caughtUp); err != nil || l.all(database.principal) {
+		caughtUp := func(l snapshot) bool { return len(l.namesWhere(catchingUp)) == 0 }
+		if l, _, err = sqlserver.Until(ctx, e.poll, linkTimeout, caughtUp); err != nil || l.all(database.isPrincipal) {
 			return err
 		}
-		if len(l.these(database.mirror)) < left {
+		if len(l.namesWhere(database.isMirror)) < left {
 			continue
 		}
 		if failed++; failed == 1 {
 			// The partner has shown that it runs, so it is worth more time than a host that may be gone.
-			p.look = l
-			if err := e.handBackWithin(ctx, p, lookPatience); err != nil || p.look.all(database.principal) {
+			p.snapshot = l
+			if err := e.handBackWithin(ctx, p, pollTimeout); err != nil || p.snapshot.all(database.isPrincipal) {
 				return err
 			}
-			l = p.look
+			l = p.snapshot
 		}
 	}
 	return fmt.Errorf("service cannot be forced for %s: the instance on %s still runs, and reconnects at once; stop it, "+
-		"or let this agent log in there", names(l.these(database.mirror)), p.peer.Host)
+		"or let this agent log in there", joinNames(l.namesWhere(database.isMirror)), p.peer.Host)
 }
 
-func catchingUp(d database) bool { return d.mirror() && d.State == sqlserver.StateSynchronizing }
+func catchingUp(d database) bool { return d.isMirror() && d.State == sqlserver.StateSynchronizing }
 
 // forceOnce disconnects the partner and forces every database that stays disconnected.
-func (e *Engine) forceOnce(ctx context.Context, l look, proofs map[string]proof) error {
+func (e *Engine) forceOnce(ctx context.Context, l snapshot, proofs map[string]proof) error {
 	if err := e.memory.Save(); err != nil {
 		return err
 	}
 	prepare := e.startEndpoint
-	if len(l.these(linked)) > 0 {
-		prepare = e.disconnect
+	if len(l.namesWhere(isConnectedMirror)) > 0 {
+		prepare = e.disconnectPartner
 	}
 	if err := prepare(ctx); err != nil {
 		return err
 	}
-	for _, name := range l.these(database.mirror) {
+	for _, name := range l.namesWhere(database.isMirror) {
 		forced := false
-		err := e.achieve(ctx, e.Client, aim{
-			database: name, statement: sqlserver.ForceService(name), underway: database.recovering,
+		err := e.applyChange(ctx, e.Client, change{
+			database: name, statement: sqlserver.ForceService(name), underway: database.isRecovering,
 			// Also stop once it is unsafe to send the statement; the caller determines why.
 			reached: func(d database) bool {
-				forced = d.principal()
-				return forced || !d.recovering() && (d.Connected() || lacks(d, e.lastStarted(), proofs) != "")
+				forced = d.isPrincipal()
+				return forced || !d.isRecovering() && (d.Connected() || databaseLossRisk(d, e.lastStarted(), proofs) != "")
 			},
 		})
 		if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// vanish takes a primary's host away without a word: its partner sees it connected until PARTNER TIMEOUT.
-func vanish(t *testing.T, h *host) {
+// isolateHost takes a primary's host away without a word: its partner sees it connected until PARTNER TIMEOUT.
+func isolateHost(t *testing.T, h *host) {
 	t.Helper()
 	h.partner.instance.Knobs().Cut(h.instance.Endpoint(), true, true)
 	h.must(t, "fence")
@@ -42,11 +42,11 @@ func TestFailoverAfterAVanishedHost(t *testing.T) {
 			a, b := armedWith(t, behavior, "one", "two")
 			// Waiting for the timeout must not be what ends the connection.
 			a.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER TIMEOUT 3000", "ALTER DATABASE [two] SET PARTNER TIMEOUT 3000")
-			c := a.client(t, "two")
-			stop := c.busy(t)
-			c.written(t, 10)
+			c := a.newClient(t, "two")
+			stop := c.startLoad(t)
+			c.awaitRows(t, 10)
 			before := b.instance.Model().Mirroring()[0].RoleSequence
-			vanish(t, a)
+			isolateHost(t, a)
 			stop()
 			b.must(t, "promote")
 			c.mustHave(t, b, "two")
@@ -77,7 +77,7 @@ func TestTheFakeRefusesToForceServiceWithAStoppedEndpoint(t *testing.T) {
 // The old principal runs without its agent, cannot be logged in to, and reconnects as soon as it can.
 func TestThePartnerReconnectsBeforeServiceIsForced(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	c := a.endUnderLoad(t, "two")
 	if err := a.instance.Knobs().Listener(false); err != nil {
 		t.Fatal(err)
@@ -87,12 +87,12 @@ func TestThePartnerReconnectsBeforeServiceIsForced(t *testing.T) {
 		b.instance.Knobs().FailNext("one", model.ForceService, nil)
 	}
 	b.engine.Settle = time.Minute
-	b.refuses(t, "promote", "still runs, and reconnects at once")
+	b.mustFail(t, "promote", "still runs, and reconnects at once")
 	if state := b.endpointState(); state != "STARTED" {
 		t.Errorf("the endpoint is %s after a promotion that failed", state)
 	}
-	b.becomes(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
-	b.until(t, "can still be promoted", func(s engine.State) bool { return s.Promotable })
+	b.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
+	b.waitUntil(t, "can still be promoted", func(s engine.State) bool { return s.Promotable })
 	a.service.end()
 	b.engine.Settle = 100 * time.Millisecond
 	sqlservertest.Eventually(t, "the agent's retries succeed", func() (bool, string) {
@@ -104,8 +104,8 @@ func TestThePartnerReconnectsBeforeServiceIsForced(t *testing.T) {
 
 func TestASlowPartnerThatReconnectsIsAskedAgain(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
-	a.end(t)
+	a, b := startArmedPair(t, "one")
+	a.stopEngine(t)
 	a.instance.Knobs().HangClients(true)
 	b.service.setLooking(func() {
 		if b.endpointState() == "STOPPED" {
@@ -115,7 +115,7 @@ func TestASlowPartnerThatReconnectsIsAskedAgain(t *testing.T) {
 	b.instance.Knobs().FailNext("one", model.ForceService, nil)
 	b.engine.Settle = time.Minute
 	b.must(t, "promote")
-	a.becomes(t, "one M SYNCHRONIZED")
+	a.awaitRoles(t, "one M SYNCHRONIZED")
 }
 
 func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
@@ -123,10 +123,10 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 	// interrupted starts a promotion and calls interrupt while the endpoint is stopped.
 	interrupted := func(t *testing.T, interrupt func(b *host, cancel func())) (*host, error) {
 		t.Helper()
-		a, b := armed(t, "one")
+		a, b := startArmedPair(t, "one")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		vanish(t, a)
+		isolateHost(t, a)
 		b.stop() // No poll may start the endpoint instead, nor run the hook.
 		b.looks.Wait()
 		fired := false
@@ -136,7 +136,7 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 				interrupt(b, cancel)
 			}
 		})
-		err := b.engine.Promote(ctx, b.peer())
+		err := b.engine.Promote(ctx, b.asPeer())
 		b.service.setLooking(nil)
 		if !fired {
 			t.Fatalf("the endpoint was never stopped: %v", err)
@@ -156,23 +156,23 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 		if !errors.Is(err, engine.ErrFenced) {
 			t.Errorf("%v, want %v", err, engine.ErrFenced)
 		}
-		b.end(t)
+		b.stopEngine(t)
 		if err := b.service.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if state := b.endpointState(); state != "STOPPED" {
 			t.Fatalf("the endpoint is %s before any agent runs", state)
 		}
-		b.run(t)
+		b.startEngine(t)
 		b.awaitEndpoint(t, "STARTED")
 	})
 }
 
 func TestAnEndpointThatSomebodyStoppedIsStartedOnlyToForceService(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	b.instance.Exec(t, "ALTER ENDPOINT Mirroring STATE = STOPPED")
-	w := b.warns(t, "promote_force_service")
+	w := b.awaitWarning(t, "promote_force_service")
 	if !w.NotReady || w.Command != "ALTER ENDPOINT [Mirroring] STATE = STARTED" || b.endpointState() != "STOPPED" {
 		t.Errorf("%+v, and the endpoint is %s", w, b.endpointState())
 	}

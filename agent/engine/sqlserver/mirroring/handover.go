@@ -24,13 +24,13 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 
 // handover is what the steps of a handover share.
 type handover struct {
-	peer   engine.Peer
-	look   look
-	result engine.Handover
+	peer     engine.Peer
+	snapshot snapshot
+	result   engine.Handover
 }
 
 func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
-	allMovable := func(_ context.Context, h *handover) error { return movable(h.look) }
+	allMovable := func(_ context.Context, h *handover) error { return checkMovable(h.snapshot) }
 	return emergency.NewPlan(emergency.HandOver,
 		emergency.Required("connect",
 			func(ctx context.Context, _ *handover) error { return e.CheckLogin(ctx, sqlserver.RightMirroring) }, e.awaitSettled),
@@ -42,43 +42,43 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 
 // awaitSettled waits for databases that an interrupted call has just failed over to reconnect.
 func (e *Engine) awaitSettled(ctx context.Context, h *handover) (err error) {
-	settled := func(l look) bool { return movable(l) == nil || !returning(l) }
-	if h.look, _, err = sqlserver.Until(ctx, e.look, linkPatience, settled); err != nil {
+	settled := func(l snapshot) bool { return checkMovable(l) == nil || !isReconnecting(l) }
+	if h.snapshot, _, err = sqlserver.Until(ctx, e.poll, linkTimeout, settled); err != nil {
 		return err
 	}
-	return e.same(h.look, h.peer)
+	return e.checkSystemID(h.snapshot, h.peer)
 }
 
 func (e *Engine) exchangeRoles(ctx context.Context, h *handover) error {
-	if err := e.move(ctx, h.look); err != nil {
+	if err := e.failOverPrincipals(ctx, h.snapshot); err != nil {
 		return err
 	}
 	// The sessions now reconnect in their new roles. Safety does not depend on that, because a manual failover has
 	// already sent the whole transaction log.
-	l, _, err := sqlserver.Until(ctx, e.look, linkPatience, func(l look) bool { return l.all(joined) })
+	l, _, err := sqlserver.Until(ctx, e.poll, linkTimeout, func(l snapshot) bool { return l.all(isConnectedMirror) })
 	if err != nil {
 		return fmt.Errorf("verify the handover: %w", err)
 	}
-	if !l.all(database.mirror) {
+	if !l.all(database.isMirror) {
 		return errSplit(l, errors.New("the roles have changed again"))
 	}
 	e.mu.Lock()
 	e.handed, e.held = l.run, ""
 	e.mu.Unlock()
 	h.result = engine.Handover{
-		Final: engine.Position{Timeline: l.exchanges(), Offset: l.ends().Number()}, MirrorHasEverything: true,
+		Final: engine.Position{Timeline: l.timeline(), Offset: l.endLSNs().Number()}, MirrorHasEverything: true,
 	}
 	return nil
 }
 
 // isReconnecting reports whether some databases are recovering, or are disconnected mirrors of a split unit.
-func returning(l look) bool {
-	return len(l.these(database.recovering)) > 0 ||
-		l.split() && len(l.these(func(d database) bool { return d.mirror() && !d.Connected() })) > 0
+func isReconnecting(l snapshot) bool {
+	return len(l.namesWhere(database.isRecovering)) > 0 ||
+		l.isSplit() && len(l.namesWhere(func(d database) bool { return d.isMirror() && !d.Connected() })) > 0
 }
 
 // checkMovable rejects a handover that would fail halfway.
-func movable(l look) error {
+func checkMovable(l snapshot) error {
 	if len(l.unit) == 0 {
 		return errors.New("no database of this instance is mirrored")
 	}
@@ -87,12 +87,12 @@ func movable(l look) error {
 		case !d.mirrored:
 			return fmt.Errorf("%s is not mirrored: set up mirroring, or take it out of the agent's configuration; nothing "+
 				"was changed", d.Database)
-		case d.inaccessible():
+		case d.isInaccessible():
 			return fmt.Errorf("%s is %s: read SQL Server's error log; nothing was changed", d.Database, d.DatabaseState)
-		case d.delayed():
+		case d.delaysDurability():
 			return errDelayed(d)
-		case d.mirror() && d.Connected():
-		case !d.principal():
+		case d.isMirror() && d.Connected():
+		case !d.isPrincipal():
 			return fmt.Errorf("%s is %s %s here: only a principal is handed over; nothing was changed",
 				d.Database, d.Role, d.State)
 		case d.Safety != sqlserver.SafetyIsFull:
@@ -106,16 +106,16 @@ func movable(l look) error {
 }
 
 // failOverPrincipals fails over the databases that are principal here.
-func (e *Engine) move(ctx context.Context, l look) error {
+func (e *Engine) failOverPrincipals(ctx context.Context, l snapshot) error {
 	for _, d := range l.unit {
-		if !d.principal() {
+		if !d.isPrincipal() {
 			continue
 		}
-		if err := e.achieve(ctx, e.Client, exchange(d.Database)); err != nil {
-			after, looked := e.look(ctx)
-			if looked != nil {
+		if err := e.applyChange(ctx, e.Client, manualFailover(d.Database)); err != nil {
+			after, pollErr := e.poll(ctx)
+			if pollErr != nil {
 				return fmt.Errorf("exchange the roles of %s: %w (the state of the other databases is unknown: %w)",
-					d.Database, err, looked)
+					d.Database, err, pollErr)
 			}
 			return errSplit(after, fmt.Errorf("exchange the roles of %s: %w", d.Database, err))
 		}
@@ -125,11 +125,11 @@ func (e *Engine) move(ctx context.Context, l look) error {
 }
 
 // errSplit reports where each database is after a failed handover.
-func errSplit(l look, cause error) error {
-	moved, left := l.these(database.mirror), l.these(func(d database) bool { return !d.mirror() })
+func errSplit(l snapshot, cause error) error {
+	moved, left := l.namesWhere(database.isMirror), l.namesWhere(func(d database) bool { return !d.isMirror() })
 	if len(moved) == 0 {
 		return fmt.Errorf("%w; nothing has moved", cause)
 	}
 	return fmt.Errorf("%w; the pair is split: %s moved to the partner, %s not; the partner's agent hands back what has "+
-		"moved, or brings the rest over", cause, names(moved), names(left))
+		"moved, or brings the rest over", cause, joinNames(moved), joinNames(left))
 }

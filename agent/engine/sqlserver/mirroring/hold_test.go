@@ -12,32 +12,32 @@ import (
 
 func TestCommitsAreNotHeldBesideSQLServersOwnWitness(t *testing.T) {
 	t.Parallel()
-	a, b := hosts(t)
+	a, b := startHosts(t)
 	w := sqlservertest.Start(t, sqlservertest.Options{Ping: ping, Second: second, EndpointRole: "WITNESS"})
 	sqlservertest.Mirror(t, []string{"one", "two"}, a.instance, b.instance, w, partnerTimeout)
-	a.run(t)
-	b.run(t)
+	a.startEngine(t)
+	b.startEngine(t)
 	a.must(t, "promote")
-	a.refuses(t, "hold", "one has a SQL Server witness", "ALTER DATABASE [one] SET WITNESS OFF", "sqlserver-rescue")
-	if s := b.state(t); s.Promotable {
+	a.mustFail(t, "hold", "one has a SQL Server witness", "ALTER DATABASE [one] SET WITNESS OFF", "sqlserver-rescue")
+	if s := b.observeState(t); s.Promotable {
 		t.Error("a mirror beside SQL Server's own witness can be promoted")
 	}
 	a.instance.Exec(t, "ALTER DATABASE [one] SET WITNESS OFF", "ALTER DATABASE [two] SET WITNESS OFF")
 	a.must(t, "hold")
-	a.until(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
+	a.waitUntil(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 	a.instance.Exec(t, "ALTER DATABASE [two] SET WITNESS = '"+w.Endpoint()+"'")
-	a.until(t, "does not hold any more", func(s engine.State) bool {
-		return s.Commits == engine.CommitsAlone && strings.Contains(told(s), "SQL Server's own witness is set for two")
+	a.waitUntil(t, "does not hold any more", func(s engine.State) bool {
+		return s.Commits == engine.CommitsAlone && strings.Contains(warningText(s), "SQL Server's own witness is set for two")
 	})
 }
 
 func TestCommitsAreNotHeldForLessThanAFenceTakes(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t, "one", "two")
+	a, b := startPair(t, "one", "two")
 	a.must(t, "promote")
 	b.must(t, "follow")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER TIMEOUT 5")
-	long := a.peer()
+	long := a.asPeer()
 	long.Lease = 5 * time.Second
 	err := a.engine.HoldCommits(t.Context(), long)
 	if err == nil || !strings.Contains(err.Error(), "two stops waiting for its mirror after 5s") ||
@@ -49,30 +49,30 @@ func TestCommitsAreNotHeldForLessThanAFenceTakes(t *testing.T) {
 
 func TestSafetyIsSet(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t, "one", "two")
+	a, b := startPair(t, "one", "two")
 	a.must(t, "promote")
 	b.must(t, "follow")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SAFETY OFF")
-	b.until(t, "is no evidence", func(s engine.State) bool { return !s.Promotable })
-	a.refuses(t, "hand over", "two has SAFETY OFF", "nothing was changed")
+	b.waitUntil(t, "is no evidence", func(s engine.State) bool { return !s.Promotable })
+	a.mustFail(t, "hand over", "two has SAFETY OFF", "nothing was changed")
 	a.must(t, "hold")
-	a.until(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
+	a.waitUntil(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }
 
 func TestStrict(t *testing.T) {
 	t.Parallel()
-	a, b := hosts(t)
+	a, b := startHosts(t)
 	sqlservertest.Mirror(t, []string{"one"}, a.instance, b.instance, nil, partnerTimeout)
 	a.cfg.Policy, b.cfg.Policy = sqlserver.PolicyStrict, sqlserver.PolicyStrict
-	b.run(t)
-	if s := b.state(t); !s.NeedsRelease || s.LossBound != unknownLease+fenceTime {
+	b.startEngine(t)
+	if s := b.observeState(t); !s.NeedsRelease || s.LossBound != defaultLease+fenceTime {
 		t.Errorf("strict, before the lease is known: %+v", s)
 	}
 }
 
 func TestWhatLetGoLeaves(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	before := a.roles()
 	a.must(t, "let go")
 	b.must(t, "let go")
@@ -84,19 +84,19 @@ func TestWhatLetGoLeaves(t *testing.T) {
 	if err := a.service.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	a.until(t, "is primary", func(s engine.State) bool { return s.Running && s.Role == engine.RolePrimary })
+	a.waitUntil(t, "is primary", func(s engine.State) bool { return s.Running && s.Role == engine.RolePrimary })
 }
 
 func TestARestartGateThatIsOpenIsSaid(t *testing.T) {
 	t.Parallel()
-	a, b := hosts(t)
+	a, b := startHosts(t)
 	sqlservertest.Mirror(t, []string{"one"}, a.instance, b.instance, nil, partnerTimeout)
 	a.instance.Exec(t, "CREATE DATABASE payroll")
 	a.cfg.Databases = []string{"one"}
 	a.service.gate = "systemd starts it at boot"
-	a.run(t)
-	a.until(t, "says so", func(s engine.State) bool {
-		return strings.Contains(told(s), "systemd starts it at boot") &&
-			strings.Contains(told(s), "a fence of this pair stops 1 database of the instance that is not in it: payroll")
+	a.startEngine(t)
+	a.waitUntil(t, "says so", func(s engine.State) bool {
+		return strings.Contains(warningText(s), "systemd starts it at boot") &&
+			strings.Contains(warningText(s), "a fence of this pair stops 1 database of the instance that is not in it: payroll")
 	})
 }

@@ -36,8 +36,8 @@ func hidesSession(state string) bool {
 	return state != "" && state != sqlserver.DatabaseOnline && state != sqlserver.DatabaseRestoring
 }
 
-// missing returns the members that have no row.
-func missing(members []member, rows []sqlserver.MirroringRow) []member {
+// missingMembers returns the members that have no row.
+func missingMembers(members []member, rows []sqlserver.MirroringRow) []member {
 	return slices.DeleteFunc(slices.Clone(members), func(m member) bool {
 		return slices.ContainsFunc(rows, func(r sqlserver.MirroringRow) bool {
 			return strings.EqualFold(r.Database, m.Database)
@@ -47,8 +47,8 @@ func missing(members []member, rows []sqlserver.MirroringRow) []member {
 
 // withHidden adds a disconnected session for each member that cannot be opened.
 func withHidden(rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, members []member) []sqlserver.MirroringRow {
-	for _, m := range missing(members, rows) {
-		if state := find(m.Database, nil, all).DatabaseState; hidesSession(state) {
+	for _, m := range missingMembers(members, rows) {
+		if state := findDatabase(m.Database, nil, all).DatabaseState; hidesSession(state) {
 			rows = append(rows, sqlserver.MirroringRow{
 				Database: m.Database, DatabaseState: state, GUID: m.GUID, Role: m.Role, RoleSequence: m.Sequence,
 				State: sqlserver.StateDisconnected,
@@ -64,11 +64,11 @@ func withHidden(rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, memb
 //
 // The principal may have run exposed between the two polls. If the gap exceeds the loss bound, nothing is carried
 // over. If it exceeds fresh, the exit record cannot rule out data loss.
-func (l look) freeze(before sight, bound, fresh time.Duration) {
+func (l snapshot) carryOverSessions(before pollSummary, bound, fresh time.Duration) {
 	gap := l.began.Sub(before.began)
 	for i, d := range l.unit {
-		was, ok := look{unit: before.unit}.one(d.Database)
-		if !d.inaccessible() || !d.principal() || !ok || before.run != l.run || !was.principal() ||
+		was, ok := snapshot{unit: before.unit}.byName(d.Database)
+		if !d.isInaccessible() || !d.isPrincipal() || !ok || before.run != l.run || !was.isPrincipal() ||
 			was.GUID != d.GUID || was.RoleSequence != d.RoleSequence || gap > bound {
 			continue
 		}

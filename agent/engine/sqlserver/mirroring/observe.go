@@ -14,12 +14,12 @@ import (
 // Observe returns the instance's state. It honors the deadline of ctx even if SQL Server hangs.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	starters := e.startWarnings(ctx)
-	l, err := e.look(ctx)
+	l, err := e.poll(ctx)
 	switch {
 	case errors.Is(err, sqlserver.ErrStopped):
-		return e.stopped(starters), nil
+		return e.stoppedState(starters), nil
 	case sqlserver.Refusal(err) != "":
-		return e.refused(ctx, sqlserver.Refusal(err), starters)
+		return e.refusedState(ctx, sqlserver.Refusal(err), starters)
 	case err != nil && sqlserver.ClassOf(err) == sqlserver.ClassUnreachable && !e.ComingUp():
 		// The process is running, so it is hung or has lost the listener that clients need too.
 		return engine.State{}, fmt.Errorf("observe: %w: %w", engine.ErrHung, err)
@@ -28,67 +28,67 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	}
 	m := e.memory.Read()
 	e.mu.Lock()
-	f := facts{joining: e.joins, held: e.held == l.run, policy: e.Config.Policy, bound: e.bound(m)}
+	f := facts{joining: e.joining, held: e.held == l.run, policy: e.Config.Policy, bound: e.lossBound(m)}
 	e.mu.Unlock()
 	s := stateOf(l, m, f)
-	e.position(l, &s)
+	e.setPositions(l, &s)
 	if m.Endpoint != "" {
 		e.restoreEndpointInBackground(ctx)
 	}
 	var v sqlserver.Verdict
 	if !e.unpaired.Load() {
-		v = e.judge(ctx, l, s.Role)
+		v = e.checkHealth(ctx, l, s.Role)
 		s.Stalled, s.ServeIn = v.Stalled, v.ServeIn
 		s.Warnings = slices.Concat(s.Warnings, v.Problems, starters, e.LoginWarnings("", s.Role == engine.RolePrimary),
-			e.checks(ctx, l, s))
+			e.checkReadiness(ctx, l, s))
 	}
 	for _, d := range l.unit {
-		s.Databases = append(s.Databases, e.shown(d, v.LagOf(d.Database)))
+		s.Databases = append(s.Databases, e.describeDatabase(d, v.LagOf(d.Database)))
 	}
 	return s, nil
 }
 
 // lossBound returns how long a primary may commit without the mirror before it is fenced.
-func (e *Engine) bound(m stored) time.Duration {
+func (e *Engine) lossBound(m stored) time.Duration {
 	if m.Lease > 0 {
 		return m.Lease + fenceTime
 	}
-	return unknownLease + fenceTime
+	return defaultLease + fenceTime
 }
 
 // setPositions fills in the positions of this host and the mirror. While every database is SYNCHRONIZED with
 // SAFETY FULL, the mirror has every acknowledged commit. That state is more reliable than comparing LSNs, because
 // the failover LSN is the start of a record and the end-of-log LSN is not.
-func (e *Engine) position(l look, s *engine.State) {
-	e.looking.Lock()
-	defer e.looking.Unlock()
-	s.Position.Timeline = l.exchanges()
+func (e *Engine) setPositions(l snapshot, s *engine.State) {
+	e.pollMu.Lock()
+	defer e.pollMu.Unlock()
+	s.Position.Timeline = l.timeline()
 	if s.Role != engine.RolePrimary {
-		e.looks.Forget()
-		s.Position.Offset = l.ends().Number()
+		e.positions.Forget()
+		s.Position.Offset = l.endLSNs().Number()
 		s.Replayed = s.Position
 		return
 	}
-	s.Position.Offset = e.looks.At(l.ends())
-	s.Mirror.Flushed = engine.Position{Timeline: s.Position.Timeline, Offset: e.looks.Reached(l.common())}
-	if l.all(database.safe) && l.all(database.principal) {
+	s.Position.Offset = e.positions.At(l.endLSNs())
+	s.Mirror.Flushed = engine.Position{Timeline: s.Position.Timeline, Offset: e.positions.Reached(l.failoverLSNs())}
+	if l.all(database.isSynchronous) && l.all(database.isPrincipal) {
 		s.Mirror.Flushed = s.Position
 	}
 }
 
-// judge returns what is known of the instance's health.
-func (e *Engine) judge(ctx context.Context, l look, role engine.Role) sqlserver.Verdict {
-	_, longest := l.timeout()
+// checkHealth returns what is known of the instance's health.
+func (e *Engine) checkHealth(ctx context.Context, l snapshot, role engine.Role) sqlserver.Verdict {
+	_, longest := l.timeoutRange()
 	return e.Health.Note(ctx, sqlserver.Seen{
-		Run: l.run, Primary: role == engine.RolePrimary, MirrorReady: l.all(database.safe), Databases: l.states(),
+		Run: l.run, Primary: role == engine.RolePrimary, MirrorReady: l.all(database.isSynchronous), Databases: l.databaseRows(),
 		HoldUp: longest,
 	})
 }
 
 // stoppedState returns the state of a stopped instance.
-func (e *Engine) stopped(starters []engine.Warning) engine.State {
+func (e *Engine) stoppedState(starters []engine.Warning) engine.State {
 	m := e.memory.Read()
-	s := engine.State{SystemID: m.System, LossBound: e.bound(m), NeedsRelease: e.Config.Policy == sqlserver.PolicyStrict}
+	s := engine.State{SystemID: m.System, LossBound: e.lossBound(m), NeedsRelease: e.Config.Policy == sqlserver.PolicyStrict}
 	s.Warnings = starters
 	if m.System != "" {
 		s.Data = engine.DataPresent
@@ -103,19 +103,19 @@ func (e *Engine) stopped(starters []engine.Warning) engine.State {
 
 // refusedState returns the state of a running instance that refuses the agent's login. The role comes from the
 // state file and may be stale, so a mirror counts as writable.
-func (e *Engine) refused(ctx context.Context, refusal string, starters []engine.Warning) (engine.State, error) {
+func (e *Engine) refusedState(ctx context.Context, refusal string, starters []engine.Warning) (engine.State, error) {
 	p, err := e.Process.Look(ctx)
 	if err != nil {
 		return engine.State{}, fmt.Errorf("observe: look for the SQL Server process: %w", err)
 	}
-	s := e.stopped(starters)
+	s := e.stoppedState(starters)
 	if !p.Running {
 		return s, nil
 	}
 	s.Running, s.Run, s.Refused, s.NotPromotable = true, p.Run, refusal, refusal
 	m := e.memory.Read()
 	e.mu.Lock()
-	joining := e.joins
+	joining := e.joining
 	e.mu.Unlock()
 	switch {
 	case m.Principal && !joining:
@@ -136,7 +136,7 @@ type facts struct {
 }
 
 // stateOf converts a snapshot to an engine state.
-func stateOf(l look, m stored, f facts) engine.State {
+func stateOf(l snapshot, m stored, f facts) engine.State {
 	s := engine.State{
 		Running: true, Run: l.run, Data: engine.DataPresent, SystemID: systemID(l.unit),
 		LossBound: f.bound, NeedsRelease: f.policy == sqlserver.PolicyStrict,
@@ -152,25 +152,25 @@ func stateOf(l look, m stored, f facts) engine.State {
 	s.Promotable = s.NotPromotable == ""
 	connected := l.all(func(d database) bool { return d.mirrored && d.Connected() })
 	if s.Role == engine.RolePrimary {
-		s.Mirror.Attached = connected && l.all(database.principal)
+		s.Mirror.Attached = connected && l.all(database.isPrincipal)
 		s.Commits = engine.CommitsAlone
-		if f.held && l.all(database.principal) && l.all(database.safe) && len(l.these(witnessed)) == 0 {
+		if f.held && l.all(database.isPrincipal) && l.all(database.isSynchronous) && len(l.namesWhere(hasWitness)) == 0 {
 			s.Commits = engine.CommitsHeld
 		}
 	} else {
-		s.Following = connected && !l.split() && !f.joining
-		s.Writable = !l.all(database.mirror) // one that is recovering has no role yet, and may come up as principal
+		s.Following = connected && !l.isSplit() && !f.joining
+		s.Writable = !l.all(database.isMirror) // one that is recovering has no role yet, and may come up as principal
 	}
-	s.Warnings = warnings(l, m, s.Role, f.bound)
+	s.Warnings = snapshotWarnings(l, m, s.Role, f.bound)
 	return s
 }
 
 // hasWitness reports whether the session uses SQL Server's own witness.
-func witnessed(d database) bool { return d.Witness != "" }
+func hasWitness(d database) bool { return d.Witness != "" }
 
 // describeDatabase describes a database in the terms of Get-CsDatabaseMirrorState.
-func (e *Engine) shown(d database, lag sqlserver.Lag) engine.DatabaseState {
-	if d.mirrored && !d.inaccessible() {
+func (e *Engine) describeDatabase(d database, lag sqlserver.Lag) engine.DatabaseState {
+	if d.mirrored && !d.isInaccessible() {
 		return e.Config.DatabaseState(d.MirroringRow, lag)
 	}
 	return engine.DatabaseState{

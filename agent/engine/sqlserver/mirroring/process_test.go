@@ -45,7 +45,7 @@ func newRemote(t *testing.T, name string, databases ...string) *remote {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.fresh = time.Minute // a busy machine looks seldom; what the sessions are does not change here
+	e.maxProofAge = time.Minute // a busy machine looks seldom; what the sessions are does not change here
 	r.engine, r.service = e, e.Process
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -57,8 +57,8 @@ func newRemote(t *testing.T, name string, databases ...string) *remote {
 	return r
 }
 
-// open is a client's connections.
-func (r *remote) open(t *testing.T, database string) *sql.DB {
+// openDB is a client's connections.
+func (r *remote) openDB(t *testing.T, database string) *sql.DB {
 	t.Helper()
 	host, portText, err := net.SplitHostPort(r.listen)
 	if err != nil {
@@ -76,16 +76,16 @@ func (r *remote) open(t *testing.T, database string) *sql.DB {
 	return db
 }
 
-func (r *remote) exec(t *testing.T, statement string) {
+func (r *remote) execSQL(t *testing.T, statement string) {
 	t.Helper()
-	db := r.open(t, "master")
+	db := r.openDB(t, "master")
 	sqlservertest.Eventually(t, r.name+": "+statement, func() (bool, string) {
 		_, err := db.ExecContext(t.Context(), statement)
 		return err == nil, fmt.Sprint(err)
 	})
 }
 
-func (r *remote) until(t *testing.T, what string, is func(engine.State) bool) {
+func (r *remote) waitUntil(t *testing.T, what string, is func(engine.State) bool) {
 	t.Helper()
 	sqlservertest.Eventually(t, r.name+" "+what, func() (bool, string) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -95,8 +95,8 @@ func (r *remote) until(t *testing.T, what string, is func(engine.State) bool) {
 	})
 }
 
-// remotes starts two processes with mirrored databases, brought to where commits are held.
-func remotes(t *testing.T, databases ...string) (a, b *remote) {
+// startRemotes starts two processes with mirrored databases, brought to where commits are held.
+func startRemotes(t *testing.T, databases ...string) (a, b *remote) {
 	t.Helper()
 	a, b = newRemote(t, "a", databases...), newRemote(t, "b", databases...)
 	for _, r := range []*remote{a, b} {
@@ -105,12 +105,12 @@ func remotes(t *testing.T, databases ...string) (a, b *remote) {
 		}
 	}
 	for _, name := range databases {
-		a.exec(t, "CREATE DATABASE ["+name+"]")
-		a.exec(t, "CREATE TABLE ["+name+"].dbo.t (v nvarchar(200))")
-		b.exec(t, "ALTER DATABASE ["+name+"] SET PARTNER = N'TCP://"+a.endpoint+"'")
-		a.exec(t, "ALTER DATABASE ["+name+"] SET PARTNER = N'TCP://"+b.endpoint+"'")
+		a.execSQL(t, "CREATE DATABASE ["+name+"]")
+		a.execSQL(t, "CREATE TABLE ["+name+"].dbo.t (v nvarchar(200))")
+		b.execSQL(t, "ALTER DATABASE ["+name+"] SET PARTNER = N'TCP://"+a.endpoint+"'")
+		a.execSQL(t, "ALTER DATABASE ["+name+"] SET PARTNER = N'TCP://"+b.endpoint+"'")
 	}
-	b.until(t, "can be promoted", func(s engine.State) bool { return s.Promotable })
+	b.waitUntil(t, "can be promoted", func(s engine.State) bool { return s.Promotable })
 	if err := errors.Join(a.engine.Promote(t.Context(), peerOf(b)), b.engine.Follow(t.Context(), peerOf(a), nil),
 		a.engine.HoldCommits(t.Context(), peerOf(b))); err != nil {
 		t.Fatal(err)
@@ -124,11 +124,11 @@ func peerOf(r *remote) engine.Peer {
 
 func TestThePrimarysProcessIsKilled(t *testing.T) {
 	t.Parallel()
-	a, b := remotes(t, "one", "two")
-	c := &client{db: a.open(t, "one")}
-	stop := c.busy(t)
-	c.written(t, 20)
-	a.until(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
+	a, b := startRemotes(t, "one", "two")
+	c := &client{db: a.openDB(t, "one")}
+	stop := c.startLoad(t)
+	c.awaitRows(t, 20)
+	a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 	p, err := a.service.Look(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -149,24 +149,24 @@ func TestThePrimarysProcessIsKilled(t *testing.T) {
 		t.Fatal("the end of the process was not told")
 	}
 	stop()
-	b.until(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
+	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
 	if err := b.engine.Promote(t.Context(), peerOf(a)); err != nil {
 		t.Fatal(err)
 	}
-	lost(t, c, b, "one")
+	lostRows(t, c, b, "one")
 	if err := a.engine.Follow(t.Context(), peerOf(b), nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.engine.HoldCommits(t.Context(), peerOf(a)); err != nil {
 		t.Fatal(err)
 	}
-	lost(t, c, b, "one")
+	lostRows(t, c, b, "one")
 }
 
 // lostRows returns the acknowledged rows that a host lacks.
-func lost(t *testing.T, c *client, on *remote, database string) {
+func lostRows(t *testing.T, c *client, on *remote, database string) {
 	t.Helper()
-	rows, err := on.open(t, database).QueryContext(t.Context(), "SELECT v FROM t")
+	rows, err := on.openDB(t, database).QueryContext(t.Context(), "SELECT v FROM t")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,18 +188,18 @@ func lost(t *testing.T, c *client, on *remote, database string) {
 
 func TestFenceWhileSomethingElseRuns(t *testing.T) {
 	t.Parallel()
-	a, b := remotes(t, "one", "two")
+	a, b := startRemotes(t, "one", "two")
 	// A former principal that does not find its partner keeps Follow at work.
 	if err := a.engine.Fence(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.until(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
+	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
 	if err := b.engine.Fence(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	followed := make(chan error, 1)
 	go func() { followed <- b.engine.Follow(t.Context(), peerOf(a), nil) }()
-	b.until(t, "runs", func(s engine.State) bool { return s.Running })
+	b.waitUntil(t, "runs", func(s engine.State) bool { return s.Running })
 	p, err := b.service.Look(t.Context())
 	if err != nil || !p.Running {
 		t.Fatal(p, err)
@@ -222,7 +222,7 @@ func TestFenceWhileSomethingElseRuns(t *testing.T) {
 
 func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	b.must(t, "fence")
 	inside, goOn := make(chan struct{}), make(chan struct{})
 	b.service.starting = func() {
@@ -230,7 +230,7 @@ func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 		<-goOn
 	}
 	followed := make(chan error, 1)
-	go func() { followed <- b.engine.Follow(t.Context(), b.peer(), nil) }()
+	go func() { followed <- b.engine.Follow(t.Context(), b.asPeer(), nil) }()
 	<-inside
 	fenced := make(chan error, 1)
 	go func() { fenced <- b.engine.Fence(t.Context()) }()
@@ -249,7 +249,7 @@ func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 
 func TestALookEndsInTimeAlsoWhenTheServerHangs(t *testing.T) {
 	t.Parallel()
-	a, _ := armed(t, "one")
+	a, _ := startArmedPair(t, "one")
 	a.instance.Knobs().HangClients(true)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()

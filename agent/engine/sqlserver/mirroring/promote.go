@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// handBackPatience is how long a partner that is still principal may take to hand its databases back by itself.
-	handBackPatience = 2 * time.Second
+	// handBackTimeout is how long a partner that is still principal may take to hand its databases back by itself.
+	handBackTimeout = 2 * time.Second
 	// partnerResponseTimeout bounds the first response of the partner's instance. It adds to the downtime when
 	// that host is unreachable.
-	reachPatience = 500 * time.Millisecond
-	// linkPatience is how long a stopped endpoint may take to be noticed.
-	linkPatience = 5 * time.Second
+	partnerResponseTimeout = 500 * time.Millisecond
+	// linkTimeout is how long a stopped endpoint may take to be noticed.
+	linkTimeout = 5 * time.Second
 )
 
 // Promote makes every database principal here by the safest available method. An existing principal is only
@@ -34,9 +34,9 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 
 // promotion is what the steps of a promotion share.
 type promotion struct {
-	peer engine.Peer
-	look look
-	redo time.Duration // in a check: how long the redo queue would take
+	peer     engine.Peer
+	snapshot snapshot
+	redo     time.Duration // in a check: how long the redo queue would take
 }
 
 // newPromotePlan lists the steps of a promotion. The evidence that force_service needs has no check here: every poll
@@ -46,12 +46,12 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Required("connect",
 			func(ctx context.Context, _ *promotion) error { return e.CheckLogin(ctx, sqlserver.RightMirroring) }, e.connect),
 		emergency.Required("databases",
-			func(_ context.Context, p *promotion) error { return ready(p.look) }, e.awaitDatabases),
+			func(_ context.Context, p *promotion) error { return checkMirrored(p.snapshot) }, e.awaitDatabases),
 		emergency.Required("hand_back", e.checkPartner, e.handBack),
 		emergency.Required("force_service",
 			func(ctx context.Context, _ *promotion) error { return e.Client.CheckEndpoint(ctx) }, e.forceService),
-		emergency.Required("recover", e.checkRecovery, e.online),
-		emergency.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() }, e.opened),
+		emergency.Required("recover", e.checkRecovery, e.awaitOnline),
+		emergency.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() }, e.recordOpened),
 	)
 }
 
@@ -60,35 +60,35 @@ func (e *Engine) connect(ctx context.Context, p *promotion) (err error) {
 	if err := e.memory.Save(); err != nil {
 		return err
 	}
-	if p.look, err = sqlserver.Running(ctx, e.Instance, e.look); err != nil {
+	if p.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll); err != nil {
 		return err
 	}
-	return e.same(p.look, p.peer)
+	return e.checkSystemID(p.snapshot, p.peer)
 }
 
 // awaitDatabases waits until every database has a role: one that is recovering shows none.
 func (e *Engine) awaitDatabases(ctx context.Context, p *promotion) (err error) {
-	recovered := func(l look) bool { return len(l.these(database.recovering)) == 0 }
-	if !recovered(p.look) {
-		if p.look, _, err = sqlserver.Until(ctx, e.look, e.Config.Target.Recovery, recovered); err != nil {
+	recovered := func(l snapshot) bool { return len(l.namesWhere(database.isRecovering)) == 0 }
+	if !recovered(p.snapshot) {
+		if p.snapshot, _, err = sqlserver.Until(ctx, e.poll, e.Config.Target.Recovery, recovered); err != nil {
 			return err
 		}
 	}
-	return ready(p.look)
+	return checkMirrored(p.snapshot)
 }
 
 // handBack has a connected partner give up its databases. If it does not, the next step forces service.
 func (e *Engine) handBack(ctx context.Context, p *promotion) error {
-	return e.handBackWithin(ctx, p, reachPatience)
+	return e.handBackWithin(ctx, p, partnerResponseTimeout)
 }
 
 // handBackWithin gives the partner's instance reachTimeout to answer at all.
 func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout time.Duration) error {
-	if len(p.look.these(linked)) == 0 {
+	if len(p.snapshot.namesWhere(isConnectedMirror)) == 0 {
 		return nil
 	}
 	begun := clock.Now()
-	if err := e.askBack(ctx, p.look, p.peer, reachTimeout); err != nil {
+	if err := e.requestFailover(ctx, p.snapshot, p.peer, reachTimeout); err != nil {
 		e.Log.WarnContext(ctx, "manual failover on the partner failed; will disconnect it and force service if this "+
 			"copy is synchronized", "partner", p.peer.Host, "error", err)
 		if errors.Is(err, errNotReached) {
@@ -96,9 +96,9 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 		}
 	}
 	// The request's duration counts towards the timeout.
-	left := max(handBackPatience, reachTimeout) - clock.Since(begun)
+	left := max(handBackTimeout, reachTimeout) - clock.Since(begun)
 	var err error
-	p.look, _, err = sqlserver.Until(ctx, e.look, left, func(l look) bool { return len(l.these(linked)) == 0 })
+	p.snapshot, _, err = sqlserver.Until(ctx, e.poll, left, func(l snapshot) bool { return len(l.namesWhere(isConnectedMirror)) == 0 })
 	if err != nil {
 		return err
 	}
@@ -108,11 +108,8 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 // errNotReached means that the partner's instance did not respond, so waiting for its failover is pointless.
 var errNotReached = errors.New("the partner's instance is unreachable")
 
-// linked is a mirror whose partner is connected, and so principal.
-func linked(d database) bool { return d.mirror() && d.Connected() }
-
 // checkMirrored returns an error unless every database of the unit is mirrored.
-func ready(l look) error {
+func checkMirrored(l snapshot) error {
 	if len(l.unit) == 0 {
 		return fmt.Errorf("%w: no database of this instance is mirrored; set up mirroring first", engine.ErrNoData)
 	}
@@ -128,30 +125,30 @@ func ready(l look) error {
 // requestFailover runs a manual failover on the partner's instance for each of its principals. The partner's
 // agent may be down, because its host's fence admits this agent. Nothing is lost, and the partner becomes the
 // mirror.
-func (e *Engine) askBack(ctx context.Context, l look, peer engine.Peer, reachTimeout time.Duration) (err error) {
+func (e *Engine) requestFailover(ctx context.Context, l snapshot, peer engine.Peer, reachTimeout time.Duration) (err error) {
 	client := sqlserver.NewClient(e.Config, peer.Address)
 	defer func() { err = errors.Join(err, client.Close()) }()
 	reaching, cancel := context.WithTimeout(ctx, reachTimeout)
-	there, err := e.partner(reaching, client)
+	there, err := e.readPartner(reaching, client)
 	cancel()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNotReached, err)
 	}
 	for _, d := range l.unit {
-		if !linked(d) {
+		if !isConnectedMirror(d) {
 			continue
 		}
-		other, ok := look{unit: there}.one(d.Database)
+		other, ok := snapshot{unit: there}.byName(d.Database)
 		switch {
 		case !ok || other.GUID != d.GUID:
 			return fmt.Errorf("%w: %s has no session with %s on %s; nothing was changed",
 				engine.ErrForeign, d.Database, d.GUID, client.Address())
-		case other.mirror():
+		case other.isMirror():
 			continue // its failover is in progress
 		case other.State != sqlserver.StateSynchronized && other.State != sqlserver.StatePendingFailover:
 			return fmt.Errorf("%s is %s on %s", d.Database, other.State, client.Address())
 		}
-		if err := e.achieve(ctx, client, exchange(d.Database)); err != nil {
+		if err := e.applyChange(ctx, client, manualFailover(d.Database)); err != nil {
 			return fmt.Errorf("exchange the roles of %s on %s: %w", d.Database, client.Address(), err)
 		}
 		e.Log.InfoContext(ctx, "failed over from the partner", "database", d.Database)
@@ -161,8 +158,8 @@ func (e *Engine) askBack(ctx context.Context, l look, peer engine.Peer, reachTim
 
 // checkRecovery fails if a database would not be online in time.
 func (e *Engine) checkRecovery(_ context.Context, p *promotion) error {
-	for _, d := range p.look.unit {
-		if d.inaccessible() {
+	for _, d := range p.snapshot.unit {
+		if d.isInaccessible() {
 			return emergency.WithRemedy(fmt.Errorf("%s is %s", d.Database, d.DatabaseState), "read SQL Server's error log")
 		}
 	}
@@ -173,31 +170,31 @@ func (e *Engine) checkRecovery(_ context.Context, p *promotion) error {
 	return nil
 }
 
-// online waits until every database can be opened: a new principal redoes its queue first.
-func (e *Engine) online(ctx context.Context, _ *promotion) error {
-	open := func(d database) bool { return d.principal() && d.DatabaseState == sqlserver.DatabaseOnline }
+// awaitOnline waits until every database can be opened: a new principal redoes its queue first.
+func (e *Engine) awaitOnline(ctx context.Context, _ *promotion) error {
+	open := func(d database) bool { return d.isPrincipal() && d.DatabaseState == sqlserver.DatabaseOnline }
 	suspect := func(d database) bool { return d.DatabaseState == sqlserver.DatabaseSuspect }
-	l, _, err := sqlserver.Until(ctx, e.look, e.Config.Target.Recovery, func(l look) bool {
-		return l.all(open) || len(l.these(suspect)) > 0
+	l, _, err := sqlserver.Until(ctx, e.poll, e.Config.Target.Recovery, func(l snapshot) bool {
+		return l.all(open) || len(l.namesWhere(suspect)) > 0
 	})
 	switch {
 	case err != nil || l.all(open):
 		return err
-	case len(l.these(suspect)) > 0:
-		return fmt.Errorf("recovery of %s failed (SUSPECT): read SQL Server's error log", names(l.these(suspect)))
+	case len(l.namesWhere(suspect)) > 0:
+		return fmt.Errorf("recovery of %s failed (SUSPECT): read SQL Server's error log", joinNames(l.namesWhere(suspect)))
 	}
 	return fmt.Errorf("not online after %v: %s; read SQL Server's error log", e.Config.Target.Recovery,
-		names(l.these(func(d database) bool { return !open(d) })))
+		joinNames(l.namesWhere(func(d database) bool { return !open(d) })))
 }
 
 // recordOpened saves which databases are open for writes, before clients get access.
-func (e *Engine) opened(ctx context.Context, _ *promotion) error {
-	l, err := e.look(ctx)
+func (e *Engine) recordOpened(ctx context.Context, _ *promotion) error {
+	l, err := e.poll(ctx)
 	if err != nil {
 		return err
 	}
-	if !l.all(database.principal) {
-		return fmt.Errorf("the roles have changed again: %s mirror here", names(l.these(database.mirror)))
+	if !l.all(database.isPrincipal) {
+		return fmt.Errorf("the roles have changed again: %s mirror here", joinNames(l.namesWhere(database.isMirror)))
 	}
 	e.mu.Lock()
 	e.handed = ""

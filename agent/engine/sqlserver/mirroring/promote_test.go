@@ -11,12 +11,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// dies ends a primary's process, once its clients have got some rows acknowledged.
-func dies(t *testing.T, h *host, database string) *client {
+// crashUnderLoad ends a primary's process, once its clients have got some rows acknowledged.
+func crashUnderLoad(t *testing.T, h *host, database string) *client {
 	t.Helper()
-	c := h.client(t, database)
-	stop := c.busy(t)
-	c.written(t, 10)
+	c := h.newClient(t, database)
+	stop := c.startLoad(t)
+	c.awaitRows(t, 10)
 	h.service.crash()
 	stop()
 	select {
@@ -29,20 +29,20 @@ func dies(t *testing.T, h *host, database string) *client {
 
 func TestThePrimaryDies(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	c := dies(t, a, "two")
+	a, b := startArmedPair(t, "one", "two")
+	c := crashUnderLoad(t, a, "two")
 	b.must(t, "promote")
 	c.mustHave(t, b, "two")
-	if s := b.state(t); s.Role != engine.RolePrimary || s.Mirror.Attached || s.Commits != engine.CommitsAlone {
+	if s := b.observeState(t); s.Role != engine.RolePrimary || s.Mirror.Attached || s.Commits != engine.CommitsAlone {
 		t.Errorf("the new primary is seen as %+v", s)
 	}
-	if err := b.client(t, "two").write(t.Context()); err != nil {
+	if err := b.newClient(t, "two").writeRow(t.Context()); err != nil {
 		t.Errorf("the new primary takes no write: %v", err)
 	}
 	// The exit came right after a poll that rules out data loss, so the former primary may rejoin as a mirror.
 	a.must(t, "follow")
-	a.until(t, "follows", func(s engine.State) bool {
-		return s.Following && !strings.Contains(told(s), "SUSPENDED")
+	a.waitUntil(t, "follows", func(s engine.State) bool {
+		return s.Following && !strings.Contains(warningText(s), "SUSPENDED")
 	})
 	b.must(t, "hold")
 	c.mustHave(t, b, "two")
@@ -50,12 +50,12 @@ func TestThePrimaryDies(t *testing.T) {
 
 func TestThePrimarysAgentIsDead(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	c := a.endUnderLoad(t, "one")
 	b.must(t, "promote")
 	c.mustHave(t, b, "one")
-	a.becomes(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
-	if s := b.state(t); !s.Mirror.Attached {
+	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
+	if s := b.observeState(t); !s.Mirror.Attached {
 		t.Errorf("an exchange of roles has cost the mirror: %+v", s)
 	}
 }
@@ -72,22 +72,22 @@ func TestThePrimaryLivesAndAnswersNobody(t *testing.T) {
 	if _, state, _ := b.instance.Model().EndpointState(); state != "STARTED" {
 		t.Errorf("the mirroring endpoint is %s after the promotion", state)
 	}
-	a.becomes(t, "one M SUSPENDED, two M SUSPENDED")
+	a.awaitRoles(t, "one M SUSPENDED, two M SUSPENDED")
 }
 
 func TestPromotionGoesOnWhereADeadAgentWas(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	vanish(t, a)
+	a, b := startArmedPair(t, "one", "two")
+	isolateHost(t, a)
 	b.instance.Knobs().FailNext("two", model.ForceService, &model.Error{Number: 1430, Class: 16, Message: "unstable"})
-	b.refuses(t, "promote", "force service of two", "1430")
+	b.mustFail(t, "promote", "force service of two", "1430")
 	if _, state, _ := b.instance.Model().EndpointState(); state != "STARTED" {
 		t.Fatalf("the endpoint is %s half way", state)
 	}
-	b.end(t)
-	b.run(t)
+	b.stopEngine(t)
+	b.startEngine(t)
 	b.must(t, "promote")
-	b.until(t, "serves", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	b.waitUntil(t, "serves", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	if _, state, _ := b.instance.Model().EndpointState(); state != "STARTED" {
 		t.Errorf("the mirroring endpoint is %s after the promotion", state)
 	}
@@ -95,68 +95,68 @@ func TestPromotionGoesOnWhereADeadAgentWas(t *testing.T) {
 
 func TestAMirrorThatRestartedIsNoEvidence(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	dies(t, a, "one")
-	b.until(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
+	a, b := startArmedPair(t, "one", "two")
+	crashUnderLoad(t, a, "one")
+	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
 	b.must(t, "stop")
-	b.until(t, "is stopped", func(s engine.State) bool { return !s.Running })
-	b.refuses(t, "promote", "this instance was restarted after one was last seen synchronized")
-	if s := b.state(t); s.Promotable || s.Role != engine.RoleMirror {
+	b.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running })
+	b.mustFail(t, "promote", "this instance was restarted after one was last seen synchronized")
+	if s := b.observeState(t); s.Promotable || s.Role != engine.RoleMirror {
 		t.Errorf("a mirror that knows nothing is seen as %+v", s)
 	}
-	b.becomes(t, "one M DISCONNECTED, two M DISCONNECTED")
+	b.awaitRoles(t, "one M DISCONNECTED, two M DISCONNECTED")
 }
 
 func TestNothingIsForcedWhereSomethingIsMissing(t *testing.T) {
 	t.Parallel()
 	t.Run("suspended", func(t *testing.T) {
-		a, b := armed(t, "one", "two")
+		a, b := startArmedPair(t, "one", "two")
 		a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
-		b.until(t, "sees it", func(s engine.State) bool { return s.NotPromotable == "two is SUSPENDED" })
-		dies(t, a, "one")
-		b.refuses(t, "promote", "two")
-		b.becomes(t, "one M DISCONNECTED, two M SUSPENDED")
+		b.waitUntil(t, "sees it", func(s engine.State) bool { return s.NotPromotable == "two is SUSPENDED" })
+		crashUnderLoad(t, a, "one")
+		b.mustFail(t, "promote", "two")
+		b.awaitRoles(t, "one M DISCONNECTED, two M SUSPENDED")
 	})
 	t.Run("catching up", func(t *testing.T) {
-		a, b := armed(t, "one", "two")
+		a, b := startArmedPair(t, "one", "two")
 		a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
-		a.until(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
-		c := a.client(t, "two")
+		a.waitUntil(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
+		c := a.newClient(t, "two")
 		for range 20 {
-			if err := c.write(t.Context()); err != nil {
+			if err := c.writeRow(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		b.instance.Knobs().Delay(a.instance.Endpoint(), 300*time.Millisecond)
 		a.instance.Knobs().Delay(b.instance.Endpoint(), 300*time.Millisecond)
 		a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER RESUME")
-		b.until(t, "catches up", func(s engine.State) bool { return s.NotPromotable == "two is SYNCHRONIZING" })
+		b.waitUntil(t, "catches up", func(s engine.State) bool { return s.NotPromotable == "two is SYNCHRONIZING" })
 		a.service.crash()
-		b.refuses(t, "promote", "service is not forced", "two")
-		b.becomes(t, "one M DISCONNECTED, two M DISCONNECTED")
+		b.mustFail(t, "promote", "service is not forced", "two")
+		b.awaitRoles(t, "one M DISCONNECTED, two M DISCONNECTED")
 	})
 	t.Run("not mirrored", func(t *testing.T) {
-		a, b := armed(t, "one", "two")
+		a, b := startArmedPair(t, "one", "two")
 		a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER OFF")
-		b.until(t, "sees it", func(s engine.State) bool { return !s.Promotable })
-		if s := a.state(t); s.Role != engine.RolePrimary || s.Mirror.Attached {
+		b.waitUntil(t, "sees it", func(s engine.State) bool { return !s.Promotable })
+		if s := a.observeState(t); s.Role != engine.RolePrimary || s.Mirror.Attached {
 			t.Errorf("a primary that has lost a session is seen as %+v", s)
 		}
-		b.refuses(t, "promote", "two is not mirrored")
+		b.mustFail(t, "promote", "two is not mirrored")
 	})
 }
 
 func TestBothHostsRestart(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	a.end(t)
-	b.end(t)
+	a, b := startArmedPair(t, "one", "two")
+	a.stopEngine(t)
+	b.stopEngine(t)
 	a.service.end()
 	b.service.end()
-	a.run(t)
-	b.run(t)
-	b.refuses(t, "promote", "started anew")
-	a.until(t, "is stopped", func(s engine.State) bool { return !s.Running && !s.Promotable })
+	a.startEngine(t)
+	b.startEngine(t)
+	b.mustFail(t, "promote", "started anew")
+	a.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running && !s.Promotable })
 	a.must(t, "promote")
 	if m := a.engine.memory.Read(); m.Ended != nil || len(m.Opened) != 2 {
 		t.Errorf("a primary that serves again remembers %+v", m)
@@ -167,8 +167,8 @@ func TestBothHostsRestart(t *testing.T) {
 
 func TestThePairsOwnSessionsOnly(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
-	other := b.peer()
+	a, b := startArmedPair(t, "one")
+	other := b.asPeer()
 	other.SystemID = "mirroring:0123456789abcdef"
 	for what, do := range map[string]func() error{
 		"follow":  func() error { return b.engine.Follow(t.Context(), other, nil) },
@@ -183,26 +183,26 @@ func TestThePairsOwnSessionsOnly(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, err, engine.ErrForeign)
 		}
 	}
-	a.becomes(t, "one P SYNCHRONIZED")
+	a.awaitRoles(t, "one P SYNCHRONIZED")
 }
 
 func TestAPrimaryThatIsCutOffIsExposedAndThenBack(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	a.instance.Knobs().Cut(b.instance.Endpoint(), true, true)
 	b.instance.Knobs().Cut(a.instance.Endpoint(), true, true)
 	a.instance.Knobs().Reset(b.instance.Endpoint())
-	a.until(t, "is exposed", func(s engine.State) bool {
+	a.waitUntil(t, "is exposed", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsAlone && !s.Mirror.Attached
 	})
-	b.until(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
+	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
 	a.must(t, "release")
 	a.instance.Knobs().Cut(b.instance.Endpoint(), false, false)
 	b.instance.Knobs().Cut(a.instance.Endpoint(), false, false)
 	sqlservertest.Synchronized(t, a.instance, "one", "two")
-	a.until(t, "does not hold by itself", func(s engine.State) bool {
+	a.waitUntil(t, "does not hold by itself", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Commits == engine.CommitsAlone && s.Mirror.Flushed == s.Position
 	})
 	a.must(t, "hold")
-	a.until(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
+	a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }

@@ -22,20 +22,20 @@ func (e *Engine) SetPaired(paired bool) {
 	e.Client.KeepConnections(paired)
 }
 
-// checks returns the latest result of the dry runs that the instance's role may need, and starts the next round.
-func (e *Engine) checks(ctx context.Context, l look, s engine.State) []engine.Warning {
-	primary, synchronized := s.Role == engine.RolePrimary, l.all(database.safe)
+// checkReadiness returns the latest result of the dry runs that the instance's role may need, and starts the next round.
+func (e *Engine) checkReadiness(ctx context.Context, l snapshot, s engine.State) []engine.Warning {
+	primary, synchronized := s.Role == engine.RolePrimary, l.all(database.isSynchronous)
 	// A result is void once the instance has made a step towards being ready.
 	subject := fmt.Sprint(l.run, primary, synchronized, s.Following, e.knownPeer().Address)
 	return e.readiness.Warnings(ctx, e.Instance, subject, func(ctx context.Context) []engine.Warning {
 		if !primary {
-			return e.checkMirror(ctx, &promotion{peer: e.knownPeer(), look: l, redo: s.ServeIn}, s.Following)
+			return e.checkMirror(ctx, &promotion{peer: e.knownPeer(), snapshot: l, redo: s.ServeIn}, s.Following)
 		}
 		list := append(e.InstanceWarnings(ctx, ""), e.releasePlan.Check(ctx, l)...)
 		if !synchronized { // There is no synchronized mirror to hand over to, which the pair already reports.
 			return list
 		}
-		return append(list, e.handoverPlan.Check(ctx, &handover{look: l})...)
+		return append(list, e.handoverPlan.Check(ctx, &handover{snapshot: l})...)
 	})
 }
 
@@ -113,7 +113,7 @@ func (e *Engine) loginAt(ctx context.Context, peer engine.Peer) error {
 // of its host or process needs no login there. One after the loss of only its agent does, unless the forced service
 // happens to be quicker than the partner's next connection.
 func (e *Engine) checkPartner(ctx context.Context, p *promotion) error {
-	if len(p.look.these(linked)) == 0 {
+	if len(p.snapshot.namesWhere(isConnectedMirror)) == 0 {
 		return nil
 	}
 	if p.peer.Address == "" {

@@ -25,7 +25,7 @@ func warningOf(s engine.State, code string) (engine.Warning, bool) {
 }
 
 // warningText joins all warnings of a state.
-func told(s engine.State) string {
+func warningText(s engine.State) string {
 	var all []string
 	for _, w := range s.Warnings {
 		all = append(all, w.Text, w.Remedy, w.Command)
@@ -33,10 +33,10 @@ func told(s engine.State) string {
 	return sqlserver.Sentence(all...)
 }
 
-// warns waits for a warning.
-func (h *host) warns(t *testing.T, code string) engine.Warning {
+// awaitWarning waits for a warning.
+func (h *host) awaitWarning(t *testing.T, code string) engine.Warning {
 	t.Helper()
-	w, _ := warningOf(h.until(t, "warns of "+code, func(s engine.State) bool {
+	w, _ := warningOf(h.waitUntil(t, "warns of "+code, func(s engine.State) bool {
 		_, ok := warningOf(s, code)
 		return ok
 	}), code)
@@ -45,15 +45,15 @@ func (h *host) warns(t *testing.T, code string) engine.Warning {
 
 func (h *host) awaitNoWarning(t *testing.T) {
 	t.Helper()
-	h.until(t, "has no warning", func(s engine.State) bool { return len(s.Warnings) == 0 })
+	h.waitUntil(t, "has no warning", func(s engine.State) bool { return len(s.Warnings) == 0 })
 }
 
 func TestUnknownIsNotReady(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
+	a, b := startArmedPair(t, "one", "two")
 	a.awaitNoWarning(t)
 	b.awaitNoWarning(t)
-	b.end(t)
+	b.stopEngine(t)
 	e, err := Open(sqlserver.NewInstance(b.cfg, b.service, a.engine.Log))
 	if err != nil {
 		t.Fatal(err)
@@ -84,19 +84,19 @@ func TestEachCheckFailsWhenItsStepWould(t *testing.T) {
 	} {
 		t.Run(c.code, func(t *testing.T) {
 			t.Parallel()
-			a, b := armed(t, "one", "two")
+			a, b := startArmedPair(t, "one", "two")
 			h := b
 			if c.call == "hand over" {
 				h = a
 			}
 			h.awaitNoWarning(t)
 			c.fault(t, a, b)
-			if w := h.warns(t, c.code); !w.BlocksSwitchover || w.NotReady != (h == b) {
+			if w := h.awaitWarning(t, c.code); !w.BlocksSwitchover || w.NotReady != (h == b) {
 				t.Errorf("%+v", w)
 			}
 			h.engine.Client.KeepConnections(false) // as after a minute without commands
 			_, step, _ := strings.Cut(c.code, "_")
-			h.refuses(t, c.call, "step "+step)
+			h.mustFail(t, c.call, "step "+step)
 		})
 	}
 }
@@ -137,14 +137,14 @@ func (h *host) breakStateDir(t *testing.T) {
 func TestChecksOfALook(t *testing.T) {
 	t.Parallel()
 	e := &Engine{Instance: &sqlserver.Instance{Config: sqlserver.Default()}}
-	mirror := lookAt(t, "a M SYNCHRONIZED")
-	if err := e.checkRecovery(t.Context(), &promotion{look: mirror, redo: time.Second}); err != nil {
+	mirror := snapshotOf(t, "a M SYNCHRONIZED")
+	if err := e.checkRecovery(t.Context(), &promotion{snapshot: mirror, redo: time.Second}); err != nil {
 		t.Errorf("a short redo queue: %v", err)
 	}
-	if err := e.checkRecovery(t.Context(), &promotion{look: mirror, redo: time.Hour}); err == nil {
+	if err := e.checkRecovery(t.Context(), &promotion{snapshot: mirror, redo: time.Hour}); err == nil {
 		t.Error("a redo queue that outlasts the wait for it passes")
 	}
-	principal := lookAt(t, "a P SYNCHRONIZED")
+	principal := snapshotOf(t, "a P SYNCHRONIZED")
 	principal.unit[0].Witness, principal.unit[0].WitnessState = "TCP://w:7022", sqlserver.WitnessDisconnected
 	got := e.newReleasePlan().Check(t.Context(), principal)
 	if len(got) != 1 || got[0].Code != "release_run_alone" || got[0].Command != "ALTER DATABASE [a] SET WITNESS OFF" {
@@ -154,33 +154,33 @@ func TestChecksOfALook(t *testing.T) {
 
 func TestAHandoverWithAStoppedEndpoint(t *testing.T) {
 	t.Parallel()
-	a, _ := armed(t, "one")
+	a, _ := startArmedPair(t, "one")
 	a.instance.Exec(t, "ALTER ENDPOINT Mirroring STATE = STOPPED")
-	l, err := a.engine.look(t.Context())
+	l, err := a.engine.poll(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var codes []string
-	for _, w := range a.engine.handoverPlan.Check(t.Context(), &handover{look: l}) {
+	for _, w := range a.engine.handoverPlan.Check(t.Context(), &handover{snapshot: l}) {
 		codes = append(codes, w.Code)
 	}
 	if want := []string{"handover_databases", "handover_exchange_roles"}; !slices.Equal(codes, want) {
 		t.Errorf("the checks %q fail, want %q", codes, want)
 	}
-	a.refuses(t, "hand over", "step databases")
-	if err := a.engine.exchangeRoles(t.Context(), &handover{look: l}); err == nil {
+	a.mustFail(t, "hand over", "step databases")
+	if err := a.engine.exchangeRoles(t.Context(), &handover{snapshot: l}); err == nil {
 		t.Error("the roles were exchanged")
 	}
 }
 
 func TestAProcessThatCannotBeKilledIsNotReady(t *testing.T) {
 	t.Parallel()
-	a, _ := armed(t, "one")
+	a, _ := startArmedPair(t, "one")
 	a.service.deny(errors.New("operation not permitted"))
-	if w := a.warns(t, "fence_unavailable"); !w.NotReady {
+	if w := a.awaitWarning(t, "fence_unavailable"); !w.NotReady {
 		t.Errorf("%+v", w)
 	}
-	a.refuses(t, "fence", "operation not permitted")
+	a.mustFail(t, "fence", "operation not permitted")
 }
 
 func TestAMirrorOfALesserEditionIsNotReady(t *testing.T) {
@@ -191,27 +191,27 @@ func TestAMirrorOfALesserEditionIsNotReady(t *testing.T) {
 	a.partner, b.partner = b, a
 	sqlservertest.Mirror(t, []string{"one"}, a.instance, b.instance, nil, partnerTimeout)
 	for _, h := range []*host{a, b} {
-		h.run(t)
-		defer h.end(t)
+		h.startEngine(t)
+		defer h.stopEngine(t)
 	}
-	arm(t, a, b)
+	armPair(t, a, b)
 	a.awaitNoWarning(t)
-	if w := b.warns(t, "edition_differs"); !w.NotReady {
+	if w := b.awaitWarning(t, "edition_differs"); !w.NotReady {
 		t.Errorf("%+v", w)
 	}
 }
 
 func TestALoginOutsideSysadminIsNotReady(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	b.instance.Exec(t, "CREATE LOGIN [agent] WITH PASSWORD = N'fake'", "GRANT VIEW SERVER STATE TO [agent]")
 	a.instance.Exec(t, "CREATE LOGIN [agent] WITH PASSWORD = N'fake'")
-	b.end(t)
+	b.stopEngine(t)
 	b.cfg.User = "agent"
-	b.run(t)
-	w := b.warns(t, "promote_connect")
-	b.refuses(t, "promote")
-	if err := b.engine.ProbePartner(t.Context(), b.peer()); !errors.Is(err, engine.ErrLoginRefused) {
+	b.startEngine(t)
+	w := b.awaitWarning(t, "promote_connect")
+	b.mustFail(t, "promote")
+	if err := b.engine.ProbePartner(t.Context(), b.asPeer()); !errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("probe: %v, want %v", err, engine.ErrLoginRefused)
 	}
 	a.instance.Exec(t, w.Command)
@@ -222,24 +222,24 @@ func TestALoginOutsideSysadminIsNotReady(t *testing.T) {
 
 func TestAPartnerThatCannotBeLoggedInTo(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one", "two")
-	if err := b.engine.ProbePartner(t.Context(), b.peer()); err != nil {
+	a, b := startArmedPair(t, "one", "two")
+	if err := b.engine.ProbePartner(t.Context(), b.asPeer()); err != nil {
 		t.Errorf("probe: %v", err)
 	}
-	c := a.client(t, "one")
-	if err := c.write(t.Context()); err != nil {
+	c := a.newClient(t, "one")
+	if err := c.writeRow(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	a.changePassword(t, "other")
-	if w := b.warns(t, "promote_hand_back"); !w.NotReady || w.BlocksSwitchover || !strings.Contains(w.Text, "18456") {
+	if w := b.awaitWarning(t, "promote_hand_back"); !w.NotReady || w.BlocksSwitchover || !strings.Contains(w.Text, "18456") {
 		t.Errorf("%+v", w)
 	}
-	if err := b.engine.ProbePartner(t.Context(), b.peer()); !errors.Is(err, engine.ErrLoginRefused) {
+	if err := b.engine.ProbePartner(t.Context(), b.asPeer()); !errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("probe: %v, want %v", err, engine.ErrLoginRefused)
 	}
 	// The loss of the host needs no login there.
-	vanish(t, a)
-	if err := b.engine.ProbePartner(t.Context(), b.peer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	isolateHost(t, a)
+	if err := b.engine.ProbePartner(t.Context(), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("probe of a host that is gone: %v", err)
 	}
 	b.must(t, "promote")
@@ -249,11 +249,11 @@ func TestAPartnerThatCannotBeLoggedInTo(t *testing.T) {
 // A gate always leads to the primary, so the primary would log in to itself, and reject its own certificate.
 func TestAPrimaryBehindAGateDoesNotLogInAtItsMirror(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	for _, h := range []*host{a, b} {
-		h.end(t)
+		h.stopEngine(t)
 		h.cfg.Advertise = "gate.example:1433"
-		h.run(t)
+		h.startEngine(t)
 	}
 	gate := engine.Peer{Address: a.instance.Address()}
 	a.changePassword(t, "other")
@@ -271,13 +271,13 @@ func TestAPrimaryBehindAGateDoesNotLogInAtItsMirror(t *testing.T) {
 
 func TestARefusedLoginIsNoHang(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
-	id := a.state(t).SystemID
+	a, b := startArmedPair(t, "one")
+	id := a.observeState(t).SystemID
 	for h, role := range map[*host]engine.Role{a: engine.RolePrimary, b: engine.RoleMirror} {
 		h.changePassword(t, "other")
-		h.end(t) // The role must come from the state file.
-		h.run(t)
-		s := h.state(t)
+		h.stopEngine(t) // The role must come from the state file.
+		h.startEngine(t)
+		s := h.observeState(t)
 		w, _ := warningOf(s, "login_refused")
 		if !s.Running || s.Role != role || !strings.Contains(s.Refused, "18456") || s.Promotable || s.SystemID != id ||
 			s.Commits != engine.CommitsUnknown || !w.NotReady {
@@ -285,28 +285,28 @@ func TestARefusedLoginIsNoHang(t *testing.T) {
 		}
 	}
 	b.changePassword(t, "fake")
-	b.until(t, "is let in again", func(s engine.State) bool { return s.Refused == "" && s.Following })
+	b.waitUntil(t, "is let in again", func(s engine.State) bool { return s.Refused == "" && s.Following })
 	a.must(t, "release")
 	a.must(t, "fence")
-	if s := a.state(t); s.Running || a.service.killed() != 1 {
+	if s := a.observeState(t); s.Running || a.service.killed() != 1 {
 		t.Errorf("after the fence: %+v", s)
 	}
 }
 
 func TestDelayedDurability(t *testing.T) {
 	t.Parallel()
-	a, _ := armed(t, "one", "two")
+	a, _ := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET DELAYED_DURABILITY = ALLOWED")
-	if w := a.warns(t, "delayed_durability_allowed"); w.NotReady || a.state(t).Commits != engine.CommitsHeld {
-		t.Errorf("ALLOWED: %+v, commits %v", w, a.state(t).Commits)
+	if w := a.awaitWarning(t, "delayed_durability_allowed"); w.NotReady || a.observeState(t).Commits != engine.CommitsHeld {
+		t.Errorf("ALLOWED: %+v, commits %v", w, a.observeState(t).Commits)
 	}
 	a.instance.Exec(t, "ALTER DATABASE [two] SET DELAYED_DURABILITY = FORCED")
-	w := a.warns(t, "delayed_durability_forced")
-	if !w.NotReady || a.state(t).Commits != engine.CommitsAlone {
-		t.Errorf("FORCED: %+v, commits %v", w, a.state(t).Commits)
+	w := a.awaitWarning(t, "delayed_durability_forced")
+	if !w.NotReady || a.observeState(t).Commits != engine.CommitsAlone {
+		t.Errorf("FORCED: %+v, commits %v", w, a.observeState(t).Commits)
 	}
-	a.refuses(t, "hold", w.Command)
-	a.refuses(t, "hand over", "step databases", w.Command)
+	a.mustFail(t, "hold", w.Command)
+	a.mustFail(t, "hand over", "step databases", w.Command)
 	a.instance.Exec(t, w.Command)
 	a.must(t, "hold")
 	a.awaitNoWarning(t)
@@ -314,11 +314,11 @@ func TestDelayedDurability(t *testing.T) {
 
 func TestDelayedCommitsAreLostAndNotDiscardedUnasked(t *testing.T) {
 	t.Parallel()
-	a, b := armed(t, "one")
+	a, b := startArmedPair(t, "one")
 	a.instance.Exec(t, "ALTER DATABASE [one] SET DELAYED_DURABILITY = FORCED")
-	a.warns(t, "delayed_durability_forced")
+	a.awaitWarning(t, "delayed_durability_forced")
 	b.instance.Knobs().Cut(a.instance.Endpoint(), true, true)
-	if err := a.client(t, "one").write(t.Context()); err != nil {
+	if err := a.newClient(t, "one").writeRow(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	a.must(t, "fence")
@@ -327,7 +327,7 @@ func TestDelayedCommitsAreLostAndNotDiscardedUnasked(t *testing.T) {
 		t.Errorf("the mirror has %q, %v", rows, err)
 	}
 	b.instance.Knobs().Cut(a.instance.Endpoint(), false, false)
-	a.refuses(t, "follow", "this host may have commits that the new principal lacks")
+	a.mustFail(t, "follow", "this host may have commits that the new principal lacks")
 }
 
 func TestTheLogDiskFails(t *testing.T) {
@@ -340,16 +340,16 @@ func TestTheLogDiskFails(t *testing.T) {
 			if c.named {
 				a.cfg.Databases, b.cfg.Databases = []string{"one", "two"}, []string{"one", "two"}
 			}
-			a.run(t)
-			b.run(t)
-			arm(t, a, b)
-			id := a.state(t).SystemID
-			client := a.client(t, "two")
-			stop := client.busy(t)
-			client.written(t, 10)
+			a.startEngine(t)
+			b.startEngine(t)
+			armPair(t, a, b)
+			id := a.observeState(t).SystemID
+			client := a.newClient(t, "two")
+			stop := client.startLoad(t)
+			client.awaitRows(t, 10)
 			a.instance.Knobs().Disk("two", model.Disk{LogBad: true})
 			// The agent gives the role up when the stall lasts, but only if the pair is still armed.
-			s := a.until(t, "is sick", func(s engine.State) bool { return s.Stalled > 0 })
+			s := a.waitUntil(t, "is sick", func(s engine.State) bool { return s.Stalled > 0 })
 			stop()
 			if w, _ := warningOf(s, "database_unavailable"); s.Role != engine.RolePrimary || s.SystemID != id ||
 				s.Commits != engine.CommitsHeld || !s.Mirror.Attached || s.Mirror.Flushed != s.Position || !w.NotReady {
@@ -366,21 +366,21 @@ func TestTheLogDiskFails(t *testing.T) {
 
 func TestAnInaccessibleDatabaseStaysInTheUnit(t *testing.T) {
 	t.Parallel()
-	a, b := hosts(t)
+	a, b := startHosts(t)
 	sqlservertest.Mirror(t, []string{"one", "two"}, a.instance, b.instance, nil, partnerTimeout)
-	a.run(t)
-	b.run(t)
-	arm(t, a, b)
-	peer := b.peer()
-	peer.SystemID = a.state(t).SystemID
+	a.startEngine(t)
+	b.startEngine(t)
+	armPair(t, a, b)
+	peer := b.asPeer()
+	peer.SystemID = a.observeState(t).SystemID
 	b.instance.Knobs().Disk("two", model.Disk{LogBad: true})
-	if err := a.client(t, "two").write(t.Context()); err != nil {
+	if err := a.newClient(t, "two").writeRow(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.warns(t, "promote_recover")
-	b.end(t)
-	b.run(t)
-	if s := b.state(t); s.SystemID != peer.SystemID || s.Promotable || s.Following || len(s.Databases) != 2 {
+	b.awaitWarning(t, "promote_recover")
+	b.stopEngine(t)
+	b.startEngine(t)
+	if s := b.observeState(t); s.SystemID != peer.SystemID || s.Promotable || s.Following || len(s.Databases) != 2 {
 		t.Errorf("a mirror whose log disk failed is seen as %+v", s)
 	}
 	a.service.crash()
@@ -404,10 +404,10 @@ func TestWhatAnInaccessiblePrincipalKeepsOfItsSession(t *testing.T) {
 		{"a M SYNCHRONIZED", 0, false, false},
 		{"a P SYNCHRONIZED 0", 0, false, false},
 	} {
-		before, l := lookAt(t, c.before), lookAt(t, "a P DISCONNECTED")
+		before, l := snapshotOf(t, c.before), snapshotOf(t, "a P DISCONNECTED")
 		l.began, l.unit[0].DatabaseState = before.began.Add(c.gap), sqlserver.DatabaseSuspect
-		l.freeze(sightOf(before, sight{}), bound, fresh)
-		if safe, end := l.all(database.safe), endingOf(sightOf(l, sight{}), 0, fresh); safe != c.safe || end.Proven != c.proven {
+		l.carryOverSessions(summarizePoll(before, pollSummary{}), bound, fresh)
+		if safe, end := l.all(database.isSynchronous), newExitRecord(summarizePoll(l, pollSummary{}), 0, fresh); safe != c.safe || end.Proven != c.proven {
 			t.Errorf("%+v: safe %v, proven %v", c, safe, end.Proven)
 		}
 	}
@@ -415,13 +415,13 @@ func TestWhatAnInaccessiblePrincipalKeepsOfItsSession(t *testing.T) {
 
 func TestOutsideAPairNothingIsChecked(t *testing.T) {
 	t.Parallel()
-	a, _ := armed(t, "one")
+	a, _ := startArmedPair(t, "one")
 	a.service.deny(errors.New("operation not permitted"))
-	a.warns(t, "fence_unavailable")
+	a.awaitWarning(t, "fence_unavailable")
 	a.engine.SetPaired(false)
-	if s := a.state(t); s.Role != engine.RolePrimary || len(s.Warnings) != 0 {
+	if s := a.observeState(t); s.Role != engine.RolePrimary || len(s.Warnings) != 0 {
 		t.Errorf("outside a pair: %+v", s)
 	}
 	a.engine.SetPaired(true)
-	a.warns(t, "fence_unavailable")
+	a.awaitWarning(t, "fence_unavailable")
 }

@@ -14,46 +14,46 @@ import (
 // Problems reports the settings of a configuration's sessions with which a pair is not armed: SQL Server's own witness,
 // SAFETY OFF, and a PARTNER TIMEOUT that is too short for the lease. Each Command must run on the principal.
 func Problems(cfg sqlserver.Config, sessions []sqlserver.MirroringRow, lease time.Duration) []engine.Warning {
-	var l look
+	var l snapshot
 	for _, row := range cfg.Unit(sessions) {
 		l.unit = append(l.unit, database{MirroringRow: row, mirrored: true})
 	}
 	return settingWarnings(l, lease+fenceTime)
 }
 
-func settingWarnings(l look, bound time.Duration) []engine.Warning {
-	l.unit = slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !d.mirrored || d.inaccessible() })
+func settingWarnings(l snapshot, bound time.Duration) []engine.Warning {
+	l.unit = slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !d.mirrored || d.isInaccessible() })
 	var list []engine.Warning
-	if with := l.these(witnessed); len(with) > 0 {
-		list = append(list, notReady("native_witness", "SQL Server's own witness is set for "+names(with),
-			"remove it on the principal, or use the engine sqlserver-rescue", alter(with, "WITNESS OFF")))
+	if with := l.namesWhere(hasWitness); len(with) > 0 {
+		list = append(list, notReady("native_witness", "SQL Server's own witness is set for "+joinNames(with),
+			"remove it on the principal, or use the engine sqlserver-rescue", alterStatements(with, "WITNESS OFF")))
 	}
-	if async := l.these(func(d database) bool { return d.Safety == sqlserver.SafetyIsOff }); len(async) > 0 {
-		list = append(list, notReady("safety_off", "SAFETY is OFF for "+names(async)+": commits do not wait for the mirror",
-			"set it to FULL on the principal", alter(async, "PARTNER SAFETY FULL")))
+	if async := l.namesWhere(func(d database) bool { return d.Safety == sqlserver.SafetyIsOff }); len(async) > 0 {
+		list = append(list, notReady("safety_off", "SAFETY is OFF for "+joinNames(async)+": commits do not wait for the mirror",
+			"set it to FULL on the principal", alterStatements(async, "PARTNER SAFETY FULL")))
 	}
-	if short := l.these(func(d database) bool { return bound >= d.Timeout }); len(short) > 0 {
-		least, _ := l.timeout()
+	if short := l.namesWhere(func(d database) bool { return bound >= d.Timeout }); len(short) > 0 {
+		least, _ := l.timeoutRange()
 		list = append(list, notReady("partner_timeout_short",
 			fmt.Sprintf("a primary that is cut off is fenced after %v, and PARTNER TIMEOUT is %v: it could acknowledge "+
 				"commits alone before that", bound, least), "raise it on the principal, or choose a shorter lease",
-			alter(short, fmt.Sprintf("PARTNER TIMEOUT %d", longEnough(bound-fenceTime)))))
+			alterStatements(short, fmt.Sprintf("PARTNER TIMEOUT %d", partnerTimeoutFor(bound-fenceTime)))))
 	}
 	return list
 }
 
 // snapshotWarnings returns the warnings for a snapshot.
-func warnings(l look, m stored, role engine.Role, bound time.Duration) []engine.Warning {
+func snapshotWarnings(l snapshot, m stored, role engine.Role, bound time.Duration) []engine.Warning {
 	var list []engine.Warning
-	if l.split() {
+	if l.isSplit() {
 		list = append(list, notReady("databases_split", fmt.Sprintf("split: %s principal here, %s mirror",
-			names(l.these(database.principal)), names(l.these(database.mirror))),
+			joinNames(l.namesWhere(database.isPrincipal)), joinNames(l.namesWhere(database.isMirror))),
 			"the agents move them back together; if this lasts, read both agents' logs", ""))
 	}
 	var principals []sqlserver.DatabaseRow
 	for _, d := range l.unit {
 		list = append(list, sessionWarnings(d, m.Ended)...)
-		if d.principal() && !d.inaccessible() {
+		if d.isPrincipal() && !d.isInaccessible() {
 			principals = append(principals, sqlserver.DatabaseRow{Name: d.Database, DelayedDurability: d.durability})
 		}
 	}
@@ -62,30 +62,30 @@ func warnings(l look, m stored, role engine.Role, bound time.Duration) []engine.
 		list = append(list, engine.Warning{
 			Code: "other_databases", Severity: engine.SeverityWarning,
 			Text: fmt.Sprintf("a fence of this pair stops %s of the instance that %s not in it: %s",
-				count(l.others), isAre(l.others), names(l.others)),
+				countDatabases(l.others), isAre(l.others), joinNames(l.others)),
 			Remedy: "mirror them with the pair, or move them to another instance",
 		})
 	}
 	return list
 }
 
-func sessionWarnings(d database, end *ending) []engine.Warning {
+func sessionWarnings(d database, end *exitRecord) []engine.Warning {
 	var w engine.Warning
 	switch {
-	case d.inaccessible() && sqlserver.DatabaseFault(d.DatabaseState) != "":
+	case d.isInaccessible() && sqlserver.DatabaseFault(d.DatabaseState) != "":
 		return nil // sqlserver.Health reports it.
-	case d.inaccessible():
+	case d.isInaccessible():
 		w = notReady("database_recovering", d.Database+" is "+d.DatabaseState,
 			"wait; SQL Server's error log shows the progress", "")
 		w.Severity = engine.SeverityWarning
 	case !d.mirrored:
 		w = notReady("database_not_mirrored", d.Database+" is not mirrored",
 			"set up mirroring, or take it out of the agent's configuration", "")
-	case d.State != sqlserver.StateSuspended, d.mirror() && suspended(d, end) == "":
+	case d.State != sqlserver.StateSuspended, d.isMirror() && manualResumeReason(d, end) == "":
 		return nil
-	case d.mirror():
+	case d.isMirror():
 		// No command to copy: resuming may discard commits.
-		w = notReady("session_suspended", suspended(d, end), "", "")
+		w = notReady("session_suspended", manualResumeReason(d, end), "", "")
 	default:
 		w = notReady("session_suspended", d.Database+" is SUSPENDED: its transaction log grows, and the mirror falls behind",
 			"the mirror's agent resumes it after a failover if that discards nothing, and otherwise reports why not", "")
@@ -100,8 +100,8 @@ func notReady(code, text, remedy, command string) engine.Warning {
 	}
 }
 
-// alter returns the statements with which an administrator sets an option of each database.
-func alter(databases []string, option string) string {
+// alterStatements returns the statements with which an administrator sets an option of each database.
+func alterStatements(databases []string, option string) string {
 	var statements []string
 	for _, name := range databases {
 		statements = append(statements, "ALTER DATABASE "+tsql.Name(name)+" SET "+option)

@@ -28,14 +28,14 @@ func (s step) statement() sqlserver.Statement {
 // decide returns the due steps, at most one per session, or the reason why they must wait. All steps wait while
 // any session is not SYNCHRONIZED: SQL Server would refuse to set a witness, and such a session needs its witness
 // to decide which partner continues.
-func decide(rows []sqlserver.MirroringRow, m *memory, now time.Time) ([]step, string) {
+func decide(rows []sqlserver.MirroringRow, m *tracker, now time.Time) ([]step, string) {
 	var due []step
 	for _, r := range rows {
 		s := m.sessions[r.GUID]
-		if s == nil || r.Role != sqlserver.RolePrincipal || s.odd > 0 || now.Before(s.rest) {
+		if s == nil || r.Role != sqlserver.RolePrincipal || s.mismatches > 0 || now.Before(s.retryAt) {
 			continue
 		}
-		if one, ok := m.next(s, r, now); ok {
+		if one, ok := m.nextStep(s, r, now); ok {
 			due = append(due, one)
 		}
 	}
@@ -55,7 +55,7 @@ func decide(rows []sqlserver.MirroringRow, m *memory, now time.Time) ([]step, st
 }
 
 // nextStep returns the step that a session needs on its principal, if any.
-func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step, bool) {
+func (m *tracker) nextStep(s *Session, r sqlserver.MirroringRow, now time.Time) (step, bool) {
 	one := step{guid: r.GUID, database: r.Database}
 	switch s.Stand {
 	case StandHome, StandSpare:
@@ -66,12 +66,12 @@ func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step
 		}
 		if s.Stand == StandSpare && m.mayReturn(s, now) {
 			one.why = fmt.Sprintf("the preferred witness %s has been reachable for %v; restoring it", s.Home,
-				m.answering(s.Home, now).Round(time.Second))
+				m.reachableFor(s.Home, now).Round(time.Second))
 			return one, true
 		}
 		return step{}, false
 	case StandOff:
-		one.want, one.why = m.choose(s, now)
+		one.want, one.why = m.chooseWitness(s, now)
 		return one, one.want != ""
 	default:
 		return step{}, false
@@ -80,44 +80,44 @@ func (m *memory) next(s *Session, r sqlserver.MirroringRow, now time.Time) (step
 
 // chooseWitness returns the preferred witness if it has been reachable long enough, or else the first reachable
 // spare.
-func (m *memory) choose(s *Session, now time.Time) (address, why string) {
+func (m *tracker) chooseWitness(s *Session, now time.Time) (address, why string) {
 	if m.mayReturn(s, now) {
 		return s.Home, fmt.Sprintf("the preferred witness has been reachable for %v",
-			m.answering(s.Home, now).Round(time.Second))
+			m.reachableFor(s.Home, now).Round(time.Second))
 	}
 	for _, spare := range m.cfg.Spares {
-		if !sqlserver.SamePartnerAddress(spare, s.Home) && m.answering(spare, now) >= 0 && !m.shunned(spare, now) {
+		if !sqlserver.SamePartnerAddress(spare, s.Home) && m.reachableFor(spare, now) >= 0 && !m.isExcluded(spare, now) {
 			return spare, "the spare is reachable"
 		}
 	}
 	return "", ""
 }
 
-func (m *memory) mayReturn(s *Session, now time.Time) bool {
-	return s.Home != "" && m.answering(s.Home, now) >= m.cfg.ReturnAfter && !m.shunned(s.Home, now)
+func (m *tracker) mayReturn(s *Session, now time.Time) bool {
+	return s.Home != "" && m.reachableFor(s.Home, now) >= m.cfg.ReturnAfter && !m.isExcluded(s.Home, now)
 }
 
 // The backoff after failed steps.
 const (
-	restRetry     = 2 * time.Second
-	restOther     = 10 * time.Second
-	restLongest   = 5 * time.Minute
-	restHuman     = 10 * time.Minute
-	doublingsMost = 6
+	transientRetryDelay = 2 * time.Second
+	defaultRetryDelay   = 10 * time.Second
+	maxRetryDelay       = 5 * time.Minute
+	operatorRetryDelay  = 10 * time.Minute
+	maxDoublings        = 6
 )
 
 // recordResult records the success or failure of a step.
-func (m *memory) done(one step, err error, now time.Time) {
+func (m *tracker) recordResult(one step, err error, now time.Time) {
 	s := m.sessions[one.guid]
 	if s == nil {
 		return
 	}
 	s.Intent = nil
 	if err == nil {
-		s.failures, s.rest, s.Witness, s.gone, s.goneAt = 0, time.Time{}, one.want, time.Time{}, time.Time{}
+		s.failures, s.retryAt, s.Witness, s.gone, s.goneAt = 0, time.Time{}, one.want, time.Time{}, time.Time{}
 		if one.gone != "" {
 			// Its port may answer although the sessions cannot use it.
-			m.shun(one.gone, now.Add(m.cfg.ReturnAfter))
+			m.excludeUntil(one.gone, now.Add(m.cfg.ReturnAfter))
 		}
 		switch {
 		case one.want == "":
@@ -134,30 +134,30 @@ func (m *memory) done(one step, err error, now time.Time) {
 	if errors.Is(err, errNotDone) {
 		class = sqlserver.ClassRetry
 	}
-	s.rest = now.Add(restFor(class, s.failures))
+	s.retryAt = now.Add(backoffFor(class, s.failures))
 	if one.want == "" {
 		return
 	}
 	switch class {
 	case sqlserver.ClassWrongHost, sqlserver.ClassNotMirrored:
 	case sqlserver.ClassHuman:
-		m.shun(one.want, now.Add(max(restHuman, m.cfg.ReturnAfter)))
+		m.excludeUntil(one.want, now.Add(max(operatorRetryDelay, m.cfg.ReturnAfter)))
 	default:
 		// Try another witness next.
-		m.shun(one.want, now.Add(min(2*s.rest.Sub(now), restLongest)))
+		m.excludeUntil(one.want, now.Add(min(2*s.retryAt.Sub(now), maxRetryDelay)))
 	}
 }
 
-func restFor(class sqlserver.Class, failures int) time.Duration {
-	first := restOther
+func backoffFor(class sqlserver.Class, failures int) time.Duration {
+	first := defaultRetryDelay
 	switch class {
 	case sqlserver.ClassRetry:
-		first = restRetry
+		first = transientRetryDelay
 	case sqlserver.ClassWrongHost, sqlserver.ClassNotMirrored:
 		return 0 // The next poll shows that this host is no longer the principal.
 	case sqlserver.ClassHuman, sqlserver.ClassLogin:
-		return restHuman
+		return operatorRetryDelay
 	default:
 	}
-	return min(first<<min(failures-1, doublingsMost), restLongest)
+	return min(first<<min(failures-1, maxDoublings), maxRetryDelay)
 }

@@ -23,7 +23,7 @@ type world struct {
 	alive map[string]bool
 	fail  map[string]error // by statement
 	now   time.Time
-	m     *memory
+	m     *tracker
 	said  []string
 	did   []string
 }
@@ -31,7 +31,7 @@ type world struct {
 func newWorld(cfg sqlserver.RescueConfig, databases ...string) *world {
 	w := &world{
 		alive: map[string]bool{home: true, spare1: true, spare2: true}, fail: map[string]error{},
-		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), m: newMemory(cfg),
+		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), m: newTracker(cfg),
 	}
 	for i, database := range databases {
 		w.rows = append(w.rows, sqlserver.MirroringRow{
@@ -43,10 +43,10 @@ func newWorld(cfg sqlserver.RescueConfig, databases ...string) *world {
 }
 
 // runFor advances time with one poll per second, and an extra poll after each step.
-func (w *world) run(seconds int) {
+func (w *world) runFor(seconds int) {
 	for range seconds {
 		for range 4 {
-			if !w.look() {
+			if !w.pollOnce() {
 				break
 			}
 		}
@@ -54,7 +54,7 @@ func (w *world) run(seconds int) {
 	}
 }
 
-func (w *world) look() bool {
+func (w *world) pollOnce() bool {
 	for i := range w.rows {
 		w.rows[i].WitnessState = sqlserver.WitnessDisconnected
 		if w.alive[w.rows[i].Witness] {
@@ -64,10 +64,10 @@ func (w *world) look() bool {
 			w.rows[i].WitnessState = "UNKNOWN"
 		}
 	}
-	for _, address := range w.m.addresses() {
-		w.m.heard(address, w.alive[address], w.now)
+	for _, address := range w.m.witnessAddresses() {
+		w.m.recordDial(address, w.alive[address], w.now)
 	}
-	for _, n := range w.m.see(w.rows, w.now) {
+	for _, n := range w.m.recordPoll(w.rows, w.now) {
 		w.said = append(w.said, n.database+": "+n.text)
 	}
 	steps, _ := decide(w.rows, w.m, w.now)
@@ -79,7 +79,7 @@ func (w *world) look() bool {
 			i := slices.IndexFunc(w.rows, func(r sqlserver.MirroringRow) bool { return r.GUID == one.guid })
 			w.rows[i].Witness = one.want
 		}
-		w.m.done(one, err, w.now)
+		w.m.recordResult(one, err, w.now)
 	}
 	return len(steps) > 0
 }
@@ -98,28 +98,28 @@ func rescueConfig(spares ...string) sqlserver.RescueConfig {
 	return cfg
 }
 
-func off(database string) string { return "[" + database + "] SET WITNESS OFF" }
-func set(database, address string) string {
+func witnessOff(database string) string { return "[" + database + "] SET WITNESS OFF" }
+func witnessSet(database, address string) string {
 	return "[" + database + "] SET WITNESS = '" + address + "'"
 }
 
 func TestWitnessDiesAndReturns(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a", "b")
-	w.run(60)
+	w.runFor(60)
 	w.expect(t, "all is well")
 	w.alive[home] = false
-	w.run(10)
+	w.runFor(10)
 	w.expect(t, "within the patience")
-	w.run(2)
-	w.expect(t, "after the patience", off("a"), off("b"), set("a", spare1), set("b", spare1))
-	w.run(600)
+	w.runFor(2)
+	w.expect(t, "after the patience", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
+	w.runFor(600)
 	w.expect(t, "on the spare")
 	w.alive[home] = true
-	w.run(599)
+	w.runFor(599)
 	w.expect(t, "the first witness has not answered for long enough")
-	w.run(5)
-	w.expect(t, "return", off("a"), off("b"), set("a", home), set("b", home))
-	w.run(60)
+	w.runFor(5)
+	w.expect(t, "return", witnessOff("a"), witnessOff("b"), witnessSet("a", home), witnessSet("b", home))
+	w.runFor(60)
 	w.expect(t, "home again")
 	if len(w.said) != 0 {
 		t.Errorf("reported %q, although nobody else did anything", w.said)
@@ -130,9 +130,9 @@ func TestBlinkingWitnessKeepsItsPlace(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	for range 20 {
 		w.alive[home] = false
-		w.run(9)
+		w.runFor(9)
 		w.alive[home] = true
-		w.run(1)
+		w.runFor(1)
 	}
 	w.expect(t, "gone for 9 s again and again")
 }
@@ -140,66 +140,66 @@ func TestBlinkingWitnessKeepsItsPlace(t *testing.T) {
 func TestNoSpare(t *testing.T) {
 	w := newWorld(rescueConfig(), "a")
 	w.alive[home] = false
-	w.run(20)
-	w.expect(t, "gone", off("a"))
+	w.runFor(20)
+	w.expect(t, "gone", witnessOff("a"))
 	w.alive[home] = true
-	w.run(300)
+	w.runFor(300)
 	w.alive[home] = false
-	w.run(10)
+	w.runFor(10)
 	w.alive[home] = true
-	w.run(500)
+	w.runFor(500)
 	w.expect(t, "it has not answered for ten minutes in a row")
-	w.run(110)
-	w.expect(t, "back", set("a", home))
+	w.runFor(110)
+	w.expect(t, "back", witnessSet("a", home))
 }
 
 func TestSpareThatDoesNotWork(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a", "b")
 	w.fail["ALTER DATABASE [a] SET WITNESS = '"+spare1+"'"] = errNotDone
 	w.alive[home] = false
-	w.run(12)
-	w.expect(t, "the second spare is taken", off("a"), off("b"), set("a", spare1), set("b", spare1))
-	w.run(20)
-	w.expect(t, "after a rest", set("a", spare2))
+	w.runFor(12)
+	w.expect(t, "the second spare is taken", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
+	w.runFor(20)
+	w.expect(t, "after a rest", witnessSet("a", spare2))
 }
 
 func TestSpareDies(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a")
 	w.alive[home] = false
-	w.run(12)
+	w.runFor(12)
 	w.did = nil
 	w.alive[spare1] = false
-	w.run(12)
-	w.expect(t, "the spare is gone too", off("a"), set("a", spare2))
+	w.runFor(12)
+	w.expect(t, "the spare is gone too", witnessOff("a"), witnessSet("a", spare2))
 	w.alive[spare2] = false
-	w.run(12)
-	w.expect(t, "no witness is left", off("a"))
+	w.runFor(12)
+	w.expect(t, "no witness is left", witnessOff("a"))
 	w.alive[spare2] = true
-	w.run(600)
-	w.expect(t, "a spare that was gone gets its place again after a while", set("a", spare2))
+	w.runFor(600)
+	w.expect(t, "a spare that was gone gets its place again after a while", witnessSet("a", spare2))
 }
 
 // A port may answer although the sessions cannot use the witness behind it.
 func TestWitnessThatAnswersAndIsNotConnected(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.run(700)
+	w.runFor(700)
 	for range 60 {
 		for i := range w.rows {
 			w.rows[i].WitnessState = sqlserver.WitnessDisconnected
 		}
-		w.m.heard(home, true, w.now)
-		w.m.heard(spare1, true, w.now)
-		w.m.see(w.rows, w.now)
+		w.m.recordDial(home, true, w.now)
+		w.m.recordDial(spare1, true, w.now)
+		w.m.recordPoll(w.rows, w.now)
 		steps, _ := decide(w.rows, w.m, w.now)
 		for _, one := range steps {
 			w.did = append(w.did, strings.TrimPrefix(one.statement().Text(), "ALTER DATABASE "))
 			w.rows[0].Witness = one.want
-			w.m.done(one, nil, w.now)
+			w.m.recordResult(one, nil, w.now)
 		}
 		w.now = w.now.Add(time.Second)
 	}
 	// 10 s for the first witness; 1 s later the spare, which is no better; then nothing is left for ten minutes.
-	w.expect(t, "connected to nobody", off("a"), set("a", spare1), off("a"))
+	w.expect(t, "connected to nobody", witnessOff("a"), witnessSet("a", spare1), witnessOff("a"))
 }
 
 func TestNothingWhileNotSynchronized(t *testing.T) {
@@ -216,14 +216,14 @@ func TestNothingWhileNotSynchronized(t *testing.T) {
 		w := newWorld(rescueConfig(spare1), "a", "b")
 		c.change(&w.rows[1])
 		w.alive[home] = false
-		w.run(60)
+		w.runFor(60)
 		w.expect(t, c.what)
 		if _, wait := decide(w.rows, w.m, w.now); !strings.HasPrefix(wait, c.wait) {
 			t.Errorf("%s: waits because %q, want %q", c.what, wait, c.wait)
 		}
 		w.rows[1].State, w.rows[1].Safety = sqlserver.StateSynchronized, sqlserver.SafetyIsFull
-		w.run(1)
-		w.expect(t, "synchronized again", off("a"), off("b"), set("a", spare1), set("b", spare1))
+		w.runFor(1)
+		w.expect(t, "synchronized again", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
 	}
 }
 
@@ -231,11 +231,11 @@ func TestOnlyOnThePrincipal(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.rows[0].Role = sqlserver.RoleMirror
 	w.alive[home] = false
-	w.run(12)
-	w.expect(t, "a is principal at the partner", off("b"), set("b", spare1))
+	w.runFor(12)
+	w.expect(t, "a is principal at the partner", witnessOff("b"), witnessSet("b", spare1))
 	w.rows[0].Role = sqlserver.RolePrincipal
-	w.run(2)
-	w.expect(t, "a has come over", off("a"), set("a", spare1))
+	w.runFor(2)
+	w.expect(t, "a has come over", witnessOff("a"), witnessSet("a", spare1))
 }
 
 // The mirror's caretaker sees what the principal's does, and goes on with it when the principal has moved.
@@ -243,17 +243,17 @@ func TestPartnerActsThenWeDo(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.rows[0].Role = sqlserver.RoleMirror
 	w.alive[home] = false
-	w.run(11)
+	w.runFor(11)
 	w.rows[0].Witness = ""
-	w.run(3)
+	w.runFor(3)
 	w.rows[0].Witness = spare1
-	w.run(3)
+	w.runFor(3)
 	w.rows[0].Role = sqlserver.RolePrincipal
 	w.alive[home] = true
-	w.run(300)
+	w.runFor(300)
 	w.expect(t, "the first witness has not answered for long enough")
-	w.run(310)
-	w.expect(t, "return", off("a"), set("a", home))
+	w.runFor(310)
+	w.expect(t, "return", witnessOff("a"), witnessSet("a", home))
 	if want := "a: its witness " + home + " was removed because it was unreachable"; !slices.Contains(w.said, want) {
 		t.Errorf("reported %q, want %q among it", w.said, want)
 	}
@@ -261,37 +261,37 @@ func TestPartnerActsThenWeDo(t *testing.T) {
 
 func TestPersonTakesWitnessOut(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
-	w.run(5)
+	w.runFor(5)
 	w.rows[0].Witness = ""
-	w.run(1200)
+	w.runFor(1200)
 	w.expect(t, "left alone")
 	if len(w.said) != 1 || !strings.Contains(w.said[0], "a: it has no witness, removed by hand: it is left alone") {
 		t.Errorf("reported %q", w.said)
 	}
 	w.rows[0].Witness = "TCP://other:7022"
-	w.run(5)
+	w.runFor(5)
 	w.alive[home] = false
-	w.run(12)
-	w.expect(t, "the other database is looked after", off("b"), set("b", spare1))
+	w.runFor(12)
+	w.expect(t, "the other database is looked after", witnessOff("b"), witnessSet("b", spare1))
 	if len(w.said) != 2 || !strings.Contains(w.said[1], "a: its witness is TCP://other:7022, set by hand") {
 		t.Errorf("reported %q", w.said)
 	}
 	w.alive[home] = true
 	w.rows[0].Witness = home
-	w.run(5)
+	w.runFor(5)
 	w.alive[home] = false
-	w.run(12)
-	w.expect(t, "its own witness again", off("a"), set("a", spare1))
+	w.runFor(12)
+	w.expect(t, "its own witness again", witnessOff("a"), witnessSet("a", spare1))
 }
 
 // A poll between two statements of an operator is ignored.
 func TestOneOddLook(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.run(5)
+	w.runFor(5)
 	w.rows[0].Witness = ""
-	w.look()
+	w.pollOnce()
 	w.rows[0].Witness = home
-	w.run(60)
+	w.runFor(60)
 	w.expect(t, "nothing")
 	if len(w.said) != 0 {
 		t.Errorf("reported %q", w.said)
@@ -303,11 +303,11 @@ func TestNothingInAnOddLook(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.rows[1].State = sqlserver.StateSuspended
 	w.alive[home] = false
-	w.run(20)
+	w.runFor(20)
 	w.rows[1].State = sqlserver.StateSynchronized
 	w.rows[0].Witness = "TCP://other:7022"
-	w.run(2)
-	w.expect(t, "a has another witness", off("b"), set("b", spare1))
+	w.runFor(2)
+	w.expect(t, "a has another witness", witnessOff("b"), witnessSet("b", spare1))
 }
 
 // An operator may remove a failed witness before the agent does. The role and the timing tell the two apart.
@@ -324,11 +324,11 @@ func TestPersonIsFaster(t *testing.T) {
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.rows[0].Role = c.role
-		w.run(2)
+		w.runFor(2)
 		w.alive[home] = false
-		w.run(c.seconds)
+		w.runFor(c.seconds)
 		w.rows[0].Witness = ""
-		w.run(3)
+		w.runFor(3)
 		if s := w.m.sessions["G0"]; s.Stand != c.stand {
 			t.Errorf("%s: it stands %s, want %s", c.what, s.Stand, c.stand)
 		}
@@ -343,14 +343,14 @@ func TestIntentSurvives(t *testing.T) {
 		witness string
 		want    []string
 	}{
-		{"the statement was carried out", new(string), "", []string{set("a", spare1)}},
+		{"the statement was carried out", new(string), "", []string{witnessSet("a", spare1)}},
 		{"the statement was not sent", new(string), home, nil},
 		{"there was no statement", nil, "", nil},
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: StandHome, Witness: home, Intent: c.intent}
 		w.rows[0].Witness = c.witness
-		w.run(5)
+		w.runFor(5)
 		w.expect(t, c.what, c.want...)
 	}
 }
@@ -359,9 +359,9 @@ func TestIntentSurvives(t *testing.T) {
 func TestStaleIntent(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: StandHome, Witness: home, Intent: new(string)}
-	w.run(5)
+	w.runFor(5)
 	w.rows[0].Witness = ""
-	w.run(30)
+	w.runFor(30)
 	w.expect(t, "left alone")
 }
 
@@ -383,7 +383,7 @@ func TestMeetsSessions(t *testing.T) {
 		cfg.Witness = c.configured
 		w := newWorld(cfg, "a")
 		w.rows[0].Witness = c.witness
-		w.run(1)
+		w.runFor(1)
 		if s := w.m.sessions["G0"]; s.Stand != c.stand || s.Home != c.home {
 			t.Errorf("%s: stands %s with home %q, want %s with %q", c.what, s.Stand, s.Home, c.stand, c.home)
 		}
@@ -393,46 +393,46 @@ func TestMeetsSessions(t *testing.T) {
 func TestSessionGetsAWitness(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.rows[0].Witness = ""
-	w.run(5)
+	w.runFor(5)
 	w.rows[0].Witness = home
-	w.run(5)
+	w.runFor(5)
 	w.alive[home] = false
-	w.run(12)
-	w.expect(t, "it is looked after from then on", off("a"), set("a", spare1))
+	w.runFor(12)
+	w.expect(t, "it is looked after from then on", witnessOff("a"), witnessSet("a", spare1))
 }
 
 // A database that cannot be opened shows no session for a while; its first witness is not forgotten.
 func TestSessionsThatAreNotSeen(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.run(5)
+	w.runFor(5)
 	rows := w.rows
 	w.rows = nil
-	w.run(1800)
+	w.runFor(1800)
 	if w.m.sessions["G0"] == nil {
 		t.Error("forgotten after half an hour")
 	}
-	w.run(1900)
+	w.runFor(1900)
 	if w.m.sessions["G0"] != nil {
 		t.Error("remembered for ever")
 	}
 	w.rows = rows
-	w.run(1)
+	w.runFor(1)
 }
 
 // A paused agent has observed nothing: the witness was seen disconnected twice, not for an hour.
 func TestStandstillIsNoPatience(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.alive[home] = false
-	w.run(2)
+	w.runFor(2)
 	w.now = w.now.Add(time.Hour)
-	w.run(5)
+	w.runFor(5)
 	w.expect(t, "too soon")
-	w.run(10)
-	w.expect(t, "ten seconds in a row", off("a"), set("a", spare1))
+	w.runFor(10)
+	w.expect(t, "ten seconds in a row", witnessOff("a"), witnessSet("a", spare1))
 	w.alive[home] = true
-	w.run(5)
+	w.runFor(5)
 	w.now = w.now.Add(time.Hour)
-	w.run(5)
+	w.runFor(5)
 	w.expect(t, "the first witness was heard twice, not for an hour")
 }
 
@@ -450,7 +450,7 @@ func TestFailedStepsRest(t *testing.T) {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.fail["ALTER DATABASE [a] SET WITNESS OFF"] = server(c.class)
 		w.alive[home] = false
-		w.run(10 + 300)
+		w.runFor(10 + 300)
 		if len(w.did) != c.tries {
 			t.Errorf("%v: tried %d times in five minutes, want %d", c.class, len(w.did), c.tries)
 		}

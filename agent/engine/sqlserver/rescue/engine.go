@@ -24,12 +24,12 @@ type Engine struct {
 	exits  chan engine.Exit // nothing is ever delivered: the process is not the agent's
 	settle time.Duration    // settleTimeout, except in tests
 
-	mu     sync.Mutex // Observe, Care and LetGo
-	memory *memory
-	saved  string // what the state file holds
-	wait   string // why due steps are waiting
-	looks  sqlserver.Looks
-	last   engine.State // what is kept of the last poll that could log in
+	mu      sync.Mutex // Observe, Care and LetGo
+	tracker *tracker
+	saved   string // what the state file holds
+	wait    string // why due steps are waiting
+	looks   sqlserver.Looks
+	last    engine.State // what is kept of the last poll that could log in
 }
 
 var (
@@ -52,9 +52,9 @@ func New(cfg sqlserver.Config, log *slog.Logger) (*Engine, error) {
 	client := sqlserver.NewClient(cfg, cfg.ConnectAddress())
 	e := &Engine{
 		cfg: cfg, log: log, client: client, health: sqlserver.NewHealth(cfg, client),
-		exits: make(chan engine.Exit), memory: newMemory(cfg.Rescue), settle: settlePatience,
+		exits: make(chan engine.Exit), tracker: newTracker(cfg.Rescue), settle: settleTimeout,
 	}
-	return e, e.load()
+	return e, e.loadState()
 }
 
 // Kind names the engine.
@@ -81,7 +81,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return engine.State{Watched: true}, nil
 	case sqlserver.Refusal(err) != "":
-		return e.refused(sqlserver.Refusal(err)), nil
+		return e.refusedState(sqlserver.Refusal(err)), nil
 	case err != nil:
 		return engine.State{}, fmt.Errorf("observe: %w", err)
 	}
@@ -93,7 +93,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	verdict := e.health.Note(ctx, seen)
 	state := stateOf(unit, hidden)
 	state.Run, state.Stalled, state.ServeIn = started, verdict.Stalled, verdict.ServeIn
-	e.positions(&state, unit)
+	e.setPositionsLocked(&state, unit)
 	for _, r := range unit {
 		state.Databases = append(state.Databases, e.cfg.DatabaseState(r, verdict.LagOf(r.Database)))
 	}
@@ -103,9 +103,9 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 			Detail: r.DatabaseState,
 		})
 	}
-	state.Warnings = append(e.warnings(unit), verdict.Problems...)
+	state.Warnings = append(e.warningsLocked(unit), verdict.Problems...)
 	if seen.Primary {
-		if slices.ContainsFunc(seen.Databases, delayed) {
+		if slices.ContainsFunc(seen.Databases, delaysDurability) {
 			state.Commits = engine.CommitsAlone
 		}
 		state.Warnings = append(state.Warnings, sqlserver.DurabilityWarnings(seen.Databases)...)
@@ -114,10 +114,12 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return state, nil
 }
 
-func delayed(d sqlserver.DatabaseRow) bool { return d.DelayedDurability == sqlserver.DurabilityForced }
+func delaysDurability(d sqlserver.DatabaseRow) bool {
+	return d.DelayedDurability == sqlserver.DurabilityForced
+}
 
-// refused is the state of an instance that runs and rejects the agent's login: what the last poll showed of it.
-func (e *Engine) refused(refusal string) engine.State {
+// refusedState is the state of an instance that runs and rejects the agent's login: what the last poll showed of it.
+func (e *Engine) refusedState(refusal string) engine.State {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	state := e.last
@@ -137,8 +139,8 @@ func (e *Engine) hiddenLocked(unit []sqlserver.MirroringRow, all []sqlserver.Dat
 		}
 		// A recreated session replaces older ones of the same database.
 		newest := ""
-		for guid, s := range e.memory.sessions {
-			if s.Database == d.Name && (newest == "" || s.seen.After(e.memory.sessions[newest].seen)) {
+		for guid, s := range e.tracker.sessions {
+			if s.Database == d.Name && (newest == "" || s.seen.After(e.tracker.sessions[newest].seen)) {
 				newest = guid
 			}
 		}
@@ -195,7 +197,7 @@ func stateOf(unit, hidden []sqlserver.MirroringRow) engine.State {
 }
 
 // setPositionsLocked fills in the positions of this host and the mirror.
-func (e *Engine) positions(state *engine.State, unit []sqlserver.MirroringRow) {
+func (e *Engine) setPositionsLocked(state *engine.State, unit []sqlserver.MirroringRow) {
 	ends, both := sqlserver.Vector{}, sqlserver.Vector{}
 	var timeline uint64
 	for _, r := range unit {
@@ -212,7 +214,7 @@ func (e *Engine) positions(state *engine.State, unit []sqlserver.MirroringRow) {
 }
 
 // warningsLocked returns the warnings about the witnesses.
-func (e *Engine) warnings(unit []sqlserver.MirroringRow) []engine.Warning {
+func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning {
 	var list []engine.Warning
 	warn := func(code string, severity engine.Severity, text, remedy string) {
 		list = append(list, engine.Warning{
@@ -225,7 +227,7 @@ func (e *Engine) warnings(unit []sqlserver.MirroringRow) []engine.Warning {
 		if r.Role == sqlserver.RolePrincipal {
 			principals++
 		}
-		if s := e.memory.sessions[r.GUID]; s != nil {
+		if s := e.tracker.sessions[r.GUID]; s != nil {
 			by[s.Stand] = append(by[s.Stand], r.Database)
 		}
 	}
@@ -282,7 +284,7 @@ func (e *Engine) Fence(context.Context) error { return nil }
 func (e *Engine) LetGo(context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.memory, e.saved = newMemory(e.cfg.Rescue), ""
+	e.tracker, e.saved = newTracker(e.cfg.Rescue), ""
 	return sqlserver.ForgetState(e.cfg.StateFile)
 }
 

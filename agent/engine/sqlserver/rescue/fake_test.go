@@ -24,26 +24,26 @@ import (
 // that crashes is noticed at once.
 const partnerTimeout = 50
 
-func instance(t *testing.T, name, role string) *sqlservertest.Instance {
+func startInstance(t *testing.T, name, role string) *sqlservertest.Instance {
 	return sqlservertest.Start(t, sqlservertest.Options{
 		Name: name, EndpointRole: role, Ping: 20 * time.Millisecond, Second: 40 * time.Millisecond,
 	})
 }
 
 // actionLog records the actions that an engine reported.
-type diary struct {
+type actionLog struct {
 	mu   sync.Mutex
 	acts []engine.Act
 }
 
-func (d *diary) told(act engine.Act) {
+func (d *actionLog) recordAction(act engine.Act) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.acts = append(d.acts, act)
 }
 
 // statements are those that succeeded.
-func (d *diary) statements() []string {
+func (d *actionLog) statements() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var all []string
@@ -55,7 +55,7 @@ func (d *diary) statements() []string {
 	return all
 }
 
-func (d *diary) has(what string) bool {
+func (d *actionLog) has(what string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.ContainsFunc(d.acts, func(act engine.Act) bool {
@@ -63,8 +63,8 @@ func (d *diary) has(what string) bool {
 	})
 }
 
-// sent waits until a caretaker has told of these statements and no others.
-func (d *diary) sent(t *testing.T, want ...string) {
+// awaitStatements waits until a caretaker has told of these statements and no others.
+func (d *actionLog) awaitStatements(t *testing.T, want ...string) {
 	t.Helper()
 	sqlservertest.Eventually(t, "statements "+strings.Join(want, "; "), func() (bool, string) {
 		got := d.statements()
@@ -75,7 +75,7 @@ func (d *diary) sent(t *testing.T, want ...string) {
 // sentToEach waits until each database has had these statements, in this order. They may take their turns, for the
 // witness of one can be missed a moment later, and a statement that SQL Server has refused (1426: not all are connected
 // yet) is sent again, or found to have worked.
-func (d *diary) sentToEach(t *testing.T, want ...string) {
+func (d *actionLog) sentToEach(t *testing.T, want ...string) {
 	t.Helper()
 	byDatabase := func(all []string) []string {
 		slices.SortStableFunc(all, func(a, b string) int {
@@ -100,13 +100,13 @@ func (d *diary) sentToEach(t *testing.T, want ...string) {
 
 // caretaker is an agent's part on one host.
 type caretaker struct {
-	*diary
+	*actionLog
 	engine *Engine
 	stop   func()
 }
 
-// care starts a caretaker for an instance, with what it remembers in dir.
-func care(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sqlserver.Config)) *caretaker {
+// startCaretaker starts a caretaker for an instance, with what it remembers in dir.
+func startCaretaker(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sqlserver.Config)) *caretaker {
 	t.Helper()
 	password := filepath.Join(dir, "password")
 	if err := os.WriteFile(password, []byte("fake\n"), 0o600); err != nil {
@@ -124,12 +124,12 @@ func care(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sql
 		t.Fatal(err)
 	}
 	e.settle = 2 * time.Second
-	c := &caretaker{diary: &diary{}, engine: e}
+	c := &caretaker{actionLog: &actionLog{}, engine: e}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		e.Care(ctx, c.told)
+		e.Care(ctx, c.recordAction)
 	}()
 	c.stop = sync.OnceFunc(func() {
 		cancel()
@@ -142,7 +142,7 @@ func care(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sql
 	return c
 }
 
-func spares(all ...*sqlservertest.Instance) func(*sqlserver.Config) {
+func withSpares(all ...*sqlservertest.Instance) func(*sqlserver.Config) {
 	return func(cfg *sqlserver.Config) {
 		for _, s := range all {
 			cfg.Rescue.Spares = append(cfg.Rescue.Spares, s.Endpoint())
@@ -150,8 +150,8 @@ func spares(all ...*sqlservertest.Instance) func(*sqlserver.Config) {
 	}
 }
 
-// have waits until every database of an instance has this witness, "" for none, connected.
-func have(t *testing.T, on *sqlservertest.Instance, witness string) {
+// awaitWitness waits until every database of an instance has this witness, "" for none, connected.
+func awaitWitness(t *testing.T, on *sqlservertest.Instance, witness string) {
 	t.Helper()
 	sqlservertest.Eventually(t, fmt.Sprintf("the witness on %s is %q", on.Name(), witness), func() (bool, string) {
 		for _, m := range on.Model().Mirroring() {
@@ -176,7 +176,7 @@ func inState(t *testing.T, on *sqlservertest.Instance, role, state string) {
 }
 
 // writeRows commits a row in each database, or returns the error.
-func write(t *testing.T, on *sqlservertest.Instance, databases ...string) error {
+func writeRows(t *testing.T, on *sqlservertest.Instance, databases ...string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -192,40 +192,40 @@ func write(t *testing.T, on *sqlservertest.Instance, databases ...string) error 
 // its mirror and serves on, where it would have stopped. The witness comes back and gets its place.
 func TestSharedWitnessDies(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
 	var principals, mirrors []*sqlservertest.Instance
 	var takers []*caretaker
 	names := [][]string{{"rtcxds", "rtcab", "rtcshared", "rgsconfig", "cpsdyn"}, {"lcslog", "lcscdr", "qoemetrics", "xds", "lis"}}
 	for i, databases := range names {
-		p, m := instance(t, fmt.Sprint("p", i), "PARTNER"), instance(t, fmt.Sprint("m", i), "PARTNER")
+		p, m := startInstance(t, fmt.Sprint("p", i), "PARTNER"), startInstance(t, fmt.Sprint("m", i), "PARTNER")
 		sqlservertest.Mirror(t, databases, p, m, witness, partnerTimeout)
 		principals, mirrors = append(principals, p), append(mirrors, m)
 		dir := t.TempDir()
-		takers = append(takers, care(t, p, dir, spares(spare)), care(t, m, dir, spares(spare)))
+		takers = append(takers, startCaretaker(t, p, dir, withSpares(spare)), startCaretaker(t, m, dir, withSpares(spare)))
 	}
 	witness.Crash()
 	for _, p := range principals {
-		have(t, p, spare.Endpoint())
+		awaitWitness(t, p, spare.Endpoint())
 	}
 	mirrors[0].Crash()
 	inState(t, principals[0], "PRINCIPAL", "DISCONNECTED")
-	if err := write(t, principals[0], names[0]...); err != nil {
+	if err := writeRows(t, principals[0], names[0]...); err != nil {
 		t.Errorf("rescued, and it does not serve without its mirror: %v", err)
 	}
 	mirrors[0].Restart(t)
 	inState(t, principals[0], "PRINCIPAL", "SYNCHRONIZED")
 	witness.Restart(t)
 	for _, p := range principals {
-		have(t, p, witness.Endpoint())
+		awaitWitness(t, p, witness.Endpoint())
 	}
 	for i, databases := range names {
 		var want []string
 		for _, address := range []string{"", spare.Endpoint(), "", witness.Endpoint()} {
 			for _, database := range slices.Sorted(slices.Values(databases)) {
 				if address == "" {
-					want = append(want, off(database))
+					want = append(want, witnessOff(database))
 				} else {
-					want = append(want, set(database, address))
+					want = append(want, witnessSet(database, address))
 				}
 			}
 		}
@@ -239,7 +239,7 @@ func TestSharedWitnessDies(t *testing.T) {
 // Without anybody to rescue it, the same primary stops: row 10 of the table of failures, which the rescue is for.
 func TestWithoutRescueThePrincipalStops(t *testing.T) {
 	t.Parallel()
-	witness, p, m := instance(t, "witness", "WITNESS"), instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"rtcxds"}, p, m, witness, partnerTimeout)
 	witness.Crash()
 	sqlservertest.Eventually(t, "the witness is gone", func() (bool, string) {
@@ -248,7 +248,7 @@ func TestWithoutRescueThePrincipalStops(t *testing.T) {
 	})
 	m.Crash()
 	sqlservertest.Eventually(t, "the principal stops", func() (bool, string) {
-		err := write(t, p, "rtcxds")
+		err := writeRows(t, p, "rtcxds")
 		return err != nil, "it serves"
 	})
 }
@@ -256,18 +256,18 @@ func TestWithoutRescueThePrincipalStops(t *testing.T) {
 // Without a spare the witness is taken out all the same, and the principal serves without its mirror.
 func TestNoSpareOnTheFake(t *testing.T) {
 	t.Parallel()
-	witness, p, m := instance(t, "witness", "WITNESS"), instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
-	c := care(t, p, t.TempDir(), nil)
+	c := startCaretaker(t, p, t.TempDir(), nil)
 	witness.Crash()
-	have(t, p, "")
+	awaitWitness(t, p, "")
 	sqlservertest.Eventually(t, "a warning", func() (bool, string) {
 		state, err := c.engine.Observe(t.Context())
-		return err == nil && strings.Contains(told(state), "a, b: no witness, because it was gone"), told(state)
+		return err == nil && strings.Contains(warningText(state), "a, b: no witness, because it was gone"), warningText(state)
 	})
 	m.Crash()
 	inState(t, p, "PRINCIPAL", "DISCONNECTED")
-	if err := write(t, p, "a", "b"); err != nil {
+	if err := writeRows(t, p, "a", "b"); err != nil {
 		t.Error(err)
 	}
 }
@@ -275,26 +275,26 @@ func TestNoSpareOnTheFake(t *testing.T) {
 // SQL Server fails over by itself, with the spare's word; then the other host's caretaker brings the witness back.
 func TestPrincipalMovesToThePartner(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	here, there := care(t, p, dir, spares(spare)), care(t, m, dir, spares(spare))
+	here, there := startCaretaker(t, p, dir, withSpares(spare)), startCaretaker(t, m, dir, withSpares(spare))
 	witness.Crash()
-	have(t, p, spare.Endpoint())
-	have(t, m, spare.Endpoint())
-	here.sent(t, off("a"), off("b"), set("a", spare.Endpoint()), set("b", spare.Endpoint()))
+	awaitWitness(t, p, spare.Endpoint())
+	awaitWitness(t, m, spare.Endpoint())
+	here.awaitStatements(t, witnessOff("a"), witnessOff("b"), witnessSet("a", spare.Endpoint()), witnessSet("b", spare.Endpoint()))
 	p.Crash()
 	sqlservertest.Eventually(t, "automatic failover", func() (bool, string) {
-		err := write(t, m, "a", "b")
+		err := writeRows(t, m, "a", "b")
 		return err == nil, fmt.Sprint(err)
 	})
 	p.Restart(t)
 	inState(t, m, "PRINCIPAL", "SYNCHRONIZED")
 	witness.Restart(t)
-	have(t, m, witness.Endpoint())
-	want := []string{off("a"), off("b"), set("a", witness.Endpoint()), set("b", witness.Endpoint())}
-	there.sent(t, want...)
+	awaitWitness(t, m, witness.Endpoint())
+	want := []string{witnessOff("a"), witnessOff("b"), witnessSet("a", witness.Endpoint()), witnessSet("b", witness.Endpoint())}
+	there.awaitStatements(t, want...)
 	if got := here.statements(); len(got) != 4 {
 		t.Errorf("the caretaker of the old principal did %q", got[4:])
 	}
@@ -303,16 +303,16 @@ func TestPrincipalMovesToThePartner(t *testing.T) {
 // An agent is stopped after the witness was taken out; the next one knows who did it, and goes on.
 func TestAgentRestartsHalfWay(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	first := care(t, p, dir, nil) // it has no spare
+	first := startCaretaker(t, p, dir, nil) // it has no spare
 	witness.Crash()
-	have(t, p, "")
+	awaitWitness(t, p, "")
 	first.stop()
-	second := care(t, p, dir, spares(spare))
-	have(t, p, spare.Endpoint())
+	second := startCaretaker(t, p, dir, withSpares(spare))
+	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
 		t.Error("it took its own doing for a person's")
 	}
@@ -321,11 +321,11 @@ func TestAgentRestartsHalfWay(t *testing.T) {
 // An agent that is killed between its statement and its note of it has written down before what it was about to do.
 func TestAgentKilledAfterItsStatement(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	first := care(t, p, dir, nil)
+	first := startCaretaker(t, p, dir, nil)
 	sqlservertest.Eventually(t, "the session is remembered", func() (bool, string) {
 		first.engine.mu.Lock()
 		defer first.engine.mu.Unlock()
@@ -333,12 +333,12 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 	})
 	first.stop()
 	guid := p.Model().Mirroring()[0].GUID
-	if err := first.engine.intend(step{guid: strings.ToUpper(guid), database: "a"}); err != nil {
+	if err := first.engine.saveIntent(step{guid: strings.ToUpper(guid), database: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	p.Exec(t, "ALTER DATABASE a SET WITNESS OFF")
-	second := care(t, p, dir, spares(spare))
-	have(t, p, spare.Endpoint())
+	second := startCaretaker(t, p, dir, withSpares(spare))
+	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
 		t.Error("it took its own doing for a person's")
 	}
@@ -347,17 +347,17 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 // A statement that is accepted without effect is detected, reported and retried.
 func TestStatementThatFailsLater(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	p.Knobs().FailNext("a", model.WitnessOff, nil)
 	p.Knobs().FailNext("a", model.SetWitness, &model.Error{Number: 1421, Class: 16, Message: "timed out"})
-	c := care(t, p, t.TempDir(), func(cfg *sqlserver.Config) { spares(spare)(cfg) })
+	c := startCaretaker(t, p, t.TempDir(), func(cfg *sqlserver.Config) { withSpares(spare)(cfg) })
 	witness.Crash()
 	sqlservertest.Eventually(t, "it is told", func() (bool, string) {
 		return c.has("was accepted and not done within 2s: its witness is"), "not yet"
 	})
-	have(t, p, spare.Endpoint())
+	awaitWitness(t, p, spare.Endpoint())
 	if !c.has("1421") {
 		t.Error("the refused SET WITNESS was not told")
 	}
@@ -366,10 +366,10 @@ func TestStatementThatFailsLater(t *testing.T) {
 // A person takes the witness out while all is well: it stays out.
 func TestPersonOnTheFake(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
-	c := care(t, p, t.TempDir(), spares(spare))
+	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
 	sqlservertest.Eventually(t, "the session is remembered", func() (bool, string) {
 		c.engine.mu.Lock()
 		defer c.engine.mu.Unlock()
@@ -384,11 +384,11 @@ func TestPersonOnTheFake(t *testing.T) {
 
 func TestObserveOnTheFake(t *testing.T) {
 	t.Parallel()
-	witness, p, m := instance(t, "witness", "WITNESS"), instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"b", "a", "c"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
 	unit := func(cfg *sqlserver.Config) { cfg.Databases = []string{"b", "a"} }
-	here, there := care(t, p, dir, unit), care(t, m, dir, unit)
+	here, there := startCaretaker(t, p, dir, unit), startCaretaker(t, m, dir, unit)
 	primary, err := here.engine.Observe(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -432,29 +432,29 @@ func TestObserveOnTheFake(t *testing.T) {
 // A witness is changed only while everything is SYNCHRONIZED.
 func TestWaitsForTheMirror(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
-	c := care(t, p, t.TempDir(), spares(spare))
+	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
 	p.Exec(t, "ALTER DATABASE [b] SET PARTNER SUSPEND")
 	witness.Crash()
 	sqlservertest.Eventually(t, "it says what it waits for", func() (bool, string) {
 		state, err := c.engine.Observe(t.Context())
-		return err == nil && strings.Contains(told(state), "rescue waits: b is SUSPENDED"), fmt.Sprint(told(state), err)
+		return err == nil && strings.Contains(warningText(state), "rescue waits: b is SUSPENDED"), fmt.Sprint(warningText(state), err)
 	})
 	if got := c.statements(); len(got) != 0 {
 		t.Errorf("it did %q", got)
 	}
 	p.Exec(t, "ALTER DATABASE [b] SET PARTNER RESUME")
-	have(t, p, spare.Endpoint())
+	awaitWitness(t, p, spare.Endpoint())
 }
 
 // Whatever the agent asks of a watched instance, SQL Server decides.
 func TestRefusesToDecide(t *testing.T) {
 	t.Parallel()
-	witness, p, m := instance(t, "witness", "WITNESS"), instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
-	e := care(t, p, t.TempDir(), nil).engine
+	e := startCaretaker(t, p, t.TempDir(), nil).engine
 	ctx := t.Context()
 	for what, err := range map[string]error{
 		"fence": e.Fence(ctx), "stop": e.Stop(ctx), "release": e.ReleaseCommits(ctx), "let go": e.LetGo(ctx),
@@ -472,7 +472,7 @@ func TestRefusesToDecide(t *testing.T) {
 			t.Errorf("%s is not refused", what)
 		}
 	}
-	if err := write(t, p, "a"); err != nil {
+	if err := writeRows(t, p, "a"); err != nil {
 		t.Errorf("it does not serve any more: %v", err)
 	}
 }
@@ -480,61 +480,61 @@ func TestRefusesToDecide(t *testing.T) {
 // Error 1433 means that the three instances lost touch during the statement, which is worth repeating at once.
 func TestAnInterruptedSetWitnessIsRetriedSoon(t *testing.T) {
 	t.Parallel()
-	witness, spare := instance(t, "witness", "WITNESS"), instance(t, "spare", "WITNESS")
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	p.Knobs().FailNext("a", model.SetWitness, &model.Error{Number: 1433, Class: 16, Message: "not interconnected"})
-	c := care(t, p, t.TempDir(), spares(spare))
+	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
 	witness.Crash()
-	have(t, p, spare.Endpoint())
+	awaitWitness(t, p, spare.Endpoint())
 	if !c.has("1433") {
 		t.Error("the failed attempt was not reported")
 	}
 }
 
-// observed waits until a poll shows a warning.
-func (c *caretaker) observed(t *testing.T, code string) engine.State {
+// awaitWarning waits until a poll shows a warning.
+func (c *caretaker) awaitWarning(t *testing.T, code string) engine.State {
 	t.Helper()
 	var state engine.State
 	sqlservertest.Eventually(t, "the warning "+code, func() (bool, string) {
 		var err error
 		state, err = c.engine.Observe(t.Context())
 		return err == nil && slices.ContainsFunc(state.Warnings, func(w engine.Warning) bool { return w.Code == code }),
-			fmt.Sprint(told(state), err)
+			fmt.Sprint(warningText(state), err)
 	})
 	return state
 }
 
 func TestWhatAPollShowsOfFaults(t *testing.T) {
 	t.Parallel()
-	p, m := instance(t, "p", "PARTNER"), instance(t, "m", "PARTNER")
+	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, nil, partnerTimeout)
-	c := care(t, p, t.TempDir(), nil)
-	id := c.observed(t, "rescue_witness_unmanaged").SystemID
+	c := startCaretaker(t, p, t.TempDir(), nil)
+	id := c.awaitWarning(t, "rescue_witness_unmanaged").SystemID
 
 	p.Exec(t, "ALTER DATABASE [a] SET DELAYED_DURABILITY = FORCED")
-	if s := c.observed(t, "delayed_durability_forced"); s.Commits != engine.CommitsAlone {
+	if s := c.awaitWarning(t, "delayed_durability_forced"); s.Commits != engine.CommitsAlone {
 		t.Errorf("with delayed durability: %+v", s)
 	}
 
 	p.Knobs().Disk("b", model.Disk{LogBad: true})
-	if err := write(t, p, "b"); err == nil {
+	if err := writeRows(t, p, "b"); err == nil {
 		t.Fatal("a failed log disk takes a commit")
 	}
-	if s := c.observed(t, "database_unavailable"); s.SystemID != id || len(s.Databases) != 2 {
+	if s := c.awaitWarning(t, "database_unavailable"); s.SystemID != id || len(s.Databases) != 2 {
 		t.Errorf("with a database that cannot be opened: %+v", s)
 	}
 
 	p.Exec(t, "ALTER LOGIN [sa] WITH PASSWORD = N'other'")
 	c.engine.client.KeepConnections(false)
-	s := c.observed(t, "login_refused")
+	s := c.awaitWarning(t, "login_refused")
 	if !s.Running || !s.Watched || s.Role != engine.RolePrimary || s.SystemID != id || !strings.Contains(s.Refused, "18456") {
 		t.Errorf("with a refused login: %+v", s)
 	}
 }
 
 // warningText joins all warnings of a state.
-func told(s engine.State) string {
+func warningText(s engine.State) string {
 	var all []string
 	for _, w := range s.Warnings {
 		all = append(all, w.Text)

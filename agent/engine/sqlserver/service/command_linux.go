@@ -20,23 +20,23 @@ import (
 // command is a process that the agent starts itself. It is identified by its command line, so one that an earlier
 // agent or an operator started is found too.
 type command struct {
-	words  []string
+	args   []string
 	output string
 }
 
-func (c *command) name() string { return filepath.Base(c.words[0]) }
+func (c *command) name() string { return filepath.Base(c.args[0]) }
 
 // findProcesses lists the processes with exactly this command line. The engine is a fork of the watchdog, so both
 // match.
-func (c *command) find(context.Context) (processes, error) {
-	want := []byte(strings.Join(c.words, "\x00") + "\x00")
+func (c *command) findProcesses(context.Context) (processes, error) {
+	want := []byte(strings.Join(c.args, "\x00") + "\x00")
 	pids, err := listPIDs()
-	all := living(slices.DeleteFunc(pids, func(pid int) bool { return !bytes.Equal(commandLine(pid), want) }))
+	all := liveProcesses(slices.DeleteFunc(pids, func(pid int) bool { return !bytes.Equal(commandLine(pid), want) }))
 	return processes{main: firstRoot(all), all: all}, err
 }
 
 func (c *command) start(context.Context) error {
-	cmd := exec.Command(c.words[0], c.words[1:]...)
+	cmd := exec.Command(c.args[0], c.args[1:]...)
 	if c.output != "" {
 		out, err := os.OpenFile(c.output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {
@@ -59,15 +59,15 @@ func (c *command) start(context.Context) error {
 
 // stop signals the watchdog and the engine, as Microsoft's Pacemaker agent does.
 func (c *command) stop(ctx context.Context) error {
-	found, err := c.find(ctx)
+	found, err := c.findProcesses(ctx)
 	for _, p := range found.all {
 		err = errors.Join(err, p.Signal(unix.SIGTERM))
 	}
 	return err
 }
 
-// hold has nothing to do: only this agent starts the command.
-func (c *command) hold(context.Context) error { return nil }
+// preventRestart has nothing to do: only this agent starts the command.
+func (c *command) preventRestart(context.Context) error { return nil }
 
 // checkStarts checks the unit of Microsoft's package if that runs the same program, because the agent would take its
 // process for the command's.
@@ -79,7 +79,7 @@ func (c *command) checkStarts(ctx context.Context) ([]engine.Warning, error) {
 	if err != nil {
 		return nil, err
 	}
-	if values["LoadState"] == "loaded" && strings.Contains(values["ExecStart"], "path="+c.words[0]+" ;") {
+	if values["LoadState"] == "loaded" && strings.Contains(values["ExecStart"], "path="+c.args[0]+" ;") {
 		return (&unit{unit: packagedUnit}).checkStarts(ctx)
 	}
 	return pacemakerWarnings(ctx, pacemakerConfig, packagedUnit)

@@ -28,7 +28,7 @@ func (ps processes) engineProcess() (process.Process, bool) {
 		if !hasPID(ps.all, p.Parent) {
 			continue
 		}
-		if name := program(p.PID); name == "" || name != program(p.Parent) {
+		if name := programName(p.PID); name == "" || name != programName(p.Parent) {
 			continue
 		}
 		if threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.PID)); len(threads) > 1 {
@@ -44,8 +44,8 @@ func commandLine(pid int) []byte {
 	return line
 }
 
-// program returns the base name of a process's first argument; "" if the process has exited.
-func program(pid int) string {
+// programName returns the base name of a process's first argument; "" if the process has exited.
+func programName(pid int) string {
 	first, _, _ := bytes.Cut(commandLine(pid), []byte{0})
 	if len(first) == 0 {
 		return ""
@@ -67,8 +67,8 @@ func firstRoot(list []process.Process) process.Process {
 	return process.Process{}
 }
 
-// living reads the processes that have not exited, oldest first. PIDs wrap around, so they do not give the order.
-func living(pids []int) []process.Process {
+// liveProcesses reads the processes that have not exited, oldest first. PIDs wrap around, so they do not give the order.
+func liveProcesses(pids []int) []process.Process {
 	var list []process.Process
 	for _, pid := range pids {
 		if p, err := process.Read(pid); err == nil && !p.Dead() && !hasPID(list, pid) {

@@ -88,7 +88,7 @@ func Open(c Config, log *slog.Logger) (Service, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	return open(c, log)
+	return openService(c, log)
 }
 
 // CheckControl returns an error, with the remedy, if the agent lacks the rights to fence the instance. It is cheap and

@@ -18,15 +18,15 @@ import (
 )
 
 // preventRestartTimeout bounds the request that keeps the service manager from restarting a killed instance.
-const holdTimeout = 10 * time.Second
+const preventRestartTimeout = 10 * time.Second
 
 // manager starts and stops the process: systemd, or this agent.
 type manager interface {
-	find(ctx context.Context) (processes, error)
+	findProcesses(ctx context.Context) (processes, error)
 	start(ctx context.Context) error
 	stop(ctx context.Context) error
-	// hold keeps the manager from starting the process again while it is being killed; it does not wait.
-	hold(ctx context.Context) error
+	// preventRestart keeps the manager from starting the process again while it is being killed; it does not wait.
+	preventRestart(ctx context.Context) error
 	startChecker
 	name() string
 }
@@ -52,14 +52,14 @@ type run struct {
 	main, engine *process.Run
 }
 
-func open(c Config, log *slog.Logger) (Service, error) {
+func openService(c Config, log *slog.Logger) (Service, error) {
 	l := &linux{log: log, watched: map[string]*process.Run{}, held: make(chan struct{})}
 	close(l.held)
 	switch {
 	case c.Unit != "":
 		l.manager = &unit{unit: c.Unit, cgroupRoot: "/sys/fs/cgroup"}
 	case len(c.Command) > 0:
-		l.manager = &command{words: c.Command, output: c.Output}
+		l.manager = &command{args: c.Command, output: c.Output}
 	default:
 		return nil, fmt.Errorf("service: windows_service (%s) is for Windows; set unit or command", c.WindowsService)
 	}
@@ -82,7 +82,9 @@ func open(c Config, log *slog.Logger) (Service, error) {
 
 func (l *linux) Exits() <-chan engine.Exit { return l.watcher.Exits }
 
-func (l *linux) RestartGate(ctx context.Context) (string, error) { return describe(l.checkStarts(ctx)) }
+func (l *linux) RestartGate(ctx context.Context) (string, error) {
+	return joinWarnings(l.checkStarts(ctx))
+}
 
 func (l *linux) checkStarts(ctx context.Context) ([]engine.Warning, error) {
 	return l.manager.checkStarts(ctx)
@@ -102,15 +104,15 @@ func (l *linux) Look(ctx context.Context) (Process, error) {
 		if p.Running {
 			return p, nil
 		}
-		found, err := l.manager.find(ctx)
+		found, err := l.manager.findProcesses(ctx)
 		if err != nil {
 			return Process{}, fmt.Errorf("find the process of %s: %w", l.manager.name(), err)
 		}
 		if found.main.PID == 0 {
 			return Process{}, nil
 		}
-		p, err = l.adopt(found)
-		if exited(err) {
+		p, err = l.adoptProcesses(found)
+		if isProcessGone(err) {
 			continue
 		}
 		if err != nil {
@@ -127,8 +129,8 @@ func (l *linux) runningEngineLocked() Process {
 	return Process{}
 }
 
-// adopt makes the processes that were found the current run.
-func (l *linux) adopt(found processes) (Process, error) {
+// adoptProcesses makes the processes that were found the current run.
+func (l *linux) adoptProcesses(found processes) (Process, error) {
 	child, hasChild := found.engineProcess()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,8 +167,10 @@ func (l *linux) adopt(found processes) (Process, error) {
 	return Process{PID: watched.PID, Run: id, Running: true}, nil
 }
 
-// exited reports whether an error means that the process is gone.
-func exited(err error) bool { return errors.Is(err, unix.ESRCH) || errors.Is(err, fs.ErrNotExist) }
+// isProcessGone reports whether an error means that the process is gone.
+func isProcessGone(err error) bool {
+	return errors.Is(err, unix.ESRCH) || errors.Is(err, fs.ErrNotExist)
+}
 
 // watchLocked watches a process, unless it is watched already. Its exit is reported as that of the run id.
 func (l *linux) watchLocked(p process.Process, id string) (*process.Run, error) {
@@ -249,7 +253,7 @@ func (l *linux) expectExits(list []process.Process) ([]*process.Run, error) {
 	defer l.mu.Unlock()
 	var errs []error
 	for _, p := range list {
-		if _, err := l.watchLocked(p, l.runID(p)); err != nil && !exited(err) {
+		if _, err := l.watchLocked(p, l.runID(p)); err != nil && !isProcessGone(err) {
 			errs = append(errs, err)
 		}
 	}
@@ -289,7 +293,7 @@ func (l *linux) Stop(ctx context.Context) error {
 
 // stopOnce returns true if there was nothing to stop.
 func (l *linux) stopOnce(ctx context.Context) (bool, error) {
-	found, err := l.manager.find(ctx)
+	found, err := l.manager.findProcesses(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -313,9 +317,9 @@ func (l *linux) stopOnce(ctx context.Context) (bool, error) {
 // Kill kills every process of the instance until none is found. That includes a dump writer, which as the engine's
 // tracer can keep the engine from exiting.
 func (l *linux) Kill(ctx context.Context) error {
-	l.holdInBackground(ctx)
+	l.preventRestartAsync(ctx)
 	for killed := false; ; killed = true {
-		found, errFind := l.manager.find(ctx)
+		found, errFind := l.manager.findProcesses(ctx)
 		list, errList := withDescendants(found.all)
 		alive, err := l.expectExits(list) // has those seen earlier, even if the manager does not answer
 		for _, r := range alive {
@@ -336,8 +340,8 @@ func (l *linux) Kill(ctx context.Context) error {
 	}
 }
 
-// holdInBackground does not wait, because the manager can take longer to answer than a fence may take.
-func (l *linux) holdInBackground(ctx context.Context) {
+// preventRestartAsync does not wait, because the manager can take longer to answer than a fence may take.
+func (l *linux) preventRestartAsync(ctx context.Context) {
 	done := make(chan struct{})
 	l.mu.Lock()
 	earlier := l.held
@@ -345,9 +349,9 @@ func (l *linux) holdInBackground(ctx context.Context) {
 	l.mu.Unlock()
 	go func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), preventRestartTimeout)
 		defer cancel()
-		if err := l.manager.hold(ctx); err != nil {
+		if err := l.manager.preventRestart(ctx); err != nil {
 			l.log.WarnContext(ctx, "the service manager may start SQL Server again", "service", l.manager.name(), "error", err)
 		}
 		<-earlier

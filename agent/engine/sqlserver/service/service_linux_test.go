@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// words are a program that runs until it is ended, and that no other test has.
-func words(t *testing.T) []string {
+// uniqueCommand are a program that runs until it is ended, and that no other test has.
+func uniqueCommand(t *testing.T) []string {
 	t.Helper()
 	path, err := exec.LookPath("sleep")
 	if err != nil {
@@ -26,7 +26,7 @@ func words(t *testing.T) []string {
 	return []string{path, fmt.Sprintf("1000%d", time.Now().UnixNano())}
 }
 
-func opened(t *testing.T, c Config) Service {
+func openWithCleanup(t *testing.T, c Config) Service {
 	t.Helper()
 	s, err := Open(c, nil)
 	if err != nil {
@@ -52,7 +52,7 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-func look(t *testing.T, s Service) Process {
+func findProcess(t *testing.T, s Service) Process {
 	t.Helper()
 	p, err := s.Look(within(t))
 	if err != nil {
@@ -62,9 +62,9 @@ func look(t *testing.T, s Service) Process {
 }
 
 func TestCommand(t *testing.T) {
-	c := Config{Command: words(t)}
-	s := opened(t, c)
-	if p := look(t, s); p.Running {
+	c := Config{Command: uniqueCommand(t)}
+	s := openWithCleanup(t, c)
+	if p := findProcess(t, s); p.Running {
 		t.Fatalf("runs already: %+v", p)
 	}
 	for range 2 { // the second changes nothing
@@ -72,13 +72,13 @@ func TestCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first := look(t, s)
+	first := findProcess(t, s)
 	if !first.Running || first.PID == 0 || first.Run == "" {
 		t.Fatalf("started, and seen as %+v", first)
 	}
 	t.Run("found by the next agent", func(t *testing.T) {
-		next := opened2(t, c)
-		if p := look(t, next); p != first {
+		next := openWithoutKill(t, c)
+		if p := findProcess(t, next); p != first {
 			t.Errorf("found %+v, want %+v", p, first)
 		}
 	})
@@ -94,7 +94,7 @@ func TestCommand(t *testing.T) {
 		case <-time.After(10 * time.Second):
 			t.Fatal("not told")
 		}
-		if p := look(t, s); p.Running {
+		if p := findProcess(t, s); p.Running {
 			t.Errorf("still seen: %+v", p)
 		}
 	})
@@ -103,7 +103,7 @@ func TestCommand(t *testing.T) {
 			if err := s.Start(within(t)); err != nil {
 				t.Fatal(err)
 			}
-			p := look(t, s)
+			p := findProcess(t, s)
 			if p.Run == first.Run {
 				t.Error("another start is the same run")
 			}
@@ -128,8 +128,8 @@ func TestCommand(t *testing.T) {
 	})
 }
 
-// opened2 is opened without the end of the process.
-func opened2(t *testing.T, c Config) Service {
+// openWithoutKill is opened without the end of the process.
+func openWithoutKill(t *testing.T, c Config) Service {
 	t.Helper()
 	s, err := Open(c, nil)
 	if err != nil {
@@ -145,13 +145,13 @@ func opened2(t *testing.T, c Config) Service {
 
 // TestKillIsQuick: a fence has 190 ms for everything.
 func TestKillIsQuick(t *testing.T) {
-	s := opened(t, Config{Command: words(t)})
+	s := openWithCleanup(t, Config{Command: uniqueCommand(t)})
 	best := time.Hour
 	for range 5 {
 		if err := s.Start(within(t)); err != nil {
 			t.Fatal(err)
 		}
-		look(t, s)
+		findProcess(t, s)
 		began := time.Now()
 		if err := s.Kill(within(t)); err != nil {
 			t.Fatal(err)
@@ -191,11 +191,11 @@ func TestUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	s := opened(t, Config{Unit: "mssql-server.service"})
+	s := openWithCleanup(t, Config{Unit: "mssql-server.service"})
 	if err := s.Start(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	p := look(t, s)
+	p := findProcess(t, s)
 	if !p.Running {
 		t.Fatal("not seen")
 	}
@@ -206,7 +206,7 @@ func TestUnit(t *testing.T) {
 	if err := s.Kill(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	if look(t, s).Running {
+	if findProcess(t, s).Running {
 		t.Error("runs after a kill")
 	}
 	if err := s.Start(within(t)); err != nil {
@@ -215,7 +215,7 @@ func TestUnit(t *testing.T) {
 	if err := s.Stop(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	if again := look(t, s); again.Running {
+	if again := findProcess(t, s); again.Running {
 		t.Errorf("runs after a stop: %+v", again)
 	}
 	calls, err := os.ReadFile(path + ".calls")

@@ -48,7 +48,7 @@ type handle struct {
 	asked   bool          // guarded by windowsService.mu
 }
 
-func open(c Config, log *slog.Logger) (Service, error) {
+func openService(c Config, log *slog.Logger) (Service, error) {
 	if c.WindowsService == "" {
 		return nil, errors.New("service: set windows_service; unit and command are for Linux")
 	}
@@ -118,7 +118,7 @@ func (s *windowsService) Look(context.Context) (Process, error) {
 	if st.ProcessId == 0 {
 		return Process{}, nil
 	}
-	h, err := s.take(int(st.ProcessId))
+	h, err := s.openProcess(int(st.ProcessId))
 	if errors.Is(err, errEnded) {
 		return Process{}, nil
 	}
@@ -131,8 +131,8 @@ func (s *windowsService) Look(context.Context) (Process, error) {
 // errEnded says that a process has ended.
 var errEnded = errors.New("the process has ended")
 
-// take returns the handle of a process, and watches one that is new.
-func (s *windowsService) take(pid int) (*handle, error) {
+// openProcess returns the handle of a process, and watches one that is new.
+func (s *windowsService) openProcess(pid int) (*handle, error) {
 	const access = windows.SYNCHRONIZE | windows.PROCESS_TERMINATE | windows.PROCESS_QUERY_LIMITED_INFORMATION
 	process, err := windows.OpenProcess(access, false, uint32(pid))
 	if errors.Is(err, windows.ERROR_INVALID_PARAMETER) {
@@ -160,12 +160,12 @@ func (s *windowsService) take(pid int) (*handle, error) {
 	}
 	h := &handle{pid: pid, run: run, process: process, gone: make(chan struct{})}
 	s.known[run] = h
-	s.watches.Go(func() { s.watch(h) })
+	s.watches.Go(func() { s.watchProcess(h) })
 	return h, nil
 }
 
 // watchProcess waits for the exit and reports it if unexpected. It blocks one thread per SQL Server instance.
-func (s *windowsService) watch(h *handle) {
+func (s *windowsService) watchProcess(h *handle) {
 	event, err := windows.WaitForMultipleObjects([]windows.Handle{h.process, s.stop}, false, windows.INFINITE)
 	s.mu.Lock()
 	delete(s.known, h.run)
@@ -207,12 +207,12 @@ func (s *windowsService) Start(ctx context.Context) error {
 }
 
 // expectExit marks the exit of the service's process as expected. Without a process it returns nil.
-func (s *windowsService) ask() (*handle, error) {
+func (s *windowsService) expectExit() (*handle, error) {
 	st, err := serviceStatus(s.name)
 	if err != nil || st.ProcessId == 0 {
 		return nil, err
 	}
-	h, err := s.take(int(st.ProcessId))
+	h, err := s.openProcess(int(st.ProcessId))
 	if errors.Is(err, errEnded) {
 		return nil, nil
 	}
@@ -231,7 +231,7 @@ func (s *windowsService) Stop(ctx context.Context) error {
 	if err := awaitStarter(ctx, s.cancelStarter()); err != nil {
 		return fmt.Errorf("stop service %s: %w", s.name, err)
 	}
-	h, err := s.ask()
+	h, err := s.expectExit()
 	if err != nil || h == nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (s *windowsService) Stop(ctx context.Context) error {
 func (s *windowsService) Kill(ctx context.Context) error {
 	starting := s.cancelStarter()
 	defer s.allowStarter()
-	err := s.terminate(ctx)
+	err := s.terminateProcess(ctx)
 	if err := s.killRestartingAgent(); err != nil {
 		s.log.WarnContext(ctx, "SQL Server Agent may start SQL Server again", "service", s.name, "error", err)
 	}
@@ -263,13 +263,13 @@ func (s *windowsService) Kill(ctx context.Context) error {
 	if err := awaitStarter(ctx, starting); err != nil {
 		return fmt.Errorf("kill %s: %w", s.name, err)
 	}
-	return s.terminate(ctx)
+	return s.terminateProcess(ctx)
 }
 
-// terminate terminates the service's process until there is none.
-func (s *windowsService) terminate(ctx context.Context) error {
+// terminateProcess terminates the service's process until there is none.
+func (s *windowsService) terminateProcess(ctx context.Context) error {
 	for {
-		h, err := s.ask()
+		h, err := s.expectExit()
 		if err != nil {
 			return fmt.Errorf("kill %s: %w", s.name, err)
 		}

@@ -62,19 +62,19 @@ func showUnit(ctx context.Context, name string, properties ...string) (map[strin
 	return values, nil
 }
 
-// find lists the unit's control group.
-func (u *unit) find(ctx context.Context) (processes, error) {
+// findProcesses lists the unit's control group.
+func (u *unit) findProcesses(ctx context.Context) (processes, error) {
 	main, cgroup, err := u.mainProcess(ctx)
 	if err != nil {
 		return processes{}, err
 	}
 	pids, err := cgroupPIDs(u.cgroupRoot, cgroup)
-	found := processes{main: main, all: living(pids)}
+	found := processes{main: main, all: liveProcesses(pids)}
 	switch {
 	case main.PID == 0:
 		// An engine that has outlived its watchdog is the instance. A script that still compresses a dump is not.
 		found.main = firstRoot(slices.DeleteFunc(slices.Clone(found.all), func(p process.Process) bool {
-			return program(p.PID) != packagedProgram
+			return programName(p.PID) != packagedProgram
 		}))
 	case !hasPID(found.all, main.PID): // the control groups are not mounted where the agent can read them
 		found.all, err = withDescendants(append(found.all, main))
@@ -87,7 +87,7 @@ func (u *unit) mainProcess(ctx context.Context) (process.Process, string, error)
 	u.mu.Lock()
 	main, cgroup := u.main, u.cgroup
 	u.mu.Unlock()
-	if now := living([]int{main.PID}); len(now) == 1 && now[0].Started == main.Started {
+	if now := liveProcesses([]int{main.PID}); len(now) == 1 && now[0].Started == main.Started {
 		return main, cgroup, nil
 	}
 	values, err := showUnit(ctx, u.unit, "MainPID", "ControlGroup")
@@ -100,7 +100,7 @@ func (u *unit) mainProcess(ctx context.Context) (process.Process, string, error)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.main, u.cgroup = firstRoot(living([]int{pid})), values["ControlGroup"]
+	u.main, u.cgroup = firstRoot(liveProcesses([]int{pid})), values["ControlGroup"]
 	return u.main, u.cgroup, nil
 }
 
@@ -146,8 +146,8 @@ func (u *unit) stop(ctx context.Context) error {
 	return err
 }
 
-// hold puts a stop into systemd's queue: a unit that is being stopped is not restarted.
-func (u *unit) hold(ctx context.Context) error {
+// preventRestart puts a stop into systemd's queue: a unit that is being stopped is not restarted.
+func (u *unit) preventRestart(ctx context.Context) error {
 	_, err := systemctl(ctx, "stop", "--no-block", u.unit)
 	return err
 }

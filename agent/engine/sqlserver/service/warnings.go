@@ -67,8 +67,8 @@ func Advisory(list []engine.Warning) []engine.Warning {
 	return list
 }
 
-// describe joins warnings into the one line that [Service.RestartGate] returns.
-func describe(list []engine.Warning, err error) (string, error) {
+// joinWarnings joins warnings into the one line that [Service.RestartGate] returns.
+func joinWarnings(list []engine.Warning, err error) (string, error) {
 	var parts []string
 	for _, w := range list {
 		fix := w.Command

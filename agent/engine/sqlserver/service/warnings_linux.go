@@ -22,7 +22,7 @@ const pacemakerConfig = "/var/lib/pacemaker/cib/cib.xml"
 // dependency is a setting by which one unit starts another, and the property that lists it on the started unit.
 type dependency struct{ property, setting string }
 
-func dependencies() []dependency {
+func startDependencies() []dependency {
 	return []dependency{
 		{"WantedBy", "Wants="},
 		{"RequiredBy", "Requires="},
@@ -36,7 +36,7 @@ func dependencies() []dependency {
 
 func startProperties() []string {
 	list := []string{"Id", "LoadState", "ActiveState", "UnitFileState", "Restart", "RestartForceExitStatus"}
-	for _, d := range dependencies() {
+	for _, d := range startDependencies() {
 		list = append(list, d.property)
 	}
 	return list
@@ -45,10 +45,12 @@ func startProperties() []string {
 // unitReader returns a unit's startProperties.
 type unitReader func(name string) (map[string]string, error)
 
-func enabled(unit map[string]string) bool { return strings.HasPrefix(unit["UnitFileState"], "enabled") }
+func isEnabled(unit map[string]string) bool {
+	return strings.HasPrefix(unit["UnitFileState"], "enabled")
+}
 
 func activeOrEnabled(unit map[string]string) bool {
-	return enabled(unit) || unit["ActiveState"] != "inactive" && unit["ActiveState"] != "failed"
+	return isEnabled(unit) || unit["ActiveState"] != "inactive" && unit["ActiveState"] != "failed"
 }
 
 // unitWarnings lists the ways in which systemd would start a unit by itself.
@@ -64,10 +66,10 @@ func unitWarnings(name string, read unitReader) ([]engine.Warning, error) {
 		errs = append(errs, fmt.Errorf("systemd has not loaded %s (LoadState=%s)", name, state))
 	}
 	seen := map[string]bool{}
-	for _, d := range dependencies() {
+	for _, d := range startDependencies() {
 		for other := range strings.FieldsSeq(unit[d.property]) {
 			// Enabling a unit makes a target want it, which has its own warning.
-			if seen[other] || enabled(unit) && strings.HasSuffix(other, ".target") {
+			if seen[other] || isEnabled(unit) && strings.HasSuffix(other, ".target") {
 				continue
 			}
 			seen[other] = true
@@ -99,7 +101,7 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 				"systemctl daemon-reload", shellQuote(dir), shellQuote(dir+"/zz-witness-agent.conf")),
 		})
 	}
-	if enabled(unit) {
+	if isEnabled(unit) {
 		command := "systemctl disable "
 		if unit["UnitFileState"] == "enabled-runtime" {
 			command += "--runtime "
@@ -129,7 +131,7 @@ func startChain(name string, read unitReader, visited map[string]bool) ([]string
 		return []string{name}, nil
 	}
 	chain := []string{name}
-	for _, d := range dependencies() {
+	for _, d := range startDependencies() {
 		for other := range strings.FieldsSeq(unit[d.property]) {
 			more, err := startChain(other, read, visited)
 			if err != nil {

@@ -49,7 +49,7 @@ func keyExists(path string) (bool, error) {
 }
 
 func (s *windowsService) RestartGate(ctx context.Context) (string, error) {
-	return describe(s.checkStarts(ctx))
+	return joinWarnings(s.checkStarts(ctx))
 }
 
 func (s *windowsService) checkStarts(context.Context) ([]engine.Warning, error) {

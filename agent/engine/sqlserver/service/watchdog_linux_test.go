@@ -93,8 +93,8 @@ func standInCommand(t *testing.T, dir string) []string {
 	return []string{self, asSQLServer, dir}
 }
 
-// pid waits until the process with that role has started.
-func (s standInServer) pid(t *testing.T, role string) int {
+// awaitPID waits until the process with that role has started.
+func (s standInServer) awaitPID(t *testing.T, role string) int {
 	t.Helper()
 	for ctx := within(t); ctx.Err() == nil; time.Sleep(pollInterval) {
 		raw, _ := os.ReadFile(filepath.Join(s.dir, role))
@@ -115,8 +115,8 @@ func (s standInServer) start(t *testing.T) Process {
 	if err := s.Start(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	first, engine := look(t, s), s.pid(t, "engine")
-	p := look(t, s)
+	first, engine := findProcess(t, s), s.awaitPID(t, "engine")
+	p := findProcess(t, s)
 	if !p.Running || p.PID != engine || p.Run != first.Run {
 		t.Fatalf("seen as %+v and then as %+v; the engine is process %d", first, p, engine)
 	}
@@ -136,14 +136,14 @@ func (s standInServer) crash(t *testing.T, p Process) {
 	case <-within(t).Done():
 		t.Fatal("the crash is not reported")
 	}
-	if now := look(t, s); now.Running {
+	if now := findProcess(t, s); now.Running {
 		t.Errorf("seen as running after a crash: %+v", now)
 	}
 }
 
 func expectGone(t *testing.T, pids ...int) {
 	t.Helper()
-	if left := living(pids); len(left) > 0 {
+	if left := liveProcesses(pids); len(left) > 0 {
 		t.Errorf("still running: %+v", left)
 	}
 }
@@ -168,13 +168,13 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 		},
 		"a kill after a crash ends the dump writer": func(t *testing.T, s standInServer, p Process, watchdog int) {
 			s.crash(t, p)
-			dumper := s.pid(t, "dumper")
+			dumper := s.awaitPID(t, "dumper")
 			must(t, s.Kill(within(t)))
 			expectGone(t, watchdog, dumper)
 		},
 		"a start after a crash replaces the watchdog": func(t *testing.T, s standInServer, p Process, watchdog int) {
 			s.crash(t, p)
-			dumper := s.pid(t, "dumper")
+			dumper := s.awaitPID(t, "dumper")
 			if s.start(t).Run == p.Run {
 				t.Error("the new start is the same run")
 			}
@@ -182,10 +182,10 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 		},
 		"an engine without its watchdog still runs": func(t *testing.T, s standInServer, p Process, watchdog int) {
 			must(t, unix.Kill(watchdog, unix.SIGKILL))
-			for len(living([]int{watchdog})) > 0 {
+			for len(liveProcesses([]int{watchdog})) > 0 {
 				time.Sleep(pollInterval)
 			}
-			if now := look(t, s); now != p {
+			if now := findProcess(t, s); now != p {
 				t.Errorf("seen as %+v, want %+v", now, p)
 			}
 			must(t, s.Kill(within(t)))
@@ -195,7 +195,7 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 		t.Run(name, func(t *testing.T) {
 			s := open(t)
 			p := s.start(t)
-			test(t, s, p, s.pid(t, "watchdog"))
+			test(t, s, p, s.awaitPID(t, "watchdog"))
 			if len(s.Exits()) > 0 {
 				t.Errorf("reported an exit that was no crash: %+v", <-s.Exits())
 			}
@@ -206,7 +206,7 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 func TestTwoProcessesOfACommand(t *testing.T) {
 	testTwoProcesses(t, func(t *testing.T) standInServer {
 		dir := t.TempDir()
-		return standInServer{opened(t, Config{Command: standInCommand(t, dir)}), dir}
+		return standInServer{openWithCleanup(t, Config{Command: standInCommand(t, dir)}), dir}
 	})
 }
 
@@ -219,7 +219,7 @@ func TestTwoProcessesOfAUnit(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-		return standInServer{opened(t, Config{Unit: packagedUnit}), dir}
+		return standInServer{openWithCleanup(t, Config{Unit: packagedUnit}), dir}
 	})
 }
 

@@ -13,32 +13,32 @@ import (
 var (
 	ifNull   = regexp.MustCompile(`^\s*IF (\w+)\((` + text + `)\) IS (NOT )?NULL `)
 	ifExists = regexp.MustCompile(`^\s*IF (NOT )?EXISTS \(SELECT \* FROM ((?:` + text + "|" + bracketed + `|[^)'])+)\) `)
-	execIn   = pattern("EXEC <name>.sys.sp_executesql <value>")
-	execHere = pattern("EXEC (<value>)")
+	execIn   = compilePattern("EXEC <name>.sys.sp_executesql <value>")
+	execHere = compilePattern("EXEC (<value>)")
 )
 
-// statement runs the first statement of a batch and returns its length.
-func (s *session) statement(ctx context.Context, sql string) (int, []tds.Result, error) {
+// runStatement runs the first statement of a batch and returns its length.
+func (s *session) runStatement(ctx context.Context, sql string) (int, []tds.Result, error) {
 	if m := ifNull.FindStringSubmatch(sql); m != nil {
-		found, err := s.exists(m[1], unquoted(m[2]))
+		found, err := s.objectExists(m[1], stripQuotes(m[2]))
 		if err != nil {
 			return 0, nil, err
 		}
 		return s.runIf(ctx, found == (m[3] != ""), sql, len(m[0]))
 	}
 	if m := ifExists.FindStringSubmatch(sql); m != nil {
-		all, err := s.from(m[2])
+		all, err := s.resolveFrom(m[2])
 		if err != nil {
 			return 0, nil, err
 		}
 		return s.runIf(ctx, (len(all.Rows) > 0) == (m[1] == ""), sql, len(m[0]))
 	}
 	if m := execIn.FindStringSubmatch(sql); m != nil {
-		results, err := s.runIn(ctx, unquoted(m[1]), unquoted(m[2]))
+		results, err := s.runIn(ctx, stripQuotes(m[1]), stripQuotes(m[2]))
 		return len(m[0]), results, err
 	}
 	if m := execHere.FindStringSubmatch(sql); m != nil {
-		results, err := s.batch(ctx, unquoted(m[1]))
+		results, err := s.runBatch(ctx, stripQuotes(m[1]))
 		return len(m[0]), results, err
 	}
 	return s.runForm(ctx, sql)
@@ -47,9 +47,9 @@ func (s *session) statement(ctx context.Context, sql string) (int, []tds.Result,
 // runIf runs or skips the statement that begins at start.
 func (s *session) runIf(ctx context.Context, condition bool, sql string, start int) (int, []tds.Result, error) {
 	if !condition {
-		return min(start+len(split(sql[start:], ';')[0])+len(";"), len(sql)), nil, nil
+		return min(start+len(splitOutsideQuotes(sql[start:], ';')[0])+len(";"), len(sql)), nil, nil
 	}
-	length, results, err := s.statement(ctx, sql[start:])
+	length, results, err := s.runStatement(ctx, sql[start:])
 	return start + length, results, err
 }
 
@@ -63,5 +63,5 @@ func (s *session) runIn(ctx context.Context, database, sql string) ([]tds.Result
 	}
 	defer func(was string) { s.database = was }(s.database)
 	s.database = database
-	return s.batch(ctx, sql)
+	return s.runBatch(ctx, sql)
 }

@@ -23,7 +23,7 @@ type totals struct {
 }
 
 // advanceTo adds the work done since the last query.
-func (t *totals) note(all []model.Mirroring, at time.Time) {
+func (t *totals) advanceTo(all []model.Mirroring, at time.Time) {
 	if t.redone == nil {
 		*t = totals{at: at, redone: map[string]int64{}, sent: map[string]model.LSN{}, bytes: map[string]int64{}}
 	}
@@ -46,7 +46,7 @@ func queuesView(i *run) tds.Result {
 	sessions := i.model.Mirroring()
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.totals.note(sessions, time.Now())
+	i.totals.advanceTo(sessions, time.Now())
 	for _, m := range sessions {
 		if m.GUID == "" {
 			continue
@@ -64,7 +64,7 @@ func queuesView(i *run) tds.Result {
 // logsView shows the usage of the transaction logs.
 func logsView(i *run) tds.Result {
 	var all []counter
-	for _, d := range i.databases() {
+	for _, d := range i.allDatabases() {
 		all = append(all, counter{"Percent Log Used", d.Name, i.knobs.logUsed(d.Name)})
 	}
 	return countersView(all)
@@ -81,15 +81,15 @@ func countersView(all []counter) tds.Result {
 	)
 }
 
-// diagnostics is the result of sp_server_diagnostics.
-func (i *run) diagnostics() tds.Result {
+// diagnosticsResult is the result of sp_server_diagnostics.
+func (i *run) diagnosticsResult() tds.Result {
 	r := tds.Result{Columns: []tds.Column{
 		{Name: "create_time", Kind: tds.DateTime}, {Name: "component_type", Kind: tds.Text},
 		{Name: "component_name", Kind: tds.Text}, {Name: "state", Kind: tds.Int},
 		{Name: "state_desc", Kind: tds.Text}, {Name: "data", Kind: tds.Text},
 	}}
 	for _, name := range []string{"system", "resource", "query_processing", "io_subsystem", "events"} {
-		state := i.knobs.component(name)
+		state := i.knobs.componentState(name)
 		code := map[string]int64{"unknown": 0, "clean": 1, "warning": 2, "error": 3}[state]
 		r.Rows = append(r.Rows, []any{time.Now(), "instance", name, code, state, "<" + name + "/>"})
 	}

@@ -18,10 +18,10 @@ import (
 
 // longPartnerTimeout is 20 s, as a fake second is 40 ms, so that a briefly paused machine does not disconnect the
 // partners. A crash is detected immediately.
-const patient = 500
+const longPartnerTimeout = 500
 
-// quick are options for instances that notice a silent partner soon.
-func quick() sqlservertest.Options {
+// fastOptions are options for instances that notice a silent partner soon.
+func fastOptions() sqlservertest.Options {
 	return sqlservertest.Options{Ping: 20 * time.Millisecond, Second: 40 * time.Millisecond}
 }
 
@@ -30,7 +30,7 @@ func numberOf(err error) int32 {
 	return e.Number
 }
 
-func exec(t *testing.T, db *sql.DB, statement string, args ...any) int64 {
+func execSQL(t *testing.T, db *sql.DB, statement string, args ...any) int64 {
 	t.Helper()
 	r, err := db.ExecContext(t.Context(), statement, args...)
 	if err != nil {
@@ -43,7 +43,7 @@ func exec(t *testing.T, db *sql.DB, statement string, args ...any) int64 {
 	return n
 }
 
-func texts(t *testing.T, db *sql.DB, query string, args ...any) []string {
+func queryTexts(t *testing.T, db *sql.DB, query string, args ...any) []string {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), query, args...)
 	if err != nil {
@@ -87,25 +87,25 @@ func want(t *testing.T, what string, got []string, want ...string) {
 }
 
 func TestTables(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	i.Exec(t, "CREATE DATABASE [app]", "CREATE TABLE [app].[dbo].[t] (v nvarchar(200) NOT NULL)")
 	db := i.DB(t, "app")
 	for value, row := range map[string]string{"N'it''s'": "it's", "7": "7"} {
-		if n := exec(t, db, "INSERT INTO t VALUES ("+value+")"); n != 1 {
+		if n := execSQL(t, db, "INSERT INTO t VALUES ("+value+")"); n != 1 {
 			t.Errorf("%d rows affected, want 1", n)
 		}
-		rows := texts(t, db, "SELECT v FROM app..t")
+		rows := queryTexts(t, db, "SELECT v FROM app..t")
 		want(t, value, rows[len(rows)-1:], row)
 	}
 	for _, long := range []string{"한글", strings.Repeat("y", 9000)} {
-		exec(t, db, "INSERT INTO dbo.t VALUES (@p1)", long)
-		rows := texts(t, db, "SELECT v FROM t")
+		execSQL(t, db, "INSERT INTO dbo.t VALUES (@p1)", long)
+		rows := queryTexts(t, db, "SELECT v FROM t")
 		want(t, "a parameter", rows[len(rows)-1:], long)
 	}
 }
 
 func TestErrors(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	i.Exec(t, "CREATE DATABASE app", "CREATE TABLE app.dbo.t (v int)")
 	db := i.DB(t, "master")
 	for _, c := range []struct {
@@ -130,14 +130,14 @@ func TestErrors(t *testing.T) {
 			t.Errorf("%.60s: got error %d %v, want %d with %q", c.statement, numberOf(err), err, c.number, c.says)
 		}
 	}
-	want(t, "after the errors", texts(t, db, "SELECT 1"), "1")
+	want(t, "after the errors", queryTexts(t, db, "SELECT 1"), "1")
 }
 
 // The fake supports every statement of the engines. A statement may fail because of the instance's state, but not
 // with a syntax error, an unknown name or a malformed response.
 func TestEveryStatementOfTheEngines(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	sqlservertest.Mirror(t, []string{"rtcxds"}, a, b, nil, patient)
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	sqlservertest.Mirror(t, []string{"rtcxds"}, a, b, nil, longPartnerTimeout)
 	a.Exec(t, "CREATE TABLE rtcxds.witness_agent.probe (id tinyint NOT NULL PRIMARY KEY, beat bigint NOT NULL)")
 	state := func(i *sqlservertest.Instance) string {
 		for _, r := range i.Model().Mirroring() {
@@ -174,7 +174,7 @@ func TestEveryStatementOfTheEngines(t *testing.T) {
 
 // A commit that waits is given up when its client asks for that, and the connection goes on.
 func TestAttention(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 1000)
 	db := a.DB(t, "app")
 	one, err := db.Conn(t.Context())
@@ -205,10 +205,10 @@ func TestAttention(t *testing.T) {
 
 // After a crash clients see the connection end; what was acknowledged is there after the next start.
 func TestCrash(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	i.Exec(t, "CREATE DATABASE app", "CREATE TABLE app.dbo.t (v int)", "INSERT INTO app..t VALUES (1)")
 	db := i.DB(t, "app")
-	address, begun := i.Address(), texts(t, db, "SELECT sqlserver_start_time FROM sys.dm_os_sys_info")
+	address, begun := i.Address(), queryTexts(t, db, "SELECT sqlserver_start_time FROM sys.dm_os_sys_info")
 	i.Crash()
 	if err := db.PingContext(t.Context()); err == nil {
 		t.Error("a crashed instance answers")
@@ -218,8 +218,8 @@ func TestCrash(t *testing.T) {
 	if i.Address() != address {
 		t.Errorf("address %s after the restart, %s before", i.Address(), address)
 	}
-	want(t, "after the restart", texts(t, db, "SELECT v FROM t"), "1")
-	if again := texts(t, db, "SELECT sqlserver_start_time FROM sys.dm_os_sys_info"); slices.Equal(again, begun) {
+	want(t, "after the restart", queryTexts(t, db, "SELECT v FROM t"), "1")
+	if again := queryTexts(t, db, "SELECT sqlserver_start_time FROM sys.dm_os_sys_info"); slices.Equal(again, begun) {
 		t.Errorf("started at %s both times", again)
 	}
 }

@@ -24,9 +24,9 @@ const (
 	text      = `N?'(?:[^']|'')*'`
 )
 
-// pattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are left open. A password may
+// compilePattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are left open. A password may
 // also be the placeholder that a transcript has instead.
-func pattern(sql string) *regexp.Regexp {
+func compilePattern(sql string) *regexp.Regexp {
 	open := strings.NewReplacer(" ", `\s+`, "<name>", "("+name+")", "<table>", `((?:(?:`+name+`)?\.){0,2}(?:`+name+"))",
 		"<value>", "("+text+`|\d+|@p1)`, "<password>", "("+text+"|<secret>)", "<word>", `(\w+)`,
 		"<rest>", "((?:"+text+"|"+bracketed+`|[^;'\[])+?)`)
@@ -34,13 +34,13 @@ func pattern(sql string) *regexp.Regexp {
 }
 
 // queryForm returns the form of a statement that returns rows.
-func looks(sql string, run func(context.Context, *session, []string) ([]tds.Result, error)) form {
-	return form{pattern(sql), run}
+func queryForm(sql string, run func(context.Context, *session, []string) ([]tds.Result, error)) form {
+	return form{compilePattern(sql), run}
 }
 
 // commandForm returns the form of a statement that returns no rows.
-func does(sql string, run func(context.Context, *session, []string) error) form {
-	return looks(sql, func(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
+func commandForm(sql string, run func(context.Context, *session, []string) error) form {
+	return queryForm(sql, func(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
 		return nil, run(ctx, s, words)
 	})
 }
@@ -51,14 +51,14 @@ var forms = slices.Concat(
 )
 
 var commonForms = []form{
-	looks("SELECT <rest> FROM <rest>", look),
-	looks("SELECT <rest>", look),
-	looks("select 1", func(context.Context, *session, []string) ([]tds.Result, error) { return nil, nil }), // a ping
-	looks("EXEC sp_server_diagnostics", func(_ context.Context, s *session, _ []string) ([]tds.Result, error) {
-		return []tds.Result{s.instance.diagnostics()}, nil
+	queryForm("SELECT <rest> FROM <rest>", runSelect),
+	queryForm("SELECT <rest>", runSelect),
+	queryForm("select 1", func(context.Context, *session, []string) ([]tds.Result, error) { return nil, nil }), // a ping
+	queryForm("EXEC sp_server_diagnostics", func(_ context.Context, s *session, _ []string) ([]tds.Result, error) {
+		return []tds.Result{s.instance.diagnosticsResult()}, nil
 	}),
-	does("SHUTDOWN", shutdown),
-	does("SHUTDOWN WITH NOWAIT", shutdown),
+	commandForm("SHUTDOWN", shutdown),
+	commandForm("SHUTDOWN WITH NOWAIT", shutdown),
 }
 
 // shutdown ends the instance and, with it, the connection. It cannot wait for the end, which waits for this session.
@@ -72,8 +72,8 @@ var (
 	wholeText = regexp.MustCompile("^" + text + "$")
 )
 
-// unquoted is a name or a string without its quotes. Anything else stays as it is.
-func unquoted(word string) string {
+// stripQuotes is a name or a string without its quotes. Anything else stays as it is.
+func stripQuotes(word string) string {
 	switch {
 	case wholeName.MatchString(word):
 		return strings.ReplaceAll(word[1:len(word)-1], "]]", "]")

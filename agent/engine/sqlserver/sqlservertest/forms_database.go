@@ -14,34 +14,34 @@ import (
 
 // databaseForms are the statements that create, configure, back up, restore and drop databases.
 var databaseForms = []form{
-	does("CREATE DATABASE <name>", func(_ context.Context, s *session, words []string) error {
+	commandForm("CREATE DATABASE <name>", func(_ context.Context, s *session, words []string) error {
 		return s.model().CreateDatabase(words[0])
 	}),
-	does("ALTER DATABASE <name> SET RECOVERY <word>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER DATABASE <name> SET RECOVERY <word>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().SetRecovery(ctx, words[0], words[1])
 	}),
-	does("ALTER DATABASE <name> SET DELAYED_DURABILITY = <word>", func(ctx context.Context, s *session, w []string) error {
+	commandForm("ALTER DATABASE <name> SET DELAYED_DURABILITY = <word>", func(ctx context.Context, s *session, w []string) error {
 		return s.model().SetDelayedDurability(ctx, w[0], w[1])
 	}),
 	setsState("ONLINE", ""),
 	setsState("OFFLINE", ""),
 	setsState("SINGLE_USER", " WITH ROLLBACK IMMEDIATE"),
-	does("DROP DATABASE <name>", dropDatabase),
-	does("DROP DATABASE IF EXISTS <name>", func(ctx context.Context, s *session, words []string) error {
-		if found, err := s.exists("DB_ID", words[0]); !found {
+	commandForm("DROP DATABASE <name>", dropDatabase),
+	commandForm("DROP DATABASE IF EXISTS <name>", func(ctx context.Context, s *session, words []string) error {
+		if found, err := s.objectExists("DB_ID", words[0]); !found {
 			return err
 		}
 		return dropDatabase(ctx, s, words)
 	}),
 
-	does("BACKUP <word> <name> TO DISK = <value> WITH FORMAT", backUp),
-	does("BACKUP <word> <name> TO DISK = <value> WITH FORMAT, COPY_ONLY", backUp),
-	does("RESTORE DATABASE <name> FROM DISK = <value> WITH <rest>", restoreDatabase),
-	does("RESTORE LOG <name> FROM DISK = <value> WITH NORECOVERY", func(_ context.Context, s *session, w []string) error {
+	commandForm("BACKUP <word> <name> TO DISK = <value> WITH FORMAT", backUp),
+	commandForm("BACKUP <word> <name> TO DISK = <value> WITH FORMAT, COPY_ONLY", backUp),
+	commandForm("RESTORE DATABASE <name> FROM DISK = <value> WITH <rest>", restoreDatabase),
+	commandForm("RESTORE LOG <name> FROM DISK = <value> WITH NORECOVERY", func(_ context.Context, s *session, w []string) error {
 		return s.model().Restore(w[0], s.backupPath(w[1]), true, nil)
 	}),
-	does("EXEC master.sys.xp_delete_file 0, <value>", deleteBackup),
-	does("EXEC master.sys.xp_delete_files <value>", deleteBackup),
+	commandForm("EXEC master.sys.xp_delete_file 0, <value>", deleteBackup),
+	commandForm("EXEC master.sys.xp_delete_files <value>", deleteBackup),
 }
 
 func deleteBackup(_ context.Context, s *session, words []string) error {
@@ -49,7 +49,7 @@ func deleteBackup(_ context.Context, s *session, words []string) error {
 }
 
 func setsState(state, termination string) form {
-	return does("ALTER DATABASE <name> SET "+state+termination, func(_ context.Context, s *session, words []string) error {
+	return commandForm("ALTER DATABASE <name> SET "+state+termination, func(_ context.Context, s *session, words []string) error {
 		err := s.model().SetState(words[0], state)
 		if err == nil && termination != "" {
 			s.model().Catalog().Kill(using(words[0]))
@@ -89,12 +89,12 @@ var moveOption = regexp.MustCompile(`^MOVE (` + text + `) TO ` + text + `$`)
 // restoreDatabase takes the database, the file and the options: NORECOVERY, then any number of MOVE.
 func restoreDatabase(_ context.Context, s *session, words []string) error {
 	var moved []string
-	for n, option := range split(words[2], ',') {
-		move := moveOption.FindStringSubmatch(normalize(option))
+	for n, option := range splitOutsideQuotes(words[2], ',') {
+		move := moveOption.FindStringSubmatch(normalizeSpace(option))
 		switch {
 		case n == 0 && option == "NORECOVERY":
 		case n > 0 && move != nil:
-			moved = append(moved, unquoted(move[1]))
+			moved = append(moved, stripQuotes(move[1]))
 		default:
 			return sqlError(errorSyntax, 15, "Incorrect syntax. The fake does not restore WITH %s.", words[2])
 		}

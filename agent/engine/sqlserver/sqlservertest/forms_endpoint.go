@@ -12,34 +12,34 @@ import (
 
 // endpointForms are the statements on the master key, certificates and the mirroring endpoint.
 var endpointForms = []form{
-	changes("CREATE MASTER KEY ENCRYPTION BY PASSWORD = <password>", func(c *master.State, _ []string) error {
+	catalogForm("CREATE MASTER KEY ENCRYPTION BY PASSWORD = <password>", func(c *master.State, _ []string) error {
 		if c.MasterKey {
 			return sqlError(15578, 16, "There is already a master key in the database.")
 		}
 		c.MasterKey = true
 		return nil
 	}),
-	changes("DROP MASTER KEY", dropMasterKey),
-	changes("CREATE CERTIFICATE <name> WITH SUBJECT = <rest>", func(c *master.State, words []string) error {
+	catalogForm("DROP MASTER KEY", dropMasterKey),
+	catalogForm("CREATE CERTIFICATE <name> WITH SUBJECT = <rest>", func(c *master.State, words []string) error {
 		return createCertificate(c, master.Certificate{Name: words[0], Encoded: randomBinary(), Private: true})
 	}),
-	changes("CREATE CERTIFICATE <name> AUTHORIZATION <name> FROM BINARY = <word>",
+	catalogForm("CREATE CERTIFICATE <name> AUTHORIZATION <name> FROM BINARY = <word>",
 		func(c *master.State, w []string) error {
 			return createCertificate(c, master.Certificate{Name: w[0], Owner: w[1], Encoded: w[2]})
 		}),
-	changes("DROP CERTIFICATE <name>", dropCertificate),
+	catalogForm("DROP CERTIFICATE <name>", dropCertificate),
 
-	does("CREATE ENDPOINT <name> STATE = STARTED AS TCP (LISTENER_PORT = <value>) FOR DATABASE_MIRRORING "+
+	commandForm("CREATE ENDPOINT <name> STATE = STARTED AS TCP (LISTENER_PORT = <value>) FOR DATABASE_MIRRORING "+
 		"(AUTHENTICATION = <rest>, ENCRYPTION = REQUIRED ALGORITHM AES, ROLE = <word>)", createEndpoint),
-	does("ALTER ENDPOINT <name> FOR DATABASE_MIRRORING (ROLE = <word>)", setEndpointRole),
-	changes("GRANT CONNECT ON ENDPOINT::<name> TO <name>", func(c *master.State, words []string) error {
+	commandForm("ALTER ENDPOINT <name> FOR DATABASE_MIRRORING (ROLE = <word>)", setEndpointRole),
+	catalogForm("GRANT CONNECT ON ENDPOINT::<name> TO <name>", func(c *master.State, words []string) error {
 		return grantConnect(c, words, true)
 	}),
-	changes("REVOKE CONNECT ON ENDPOINT::<name> FROM <name>", func(c *master.State, words []string) error {
+	catalogForm("REVOKE CONNECT ON ENDPOINT::<name> FROM <name>", func(c *master.State, words []string) error {
 		return grantConnect(c, words, false)
 	}),
-	does("DROP ENDPOINT <name>", func(_ context.Context, s *session, words []string) error {
-		if err := checkEndpoint(s.master(), words[0]); err != nil {
+	commandForm("DROP ENDPOINT <name>", func(_ context.Context, s *session, words []string) error {
+		if err := checkEndpoint(s.masterState(), words[0]); err != nil {
 			return err
 		}
 		return s.model().DropEndpoint()
@@ -92,14 +92,14 @@ var endpointAuthentication = regexp.MustCompile(`^(?:WINDOWS NEGOTIATE|CERTIFICA
 // createEndpoint takes the name, the port, the authentication and the role.
 func createEndpoint(_ context.Context, s *session, words []string) error {
 	port, err := strconv.ParseUint(words[1], 10, 16)
-	authentication := endpointAuthentication.FindStringSubmatch(normalize(words[2]))
+	authentication := endpointAuthentication.FindStringSubmatch(normalizeSpace(words[2]))
 	if err != nil || port == 0 || authentication == nil {
 		return sqlError(errorSyntax, 15, "Incorrect syntax near 'LISTENER_PORT = %s' or '%s'.", words[1], words[2])
 	}
 	e := master.Endpoint{
-		Name: words[0], Owner: s.login().Name, Role: words[3], Port: int(port), Certificate: unquoted(authentication[1]),
+		Name: words[0], Owner: s.currentLogin().Name, Role: words[3], Port: int(port), Certificate: stripQuotes(authentication[1]),
 	}
-	if cert := s.master().Certificate(e.Certificate); e.Certificate != "" && (cert == nil || !cert.Private) {
+	if cert := s.masterState().Certificate(e.Certificate); e.Certificate != "" && (cert == nil || !cert.Private) {
 		return errNotFound("certificate with a private key", e.Certificate)
 	}
 	if err := s.checkEndpointRole(e.Role); err != nil {

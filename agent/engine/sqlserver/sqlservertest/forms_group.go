@@ -12,39 +12,39 @@ import (
 )
 
 var groupForms = []form{
-	does("ALTER DATABASE <name> SET HADR <word>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER DATABASE <name> SET HADR <word>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().AlterHadr(ctx, words[0], model.GroupVerb("HADR "+words[1]))
 	}),
-	does("ALTER DATABASE <name> SET HADR AVAILABILITY GROUP = <name>",
+	commandForm("ALTER DATABASE <name> SET HADR AVAILABILITY GROUP = <name>",
 		func(_ context.Context, s *session, words []string) error {
 			return s.model().JoinDatabase(words[0], words[1])
 		}),
-	does("EXEC sp_set_session_context @key = N'external_cluster', @value = N'yes'",
+	commandForm("EXEC sp_set_session_context @key = N'external_cluster', @value = N'yes'",
 		func(_ context.Context, s *session, _ []string) error {
 			s.externalCluster = true
 			return nil
 		}),
-	does("CREATE AVAILABILITY GROUP <name> WITH (<rest>) FOR DATABASE <rest> REPLICA ON <rest>", createGroup),
-	does("CREATE AVAILABILITY GROUP <name> WITH (<rest>) FOR REPLICA ON <rest>",
+	commandForm("CREATE AVAILABILITY GROUP <name> WITH (<rest>) FOR DATABASE <rest> REPLICA ON <rest>", createGroup),
+	commandForm("CREATE AVAILABILITY GROUP <name> WITH (<rest>) FOR REPLICA ON <rest>",
 		func(ctx context.Context, s *session, words []string) error {
 			return createGroup(ctx, s, []string{words[0], words[1], "", words[2]})
 		}),
-	does("DROP AVAILABILITY GROUP <name>", func(_ context.Context, s *session, words []string) error {
+	commandForm("DROP AVAILABILITY GROUP <name>", func(_ context.Context, s *session, words []string) error {
 		return s.model().DropGroup(words[0])
 	}),
-	does("ALTER AVAILABILITY GROUP <name> SET (<word> = <word>)", alterGroup),
-	does("ALTER AVAILABILITY GROUP <name> <word> WITH (CLUSTER_TYPE = <word>)", alterGroup),
-	does("ALTER AVAILABILITY GROUP <name> <word>", alterGroup),
-	does("ALTER AVAILABILITY GROUP <name> <word> CREATE ANY DATABASE", alterGroup),
-	does("ALTER AVAILABILITY GROUP <name> <word> DATABASE <name>",
+	commandForm("ALTER AVAILABILITY GROUP <name> SET (<word> = <word>)", alterGroup),
+	commandForm("ALTER AVAILABILITY GROUP <name> <word> WITH (CLUSTER_TYPE = <word>)", alterGroup),
+	commandForm("ALTER AVAILABILITY GROUP <name> <word>", alterGroup),
+	commandForm("ALTER AVAILABILITY GROUP <name> <word> CREATE ANY DATABASE", alterGroup),
+	commandForm("ALTER AVAILABILITY GROUP <name> <word> DATABASE <name>",
 		func(ctx context.Context, s *session, words []string) error {
 			return alterGroup(ctx, s, []string{words[0], words[1] + " DATABASE", words[2]})
 		}),
-	does("ALTER AVAILABILITY GROUP <name> MODIFY REPLICA ON <value> WITH (<word> = <word>)",
+	commandForm("ALTER AVAILABILITY GROUP <name> MODIFY REPLICA ON <value> WITH (<word> = <word>)",
 		func(ctx context.Context, s *session, words []string) error {
 			return alterGroup(ctx, s, []string{words[0], words[2], words[3] + " " + words[1]})
 		}),
-	does("ALTER AVAILABILITY GROUP <name> ADD REPLICA ON <rest>", addReplica),
+	commandForm("ALTER AVAILABILITY GROUP <name> ADD REPLICA ON <rest>", addReplica),
 }
 
 // alterGroup takes the group, the verb, and its argument if it has one.
@@ -57,7 +57,7 @@ func alterGroup(ctx context.Context, s *session, words []string) error {
 func groupOptions(list string) map[string]string {
 	all := map[string]string{}
 	for _, o := range regexp.MustCompile(`(\w+)(?:\s*=\s*(`+text+`|\w+))?`).FindAllStringSubmatch(list, -1) {
-		all[o[1]] = unquoted(o[2])
+		all[o[1]] = stripQuotes(o[2])
 	}
 	return all
 }
@@ -82,7 +82,7 @@ func createGroup(ctx context.Context, s *session, words []string) error {
 	_, spec.Contained = group["CONTAINED"]
 	if strings.HasPrefix(words[2], "[") || strings.Contains(words[2], ",") {
 		for _, database := range regexp.MustCompile(name).FindAllString(words[2], -1) {
-			spec.Databases = append(spec.Databases, unquoted(database))
+			spec.Databases = append(spec.Databases, stripQuotes(database))
 		}
 	} else if words[2] != "" {
 		spec.Databases = []string{words[2]} // a single name arrives without its brackets
@@ -108,7 +108,7 @@ func parseReplicas(list string) ([]model.ReplicaSpec, error) {
 			return nil, sqlError(errorSyntax, 15, "Incorrect syntax near '%s'.", options["SESSION_TIMEOUT"])
 		}
 		all = append(all, model.ReplicaSpec{
-			Server: unquoted(r[1]), Endpoint: options["ENDPOINT_URL"], Mode: options["AVAILABILITY_MODE"],
+			Server: stripQuotes(r[1]), Endpoint: options["ENDPOINT_URL"], Mode: options["AVAILABILITY_MODE"],
 			FailoverMode: options["FAILOVER_MODE"], SeedingMode: options["SEEDING_MODE"], SessionTimeout: timeout,
 		})
 	}

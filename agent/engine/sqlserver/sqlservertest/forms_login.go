@@ -12,14 +12,14 @@ import (
 
 // loginForms are the statements on logins, users and their permissions.
 var loginForms = []form{
-	changes("CREATE LOGIN <name> WITH PASSWORD = <password>", func(c *master.State, words []string) error {
+	catalogForm("CREATE LOGIN <name> WITH PASSWORD = <password>", func(c *master.State, words []string) error {
 		return createLogin(c, master.Login{Name: words[0], Password: words[1], SID: randomBinary()})
 	}),
-	changes("CREATE LOGIN <name> WITH PASSWORD = <password>, SID = <word>, CHECK_POLICY = OFF",
+	catalogForm("CREATE LOGIN <name> WITH PASSWORD = <password>, SID = <word>, CHECK_POLICY = OFF",
 		func(c *master.State, words []string) error {
 			return createLogin(c, master.Login{Name: words[0], Password: words[1], SID: words[2]})
 		}),
-	changes("CREATE LOGIN <name> FROM WINDOWS", func(c *master.State, words []string) error {
+	catalogForm("CREATE LOGIN <name> FROM WINDOWS", func(c *master.State, words []string) error {
 		return createLogin(c, master.Login{Name: words[0], Windows: true, SID: randomBinary()})
 	}),
 	altersLogin("ALTER LOGIN <name> WITH PASSWORD = <password>", func(l *master.Login, w []string) { l.Password = w[1] }),
@@ -28,8 +28,8 @@ var loginForms = []form{
 	altersLogin("ALTER SERVER ROLE [sysadmin] ADD MEMBER <name>", func(l *master.Login, _ []string) { l.Sysadmin = true }),
 	altersLogin("ALTER SERVER ROLE [sysadmin] DROP MEMBER <name>",
 		func(l *master.Login, _ []string) { l.Sysadmin = false }),
-	does("DROP LOGIN <name>", dropLogin),
-	does("DECLARE @kill nvarchar(max) = N''; SELECT @kill += N'KILL ' + CAST(session_id AS nvarchar(11)) + N';' "+
+	commandForm("DROP LOGIN <name>", dropLogin),
+	commandForm("DECLARE @kill nvarchar(max) = N''; SELECT @kill += N'KILL ' + CAST(session_id AS nvarchar(11)) + N';' "+
 		"FROM sys.dm_exec_sessions WHERE login_name = <value> AND session_id <> @@SPID; EXEC (@kill)",
 		func(_ context.Context, s *session, words []string) error {
 			named := master.Named(words[0])
@@ -37,24 +37,24 @@ var loginForms = []form{
 			return nil
 		}),
 
-	does("CREATE USER <name> FOR LOGIN <name>", createUser),
-	changes("DROP USER IF EXISTS <name>", dropUser),
+	commandForm("CREATE USER <name> FOR LOGIN <name>", createUser),
+	catalogForm("DROP USER IF EXISTS <name>", dropUser),
 
-	does("GRANT <rest> ON <table> TO <name>", grantOnTable),
-	changes("GRANT <rest> TO <name>", func(c *master.State, words []string) error { return grant(c, words, true) }),
-	changes("REVOKE <rest> FROM <name>", func(c *master.State, words []string) error { return grant(c, words, false) }),
+	commandForm("GRANT <rest> ON <table> TO <name>", grantOnTable),
+	catalogForm("GRANT <rest> TO <name>", func(c *master.State, words []string) error { return grantPermission(c, words, true) }),
+	catalogForm("REVOKE <rest> FROM <name>", func(c *master.State, words []string) error { return grantPermission(c, words, false) }),
 }
 
-// changes makes a form that changes the catalog in master.
-func changes(sql string, change func(*master.State, []string) error) form {
-	return does(sql, func(_ context.Context, s *session, words []string) error {
+// catalogForm makes a form that changes the catalog in master.
+func catalogForm(sql string, change func(*master.State, []string) error) form {
+	return commandForm(sql, func(_ context.Context, s *session, words []string) error {
 		return s.model().Catalog().Update(func(c *master.State) error { return change(c, words) })
 	})
 }
 
 // altersLogin makes a form that changes the login which its first word names.
 func altersLogin(sql string, change func(*master.Login, []string)) form {
-	return changes(sql, func(c *master.State, words []string) error {
+	return catalogForm(sql, func(c *master.State, words []string) error {
 		l := c.Login(words[0])
 		if l == nil {
 			return errNotFound("login", words[0])
@@ -103,11 +103,11 @@ func dropLogin(_ context.Context, s *session, words []string) error {
 }
 
 func createUser(ctx context.Context, s *session, words []string) error {
-	user, login := words[0], s.master().Login(words[1])
+	user, login := words[0], s.masterState().Login(words[1])
 	if login == nil {
 		return sqlError(15007, 16, "'%s' is not a valid login or you do not have permission.", words[1])
 	}
-	if found, err := s.exists("USER_ID", user); found || err != nil {
+	if found, err := s.objectExists("USER_ID", user); found || err != nil {
 		return sqlError(15023, 16, "User, group, or role '%s' already exists in the current database.", user)
 	}
 	if systemDatabase(s.database) {
@@ -131,9 +131,9 @@ func dropUser(c *master.State, words []string) error {
 	return nil
 }
 
-// grant takes a server permission and a login.
-func grant(c *master.State, words []string, granted bool) error {
-	permission, l := normalize(words[0]), c.Login(words[1])
+// grantPermission takes a server permission and a login.
+func grantPermission(c *master.State, words []string, granted bool) error {
+	permission, l := normalizeSpace(words[0]), c.Login(words[1])
 	switch {
 	case !slices.Contains(master.Permissions(), permission):
 		return sqlError(errorSyntax, 15, "Incorrect syntax. The fake has no permission %s.", permission)
@@ -155,15 +155,15 @@ func withMember(set []string, name string, member bool) []string {
 
 // grantOnTable takes a list of permissions, a table and a user.
 func grantOnTable(ctx context.Context, s *session, words []string) error {
-	database, table := s.place(words[1])
+	database, table := s.resolveTable(words[1])
 	if _, err := s.model().Select(database, table); err != nil {
 		return errNotFound("object", table)
 	}
 	if s.model().Property(database, userProperty(words[2])) == "" {
 		return errNotFound("user", words[2])
 	}
-	for _, permission := range split(words[0], ',') {
-		key := grantProperty(words[2], normalize(permission), table)
+	for _, permission := range splitOutsideQuotes(words[0], ',') {
+		key := grantProperty(words[2], normalizeSpace(permission), table)
 		if err := s.model().SetProperty(ctx, database, key, "GRANT"); err != nil {
 			return err
 		}

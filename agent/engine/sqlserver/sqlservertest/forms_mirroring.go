@@ -7,16 +7,16 @@ import (
 )
 
 var mirroringForms = []form{
-	does("ALTER DATABASE <name> SET <word> = <value>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER DATABASE <name> SET <word> = <value>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().AlterMirroring(ctx, words[0], model.Verb(words[1]+" ="), words[2])
 	}),
-	does("ALTER DATABASE <name> SET PARTNER TIMEOUT <value>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER DATABASE <name> SET PARTNER TIMEOUT <value>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().AlterMirroring(ctx, words[0], model.Timeout, words[1])
 	}),
-	does("ALTER DATABASE <name> SET <rest>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER DATABASE <name> SET <rest>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().AlterMirroring(ctx, words[0], model.Verb(words[1]), "")
 	}),
-	does("ALTER ENDPOINT <name> STATE = <word>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("ALTER ENDPOINT <name> STATE = <word>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().AlterEndpoint(ctx, words[1] == "STARTED")
 	}),
 }

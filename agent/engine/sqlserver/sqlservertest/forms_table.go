@@ -10,17 +10,17 @@ import (
 
 // tableForms are the statements on tables. A table has one column of text, whatever CREATE TABLE says.
 var tableForms = []form{
-	looks("INSERT INTO <table> VALUES (<value>)", insert),
-	looks("INSERT INTO <table> ([id], [beat]) VALUES (1, <value>)", insert),
-	looks("UPDATE <table> SET [beat] = [beat] + 1", update),
-	looks("UPDATE <table> SET [beat] = [beat] + 1 WHERE 1 = 0", updateNothing),
-	does("SET XACT_ABORT ON; BEGIN TRANSACTION; INSERT INTO <table> VALUES (<value>); WAITFOR DELAY <value>; "+
+	queryForm("INSERT INTO <table> VALUES (<value>)", insertRow),
+	queryForm("INSERT INTO <table> ([id], [beat]) VALUES (1, <value>)", insertRow),
+	queryForm("UPDATE <table> SET [beat] = [beat] + 1", updateRow),
+	queryForm("UPDATE <table> SET [beat] = [beat] + 1 WHERE 1 = 0", updateNothing),
+	commandForm("SET XACT_ABORT ON; BEGIN TRANSACTION; INSERT INTO <table> VALUES (<value>); WAITFOR DELAY <value>; "+
 		"COMMIT TRANSACTION", slowInsert),
-	does("CREATE SCHEMA <name>", func(ctx context.Context, s *session, words []string) error {
+	commandForm("CREATE SCHEMA <name>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().SetProperty(ctx, s.database, schemaProperty(words[0]), "dbo")
 	}),
-	does("CREATE TABLE <table> (<rest>)", func(ctx context.Context, s *session, words []string) error {
-		database, table := s.place(words[0])
+	commandForm("CREATE TABLE <table> (<rest>)", func(ctx context.Context, s *session, words []string) error {
+		database, table := s.resolveTable(words[0])
 		return s.model().CreateTable(ctx, database, table)
 	}),
 }
@@ -28,11 +28,11 @@ var tableForms = []form{
 // anyColumn is the name of a table's one column, which answers to every name.
 const anyColumn = "*"
 
-// place is a table's database and its name there; dbo is the schema of a name without one.
-func (s *session) place(table string) (database, name string) {
-	parts := split(table, '.')
+// resolveTable is a table's database and its name there; dbo is the schema of a name without one.
+func (s *session) resolveTable(table string) (database, name string) {
+	parts := splitOutsideQuotes(table, '.')
 	for i, part := range parts {
-		parts[i] = unquoted(part)
+		parts[i] = stripQuotes(part)
 	}
 	name = parts[len(parts)-1]
 	if len(parts) > 1 && parts[len(parts)-2] != "" && parts[len(parts)-2] != "dbo" {
@@ -44,9 +44,9 @@ func (s *session) place(table string) (database, name string) {
 	return s.database, name
 }
 
-// read returns the rows of a table.
-func (s *session) read(table string) (tds.Result, error) {
-	database, name := s.place(table)
+// readTable returns the rows of a table.
+func (s *session) readTable(table string) (tds.Result, error) {
+	database, name := s.resolveTable(table)
 	if err := s.authorizeTable(database, name, "SELECT"); err != nil {
 		return tds.Result{}, err
 	}
@@ -54,18 +54,18 @@ func (s *session) read(table string) (tds.Result, error) {
 	return textView(anyColumn, values), err
 }
 
-// insert takes the table and the value.
-func insert(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
+// insertRow takes the table and the value.
+func insertRow(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
 	value := words[1]
 	if value == "@p1" {
 		value = s.p1
 	}
-	return s.write(ctx, words[0], value, "INSERT")
+	return s.commitRow(ctx, words[0], value, "INSERT")
 }
 
-// write commits a row.
-func (s *session) write(ctx context.Context, table, value string, permissions ...string) ([]tds.Result, error) {
-	database, name := s.place(table)
+// commitRow commits a row.
+func (s *session) commitRow(ctx context.Context, table, value string, permissions ...string) ([]tds.Result, error) {
+	database, name := s.resolveTable(table)
 	if err := s.authorizeTable(database, name, permissions...); err != nil {
 		return nil, err
 	}
@@ -73,13 +73,13 @@ func (s *session) write(ctx context.Context, table, value string, permissions ..
 }
 
 // updateRow appends a row to represent the update; the value is never read.
-func update(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
-	return s.write(ctx, words[0], "", "SELECT", "UPDATE")
+func updateRow(ctx context.Context, s *session, words []string) ([]tds.Result, error) {
+	return s.commitRow(ctx, words[0], "", "SELECT", "UPDATE")
 }
 
 func updateNothing(_ context.Context, s *session, words []string) ([]tds.Result, error) {
-	database, name := s.place(words[0])
-	if _, err := s.read(words[0]); err != nil {
+	database, name := s.resolveTable(words[0])
+	if _, err := s.readTable(words[0]); err != nil {
 		return nil, err
 	}
 	if err := s.model().Access(database, true); err != nil {
@@ -94,7 +94,7 @@ func slowInsert(ctx context.Context, s *session, words []string) error {
 	if err != nil {
 		return sqlError(148, 15, "Incorrect time syntax in time string '%s' used with WAITFOR.", words[2])
 	}
-	database, _ := s.place(words[0])
+	database, _ := s.resolveTable(words[0])
 	ended := s.model().Done(database)
 	if err := s.model().Access(database, true); err != nil {
 		return err
@@ -102,7 +102,7 @@ func slowInsert(ctx context.Context, s *session, words []string) error {
 	seconds := at.Hour()*3600 + at.Minute()*60 + at.Second()
 	select {
 	case <-time.After(time.Duration(seconds) * s.model().Options().Second):
-		_, err = insert(ctx, s, words)
+		_, err = insertRow(ctx, s, words)
 		return err
 	case <-ended:
 		return model.ErrEnded

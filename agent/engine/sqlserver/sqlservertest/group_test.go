@@ -13,7 +13,7 @@ const localGroups = " FROM sys.availability_groups ag" +
 
 func startEdition(t *testing.T, edition string) *sqlservertest.Instance {
 	t.Helper()
-	o := quick()
+	o := fastOptions()
 	if o.Edition = edition; edition == "Express" {
 		o.EndpointRole = "WITNESS"
 	}
@@ -36,13 +36,13 @@ func TestBasicGroupsShareInstancesAndFailOverSeparately(t *testing.T) {
 	for _, name := range []string{"one", "two"} {
 		sqlservertest.GroupWith(t, sqlservertest.GroupOptions{Name: name, Databases: []string{name}, Lease: 3600}, a, b, c)
 	}
-	want(t, "basic", texts(t, c.DB(t, "master"), "SELECT ag.basic_features"+localGroups), "true", "true")
+	want(t, "basic", queryTexts(t, c.DB(t, "master"), "SELECT ag.basic_features"+localGroups), "true", "true")
 	a.Exec(t, "CREATE DATABASE more")
 	wantError(t, a, tsql.AddDatabase("one", "more"), 41199)
 
 	b.Exec(t, tsql.ForceFailover("two").Text)
 	sqlservertest.Eventually(t, "only one group has moved", func() (bool, string) {
-		roles := fmt.Sprint(texts(t, b.DB(t, "master"), "SELECT ars.role_desc"+localGroups))
+		roles := fmt.Sprint(queryTexts(t, b.DB(t, "master"), "SELECT ars.role_desc"+localGroups))
 		return roles == "[SECONDARY PRIMARY]", roles
 	})
 
@@ -70,10 +70,10 @@ func TestGroupIsBuiltStepByStepAndDropped(t *testing.T) {
 		}
 		return fmt.Sprint(states) == "[g_master SYNCHRONIZED g_msdb SYNCHRONIZED app SYNCHRONIZED]", fmt.Sprint(states)
 	})
-	want(t, "contained", texts(t, b.DB(t, "master"), "SELECT ag.is_contained"+localGroups), "true")
+	want(t, "contained", queryTexts(t, b.DB(t, "master"), "SELECT ag.is_contained"+localGroups), "true")
 	wantError(t, b, tsql.JoinDatabase("other", "app"), 41169)
 	for _, i := range []*sqlservertest.Instance{a, b, c} {
 		i.Exec(t, tsql.DropGroup("g").Text)
-		want(t, "groups after DROP", texts(t, i.DB(t, "master"), "SELECT ag.name"+localGroups))
+		want(t, "groups after DROP", queryTexts(t, i.DB(t, "master"), "SELECT ag.name"+localGroups))
 	}
 }

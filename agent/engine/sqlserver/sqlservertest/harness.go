@@ -50,7 +50,7 @@ func (i *Instance) Restart(t testing.TB) {
 // Again is Restart for goroutines that cannot end the test.
 func (i *Instance) Again(ctx context.Context) error {
 	i.Crash()
-	next, err := begin(context.WithoutCancel(ctx), i.run().options)
+	next, err := startRun(context.WithoutCancel(ctx), i.currentRun().options)
 	if err != nil {
 		return fmt.Errorf("start the fake SQL Server %s again: %w", i.Name(), err)
 	}
@@ -74,7 +74,7 @@ func (i *Instance) DB(t testing.TB, database string) *sql.DB {
 
 func (i *Instance) open(t testing.TB, database string) *sql.DB {
 	t.Helper()
-	r := i.run()
+	r := i.currentRun()
 	host, port, err := net.SplitHostPort(r.address())
 	if err != nil {
 		t.Fatal(err)
@@ -102,19 +102,19 @@ func (i *Instance) Exec(t testing.TB, statements ...string) {
 }
 
 // waitTimeout bounds the waits of the harness.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // Eventually waits until a condition holds. On timeout it fails the test with the last reported state.
 func Eventually(t testing.TB, what string, holds func() (ok bool, now string)) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		ok, now := holds()
 		if ok {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: still not after %v: %s", what, patience, now)
+			t.Fatalf("%s: still not after %v: %s", what, waitTimeout, now)
 		}
 		time.Sleep(15 * time.Millisecond)
 	}

@@ -27,7 +27,7 @@ func Group(t testing.TB, name string, databases []string, replicas ...*Instance)
 func GroupWith(t testing.TB, o GroupOptions, replicas ...*Instance) {
 	t.Helper()
 	primary := replicas[0]
-	configOnly := func(r *Instance) bool { return strings.EqualFold(r.run().options.EndpointRole, "WITNESS") }
+	configOnly := func(r *Instance) bool { return strings.EqualFold(r.currentRun().options.EndpointRole, "WITNESS") }
 	var on []string
 	for _, r := range replicas {
 		mode := "SYNCHRONOUS_COMMIT, FAILOVER_MODE = EXTERNAL, SEEDING_MODE = AUTOMATIC"

@@ -59,44 +59,44 @@ type Instance struct {
 
 // Open starts an instance on what is in its directory. It must be closed.
 func Open(ctx context.Context, o Options) (*Instance, error) {
-	r, err := begin(ctx, o)
+	r, err := startRun(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	return &Instance{now: r}, nil
 }
 
-func (i *Instance) run() *run {
+func (i *Instance) currentRun() *run {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.now
 }
 
 // Name is @@SERVERNAME.
-func (i *Instance) Name() string { return i.run().options.Name }
+func (i *Instance) Name() string { return i.currentRun().options.Name }
 
 // Address is where clients connect, host:port.
-func (i *Instance) Address() string { return i.run().address() }
+func (i *Instance) Address() string { return i.currentRun().address() }
 
 // Endpoint is the mirroring endpoint as SET PARTNER takes it, TCP://host:port.
 func (i *Instance) Endpoint() string {
-	return "TCP://" + cmp.Or(i.Model().EndpointAddress(), i.run().options.Endpoint)
+	return "TCP://" + cmp.Or(i.Model().EndpointAddress(), i.currentRun().options.Endpoint)
 }
 
 // Knobs returns the fault injection controls of the current run. Call it again after Restart.
-func (i *Instance) Knobs() *Knobs { return i.run().knobs }
+func (i *Instance) Knobs() *Knobs { return i.currentRun().knobs }
 
 // Model returns the model of the current run.
-func (i *Instance) Model() *model.Instance { return i.run().model }
+func (i *Instance) Model() *model.Instance { return i.currentRun().model }
 
 // Ended is closed when the present run has ended, by Close, by Crash, or by SHUTDOWN.
-func (i *Instance) Ended() <-chan struct{} { return i.run().ended }
+func (i *Instance) Ended() <-chan struct{} { return i.currentRun().ended }
 
 // Crash simulates kill -9 and waits until all resources are released.
-func (i *Instance) Crash() { i.run().crash() }
+func (i *Instance) Crash() { i.currentRun().crash() }
 
 // Close ends the instance as SHUTDOWN does.
 func (i *Instance) Close() error {
-	i.run().crash()
+	i.currentRun().crash()
 	return nil
 }

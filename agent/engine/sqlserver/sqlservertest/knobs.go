@@ -64,7 +64,7 @@ func (k *Knobs) LogUsed(database string, percent int64) {
 }
 
 // waitWhileHung blocks while clients are hung, or until ctx is done.
-func (k *Knobs) gate(ctx context.Context) {
+func (k *Knobs) waitWhileHung(ctx context.Context) {
 	for {
 		k.mu.Lock()
 		hung, changed := k.hung, k.changed
@@ -80,7 +80,7 @@ func (k *Knobs) gate(ctx context.Context) {
 	}
 }
 
-func (k *Knobs) component(name string) string {
+func (k *Knobs) componentState(name string) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if state, ok := k.conditions[name]; ok {

@@ -12,9 +12,9 @@ import (
 
 // A hung instance responds on neither old nor new connections, and recovers afterwards.
 func TestHang(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	db := i.DB(t, "master")
-	want(t, "before", texts(t, db, "SELECT 1"), "1")
+	want(t, "before", queryTexts(t, db, "SELECT 1"), "1")
 	i.Knobs().HangClients(true)
 	for what, at := range map[string]interface{ PingContext(context.Context) error }{"old": db, "new": i.DB(t, "master")} {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Millisecond)
@@ -30,11 +30,11 @@ func TestHang(t *testing.T) {
 		cancel()
 	}
 	i.Knobs().HangClients(false)
-	want(t, "afterwards", texts(t, i.DB(t, "master"), "SELECT 1"), "1")
+	want(t, "afterwards", queryTexts(t, i.DB(t, "master"), "SELECT 1"), "1")
 }
 
 func TestKnobsOfClients(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	i.Exec(t, "CREATE DATABASE app", "CREATE TABLE app..t (v int)")
 	k, db := i.Knobs(), i.DB(t, "app")
 	if err := k.Listener(false); err != nil {
@@ -48,10 +48,10 @@ func TestKnobsOfClients(t *testing.T) {
 	}
 	k.Diagnostics("io_subsystem", "error")
 	k.LogUsed("app", 93)
-	if got := texts(t, db, "EXEC sp_server_diagnostics"); !strings.HasSuffix(got[3], "|instance|io_subsystem|3|error|<io_subsystem/>") {
+	if got := queryTexts(t, db, "EXEC sp_server_diagnostics"); !strings.HasSuffix(got[3], "|instance|io_subsystem|3|error|<io_subsystem/>") {
 		t.Errorf("diagnostics: got %q", got)
 	}
-	used := texts(t, db, "SELECT instance_name, cntr_value FROM sys.dm_os_performance_counters"+
+	used := queryTexts(t, db, "SELECT instance_name, cntr_value FROM sys.dm_os_performance_counters"+
 		" WHERE object_name LIKE N'%:Databases%' AND counter_name = N'Percent Log Used'")
 	want(t, "log", strings.Fields(used[len(used)-1]), "app", "|93")
 	for _, c := range []struct {
@@ -76,18 +76,18 @@ func TestKnobsOfClients(t *testing.T) {
 
 // A commit that waits for a mirror which does not answer is not acknowledged before the mirror is given up.
 func TestCommitWaitsForTheMirror(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 50)
 	db := a.DB(t, "app")
-	want(t, "before", texts(t, db, "SELECT v FROM t"))
+	want(t, "before", queryTexts(t, db, "SELECT v FROM t"))
 	begun := time.Now()
-	exec(t, db, "INSERT INTO t VALUES ('heard')") // The time counts from the mirror's last word: now that is after begun.
+	execSQL(t, db, "INSERT INTO t VALUES ('heard')") // The time counts from the mirror's last word: now that is after begun.
 	a.Knobs().Cut(b.Endpoint(), true, true)
-	exec(t, db, "INSERT INTO t VALUES ('exposed')")
-	if took := time.Since(begun); took < 50*quick().Second {
-		t.Errorf("acknowledged after %v, with a mirror that is given up after %v", took, 50*quick().Second)
+	execSQL(t, db, "INSERT INTO t VALUES ('exposed')")
+	if took := time.Since(begun); took < 50*fastOptions().Second {
+		t.Errorf("acknowledged after %v, with a mirror that is given up after %v", took, 50*fastOptions().Second)
 	}
-	want(t, "state", texts(t, db, "SELECT m.mirroring_state_desc"+mirrored), "DISCONNECTED")
-	logs := texts(t, db, "SELECT name, log_reuse_wait_desc FROM sys.databases")
+	want(t, "state", queryTexts(t, db, "SELECT m.mirroring_state_desc"+mirrored), "DISCONNECTED")
+	logs := queryTexts(t, db, "SELECT name, log_reuse_wait_desc FROM sys.databases")
 	want(t, "log", logs[len(logs)-1:], "app|DATABASE_MIRRORING")
 }

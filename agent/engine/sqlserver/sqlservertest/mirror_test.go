@@ -19,24 +19,24 @@ const mirrored = " FROM sys.database_mirroring m JOIN sys.databases d ON d.datab
 	" WHERE m.mirroring_guid IS NOT NULL"
 
 func TestMirroring(t *testing.T) {
-	a, b, w := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	sqlservertest.Mirror(t, []string{"rtcab", "rtcxds"}, a, b, w, patient)
+	a, b, w := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	sqlservertest.Mirror(t, []string{"rtcab", "rtcxds"}, a, b, w, longPartnerTimeout)
 	const look = "SELECT d.name, m.mirroring_role_desc, m.mirroring_state_desc, m.mirroring_safety_level_desc," +
 		" m.mirroring_connection_timeout, m.mirroring_witness_state_desc" + mirrored
-	want(t, "on the principal", texts(t, a.DB(t, "master"), look),
+	want(t, "on the principal", queryTexts(t, a.DB(t, "master"), look),
 		"rtcab|PRINCIPAL|SYNCHRONIZED|FULL|500|CONNECTED", "rtcxds|PRINCIPAL|SYNCHRONIZED|FULL|500|CONNECTED")
-	want(t, "on the mirror", texts(t, b.DB(t, "master"), look),
+	want(t, "on the mirror", queryTexts(t, b.DB(t, "master"), look),
 		"rtcab|MIRROR|SYNCHRONIZED|FULL|500|CONNECTED", "rtcxds|MIRROR|SYNCHRONIZED|FULL|500|CONNECTED")
 	const guids = "SELECT m.mirroring_guid" + mirrored
-	want(t, "mirroring_guid", texts(t, a.DB(t, "master"), guids), texts(t, b.DB(t, "master"), guids)...)
+	want(t, "mirroring_guid", queryTexts(t, a.DB(t, "master"), guids), queryTexts(t, b.DB(t, "master"), guids)...)
 }
 
 // A client whose commit is under way at a crash learns nothing: neither that it failed nor that it did not.
 func TestCrashDuringCommit(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 1000)
 	db := a.DB(t, "app")
-	exec(t, db, "INSERT INTO t VALUES ('before')")
+	execSQL(t, db, "INSERT INTO t VALUES ('before')")
 	a.Knobs().Cut(b.Endpoint(), true, true)
 	waiting := make(chan error, 1)
 	go func() {
@@ -57,12 +57,12 @@ func TestCrashDuringCommit(t *testing.T) {
 
 // A client whose database moves away loses its connection, and is told so when it comes again.
 func TestFailoverEndsSessions(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	sqlservertest.Mirror(t, []string{"app", "other"}, a, b, nil, patient)
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	sqlservertest.Mirror(t, []string{"app", "other"}, a, b, nil, longPartnerTimeout)
 	db, beside := a.DB(t, "app"), a.DB(t, "other")
 	db.SetMaxOpenConns(1)
-	exec(t, db, "INSERT INTO t VALUES ('before')")
-	exec(t, beside, "INSERT INTO t VALUES ('before')")
+	execSQL(t, db, "INSERT INTO t VALUES ('before')")
+	execSQL(t, beside, "INSERT INTO t VALUES ('before')")
 	one, err := db.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -91,8 +91,8 @@ func TestFailoverEndsSessions(t *testing.T) {
 			t.Errorf("%s to a mirror: got %v, want error 954", what, err)
 		}
 	}
-	want(t, "on b", texts(t, b.DB(t, "app"), "SELECT v FROM t"), "before")
-	exec(t, b.DB(t, "app"), "INSERT INTO t VALUES ('after')")
+	want(t, "on b", queryTexts(t, b.DB(t, "app"), "SELECT v FROM t"), "before")
+	execSQL(t, b.DB(t, "app"), "INSERT INTO t VALUES ('after')")
 	sqlservertest.Synchronized(t, b, "app", "other")
 }
 
@@ -100,8 +100,8 @@ func errOf(_ sql.Result, err error) error { return err }
 
 // The driver's own way to find the partner: the name that it was given, when the first host refuses the login.
 func TestFailoverPartner(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, patient)
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, longPartnerTimeout)
 	host, port, err := net.SplitHostPort(b.Address())
 	if err != nil {
 		t.Fatal(err)
@@ -117,11 +117,11 @@ func TestFailoverPartner(t *testing.T) {
 	}
 	db := sql.OpenDB(mssql.NewConnectorConfig(params))
 	defer db.Close()
-	want(t, "through the mirror's address", texts(t, db, "SELECT @@SERVERNAME"), a.Name())
+	want(t, "through the mirror's address", queryTexts(t, db, "SELECT @@SERVERNAME"), a.Name())
 }
 
 func TestLogins(t *testing.T) {
-	i := sqlservertest.Start(t, quick())
+	i := sqlservertest.Start(t, fastOptions())
 	host, port, err := net.SplitHostPort(i.Address())
 	if err != nil {
 		t.Fatal(err)
@@ -157,19 +157,19 @@ func TestLogins(t *testing.T) {
 }
 
 func TestGroup(t *testing.T) {
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	c := sqlservertest.Start(t, sqlservertest.Options{Ping: quick().Ping, Second: quick().Second, EndpointRole: "WITNESS"})
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	c := sqlservertest.Start(t, sqlservertest.Options{Ping: fastOptions().Ping, Second: fastOptions().Second, EndpointRole: "WITNESS"})
 	sqlservertest.Group(t, "pool", []string{"app", "other"}, a, b, c)
 	const look = "SELECT ag.name, ag.cluster_type_desc, ars.role_desc FROM sys.availability_groups ag" +
 		" JOIN sys.dm_hadr_availability_replica_states ars ON ars.group_id = ag.group_id AND ars.is_local = 1 WHERE ag.name = @p1"
-	want(t, "on a", texts(t, a.DB(t, "master"), look, "pool"), "pool|EXTERNAL|PRIMARY")
-	want(t, "on b", texts(t, b.DB(t, "master"), look, "pool"), "pool|EXTERNAL|SECONDARY")
-	exec(t, a.DB(t, "app"), "INSERT INTO t VALUES ('x')")
+	want(t, "on a", queryTexts(t, a.DB(t, "master"), look, "pool"), "pool|EXTERNAL|PRIMARY")
+	want(t, "on b", queryTexts(t, b.DB(t, "master"), look, "pool"), "pool|EXTERNAL|SECONDARY")
+	execSQL(t, a.DB(t, "app"), "INSERT INTO t VALUES ('x')")
 	db := a.DB(t, "app")
-	want(t, "on a", texts(t, db, "SELECT v FROM t"), "x")
+	want(t, "on a", queryTexts(t, db, "SELECT v FROM t"), "x")
 	a.Exec(t, "ALTER AVAILABILITY GROUP pool OFFLINE")
 	sqlservertest.Eventually(t, "a is RESOLVING", func() (bool, string) {
-		got := texts(t, a.DB(t, "master"), look, "pool")
+		got := queryTexts(t, a.DB(t, "master"), look, "pool")
 		return got[0] == "pool|EXTERNAL|RESOLVING", got[0]
 	})
 	if err := a.DB(t, "app").PingContext(t.Context()); numberOf(err) != 983 {
@@ -180,5 +180,5 @@ func TestGroup(t *testing.T) {
 		err := b.DB(t, "app").PingContext(t.Context())
 		return err == nil, "not yet"
 	})
-	want(t, "on b", texts(t, b.DB(t, "app"), "SELECT v FROM t"), "x")
+	want(t, "on b", queryTexts(t, b.DB(t, "app"), "SELECT v FROM t"), "x")
 }

@@ -10,12 +10,12 @@ import (
 
 // This file is what a login may do and see.
 
-// master returns what the instance keeps in master, for reading.
-func (s *session) master() *master.State { return s.model().Catalog().State() }
+// masterState returns what the instance keeps in master, for reading.
+func (s *session) masterState() *master.State { return s.model().Catalog().State() }
 
-// login returns the session's login as it is now, so that a grant takes effect in open sessions.
-func (s *session) login() master.Login {
-	if l := s.master().Login(s.entry.Login); l != nil {
+// currentLogin returns the session's login as it is now, so that a grant takes effect in open sessions.
+func (s *session) currentLogin() master.Login {
+	if l := s.masterState().Login(s.entry.Login); l != nil {
 		return *l
 	}
 	return master.Login{}
@@ -43,11 +43,11 @@ var requirements = []requirement{
 
 // authorize refuses a statement that the login may not run.
 func (s *session) authorize(statement string) error {
-	login := s.login()
+	login := s.currentLogin()
 	if login.Sysadmin {
 		return nil
 	}
-	statement = strings.ToUpper(normalize(statement))
+	statement = strings.ToUpper(normalizeSpace(statement))
 	needed := requirement{permission: "CONTROL SERVER", number: 15247}
 	applies := func(r requirement) bool { return strings.HasPrefix(statement, r.prefix) }
 	if n := slices.IndexFunc(requirements, applies); n >= 0 {
@@ -59,10 +59,10 @@ func (s *session) authorize(statement string) error {
 	return sqlError(needed.number, 14, "The user does not have permission to perform this action.")
 }
 
-// visible returns what the login sees of a view. A dynamic management view fails without its permission, but a catalog
+// visibleRows returns what the login sees of a view. A dynamic management view fails without its permission, but a catalog
 // view silently has fewer rows.
-func (s *session) visible(source string, all tds.Result) (tds.Result, error) {
-	login := s.login()
+func (s *session) visibleRows(source string, all tds.Result) (tds.Result, error) {
+	login := s.currentLogin()
 	switch {
 	case login.Sysadmin:
 	case strings.Contains(source, "sys.dm_") && !login.Has("VIEW SERVER STATE"):
@@ -111,7 +111,7 @@ func grantProperty(user, permission, table string) string {
 
 // databaseUser returns the login's user in a database; dbo for a member of sysadmin.
 func (s *session) databaseUser(database string) (string, error) {
-	login := s.login()
+	login := s.currentLogin()
 	if login.Has("CONTROL SERVER") {
 		return "dbo", nil
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// process starts fakesql, and returns it with the addresses that it printed.
-func process(t *testing.T, arguments ...string) (p *osexec.Cmd, clients, endpoint string) {
+// startProcess starts fakesql, and returns it with the addresses that it printed.
+func startProcess(t *testing.T, arguments ...string) (p *osexec.Cmd, clients, endpoint string) {
 	t.Helper()
 	p = osexec.Command(sqlservertest.Build(t), arguments...)
 	p.Stderr = os.Stderr
@@ -65,18 +65,18 @@ func open(t *testing.T, address, database string) *sql.DB {
 func TestProcesses(t *testing.T) {
 	dir := t.TempDir()
 	start := func(name, listen, endpoint string) (*osexec.Cmd, string, string) {
-		return process(t, "--dir", filepath.Join(dir, name), "--name", name, "--listen", listen,
+		return startProcess(t, "--dir", filepath.Join(dir, name), "--name", name, "--listen", listen,
 			"--endpoint", endpoint, "--ping", "20ms", "--login", "it:is:fake")
 	}
 	a, aClients, aEndpoint := start("a", ports.For(t), ports.For(t))
 	b, bClients, bEndpoint := start("b", ports.For(t), ports.For(t))
-	exec(t, open(t, aClients, ""), "CREATE DATABASE app")
-	exec(t, open(t, aClients, ""), "CREATE TABLE app.dbo.t (v int)")
-	exec(t, open(t, aClients, "app"), "INSERT INTO t VALUES (1)")
-	exec(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER = N'"+aEndpoint+"'")
-	exec(t, open(t, aClients, ""), "ALTER DATABASE app SET PARTNER = N'"+bEndpoint+"'")
+	execSQL(t, open(t, aClients, ""), "CREATE DATABASE app")
+	execSQL(t, open(t, aClients, ""), "CREATE TABLE app.dbo.t (v int)")
+	execSQL(t, open(t, aClients, "app"), "INSERT INTO t VALUES (1)")
+	execSQL(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER = N'"+aEndpoint+"'")
+	execSQL(t, open(t, aClients, ""), "ALTER DATABASE app SET PARTNER = N'"+bEndpoint+"'")
 	state := func(clients string) string {
-		return strings.Join(texts(t, open(t, clients, ""), "SELECT m.mirroring_role_desc, m.mirroring_state_desc"+mirrored), ",")
+		return strings.Join(queryTexts(t, open(t, clients, ""), "SELECT m.mirroring_role_desc, m.mirroring_state_desc"+mirrored), ",")
 	}
 	becomes := func(clients, want string) {
 		t.Helper()
@@ -87,21 +87,21 @@ func TestProcesses(t *testing.T) {
 	}
 	becomes(aClients, "PRINCIPAL|SYNCHRONIZED")
 	becomes(bClients, "MIRROR|SYNCHRONIZED")
-	exec(t, open(t, aClients, "app"), "INSERT INTO t VALUES (2)")
+	execSQL(t, open(t, aClients, "app"), "INSERT INTO t VALUES (2)")
 
 	if err := a.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = a.Wait()
 	becomes(bClients, "MIRROR|DISCONNECTED")
-	exec(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER FORCE_SERVICE_ALLOW_DATA_LOSS")
-	want(t, "on b", texts(t, open(t, bClients, "app"), "SELECT v FROM t"), "1", "2")
+	execSQL(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER FORCE_SERVICE_ALLOW_DATA_LOSS")
+	want(t, "on b", queryTexts(t, open(t, bClients, "app"), "SELECT v FROM t"), "1", "2")
 
 	_, aClients, _ = start("a", aClients, strings.TrimPrefix(aEndpoint, "TCP://"))
 	becomes(aClients, "MIRROR|SUSPENDED")
-	exec(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER RESUME")
+	execSQL(t, open(t, bClients, ""), "ALTER DATABASE app SET PARTNER RESUME")
 	becomes(aClients, "MIRROR|SYNCHRONIZED")
-	want(t, "still on b", texts(t, open(t, bClients, "app"), "SELECT v FROM t"), "1", "2")
+	want(t, "still on b", queryTexts(t, open(t, bClients, "app"), "SELECT v FROM t"), "1", "2")
 
 	if err := b.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -22,9 +22,9 @@ var (
 // Agents send the same few queries all the time, and parsing them took half of the tests' CPU time.
 var (
 	findQueryForm = memoize(findForm)
-	parseSource   = memoize(normalize)
+	parseSource   = memoize(normalizeSpace)
 	parseColumns  = memoize(func(list string) (items [][2]string) {
-		for _, item := range split(list, ',') {
+		for _, item := range splitOutsideQuotes(list, ',') {
 			expression, column := selectItem(item)
 			items = append(items, [2]string{expression, column})
 		}
@@ -44,8 +44,8 @@ func memoize[T any](parse func(string) T) func(string) T {
 	}
 }
 
-// split splits at each separator that is outside quotes, brackets and parentheses.
-func split(sql string, separator byte) []string {
+// splitOutsideQuotes splits at each separator that is outside quotes, brackets and parentheses.
+func splitOutsideQuotes(sql string, separator byte) []string {
 	masked := quoted.ReplaceAllStringFunc(sql, func(q string) string { return strings.Repeat("_", len(q)) })
 	var parts []string
 	depth, start := 0, 0
@@ -62,8 +62,8 @@ func split(sql string, separator byte) []string {
 	return append(parts, sql[start:])
 }
 
-// normalize turns white space outside quotes into single spaces.
-func normalize(sql string) string {
+// normalizeSpace turns white space outside quotes into single spaces.
+func normalizeSpace(sql string) string {
 	return spaces.ReplaceAllStringFunc(strings.TrimSpace(sql), func(match string) string {
 		if strings.TrimSpace(match) == "" {
 			return " "
@@ -75,7 +75,7 @@ func normalize(sql string) string {
 // selectItem splits an item of a select list into its expression and the name that SQL Server gives the column: the
 // alias, a column's name without its table, or none.
 func selectItem(item string) (expression, column string) {
-	item = normalize(item)
+	item = normalizeSpace(item)
 	if m := aliased.FindStringSubmatch(item); m != nil {
 		return m[1], m[2]
 	}
@@ -85,12 +85,12 @@ func selectItem(item string) (expression, column string) {
 	return item, ""
 }
 
-// look answers a SELECT: its columns, and what follows FROM.
-func look(_ context.Context, s *session, words []string) ([]tds.Result, error) {
+// runSelect answers a SELECT: its columns, and what follows FROM.
+func runSelect(_ context.Context, s *session, words []string) ([]tds.Result, error) {
 	if len(words) == 1 {
 		return s.selectScalars(words[0])
 	}
-	all, err := s.from(parseSource(words[1]))
+	all, err := s.resolveFrom(parseSource(words[1]))
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s *session) selectScalars(list string) ([]tds.Result, error) {
 	result := tds.Result{Rows: make([][]any, 1)}
 	for _, item := range parseColumns(list) {
 		expression, column := item[0], item[1]
-		kind, value, err := s.scalar(expression)
+		kind, value, err := s.evalScalar(expression)
 		if err != nil {
 			return nil, err
 		}
@@ -131,25 +131,25 @@ func (s *session) selectScalars(list string) ([]tds.Result, error) {
 
 var whereName = regexp.MustCompile(`^(sys\.\w+) WHERE name = (` + text + `)$`)
 
-// from returns the rows and columns of what follows FROM, as far as the session's login may see them.
-func (s *session) from(source string) (tds.Result, error) {
+// resolveFrom returns the rows and columns of what follows FROM, as far as the session's login may see them.
+func (s *session) resolveFrom(source string) (tds.Result, error) {
 	if !strings.HasPrefix(source, "sys.") {
-		return s.read(source)
+		return s.readTable(source)
 	}
 	if m := whereName.FindStringSubmatch(source); m != nil {
-		all, err := s.from(m[1])
+		all, err := s.resolveFrom(m[1])
 		all.Rows = slices.DeleteFunc(all.Rows, func(row []any) bool {
 			first, _ := row[0].(string) // the name, in every view that is asked so
-			return !strings.EqualFold(first, unquoted(m[2]))
+			return !strings.EqualFold(first, stripQuotes(m[2]))
 		})
 		return all, err
 	}
 	all, ok := s.adminView(source)
 	if !ok {
-		all, ok = s.instance.view(source, s.p1)
+		all, ok = s.instance.findView(source, s.p1)
 	}
 	if !ok {
 		return all, sqlError(errorObject, 16, "Invalid object name: the fake does not look into '%s'.", source)
 	}
-	return s.visible(source, all)
+	return s.visibleRows(source, all)
 }

@@ -31,8 +31,8 @@ type run struct {
 	ended   chan struct{}
 }
 
-// begin starts an instance on what is in its directory.
-func begin(ctx context.Context, o Options) (*run, error) {
+// startRun starts an instance on what is in its directory.
+func startRun(ctx context.Context, o Options) (*run, error) {
 	// An instance closes and reopens its ports, so they must stay reserved in between.
 	for _, address := range []*string{&o.Listen, &o.Endpoint} {
 		if *address != "" {
@@ -71,7 +71,7 @@ func begin(ctx context.Context, o Options) (*run, error) {
 	}
 	i.model = m
 	i.knobs = newKnobs(m, func(open bool) error { return i.setListener(ctx, open) })
-	i.server = &tds.Server{Name: o.Name, Login: i.newSession, Gate: i.knobs.gate, TLS: certificate}
+	i.server = &tds.Server{Name: o.Name, Login: i.newSession, Gate: i.knobs.waitWhileHung, TLS: certificate}
 	if err := i.setListener(ctx, true); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}

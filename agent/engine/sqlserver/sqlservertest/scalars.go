@@ -22,8 +22,8 @@ var (
 	hasPerms     = regexp.MustCompile(`^HAS_PERMS_BY_NAME\(NULL, NULL, (` + text + `)\)$`)
 )
 
-// scalar evaluates an expression; nil is NULL.
-func (s *session) scalar(expression string) (tds.Kind, any, error) {
+// evalScalar evaluates an expression; nil is NULL.
+func (s *session) evalScalar(expression string) (tds.Kind, any, error) {
 	switch expression {
 	case "1":
 		return tds.Int, int64(1), nil
@@ -34,25 +34,25 @@ func (s *session) scalar(expression string) (tds.Kind, any, error) {
 	case "CASE WHEN @@VERSION LIKE N'% on Linux%' THEN N'Linux' ELSE N'Windows' END":
 		return tds.Text, s.model().Options().Platform, nil
 	case "SUSER_SNAME()":
-		return tds.Text, s.login().Name, nil
+		return tds.Text, s.currentLogin().Name, nil
 	case "IS_SRVROLEMEMBER(N'sysadmin')", "IS_SRVROLEMEMBER('sysadmin')":
-		return tds.Int, asInt(s.login().Sysadmin), nil
+		return tds.Int, asInt(s.currentLogin().Sysadmin), nil
 	}
 	if m := castProperty.FindStringSubmatch(expression); m != nil {
 		kind := tds.Text
 		if m[2] == "int" {
 			kind = tds.Int
 		}
-		return kind, serverProperty(s.model().Options(), unquoted(m[1])), nil
+		return kind, serverProperty(s.model().Options(), stripQuotes(m[1])), nil
 	}
 	if m := certEncoded.FindStringSubmatch(expression); m != nil {
-		if c := s.master().Certificate(unquoted(m[1])); c != nil {
+		if c := s.masterState().Certificate(stripQuotes(m[1])); c != nil {
 			return tds.Text, c.Encoded, nil
 		}
 		return tds.Text, nil, nil
 	}
 	if m := hasPerms.FindStringSubmatch(expression); m != nil {
-		return tds.Int, asInt(s.login().Has(unquoted(m[1]))), nil
+		return tds.Int, asInt(s.currentLogin().Has(stripQuotes(m[1]))), nil
 	}
 	return 0, nil, sqlError(errorColumn, 16, "Invalid column name '%s'.", expression)
 }
@@ -100,25 +100,25 @@ func dataPath(o model.Options) string {
 	return "/var/opt/mssql/data/"
 }
 
-// exists reports whether a function such as USER_ID finds the name.
-func (s *session) exists(function, name string) (bool, error) {
+// objectExists reports whether a function such as USER_ID finds the name.
+func (s *session) objectExists(function, name string) (bool, error) {
 	switch function {
 	case "SUSER_ID":
-		return s.master().Login(name) != nil, nil
+		return s.masterState().Login(name) != nil, nil
 	case "CERT_ID":
-		return s.master().Certificate(name) != nil, nil
+		return s.masterState().Certificate(name) != nil, nil
 	case "DB_ID":
 		named := func(d model.Database) bool { return strings.EqualFold(d.Name, name) }
-		return slices.ContainsFunc(s.instance.databases(), named), nil
+		return slices.ContainsFunc(s.instance.allDatabases(), named), nil
 	case "USER_ID":
 		if systemDatabase(s.database) {
-			return slices.ContainsFunc(s.master().Users, master.Named(name)), nil
+			return slices.ContainsFunc(s.masterState().Users, master.Named(name)), nil
 		}
 		return s.model().Property(s.database, userProperty(name)) != "", nil
 	case "SCHEMA_ID":
 		return s.model().Property(s.database, schemaProperty(name)) != "", nil
 	case "OBJECT_ID":
-		_, err := s.read(name)
+		_, err := s.readTable(name)
 		return err == nil, nil
 	}
 	return false, sqlError(195, 15, "'%s' is not a recognized built-in function name.", function)

@@ -28,11 +28,11 @@ func (i *run) newSession(ctx context.Context, l tds.Login, kill func()) (tds.Ses
 	failed := sqlError(18456, loginClass, "Login failed for user '%s'.", l.User)
 	login := i.model.Catalog().State().Login(l.User)
 	if login == nil || login.Windows || l.Password != login.Password {
-		return nil, tds.Greeting{}, []tds.Error{wire(failed)}
+		return nil, tds.Greeting{}, []tds.Error{wireError(failed)}
 	}
 	if login.Disabled {
 		disabled := sqlError(18470, loginClass, "Login failed for user '%s'. Reason: The account is disabled.", l.User)
-		return nil, tds.Greeting{}, []tds.Error{wire(disabled)}
+		return nil, tds.Greeting{}, []tds.Error{wireError(disabled)}
 	}
 	s := &session{instance: i, database: "master", entry: &master.Session{Login: l.User, Database: l.Database, Kill: kill}}
 	if l.Database == "" || systemDatabase(l.Database) {
@@ -51,7 +51,7 @@ func (i *run) newSession(ctx context.Context, l tds.Login, kill func()) (tds.Ses
 			e = failed
 		}
 		e.Class = min(e.Class, loginClass)
-		return nil, tds.Greeting{}, []tds.Error{wire(cannotOpen), wire(e)}
+		return nil, tds.Greeting{}, []tds.Error{wireError(cannotOpen), wireError(e)}
 	}
 	i.model.Catalog().Add(s.entry)
 	go func() {
@@ -92,7 +92,7 @@ func (s *session) Run(ctx context.Context, q tds.Request) tds.Response {
 	if q.Procedure != "" {
 		err = sqlError(errorSyntax, 15, "The fake has no procedure %s.", q.Procedure)
 	} else {
-		r.Results, err = s.batch(ctx, q.SQL)
+		r.Results, err = s.runBatch(ctx, q.SQL)
 	}
 	var refused *model.Error
 	switch {
@@ -102,22 +102,22 @@ func (s *session) Run(ctx context.Context, q tds.Request) tds.Response {
 		// canceled is reported as canceled regardless of its result.
 		r.Drop = true
 	case errors.As(err, &refused):
-		r.Errors = append(r.Errors, wire(refused))
+		r.Errors = append(r.Errors, wireError(refused))
 	default:
 		r.Errors = append(r.Errors, tds.Error{Number: 50000, Class: 16, State: 1, Message: "the fake: " + err.Error()})
 	}
 	return r
 }
 
-func wire(e *model.Error) tds.Error {
+func wireError(e *model.Error) tds.Error {
 	return tds.Error{Number: e.Number, Class: e.Class, State: e.State, Message: e.Message}
 }
 
-// batch runs statements until one fails. SQL Server would go on after most errors; no client of this fake needs that.
-func (s *session) batch(ctx context.Context, sql string) ([]tds.Result, error) {
+// runBatch runs statements until one fails. SQL Server would go on after most errors; no client of this fake needs that.
+func (s *session) runBatch(ctx context.Context, sql string) ([]tds.Result, error) {
 	var all []tds.Result
 	for strings.TrimSpace(sql) != "" {
-		length, results, err := s.statement(ctx, sql)
+		length, results, err := s.runStatement(ctx, sql)
 		if err != nil {
 			return all, err
 		}
@@ -156,7 +156,7 @@ func findForm(sql string) match {
 		if found := f.pattern.FindStringSubmatch(sql); found != nil {
 			m := match{form: f, text: found[0]}
 			for _, w := range found[1:] {
-				m.words = append(m.words, unquoted(w))
+				m.words = append(m.words, stripQuotes(w))
 			}
 			return m
 		}

@@ -19,8 +19,8 @@ func TestFreeTDS(t *testing.T) {
 		}
 		t.Skip("no tsql here: it is in the package freetds-bin")
 	}
-	a, b := sqlservertest.Start(t, quick()), sqlservertest.Start(t, quick())
-	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, patient)
+	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
+	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, longPartnerTimeout)
 	host, port, err := net.SplitHostPort(a.Address())
 	if err != nil {
 		t.Fatal(err)

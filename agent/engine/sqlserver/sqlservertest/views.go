@@ -56,8 +56,8 @@ var catalog = map[string]func(*run) tds.Result{
 	counters + "'%:Databases%' AND counter_name = N'Percent Log Used'": logsView,
 }
 
-// view finds the view of a FROM; p1 is the statement's parameter, the name of a group.
-func (i *run) view(from, p1 string) (tds.Result, bool) {
+// findView finds the view of a FROM; p1 is the statement's parameter, the name of a group.
+func (i *run) findView(from, p1 string) (tds.Result, bool) {
 	if find, ok := catalog[from]; ok {
 		return find(i), true
 	}
@@ -92,8 +92,10 @@ func systemDatabase(name string) bool {
 	return false
 }
 
-// databases are all databases. The model's have ids after those of the system's.
-func (i *run) databases() []model.Database { return append(systemDatabases(), i.model.Databases()...) }
+// allDatabases are all databases. The model's have ids after those of the system's.
+func (i *run) allDatabases() []model.Database {
+	return append(systemDatabases(), i.model.Databases()...)
+}
 
 func databasesView(i *run) tds.Result {
 	type D = model.Database
@@ -118,7 +120,7 @@ func databasesView(i *run) tds.Result {
 	if majorVersion(i.model.Options()) >= sqlServer2014 {
 		fields = append(fields, field[D]{"delayed_durability_desc", tds.Text, func(d D) any { return d.DelayedDurability }})
 	}
-	return view(i.databases(), fields...)
+	return view(i.allDatabases(), fields...)
 }
 
 // numericLSN is an LSN as the views show it, numeric(25,0): three numbers in a row, the last two with 10 and 5 digits.

@@ -13,7 +13,7 @@ import (
 // adminViews are the views that the queries of package tsql read, by what follows FROM.
 var adminViews = map[string]func(*session) tds.Result{
 	"sys.fn_my_permissions(NULL, N'SERVER')": func(s *session) tds.Result {
-		lacks := func(permission string) bool { return !s.login().Has(permission) }
+		lacks := func(permission string) bool { return !s.currentLogin().Has(permission) }
 		return textView("permission_name", slices.DeleteFunc(master.Permissions(), lacks))
 	},
 	"sys.server_principals": loginsView,
@@ -21,25 +21,25 @@ var adminViews = map[string]func(*session) tds.Result{
 		return textView("database_name", s.model().Witnessed())
 	},
 	"sys.symmetric_keys": func(s *session) tds.Result {
-		if s.master().MasterKey {
+		if s.masterState().MasterKey {
 			return textView("name", []string{"##MS_DatabaseMasterKey##"})
 		}
 		return textView("name", nil)
 	},
 	"sys.certificates": func(s *session) tds.Result {
 		type C = master.Certificate
-		return view(s.master().Certificates, field[C]{"name", tds.Text, func(c C) any { return c.Name }})
+		return view(s.masterState().Certificates, field[C]{"name", tds.Text, func(c C) any { return c.Name }})
 	},
 	"sys.endpoints": func(s *session) tds.Result { return endpointView(s.instance) },
 	"sys.database_mirroring_endpoints e" +
 		" JOIN sys.tcp_endpoints t ON t.endpoint_id = e.endpoint_id": func(s *session) tds.Result {
-		return prefixed("e.", endpointView(s.instance))
+		return withAlias("e.", endpointView(s.instance))
 	},
 	"sys.server_permissions p JOIN sys.database_mirroring_endpoints e ON e.endpoint_id = p.major_id" +
 		" WHERE p.class = 105 AND p.type = 'CO'": endpointGrantsView,
 	"sys.databases d" +
 		" LEFT JOIN sys.database_recovery_status r ON r.database_id = d.database_id": func(s *session) tds.Result {
-		return prefixed("d.", databasesView(s.instance))
+		return withAlias("d.", databasesView(s.instance))
 	},
 	"sys.availability_groups": allGroupsView,
 	"sys.availability_databases_cluster c JOIN sys.availability_groups g ON g.group_id = c.group_id": groupMembersView,
@@ -49,7 +49,7 @@ var masterFiles = regexp.MustCompile(`^sys\.master_files WHERE database_id = DB_
 
 func (s *session) adminView(source string) (tds.Result, bool) {
 	if m := masterFiles.FindStringSubmatch(source); m != nil {
-		return filesView(s, unquoted(m[1])), true
+		return filesView(s, stripQuotes(m[1])), true
 	}
 	find, ok := adminViews[source]
 	if !ok {
@@ -62,8 +62,8 @@ func textView(column string, values []string) tds.Result {
 	return view(values, field[string]{column, tds.Text, func(v string) any { return v }})
 }
 
-// prefixed puts a table's alias before the columns that have none, for a join.
-func prefixed(alias string, r tds.Result) tds.Result {
+// withAlias puts a table's alias before the columns that have none, for a join.
+func withAlias(alias string, r tds.Result) tds.Result {
 	for i, c := range r.Columns {
 		if !strings.Contains(c.Name, ".") {
 			r.Columns[i].Name = alias + c.Name
@@ -75,9 +75,9 @@ func prefixed(alias string, r tds.Result) tds.Result {
 // loginsView shows other users' logins only with VIEW ANY DEFINITION.
 func loginsView(s *session) tds.Result {
 	type L = master.Login
-	me := s.login()
+	me := s.currentLogin()
 	hidden := func(l L) bool { return !me.Has("VIEW ANY DEFINITION") && l.SID != me.SID && l.SID != master.AdminSID }
-	return view(slices.DeleteFunc(slices.Clone(s.master().Logins), hidden),
+	return view(slices.DeleteFunc(slices.Clone(s.masterState().Logins), hidden),
 		field[L]{"name", tds.Text, func(l L) any { return l.Name }},
 		field[L]{"CONVERT(nvarchar(172), sid, 1)", tds.Text, func(l L) any { return l.SID }},
 		field[L]{"type_desc", tds.Text, func(l L) any {
@@ -92,7 +92,7 @@ func loginsView(s *session) tds.Result {
 
 func endpointGrantsView(s *session) tds.Result {
 	var grantees []string
-	if e := s.master().Endpoint; e != nil {
+	if e := s.masterState().Endpoint; e != nil {
 		grantees = e.Grantees
 	}
 	return view(grantees,

@@ -54,11 +54,11 @@ func groupView(i *run, name string) tds.Result {
 			return f.name == "ag.is_contained" || f.name == "ars.current_configuration_commit_start_time_utc"
 		})
 	}
-	return view(named(i.model.Groups(), name, func(g G) string { return g.Name }), fields...)
+	return view(filterByGroup(i.model.Groups(), name, func(g G) string { return g.Name }), fields...)
 }
 
-// named are those of a group, or all if no group is named.
-func named[T any](all []T, group string, of func(T) string) []T {
+// filterByGroup are those of a group, or all if no group is named.
+func filterByGroup[T any](all []T, group string, of func(T) string) []T {
 	var found []T
 	for _, one := range all {
 		if group == "" || strings.EqualFold(of(one), group) {
@@ -70,7 +70,7 @@ func named[T any](all []T, group string, of func(T) string) []T {
 
 func replicasView(i *run, group string) tds.Result {
 	type R = model.Replica
-	return view(named(i.model.Replicas(), group, func(r R) string { return r.Group }),
+	return view(filterByGroup(i.model.Replicas(), group, func(r R) string { return r.Group }),
 		field[R]{"ag.name", tds.Text, func(r R) any { return r.Group }},
 		field[R]{"ar.session_timeout", tds.Int, func(r R) any { return int64(r.SessionTimeout) }},
 		field[R]{"ar.failover_mode_desc", tds.Text, func(r R) any { return orNull(r.FailoverMode) }},
@@ -93,7 +93,7 @@ func replicasView(i *run, group string) tds.Result {
 
 func groupDatabasesView(i *run, group string) tds.Result {
 	type D = model.GroupDatabase
-	return view(named(i.model.GroupDatabases(), group, func(d D) string { return d.Group }),
+	return view(filterByGroup(i.model.GroupDatabases(), group, func(d D) string { return d.Group }),
 		field[D]{"ag.name", tds.Text, func(d D) any { return d.Group }},
 		field[D]{"d.name", tds.Text, func(d D) any { return d.Database }},
 		field[D]{"drs.group_database_id", tds.GUID, func(d D) any { return orNull(d.ID) }},

@@ -11,7 +11,7 @@ func mirroringView(i *run) tds.Result {
 	type M = model.Mirroring
 	sessions := i.model.Mirroring() // before the states, so that no ONLINE database shows what its failure did
 	states := map[string]string{}
-	for _, d := range i.databases() {
+	for _, d := range i.allDatabases() {
 		states[d.Name] = d.State
 	}
 	var rows []M

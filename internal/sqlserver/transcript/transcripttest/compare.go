@@ -46,8 +46,8 @@ func (m idMap) bind(recorded, fake string) bool {
 	return strings.EqualFold(m[from], fake)
 }
 
-// substitute puts the fake's identifiers into a statement, such as a certificate that one instance hands to another.
-func (c *comparer) substitute(text string) string {
+// substituteIDs puts the fake's identifiers into a statement, such as a certificate that one instance hands to another.
+func (c *comparer) substituteIDs(text string) string {
 	return c.identifier.ReplaceAllStringFunc(text, func(recorded string) string {
 		if fake, known := c.ids[idKey{strings.ToUpper(recorded), false}]; known {
 			return fake
@@ -60,7 +60,7 @@ func describeOutcome(e transcript.Entry) string {
 	switch {
 	case e.Error == nil:
 		return "success"
-	case unanswered(e):
+	case isUnanswered(e):
 		return "no answer"
 	default:
 		return "error " + strings.Trim(fmt.Sprint(e.Error.Numbers), "[]")

@@ -42,7 +42,7 @@ type action struct {
 	sinceChange time.Duration
 }
 
-func micros(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
+func fromMicros(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 
 // planner decides what a transcript demands of the fake. It is pure.
 type planner struct {
@@ -53,9 +53,9 @@ type planner struct {
 	apart      *regexp.Regexp
 }
 
-// plan orders the replay by the recorded times. A command is sent at its start and awaited at its end, so that one that
+// planActions orders the replay by the recorded times. A command is sent at its start and awaited at its end, so that one that
 // waits for a later one does so again.
-func plan(entries []transcript.Entry) []action {
+func planActions(entries []transcript.Entry) []action {
 	p := planner{
 		entries: entries, concurrent: map[string]bool{},
 		apart:     regexp.MustCompile(`^(DISCONNECTED|NOT SYNCHRONIZING)$`),
@@ -69,23 +69,23 @@ func plan(entries []transcript.Entry) []action {
 		busyUntil = max(busyUntil, e.End)
 	}
 	for n, e := range entries {
-		if !e.IsQuery() && !e.IsWrite() && !p.background(e) && !unsent(e) {
+		if !e.IsQuery() && !e.IsWrite() && !p.isBackground(e) && !isUnsent(e) {
 			p.changes = append(p.changes, n)
 		}
 	}
 	var actions []action
 	for n, e := range entries {
-		a := action{entry: n, at: micros(e.Start), required: true, background: p.background(e)}
+		a := action{entry: n, at: fromMicros(e.Start), required: true, background: p.isBackground(e)}
 		switch {
 		case e.Event != "":
 			actions = append(actions, a)
-		case unsent(e), e.IsQuery() && unanswered(e), !e.IsQuery() && p.failedByRace(n):
+		case isUnsent(e), e.IsQuery() && isUnanswered(e), !e.IsQuery() && p.failedByRace(n):
 		case e.IsQuery():
-			actions = append(actions, p.query(n))
+			actions = append(actions, p.planQuery(n))
 		default:
 			a.kind, a.required = actionSend, p.outcomeRequired(e)
 			actions = append(actions, a)
-			a.kind, a.at = actionAwait, micros(e.End)
+			a.kind, a.at = actionAwait, fromMicros(e.End)
 			actions = append(actions, a)
 		}
 	}
@@ -93,10 +93,10 @@ func plan(entries []transcript.Entry) []action {
 	return actions
 }
 
-func unsent(e transcript.Entry) bool     { return e.Error != nil && e.Error.Unsent }
-func unanswered(e transcript.Entry) bool { return e.Error != nil && len(e.Error.Numbers) == 0 }
+func isUnsent(e transcript.Entry) bool     { return e.Error != nil && e.Error.Unsent }
+func isUnanswered(e transcript.Entry) bool { return e.Error != nil && len(e.Error.Numbers) == 0 }
 
-func (p planner) background(e transcript.Entry) bool {
+func (p planner) isBackground(e transcript.Entry) bool {
 	renewal := strings.Contains(e.Text, "ALTER AVAILABILITY GROUP") && strings.Contains(e.Text, "LEASE")
 	return p.concurrent[e.Step] && (e.IsWrite() || renewal)
 }
@@ -104,11 +104,11 @@ func (p planner) background(e transcript.Entry) bool {
 // outcomeRequired reports whether a command must end as it was recorded. Getting no answer counts only if the server
 // let it wait; and a background command that ran beside a change may have won a race that it loses in the replay.
 func (p planner) outcomeRequired(e transcript.Entry) bool {
-	if unanswered(e) {
-		return !p.concurrent[e.Step] && micros(e.End-e.Start) >= settledFor
+	if isUnanswered(e) {
+		return !p.concurrent[e.Step] && fromMicros(e.End-e.Start) >= settledFor
 	}
-	return !p.background(e) || !slices.ContainsFunc(p.changes, func(n int) bool {
-		return e.End >= p.entries[n].Start && micros(e.Start-p.entries[n].End) <= settledFor
+	return !p.isBackground(e) || !slices.ContainsFunc(p.changes, func(n int) bool {
+		return e.End >= p.entries[n].Start && fromMicros(e.Start-p.entries[n].End) <= settledFor
 	})
 }
 
@@ -116,10 +116,10 @@ func (p planner) outcomeRequired(e transcript.Entry) bool {
 // one if the fake were a little ahead.
 func (p planner) failedByRace(n int) bool {
 	e := p.entries[n]
-	if e.Error == nil || unanswered(e) {
+	if e.Error == nil || isUnanswered(e) {
 		return false
 	}
-	if p.background(e) || p.concurrent[e.Step] && p.reconnecting(n) {
+	if p.isBackground(e) || p.concurrent[e.Step] && p.isReconnecting(n) {
 		return true
 	}
 	for _, later := range p.entries[n+1:] {
@@ -128,40 +128,40 @@ func (p planner) failedByRace(n int) bool {
 			return false
 		case later.Key() == e.Key() && later.Error == nil:
 			return true
-		case later.Key() != e.Key() && !later.IsQuery() && !p.background(later):
+		case later.Key() != e.Key() && !later.IsQuery() && !p.isBackground(later):
 			return false
 		}
 	}
 	return false
 }
 
-// query places a query at the last time that its answer was seen, and requires that answer unless the server was still
+// planQuery places a query at the last time that its answer was seen, and requires that answer unless the server was still
 // on its way: the query got another answer before the next change, ran beside a change, or caught a passing state.
-func (p planner) query(n int) action {
+func (p planner) planQuery(n int) action {
 	e := p.entries[n]
-	a := action{kind: actionQuery, entry: n, at: micros(max(e.Start, e.Last))}
+	a := action{kind: actionQuery, entry: n, at: fromMicros(max(e.Start, e.Last))}
 	next, _ := slices.BinarySearch(p.changes, n)
 	end := len(p.entries)
 	if next < len(p.changes) {
 		end = p.changes[next]
 		change := p.entries[end].Start
 		if e.End > change {
-			a.at = micros(e.Start)
+			a.at = fromMicros(e.Start)
 			return a
 		}
-		a.at = min(a.at, micros(change))
+		a.at = min(a.at, fromMicros(change))
 	}
 	var changed int64
 	for _, earlier := range p.changes[:next] {
 		changed = max(changed, p.entries[earlier].End)
 	}
-	a.sinceChange = a.at - micros(changed)
+	a.sinceChange = a.at - fromMicros(changed)
 	superseded := slices.ContainsFunc(p.entries[n+1:end], func(later transcript.Entry) bool {
 		return later.Text == e.Text && later.Key() == e.Key() && later.Step == e.Step
 	})
-	settled := a.at-micros(e.Start) >= settledFor || a.sinceChange >= settledAfter
-	a.required = !superseded && a.sinceChange >= 0 && !shows(e, p.transient) && (settled || !p.concurrent[e.Step])
-	if p.reconnecting(n) && shows(e, p.apart) {
+	settled := a.at-fromMicros(e.Start) >= settledFor || a.sinceChange >= settledAfter
+	a.required = !superseded && a.sinceChange >= 0 && !hasMatch(e, p.transient) && (settled || !p.concurrent[e.Step])
+	if p.isReconnecting(n) && hasMatch(e, p.apart) {
 		a.required = false
 	}
 	if a.required && !settled {
@@ -214,8 +214,8 @@ func hasValue(e transcript.Entry, column transcript.Column, value *string) bool 
 	return false
 }
 
-// reconnecting reports whether an entry closely follows a change that lets instances find each other again.
-func (p planner) reconnecting(n int) bool {
+// isReconnecting reports whether an entry closely follows a change that lets instances find each other again.
+func (p planner) isReconnecting(n int) bool {
 	next, _ := slices.BinarySearch(p.changes, n)
 	if next == 0 {
 		return false
@@ -223,11 +223,11 @@ func (p planner) reconnecting(n int) bool {
 	e, change := p.entries[n], p.entries[p.changes[next-1]]
 	rejoins := change.Event == transcript.EventStart || change.Event == transcript.EventHeal ||
 		strings.Contains(change.Text, "ROLE = SECONDARY") || strings.Contains(change.Text, "STATE = STARTED")
-	return rejoins && micros(max(e.Start, e.Last)-change.End) < reconnectTimeout
+	return rejoins && fromMicros(max(e.Start, e.Last)-change.End) < reconnectTimeout
 }
 
-// shows reports whether an answer has a value that matches.
-func shows(e transcript.Entry, words *regexp.Regexp) bool {
+// hasMatch reports whether an answer has a value that matches.
+func hasMatch(e transcript.Entry, words *regexp.Regexp) bool {
 	for _, result := range e.Results {
 		for _, value := range slices.Concat(result.Rows...) {
 			if value != nil && words.MatchString(*value) {

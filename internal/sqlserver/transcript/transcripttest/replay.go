@@ -81,7 +81,7 @@ func Replay(ctx context.Context, t transcript.Transcript, o Options) ([]Differen
 	}
 	defer all.close()
 	r := &replay{
-		entries: t.Entries, actions: plan(t.Entries), servers: all, comparer: newComparer(all.translate),
+		entries: t.Entries, actions: planActions(t.Entries), servers: all, comparer: newComparer(all.translateAddresses),
 		timeout: cmp.Or(o.Timeout, defaultTimeout), answers: map[int]chan transcript.Entry{},
 	}
 	if len(r.actions) == 0 {
@@ -100,7 +100,7 @@ func Replay(ctx context.Context, t transcript.Transcript, o Options) ([]Differen
 				return r.differences, err
 			}
 		}
-		if err := r.perform(ctx, n); err != nil {
+		if err := r.performAction(ctx, n); err != nil {
 			return r.differences, fmt.Errorf("replay entry %d: %w", a.entry+1, err)
 		}
 		if o.Limit > 0 && len(r.differences) >= o.Limit {
@@ -110,7 +110,7 @@ func Replay(ctx context.Context, t transcript.Transcript, o Options) ([]Differen
 	return r.differences, ctx.Err()
 }
 
-func (r *replay) perform(ctx context.Context, n int) error {
+func (r *replay) performAction(ctx context.Context, n int) error {
 	a := r.actions[n]
 	e := r.entries[a.entry]
 	s, known := r.servers.byAddress[e.Instance]
@@ -118,46 +118,46 @@ func (r *replay) perform(ctx context.Context, n int) error {
 	case !known:
 		return fmt.Errorf("the transcript does not describe the instance %s", e.Instance)
 	case a.kind == actionEvent:
-		return r.servers.apply(ctx, s, e.Event)
+		return r.servers.applyEvent(ctx, s, e.Event)
 	case a.kind == actionAwait:
 		r.await(a, s)
 		return nil
 	}
 	// A server that answered was running, also if nothing recorded its start: containers restart by themselves.
-	if !unanswered(e) && a.required && !a.background {
+	if !isUnanswered(e) && a.required && !a.background {
 		if err := s.ensureRunning(ctx); err != nil {
 			return err
 		}
 	}
 	if a.kind == actionQuery {
-		r.query(ctx, n, s)
+		r.replayQuery(ctx, n, s)
 	} else {
-		r.send(ctx, a, s)
+		r.sendCommand(ctx, a, s)
 	}
 	return nil
 }
 
-func (r *replay) reported(e transcript.Entry, what string) bool {
+func (r *replay) isReported(e transcript.Entry, what string) bool {
 	return slices.ContainsFunc(r.differences, func(d Difference) bool { return d.Text == e.Text && d.What == what })
 }
 
-func (r *replay) report(a action, s *server, what string) {
+func (r *replay) reportDifference(a action, s *server, what string) {
 	e := r.entries[a.entry]
-	if what != "" && !r.reported(e, what) {
+	if what != "" && !r.isReported(e, what) {
 		r.differences = append(r.differences, Difference{a.entry + 1, e.Step, s.Name(), e.Text, what})
 	}
 }
 
-func (r *replay) text(s *server, e transcript.Entry) string {
-	return r.comparer.substitute(r.servers.statement(s, e.Text))
+func (r *replay) statementText(s *server, e transcript.Entry) string {
+	return r.comparer.substituteIDs(r.servers.translateStatement(s, e.Text))
 }
 
-// send starts a command. A refusal has no effect, so the command is repeated until the fake has caught up.
-func (r *replay) send(ctx context.Context, a action, s *server) {
+// sendCommand starts a command. A refusal has no effect, so the command is repeated until the fake has caught up.
+func (r *replay) sendCommand(ctx context.Context, a action, s *server) {
 	e := r.entries[a.entry]
-	text, timeout := r.text(s, e), micros(e.End-e.Start)
-	certain := a.required && !unanswered(e)
-	if !unanswered(e) {
+	text, timeout := r.statementText(s, e), fromMicros(e.End-e.Start)
+	certain := a.required && !isUnanswered(e)
+	if !isUnanswered(e) {
 		timeout += r.timeout
 	}
 	if !certain && e.IsWrite() {
@@ -177,7 +177,7 @@ func (r *replay) send(ctx context.Context, a action, s *server) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		got := s.send(ctx, e.Login, text, e.Params)
-		for certain && compareOutcome(e, got) != "" && got.Error != nil && (unsent(got) || !unanswered(got)) {
+		for certain && compareOutcome(e, got) != "" && got.Error != nil && (isUnsent(got) || !isUnanswered(got)) {
 			if clock.Sleep(ctx, pollInterval) != nil {
 				break
 			}
@@ -198,34 +198,34 @@ func (r *replay) await(a action, s *server) {
 	case isShutdown(e): // Whether the answer gets out before the process ends is a race.
 		s.Crash()
 	case a.required:
-		r.report(a, s, compareOutcome(e, got))
+		r.reportDifference(a, s, compareOutcome(e, got))
 	}
 }
 
-// query asks until the fake gives the recorded answer, or once if that answer is not required.
-func (r *replay) query(ctx context.Context, n int, s *server) {
+// replayQuery asks until the fake gives the recorded answer, or once if that answer is not required.
+func (r *replay) replayQuery(ctx context.Context, n int, s *server) {
 	a := r.actions[n]
 	e := r.entries[a.entry]
 	ctx, cancel := context.WithTimeout(ctx, r.timeout+a.sinceChange.Abs())
 	defer cancel()
-	got := s.send(ctx, e.Login, r.text(s, e), e.Params)
+	got := s.send(ctx, e.Login, r.statementText(s, e), e.Params)
 	for {
 		what := compareOutcome(e, got)
 		if what == "" && e.Error == nil {
 			for _, column := range compareColumns(e, got) {
-				r.report(a, s, column)
+				r.reportDifference(a, s, column)
 			}
 			what = r.comparer.compareRows(e, got, a.leeway)
 		}
-		if what == "" || !a.required || r.reported(e, what) {
+		if what == "" || !a.required || r.isReported(e, what) {
 			return // A difference that is known is not waited for again.
 		}
 		if clock.Sleep(ctx, pollInterval) != nil {
-			r.report(a, s, what)
+			r.reportDifference(a, s, what)
 			return
 		}
 		r.renewLeases(ctx, n)
-		if again := s.send(ctx, e.Login, r.text(s, e), e.Params); ctx.Err() == nil {
+		if again := s.send(ctx, e.Login, r.statementText(s, e), e.Params); ctx.Err() == nil {
 			got = again
 		}
 	}
@@ -241,7 +241,7 @@ func (r *replay) renewLeases(ctx context.Context, n int) {
 		}
 		if s := r.servers.byAddress[e.Instance]; s != nil && a.kind == actionSend && !e.IsWrite() && !sent[e.Key()] {
 			sent[e.Key()] = true
-			s.send(ctx, e.Login, r.text(s, e), e.Params)
+			s.send(ctx, e.Login, r.statementText(s, e), e.Params)
 		}
 	}
 }

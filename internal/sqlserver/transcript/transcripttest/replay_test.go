@@ -137,8 +137,8 @@ func recordMirroring(t *testing.T) transcript.Transcript {
 	return recorder.Transcript()
 }
 
-// last is the last entry of a step whose text contains a word.
-func last(t *testing.T, in transcript.Transcript, step, word string) *transcript.Entry {
+// lastEntry is the last entry of a step whose text contains a word.
+func lastEntry(t *testing.T, in transcript.Transcript, step, word string) *transcript.Entry {
 	for n, e := range slices.Backward(in.Entries) {
 		if e.Step == step && strings.Contains(e.Text, word) {
 			return &in.Entries[n]
@@ -177,19 +177,19 @@ func TestReplayFindsPlantedDifferences(t *testing.T) {
 			in.Entries[n].Error.Numbers = []int32{1404}
 		}, "recorded error 1404"},
 		"refusal": {func(in transcript.Transcript) {
-			last(t, in, "setup", "INSERT").Error = &transcript.Error{Numbers: []int32{988}}
+			lastEntry(t, in, "setup", "INSERT").Error = &transcript.Error{Numbers: []int32{988}}
 		}, "the fake gives success"},
 		"column type": {func(in transcript.Transcript) {
-			last(t, in, "setup", session).Results[0].Columns[0].Type = "INT"
+			lastEntry(t, in, "setup", session).Results[0].Columns[0].Type = "INT"
 		}, "of type INT, the fake gives"},
 		"state": {func(in transcript.Transcript) {
-			*cell(last(t, in, "failover", session), "mirroring_state_desc") = "SUSPENDED"
+			*cell(lastEntry(t, in, "failover", session), "mirroring_state_desc") = "SUSPENDED"
 		}, `recorded mirroring_state_desc = "SUSPENDED", the fake gives "SYNCHRONIZED"`},
 		"GUID": {func(in transcript.Transcript) {
-			*cell(last(t, in, "restart", session), "mirroring_guid") = "00112233-4455-6677-8899-AABBCCDDEEFF"
+			*cell(lastEntry(t, in, "restart", session), "mirroring_guid") = "00112233-4455-6677-8899-AABBCCDDEEFF"
 		}, "recorded mirroring_guid"},
 		"lost row": {func(in transcript.Transcript) {
-			last(t, in, "failover", "SELECT v").Results[0].Rows = nil
+			lastEntry(t, in, "failover", "SELECT v").Results[0].Rows = nil
 		}, `rows that were not recorded, first ("first")`},
 	} {
 		t.Run(name, func(t *testing.T) {

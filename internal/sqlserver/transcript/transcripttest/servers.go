@@ -117,21 +117,21 @@ func (all *servers) close() {
 	}
 }
 
-// translate replaces every endpoint address in a text.
-func (all *servers) translate(text string) string {
+// translateAddresses replaces every endpoint address in a text.
+func (all *servers) translateAddresses(text string) string {
 	return all.endpointURL.ReplaceAllStringFunc(text, func(recorded string) string {
 		return cmp.Or(all.endpoints[strings.ToLower(recorded)], all.nowhere)
 	})
 }
 
-// statement is a recorded text as it is sent to a fake.
-func (all *servers) statement(s *server, text string) string {
+// translateStatement is a recorded text as it is sent to a fake.
+func (all *servers) translateStatement(s *server, text string) string {
 	_, port, _ := strings.Cut(s.endpoint, ":")
-	text = all.listenerPort.ReplaceAllString(all.translate(text), "LISTENER_PORT = "+port)
+	text = all.listenerPort.ReplaceAllString(all.translateAddresses(text), "LISTENER_PORT = "+port)
 	return strings.ReplaceAll(text, tsql.Hidden, tsql.Literal(password))
 }
 
-func (all *servers) apply(ctx context.Context, s *server, event transcript.Event) error {
+func (all *servers) applyEvent(ctx context.Context, s *server, event transcript.Event) error {
 	switch event {
 	case transcript.EventKill:
 		s.Crash()

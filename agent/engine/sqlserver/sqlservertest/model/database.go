@@ -5,10 +5,10 @@ import (
 	"errors"
 )
 
-// database finds a database by name; nil if there is none.
-func (i *Instance) database(name string) *database {
+// findDatabase finds a database by name; nil if there is none.
+func (i *Instance) findDatabase(name string) *database {
 	for _, d := range i.databases {
-		if fold(d.name) == fold(name) {
+		if foldName(d.name) == foldName(name) {
 			return d
 		}
 	}
@@ -24,27 +24,27 @@ func (i *Instance) newDatabase(name string, restoring bool) (*database, error) {
 	d.restoring = restoring
 	i.nextID++
 	i.databases = append(i.databases, d)
-	return d, i.save()
+	return d, i.saveState()
 }
 
 // CreateDatabase makes an empty database.
 func (i *Instance) CreateDatabase(name string) error {
-	return i.do(func() error {
-		if i.database(name) != nil {
-			return fail(1801, "Database '%s' already exists. Choose a different database name.", name)
+	return i.callInLoop(func() error {
+		if i.findDatabase(name) != nil {
+			return userError(1801, "Database '%s' already exists. Choose a different database name.", name)
 		}
 		d, err := i.newDatabase(name, false)
 		if err != nil {
 			return err
 		}
-		return d.append(d.next(record{Fork: newID()}))
+		return d.appendRecords(d.assignLSN(record{Fork: newID()}))
 	})
 }
 
-// do has the loop run f.
-func (i *Instance) do(f func() error) error {
+// callInLoop has the loop run f.
+func (i *Instance) callInLoop(f func() error) error {
 	var err error
-	if !i.run(func() { err = f() }) {
+	if !i.runInLoop(func() { err = f() }) {
 		return errDown()
 	}
 	return err
@@ -53,7 +53,7 @@ func (i *Instance) do(f func() error) error {
 // Databases are the rows of sys.databases, system databases apart.
 func (i *Instance) Databases() []Database {
 	var rows []Database
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, d := range i.databases {
 			row := Database{
 				Name: d.name, ID: d.id, State: d.state(),
@@ -62,10 +62,10 @@ func (i *Instance) Databases() []Database {
 			if i.closed[d] {
 				row.State = "OFFLINE"
 			}
-			if s := i.session(d.name); s != nil {
-				s.describe(&row)
+			if s := i.findSession(d.name); s != nil {
+				s.describeDatabase(&row)
 			}
-			i.groups.describe(d, &row)
+			i.groups.describeDatabase(d, &row)
 			rows = append(rows, row)
 		}
 	})
@@ -75,14 +75,14 @@ func (i *Instance) Databases() []Database {
 // Access returns the error that a client would get now when reading or writing a database, or nil.
 func (i *Instance) Access(db string, write bool) *Error {
 	var err *Error
-	if !i.run(func() { err = i.access(db, write) }) {
+	if !i.runInLoop(func() { err = i.checkAccess(db, write) }) {
 		return errDown()
 	}
 	return err
 }
 
-func (i *Instance) access(db string, write bool) *Error {
-	d := i.database(db)
+func (i *Instance) checkAccess(db string, write bool) *Error {
+	d := i.findDatabase(db)
 	if d == nil {
 		return errNoDatabase(db)
 	}
@@ -90,13 +90,13 @@ func (i *Instance) access(db string, write bool) *Error {
 		return errSuspect(d.name)
 	}
 	if i.closed[d] {
-		return fail(942, "Database '%s' cannot be opened because it is offline.", d.name)
+		return userError(942, "Database '%s' cannot be opened because it is offline.", d.name)
 	}
-	if s := i.session(db); s != nil && s.GUID != "" {
-		if err := s.access(); err != nil {
+	if s := i.findSession(db); s != nil && s.GUID != "" {
+		if err := s.checkAccess(); err != nil {
 			return err
 		}
-	} else if ours, err := i.groups.access(d, write); ours {
+	} else if ours, err := i.groups.checkAccess(d, write); ours {
 		if err != nil {
 			return err
 		}
@@ -113,8 +113,8 @@ func (i *Instance) access(db string, write bool) *Error {
 // when the instance ends.
 func (i *Instance) Done(db string) <-chan struct{} {
 	done := (<-chan struct{})(i.dead)
-	i.run(func() {
-		if d := i.database(db); d != nil {
+	i.runInLoop(func() {
+		if d := i.findDatabase(db); d != nil {
 			done = d.done
 		}
 	})
@@ -124,10 +124,10 @@ func (i *Instance) Done(db string) <-chan struct{} {
 // CreateTable makes a table; it is a transaction like any other.
 func (i *Instance) CreateTable(ctx context.Context, db, table string) error {
 	return i.commit(ctx, db, func(d *database) (record, error) {
-		if d.tables[fold(table)] != nil {
-			return record{}, fail(2714, "There is already an object named '%s' in the database.", table)
+		if d.tables[foldName(table)] != nil {
+			return record{}, userError(2714, "There is already an object named '%s' in the database.", table)
 		}
-		return record{Table: fold(table)}, nil
+		return record{Table: foldName(table)}, nil
 	})
 }
 
@@ -137,31 +137,31 @@ func (i *Instance) Commit(ctx context.Context, db string, rows []Row) error {
 	return i.commit(ctx, db, func(d *database) (record, error) {
 		r := record{}
 		for _, row := range rows {
-			if d.tables[fold(row.Table)] == nil {
+			if d.tables[foldName(row.Table)] == nil {
 				return record{}, errNoTable(row.Table)
 			}
-			r.Rows = append(r.Rows, Row{fold(row.Table), row.Value})
+			r.Rows = append(r.Rows, Row{foldName(row.Table), row.Value})
 		}
 		return r, nil
 	})
 }
 
-func errNoTable(table string) *Error { return fail(208, "Invalid object name '%s'.", table) }
+func errNoTable(table string) *Error { return userError(208, "Invalid object name '%s'.", table) }
 
 func (i *Instance) commit(ctx context.Context, db string, write func(*database) (record, error)) error {
 	outcome := make(chan error, 1)
 	var ended <-chan struct{}
 	err := i.runUntil(ctx, func() error {
-		if err := i.access(db, true); err != nil {
+		if err := i.checkAccess(db, true); err != nil {
 			return err
 		}
-		d := i.database(db)
+		d := i.findDatabase(db)
 		r, err := write(d)
 		if err != nil {
 			return err
 		}
 		ended = d.done
-		return i.harden(d, d.next(r), func(err error) { outcome <- err })
+		return i.hardenRecord(d, d.assignLSN(r), func(err error) { outcome <- err })
 	})
 	if err != nil {
 		return err
@@ -183,26 +183,26 @@ func (i *Instance) commit(ctx context.Context, db string, write func(*database) 
 	}
 }
 
-// harden writes a record and has done called once, when the commit is acknowledged or failed.
-func (i *Instance) harden(d *database, r record, done func(error)) error {
+// hardenRecord writes a record and has done called once, when the commit is acknowledged or failed.
+func (i *Instance) hardenRecord(d *database, r record, done func(error)) error {
 	if i.knobs.disk(d.name).LogBad {
 		i.logFailed(d)
-		return fail(9001, "The log for database '%s' is not available.", d.name)
+		return userError(9001, "The log for database '%s' is not available.", d.name)
 	}
-	if err := d.append(r); err != nil {
+	if err := d.appendRecords(r); err != nil {
 		i.logFailed(d)
-		return errors.Join(fail(9001, "The log for database '%s' is not available.", d.name), err)
+		return errors.Join(userError(9001, "The log for database '%s' is not available.", d.name), err)
 	}
 	d.redo()
 	if d.delayedDurability() == "FORCED" {
 		done(nil)
 		done = func(error) {}
 	}
-	if s := i.session(d.name); s != nil && s.GUID != "" {
-		i.committed(s, r.LSN, done)
+	if s := i.findSession(d.name); s != nil && s.GUID != "" {
+		i.handleCommit(s, r.LSN, done)
 		return nil
 	}
-	if !i.groups.committed(d, r.LSN, done) {
+	if !i.groups.handleCommit(d, r.LSN, done) {
 		done(nil)
 	}
 	return nil
@@ -212,8 +212,8 @@ func (i *Instance) harden(d *database, r record, done func(error)) error {
 // notified immediately.
 func (i *Instance) logFailed(d *database) {
 	d.suspect = true
-	if s := i.session(d.name); s != nil {
-		i.withdraw(s)
+	if s := i.findSession(d.name); s != nil {
+		i.reportDatabaseLost(s)
 	}
 	d.endSessions()
 }
@@ -222,14 +222,14 @@ func (i *Instance) logFailed(d *database) {
 // among them.
 func (i *Instance) Select(db, table string) ([]string, error) {
 	var values []string
-	err := i.do(func() error {
-		if err := i.access(db, false); err != nil {
+	err := i.callInLoop(func() error {
+		if err := i.checkAccess(db, false); err != nil {
 			return err
 		}
 		if i.knobs.disk(db).DataBad {
 			return errRead(db)
 		}
-		found := i.database(db).tables[fold(table)]
+		found := i.findDatabase(db).tables[foldName(table)]
 		if found == nil {
 			return errNoTable(table)
 		}

@@ -13,20 +13,20 @@ import (
 
 // This file is the mirroring endpoint: creating, starting, stopping and dropping it, and who may connect to it.
 
-// prepared reports whether the instance was started with an endpoint. It then stands for one on which an administrator
+// isPrepared reports whether the instance was started with an endpoint. It then stands for one on which an administrator
 // has done all that replication needs; otherwise it is as after installation.
-func (i *Instance) prepared() bool { return i.options.Endpoint != "" }
+func (i *Instance) isPrepared() bool { return i.options.Endpoint != "" }
 
 // Catalog returns what the instance keeps in master. It is for package sqlservertest.
 func (i *Instance) Catalog() *master.Store { return i.catalog }
 
 func (i *Instance) openCatalog() (err error) {
-	if i.catalog, err = master.Open(i.file("catalog.json")); err != nil {
+	if i.catalog, err = master.Open(i.filePath("catalog.json")); err != nil {
 		return err
 	}
 	return i.catalog.Update(func(c *master.State) error {
 		c.Install(i.options.Login)
-		if i.prepared() {
+		if i.isPrepared() {
 			c.Prepare()
 		}
 		return nil
@@ -57,14 +57,14 @@ func (i *Instance) openEndpoint(e *master.Endpoint) error {
 		return listener.Close()
 	}
 	i.listener = listener
-	go i.accept(listener)
+	go i.acceptLoop(listener)
 	return nil
 }
 
 func (i *Instance) setAddress(bound string) {
 	i.mutex.Lock()
 	defer i.mutex.Unlock()
-	i.bound, i.advertise = bound, address(bound)
+	i.bound, i.advertise = bound, parseEndpoint(bound)
 }
 
 // EndpointAddress is host:port by which other instances name this one; "" without an endpoint.
@@ -84,14 +84,14 @@ func (i *Instance) endpointRole() string {
 // credential is what this endpoint presents to a peer. It may be called outside the loop.
 func (i *Instance) credential() string { return i.catalog.State().Credential() }
 
-// admits reports whether a peer with that credential may connect.
-func (i *Instance) admits(credential string) bool {
+// admitsPeer reports whether a peer with that credential may connect.
+func (i *Instance) admitsPeer(credential string) bool {
 	return i.catalog.State().Admits(credential, i.options.Platform == "Windows")
 }
 
 // EndpointState is the row of sys.database_mirroring_endpoints; role "" without an endpoint.
 func (i *Instance) EndpointState() (role, state string, port int) {
-	i.run(func() {
+	i.runInLoop(func() {
 		if i.bound == "" {
 			return
 		}
@@ -108,17 +108,17 @@ func (i *Instance) EndpointState() (role, state string, port int) {
 
 // CreateEndpoint creates and starts the mirroring endpoint. It is for package sqlservertest.
 func (i *Instance) CreateEndpoint(e master.Endpoint) error {
-	return i.do(func() error {
+	return i.callInLoop(func() error {
 		if i.bound != "" {
-			return fail(7862, "An endpoint of the requested type already exists. Only one endpoint of this type is "+
+			return userError(7862, "An endpoint of the requested type already exists. Only one endpoint of this type is "+
 				"supported. Use ALTER ENDPOINT or DROP the existing endpoint and execute the CREATE ENDPOINT statement.")
 		}
 		i.stopped = false
 		if err := i.openEndpoint(&e); err != nil {
-			return fail(9692, "The Database Mirroring endpoint cannot listen on port %d because it is in use by another "+
+			return userError(9692, "The Database Mirroring endpoint cannot listen on port %d because it is in use by another "+
 				"process.", e.Port)
 		}
-		return errors.Join(i.save(), i.catalog.Update(func(c *master.State) error {
+		return errors.Join(i.saveState(), i.catalog.Update(func(c *master.State) error {
 			c.Endpoint = &e
 			return nil
 		}))
@@ -127,7 +127,7 @@ func (i *Instance) CreateEndpoint(e master.Endpoint) error {
 
 // DropEndpoint removes the mirroring endpoint and its links.
 func (i *Instance) DropEndpoint() error {
-	return i.do(func() error {
+	return i.callInLoop(func() error {
 		if err := i.alterEndpoint(false); err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func (i *Instance) DropEndpoint() error {
 // AlterEndpoint starts or stops the mirroring endpoint, and remembers it. A stopped one has no links.
 func (i *Instance) AlterEndpoint(_ context.Context, started bool) error {
 	var err error
-	if !i.run(func() { err = i.alterEndpoint(started) }) {
+	if !i.runInLoop(func() { err = i.alterEndpoint(started) }) {
 		return errDown()
 	}
 	return err
@@ -150,13 +150,13 @@ func (i *Instance) AlterEndpoint(_ context.Context, started bool) error {
 
 func (i *Instance) alterEndpoint(started bool) error {
 	if i.bound == "" {
-		return fail(7872, "There is no mirroring endpoint.")
+		return userError(7872, "There is no mirroring endpoint.")
 	}
 	if i.stopped == !started {
 		return nil
 	}
 	i.stopped = !started
-	if err := i.save(); err != nil {
+	if err := i.saveState(); err != nil {
 		return err
 	}
 	if started {
@@ -165,7 +165,7 @@ func (i *Instance) alterEndpoint(started bool) error {
 	err := i.listener.Close()
 	i.listener = nil
 	for _, l := range i.links {
-		i.unlink(l)
+		i.closeLink(l)
 	}
 	if errors.Is(err, net.ErrClosed) {
 		return nil

@@ -128,9 +128,9 @@ type GroupDatabase struct {
 // Groups are the groups of this instance.
 func (i *Instance) Groups() []Group {
 	var rows []Group
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, g := range i.groups.all {
-			rows = append(rows, g.row())
+			rows = append(rows, g.viewRow())
 		}
 	})
 	return rows
@@ -139,7 +139,7 @@ func (i *Instance) Groups() []Group {
 // Replicas are those of all groups.
 func (i *Instance) Replicas() []Replica {
 	var rows []Replica
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, g := range i.groups.all {
 			for _, r := range g.Config.Replicas {
 				rows = append(rows, g.replicaRow(r))
@@ -152,7 +152,7 @@ func (i *Instance) Replicas() []Replica {
 // GroupDatabases are the databases of all groups, on each replica that is known here.
 func (i *Instance) GroupDatabases() []GroupDatabase {
 	var rows []GroupDatabase
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, g := range i.groups.all {
 			for _, r := range g.Config.Replicas {
 				if r.ID == g.Self || g.Role == groupPrimary && r.Mode != modeConfigOnly {
@@ -167,12 +167,12 @@ func (i *Instance) GroupDatabases() []GroupDatabase {
 // CreateGroup is CREATE AVAILABILITY GROUP. The other replicas have the databases copied to them when they JOIN
 // (SEEDING_MODE = AUTOMATIC).
 func (i *Instance) CreateGroup(_ context.Context, spec GroupSpec) error {
-	return i.do(func() error { return i.groups.create(spec) })
+	return i.callInLoop(func() error { return i.groups.createGroup(spec) })
 }
 
 // AlterGroup is ALTER AVAILABILITY GROUP. external is true if external_cluster is set in the session context.
 func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, argument string, external bool) error {
-	if p, ok := i.knobs.plan(name, Verb(verb)); ok {
+	if p, ok := i.knobs.takePlanned(name, Verb(verb)); ok {
 		if p.error != nil {
 			return p.error
 		}
@@ -182,39 +182,39 @@ func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, 
 		return errNoHADR()
 	}
 	if verb == GroupJoin {
-		late := fail(47106, "Cannot join availability group '%s': no primary has sent its configuration.", name)
-		return i.await(ctx, joinLimit, late, func() (bool, error) { return i.groups.join(name, argument) })
+		late := userError(47106, "Cannot join availability group '%s': no primary has sent its configuration.", name)
+		return i.retryInLoop(ctx, joinLimit, late, func() (bool, error) { return i.groups.joinGroup(name, argument) })
 	}
 	// Start the operation once; later rounds wait for it to finish.
 	begun := false
 	run := func(g *group) (bool, error) {
 		if begun {
-			return g.done(verb), nil
+			return g.isDone(verb), nil
 		}
 		begun = true
 		var err error
 		if verb == GroupFailover || verb == GroupForce {
-			err = g.begin(verb == GroupForce, external)
+			err = g.beginFailover(verb == GroupForce, external)
 		} else {
 			err = g.alter(verb, argument)
 		}
-		return err != nil || g.done(verb), err
+		return err != nil || g.isDone(verb), err
 	}
 	// Without a majority of replicas a change of the configuration waits for one, for as long as the client does.
-	return i.await(ctx, alterLimit, fail(41131, "The operation on availability group '%s' timed out.", name),
+	return i.retryInLoop(ctx, alterLimit, userError(41131, "The operation on availability group '%s' timed out.", name),
 		func() (bool, error) {
-			g := i.groups.named(name)
+			g := i.groups.byName(name)
 			if g == nil {
-				return true, fail(15151, "Cannot alter the availability group '%s', because it does not exist.", name)
+				return true, userError(15151, "Cannot alter the availability group '%s', because it does not exist.", name)
 			}
 			return run(g)
 		})
 }
 
 // isDone reports whether a started statement may return.
-func (g *group) done(verb GroupVerb) bool {
+func (g *group) isDone(verb GroupVerb) bool {
 	switch {
-	case verb.configures():
+	case verb.changesConfig():
 		return g.configuring.IsZero()
 	case verb == GroupOffline:
 		return g.leaving == nil || !g.behavior().OfflineBlocks
@@ -223,8 +223,8 @@ func (g *group) done(verb GroupVerb) bool {
 	}
 }
 
-// configures reports whether the verb changes the group's configuration, which needs a majority.
-func (v GroupVerb) configures() bool {
+// changesConfig reports whether the verb changes the group's configuration, which needs a majority.
+func (v GroupVerb) changesConfig() bool {
 	return slices.Contains([]GroupVerb{
 		GroupRequired, GroupAddDatabase, GroupRemoveDatabase, GroupDBFailover, GroupAddReplica, GroupMode,
 		GroupSessionTimeout,
@@ -238,36 +238,36 @@ const (
 
 // AlterHadr is ALTER DATABASE ... SET HADR SUSPEND or RESUME.
 func (i *Instance) AlterHadr(_ context.Context, db string, verb GroupVerb) error {
-	if p, ok := i.knobs.plan(db, Verb(verb)); ok {
+	if p, ok := i.knobs.takePlanned(db, Verb(verb)); ok {
 		if p.error != nil {
 			return p.error
 		}
 		return nil
 	}
-	return i.do(func() error {
-		g, d := i.groups.of(db)
+	return i.callInLoop(func() error {
+		g, d := i.groups.byDatabase(db)
 		if g == nil {
-			return fail(35220, "Database '%s' is not in an availability group.", db)
+			return userError(35220, "Database '%s' is not in an availability group.", db)
 		}
 		switch verb {
 		case HadrSuspend:
-			return g.suspend(d, byUser)
+			return g.suspendDatabase(d, byUser)
 		case HadrResume:
-			return g.suspend(d, "")
+			return g.suspendDatabase(d, "")
 		default:
 			return wrongValue(verb, "")
 		}
 	})
 }
 
-func (g *group) row() Group {
+func (g *group) viewRow() Group {
 	c := g.Config
 	row := Group{
 		ID: c.ID, Name: c.Name, ClusterType: c.ClusterType, Sequence: c.Sequence, Required: int32(c.Required),
 		DBFailover: c.DBFailover, Configuring: g.configuring, LeaseTicks: g.leaseTicks(),
 		Basic: c.Basic, Contained: c.Contained,
 	}
-	if r := g.replica(g.Self); r != nil {
+	if r := g.findReplica(g.Self); r != nil {
 		row.Local = g.replicaRow(*r)
 	}
 	return row
@@ -275,8 +275,8 @@ func (g *group) row() Group {
 
 func (g *group) replicaRow(r replica) Replica {
 	row := Replica{
-		GroupID: g.Config.ID, Group: g.Config.Name, ID: r.ID, Server: r.Server, Endpoint: url(r.Endpoint), Mode: r.Mode,
-		IsLocal: r.ID == g.Self, FailoverMode: r.FailoverMode, SeedingMode: r.SeedingMode, SessionTimeout: r.timeout(),
+		GroupID: g.Config.ID, Group: g.Config.Name, ID: r.ID, Server: r.Server, Endpoint: endpointURL(r.Endpoint), Mode: r.Mode,
+		IsLocal: r.ID == g.Self, FailoverMode: r.FailoverMode, SeedingMode: r.SeedingMode, SessionTimeout: r.sessionTimeout(),
 	}
 	if !row.IsLocal && g.Role != groupPrimary {
 		return row
@@ -323,19 +323,19 @@ func synchronizationHealth(mode string, databases []GroupDatabase) string {
 func (g *group) databaseRows(r replica) []GroupDatabase {
 	var rows []GroupDatabase
 	for _, member := range g.Config.Databases {
-		d := g.i.database(member.Name)
+		d := g.i.findDatabase(member.Name)
 		if d == nil || r.Mode == modeConfigOnly {
 			continue
 		}
 		row := GroupDatabase{
 			GroupID: g.Config.ID, Group: g.Config.Name, ReplicaID: r.ID, Database: d.name, ID: member.ID, DatabaseID: d.id,
-			IsLocal: r.ID == g.Self, State: g.state(r, member.ID), SuspendReason: g.Config.Suspended[key(r.ID, member.ID)],
+			IsLocal: r.ID == g.Self, State: g.syncState(r, member.ID), SuspendReason: g.Config.Suspended[copyKey(r.ID, member.ID)],
 		}
 		row.IsPrimary = row.IsLocal == (g.Role == groupPrimary) && g.Role != groupResolving && row.IsLocal
 		row.Suspended = row.SuspendReason != ""
 		if row.IsLocal {
 			row.DatabaseState = g.databaseState(d)
-			row.Hardened = d.firstAfter(d.end())
+			row.Hardened = d.firstAfter(d.endLSN())
 			if d.redone > 0 {
 				row.Committed = d.records[d.redone-1].LSN
 			}
@@ -344,14 +344,14 @@ func (g *group) databaseRows(r replica) []GroupDatabase {
 			}
 			row.RedoQueueKB, row.RedoRateKB = d.redoQueue()/1024, redoRate
 			if g.Role == groupPrimary {
-				row.Committed = d.end()
+				row.Committed = d.endLSN()
 				row.Hardened = LSN{} // the least of the secondaries', or NULL; the fake shows NULL
 			}
 		} else {
 			acked := g.peer(r.ID).acked[member.ID]
 			row.Committed, row.Hardened = acked, d.firstAfter(acked)
-			for _, lacking := range d.after(acked) {
-				row.SendQueueKB += lacking.size()
+			for _, lacking := range d.recordsAfter(acked) {
+				row.SendQueueKB += lacking.queueSize()
 			}
 			row.SendQueueKB, row.SendRateKB = row.SendQueueKB/1024, sendRate
 		}
@@ -367,7 +367,7 @@ func (d *database) firstAfter(end LSN) LSN {
 	if end == (LSN{}) {
 		return end
 	}
-	if rest := d.after(end); len(rest) > 0 {
+	if rest := d.recordsAfter(end); len(rest) > 0 {
 		return rest[0].LSN
 	}
 	return d.nextLSN()
@@ -375,8 +375,8 @@ func (d *database) firstAfter(end LSN) LSN {
 
 // syncState returns the synchronization state of a replica's copy. A replica without a primary always shows NOT
 // SYNCHRONIZING.
-func (g *group) state(r replica, db string) string {
-	k := key(r.ID, db)
+func (g *group) syncState(r replica, db string) string {
+	k := copyKey(r.ID, db)
 	local := r.ID == g.Self
 	switch {
 	case g.taking != nil, g.Role == groupResolving, g.Config.Suspended[k] != "":
@@ -408,15 +408,15 @@ func (g *group) databaseState(d *database) string {
 	}
 }
 
-func key(replica, db string) string { return replica + "/" + db }
+func copyKey(replica, db string) string { return replica + "/" + db }
 
 // serverName is how names of servers are compared.
 func serverName(name string) string { return strings.ToUpper(strings.TrimSpace(name)) }
 
 func errGroup(number int32, g *group, text string) *Error {
-	return fail(number, "Availability group '%s': %s", g.Config.Name, text)
+	return userError(number, "Availability group '%s': %s", g.Config.Name, text)
 }
 
 func wrongValue(verb GroupVerb, argument string) *Error {
-	return fail(102, "%s", fmt.Sprintf("Incorrect syntax near '%s = %s'.", verb, argument))
+	return userError(102, "%s", fmt.Sprintf("Incorrect syntax near '%s = %s'.", verb, argument))
 }

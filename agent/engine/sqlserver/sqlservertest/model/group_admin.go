@@ -14,29 +14,29 @@ import (
 // This file creates, joins, reconfigures and drops availability groups, within the limits of the instance's edition.
 
 func errNoHADR() *Error {
-	return fail(47105, "The Always On Availability Groups feature must be enabled for this server instance.")
+	return userError(47105, "The Always On Availability Groups feature must be enabled for this server instance.")
 }
 
 func errEdition(feature string) *Error {
-	return fail(41199, "The availability groups feature '%s' is not supported by this edition of SQL Server.", feature)
+	return userError(41199, "The availability groups feature '%s' is not supported by this edition of SQL Server.", feature)
 }
 
-// standard reports whether the instance is limited to basic groups.
-func (s *groups) standard() bool { return s.i.options.Edition == "Standard" }
+// isStandardEdition reports whether the instance is limited to basic groups.
+func (s *groups) isStandardEdition() bool { return s.i.options.Edition == "Standard" }
 
 // configOnlyEdition reports whether the instance can host nothing but a configuration-only replica.
 func (s *groups) configOnlyEdition() bool {
 	return s.i.options.Edition == "Express" || s.i.options.Edition == "Web"
 }
 
-// create makes a group of which this instance is primary.
-func (s *groups) create(spec GroupSpec) error {
+// createGroup makes a group of which this instance is primary.
+func (s *groups) createGroup(spec GroupSpec) error {
 	if err := s.checkSpec(spec); err != nil {
 		return err
 	}
 	c := configuration{
 		ID: newID(), Name: spec.Name, ClusterType: spec.ClusterType, DBFailover: spec.DBFailover,
-		Lease: spec.Lease > 0 || spec.ZeroLease, Basic: s.standard(), Contained: spec.Contained,
+		Lease: spec.Lease > 0 || spec.ZeroLease, Basic: s.isStandardEdition(), Contained: spec.Contained,
 		Required: spec.Required, Sequence: 1<<32 | 1,
 	}
 	for _, r := range spec.Replicas {
@@ -45,13 +45,13 @@ func (s *groups) create(spec GroupSpec) error {
 		}
 		if serverName(r.Server) == serverName(s.i.options.Name) {
 			if r.Mode == modeConfigOnly {
-				return fail(47121, "The local replica '%s' must be SYNCHRONOUS_COMMIT or ASYNCHRONOUS_COMMIT.", r.Server)
+				return userError(47121, "The local replica '%s' must be SYNCHRONOUS_COMMIT or ASYNCHRONOUS_COMMIT.", r.Server)
 			}
 			c.Primary = c.Replicas[len(c.Replicas)-1].ID
 		}
 	}
 	if c.Primary == "" {
-		return fail(35237, "None of the specified replicas for availability group '%s' maps to this instance.", spec.Name)
+		return userError(35237, "None of the specified replicas for availability group '%s' maps to this instance.", spec.Name)
 	}
 	if err := s.checkRequired(c, c.Required); err != nil {
 		return err
@@ -75,22 +75,22 @@ func (s *groups) checkSpec(spec GroupSpec) error {
 		return errNoHADR()
 	case s.configOnlyEdition():
 		return errEdition("CREATE AVAILABILITY GROUP")
-	case spec.Basic && !s.standard():
+	case spec.Basic && !s.isStandardEdition():
 		return errEdition("BASIC")
 	case spec.Contained && (strings.HasPrefix(o.Version, "14.") || strings.HasPrefix(o.Version, "15.")):
-		return fail(102, "Incorrect syntax near 'CONTAINED'.")
-	case spec.Contained && s.standard():
+		return userError(102, "Incorrect syntax near 'CONTAINED'.")
+	case spec.Contained && s.isStandardEdition():
 		return errEdition("CONTAINED")
 	case spec.ZeroLease && !o.Behavior.ZeroLeaseAccepted:
 		return errZeroLease(spec.Name)
-	case s.named(spec.Name) != nil:
-		return fail(41042, "The availability group '%s' already exists.", spec.Name)
+	case s.byName(spec.Name) != nil:
+		return userError(41042, "The availability group '%s' already exists.", spec.Name)
 	}
 	return nil
 }
 
-// replicas counts the replicas of an availability mode.
-func (c configuration) replicas(mode string) int {
+// countReplicas counts the replicas of an availability mode.
+func (c configuration) countReplicas(mode string) int {
 	n := 0
 	for _, r := range c.Replicas {
 		if r.Mode == mode {
@@ -108,20 +108,20 @@ func (c *configuration) addReplica(r ReplicaSpec) error {
 	}
 	switch {
 	case configOnly && (r.FailoverMode != "" || r.SeedingMode != ""):
-		return fail(47110, "FAILOVER_MODE and SEEDING_MODE are not valid for configuration-only replica '%s'.", r.Server)
+		return userError(47110, "FAILOVER_MODE and SEEDING_MODE are not valid for configuration-only replica '%s'.", r.Server)
 	case configOnly && c.ClusterType != clusterExternal:
-		return fail(47114, "Configuration-only replica '%s' needs CLUSTER_TYPE = EXTERNAL.", r.Server)
-	case configOnly && c.replicas(modeConfigOnly) > 0:
-		return fail(47107, "Availability group '%s' supports only one configuration-only replica.", c.Name)
-	case !configOnly && c.Basic && len(c.Replicas)-c.replicas(modeConfigOnly) == 2:
+		return userError(47114, "Configuration-only replica '%s' needs CLUSTER_TYPE = EXTERNAL.", r.Server)
+	case configOnly && c.countReplicas(modeConfigOnly) > 0:
+		return userError(47107, "Availability group '%s' supports only one configuration-only replica.", c.Name)
+	case !configOnly && c.Basic && len(c.Replicas)-c.countReplicas(modeConfigOnly) == 2:
 		return errEdition("more than two data replicas")
 	case cmp.Or(r.FailoverMode, failover) != failover && failover == clusterExternal:
-		return fail(47102, "The cluster type of availability group '%s' only supports EXTERNAL failover mode.", c.Name)
+		return userError(47102, "The cluster type of availability group '%s' only supports EXTERNAL failover mode.", c.Name)
 	case cmp.Or(r.FailoverMode, failover) != failover:
-		return fail(47101, "The cluster type of availability group '%s' only supports MANUAL failover mode.", c.Name)
+		return userError(47101, "The cluster type of availability group '%s' only supports MANUAL failover mode.", c.Name)
 	}
 	c.Replicas = append(c.Replicas, replica{
-		ID: newID(), Server: r.Server, Endpoint: address(r.Endpoint), Mode: r.Mode,
+		ID: newID(), Server: r.Server, Endpoint: parseEndpoint(r.Endpoint), Mode: r.Mode,
 		FailoverMode: failover, SeedingMode: cmp.Or(r.SeedingMode, "MANUAL"), SessionTimeout: r.SessionTimeout,
 	})
 	return nil
@@ -138,14 +138,14 @@ func (s *groups) addFirstDatabases(c *configuration, names []string) error {
 		return nil
 	}
 	for _, name := range []string{c.Name + "_master", c.Name + "_msdb"} {
-		if s.i.database(name) != nil {
-			return fail(1801, "Database '%s' already exists. Choose a different database name.", name)
+		if s.i.findDatabase(name) != nil {
+			return userError(1801, "Database '%s' already exists. Choose a different database name.", name)
 		}
 		d, err := s.i.newDatabase(name, false)
 		if err != nil {
 			return err
 		}
-		if err := d.append(d.next(record{Fork: newID()})); err != nil {
+		if err := d.appendRecords(d.assignLSN(record{Fork: newID()})); err != nil {
 			return err
 		}
 		c.Databases = append(c.Databases, member{ID: newID(), Name: name})
@@ -154,13 +154,13 @@ func (s *groups) addFirstDatabases(c *configuration, names []string) error {
 }
 
 func (s *groups) addDatabase(c *configuration, name string) error {
-	d := s.i.database(name)
-	other, _ := s.of(name)
+	d := s.i.findDatabase(name)
+	other, _ := s.byDatabase(name)
 	switch {
 	case d == nil:
 		return errNoDatabase(name)
-	case other != nil || s.i.session(name) != nil:
-		return fail(1468, "Database '%s' is already in a mirroring session or an availability group.", name)
+	case other != nil || s.i.findSession(name) != nil:
+		return userError(1468, "Database '%s' is already in a mirroring session or an availability group.", name)
 	case d.restoring:
 		return errRestoring(name)
 	case c.Basic && len(c.Databases) > 0:
@@ -175,39 +175,39 @@ func (s *groups) addDatabase(c *configuration, name string) error {
 
 func (s *groups) checkRequired(c configuration, n int) error {
 	switch {
-	case n > 0 && c.replicas(modeConfigOnly) > 0 && s.i.options.Behavior.ConfigOnlyForbidsRequired:
-		return fail(47108, "Availability group '%s' has a configuration-only replica, so the required count must be 0.",
+	case n > 0 && c.countReplicas(modeConfigOnly) > 0 && s.i.options.Behavior.ConfigOnlyForbidsRequired:
+		return userError(47108, "Availability group '%s' has a configuration-only replica, so the required count must be 0.",
 			c.Name)
-	case n > max(0, c.replicas(modeSync)-1):
-		return fail(35248, "Availability group '%s' has fewer than %d synchronous secondary replicas.", c.Name, n)
+	case n > max(0, c.countReplicas(modeSync)-1):
+		return userError(35248, "Availability group '%s' has fewer than %d synchronous secondary replicas.", c.Name, n)
 	}
 	return nil
 }
 
-// join makes this instance the replica that a primary has offered; false while none has.
-func (s *groups) join(name, cluster string) (bool, error) {
-	if s.named(name) != nil {
-		return true, fail(41106, "Cannot join availability group '%s': the local replica has joined already.", name)
+// joinGroup makes this instance the replica that a primary has offered; false while none has.
+func (s *groups) joinGroup(name, cluster string) (bool, error) {
+	if s.byName(name) != nil {
+		return true, userError(41106, "Cannot join availability group '%s': the local replica has joined already.", name)
 	}
-	c, ok := s.offers[fold(name)]
+	c, ok := s.offers[foldName(name)]
 	if !ok {
 		return false, nil
 	}
 	var self replica
 	for _, r := range c.Replicas {
-		if address(r.Endpoint) == s.i.advertise {
+		if parseEndpoint(r.Endpoint) == s.i.advertise {
 			self = r
 		}
 	}
 	switch {
 	case cluster != "" && cluster != c.ClusterType:
-		return true, fail(47100, "Cannot join availability group '%s': its cluster type is %s.", name, c.ClusterType)
+		return true, userError(47100, "Cannot join availability group '%s': its cluster type is %s.", name, c.ClusterType)
 	case self.Mode != modeConfigOnly && s.configOnlyEdition():
 		return true, errEdition("data replica")
-	case self.Mode != modeConfigOnly && c.Basic != s.standard():
+	case self.Mode != modeConfigOnly && c.Basic != s.isStandardEdition():
 		return true, errEdition("mixing basic and advanced replicas")
 	}
-	delete(s.offers, fold(name))
+	delete(s.offers, foldName(name))
 	g := s.add(savedGroup{Config: c, Self: self.ID, Role: groupSecondary, NoSeeding: true})
 	s.save()
 	g.greetAll()
@@ -216,7 +216,7 @@ func (s *groups) join(name, cluster string) (bool, error) {
 
 // grantSeeding is GRANT CREATE ANY DATABASE, without which automatic seeding creates no database here.
 func (g *group) grantSeeding() error {
-	if g.mode() == modeConfigOnly {
+	if g.localMode() == modeConfigOnly {
 		return errGroup(47111, g, "a configuration-only replica cannot host databases.")
 	}
 	g.NoSeeding = false
@@ -228,14 +228,14 @@ func (g *group) grantSeeding() error {
 // JoinDatabase is ALTER DATABASE ... SET HADR AVAILABILITY GROUP, for a copy that was restored WITH NORECOVERY. The
 // model would also take such a copy in unasked, at the next connection.
 func (i *Instance) JoinDatabase(db, name string) error {
-	return i.do(func() error {
-		d := i.database(db)
-		g, _ := i.groups.of(db)
+	return i.callInLoop(func() error {
+		d := i.findDatabase(db)
+		g, _ := i.groups.byDatabase(db)
 		switch {
 		case d == nil:
 			return errNoDatabase(db)
-		case g == nil || g != i.groups.named(name):
-			return fail(41169, "Database '%s' is not found in the configuration of availability group '%s'.", db, name)
+		case g == nil || g != i.groups.byName(name):
+			return userError(41169, "Database '%s' is not found in the configuration of availability group '%s'.", db, name)
 		case !d.restoring:
 			return errGroup(41190, g, "the database is not a restoring copy on a secondary replica.")
 		}
@@ -244,38 +244,38 @@ func (i *Instance) JoinDatabase(db, name string) error {
 	})
 }
 
-// configure runs a statement that changes the configuration.
-func (g *group) configure(verb GroupVerb, argument string) error {
+// alterConfig runs a statement that changes the configuration.
+func (g *group) alterConfig(verb GroupVerb, argument string) error {
 	switch {
 	case g.Role != groupPrimary && verb == GroupRequired:
 		return errGroup(41140, g, "the operation is only valid on the primary replica.")
 	case g.Role != groupPrimary:
 		return errGroup(41190, g, "the local replica is not in a state that could process the command.")
-	case g.lapsed() && !g.behavior().AlterWithoutLease:
+	case g.isLapsedPrimary() && !g.behavior().AlterWithoutLease:
 		return errLeaseExpired(g)
 	}
 	next := g.Config.clone()
-	if err := g.edit(&next, verb, argument); err != nil {
+	if err := g.editConfig(&next, verb, argument); err != nil {
 		return err
 	}
-	g.change(func(c *configuration) { *c = next })
+	g.proposeConfig(func(c *configuration) { *c = next })
 	if verb == GroupAddDatabase || verb == GroupAddReplica || verb == GroupMode {
 		g.greetAll() // secondaries answer with what they lack
 	}
 	return nil
 }
 
-// edit applies a statement to a copy of the configuration.
-func (g *group) edit(c *configuration, verb GroupVerb, argument string) error {
+// editConfig applies a statement to a copy of the configuration.
+func (g *group) editConfig(c *configuration, verb GroupVerb, argument string) error {
 	n, notNumber := strconv.Atoi(argument)
 	switch {
 	case verb == GroupAddDatabase:
 		if err := g.i.groups.addDatabase(c, argument); err != nil {
 			return err
 		}
-		c.Synced[key(g.Self, c.Databases[len(c.Databases)-1].ID)] = true
+		c.Synced[copyKey(g.Self, c.Databases[len(c.Databases)-1].ID)] = true
 	case verb == GroupRemoveDatabase:
-		at := slices.IndexFunc(c.Databases, func(m member) bool { return fold(m.Name) == fold(argument) })
+		at := slices.IndexFunc(c.Databases, func(m member) bool { return foldName(m.Name) == foldName(argument) })
 		if at < 0 {
 			return errGroup(41169, g, "the database is not found in the group's configuration.")
 		}
@@ -319,7 +319,7 @@ func (g *group) modifyReplica(c *configuration, verb GroupVerb, argument string)
 		r.Mode = value
 		for _, m := range c.Databases {
 			if value == modeAsync {
-				c.unsynchronize(r.ID, m.ID)
+				c.markUnsynchronized(r.ID, m.ID)
 			}
 		}
 		return g.i.groups.checkRequired(*c, c.Required)
@@ -332,23 +332,23 @@ func (g *group) modifyReplica(c *configuration, verb GroupVerb, argument string)
 // DropGroup is DROP AVAILABILITY GROUP. Without a Windows cluster it removes the local replica only. The databases of a
 // primary stay ONLINE; those of any other role are left RESTORING.
 func (i *Instance) DropGroup(name string) error {
-	return i.do(func() error {
+	return i.callInLoop(func() error {
 		if i.options.NoHADR {
 			return errNoHADR()
 		}
-		g := i.groups.named(name)
+		g := i.groups.byName(name)
 		if g == nil {
-			return fail(15151, "Cannot drop the availability group '%s', because it does not exist.", name)
+			return userError(15151, "Cannot drop the availability group '%s', because it does not exist.", name)
 		}
 		for _, m := range g.Config.Databases {
-			if d := i.database(m.Name); d != nil && g.mode() != modeConfigOnly {
+			if d := i.findDatabase(m.Name); d != nil && g.localMode() != modeConfigOnly {
 				d.restoring = g.Role != groupPrimary
 			}
 		}
 		g.taking = nil
-		g.stop(groupResolving)
+		g.stepDown(groupResolving)
 		i.groups.all = slices.DeleteFunc(i.groups.all, func(other *group) bool { return other == g })
 		i.groups.save()
-		return i.save()
+		return i.saveState()
 	})
 }

@@ -37,7 +37,7 @@ func (w *groupWorld) refusedUnless(accepted bool, err error, want int32) {
 	if accepted {
 		w.must(err)
 	} else {
-		w.refused(err, want)
+		w.expectRefused(err, want)
 	}
 }
 
@@ -47,14 +47,14 @@ func TestGroupLease(t *testing.T) {
 			UnsetLeaseIsZero: on, LeaseInMilliseconds: on, FailoverWithoutLease: on, AlterWithoutLease: on,
 			ZeroLeaseAccepted: on,
 		}, clusterExternal, 1, usualModes()...)
-		w.wait("the lease lapses", func() bool { return w.all[0].Groups()[0].LeaseTicks == 0 })
+		w.waitUntil("the lease lapses", func() bool { return w.all[0].Groups()[0].LeaseTicks == 0 })
 		w.lacksQuorum(0)
 		w.expect("views", w.role(0)+" "+w.local(0).DatabaseState, "PRIMARY ONLINE")
 		w.refusedUnless(on, w.alter(0, GroupRequired, "0"), 19407)
 		w.refusedUnless(on, w.alter(0, GroupLease, "0"), 47117)
 		w.must(w.alter(0, GroupLease, "1000")) // 40 s
-		w.refused(w.alter(0, GroupLease, "1"), 47119)
-		w.must(w.write(0, "a", testLimit))
+		w.expectRefused(w.alter(0, GroupLease, "1"), 47119)
+		w.must(w.writeRow(0, "a", testLimit))
 		left := time.Duration(w.all[0].Groups()[0].LeaseTicks) * either(on, 100*time.Nanosecond, time.Millisecond)
 		w.expect("about 40 s are left", left > 20*time.Second && left <= 40*time.Second, true)
 
@@ -66,14 +66,14 @@ func TestGroupLease(t *testing.T) {
 		if !on {
 			w.must(w.alter(1, GroupFailover, ""))
 		}
-		w.serves(1)
+		w.awaitWritable(1)
 	})
 }
 
 func TestGroupWithoutLease(t *testing.T) {
 	eachAnswer(t, func(t *testing.T, on bool) {
 		w := newGroupWorldWith(t, GroupBehavior{NoLeaseIsNull: on}, clusterExternal, 0, usualModes()...)
-		w.refused(w.alter(0, GroupLease, "10"), 47116)
+		w.expectRefused(w.alter(0, GroupLease, "10"), 47116)
 		w.expect("ticks", w.all[0].Groups()[0].LeaseTicks, either[int64](on, math.MaxInt64, -1))
 	})
 }
@@ -83,15 +83,15 @@ func TestGroupSuspendReasonAfterRestart(t *testing.T) {
 		const reason = "SUSPEND_FROM_UNDO"
 		w := newGroupWorldWith(t, GroupBehavior{KeepSuspendReason: on}, clusterExternal, 0, usualModes()...)
 		w.must(w.all[1].SuspendFor(groupDB, reason))
-		w.wait("the primary knows", func() bool { return w.remote(0, 1) == groupNotSynchronizing })
+		w.waitUntil("the primary knows", func() bool { return w.remoteState(0, 1) == groupNotSynchronizing })
 		w.expect("reason", w.local(1).SuspendReason, reason)
 		w.all[1].Crash()
 		w.restart(1)
 		w.must(w.alter(1, GroupRole, "SECONDARY"))
-		w.wait("connected", func() bool { return w.all[1].Groups()[0].Local.Connected == "CONNECTED" })
+		w.waitUntil("connected", func() bool { return w.all[1].Groups()[0].Local.Connected == "CONNECTED" })
 		w.expect("reason after a restart", w.local(1).SuspendReason, either(on, byRestart, reason))
 		w.must(w.all[1].AlterHadr(t.Context(), groupDB, HadrResume))
-		w.synchronized(0, 1)
+		w.awaitSynchronized(0, 1)
 	})
 }
 
@@ -99,8 +99,8 @@ func TestGroupConfigurationOnlyReplica(t *testing.T) {
 	eachAnswer(t, func(t *testing.T, on bool) {
 		w := newGroupWorldWith(t, GroupBehavior{ConfigOnlyRejoins: on, ConfigOnlyHealthy: on, ConfigOnlyForbidsRequired: on},
 			clusterExternal, 0, usualModes()...)
-		w.refused(w.alter(2, GroupFailover, ""), 47109)
-		w.refused(w.alter(2, GroupGrant, ""), 47111)
+		w.expectRefused(w.alter(2, GroupFailover, ""), 47109)
+		w.expectRefused(w.alter(2, GroupGrant, ""), 47111)
 		w.expect("its databases", len(w.all[2].GroupDatabases()), 0)
 		w.expect("its health on the primary", w.all[0].Replicas()[2].Health, either(on, "NOT_HEALTHY", "HEALTHY"))
 		w.expect("its state on the secondary", w.all[1].Replicas()[2].Connected, "")
@@ -113,11 +113,11 @@ func TestGroupConfigurationOnlyReplica(t *testing.T) {
 		w.restart(2)
 		w.expect("its role after a restart", w.role(2), either(on, groupResolving, groupSecondary))
 		if !on {
-			w.wait("it hears of the primary", func() bool { return w.sequence(2) == w.sequence(0) })
+			w.waitUntil("it hears of the primary", func() bool { return w.sequence(2) == w.sequence(0) })
 			w.lacksQuorum(0)
 			w.must(w.alter(2, GroupRole, "SECONDARY"))
 		}
-		w.serves(0)
+		w.awaitWritable(0)
 	})
 }
 
@@ -130,10 +130,10 @@ func TestGroupFailoverNeedsMajority(t *testing.T) {
 		w.restart(1)
 		w.must(w.alter(1, GroupFailover, ""))
 		w.expect("role", w.role(1), either(on, groupResolving, groupPrimary))
-		w.refused(w.all[1].Access(groupDB, true), either[int32](on, 983, 988))
+		w.expectRefused(w.all[1].Access(groupDB, true), either[int32](on, 983, 988))
 		w.restart(2)
 		w.must(w.alter(2, GroupRole, "SECONDARY"))
-		w.serves(1)
+		w.awaitWritable(1)
 	})
 }
 
@@ -141,14 +141,14 @@ func TestGroupNewPrimaryWithoutRequiredSecondary(t *testing.T) {
 	eachAnswer(t, func(t *testing.T, on bool) {
 		w := newGroupWorldWith(t, GroupBehavior{RecoveryNeedsSecondaries: on}, clusterExternal, 0, usualModes()...)
 		w.must(w.alter(0, GroupRequired, "1"))
-		w.wait("the secondary has it", func() bool { return w.sequence(1) == w.sequence(0) })
+		w.waitUntil("the secondary has it", func() bool { return w.sequence(1) == w.sequence(0) })
 		w.all[0].Crash()
 		w.must(w.alter(1, GroupFailover, ""))
-		w.wait("primary", func() bool { return w.role(1) == groupPrimary && w.all[1].Groups()[0].Configuring.IsZero() })
+		w.waitUntil("primary", func() bool { return w.role(1) == groupPrimary && w.all[1].Groups()[0].Configuring.IsZero() })
 		w.lacksQuorum(1)
 		w.expect("state", w.local(1).DatabaseState, either(on, "ONLINE", "RECOVERING"))
 		w.must(w.alter(1, GroupRequired, "0"))
-		w.serves(1)
+		w.awaitWritable(1)
 		w.expect("state", w.local(1).DatabaseState, "ONLINE")
 	})
 }
@@ -163,17 +163,17 @@ func TestGroupStaleSecondary(t *testing.T) {
 		w.all[1].Crash()
 		w.lacksQuorum(0)
 		w.must(w.alter(0, GroupRequired, "0"))
-		w.must(w.write(0, "acknowledged", testLimit))
+		w.must(w.writeRow(0, "acknowledged", testLimit))
 		w.all[0].Crash()
 		w.restart(1)
 		if on {
-			w.wait("it learns from the third replica", func() bool { return w.sequence(1) == w.sequence(2) })
-			w.refused(w.alter(1, GroupFailover, ""), 41134)
+			w.waitUntil("it learns from the third replica", func() bool { return w.sequence(1) == w.sequence(2) })
+			w.expectRefused(w.alter(1, GroupFailover, ""), 41134)
 			return
 		}
 		w.expect("its sequence number is lower", w.sequence(1) < w.sequence(2), true)
 		w.must(w.alter(1, GroupFailover, ""))
-		w.wait("primary", func() bool { return w.role(1) == groupPrimary })
+		w.waitUntil("primary", func() bool { return w.role(1) == groupPrimary })
 		w.must(w.alter(1, GroupRequired, "0"))
 		w.expect("rows that survived", len(w.values(1)), 0)
 	})
@@ -183,24 +183,24 @@ func TestGroupSecondariesNeedReset(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{SecondariesNeedReset: true}, clusterExternal, 0, usualModes()...)
 	w.all[0].Crash()
 	w.must(w.alter(1, GroupFailover, ""))
-	w.wait("the third replica hears of it", func() bool { return w.sequence(2)>>32 == 2 })
+	w.waitUntil("the third replica hears of it", func() bool { return w.sequence(2)>>32 == 2 })
 	w.must(w.alter(2, GroupRole, "SECONDARY"))
 	w.lacksQuorum(1)
 	w.must(w.alter(2, GroupOffline, ""))
 	w.must(w.alter(2, GroupRole, "SECONDARY"))
-	w.serves(1)
+	w.awaitWritable(1)
 }
 
 func TestGroupSlowOffline(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{}, clusterExternal, 0, usualModes()...)
 	w.all[0].SlowOffline(time.Hour)
 	w.must(w.alter(0, GroupOffline, ""))
-	w.must(w.write(0, "after OFFLINE", testLimit))
+	w.must(w.writeRow(0, "after OFFLINE", testLimit))
 
 	w = newGroupWorldWith(t, GroupBehavior{}, clusterExternal, 0, usualModes()...)
 	w.all[0].SlowRollback(time.Hour)
 	w.must(w.alter(0, GroupOffline, ""))
-	w.refused(w.all[0].Access(groupDB, true), 983)
+	w.expectRefused(w.all[0].Access(groupDB, true), 983)
 	w.expect("role during the rollback", w.role(0), groupPrimary)
 
 	w = newGroupWorldWith(t, GroupBehavior{OfflineBlocks: true}, clusterExternal, 0, usualModes()...)
@@ -215,7 +215,7 @@ func TestGroupRefusesSecondaryRole(t *testing.T) {
 		w.all[1].Crash()
 		w.restart(1)
 		w.all[1].RefuseSecondary(untilRestart)
-		w.refused(w.alter(1, GroupRole, "SECONDARY"), 41104)
+		w.expectRefused(w.alter(1, GroupRole, "SECONDARY"), 41104)
 		w.must(w.alter(1, GroupOffline, ""))
 		w.refusedUnless(!untilRestart, w.alter(1, GroupRole, "SECONDARY"), 41104)
 	})
@@ -225,16 +225,16 @@ func TestGroupHardenedLSNIsNotOnDisk(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{}, clusterExternal, 0, usualModes()...)
 	hardened := w.local(1).Hardened
 	w.all[1].Crash()
-	w.must(w.write(0, "the secondary lacks this", testLimit))
+	w.must(w.writeRow(0, "the secondary lacks this", testLimit))
 	w.expect("LSN of the next commit", w.local(0).Committed, hardened)
 }
 
 func TestGroupAddDatabaseAndDrop(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{}, clusterExternal, 0, usualModes()...)
 	w.must(w.all[0].CreateDatabase("more"))
-	w.refused(w.alter(1, GroupAddDatabase, "more"), 41190)
+	w.expectRefused(w.alter(1, GroupAddDatabase, "more"), 41190)
 	w.must(w.alter(0, GroupAddDatabase, "more"))
-	w.wait("seeded", func() bool {
+	w.waitUntil("seeded", func() bool {
 		return slices.ContainsFunc(w.all[1].GroupDatabases(), func(d GroupDatabase) bool {
 			return d.Database == "more" && d.State == groupSynchronized
 		})

@@ -9,17 +9,19 @@ import (
 // This file has the knobs that tests turn on availability groups. They are gone after a restart.
 
 // SlowGroups makes each failover take that long after the statement has returned.
-func (i *Instance) SlowGroups(by time.Duration) { i.run(func() { i.groups.slow = by }) }
+func (i *Instance) SlowGroups(by time.Duration) { i.runInLoop(func() { i.groups.slow = by }) }
 
 // StrictPairs overrides GroupBehavior.LenientPairs: whether a group of two replicas needs both of them for a change of
 // its configuration.
-func (i *Instance) StrictPairs(strict bool) { i.run(func() { i.groups.strict = strict }) }
+func (i *Instance) StrictPairs(strict bool) { i.runInLoop(func() { i.groups.strict = strict }) }
 
 // SlowOffline keeps a primary in its role, and accepting writes, for that long after OFFLINE.
-func (i *Instance) SlowOffline(by time.Duration) { i.run(func() { i.groups.offlineDelay = by }) }
+func (i *Instance) SlowOffline(by time.Duration) { i.runInLoop(func() { i.groups.offlineDelay = by }) }
 
 // SlowRollback keeps a primary in its role for that long after OFFLINE has shut its clients out.
-func (i *Instance) SlowRollback(by time.Duration) { i.run(func() { i.groups.rollbackDelay = by }) }
+func (i *Instance) SlowRollback(by time.Duration) {
+	i.runInLoop(func() { i.groups.rollbackDelay = by })
+}
 
 // roleRefusal is how long SET (ROLE = SECONDARY) fails.
 type roleRefusal int
@@ -33,7 +35,7 @@ const (
 // RefuseSecondary makes SET (ROLE = SECONDARY) fail with error 41104 on a RESOLVING replica, until a restart or, unless
 // untilRestart is set, until OFFLINE.
 func (i *Instance) RefuseSecondary(untilRestart bool) {
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, g := range i.groups.all {
 			g.refusal = refuseUntilOffline
 			if untilRestart {
@@ -52,11 +54,11 @@ func (i *Instance) SuspendFor(db, reason string) error {
 	if !slices.Contains(reasons, reason) {
 		return fmt.Errorf("suspending %s: %q is not one of %v", db, reason, reasons)
 	}
-	return i.do(func() error {
-		g, id := i.groups.of(db)
+	return i.callInLoop(func() error {
+		g, id := i.groups.byDatabase(db)
 		if g == nil {
 			return fmt.Errorf("suspending %s: it is not in an availability group", db)
 		}
-		return g.suspend(id, reason)
+		return g.suspendDatabase(id, reason)
 	})
 }

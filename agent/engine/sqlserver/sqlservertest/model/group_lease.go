@@ -13,11 +13,11 @@ import (
 // leaseLapsed reports whether the group has a write lease and this replica's has run out or was never set.
 func (g *group) leaseLapsed() bool { return g.Config.Lease && !clock.Now().Before(g.leaseUntil) }
 
-// lapsed reports whether this is a primary without a valid write lease.
-func (g *group) lapsed() bool { return g.Role == groupPrimary && g.leaseLapsed() }
+// isLapsedPrimary reports whether this is a primary without a valid write lease.
+func (g *group) isLapsedPrimary() bool { return g.Role == groupPrimary && g.leaseLapsed() }
 
-// lease is SET (WRITE_LEASE_VALIDITY). It works in any role: Microsoft's Pacemaker agent sends it before FAILOVER.
-func (g *group) lease(argument string) error {
+// renewLease is SET (WRITE_LEASE_VALIDITY). It works in any role: Microsoft's Pacemaker agent sends it before FAILOVER.
+func (g *group) renewLease(argument string) error {
 	n, err := strconv.Atoi(argument)
 	if err != nil || n < 0 {
 		return wrongValue(GroupLease, argument)
@@ -32,7 +32,7 @@ func (g *group) lease(argument string) error {
 		return errGroup(47119, g, "the new write lease would expire before the current one.")
 	}
 	g.leaseUntil = until
-	g.acknowledge()
+	g.ackCommits()
 	return nil
 }
 
@@ -58,5 +58,5 @@ func errLeaseExpired(g *group) *Error {
 }
 
 func errZeroLease(group string) *Error {
-	return fail(47117, "Availability group '%s': WRITE_LEASE_VALIDITY needs a valid time value.", group)
+	return userError(47117, "Availability group '%s': WRITE_LEASE_VALIDITY needs a valid time value.", group)
 }

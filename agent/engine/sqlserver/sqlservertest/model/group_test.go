@@ -61,8 +61,8 @@ func newGroupWorldWith(t *testing.T, b GroupBehavior, cluster string, lease int,
 		w.must(i.AlterGroup(ctx, testGroup, GroupJoin, cluster, false))
 	}
 	w.must(w.alter(1, GroupGrant, ""))
-	w.synchronized(0, 1)
-	w.wait("all have the configuration", func() bool { return w.sequence(len(modes)-1) == w.sequence(0) })
+	w.awaitSynchronized(0, 1)
+	w.waitUntil("all have the configuration", func() bool { return w.sequence(len(modes)-1) == w.sequence(0) })
 	return w
 }
 
@@ -73,7 +73,7 @@ func (w *groupWorld) must(err error) {
 	}
 }
 
-func (w *groupWorld) wait(what string, ok func() bool) {
+func (w *groupWorld) waitUntil(what string, ok func() bool) {
 	w.t.Helper()
 	for begun := time.Now(); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Since(begun) > 10*time.Second {
@@ -86,20 +86,20 @@ func (w *groupWorld) role(n int) string { return w.all[n].Groups()[0].Local.Role
 
 func (w *groupWorld) sequence(n int) int64 { return w.all[n].Groups()[0].Sequence }
 
-// serves waits until clients can write on a replica.
-func (w *groupWorld) serves(n int) {
+// awaitWritable waits until clients can write on a replica.
+func (w *groupWorld) awaitWritable(n int) {
 	w.t.Helper()
-	w.wait("it accepts writes", func() bool { return w.all[n].Access(groupDB, true) == nil })
+	w.waitUntil("it accepts writes", func() bool { return w.all[n].Access(groupDB, true) == nil })
 }
 
 // lacksQuorum waits until clients get error 988 on a replica, for reads too.
 func (w *groupWorld) lacksQuorum(n int) {
 	w.t.Helper()
-	w.wait("error 988", func() bool { return number(w.all[n].Access(groupDB, false)) == 988 })
+	w.waitUntil("error 988", func() bool { return errorNumber(w.all[n].Access(groupDB, false)) == 988 })
 }
 
-// remote is the state of the other's database as a primary sees it.
-func (w *groupWorld) remote(primary, other int) string {
+// remoteState is the state of the other's database as a primary sees it.
+func (w *groupWorld) remoteState(primary, other int) string {
 	for _, d := range w.all[primary].GroupDatabases() {
 		for _, r := range w.all[primary].Replicas() {
 			if !d.IsLocal && r.ID == d.ReplicaID && r.Server == w.opts[other].Name {
@@ -110,11 +110,11 @@ func (w *groupWorld) remote(primary, other int) string {
 	return ""
 }
 
-// synchronized waits until both sides know that the other replica has everything.
-func (w *groupWorld) synchronized(primary, other int) {
+// awaitSynchronized waits until both sides know that the other replica has everything.
+func (w *groupWorld) awaitSynchronized(primary, other int) {
 	w.t.Helper()
-	w.wait("synchronized", func() bool {
-		return w.remote(primary, other) == groupSynchronized && w.local(other).State == groupSynchronized
+	w.waitUntil("synchronized", func() bool {
+		return w.remoteState(primary, other) == groupSynchronized && w.local(other).State == groupSynchronized
 	})
 }
 
@@ -133,7 +133,7 @@ func (w *groupWorld) alter(n int, verb GroupVerb, argument string) error {
 	return w.all[n].AlterGroup(ctx, testGroup, verb, argument, true)
 }
 
-func (w *groupWorld) write(n int, value string, patience time.Duration) error {
+func (w *groupWorld) writeRow(n int, value string, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
 	defer cancel()
 	return w.all[n].Commit(ctx, groupDB, []Row{{"t", value}})
@@ -153,7 +153,7 @@ func (w *groupWorld) values(n int) []string {
 	return values
 }
 
-func (w *groupWorld) refused(err error, want int32) {
+func (w *groupWorld) expectRefused(err error, want int32) {
 	w.t.Helper()
 	var e *Error
 	if !errors.As(err, &e) || e == nil || e.Number != want {
@@ -164,29 +164,29 @@ func (w *groupWorld) refused(err error, want int32) {
 func TestGroupFailoverAfterCrash(t *testing.T) {
 	w := newGroupWorld(t, clusterExternal, 0, modeSync, modeSync)
 	w.must(w.alter(0, GroupRequired, "1"))
-	w.must(w.write(0, "a", testLimit))
+	w.must(w.writeRow(0, "a", testLimit))
 	w.all[0].Crash()
-	w.wait("the secondary notices", func() bool { return w.local(1).State == groupNotSynchronizing })
-	w.refused(w.all[1].AlterGroup(t.Context(), testGroup, GroupFailover, "", false), 47104)
+	w.waitUntil("the secondary notices", func() bool { return w.local(1).State == groupNotSynchronizing })
+	w.expectRefused(w.all[1].AlterGroup(t.Context(), testGroup, GroupFailover, "", false), 47104)
 	w.must(w.alter(1, GroupFailover, ""))
-	w.wait("it is primary", func() bool { return w.role(1) == groupPrimary })
-	w.refused(w.alter(1, GroupFailover, ""), 41122)
-	w.refused(w.write(1, "b", testLimit), 988)
+	w.waitUntil("it is primary", func() bool { return w.role(1) == groupPrimary })
+	w.expectRefused(w.alter(1, GroupFailover, ""), 41122)
+	w.expectRefused(w.writeRow(1, "b", testLimit), 988)
 	w.must(w.alter(1, GroupRequired, "0"))
-	w.must(w.write(1, "c", testLimit))
+	w.must(w.writeRow(1, "c", testLimit))
 
 	w.restart(0)
 	if got := w.role(0); got != groupResolving {
 		t.Fatalf("a former primary came back as %s", got)
 	}
-	w.refused(w.all[0].Access(groupDB, false), 983)
-	w.wait("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
-	w.refused(w.alter(0, GroupFailover, ""), 41142)
+	w.expectRefused(w.all[0].Access(groupDB, false), 983)
+	w.waitUntil("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
+	w.expectRefused(w.alter(0, GroupFailover, ""), 41142)
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
-	w.synchronized(1, 0)
-	w.refused(w.all[0].Access(groupDB, false), 976)
+	w.awaitSynchronized(1, 0)
+	w.expectRefused(w.all[0].Access(groupDB, false), 976)
 	w.must(w.alter(0, GroupFailover, "")) // planned, with the primary alive
-	w.wait("roles exchanged", func() bool { return w.role(0) == groupPrimary && w.role(1) == groupSecondary })
+	w.waitUntil("roles exchanged", func() bool { return w.role(0) == groupPrimary && w.role(1) == groupSecondary })
 	if got := w.values(0); !slices.Equal(got, []string{"a", "c"}) {
 		t.Fatalf("after the way back there is %v", got)
 	}
@@ -195,34 +195,34 @@ func TestGroupFailoverAfterCrash(t *testing.T) {
 func TestGroupOffline(t *testing.T) {
 	w := newGroupWorld(t, clusterExternal, 0, modeSync, modeSync)
 	w.must(w.alter(1, GroupOffline, ""))
-	w.wait("the primary has no secondary", func() bool { return w.remote(0, 1) == groupNotSynchronizing })
+	w.waitUntil("the primary has no secondary", func() bool { return w.remoteState(0, 1) == groupNotSynchronizing })
 	w.must(w.alter(1, GroupRole, "SECONDARY"))
-	w.synchronized(0, 1)
-	w.refused(w.alter(1, GroupRequired, "1"), 41140)
+	w.awaitSynchronized(0, 1)
+	w.expectRefused(w.alter(1, GroupRequired, "1"), 41140)
 	w.must(w.alter(0, GroupOffline, ""))
 	if got := w.role(0); got != groupResolving {
 		t.Fatalf("offline made it %s", got)
 	}
-	w.wait("the secondary has no primary", func() bool { return w.local(1).State == groupNotSynchronizing })
+	w.waitUntil("the secondary has no primary", func() bool { return w.local(1).State == groupNotSynchronizing })
 	w.must(w.alter(1, GroupFailover, ""))
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
-	w.synchronized(1, 0)
+	w.awaitSynchronized(1, 0)
 }
 
 func TestGroupLagging(t *testing.T) {
 	w := newGroupWorld(t, clusterExternal, 0, modeSync, modeSync)
 	w.must(w.all[1].AlterHadr(t.Context(), groupDB, HadrSuspend))
-	w.wait("suspended", func() bool { return w.remote(0, 1) == groupNotSynchronizing })
-	w.must(w.write(0, "lost", testLimit))
+	w.waitUntil("suspended", func() bool { return w.remoteState(0, 1) == groupNotSynchronizing })
+	w.must(w.writeRow(0, "lost", testLimit))
 	if d := w.local(1); !d.Suspended || d.SuspendReason != byUser {
 		t.Fatalf("suspended shows as %+v", d)
 	}
 	w.all[0].Crash()
-	w.refused(w.alter(1, GroupFailover, ""), 41142)
+	w.expectRefused(w.alter(1, GroupFailover, ""), 41142)
 	w.restart(0)
 	w.must(w.alter(0, GroupFailover, ""))
 	w.must(w.all[1].AlterHadr(t.Context(), groupDB, HadrResume))
-	w.synchronized(0, 1)
+	w.awaitSynchronized(0, 1)
 	w.all[0].Crash()
 	w.must(w.alter(1, GroupFailover, ""))
 	if got := w.values(1); !slices.Equal(got, []string{"lost"}) {
@@ -233,19 +233,19 @@ func TestGroupLagging(t *testing.T) {
 func TestGroupForced(t *testing.T) {
 	w := newGroupWorld(t, clusterExternal, 0, modeSync, modeSync)
 	w.must(w.all[1].AlterHadr(t.Context(), groupDB, HadrSuspend))
-	w.wait("suspended", func() bool { return w.remote(0, 1) == groupNotSynchronizing })
-	w.must(w.write(0, "discarded", testLimit))
+	w.waitUntil("suspended", func() bool { return w.remoteState(0, 1) == groupNotSynchronizing })
+	w.must(w.writeRow(0, "discarded", testLimit))
 	w.all[0].Crash()
 	w.must(w.alter(1, GroupForce, ""))
-	w.wait("primary", func() bool { return w.all[1].Access(groupDB, true) == nil })
+	w.waitUntil("primary", func() bool { return w.all[1].Access(groupDB, true) == nil })
 	w.restart(0)
-	w.wait("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
+	w.waitUntil("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
-	w.wait("suspended by the force", func() bool { return w.local(0).SuspendReason == byPartner })
+	w.waitUntil("suspended by the force", func() bool { return w.local(0).SuspendReason == byPartner })
 	w.must(w.all[0].AlterHadr(t.Context(), groupDB, HadrResume))
-	w.synchronized(1, 0)
+	w.awaitSynchronized(1, 0)
 	w.must(w.alter(0, GroupFailover, ""))
-	w.wait("roles exchanged", func() bool { return w.all[0].Access(groupDB, true) == nil })
+	w.waitUntil("roles exchanged", func() bool { return w.all[0].Access(groupDB, true) == nil })
 	if got := w.values(0); len(got) != 0 {
 		t.Fatalf("resume kept %v", got)
 	}
@@ -255,7 +255,7 @@ func TestGroupStrictPair(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{}, clusterExternal, 0, modeSync, modeSync)
 	w.must(w.alter(0, GroupRequired, "1"))
 	w.all[1].Crash()
-	w.wait("lost", func() bool { return w.remote(0, 1) == groupNotSynchronizing })
+	w.waitUntil("lost", func() bool { return w.remoteState(0, 1) == groupNotSynchronizing })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	err := w.all[0].AlterGroup(ctx, testGroup, GroupRequired, "0", false)
@@ -269,7 +269,7 @@ func TestGroupStrictPair(t *testing.T) {
 
 func TestGroupNone(t *testing.T) {
 	w := newGroupWorld(t, clusterNone, 0, modeSync, modeSync)
-	w.refused(w.alter(1, GroupFailover, ""), 47122)
+	w.expectRefused(w.alter(1, GroupFailover, ""), 47122)
 	w.all[0].Crash()
 	w.must(w.alter(1, GroupForce, ""))
 	w.restart(0)
@@ -284,17 +284,17 @@ func TestGroupCut(t *testing.T) {
 	for _, o := range w.opts {
 		w.must(w.alter(0, GroupSessionTimeout, "25 "+o.Name))
 	}
-	w.wait("the secondary has the timeouts", func() bool { return w.sequence(1) == w.sequence(0) })
+	w.waitUntil("the secondary has the timeouts", func() bool { return w.sequence(1) == w.sequence(0) })
 	w.all[0].Knobs().Cut(w.opts[1].Endpoint, true, true)
 	w.all[1].Knobs().Cut(w.opts[0].Endpoint, true, true)
 	waits := make(chan error, 1)
-	go func() { waits <- w.write(0, "never told", testLimit) }()
-	w.wait("both notice", func() bool {
-		return w.local(1).State == groupNotSynchronizing && w.remote(0, 1) == groupNotSynchronizing
+	go func() { waits <- w.writeRow(0, "never told", testLimit) }()
+	w.waitUntil("both notice", func() bool {
+		return w.local(1).State == groupNotSynchronizing && w.remoteState(0, 1) == groupNotSynchronizing
 	})
 	w.must(w.alter(1, GroupFailover, ""))
 	w.must(w.alter(1, GroupRequired, "0"))
-	w.must(w.write(1, "told", testLimit))
+	w.must(w.writeRow(1, "told", testLimit))
 	select {
 	case err := <-waits:
 		t.Fatalf("the old primary's commit ended with %v", err)
@@ -302,13 +302,13 @@ func TestGroupCut(t *testing.T) {
 	}
 	w.all[0].Knobs().Cut(w.opts[1].Endpoint, false, false)
 	w.all[1].Knobs().Cut(w.opts[0].Endpoint, false, false)
-	w.wait("the old primary hears of the new one", func() bool { return w.role(0) == groupResolving })
+	w.waitUntil("the old primary hears of the new one", func() bool { return w.role(0) == groupResolving })
 	if err := <-waits; !errors.Is(err, ErrEnded) {
 		t.Fatalf("the old primary's commit ended with %v", err)
 	}
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
-	w.synchronized(1, 0)
-	if a, b := w.all[0].database(groupDB).end(), w.all[1].database(groupDB).end(); a != b {
+	w.awaitSynchronized(1, 0)
+	if a, b := w.all[0].findDatabase(groupDB).endLSN(), w.all[1].findDatabase(groupDB).endLSN(); a != b {
 		t.Fatalf("the logs end at %v and %v", a, b)
 	}
 }
@@ -326,5 +326,5 @@ func TestGroupAcknowledgedAndFailedLater(t *testing.T) {
 	if got := w.all[1].Groups()[0].Local; got.Role != groupResolving || got.Operational != "PENDING_FAILOVER" {
 		t.Fatalf("a slow failover shows as %+v", got)
 	}
-	w.wait("it is primary", func() bool { return w.role(1) == groupPrimary })
+	w.waitUntil("it is primary", func() bool { return w.role(1) == groupPrimary })
 }

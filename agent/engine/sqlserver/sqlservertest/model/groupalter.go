@@ -11,7 +11,7 @@ import (
 // This file has a group's configuration changes, role changes and commits.
 
 // proposeConfig changes the configuration on the primary. The change commits once a majority of voters has it.
-func (g *group) change(how func(*configuration)) {
+func (g *group) proposeConfig(how func(*configuration)) {
 	g.Config = g.Config.clone()
 	how(&g.Config)
 	g.Config.Sequence++
@@ -22,14 +22,14 @@ func (g *group) change(how func(*configuration)) {
 	c := g.Config
 	for _, r := range c.Replicas {
 		if r.ID != g.Self && g.peer(r.ID).connected {
-			g.tell(r.ID, groupMessage{Type: "config", Config: &c})
+			g.sendToReplica(r.ID, groupMessage{Type: "config", Config: &c})
 		}
 	}
-	g.count()
+	g.countVotes()
 }
 
-// majority reports whether this replica and the peers that pass a test are more than half of the voters.
-func (g *group) majority(counts func(*groupPeer) bool) bool {
+// hasMajority reports whether this replica and the peers that pass a test are more than half of the voters.
+func (g *group) hasMajority(counts func(*groupPeer) bool) bool {
 	voters, have := 0, 0
 	for _, r := range g.Config.Replicas {
 		if r.Mode == modeAsync {
@@ -48,28 +48,28 @@ func isConnected(p *groupPeer) bool { return p.connected }
 func isHeard(p *groupPeer) bool { return p.heard }
 
 // countVotes checks whether the newest configuration has committed.
-func (g *group) count() {
-	if g.majority(func(p *groupPeer) bool { return p.configured >= g.Config.Sequence }) {
-		g.settle()
+func (g *group) countVotes() {
+	if g.hasMajority(func(p *groupPeer) bool { return p.configured >= g.Config.Sequence }) {
+		g.applyConfig()
 	}
 }
 
-// settle puts the newest configuration into effect.
-func (g *group) settle() {
+// applyConfig puts the newest configuration into effect.
+func (g *group) applyConfig() {
 	g.settled, g.ready, g.configuring = g.Config.clone(), true, time.Time{}
 	g.recovered = g.recovered ||
 		!slices.ContainsFunc(g.Config.Databases, func(m member) bool { return !g.hasSecondaries(m.ID) })
-	g.acknowledge()
+	g.ackCommits()
 }
 
 // fallBehind marks a secondary as not synchronized. Once that change commits, only
 // REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT makes transactions wait for it.
 func (g *group) fallBehind(id string) {
 	for _, m := range g.Config.Databases {
-		if g.Config.Synced[key(id, m.ID)] {
-			g.change(func(c *configuration) {
+		if g.Config.Synced[copyKey(id, m.ID)] {
+			g.proposeConfig(func(c *configuration) {
 				for _, m := range c.Databases {
-					delete(c.Synced, key(id, m.ID))
+					delete(c.Synced, copyKey(id, m.ID))
 				}
 			})
 			return
@@ -77,8 +77,8 @@ func (g *group) fallBehind(id string) {
 	}
 }
 
-func (s *groups) committed(d *database, lsn LSN, done func(error)) bool {
-	g, id := s.of(d.name)
+func (s *groups) handleCommit(d *database, lsn LSN, done func(error)) bool {
+	g, id := s.byDatabase(d.name)
 	if g == nil {
 		return false
 	}
@@ -90,23 +90,23 @@ func (s *groups) committed(d *database, lsn LSN, done func(error)) bool {
 	}
 	for _, r := range g.Config.Replicas {
 		if r.ID == g.Self || r.Mode == modeConfigOnly || !g.peer(r.ID).connected ||
-			g.Config.Suspended[key(r.ID, id)] != "" || g.Config.Suspended[key(g.Self, id)] != "" {
+			g.Config.Suspended[copyKey(r.ID, id)] != "" || g.Config.Suspended[copyKey(g.Self, id)] != "" {
 			continue
 		}
-		g.tell(r.ID, groupMessage{Type: "feed", Database: id, LSN: before, Records: records, Origin: d.origin()})
+		g.sendToReplica(r.ID, groupMessage{Type: "feed", Database: id, LSN: before, Records: records, Origin: d.firstFork()})
 	}
-	g.acknowledge()
+	g.ackCommits()
 	return true
 }
 
 // ackCommits completes the commits that may be acknowledged.
-func (g *group) acknowledge() {
-	if g.Role != groupPrimary || g.lapsed() || !g.ready {
+func (g *group) ackCommits() {
+	if g.Role != groupPrimary || g.isLapsedPrimary() || !g.ready {
 		return
 	}
 	var still []groupWaiter
 	for _, w := range g.waiting {
-		if g.enough(w) {
+		if g.isHardened(w) {
 			w.done(nil)
 		} else {
 			still = append(still, w)
@@ -117,13 +117,13 @@ func (g *group) acknowledge() {
 
 // isHardened reports whether enough replicas have hardened a commit. A copy counts while the committed or the
 // pending configuration marks it as synchronized.
-func (g *group) enough(w groupWaiter) bool {
+func (g *group) isHardened(w groupWaiter) bool {
 	secondaries := 0
 	for _, r := range g.Config.Replicas {
 		if r.ID == g.Self || r.Mode != modeSync {
 			continue
 		}
-		k := key(r.ID, w.db)
+		k := copyKey(r.ID, w.db)
 		if !g.Config.Synced[k] && !g.settled.Synced[k] {
 			continue
 		}
@@ -137,8 +137,8 @@ func (g *group) enough(w groupWaiter) bool {
 	return secondaries >= max(g.Config.Required, g.settled.Required)
 }
 
-// stop ends a primary's role.
-func (g *group) stop(role string) {
+// stepDown ends a primary's role.
+func (g *group) stepDown(role string) {
 	g.Role, g.upstream, g.ready, g.waiting, g.configuring = role, false, false, nil, time.Time{}
 	g.leaving, g.followed, g.stranded = nil, false, false
 	for _, p := range g.peers {
@@ -151,14 +151,14 @@ func (g *group) stop(role string) {
 
 func (g *group) endSessions() {
 	for _, m := range g.Config.Databases {
-		if d := g.i.database(m.Name); d != nil {
+		if d := g.i.findDatabase(m.Name); d != nil {
 			d.endSessions()
 		}
 	}
 }
 
-// begin begins a failover to this replica.
-func (g *group) begin(forced, external bool) error {
+// beginFailover begins a failover to this replica.
+func (g *group) beginFailover(forced, external bool) error {
 	c := g.Config
 	switch {
 	case g.taking != nil:
@@ -169,7 +169,7 @@ func (g *group) begin(forced, external bool) error {
 		return errGroup(41122, g, "cannot fail over: the local replica is already the primary.")
 	case c.ClusterType == clusterNone && !forced:
 		return errGroup(47122, g, "only FORCE_FAILOVER_ALLOW_DATA_LOSS is supported with cluster type NONE.")
-	case g.mode() == modeConfigOnly:
+	case g.localMode() == modeConfigOnly:
 		return errGroup(47109, g, "a configuration-only replica cannot become primary.")
 	}
 	if !forced {
@@ -181,21 +181,21 @@ func (g *group) begin(forced, external bool) error {
 		}
 	}
 	g.taking = &groupTaking{forced: forced, begun: clock.Now()}
-	if !forced && !g.majority(isHeard) && !g.behavior().PrimaryWithoutMajority {
+	if !forced && !g.hasMajority(isHeard) && !g.behavior().PrimaryWithoutMajority {
 		g.taking.needsMajority, g.upstream = true, false
 		return nil
 	}
-	old := g.replica(c.Primary)
-	if g.upstream && old != nil && g.i.link(address(old.Endpoint)) != nil {
-		g.tell(old.ID, groupMessage{Type: "yield"})
+	old := g.findReplica(c.Primary)
+	if g.upstream && old != nil && g.i.findLink(parseEndpoint(old.Endpoint)) != nil {
+		g.sendToReplica(old.ID, groupMessage{Type: "yield"})
 		return nil
 	}
-	g.take(clock.Now())
+	g.scheduleTakeover(clock.Now())
 	return nil
 }
 
-// take lets this replica become primary, at once or after a while.
-func (g *group) take(at time.Time) {
+// scheduleTakeover lets this replica become primary, at once or after a while.
+func (g *group) scheduleTakeover(at time.Time) {
 	g.taking.until, g.taking.needsMajority = at.Add(g.i.groups.slow), false
 	g.upstream = false
 	if g.i.groups.slow == 0 {
@@ -203,12 +203,12 @@ func (g *group) take(at time.Time) {
 	}
 }
 
-// yield stops a primary in favour of a secondary.
-func (g *group) yield(to string) {
+// yieldPrimary stops a primary in favour of a secondary.
+func (g *group) yieldPrimary(to string) {
 	if g.Role == groupPrimary {
-		g.stop(groupSecondary)
+		g.stepDown(groupSecondary)
 	}
-	g.tell(to, groupMessage{Type: "yielded"})
+	g.sendToReplica(to, groupMessage{Type: "yielded"})
 }
 
 func (g *group) becomePrimary() {
@@ -220,16 +220,16 @@ func (g *group) becomePrimary() {
 	g.Config.Primary, g.Config.Sequence = g.Self, (g.Config.epoch()+1)<<32
 	g.forgetSynced()
 	for _, m := range g.Config.Databases {
-		delete(g.Config.Suspended, key(g.Self, m.ID))
-		if d := g.i.database(m.Name); d != nil {
+		delete(g.Config.Suspended, copyKey(g.Self, m.ID))
+		if d := g.i.findDatabase(m.Name); d != nil {
 			d.restoring = false
 			d.redo()
-			_ = d.append(d.next(record{Fork: newID()}))
+			_ = d.appendRecords(d.assignLSN(record{Fork: newID()}))
 			d.redo()
 		}
 		for _, r := range g.Config.Replicas {
 			if forced && r.ID != g.Self && r.Mode != modeConfigOnly {
-				g.Config.Suspended[key(r.ID, m.ID)] = byPartner
+				g.Config.Suspended[copyKey(r.ID, m.ID)] = byPartner
 			}
 		}
 	}
@@ -237,9 +237,9 @@ func (g *group) becomePrimary() {
 		p.connected, p.acked = false, map[string]LSN{}
 	}
 	g.settled = g.Config.clone()
-	g.change(func(*configuration) {})
+	g.proposeConfig(func(*configuration) {})
 	if forced {
-		g.settle() // forcing is the way out when no majority is left
+		g.applyConfig() // forcing is the way out when no majority is left
 	}
 	g.greetAll()
 }
@@ -248,7 +248,7 @@ func (g *group) becomePrimary() {
 func (g *group) checkSynchronized() error {
 	c := g.Config
 	for _, m := range c.Databases {
-		if k := key(g.Self, m.ID); g.i.database(m.Name) != nil && c.Synced[k] && c.Suspended[k] == "" {
+		if k := copyKey(g.Self, m.ID); g.i.findDatabase(m.Name) != nil && c.Synced[k] && c.Suspended[k] == "" {
 			continue
 		}
 		if g.behavior().Unsynchronized41134 {
@@ -264,21 +264,21 @@ func (g *group) checkSynchronized() error {
 // alter is ALTER AVAILABILITY GROUP without the failovers.
 func (g *group) alter(verb GroupVerb, argument string) error {
 	switch {
-	case verb.configures():
-		return g.configure(verb, argument)
+	case verb.changesConfig():
+		return g.alterConfig(verb, argument)
 	case verb == GroupOffline:
-		g.offline()
+		g.goOffline()
 		return nil
 	case verb == GroupRole && strings.EqualFold(argument, groupSecondary):
 		if g.taking != nil || g.leaving != nil || g.Role == groupResolving && g.refusal != refuseNothing {
 			return errGroup(41104, g, "the availability group resource did not come online due to a previous error.")
 		}
 		if g.Role != groupSecondary {
-			g.stop(groupSecondary)
+			g.stepDown(groupSecondary)
 		}
 		return nil
 	case verb == GroupLease:
-		return g.lease(argument)
+		return g.renewLease(argument)
 	case verb == GroupGrant:
 		return g.grantSeeding()
 	default:
@@ -286,14 +286,14 @@ func (g *group) alter(verb GroupVerb, argument string) error {
 	}
 }
 
-// offline makes a replica of any role RESOLVING and cancels a pending failover. On a primary that can take time.
-func (g *group) offline() {
+// goOffline makes a replica of any role RESOLVING and cancels a pending failover. On a primary that can take time.
+func (g *group) goOffline() {
 	g.taking = nil
 	if g.refusal == refuseUntilOffline {
 		g.refusal = refuseNothing
 	}
 	if g.Role != groupPrimary {
-		g.stop(groupResolving)
+		g.stepDown(groupResolving)
 		return
 	}
 	if g.leaving == nil {
@@ -307,24 +307,24 @@ func (g *group) continueOffline(at time.Time) {
 	switch {
 	case g.leaving == nil:
 	case !at.Before(g.leaving.resolves):
-		g.stop(groupResolving)
+		g.stepDown(groupResolving)
 	case !at.Before(g.leaving.closes) && !g.leaving.closed:
 		g.leaving.closed, g.waiting = true, nil
 		g.endSessions()
 	}
 }
 
-// suspend stops the movement of one database's log for a reason, or resumes it if the reason is empty: on a primary to
+// suspendDatabase stops the movement of one database's log for a reason, or resumes it if the reason is empty: on a primary to
 // all, on a secondary to this one. The primary owns the configuration: it learns of a secondary's request with the
 // next hello.
-func (g *group) suspend(db, reason string) error {
+func (g *group) suspendDatabase(db, reason string) error {
 	if g.Role == groupResolving {
 		return errGroup(41190, g, "the local replica is not in a state that could process the command.")
 	}
 	suspended := reason != ""
 	g.Reasons[db] = reason
 	if g.Role == groupPrimary {
-		g.change(func(c *configuration) { c.halt(g.Self, db, suspended) })
+		g.proposeConfig(func(c *configuration) { c.setSuspended(g.Self, db, suspended) })
 		if !suspended {
 			g.greetAll() // the secondaries resend their hello
 		}
@@ -335,28 +335,28 @@ func (g *group) suspend(db, reason string) error {
 	}
 	g.Wishes[db] = suspended
 	g.Config = g.Config.clone()
-	g.Config.halt(g.Self, db, suspended)
+	g.Config.setSuspended(g.Self, db, suspended)
 	g.i.groups.save()
 	g.greetAll()
 	return nil
 }
 
 // setSuspended suspends or resumes data movement to one copy or, given the primary, to all.
-func (c *configuration) halt(replica, db string, suspended bool) {
-	k := key(replica, db)
+func (c *configuration) setSuspended(replica, db string, suspended bool) {
+	k := copyKey(replica, db)
 	delete(c.Suspended, k)
 	if !suspended {
 		return
 	}
 	c.Suspended[k] = byUser
-	c.unsynchronize(replica, db)
+	c.markUnsynchronized(replica, db)
 }
 
-// unsynchronize stops commits from waiting for a secondary's copy or, given the primary, for any copy.
-func (c *configuration) unsynchronize(replica, db string) {
+// markUnsynchronized stops commits from waiting for a secondary's copy or, given the primary, for any copy.
+func (c *configuration) markUnsynchronized(replica, db string) {
 	for _, r := range c.Replicas {
 		if r.ID != c.Primary && (r.ID == replica || replica == c.Primary) {
-			delete(c.Synced, key(r.ID, db))
+			delete(c.Synced, copyKey(r.ID, db))
 		}
 	}
 }

@@ -43,20 +43,20 @@ type groupLog struct {
 	Forks    []forkAt
 }
 
-func (s *groups) access(d *database, _ bool) (bool, *Error) {
-	g, id := s.of(d.name)
+func (s *groups) checkAccess(d *database, _ bool) (bool, *Error) {
+	g, id := s.byDatabase(d.name)
 	if g == nil {
 		return false, nil
 	}
 	switch {
 	case g.taking != nil, g.Role == groupResolving, g.leaving != nil && g.leaving.closed:
-		return true, fail(983, "Unable to access availability database '%s' because the database replica is not in the "+
+		return true, userError(983, "Unable to access availability database '%s' because the database replica is not in the "+
 			"PRIMARY or SECONDARY role.", d.name)
 	case g.Role == groupSecondary:
-		return true, fail(976, "The target database, '%s', is participating in an availability group and is currently not "+
+		return true, userError(976, "The target database, '%s', is participating in an availability group and is currently not "+
 			"accessible for queries.", d.name)
-	case !g.ready, g.lapsed(), !g.hasSecondaries(id), !g.configuring.IsZero() && !g.majority(isConnected):
-		return true, fail(988, "Unable to access database '%s' because it lacks a quorum of nodes for high availability. "+
+	case !g.ready, g.isLapsedPrimary(), !g.hasSecondaries(id), !g.configuring.IsZero() && !g.hasMajority(isConnected):
+		return true, userError(988, "Unable to access database '%s' because it lacks a quorum of nodes for high availability. "+
 			"Try the operation again later.", d.name)
 	default:
 		return true, nil
@@ -67,15 +67,15 @@ func (s *groups) access(d *database, _ bool) (bool, *Error) {
 func (g *group) hasSecondaries(db string) bool {
 	n := 0
 	for _, r := range g.Config.Replicas {
-		if r.ID != g.Self && g.peer(r.ID).connected && g.Config.Synced[key(r.ID, db)] {
+		if r.ID != g.Self && g.peer(r.ID).connected && g.Config.Synced[copyKey(r.ID, db)] {
 			n++
 		}
 	}
 	return n >= max(g.Config.Required, g.settled.Required)
 }
 
-func (s *groups) describe(d *database, row *Database) {
-	g, id := s.of(d.name)
+func (s *groups) describeDatabase(d *database, row *Database) {
+	g, id := s.byDatabase(d.name)
 	if g == nil {
 		return
 	}
@@ -83,30 +83,30 @@ func (s *groups) describe(d *database, row *Database) {
 	row.State = g.databaseState(d)
 }
 
-func (s *groups) peers() map[string]time.Duration {
+func (s *groups) wantedPeers() map[string]time.Duration {
 	wanted := map[string]time.Duration{}
 	for _, g := range s.all {
 		for _, r := range g.Config.Replicas {
-			timeout := time.Duration(r.timeout()) * s.i.options.Second
-			if other, ok := wanted[address(r.Endpoint)]; r.ID != g.Self && (!ok || timeout < other) {
-				wanted[address(r.Endpoint)] = timeout
+			timeout := time.Duration(r.sessionTimeout()) * s.i.options.Second
+			if other, ok := wanted[parseEndpoint(r.Endpoint)]; r.ID != g.Self && (!ok || timeout < other) {
+				wanted[parseEndpoint(r.Endpoint)] = timeout
 			}
 		}
 	}
 	return wanted
 }
 
-func (s *groups) linked(peer string) {
+func (s *groups) handleLinkUp(peer string) {
 	for _, g := range s.all {
-		if g.at(peer) != nil {
-			g.greet(peer)
+		if g.replicaAt(peer) != nil {
+			g.sendHello(peer)
 		}
 	}
 }
 
-func (s *groups) lost(peer string) {
+func (s *groups) handleLinkDown(peer string) {
 	for _, g := range s.all {
-		r := g.at(peer)
+		r := g.replicaAt(peer)
 		if r == nil {
 			continue
 		}
@@ -122,13 +122,13 @@ func (s *groups) lost(peer string) {
 
 func (s *groups) tick(at time.Time) {
 	for _, g := range s.all {
-		if g.lapsed() && len(g.waiting) > 0 {
+		if g.isLapsedPrimary() && len(g.waiting) > 0 {
 			g.waiting = nil
 			g.endSessions()
 		}
 		for _, m := range g.Config.Databases {
-			if stopped, _ := s.i.knobs.redoOf(m.Name); !stopped && g.database(m.ID) != nil {
-				g.database(m.ID).redo()
+			if stopped, _ := s.i.knobs.redoOf(m.Name); !stopped && g.findDatabase(m.ID) != nil {
+				g.findDatabase(m.ID).redo()
 			}
 		}
 		g.continueOffline(at)
@@ -143,11 +143,11 @@ func (g *group) continueFailover(at time.Time) {
 		g.taking = nil
 		g.greetAll()
 	case g.taking.needsMajority:
-		if g.majority(isHeard) {
-			g.take(at)
+		if g.hasMajority(isHeard) {
+			g.scheduleTakeover(at)
 		}
 	case g.taking.until.IsZero() && (!g.upstream || at.Sub(g.taking.begun) > g.yieldTimeout()):
-		g.take(at) // the old primary is gone, or does not answer
+		g.scheduleTakeover(at) // the old primary is gone, or does not answer
 	case !g.taking.until.IsZero() && !at.Before(g.taking.until):
 		g.becomePrimary()
 	}
@@ -155,10 +155,10 @@ func (g *group) continueFailover(at time.Time) {
 
 // yieldTimeout is how long an old primary may take to answer: half its session timeout, and at least 5 seconds.
 func (g *group) yieldTimeout() time.Duration {
-	return time.Duration(max(5, g.replica(g.Config.Primary).timeout()/2)) * g.i.options.Second
+	return time.Duration(max(5, g.findReplica(g.Config.Primary).sessionTimeout()/2)) * g.i.options.Second
 }
 
-func (g *group) say(peer string, m groupMessage) {
+func (g *group) sendMessage(peer string, m groupMessage) {
 	m.Group, m.From, m.Role = g.Config.ID, g.Self, g.Role
 	if g.taking != nil || g.stranded {
 		m.Role = groupResolving
@@ -170,44 +170,44 @@ func (g *group) say(peer string, m groupMessage) {
 	g.i.send(peer, message{Kind: kindGroup, Body: body})
 }
 
-func (g *group) tell(id string, m groupMessage) {
-	if r := g.replica(id); r != nil {
-		g.say(address(r.Endpoint), m)
+func (g *group) sendToReplica(id string, m groupMessage) {
+	if r := g.findReplica(id); r != nil {
+		g.sendMessage(parseEndpoint(r.Endpoint), m)
 	}
 }
 
 func (g *group) greetAll() {
 	for _, r := range g.Config.Replicas {
-		if r.ID != g.Self && g.i.link(address(r.Endpoint)) != nil {
-			g.greet(address(r.Endpoint))
+		if r.ID != g.Self && g.i.findLink(parseEndpoint(r.Endpoint)) != nil {
+			g.sendHello(parseEndpoint(r.Endpoint))
 		}
 	}
 }
 
-func (g *group) greet(peer string) {
+func (g *group) sendHello(peer string) {
 	c := g.Config
 	m := groupMessage{Type: "hello", Config: &c, Wishes: g.Wishes, Reasons: g.Reasons}
-	if g.mode() != modeConfigOnly {
+	if g.localMode() != modeConfigOnly {
 		for _, member := range c.Databases {
 			log := groupLog{Database: member.ID}
-			if d := g.i.database(member.Name); d != nil {
-				log.End, log.Forks = d.end(), d.forks()
+			if d := g.i.findDatabase(member.Name); d != nil {
+				log.End, log.Forks = d.endLSN(), d.forkRanges()
 			}
 			m.Logs = append(m.Logs, log)
 		}
 	}
-	g.say(peer, m)
+	g.sendMessage(peer, m)
 }
 
-func (s *groups) received(peer string, raw message) {
+func (s *groups) handleMessage(peer string, raw message) {
 	var m groupMessage
 	if err := json.Unmarshal(raw.Body, &m); err != nil {
 		return
 	}
 	for _, g := range s.all {
 		if g.Config.ID == m.Group {
-			if r := g.at(peer); r != nil && r.ID == m.From {
-				g.received(peer, m)
+			if r := g.replicaAt(peer); r != nil && r.ID == m.From {
+				g.handleMessage(peer, m)
 				g.peer(m.From).heard = true
 			}
 			return
@@ -215,56 +215,56 @@ func (s *groups) received(peer string, raw message) {
 	}
 	if m.Type == "hello" && m.Role == groupPrimary && m.Config != nil {
 		for _, r := range m.Config.Replicas {
-			if address(r.Endpoint) == s.i.advertise {
-				s.offers[fold(m.Config.Name)] = m.Config.clone()
+			if parseEndpoint(r.Endpoint) == s.i.advertise {
+				s.offers[foldName(m.Config.Name)] = m.Config.clone()
 			}
 		}
 	}
 }
 
-func (g *group) received(peer string, m groupMessage) {
+func (g *group) handleMessage(peer string, m groupMessage) {
 	switch m.Type {
 	case "hello":
-		g.hello(peer, m)
+		g.handleHello(peer, m)
 	case "accept":
-		g.adopt(m)
-		if g.follows(m.From) {
+		g.adoptConfig(m)
+		if g.isSecondaryOf(m.From) {
 			g.upstream, g.followed = true, true
-			g.tell(m.From, groupMessage{Type: "configured", Sequence: g.Config.Sequence})
+			g.sendToReplica(m.From, groupMessage{Type: "configured", Sequence: g.Config.Sequence})
 		}
 	case "feed":
-		g.fed(m)
+		g.handleLog(m)
 	case "ack":
-		g.acked(m)
+		g.handleAck(m)
 	case "config":
-		g.adopt(m)
-		if c := g.Config; g.follows(m.From) {
-			g.tell(m.From, groupMessage{Type: "configured", Sequence: c.Sequence})
+		g.adoptConfig(m)
+		if c := g.Config; g.isSecondaryOf(m.From) {
+			g.sendToReplica(m.From, groupMessage{Type: "configured", Sequence: c.Sequence})
 		} else if m.Role == groupPrimary && c.Sequence > m.Config.Sequence {
-			g.tell(m.From, groupMessage{Type: "config", Config: &c})
+			g.sendToReplica(m.From, groupMessage{Type: "config", Config: &c})
 		}
 	case "configured":
 		if p := g.peer(m.From); g.Role == groupPrimary && m.Sequence > p.configured {
 			p.configured = m.Sequence
-			g.count()
+			g.countVotes()
 		}
 	case "yield":
-		g.yield(m.From)
+		g.yieldPrimary(m.From)
 	case "yielded":
 		if g.taking != nil && g.taking.until.IsZero() {
-			g.take(clock.Now())
+			g.scheduleTakeover(clock.Now())
 		}
 	}
 }
 
-// follows reports whether this replica is a secondary of the given one. Only then does it vote and harden log.
-func (g *group) follows(id string) bool {
+// isSecondaryOf reports whether this replica is a secondary of the given one. Only then does it vote and harden log.
+func (g *group) isSecondaryOf(id string) bool {
 	return g.Role == groupSecondary && g.Config.Primary == id && g.taking == nil && !g.stranded
 }
 
 // handleHello processes another replica's role and configuration.
-func (g *group) hello(peer string, m groupMessage) {
-	g.adopt(m)
+func (g *group) handleHello(peer string, m groupMessage) {
+	g.adoptConfig(m)
 	if m.From == g.Config.Primary && m.Role != groupPrimary {
 		g.upstream = false
 	}
@@ -274,18 +274,18 @@ func (g *group) hello(peer string, m groupMessage) {
 	}
 	switch {
 	case g.Role == groupPrimary && m.Role == groupSecondary:
-		g.accept(m)
-	case m.Role == groupPrimary && g.follows(m.From), !g.peer(m.From).heard && g.Role != groupPrimary:
-		g.greet(peer)
+		g.acceptSecondary(m)
+	case m.Role == groupPrimary && g.isSecondaryOf(m.From), !g.peer(m.From).heard && g.Role != groupPrimary:
+		g.sendHello(peer)
 	case g.Config.Sequence > m.Config.Sequence:
 		c := g.Config
-		g.say(peer, groupMessage{Type: "config", Config: &c})
+		g.sendMessage(peer, groupMessage{Type: "config", Config: &c})
 	}
 }
 
 // adoptConfig accepts a newer configuration from a primary. A primary steps down when any replica reports a
 // successor.
-func (g *group) adopt(m groupMessage) {
+func (g *group) adoptConfig(m groupMessage) {
 	c := *m.Config
 	trusted := m.Role == groupPrimary || g.Role == groupPrimary || g.behavior().SecondariesShareConfiguration
 	if c.Sequence <= g.Config.Sequence || !trusted {
@@ -296,64 +296,64 @@ func (g *group) adopt(m groupMessage) {
 		defer g.greetAll()
 	}
 	if g.Role == groupPrimary && c.Primary != g.Self {
-		g.stop(groupResolving)
+		g.stepDown(groupResolving)
 	}
 	if c.Primary != g.Config.Primary {
 		g.upstream = false
 	}
 	g.Config = c.clone()
 	for db, suspended := range g.Wishes {
-		if suspended == (g.Config.Suspended[key(g.Self, db)] != "") {
+		if suspended == (g.Config.Suspended[copyKey(g.Self, db)] != "") {
 			delete(g.Wishes, db)
 		} else {
-			g.Config.halt(g.Self, db, suspended)
+			g.Config.setSuspended(g.Self, db, suspended)
 		}
 	}
-	maps.DeleteFunc(g.Reasons, func(db, _ string) bool { return g.Config.Suspended[key(g.Self, db)] == "" })
+	maps.DeleteFunc(g.Reasons, func(db, _ string) bool { return g.Config.Suspended[copyKey(g.Self, db)] == "" })
 	g.i.groups.save()
 }
 
 // acceptSecondary accepts a secondary and sends the records that it lacks.
-func (g *group) accept(m groupMessage) {
-	r := g.replica(m.From)
+func (g *group) acceptSecondary(m groupMessage) {
+	r := g.findReplica(m.From)
 	p := g.peer(m.From)
 	p.connected, p.acked = true, map[string]LSN{}
 	for db, suspended := range m.Wishes {
-		if k := key(m.From, db); suspended != (g.Config.Suspended[k] != "") {
-			g.change(func(c *configuration) {
-				if c.halt(m.From, db, suspended); suspended {
+		if k := copyKey(m.From, db); suspended != (g.Config.Suspended[k] != "") {
+			g.proposeConfig(func(c *configuration) {
+				if c.setSuspended(m.From, db, suspended); suspended {
 					c.Suspended[k] = cmp.Or(m.Reasons[db], byUser)
 				}
 			})
 		}
 	}
 	c := g.Config
-	g.tell(m.From, groupMessage{Type: "accept", Config: &c})
+	g.sendToReplica(m.From, groupMessage{Type: "accept", Config: &c})
 	if r.Mode == modeConfigOnly {
 		return
 	}
 	for _, log := range m.Logs {
-		g.feed(m.From, log)
+		g.sendLog(m.From, log)
 	}
-	g.count()
+	g.countVotes()
 }
 
 // sendLog sends one database's log, starting after the prefix that both copies share.
-func (g *group) feed(id string, log groupLog) {
-	d := g.database(log.Database)
-	if d == nil || g.Config.Suspended[key(id, log.Database)] != "" || g.Config.Suspended[key(g.Self, log.Database)] != "" {
+func (g *group) sendLog(id string, log groupLog) {
+	d := g.findDatabase(log.Database)
+	if d == nil || g.Config.Suspended[copyKey(id, log.Database)] != "" || g.Config.Suspended[copyKey(g.Self, log.Database)] != "" {
 		return
 	}
-	from := d.common(log.Forks, log.End)
-	g.tell(id, groupMessage{Type: "feed", Database: log.Database, LSN: from, Records: d.after(from), Origin: d.origin()})
+	from := d.commonLSN(log.Forks, log.End)
+	g.sendToReplica(id, groupMessage{Type: "feed", Database: log.Database, LSN: from, Records: d.recordsAfter(from), Origin: d.firstFork()})
 }
 
-// fed hardens what the primary sends.
-func (g *group) fed(m groupMessage) {
-	if !g.follows(m.From) || g.Config.Suspended[key(g.Self, m.Database)] != "" {
+// handleLog hardens what the primary sends.
+func (g *group) handleLog(m groupMessage) {
+	if !g.isSecondaryOf(m.From) || g.Config.Suspended[copyKey(g.Self, m.Database)] != "" {
 		return
 	}
-	d := g.database(m.Database)
+	d := g.findDatabase(m.Database)
 	if d == nil && !g.NoSeeding {
 		for _, member := range g.Config.Databases {
 			if member.ID == m.Database {
@@ -361,24 +361,24 @@ func (g *group) fed(m groupMessage) {
 			}
 		}
 	}
-	if d != nil && !d.restoring && len(d.records) > 0 && d.origin() != m.Origin {
+	if d != nil && !d.restoring && len(d.records) > 0 && d.firstFork() != m.Origin {
 		return // an unrelated database has the name, so seeding fails
 	}
-	if d == nil || d.end().Compare(m.LSN) < 0 {
+	if d == nil || d.endLSN().Compare(m.LSN) < 0 {
 		return // there is a gap, which is filled after the next hello
 	}
-	if g.i.knobs.disk(d.name).LogBad || d.splice(m.LSN, m.Records) != nil {
+	if g.i.knobs.disk(d.name).LogBad || d.replaceTail(m.LSN, m.Records) != nil {
 		return
 	}
 	d.restoring = true
 	if stopped, _ := g.i.knobs.redoOf(d.name); !stopped {
 		d.redo()
 	}
-	g.tell(m.From, groupMessage{Type: "ack", Database: m.Database, LSN: d.end()})
+	g.sendToReplica(m.From, groupMessage{Type: "ack", Database: m.Database, LSN: d.endLSN()})
 }
 
-// origin is the first fork of the log, which all copies of a database share.
-func (d *database) origin() forkAt {
+// firstFork is the first fork of the log, which all copies of a database share.
+func (d *database) firstFork() forkAt {
 	if len(d.records) == 0 {
 		return forkAt{}
 	}
@@ -387,33 +387,33 @@ func (d *database) origin() forkAt {
 
 // replaceTail replaces everything after lsn with records. It does not rewrite identical records, because a crash
 // in between would lose acknowledged commits.
-func (d *database) splice(lsn LSN, records []record) error {
+func (d *database) replaceTail(lsn LSN, records []record) error {
 	same := 0
-	for _, r := range d.after(lsn) {
+	for _, r := range d.recordsAfter(lsn) {
 		if same == len(records) || records[same].LSN != r.LSN || records[same].Fork != r.Fork {
 			break
 		}
 		lsn = r.LSN
 		same++
 	}
-	if err := d.truncate(lsn); err != nil || same == len(records) {
+	if err := d.truncateLog(lsn); err != nil || same == len(records) {
 		return err
 	}
-	return d.append(records[same:]...)
+	return d.appendRecords(records[same:]...)
 }
 
 // handleAck records a secondary's position. A secondary that has caught up becomes synchronized, and commits then
 // wait for it.
-func (g *group) acked(m groupMessage) {
-	p, r, d := g.peer(m.From), g.replica(m.From), g.database(m.Database)
+func (g *group) handleAck(m groupMessage) {
+	p, r, d := g.peer(m.From), g.findReplica(m.From), g.findDatabase(m.Database)
 	if g.Role != groupPrimary || !p.connected || d == nil {
 		return
 	}
 	p.acked[m.Database] = m.LSN
-	k := key(m.From, m.Database)
-	may := r.Mode == modeSync && g.mode() == modeSync && g.Config.Suspended[k] == ""
-	if may && m.LSN == d.end() && !g.Config.Synced[k] {
-		g.change(func(c *configuration) { c.Synced[k] = true })
+	k := copyKey(m.From, m.Database)
+	may := r.Mode == modeSync && g.localMode() == modeSync && g.Config.Suspended[k] == ""
+	if may && m.LSN == d.endLSN() && !g.Config.Synced[k] {
+		g.proposeConfig(func(c *configuration) { c.Synced[k] = true })
 	}
-	g.acknowledge()
+	g.ackCommits()
 }

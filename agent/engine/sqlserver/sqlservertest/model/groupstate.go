@@ -37,8 +37,8 @@ type replica struct {
 	SessionTimeout             int
 }
 
-// timeout is SESSION_TIMEOUT, in seconds.
-func (r replica) timeout() int { return cmp.Or(r.SessionTimeout, 10) }
+// sessionTimeout is SESSION_TIMEOUT, in seconds.
+func (r replica) sessionTimeout() int { return cmp.Or(r.SessionTimeout, 10) }
 
 type member struct{ ID, Name string }
 
@@ -136,7 +136,7 @@ const groupsFile = "groups.json"
 // newGroups loads the saved groups. An unreadable file is fatal, so that the test notices it.
 func newGroups(i *Instance) *groups {
 	s := &groups{i: i, offers: map[string]configuration{}, strict: !i.options.Behavior.LenientPairs}
-	data, err := os.ReadFile(i.file(groupsFile))
+	data, err := os.ReadFile(i.filePath(groupsFile))
 	if errors.Is(err, os.ErrNotExist) || i.options.NoHADR {
 		return s
 	}
@@ -150,12 +150,12 @@ func newGroups(i *Instance) *groups {
 	for _, one := range saved {
 		g := s.add(one)
 		for _, m := range g.Config.Databases {
-			if g.Config.Suspended[key(g.Self, m.ID)] != "" && !g.behavior().KeepSuspendReason {
+			if g.Config.Suspended[copyKey(g.Self, m.ID)] != "" && !g.behavior().KeepSuspendReason {
 				g.Reasons[m.ID] = byRestart
 			}
 		}
 		switch {
-		case g.mode() == modeConfigOnly && g.behavior().ConfigOnlyRejoins:
+		case g.localMode() == modeConfigOnly && g.behavior().ConfigOnlyRejoins:
 			g.Role = groupSecondary
 		case g.Config.ClusterType == clusterExternal:
 			g.Role = groupResolving // until the cluster manager assigns a role
@@ -187,20 +187,20 @@ func (s *groups) save() {
 	}
 }
 
-func (s *groups) named(name string) *group {
+func (s *groups) byName(name string) *group {
 	for _, g := range s.all {
-		if fold(g.Config.Name) == fold(name) {
+		if foldName(g.Config.Name) == foldName(name) {
 			return g
 		}
 	}
 	return nil
 }
 
-// of is the group of a database, and the database's identity in it.
-func (s *groups) of(db string) (*group, string) {
+// byDatabase is the group of a database, and the database's identity in it.
+func (s *groups) byDatabase(db string) (*group, string) {
 	for _, g := range s.all {
 		for _, m := range g.Config.Databases {
-			if fold(m.Name) == fold(db) && g.mode() != modeConfigOnly {
+			if foldName(m.Name) == foldName(db) && g.localMode() != modeConfigOnly {
 				return g, m.ID
 			}
 		}
@@ -208,7 +208,7 @@ func (s *groups) of(db string) (*group, string) {
 	return nil, ""
 }
 
-func (g *group) replica(id string) *replica {
+func (g *group) findReplica(id string) *replica {
 	for n := range g.Config.Replicas {
 		if g.Config.Replicas[n].ID == id {
 			return &g.Config.Replicas[n]
@@ -219,18 +219,18 @@ func (g *group) replica(id string) *replica {
 
 func (g *group) behavior() GroupBehavior { return g.i.options.Behavior.GroupBehavior }
 
-// mode is the local replica's.
-func (g *group) mode() string {
-	if r := g.replica(g.Self); r != nil {
+// localMode is the local replica's.
+func (g *group) localMode() string {
+	if r := g.findReplica(g.Self); r != nil {
 		return r.Mode
 	}
 	return modeAsync
 }
 
-// at is the replica whose endpoint has an address.
-func (g *group) at(peer string) *replica {
+// replicaAt is the replica whose endpoint has an address.
+func (g *group) replicaAt(peer string) *replica {
 	for n := range g.Config.Replicas {
-		if r := &g.Config.Replicas[n]; r.ID != g.Self && address(r.Endpoint) == peer {
+		if r := &g.Config.Replicas[n]; r.ID != g.Self && parseEndpoint(r.Endpoint) == peer {
 			return r
 		}
 	}
@@ -246,10 +246,10 @@ func (g *group) peer(id string) *groupPeer {
 	return p
 }
 
-func (g *group) database(id string) *database {
+func (g *group) findDatabase(id string) *database {
 	for _, m := range g.Config.Databases {
 		if m.ID == id {
-			return g.i.database(m.Name)
+			return g.i.findDatabase(m.Name)
 		}
 	}
 	return nil
@@ -261,6 +261,6 @@ func (g *group) forgetSynced() {
 		delete(g.Config.Synced, k)
 	}
 	for _, m := range g.Config.Databases {
-		g.Config.Synced[key(g.Self, m.ID)] = true
+		g.Config.Synced[copyKey(g.Self, m.ID)] = true
 	}
 }

@@ -62,14 +62,14 @@ func Open(o Options) (*Instance, error) {
 	i.knobs.reset = func(peer string) {
 		i.post(func() {
 			if l := i.links[peer]; l != nil {
-				i.unlink(l)
+				i.closeLink(l)
 			}
 		})
 	}
 	if err := i.openCatalog(); err != nil {
 		return nil, err
 	}
-	if err := i.restore(); err != nil {
+	if err := i.loadState(); err != nil {
 		return nil, err
 	}
 	i.groups = newGroups(i)
@@ -79,7 +79,7 @@ func Open(o Options) (*Instance, error) {
 	}
 	i.startSessions()
 	go i.loop()
-	go i.ticks()
+	go i.runTicker()
 	return i, nil
 }
 
@@ -117,8 +117,8 @@ func (i *Instance) post(f func()) {
 	}
 }
 
-// run has the loop run f and waits for it; false if the instance has ended.
-func (i *Instance) run(f func()) bool {
+// runInLoop has the loop run f and waits for it; false if the instance has ended.
+func (i *Instance) runInLoop(f func()) bool {
 	done := make(chan struct{})
 	i.post(func() { f(); close(done) })
 	select {
@@ -150,7 +150,7 @@ func (i *Instance) runUntil(ctx context.Context, f func() error) error {
 }
 
 // retryInLoop runs f in the loop until it finishes. After limit it returns late.
-func (i *Instance) await(ctx context.Context, limit time.Duration, late error, f func() (bool, error)) error {
+func (i *Instance) retryInLoop(ctx context.Context, limit time.Duration, late error, f func() (bool, error)) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	for {
@@ -184,12 +184,12 @@ const awaitPause = 2 * time.Millisecond
 // loop owns the instance.
 func (i *Instance) loop() {
 	for {
-		hung, changed := i.knobs.hanging()
+		hung, changed := i.knobs.isHung()
 		if hung {
 			select {
 			case <-changed:
 			case <-i.dead:
-				i.bury()
+				i.closeResources()
 				return
 			}
 			continue
@@ -202,7 +202,7 @@ func (i *Instance) loop() {
 		i.mutex.Unlock()
 		select {
 		case <-i.dead:
-			i.bury()
+			i.closeResources()
 			return
 		default:
 		}
@@ -218,13 +218,13 @@ func (i *Instance) loop() {
 }
 
 // runTicker posts a tick every half ping interval, one at a time.
-func (i *Instance) ticks() {
+func (i *Instance) runTicker() {
 	ticker := time.NewTicker(i.options.Ping / 2)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			if !i.run(func() { i.tick(clock.Now()) }) {
+			if !i.runInLoop(func() { i.tick(clock.Now()) }) {
 				return
 			}
 		case <-i.dead:
@@ -240,7 +240,7 @@ func (i *Instance) tick(at time.Time) {
 }
 
 // closeResources closes the loop's resources after it exits.
-func (i *Instance) bury() {
+func (i *Instance) closeResources() {
 	if i.listener != nil {
 		_ = i.listener.Close()
 	}

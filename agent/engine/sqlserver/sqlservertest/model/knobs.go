@@ -64,38 +64,42 @@ func (k *Knobs) Hang(hung bool) { k.change(func() { k.hung = hung }) }
 // restored, unless either side has timed out.
 func (k *Knobs) Cut(peer string, out, in bool) {
 	k.change(func() {
-		p := k.peers[address(peer)]
+		p := k.peers[parseEndpoint(peer)]
 		p.out, p.in = out, in
-		k.peers[address(peer)] = p
+		k.peers[parseEndpoint(peer)] = p
 	})
 }
 
 // Delay holds back everything that is sent to a peer.
 func (k *Knobs) Delay(peer string, by time.Duration) {
 	k.change(func() {
-		p := k.peers[address(peer)]
+		p := k.peers[parseEndpoint(peer)]
 		p.delay = by
-		k.peers[address(peer)] = p
+		k.peers[parseEndpoint(peer)] = p
 	})
 }
 
 // Reset closes the link to a peer, visibly to both sides. They may reconnect.
-func (k *Knobs) Reset(peer string) { k.reset(address(peer)) }
+func (k *Knobs) Reset(peer string) { k.reset(parseEndpoint(peer)) }
 
 // Disk sets a database's disk faults. The zero Disk clears them, but a SUSPECT database stays SUSPECT until a
 // restart.
-func (k *Knobs) Disk(db string, d Disk) { k.change(func() { k.disks[fold(db)] = d }) }
+func (k *Knobs) Disk(db string, d Disk) { k.change(func() { k.disks[foldName(db)] = d }) }
 
 // StopRedo has a mirror harden log and apply none of it.
-func (k *Knobs) StopRedo(db string, stopped bool) { k.change(func() { k.redo[fold(db)] = stopped }) }
+func (k *Knobs) StopRedo(db string, stopped bool) {
+	k.change(func() { k.redo[foldName(db)] = stopped })
+}
 
 // FailRedo has a mirror meet an error at redo, as with a full disk: it suspends the session.
-func (k *Knobs) FailRedo(db string, failing bool) { k.change(func() { k.redoBad[fold(db)] = failing }) }
+func (k *Knobs) FailRedo(db string, failing bool) {
+	k.change(func() { k.redoBad[foldName(db)] = failing })
+}
 
 // FailNext has the next command of a kind on a database fail with err; with nil it is acknowledged, and then nothing
 // happens ("can complete successfully when entered, but fail later").
 func (k *Knobs) FailNext(db string, verb Verb, err *Error) {
-	k.change(func() { k.next[fold(db)] = append(k.next[fold(db)], planned{verb, err}) })
+	k.change(func() { k.next[foldName(db)] = append(k.next[foldName(db)], planned{verb, err}) })
 }
 
 func (k *Knobs) peer(peer string) (peerKnob, <-chan struct{}) {
@@ -104,7 +108,7 @@ func (k *Knobs) peer(peer string) (peerKnob, <-chan struct{}) {
 	return k.peers[peer], k.changed
 }
 
-func (k *Knobs) hanging() (bool, <-chan struct{}) {
+func (k *Knobs) isHung() (bool, <-chan struct{}) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	return k.hung, k.changed
@@ -113,23 +117,23 @@ func (k *Knobs) hanging() (bool, <-chan struct{}) {
 func (k *Knobs) disk(db string) Disk {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	return k.disks[fold(db)]
+	return k.disks[foldName(db)]
 }
 
 func (k *Knobs) redoOf(db string) (stopped, failing bool) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	return k.redo[fold(db)], k.redoBad[fold(db)]
+	return k.redo[foldName(db)], k.redoBad[foldName(db)]
 }
 
-// plan takes what was planned for this command.
-func (k *Knobs) plan(db string, verb Verb) (planned, bool) {
+// takePlanned takes what was planned for this command.
+func (k *Knobs) takePlanned(db string, verb Verb) (planned, bool) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	list := k.next[fold(db)]
+	list := k.next[foldName(db)]
 	for n, p := range list {
 		if p.verb == verb {
-			k.next[fold(db)] = append(list[:n:n], list[n+1:]...)
+			k.next[foldName(db)] = append(list[:n:n], list[n+1:]...)
 			return p, true
 		}
 	}

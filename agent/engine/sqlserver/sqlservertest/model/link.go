@@ -60,8 +60,8 @@ func (o *outbox) take() (queued, bool) {
 	return q, true
 }
 
-// link is the open link to a peer, nil if there is none.
-func (i *Instance) link(peer string) *link { return i.links[peer] }
+// findLink is the open link to a peer, nil if there is none.
+func (i *Instance) findLink(peer string) *link { return i.links[peer] }
 
 // send queues a message for a peer; without a link it is dropped.
 func (i *Instance) send(peer string, m message) {
@@ -84,7 +84,7 @@ func (i *Instance) listen() error {
 	for _, s := range i.sessions {
 		s.reconnectAt = clock.Now().Add(i.options.Behavior.ReconnectDelay)
 	}
-	go i.accept(listener)
+	go i.acceptLoop(listener)
 	return nil
 }
 
@@ -94,101 +94,101 @@ func (i *Instance) linksDelayed(at time.Time) bool {
 		slices.ContainsFunc(i.sessions, func(s *session) bool { return at.Before(s.reconnectAt) })
 }
 
-// accept runs on a goroutine of its own until the listener is closed.
-func (i *Instance) accept(listener net.Listener) {
+// acceptLoop runs on a goroutine of its own until the listener is closed.
+func (i *Instance) acceptLoop(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return
 		}
-		go i.greet(conn)
+		go i.acceptHello(conn)
 	}
 }
 
-// hello introduces this endpoint to a peer. It may be called outside the loop.
-func (i *Instance) hello(peer string) hello {
+// newHello introduces this endpoint to a peer. It may be called outside the loop.
+func (i *Instance) newHello(peer string) hello {
 	return hello{
 		From: i.EndpointAddress(), To: peer, Name: i.options.Name, Role: i.endpointRole(), Credential: i.credential(),
 	}
 }
 
 // acceptHello reads the hello of an incoming connection.
-func (i *Instance) greet(conn net.Conn) {
-	if !i.track(conn) {
+func (i *Instance) acceptHello(conn net.Conn) {
+	if !i.trackConn(conn) {
 		return
 	}
 	in, out := gob.NewDecoder(bufio.NewReader(conn)), gob.NewEncoder(conn)
 	var h hello
 	_ = conn.SetDeadline(clock.Now().Add(dialLimit))
 	if err := in.Decode(&h); err != nil {
-		i.drop(conn)
+		i.dropConn(conn)
 		return
 	}
-	i.untilHeard(h.From, i.dead)
-	if i.silent(h.From) {
-		i.park(h.From, conn)
+	i.waitWhileCut(h.From, i.dead)
+	if i.isCut(h.From) {
+		i.parkConn(h.From, conn)
 		return
 	}
 	answer := func() bool {
-		err := out.Encode(i.hello(h.From))
+		err := out.Encode(i.newHello(h.From))
 		_ = conn.SetDeadline(time.Time{})
 		return err == nil
 	}
-	i.post(func() { i.adopt(h, conn, in, out, false, answer) })
+	i.post(func() { i.adoptLink(h, conn, in, out, false, answer) })
 }
 
 const dialLimit = 5 * time.Second
 
-// dial opens a link to a peer; it runs on a goroutine of its own.
-func (i *Instance) dial(peer string) {
+// dialPeer opens a link to a peer; it runs on a goroutine of its own.
+func (i *Instance) dialPeer(peer string) {
 	failed := func() { i.post(func() { delete(i.dialing, peer) }) }
 	conn, err := net.DialTimeout("tcp", peer, dialLimit)
-	if err != nil || !i.track(conn) {
+	if err != nil || !i.trackConn(conn) {
 		failed()
 		return
 	}
 	in, out := gob.NewDecoder(bufio.NewReader(conn)), gob.NewEncoder(conn)
 	_ = conn.SetDeadline(clock.Now().Add(dialLimit))
-	err = out.Encode(i.hello(peer))
+	err = out.Encode(i.newHello(peer))
 	var h hello
 	if err == nil {
 		err = in.Decode(&h)
 	}
 	_ = conn.SetDeadline(time.Time{})
-	if err != nil || i.silent(peer) {
-		i.drop(conn)
+	if err != nil || i.isCut(peer) {
+		i.dropConn(conn)
 		failed()
 		return
 	}
 	h.From = peer // as it is called here
 	i.post(func() {
 		delete(i.dialing, peer)
-		i.adopt(h, conn, in, out, true, nil)
+		i.adoptLink(h, conn, in, out, true, nil)
 	})
 }
 
 // adoptLink makes a connection the link to a peer. If both sides dialed simultaneously, the lower address wins.
-func (i *Instance) adopt(
+func (i *Instance) adoptLink(
 	h hello, conn net.Conn, in *gob.Decoder, out *gob.Encoder, mine bool, answer func() bool,
 ) {
 	old := i.links[h.From]
 	low := i.advertise < h.From
 	switch {
-	case i.stopped || i.listener == nil || i.linksDelayed(clock.Now()) || !i.admits(h.Credential):
-		i.drop(conn)
+	case i.stopped || i.listener == nil || i.linksDelayed(clock.Now()) || !i.admitsPeer(h.Credential):
+		i.dropConn(conn)
 		return
 	case mine && old != nil && !low:
-		i.drop(conn)
+		i.dropConn(conn)
 		return
 	case !mine && low && (i.dialing[h.From] || old != nil && clock.Since(old.heard) < 2*i.options.Ping):
-		i.drop(conn)
+		i.dropConn(conn)
 		return
 	}
 	if old != nil {
-		i.unlink(old)
+		i.closeLink(old)
 	}
 	if answer != nil && !answer() {
-		i.drop(conn)
+		i.dropConn(conn)
 		return
 	}
 	l := &link{
@@ -196,23 +196,23 @@ func (i *Instance) adopt(
 		box: &outbox{ready: make(chan struct{}, 1)},
 	}
 	i.links[h.From] = l
-	go i.read(l, in)
-	go i.write(l, out)
+	go i.readLoop(l, in)
+	go i.writeLoop(l, out)
 	i.mirroringLinked(h.From)
-	i.groups.linked(h.From)
+	i.groups.handleLinkUp(h.From)
 }
 
-// read hands what arrives to the loop, in order.
-func (i *Instance) read(l *link, in *gob.Decoder) {
+// readLoop hands what arrives to the loop, in order.
+func (i *Instance) readLoop(l *link, in *gob.Decoder) {
 	for {
 		var m message
 		err := in.Decode(&m)
-		i.untilHeard(l.peer, l.closed)
+		i.waitWhileCut(l.peer, l.closed)
 		at := clock.Now()
 		if err != nil {
 			i.post(func() {
 				if i.links[l.peer] == l {
-					i.unlink(l)
+					i.closeLink(l)
 				}
 			})
 			return
@@ -225,7 +225,7 @@ func (i *Instance) read(l *link, in *gob.Decoder) {
 			switch m.Kind {
 			case kindPing:
 			case kindGroup:
-				i.groups.received(l.peer, m)
+				i.groups.handleMessage(l.peer, m)
 			default:
 				i.mirroringReceived(l.peer, m)
 			}
@@ -233,8 +233,8 @@ func (i *Instance) read(l *link, in *gob.Decoder) {
 	}
 }
 
-// write sends what is in the outbox, when the knobs let it.
-func (i *Instance) write(l *link, out *gob.Encoder) {
+// writeLoop sends what is in the outbox, when the knobs let it.
+func (i *Instance) writeLoop(l *link, out *gob.Encoder) {
 	for {
 		q, ok := l.box.take()
 		if !ok {
@@ -269,7 +269,7 @@ func (i *Instance) write(l *link, out *gob.Encoder) {
 }
 
 // waitWhileCut blocks while incoming traffic from a peer is cut.
-func (i *Instance) untilHeard(peer string, closed <-chan struct{}) {
+func (i *Instance) waitWhileCut(peer string, closed <-chan struct{}) {
 	for {
 		knob, changed := i.knobs.peer(peer)
 		if !knob.in {
@@ -284,26 +284,26 @@ func (i *Instance) untilHeard(peer string, closed <-chan struct{}) {
 }
 
 // isCut reports whether the link to a peer is cut in either direction.
-func (i *Instance) silent(peer string) bool {
+func (i *Instance) isCut(peer string) bool {
 	knob, _ := i.knobs.peer(peer)
 	return knob.in || knob.out
 }
 
 // closeLink closes a link and notifies its users.
-func (i *Instance) unlink(l *link) {
+func (i *Instance) closeLink(l *link) {
 	delete(i.links, l.peer)
 	close(l.closed)
-	if i.silent(l.peer) {
-		i.park(l.peer, l.conn)
+	if i.isCut(l.peer) {
+		i.parkConn(l.peer, l.conn)
 	} else {
-		i.drop(l.conn)
+		i.dropConn(l.conn)
 	}
 	i.mirroringLost(l.peer)
-	i.groups.lost(l.peer)
+	i.groups.handleLinkDown(l.peer)
 }
 
 // parkConn keeps the connection of a cut link open, because the peer would notice a close.
-func (i *Instance) park(peer string, conn net.Conn) {
+func (i *Instance) parkConn(peer string, conn net.Conn) {
 	i.sockets.Lock()
 	defer i.sockets.Unlock()
 	if i.open != nil {
@@ -311,34 +311,34 @@ func (i *Instance) park(peer string, conn net.Conn) {
 	}
 }
 
-// track notes an open connection, so that Crash closes it; false, with the connection closed, after Crash.
-func (i *Instance) track(conn net.Conn) bool {
+// trackConn notes an open connection, so that Crash closes it; false, with the connection closed, after Crash.
+func (i *Instance) trackConn(conn net.Conn) bool {
 	i.sockets.Lock()
 	defer i.sockets.Unlock()
 	if i.open == nil {
-		reset(conn)
+		resetConn(conn)
 		return false
 	}
 	i.open[conn] = ""
 	return true
 }
 
-// drop closes a connection; the other side sees a reset.
-func (i *Instance) drop(conn net.Conn) {
+// dropConn closes a connection; the other side sees a reset.
+func (i *Instance) dropConn(conn net.Conn) {
 	i.sockets.Lock()
 	delete(i.open, conn)
 	i.sockets.Unlock()
-	reset(conn)
+	resetConn(conn)
 }
 
-// unpark closes the parked connections of links that are no longer cut.
-func (i *Instance) unpark() {
+// closeParked closes the parked connections of links that are no longer cut.
+func (i *Instance) closeParked() {
 	i.sockets.Lock()
 	defer i.sockets.Unlock()
 	for conn, peer := range i.open {
-		if peer != "" && !i.silent(peer) {
+		if peer != "" && !i.isCut(peer) {
 			delete(i.open, conn)
-			reset(conn)
+			resetConn(conn)
 		}
 	}
 }
@@ -347,12 +347,12 @@ func (i *Instance) dropAll() {
 	i.sockets.Lock()
 	defer i.sockets.Unlock()
 	for conn := range i.open {
-		reset(conn)
+		resetConn(conn)
 	}
 	i.open = nil
 }
 
-func reset(conn net.Conn) {
+func resetConn(conn net.Conn) {
 	if c, ok := conn.(interface{ SetLinger(sec int) error }); ok {
 		_ = c.SetLinger(0)
 	}
@@ -361,11 +361,11 @@ func reset(conn net.Conn) {
 
 // tickLinks pings, gives silent links up, and dials those that are wanted.
 func (i *Instance) tickLinks(at time.Time) {
-	i.unpark()
+	i.closeParked()
 	if i.listener == nil || i.linksDelayed(at) {
 		return
 	}
-	wanted := i.groups.peers()
+	wanted := i.groups.wantedPeers()
 	if wanted == nil {
 		wanted = map[string]time.Duration{}
 	}
@@ -384,7 +384,7 @@ func (i *Instance) tickLinks(at time.Time) {
 		silence, ok := wanted[peer]
 		switch {
 		case ok && at.Sub(l.heard) > silence+i.options.Ping:
-			i.unlink(l)
+			i.closeLink(l)
 		case due:
 			l.box.put(message{Kind: kindPing})
 		}
@@ -393,9 +393,9 @@ func (i *Instance) tickLinks(at time.Time) {
 		i.pinged = at
 	}
 	for peer := range dialled {
-		if i.links[peer] == nil && !i.dialing[peer] && !i.silent(peer) && peer != i.advertise {
+		if i.links[peer] == nil && !i.dialing[peer] && !i.isCut(peer) && peer != i.advertise {
 			i.dialing[peer] = true
-			go i.dial(peer)
+			go i.dialPeer(peer)
 		}
 	}
 }

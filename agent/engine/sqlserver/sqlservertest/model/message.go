@@ -51,18 +51,18 @@ const (
 )
 
 // parseEndpoint converts TCP://host:port to host:port.
-func address(text string) string {
+func parseEndpoint(text string) string {
 	text = strings.ToLower(strings.TrimSpace(text))
 	return strings.TrimPrefix(text, "tcp://")
 }
 
-// url is an address as SQL Server shows it.
-func url(address string) string {
+// endpointURL is an address as SQL Server shows it.
+func endpointURL(address string) string {
 	if address == "" {
 		return ""
 	}
 	return "TCP://" + address
 }
 
-// fold is a database's name as it is compared.
-func fold(name string) string { return strings.ToLower(name) }
+// foldName is a database's name as it is compared.
+func foldName(name string) string { return strings.ToLower(name) }

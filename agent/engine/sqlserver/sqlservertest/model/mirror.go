@@ -9,32 +9,32 @@ func (i *Instance) fromPrincipal(s *session, m message) {
 	}
 	switch m.Kind {
 	case kindConfig:
-		i.configured(s, m)
+		i.handleConfig(s, m)
 	case kindLog:
-		if !s.connected || s.Suspended || s.db.end() != m.LSN {
+		if !s.connected || s.Suspended || s.db.endLSN() != m.LSN {
 			return
 		}
-		if i.knobs.disk(s.Database).LogBad || s.db.append(m.Records...) != nil {
+		if i.knobs.disk(s.Database).LogBad || s.db.appendRecords(m.Records...) != nil {
 			i.logFailed(s.db)
 			return
 		}
 		i.redo(s)
-		i.acknowledge(s)
+		i.sendAck(s)
 	case kindFailover:
-		if s.connected && s.db.end() == m.LSN {
+		if s.connected && s.db.endLSN() == m.LSN {
 			s.taking = &takeover{seq: s.Seq + 1, manual: true}
 			i.redo(s)
-			i.promote(s)
+			i.promoteMirror(s)
 		}
 	case kindResume:
 		s.Suspended = false
-		i.persist()
+		i.saveOrCrash()
 		i.greetPartner(s)
 	}
 }
 
 // handleConfig applies the principal's session configuration.
-func (i *Instance) configured(s *session, m message) {
+func (i *Instance) handleConfig(s *session, m message) {
 	if m.Seq < s.Seq {
 		return
 	}
@@ -43,33 +43,33 @@ func (i *Instance) configured(s *session, m message) {
 	s.Safety, s.SafetySeq, s.Suspended, s.Asks, s.PartnerID = m.Safety, m.SafetySeq, m.Suspend, false, m.Name
 	s.connected, s.armed, s.number, s.synced, s.witnessed = true, false, m.Number, m.Synced, m.HasQuorum
 	if m.Cut {
-		if s.db.truncate(m.LSN) != nil {
+		if s.db.truncateLog(m.LSN) != nil {
 			i.logFailed(s.db)
 			return
 		}
 	}
 	if s.savedSession != saved {
-		i.persist()
+		i.saveOrCrash()
 	}
 	if s.Witness != was {
 		s.watching = false
 		i.greetWitness(s)
 	}
-	i.acknowledge(s)
+	i.sendAck(s)
 }
 
 // sendAck reports the hardened LSN, the configuration number and the connected witness to the principal.
-func (i *Instance) acknowledge(s *session) {
-	s.told = i.reached(s)
-	i.tell(s, message{
-		Kind: kindAck, LSN: s.db.end(), Number: s.number, Synced: s.synced, Seq: s.Seq, Other: s.told,
+func (i *Instance) sendAck(s *session) {
+	s.told = i.reachedWitness(s)
+	i.sendToPartner(s, message{
+		Kind: kindAck, LSN: s.db.endLSN(), Number: s.number, Synced: s.synced, Seq: s.Seq, Other: s.told,
 	})
 }
 
-// reached is the witness that this mirror reaches: the one that is being tried, or the one that it has.
-func (i *Instance) reached(s *session) string {
+// reachedWitness is the witness that this mirror reaches: the one that is being tried, or the one that it has.
+func (i *Instance) reachedWitness(s *session) string {
 	switch {
-	case s.prospect != "" && i.link(s.prospect) != nil:
+	case s.prospect != "" && i.findLink(s.prospect) != nil:
 		return s.prospect
 	case s.watching:
 		return s.Witness
@@ -84,7 +84,7 @@ func (i *Instance) redo(s *session) {
 	switch {
 	case failing && s.db.redone < len(s.db.records):
 		if !s.Suspended && s.connected {
-			i.tell(s, message{Kind: kindSuspend})
+			i.sendToPartner(s, message{Kind: kindSuspend})
 		}
 	case !stopped:
 		s.db.redo()
@@ -108,24 +108,24 @@ func (i *Instance) tickMirror(s *session) {
 	i.redo(s)
 	switch {
 	case s.taking != nil:
-		i.promote(s)
+		i.promoteMirror(s)
 	case s.armed && s.watching && !s.asking && !s.greeted:
 		s.asking = true
 		i.send(s.Witness, message{Kind: kindTake, Session: s.GUID, Database: s.Database, Seq: s.Seq + 1})
 	}
-	if s.connected && s.told != i.reached(s) {
-		i.acknowledge(s)
+	if s.connected && s.told != i.reachedWitness(s) {
+		i.sendAck(s)
 	}
 }
 
-// promote makes the mirror principal when its redo queue is empty.
-func (i *Instance) promote(s *session) {
+// promoteMirror makes the mirror principal when its redo queue is empty.
+func (i *Instance) promoteMirror(s *session) {
 	t := s.taking
 	if s.db.redone < len(s.db.records) {
 		return
 	}
-	end := s.db.end()
-	if s.db.append(s.db.next(record{Fork: newID()})) != nil {
+	end := s.db.endLSN()
+	if s.db.appendRecords(s.db.assignLSN(record{Fork: newID()})) != nil {
 		i.logFailed(s.db)
 		return
 	}
@@ -138,13 +138,13 @@ func (i *Instance) promote(s *session) {
 	s.claims++ // answers to older claims do not count
 	s.confirm, s.exposed = s.Witness != "" && !t.manual, true
 	s.alone = s.Witness == "" || s.confirm
-	i.persist()
+	i.saveOrCrash()
 	s.db.endSessions()
 	if t.manual {
-		i.tell(s, message{Kind: kindSwapped, Seq: s.Seq})
+		i.sendToPartner(s, message{Kind: kindSwapped, Seq: s.Seq})
 	}
 	i.greetWitness(s)
-	if i.link(s.Partner) != nil {
+	if i.findLink(s.Partner) != nil {
 		i.greetPartner(s)
 	}
 }

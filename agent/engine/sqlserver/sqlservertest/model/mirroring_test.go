@@ -7,26 +7,26 @@ import (
 
 func TestSetUpAndManualFailover(t *testing.T) {
 	for _, witness := range []bool{false, true} {
-		w := mirrored(t, witness)
-		stop := w.load(w.p, w.m)
+		w := startMirrored(t, witness)
+		stop := w.startLoad(w.p, w.m)
 		w.failover(w.p, w.m)
 		w.untilIs(w.m, "principal SYNCHRONIZED")
 		w.untilIs(w.p, "mirror SYNCHRONIZED")
 		stop()
 		w.nothingLost(w.m)
-		if r := row(w.p); r.RoleSequence != 2 || number(w.p.Access(testDB, false)) != 954 {
+		if r := mirroringRow(w.p); r.RoleSequence != 2 || errorNumber(w.p.Access(testDB, false)) != 954 {
 			t.Fatalf("the old principal: %+v", r)
 		}
-		w.write(w.m)
+		w.writeRow(w.m)
 		w.failover(w.m, w.p)
-		w.synchronized()
+		w.awaitSynchronized()
 		w.nothingLost(w.p)
 	}
 }
 
 func TestErrorsOfCommands(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
+	w := startMirrored(t, false)
 	check(t, w.p.CreateDatabase("alone"))
 	verbs := []struct {
 		on       *Instance

@@ -27,26 +27,26 @@ func (i *Instance) greetPartner(s *session) {
 		return
 	}
 	s.parked, s.greeted = false, true
-	i.tell(s, message{
-		Kind: kindSession, Role: s.Role, Seq: s.Seq, LSN: s.db.end(), Forks: s.db.forks(), Suspend: s.Asks,
+	i.sendToPartner(s, message{
+		Kind: kindSession, Role: s.Role, Seq: s.Seq, LSN: s.db.endLSN(), Forks: s.db.forkRanges(), Suspend: s.Asks,
 	})
 }
 
-// tell sends a message of this session to the partner.
-func (i *Instance) tell(s *session, m message) {
+// sendToPartner sends a message of this session to the partner.
+func (i *Instance) sendToPartner(s *session, m message) {
 	m.Session, m.Database, m.Name, m.Forced = s.GUID, s.Database, i.options.Name, s.Forced
 	i.send(s.Partner, m)
 }
 
 // reconcileRoles resolves the roles after the partner's greeting. The higher role sequence wins.
-func (i *Instance) reconcile(s *session, m message) {
+func (i *Instance) reconcileRoles(s *session, m message) {
 	if s.asking || s.taking != nil {
 		return
 	}
 	s.PartnerID = m.Name
 	switch {
 	case s.Role == rolePrincipal && m.Role == roleMirror:
-		i.attach(s, m)
+		i.attachMirror(s, m)
 	case s.Role == rolePrincipal && m.Role == rolePrincipal:
 		if m.Seq > s.Seq || m.Seq == s.Seq && i.advertise < s.Partner {
 			i.stepDown(s, m.Seq)
@@ -60,29 +60,29 @@ func (i *Instance) stepDown(s *session, seq int32) {
 	s.Role, s.Seq, s.Asks, s.db.restoring = roleMirror, max(s.Seq, seq), false, true
 	s.held, s.handing, s.quorum, s.alone, s.connected, s.synced = false, false, false, false, false, false
 	s.confirm, s.waiting = false, nil
-	i.persist()
+	i.saveOrCrash()
 	s.db.endSessions()
 	i.greetWitness(s)
 }
 
-// attach connects the mirror: its log is cut to what both have, unless the session is suspended, and the rest follows.
-func (i *Instance) attach(s *session, m message) {
+// attachMirror connects the mirror: its log is cut to what both have, unless the session is suspended, and the rest follows.
+func (i *Instance) attachMirror(s *session, m message) {
 	if m.Seq > s.Seq || m.Suspend && !s.Suspended {
 		s.Seq, s.Suspended = max(s.Seq, m.Seq), s.Suspended || m.Suspend
-		i.persist()
+		i.saveOrCrash()
 	}
 	s.connected, s.held, s.handing, s.synced, s.quorum = true, false, false, false, true
-	s.acked = s.db.common(m.Forks, m.LSN)
-	s.catching, s.target = false, s.db.end()
+	s.acked = s.db.commonLSN(m.Forks, m.LSN)
+	s.catching, s.target = false, s.db.endLSN()
 	s.attached = s.number + 1
 	i.configureAt(s, !s.Suspended)
-	if rest := s.db.after(s.acked); len(rest) > 0 && !s.Suspended {
-		i.tell(s, message{Kind: kindLog, LSN: s.acked, Records: rest})
+	if rest := s.db.recordsAfter(s.acked); len(rest) > 0 && !s.Suspended {
+		i.sendToPartner(s, message{Kind: kindLog, LSN: s.acked, Records: rest})
 	}
 }
 
 // sendConfig sends the session configuration to the mirror.
-func (i *Instance) configure(s *session) { i.configureAt(s, false) }
+func (i *Instance) sendConfig(s *session) { i.configureAt(s, false) }
 
 func (i *Instance) configureAt(s *session, cut bool) {
 	if !s.connected {
@@ -93,29 +93,29 @@ func (i *Instance) configureAt(s *session, cut bool) {
 	if s.offer != nil {
 		witness = *s.offer
 	}
-	i.tell(s, message{
+	i.sendToPartner(s, message{
 		Kind: kindConfig, Number: s.number, Seq: max(seq, s.bump), Witness: witness, Other: s.prospect,
 		Safety: s.Safety, SafetySeq: s.SafetySeq, Timeout: s.Timeout, Suspend: s.Suspended, Synced: s.synced,
 		HasQuorum: s.confirm && !s.exposed, Cut: cut, LSN: s.acked,
 	})
 }
 
-// committed takes a commit of this database: it is hardened here, and done is called when it may be acknowledged.
-func (i *Instance) committed(s *session, lsn LSN, done func(error)) {
+// handleCommit takes a commit of this database: it is hardened here, and done is called when it may be acknowledged.
+func (i *Instance) handleCommit(s *session, lsn LSN, done func(error)) {
 	s.waiting = append(s.waiting, waiter{lsn, done})
 	if n := len(s.db.records); s.connected && !s.Suspended {
 		before := LSN{}
 		if n > 1 {
 			before = s.db.records[n-2].LSN
 		}
-		i.tell(s, message{Kind: kindLog, LSN: before, Records: s.db.records[n-1:]})
+		i.sendToPartner(s, message{Kind: kindLog, LSN: before, Records: s.db.records[n-1:]})
 	}
-	s.settle()
+	s.ackCommits()
 }
 
 // ackCommits acknowledges the commits that the mirror has hardened, or all commits if the mirror cannot be
 // promoted.
-func (s *session) settle() {
+func (s *session) ackCommits() {
 	kept := s.waiting[:0]
 	for _, w := range s.waiting {
 		if s.alone && !s.synced && !s.catching || w.lsn.Compare(s.acked) <= 0 {
@@ -131,9 +131,9 @@ func (s *session) settle() {
 func (i *Instance) fromMirror(s *session, m message) {
 	switch m.Kind {
 	case kindAck:
-		i.acknowledged(s, m)
+		i.handleAck(s, m)
 	case kindSuspend:
-		i.suspend(s)
+		i.suspendSession(s)
 	case kindSwapped:
 		if s.handing {
 			i.stepDown(s, m.Seq)
@@ -142,7 +142,7 @@ func (i *Instance) fromMirror(s *session, m message) {
 	}
 }
 
-func (i *Instance) acknowledged(s *session, m message) {
+func (i *Instance) handleAck(s *session, m message) {
 	if !s.connected || m.Number < s.attached {
 		return
 	}
@@ -153,14 +153,14 @@ func (i *Instance) acknowledged(s *session, m message) {
 	s.confirmed = max(s.confirmed, m.Number)
 	if s.bump > s.Seq && m.Seq == s.bump {
 		s.Seq, s.bump = s.bump, 0
-		i.persist()
-		i.claim(s)
+		i.saveOrCrash()
+		i.sendClaim(s)
 	}
 	if m.Number == s.number && !m.Synced && !s.synced {
 		s.alone = true
 	}
 	i.catchUp(s)
-	s.settle()
+	s.ackCommits()
 }
 
 // catchUp makes a session SYNCHRONIZED in two steps. When the mirror reaches the initial end of log, new commits
@@ -170,35 +170,35 @@ func (i *Instance) catchUp(s *session) {
 		return
 	}
 	if !s.catching {
-		s.catching, s.target = true, s.db.end()
+		s.catching, s.target = true, s.db.endLSN()
 		if s.acked.Compare(s.target) < 0 {
 			return
 		}
 	}
 	s.synced, s.alone, s.catching = true, false, false
-	i.claim(s)
-	i.configure(s)
+	i.sendClaim(s)
+	i.sendConfig(s)
 }
 
-// suspend stops the session until RESUME; the principal serves on.
-func (i *Instance) suspend(s *session) {
+// suspendSession stops the session until RESUME; the principal serves on.
+func (i *Instance) suspendSession(s *session) {
 	if s.Suspended {
 		return
 	}
 	s.Suspended = true
-	i.persist()
-	i.expose(s)
+	i.saveOrCrash()
+	i.runExposed(s)
 }
 
 // runExposed commits without the mirror, as soon as any witness that could promote the mirror has been informed.
-func (i *Instance) expose(s *session) {
-	s.synced, s.catching, s.target = false, false, s.db.end()
+func (i *Instance) runExposed(s *session) {
+	s.synced, s.catching, s.target = false, false, s.db.endLSN()
 	if s.Witness == "" {
 		s.alone = true
 	}
-	i.claim(s)
-	i.configure(s)
-	s.settle()
+	i.sendClaim(s)
+	i.sendConfig(s)
+	s.ackCommits()
 }
 
 // lostPartner handles a lost partner, or one that reports a failed database.
@@ -215,21 +215,21 @@ func (i *Instance) lostPartner(s *session) {
 	case s.handing:
 		s.synced, s.catching, s.held = false, false, true
 	case s.Witness != "" && !s.confirm:
-		i.offline(s)
+		i.loseQuorum(s)
 	default:
-		i.expose(s)
+		i.runExposed(s)
 	}
 }
 
-// offline is the loss of quorum.
-func (i *Instance) offline(s *session) {
+// loseQuorum is the loss of quorum.
+func (i *Instance) loseQuorum(s *session) {
 	s.quorum, s.alone, s.synced, s.catching, s.waiting = false, false, false, false, nil
 	s.db.endSessions()
 }
 
 // reportDatabaseLost notifies the partner and the witness that the database has failed on a running instance.
-func (i *Instance) withdraw(s *session) {
-	i.tell(s, message{Kind: kindWithdraw})
+func (i *Instance) reportDatabaseLost(s *session) {
+	i.sendToPartner(s, message{Kind: kindWithdraw})
 	i.send(s.Witness, message{Kind: kindAway, Session: s.GUID})
 	s.connected, s.confirm, s.watching, s.armed = false, false, false, false
 	if s.Role == rolePrincipal {
@@ -249,6 +249,6 @@ func (i *Instance) removeSession(s *session) {
 		w.done(nil)
 	}
 	s.waiting = nil
-	i.persist()
+	i.saveOrCrash()
 	s.db.endSessions()
 }

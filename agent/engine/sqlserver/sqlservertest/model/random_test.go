@@ -14,14 +14,14 @@ func TestRandomFailures(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
 			t.Logf("seed %d", seed)
-			randomFailures(mirrored(t, true), rand.New(rand.NewPCG(seed, 0)))
+			randomFailures(startMirrored(t, true), rand.New(rand.NewPCG(seed, 0)))
 		})
 	}
 }
 
 func randomFailures(w *world, random *rand.Rand) {
 	for range 8 {
-		stop := w.load(w.p, w.m)
+		stop := w.startLoad(w.p, w.m)
 		all := []*Instance{w.p, w.m, w.w}
 		one := random.IntN(3)
 		a, b := all[one], all[(one+1)%3]
@@ -31,10 +31,10 @@ func randomFailures(w *world, random *rand.Rand) {
 			a.Crash()
 			crashed = true
 		case 2:
-			cut(a, b, true)
+			cutLink(a, b, true)
 		case 3:
-			cut(a, b, true)
-			cut(a, all[(one+2)%3], true)
+			cutLink(a, b, true)
+			cutLink(a, all[(one+2)%3], true)
 		case 4:
 			a.Knobs().Hang(true)
 		case 5:
@@ -55,15 +55,15 @@ func randomFailures(w *world, random *rand.Rand) {
 		}
 		stop()
 		if crashed {
-			all[one] = restart(w.t, a)
+			all[one] = restartInstance(w.t, a)
 			w.p, w.m, w.w = all[0], all[1], all[2]
 		}
 	}
-	w.mend()
+	w.repairAll()
 }
 
-// mend repairs everything and checks the outcome.
-func (w *world) mend() {
+// repairAll repairs everything and checks the outcome.
+func (w *world) repairAll() {
 	all := []*Instance{w.p, w.m, w.w}
 	for _, i := range all {
 		i.Knobs().Hang(false)
@@ -71,21 +71,21 @@ func (w *world) mend() {
 			i.Knobs().Cut(other.EndpointAddress(), false, false)
 		}
 	}
-	w.until("synchronized again", func() bool {
-		return is(w.p) == "principal SYNCHRONIZED" && is(w.m) == "mirror SYNCHRONIZED" ||
-			is(w.m) == "principal SYNCHRONIZED" && is(w.p) == "mirror SYNCHRONIZED"
+	w.waitUntil("synchronized again", func() bool {
+		return roleAndState(w.p) == "principal SYNCHRONIZED" && roleAndState(w.m) == "mirror SYNCHRONIZED" ||
+			roleAndState(w.m) == "principal SYNCHRONIZED" && roleAndState(w.p) == "mirror SYNCHRONIZED"
 	})
 	serving, other := w.p, w.m
-	if serves(w.m) {
+	if isWritable(w.m) {
 		serving, other = w.m, w.p
 	}
-	if !serves(serving) || serves(other) {
+	if !isWritable(serving) || isWritable(other) {
 		w.t.Fatalf("not exactly one serves: %v %v", w.p.Access(testDB, true), w.m.Access(testDB, true))
 	}
 	w.nothingLost(serving)
-	w.until("failed over", func() bool {
+	w.waitUntil("failed over", func() bool {
 		_ = serving.AlterMirroring(w.t.Context(), testDB, Failover, "")
-		return serves(other)
+		return isWritable(other)
 	})
 	w.nothingLost(other)
 }

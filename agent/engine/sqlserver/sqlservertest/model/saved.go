@@ -26,15 +26,17 @@ type savedDatabase struct {
 	Offline   bool
 }
 
-// file is the path of a file in the instance's directory.
-func (i *Instance) file(name string) string { return filepath.Join(i.options.Dir, name) }
+// filePath is the path of a file in the instance's directory.
+func (i *Instance) filePath(name string) string { return filepath.Join(i.options.Dir, name) }
 
-func (i *Instance) logFile(db string) string { return i.file(neturl.PathEscape(fold(db)) + ".log") }
+func (i *Instance) logFile(db string) string {
+	return i.filePath(neturl.PathEscape(foldName(db)) + ".log")
+}
 
 const savedFile = "instance.json"
 
-// save makes the loop's state durable.
-func (i *Instance) save() error {
+// saveState makes the loop's state durable.
+func (i *Instance) saveState() error {
 	s := savedInstance{Stopped: i.stopped, NextID: i.nextID}
 	for _, d := range i.databases {
 		s.Databases = append(s.Databases, savedDatabase{d.name, d.id, d.restoring, i.closed[d]})
@@ -52,7 +54,7 @@ func (i *Instance) save() error {
 func (i *Instance) saveFile(name string, value any) error {
 	data, err := json.MarshalIndent(value, "", " ")
 	if err == nil {
-		err = writeDurably(i.file(name), data)
+		err = writeDurably(i.filePath(name), data)
 	}
 	if err != nil {
 		return fmt.Errorf("instance %s cannot write %s: %w", i.options.Name, name, err)
@@ -75,9 +77,9 @@ func writeDurably(path string, data []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// restore reads what save wrote, and the logs.
-func (i *Instance) restore() error {
-	data, err := os.ReadFile(i.file(savedFile))
+// loadState reads what save wrote, and the logs.
+func (i *Instance) loadState() error {
+	data, err := os.ReadFile(i.filePath(savedFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -99,7 +101,7 @@ func (i *Instance) restore() error {
 		i.databases = append(i.databases, d)
 	}
 	for _, saved := range s.Sessions {
-		i.sessions = append(i.sessions, &session{savedSession: saved, db: i.database(saved.Database)})
+		i.sessions = append(i.sessions, &session{savedSession: saved, db: i.findDatabase(saved.Database)})
 	}
 	for _, saved := range s.Watched {
 		i.watched = append(i.watched, &watch{savedWatch: saved, connected: map[string]bool{}})

@@ -93,10 +93,10 @@ type takeover struct {
 	manual bool
 }
 
-// session finds a database's session; nil if it has none.
-func (i *Instance) session(db string) *session {
+// findSession finds a database's session; nil if it has none.
+func (i *Instance) findSession(db string) *session {
 	for _, s := range i.sessions {
-		if fold(s.Database) == fold(db) {
+		if foldName(s.Database) == foldName(db) {
 			return s
 		}
 	}
@@ -145,7 +145,7 @@ func stateDesc(state int8) string {
 }
 
 // checkAccess checks whether clients may use the database.
-func (s *session) access() *Error {
+func (s *session) checkAccess() *Error {
 	switch {
 	case s.taking != nil:
 		return errTransition(s.Database)
@@ -160,8 +160,8 @@ func (s *session) access() *Error {
 	}
 }
 
-// describe completes the row of sys.databases.
-func (s *session) describe(row *Database) {
+// describeDatabase completes the row of sys.databases.
+func (s *session) describeDatabase(row *Database) {
 	if row.State != "SUSPECT" && s.Role == rolePrincipal && !s.quorum && !s.held {
 		row.State = "RECOVERY_PENDING"
 	}
@@ -170,10 +170,10 @@ func (s *session) describe(row *Database) {
 // Mirroring are the rows of sys.database_mirroring: one for every database.
 func (i *Instance) Mirroring() []Mirroring {
 	var rows []Mirroring
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, d := range i.databases {
 			row := Mirroring{Database: d.name, ID: d.id}
-			if s := i.session(d.name); s != nil && s.GUID != "" {
+			if s := i.findSession(d.name); s != nil && s.GUID != "" {
 				i.describeSession(s, &row)
 			}
 			rows = append(rows, row)
@@ -190,7 +190,7 @@ func (i *Instance) describeSession(s *session, row *Mirroring) {
 	if s.Safety == safetyOff {
 		row.SafetyDesc = "OFF"
 	}
-	row.Partner, row.PartnerInstance, row.Witness, row.Timeout = url(s.Partner), s.PartnerID, url(s.Witness), s.Timeout
+	row.Partner, row.PartnerInstance, row.Witness, row.Timeout = endpointURL(s.Partner), s.PartnerID, endpointURL(s.Witness), s.Timeout
 	row.WitnessStateDesc = "UNKNOWN"
 	if s.Witness != "" {
 		row.WitnessStateDesc = "DISCONNECTED"
@@ -198,22 +198,22 @@ func (i *Instance) describeSession(s *session, row *Mirroring) {
 			row.WitnessStateDesc = "CONNECTED"
 		}
 	}
-	row.EndOfLog, row.FailoverLSN = s.db.end(), s.acked
+	row.EndOfLog, row.FailoverLSN = s.db.endLSN(), s.acked
 	if s.Role == roleMirror {
-		row.RoleDesc, row.FailoverLSN = "MIRROR", s.db.end()
+		row.RoleDesc, row.FailoverLSN = "MIRROR", s.db.endLSN()
 		row.RedoQueueKB = (s.db.redoQueue() + 1023) / 1024
 		return
 	}
 	var send int64
-	for _, r := range s.db.after(s.acked) {
-		send += r.size()
+	for _, r := range s.db.recordsAfter(s.acked) {
+		send += r.queueSize()
 	}
 	row.SendQueueKB = (send + 1023) / 1024
 }
 
 // linkTimeout returns how long, plus one ping interval, a partner or witness may be unresponsive before it is
 // lost.
-func (i *Instance) silence(s *session) time.Duration {
+func (i *Instance) linkTimeout(s *session) time.Duration {
 	timeout := s.Timeout
 	if timeout == 0 {
 		timeout = defaultTimeout
@@ -227,10 +227,10 @@ const defaultTimeout = 10
 // mirroringPeers lists the links that the sessions need. A witness never dials; the partners dial it.
 func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, dial bool)) {
 	for _, s := range i.sessions {
-		want(s.Partner, i.silence(s), true)
+		want(s.Partner, i.linkTimeout(s), true)
 		for _, witness := range []string{s.Witness, s.prospect} {
 			if witness != "" {
-				want(witness, i.silence(s), true)
+				want(witness, i.linkTimeout(s), true)
 			}
 		}
 	}
@@ -244,7 +244,7 @@ func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, 
 // startSessions initializes the sessions after a start. A principal without a witness accepts writes immediately.
 func (i *Instance) startSessions() {
 	for _, d := range i.databases {
-		s := i.session(d.name)
+		s := i.findSession(d.name)
 		if s == nil || s.GUID == "" {
 			if !d.restoring {
 				d.redo()
@@ -290,10 +290,10 @@ func (i *Instance) mirroringLost(peer string) {
 func (i *Instance) mirroringReceived(peer string, m message) {
 	switch m.Kind {
 	case kindInvite, kindInvited:
-		i.invited(peer, m)
+		i.handleInvite(peer, m)
 		return
 	case kindClaim, kindWatch, kindTake, kindForget, kindAway:
-		i.witness(peer, m)
+		i.handleWitnessRequest(peer, m)
 		return
 	}
 	s := i.byGUID(m.Session)
@@ -311,7 +311,7 @@ func (i *Instance) mirroringReceived(peer string, m message) {
 	case m.Kind == kindOff:
 		i.removeSession(s)
 	case m.Kind == kindSession:
-		i.reconcile(s, m)
+		i.reconcileRoles(s, m)
 	case m.Kind == kindWithdraw:
 		i.lostPartner(s)
 	case s.Role == rolePrincipal:
@@ -321,15 +321,15 @@ func (i *Instance) mirroringReceived(peer string, m message) {
 	}
 }
 
-// persist saves; an instance that cannot remember its roles must not go on.
-func (i *Instance) persist() {
-	if err := i.save(); err != nil {
-		i.post(i.end)
+// saveOrCrash saves; an instance that cannot remember its roles must not go on.
+func (i *Instance) saveOrCrash() {
+	if err := i.saveState(); err != nil {
+		i.post(i.crashFromLoop)
 	}
 }
 
-// end is Crash from the loop itself.
-func (i *Instance) end() {
+// crashFromLoop is Crash from the loop itself.
+func (i *Instance) crashFromLoop() {
 	i.mutex.Lock()
 	defer i.mutex.Unlock()
 	if !i.ended {

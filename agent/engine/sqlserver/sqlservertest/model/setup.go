@@ -13,14 +13,14 @@ const (
 // setPartner runs on the mirror first, where the database is missing or RESTORING, and then on the principal.
 func (i *Instance) setPartner(ctx context.Context, db, partner string) error {
 	var principal bool
-	err := i.do(func() error {
+	err := i.callInLoop(func() error {
 		if i.bound == "" {
-			return fail(1486, "Database Mirroring Transport is disabled in the endpoint configuration.")
+			return userError(1486, "Database Mirroring Transport is disabled in the endpoint configuration.")
 		}
 		if partner == i.advertise {
-			return fail(1412, "The remote copy of database \"%s\" is this one.", db)
+			return userError(1412, "The remote copy of database \"%s\" is this one.", db)
 		}
-		if i.session(db) != nil {
+		if i.findSession(db) != nil {
 			return errReplicated(db)
 		}
 		d, err := i.partnerDatabase(db)
@@ -35,25 +35,25 @@ func (i *Instance) setPartner(ctx context.Context, db, partner string) error {
 		i.sessions = append(i.sessions, &session{db: d, savedSession: savedSession{
 			Database: d.name, Role: role, Partner: partner, Safety: safetyFull, SafetySeq: 1, Timeout: defaultTimeout,
 		}})
-		return i.save()
+		return i.saveState()
 	})
 	if err != nil || !principal {
 		return err
 	}
-	return i.invite(ctx, db, partner)
+	return i.inviteMirror(ctx, db, partner)
 }
 
 // partnerDatabase returns the database for SET PARTNER, if it can be mirrored.
 func (i *Instance) partnerDatabase(db string) (*database, error) {
-	d := i.database(db)
+	d := i.findDatabase(db)
 	switch {
 	case i.options.Edition == "Express" || i.options.Edition == "Web":
-		return nil, fail(1463, "Database mirroring is not available in the edition of this SQL Server instance.")
-	case d == nil && i.prepared():
+		return nil, userError(1463, "Database mirroring is not available in the edition of this SQL Server instance.")
+	case d == nil && i.isPrepared():
 		return i.newDatabase(db, true)
 	case d == nil:
 		return nil, errCannotAlter(db)
-	case i.replicated(d):
+	case i.isReplicated(d):
 		return nil, errReplicated(db)
 	case d.restoring:
 		return d, nil
@@ -61,13 +61,13 @@ func (i *Instance) partnerDatabase(db string) (*database, error) {
 	return d, i.checkLogChain(d)
 }
 
-// invite has the mirror take the copy, and begins the session.
-func (i *Instance) invite(ctx context.Context, db, partner string) error {
+// inviteMirror has the mirror take the copy, and begins the session.
+func (i *Instance) inviteMirror(ctx context.Context, db, partner string) error {
 	guid := ""
-	unreachable := fail(1418, "The server network address \"%s\" can not be reached or does not exist. Check the "+
-		"network address name and that the ports for the local and remote endpoints are operational.", url(partner))
-	err := i.await(ctx, i.patience(), unreachable, func() (bool, error) {
-		s := i.session(db)
+	unreachable := userError(1418, "The server network address \"%s\" can not be reached or does not exist. Check the "+
+		"network address name and that the ports for the local and remote endpoints are operational.", endpointURL(partner))
+	err := i.retryInLoop(ctx, i.commandTimeout(), unreachable, func() (bool, error) {
+		s := i.findSession(db)
 		switch {
 		case s == nil:
 			return true, errNotMirrored(db)
@@ -75,7 +75,7 @@ func (i *Instance) invite(ctx context.Context, db, partner string) error {
 			return true, nil
 		case s.setupError != nil:
 			return true, s.setupError
-		case i.link(partner) == nil:
+		case i.findLink(partner) == nil:
 			return false, nil
 		case guid == "":
 			guid = newID()
@@ -88,8 +88,8 @@ func (i *Instance) invite(ctx context.Context, db, partner string) error {
 		return false, nil
 	})
 	if err != nil {
-		i.run(func() {
-			if s := i.session(db); s != nil && s.GUID == "" {
+		i.runInLoop(func() {
+			if s := i.findSession(db); s != nil && s.GUID == "" {
 				i.removeSession(s)
 			}
 		})
@@ -97,9 +97,9 @@ func (i *Instance) invite(ctx context.Context, db, partner string) error {
 	return err
 }
 
-// invited handles both: the invitation on the mirror and its answer on the principal.
-func (i *Instance) invited(peer string, m message) {
-	s := i.session(m.Database)
+// handleInvite handles both: the invitation on the mirror and its answer on the principal.
+func (i *Instance) handleInvite(peer string, m message) {
+	s := i.findSession(m.Database)
 	if m.Kind == kindInvited {
 		if s == nil || s.invite != m.Session || s.GUID != "" {
 			return
@@ -110,21 +110,21 @@ func (i *Instance) invited(peer string, m message) {
 		}
 		s.GUID, s.Seq, s.PartnerID = m.Session, 1, m.Name
 		s.quorum, s.alone = true, true
-		i.persist()
+		i.saveOrCrash()
 		return
 	}
 	answer := message{Kind: kindInvited, Session: m.Session, Database: m.Database, Name: i.options.Name}
 	switch {
 	case s == nil || s.GUID != "" || s.Role != roleMirror || s.Partner != peer:
-		answer.Error = fail(1416, "Database \"%s\" is not configured for database mirroring on the partner.", m.Database)
+		answer.Error = userError(1416, "Database \"%s\" is not configured for database mirroring on the partner.", m.Database)
 	case i.checkMirrorCopy(s.db, m.Records) != nil:
 		answer.Error = i.checkMirrorCopy(s.db, m.Records)
-	case s.db.truncate(LSN{}) != nil || s.db.append(m.Records...) != nil:
-		answer.Error = fail(1456, "The partner cannot write its log of database \"%s\".", m.Database)
+	case s.db.truncateLog(LSN{}) != nil || s.db.appendRecords(m.Records...) != nil:
+		answer.Error = userError(1456, "The partner cannot write its log of database \"%s\".", m.Database)
 	default:
 		s.GUID, s.Seq, s.PartnerID, s.Safety, s.SafetySeq = m.Session, m.Seq, m.Name, m.Safety, m.SafetySeq
 		s.Timeout = m.Timeout
-		i.persist()
+		i.saveOrCrash()
 	}
 	i.send(peer, answer)
 	if answer.Error == nil {
@@ -134,13 +134,13 @@ func (i *Instance) invited(peer string, m message) {
 
 // partnerOff removes mirroring, here and on a partner that is connected. A mirror stays RESTORING.
 func (i *Instance) partnerOff(db string) error {
-	return i.do(func() error {
-		s := i.session(db)
+	return i.callInLoop(func() error {
+		s := i.findSession(db)
 		if s == nil {
 			return errNotMirrored(db)
 		}
 		if s.GUID != "" {
-			i.tell(s, message{Kind: kindOff})
+			i.sendToPartner(s, message{Kind: kindOff})
 			if s.Witness != "" {
 				i.send(s.Witness, message{Kind: kindForget, Session: s.GUID})
 			}
@@ -150,24 +150,24 @@ func (i *Instance) partnerOff(db string) error {
 	})
 }
 
-// recover is RESTORE DATABASE ... WITH RECOVERY.
-func (i *Instance) recover(db string) error {
-	return i.do(func() error {
-		d := i.database(db)
+// recoverDatabase is RESTORE DATABASE ... WITH RECOVERY.
+func (i *Instance) recoverDatabase(db string) error {
+	return i.callInLoop(func() error {
+		d := i.findDatabase(db)
 		switch {
 		case d == nil:
 			return errNoDatabase(db)
-		case i.session(db) != nil:
-			return fail(3104, "RESTORE cannot operate on database '%s' because it is configured for database mirroring "+
+		case i.findSession(db) != nil:
+			return userError(3104, "RESTORE cannot operate on database '%s' because it is configured for database mirroring "+
 				"or has joined an availability group.", db)
 		case !d.restoring:
-			return fail(3153, "The database is already fully recovered.")
+			return userError(3153, "The database is already fully recovered.")
 		}
-		if err := d.append(d.next(record{Fork: newID()})); err != nil {
+		if err := d.appendRecords(d.assignLSN(record{Fork: newID()})); err != nil {
 			return err
 		}
 		d.redo()
 		d.restoring = false
-		return i.save()
+		return i.saveState()
 	})
 }

@@ -24,7 +24,7 @@ type record struct {
 }
 
 // queueSize returns a record's size in the reported queues.
-func (r record) size() int64 {
+func (r record) queueSize() int64 {
 	size := int64(512)
 	for _, row := range r.Rows {
 		size += int64(len(row.Table) + len(row.Value))
@@ -95,8 +95,8 @@ func (d *database) load() error {
 	return d.cutFile(len(d.records))
 }
 
-// append hardens records, which have their LSNs. An error leaves the log as it was, as far as the disk lets it.
-func (d *database) append(records ...record) error {
+// appendRecords hardens records, which have their LSNs. An error leaves the log as it was, as far as the disk lets it.
+func (d *database) appendRecords(records ...record) error {
 	var frames []byte
 	ends := make([]int64, 0, len(records))
 	for _, r := range records {
@@ -121,7 +121,7 @@ func (d *database) append(records ...record) error {
 }
 
 // truncateLog durably removes everything after lsn.
-func (d *database) truncate(lsn LSN) error {
+func (d *database) truncateLog(lsn LSN) error {
 	keep := sort.Search(len(d.records), func(k int) bool { return d.records[k].LSN.Compare(lsn) > 0 })
 	if keep == len(d.records) {
 		return nil
@@ -148,16 +148,16 @@ func (d *database) cutFile(keep int) error {
 	return d.file.Sync()
 }
 
-// end is the LSN of the last hardened record.
-func (d *database) end() LSN {
+// endLSN is the LSN of the last hardened record.
+func (d *database) endLSN() LSN {
 	if len(d.records) == 0 {
 		return LSN{}
 	}
 	return d.records[len(d.records)-1].LSN
 }
 
-// fork is the present recovery fork.
-func (d *database) fork() string {
+// currentFork is the present recovery fork.
+func (d *database) currentFork() string {
 	if len(d.records) == 0 {
 		return ""
 	}
@@ -169,36 +169,36 @@ func (d *database) nextLSN() LSN {
 	if len(d.records) == 0 {
 		return LSN{VLF: firstVLF, Block: 16, Slot: 1}
 	}
-	return d.records[len(d.records)-1].successor()
+	return d.records[len(d.records)-1].nextBlock()
 }
 
-// successor is the start of the log block after the record.
-func (r record) successor() LSN {
+// nextBlock is the start of the log block after the record.
+func (r record) nextBlock() LSN {
 	lsn := r.LSN
-	lsn.Block += uint32(r.size()+blockBytes-1) / blockBytes
+	lsn.Block += uint32(r.queueSize()+blockBytes-1) / blockBytes
 	if lsn.Block >= vlfBlocks {
 		lsn.VLF, lsn.Block = lsn.VLF+1, 16
 	}
 	return lsn
 }
 
-// next gives r the LSN after the end, and the present fork unless it brings its own.
-func (d *database) next(r record) record {
+// assignLSN gives r the LSN after the end, and the present fork unless it brings its own.
+func (d *database) assignLSN(r record) record {
 	r.LSN = d.nextLSN()
 	if r.Fork == "" {
-		r.Fork = d.fork()
+		r.Fork = d.currentFork()
 	}
 	return r
 }
 
-// after are the hardened records after lsn, in order.
-func (d *database) after(lsn LSN) []record {
+// recordsAfter are the hardened records after lsn, in order.
+func (d *database) recordsAfter(lsn LSN) []record {
 	k := sort.Search(len(d.records), func(k int) bool { return d.records[k].LSN.Compare(lsn) > 0 })
 	return d.records[k:]
 }
 
-// forks are the ranges of the log, in order.
-func (d *database) forks() []forkAt {
+// forkRanges are the ranges of the log, in order.
+func (d *database) forkRanges() []forkAt {
 	var forks []forkAt
 	for _, r := range d.records {
 		if len(forks) == 0 || forks[len(forks)-1].Fork != r.Fork {
@@ -208,11 +208,11 @@ func (d *database) forks() []forkAt {
 	return forks
 }
 
-// common is the last LSN up to which this log and one with those forks, which ends at end, are the same.
-func (d *database) common(forks []forkAt, end LSN) LSN {
+// commonLSN is the last LSN up to which this log and one with those forks, which ends at end, are the same.
+func (d *database) commonLSN(forks []forkAt, end LSN) LSN {
 	limit := end
 	below := LSN{VLF: ^uint32(0)}
-	mine := d.forks()
+	mine := d.forkRanges()
 	for k := range max(len(mine), len(forks)) {
 		if k < len(mine) && k < len(forks) && mine[k] == forks[k] {
 			continue
@@ -253,7 +253,7 @@ func (d *database) redo() {
 func (d *database) redoQueue() int64 {
 	var size int64
 	for _, r := range d.records[d.redone:] {
-		size += r.size()
+		size += r.queueSize()
 	}
 	return size
 }

@@ -18,10 +18,10 @@ func TestTornTail(t *testing.T) {
 		return d
 	}
 	d := open()
-	check(t, d.append(d.next(record{Fork: "a"})))
-	check(t, d.append(d.next(record{Table: "t"})))
+	check(t, d.appendRecords(d.assignLSN(record{Fork: "a"})))
+	check(t, d.appendRecords(d.assignLSN(record{Table: "t"})))
 	two := d.size
-	check(t, d.append(d.next(record{Rows: []Row{{"t", "x"}}})))
+	check(t, d.appendRecords(d.assignLSN(record{Rows: []Row{{"t", "x"}}})))
 	three := d.size
 	check(t, d.file.Close())
 	whole, err := os.ReadFile(path)
@@ -36,7 +36,7 @@ func TestTornTail(t *testing.T) {
 		if len(d.records) != want {
 			t.Fatalf("cut at %d: %d records, want %d", size, len(d.records), want)
 		}
-		check(t, d.append(d.next(record{Rows: []Row{{"t", "y"}}})))
+		check(t, d.appendRecords(d.assignLSN(record{Rows: []Row{{"t", "y"}}})))
 		check(t, d.file.Close())
 		if d = open(); len(d.records) != want+1 {
 			t.Fatalf("after the cut at %d nothing can be added", size)
@@ -53,7 +53,7 @@ func TestCommon(t *testing.T) {
 		check(t, err)
 		t.Cleanup(func() { _ = d.file.Close() })
 		for _, fork := range forks {
-			check(t, d.append(d.next(record{Fork: string(fork)})))
+			check(t, d.appendRecords(d.assignLSN(record{Fork: string(fork)})))
 		}
 		return d
 	}
@@ -66,7 +66,7 @@ func TestCommon(t *testing.T) {
 	} {
 		a, b := build(c.a), build(c.b)
 		for _, way := range [][2]*database{{a, b}, {b, a}} {
-			got := way[0].common(way[1].forks(), way[1].end())
+			got := way[0].commonLSN(way[1].forkRanges(), way[1].endLSN())
 			n := slices.IndexFunc(way[0].records, func(r record) bool { return r.LSN == got }) + 1
 			if n != c.want {
 				t.Errorf("%q and %q have %d records in common, got %d", c.a, c.b, c.want, n)
@@ -80,18 +80,18 @@ func TestTruncate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "d.log")
 	d, err := openDatabase(path, "d", 5)
 	check(t, err)
-	check(t, d.append(d.next(record{Fork: "a", Table: "t"})))
+	check(t, d.appendRecords(d.assignLSN(record{Fork: "a", Table: "t"})))
 	var lsns []LSN
 	for n := range 5 {
-		r := d.next(record{Rows: []Row{{"t", fmt.Sprint(n)}}})
-		check(t, d.append(r))
+		r := d.assignLSN(record{Rows: []Row{{"t", fmt.Sprint(n)}}})
+		check(t, d.appendRecords(r))
 		lsns = append(lsns, r.LSN)
 	}
 	d.redo()
-	check(t, d.truncate(lsns[2]))
+	check(t, d.truncateLog(lsns[2]))
 	d.redo()
-	if got := d.tables["t"]; !slices.Equal(got, []string{"0", "1", "2"}) || d.end() != lsns[2] {
-		t.Fatalf("after the cut: %v, end %v", got, d.end())
+	if got := d.tables["t"]; !slices.Equal(got, []string{"0", "1", "2"}) || d.endLSN() != lsns[2] {
+		t.Fatalf("after the cut: %v, end %v", got, d.endLSN())
 	}
 	check(t, d.file.Close())
 	d, err = openDatabase(path, "d", 5)

@@ -36,91 +36,91 @@ func TestTruthTable(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			row.run(mirrored(t, true))
+			row.run(startMirrored(t, true))
 		})
 	}
 }
 
 func witnessLost(w *world) {
 	w.w.Crash()
-	w.until("witness gone", func() bool { return row(w.p).WitnessStateDesc == "DISCONNECTED" })
-	w.write(w.p)
-	w.synchronized()
+	w.waitUntil("witness gone", func() bool { return mirroringRow(w.p).WitnessStateDesc == "DISCONNECTED" })
+	w.writeRow(w.p)
+	w.awaitSynchronized()
 	w.failover(w.p, w.m)
 	w.untilIs(w.m, "principal SYNCHRONIZED")
-	w.write(w.m)
+	w.writeRow(w.m)
 	w.failover(w.m, w.p)
-	w.w = restart(w.t, w.w)
-	w.full()
+	w.w = restartInstance(w.t, w.w)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 func mirrorLost(w *world) {
 	w.m.Crash()
 	w.untilIs(w.p, "principal DISCONNECTED")
-	w.write(w.p)
-	w.m = restart(w.t, w.m)
-	w.full()
+	w.writeRow(w.p)
+	w.m = restartInstance(w.t, w.m)
+	w.awaitFullQuorum()
 	w.p.Crash()
 	w.untilServes(w.m)
 	w.nothingLost(w.m)
 }
 
 func principalLost(w *world) {
-	stop := w.load(w.p, w.m)
+	stop := w.startLoad(w.p, w.m)
 	w.p.Crash()
 	w.untilServes(w.m)
-	w.write(w.m)
+	w.writeRow(w.m)
 	stop()
 	w.nothingLost(w.m)
-	w.p = restart(w.t, w.p)
+	w.p = restartInstance(w.t, w.p)
 	w.untilIs(w.p, "mirror SYNCHRONIZED")
 	w.untilIs(w.m, "principal SYNCHRONIZED")
-	if row(w.p).RoleSequence != 2 || serves(w.p) {
-		w.t.Fatalf("the old principal: %+v", row(w.p))
+	if mirroringRow(w.p).RoleSequence != 2 || isWritable(w.p) {
+		w.t.Fatalf("the old principal: %+v", mirroringRow(w.p))
 	}
 	w.nothingLost(w.m)
 }
 
 func principalLostUnsynchronized(w *world) {
-	w.verb(w.p, Suspend, "")
-	w.write(w.p)
+	w.runVerb(w.p, Suspend, "")
+	w.writeRow(w.p)
 	w.p.Crash()
-	w.stays("the mirror does not serve", func() bool { return !serves(w.m) })
-	w.p = restart(w.t, w.p)
+	w.expectStable("the mirror does not serve", func() bool { return !isWritable(w.m) })
+	w.p = restartInstance(w.t, w.p)
 	w.untilServes(w.p)
 	w.nothingLost(w.p)
-	w.until("connected", func() bool { return is(w.p) == "principal SUSPENDED" && row(w.m).RoleSequence == 1 })
-	w.until("resumed", func() bool { return w.p.AlterMirroring(w.t.Context(), testDB, Resume, "") == nil })
-	w.full()
+	w.waitUntil("connected", func() bool { return roleAndState(w.p) == "principal SUSPENDED" && mirroringRow(w.m).RoleSequence == 1 })
+	w.waitUntil("resumed", func() bool { return w.p.AlterMirroring(w.t.Context(), testDB, Resume, "") == nil })
+	w.awaitFullQuorum()
 }
 
 func principalIsolated(w *world) {
-	stop := w.load(w.p, w.m)
-	cut(w.p, w.m, true)
-	cut(w.p, w.w, true)
+	stop := w.startLoad(w.p, w.m)
+	cutLink(w.p, w.m, true)
+	cutLink(w.p, w.w, true)
 	done := w.p.Done(testDB)
 	w.untilError(w.p, 955)
 	<-done
 	w.untilServes(w.m)
-	w.write(w.m)
+	w.writeRow(w.m)
 	stop()
-	cut(w.p, w.m, false)
-	cut(w.p, w.w, false)
+	cutLink(w.p, w.m, false)
+	cutLink(w.p, w.w, false)
 	w.untilIs(w.p, "mirror SYNCHRONIZED")
 	w.nothingLost(w.m)
 }
 
 func partnersCut(w *world) {
-	stop := w.load(w.p)
-	cut(w.p, w.m, true)
+	stop := w.startLoad(w.p)
+	cutLink(w.p, w.m, true)
 	w.untilIs(w.p, "principal DISCONNECTED")
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.write(w.p)
-	w.stays("no failover", func() bool { return serves(w.p) && !serves(w.m) })
+	w.writeRow(w.p)
+	w.expectStable("no failover", func() bool { return isWritable(w.p) && !isWritable(w.m) })
 	stop()
-	cut(w.p, w.m, false)
-	w.full()
+	cutLink(w.p, w.m, false)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 	w.failover(w.p, w.m)
 	w.nothingLost(w.m)
@@ -128,104 +128,104 @@ func partnersCut(w *world) {
 
 // partnersCutThenPrincipal loses a principal that the witness knows to be exposed: the mirror lacks commits.
 func partnersCutThenPrincipal(w *world) {
-	cut(w.p, w.m, true)
+	cutLink(w.p, w.m, true)
 	w.untilIs(w.p, "principal DISCONNECTED")
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.p.Crash()
-	w.stays("no failover", func() bool { return !serves(w.m) })
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
 	w.m.Knobs().Cut(w.p.EndpointAddress(), false, false)
-	w.p = restart(w.t, w.p)
-	w.full()
+	w.p = restartInstance(w.t, w.p)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 func mirrorIsolated(w *world) {
-	cut(w.m, w.p, true)
-	cut(w.m, w.w, true)
+	cutLink(w.m, w.p, true)
+	cutLink(w.m, w.w, true)
 	w.untilIs(w.p, "principal DISCONNECTED")
-	w.write(w.p)
-	w.stays("P serves", func() bool { return serves(w.p) && !serves(w.m) })
-	cut(w.m, w.p, false)
-	cut(w.m, w.w, false)
-	w.full()
+	w.writeRow(w.p)
+	w.expectStable("P serves", func() bool { return isWritable(w.p) && !isWritable(w.m) })
+	cutLink(w.m, w.p, false)
+	cutLink(w.m, w.w, false)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 func principalWitnessCut(w *world) {
-	cut(w.p, w.w, true)
-	w.until("witness gone", func() bool { return row(w.p).WitnessStateDesc == "DISCONNECTED" })
-	w.write(w.p)
-	w.synchronized()
+	cutLink(w.p, w.w, true)
+	w.waitUntil("witness gone", func() bool { return mirroringRow(w.p).WitnessStateDesc == "DISCONNECTED" })
+	w.writeRow(w.p)
+	w.awaitSynchronized()
 	w.p.Crash()
-	w.stays("no failover", func() bool { return !serves(w.m) })
-	cut(w.p, w.w, false)
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
+	cutLink(w.p, w.w, false)
 	w.w.Knobs().Cut(w.p.EndpointAddress(), false, false)
-	w.p = restart(w.t, w.p)
-	w.full()
+	w.p = restartInstance(w.t, w.p)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 func mirrorWitnessCut(w *world) {
-	cut(w.m, w.w, true)
-	w.until("witness gone", func() bool { return row(w.m).WitnessStateDesc == "DISCONNECTED" })
-	w.write(w.p)
-	w.synchronized()
+	cutLink(w.m, w.w, true)
+	w.waitUntil("witness gone", func() bool { return mirroringRow(w.m).WitnessStateDesc == "DISCONNECTED" })
+	w.writeRow(w.p)
+	w.awaitSynchronized()
 	w.p.Crash()
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	cut(w.m, w.w, false)
-	w.stays("no failover", func() bool { return !serves(w.m) })
-	w.p = restart(w.t, w.p)
-	w.full()
+	cutLink(w.m, w.w, false)
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
+	w.p = restartInstance(w.t, w.p)
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 func witnessThenMirror(w *world) {
 	w.w.Crash()
-	w.until("witness gone", func() bool { return row(w.p).WitnessStateDesc == "DISCONNECTED" })
+	w.waitUntil("witness gone", func() bool { return mirroringRow(w.p).WitnessStateDesc == "DISCONNECTED" })
 	w.m.Crash()
 	w.untilError(w.p, 955)
 	if err := w.p.AlterMirroring(w.t.Context(), testDB, WitnessOff, ""); err == nil {
 		w.t.Fatal("SET WITNESS OFF without quorum was taken")
 	}
-	w.w = restart(w.t, w.w)
+	w.w = restartInstance(w.t, w.w)
 	w.untilServes(w.p)
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.w.Crash()
 	w.untilError(w.p, 955)
-	w.m = restart(w.t, w.m)
+	w.m = restartInstance(w.t, w.m)
 	w.untilServes(w.p)
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.nothingLost(w.p)
 }
 
 func witnessThenPrincipal(w *world) {
 	w.w.Crash()
-	w.until("witness gone", func() bool { return row(w.p).WitnessStateDesc == "DISCONNECTED" })
-	w.write(w.p)
+	w.waitUntil("witness gone", func() bool { return mirroringRow(w.p).WitnessStateDesc == "DISCONNECTED" })
+	w.writeRow(w.p)
 	w.p.Crash()
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.stays("no failover", func() bool { return !serves(w.m) })
-	w.refuses(w.m, ForceService, 1431)
-	w.verb(w.m, PartnerOff, "")
-	if number(w.m.Access(testDB, true)) != 927 {
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
+	w.expectError(w.m, ForceService, 1431)
+	w.runVerb(w.m, PartnerOff, "")
+	if errorNumber(w.m.Access(testDB, true)) != 927 {
 		w.t.Fatalf("after PARTNER OFF: %v", w.m.Access(testDB, true))
 	}
-	w.verb(w.m, Recover, "")
-	w.write(w.m)
+	w.runVerb(w.m, Recover, "")
+	w.writeRow(w.m)
 	w.nothingLost(w.m)
 }
 
 func bothPartners(w *world) {
 	w.p.Crash()
 	w.m.Crash()
-	w.m = restart(w.t, w.m)
-	w.until("M and W", func() bool { return row(w.m).WitnessStateDesc == "CONNECTED" })
-	w.stays("no failover", func() bool { return !serves(w.m) })
+	w.m = restartInstance(w.t, w.m)
+	w.waitUntil("M and W", func() bool { return mirroringRow(w.m).WitnessStateDesc == "CONNECTED" })
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
 	w.m.Crash()
-	w.p = restart(w.t, w.p)
+	w.p = restartInstance(w.t, w.p)
 	w.untilServes(w.p)
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.nothingLost(w.p)
 }
 
@@ -233,9 +233,9 @@ func principalAndWitness(w *world) {
 	w.w.Crash()
 	w.p.Crash()
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.stays("no failover", func() bool { return !serves(w.m) })
-	w.refuses(w.m, ForceService, 1431)
-	w.p = restart(w.t, w.p)
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
+	w.expectError(w.m, ForceService, 1431)
+	w.p = restartInstance(w.t, w.p)
 	w.untilServes(w.p)
 	w.nothingLost(w.p)
 }
@@ -243,22 +243,22 @@ func principalAndWitness(w *world) {
 func newPrincipalLost(w *world) {
 	w.p.Crash()
 	w.untilServes(w.m)
-	w.write(w.m)
+	w.writeRow(w.m)
 	w.m.Crash()
-	w.p = restart(w.t, w.p)
-	w.until("A knows that B owns the role", func() bool { return row(w.p).RoleSequence == 2 })
-	w.stays("A does not serve", func() bool { return !serves(w.p) })
-	w.m = restart(w.t, w.m)
+	w.p = restartInstance(w.t, w.p)
+	w.waitUntil("A knows that B owns the role", func() bool { return mirroringRow(w.p).RoleSequence == 2 })
+	w.expectStable("A does not serve", func() bool { return !isWritable(w.p) })
+	w.m = restartInstance(w.t, w.m)
 	w.untilServes(w.m)
 	w.untilIs(w.p, "mirror SYNCHRONIZED")
 	w.nothingLost(w.m)
 }
 
 func principalHangs(w *world) {
-	stop := w.load(w.p, w.m)
+	stop := w.startLoad(w.p, w.m)
 	w.p.Knobs().Hang(true)
-	w.until("M serves", func() bool { return serves(w.m) })
-	if err := w.try(w.m, testLimit); err != nil {
+	w.waitUntil("M serves", func() bool { return isWritable(w.m) })
+	if err := w.tryWrite(w.m, testLimit); err != nil {
 		w.t.Fatal(err)
 	}
 	w.p.Knobs().Hang(false)
@@ -269,13 +269,13 @@ func principalHangs(w *world) {
 
 func logDriveFails(w *world) {
 	w.p.Knobs().Disk(testDB, Disk{LogBad: true})
-	if err := w.try(w.p, testLimit); err == nil {
+	if err := w.tryWrite(w.p, testLimit); err == nil {
 		w.t.Fatal("a commit without a log drive")
 	}
 	w.untilServes(w.m)
-	w.write(w.m)
+	w.writeRow(w.m)
 	w.nothingLost(w.m)
-	w.p = restart(w.t, w.p)
+	w.p = restartInstance(w.t, w.p)
 	w.untilIs(w.p, "mirror SYNCHRONIZED")
 }
 
@@ -284,16 +284,16 @@ func dataDriveFails(w *world) {
 	if _, err := w.p.Select(testDB, "t"); err == nil {
 		w.t.Fatal("a read from a bad drive")
 	}
-	w.stays("not detected", func() bool {
-		return is(w.p) == "principal SYNCHRONIZED" && is(w.m) == "mirror SYNCHRONIZED"
+	w.expectStable("not detected", func() bool {
+		return roleAndState(w.p) == "principal SYNCHRONIZED" && roleAndState(w.m) == "mirror SYNCHRONIZED"
 	})
 }
 
 // clientsCutOff has nothing to cut in this package: clients call the instance itself. What can be shown is that the
 // sessions' state is about the endpoint only: with no client at all it stays as it is.
 func clientsCutOff(w *world) {
-	w.stays("not detected", func() bool {
-		return is(w.p) == "principal SYNCHRONIZED" && is(w.m) == "mirror SYNCHRONIZED"
+	w.expectStable("not detected", func() bool {
+		return roleAndState(w.p) == "principal SYNCHRONIZED" && roleAndState(w.m) == "mirror SYNCHRONIZED"
 	})
 }
 
@@ -310,42 +310,42 @@ func oneOfTwo(w *world) {
 		check(w.t, v.on.AlterMirroring(w.t.Context(), second, v.verb, v.argument))
 	}
 	w.p.Knobs().Disk(testDB, Disk{LogBad: true})
-	_ = w.try(w.p, testLimit)
+	_ = w.tryWrite(w.p, testLimit)
 	w.untilServes(w.m)
-	w.stays("the other database does not move", func() bool {
+	w.expectStable("the other database does not move", func() bool {
 		return w.p.Access(second, true) == nil && w.m.Access(second, true) != nil
 	})
 }
 
 func redoFails(w *world) {
 	w.m.Knobs().FailRedo(testDB, true)
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.untilIs(w.p, "principal SUSPENDED")
 	w.untilIs(w.m, "mirror SUSPENDED")
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.m.Knobs().FailRedo(testDB, false)
-	w.m = restart(w.t, w.m)
-	w.until("still suspended", func() bool { return row(w.p).WitnessStateDesc == "CONNECTED" })
+	w.m = restartInstance(w.t, w.m)
+	w.waitUntil("still suspended", func() bool { return mirroringRow(w.p).WitnessStateDesc == "CONNECTED" })
 	w.untilIs(w.m, "mirror SUSPENDED")
-	w.until("resumed", func() bool { return w.p.AlterMirroring(w.t.Context(), testDB, Resume, "") == nil })
-	w.full()
+	w.waitUntil("resumed", func() bool { return w.p.AlterMirroring(w.t.Context(), testDB, Resume, "") == nil })
+	w.awaitFullQuorum()
 	w.nothingLost(w.p)
 }
 
 // sharedWitness is row 1 for the first pair while a second one has the same witness; then row 10 for one of them.
 func sharedWitness(w *world) {
-	other := mirrored(w.t, false)
+	other := startMirrored(w.t, false)
 	other.w = w.w
-	other.verb(other.p, SetWitness, "TCP://"+w.w.EndpointAddress())
-	other.full()
+	other.runVerb(other.p, SetWitness, "TCP://"+w.w.EndpointAddress())
+	other.awaitFullQuorum()
 	w.w.Crash()
 	for _, pair := range []*world{w, other} {
-		pair.until("witness gone", func() bool { return row(pair.p).WitnessStateDesc == "DISCONNECTED" })
-		pair.synchronized()
-		pair.write(pair.p)
+		pair.waitUntil("witness gone", func() bool { return mirroringRow(pair.p).WitnessStateDesc == "DISCONNECTED" })
+		pair.awaitSynchronized()
+		pair.writeRow(pair.p)
 	}
 	w.m.Crash()
 	w.untilError(w.p, 955)
 	other.p.Crash()
-	other.stays("no failover", func() bool { return !serves(other.m) })
+	other.expectStable("no failover", func() bool { return !isWritable(other.m) })
 }

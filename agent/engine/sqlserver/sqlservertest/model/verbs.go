@@ -11,7 +11,7 @@ import (
 // AlterMirroring runs a command on a database's mirroring session. The argument is the address of SetPartner and
 // SetWitness, and the seconds of Timeout. A command may return nil and have no effect; read back.
 func (i *Instance) AlterMirroring(ctx context.Context, db string, v Verb, argument string) error {
-	if p, ok := i.knobs.plan(db, v); ok {
+	if p, ok := i.knobs.takePlanned(db, v); ok {
 		if p.error != nil {
 			return p.error
 		}
@@ -19,11 +19,11 @@ func (i *Instance) AlterMirroring(ctx context.Context, db string, v Verb, argume
 	}
 	switch v {
 	case SetPartner:
-		return i.setPartner(ctx, db, address(argument))
+		return i.setPartner(ctx, db, parseEndpoint(argument))
 	case PartnerOff:
 		return i.partnerOff(db)
 	case Recover:
-		return i.recover(db)
+		return i.recoverDatabase(db)
 	case Failover:
 		return i.failover(ctx, db)
 	case ForceService:
@@ -31,40 +31,40 @@ func (i *Instance) AlterMirroring(ctx context.Context, db string, v Verb, argume
 	case Suspend:
 		return i.suspendBy(ctx, db)
 	case Resume:
-		return i.resume(db)
+		return i.resumeSession(db)
 	case SafetyFull, SafetyOff:
-		return i.safety(db, v)
+		return i.setSafety(db, v)
 	case Timeout:
-		return i.timeout(db, argument)
+		return i.setTimeout(db, argument)
 	case SetWitness:
-		return i.setWitness(ctx, db, address(argument))
+		return i.setWitness(ctx, db, parseEndpoint(argument))
 	case WitnessOff:
 		return i.witnessOff(ctx, db)
 	default:
-		return fail(102, "Incorrect syntax near '%s'.", v)
+		return userError(102, "Incorrect syntax near '%s'.", v)
 	}
 }
 
 // commandTimeout returns how long a command waits for other instances.
-func (i *Instance) patience() time.Duration {
+func (i *Instance) commandTimeout() time.Duration {
 	return max(2*time.Second, defaultTimeout*i.options.Second)
 }
 
-// mirrored finds the session that a command is for.
-func (i *Instance) mirrored(db string) (*session, error) {
-	if i.database(db) == nil {
-		return nil, fail(5011, "User does not have permission to alter database '%s', the database does not exist, or "+
+// requireSession finds the session that a command is for.
+func (i *Instance) requireSession(db string) (*session, error) {
+	if i.findDatabase(db) == nil {
+		return nil, userError(5011, "User does not have permission to alter database '%s', the database does not exist, or "+
 			"the database is not in a state that allows access checks.", db)
 	}
-	s := i.session(db)
+	s := i.findSession(db)
 	if s == nil || s.GUID == "" {
 		return nil, errNotMirrored(db)
 	}
 	return s, nil
 }
 
-func (i *Instance) principal(db string) (*session, error) {
-	s, err := i.mirrored(db)
+func (i *Instance) requirePrincipal(db string) (*session, error) {
+	s, err := i.requireSession(db)
 	if err == nil && s.Role != rolePrincipal {
 		err = errNotPrincipal(db)
 	}
@@ -73,9 +73,9 @@ func (i *Instance) principal(db string) (*session, error) {
 
 func (i *Instance) failover(ctx context.Context, db string) error {
 	begun := false
-	return i.await(ctx, i.patience(), errTimedOut(db), func() (bool, error) {
+	return i.retryInLoop(ctx, i.commandTimeout(), errTimedOut(db), func() (bool, error) {
 		if begun {
-			s, err := i.mirrored(db)
+			s, err := i.requireSession(db)
 			switch {
 			case err != nil:
 				return true, err
@@ -86,32 +86,32 @@ func (i *Instance) failover(ctx context.Context, db string) error {
 			}
 			return false, nil
 		}
-		s, err := i.principal(db)
+		s, err := i.requirePrincipal(db)
 		switch {
 		case err != nil:
 			return true, err
 		case s.Safety != safetyFull:
-			return true, fail(1477, "The database mirroring safety level must be FULL to manually failover database "+
+			return true, userError(1477, "The database mirroring safety level must be FULL to manually failover database "+
 				"\"%s\". Set safety level to FULL and retry.", db)
 		case !s.connected:
 			return true, errPartnerAway(db)
 		case s.held:
-			return true, fail(1404, "The command failed because the database mirror is busy. Reissue the command later.")
+			return true, userError(1404, "The command failed because the database mirror is busy. Reissue the command later.")
 		case !s.synced:
-			return true, fail(1422, "The mirror server instance is not caught up to the recent changes to database "+
+			return true, userError(1422, "The mirror server instance is not caught up to the recent changes to database "+
 				"\"%s\". Unable to fail over.", db)
 		}
 		begun, s.handing, s.held, s.waiting = true, true, true, nil
 		s.db.endSessions()
-		i.tell(s, message{Kind: kindFailover, LSN: s.db.end()})
+		i.sendToPartner(s, message{Kind: kindFailover, LSN: s.db.endLSN()})
 		return false, nil
 	})
 }
 
 func (i *Instance) forceService(ctx context.Context, db string) error {
 	begun := false
-	return i.await(ctx, i.patience(), errTimedOut(db), func() (bool, error) {
-		s, err := i.mirrored(db)
+	return i.retryInLoop(ctx, i.commandTimeout(), errTimedOut(db), func() (bool, error) {
+		s, err := i.requireSession(db)
 		if err != nil {
 			return true, err
 		}
@@ -125,11 +125,11 @@ func (i *Instance) forceService(ctx context.Context, db string) error {
 		_, failing := i.knobs.redoOf(db)
 		switch {
 		case i.stopped && !i.options.Behavior.ForceWithStoppedEndpoint:
-			return true, fail(1486, "Database Mirroring Transport is disabled in the endpoint configuration.")
+			return true, userError(1486, "Database Mirroring Transport is disabled in the endpoint configuration.")
 		case s.Role != roleMirror || s.connected || s.asking || s.taking != nil:
 			return true, errForce(db)
 		case failing:
-			return true, fail(1406, "Unable to force service safely. Remove database mirroring and recover database "+
+			return true, userError(1406, "Unable to force service safely. Remove database mirroring and recover database "+
 				"\"%s\" to gain access.", db)
 		case s.Witness != "" && !s.watching:
 			return true, errNobody(db)
@@ -137,7 +137,7 @@ func (i *Instance) forceService(ctx context.Context, db string) error {
 		begun = true
 		if s.Witness == "" {
 			s.taking = &takeover{seq: s.Seq + 1, forced: true}
-			i.promote(s)
+			i.promoteMirror(s)
 			return s.Role == rolePrincipal, nil
 		}
 		s.asking, s.forcing, s.refused = true, true, false
@@ -149,35 +149,35 @@ func (i *Instance) forceService(ctx context.Context, db string) error {
 }
 
 func errForce(db string) *Error {
-	return fail(1455, "The database mirroring service cannot be forced for database \"%s\" because the database is "+
+	return userError(1455, "The database mirroring service cannot be forced for database \"%s\" because the database is "+
 		"not in the correct state to become the principal database.", db)
 }
 
 func (i *Instance) suspendBy(ctx context.Context, db string) error {
 	asked := false
-	return i.await(ctx, i.patience(), errTimedOut(db), func() (bool, error) {
-		s, err := i.mirrored(db)
+	return i.retryInLoop(ctx, i.commandTimeout(), errTimedOut(db), func() (bool, error) {
+		s, err := i.requireSession(db)
 		switch {
 		case err != nil:
 			return true, err
 		case s.Suspended:
 			return true, nil
 		case s.Role == rolePrincipal:
-			i.suspend(s)
+			i.suspendSession(s)
 		case !s.connected:
 			s.Suspended, s.Asks = true, true
-			i.persist()
+			i.saveOrCrash()
 		case !asked:
 			asked = true
-			i.tell(s, message{Kind: kindSuspend})
+			i.sendToPartner(s, message{Kind: kindSuspend})
 		}
 		return s.Suspended, nil
 	})
 }
 
-func (i *Instance) resume(db string) error {
-	return i.do(func() error {
-		s, err := i.principal(db)
+func (i *Instance) resumeSession(db string) error {
+	return i.callInLoop(func() error {
+		s, err := i.requirePrincipal(db)
 		switch {
 		case err != nil:
 			return err
@@ -187,16 +187,16 @@ func (i *Instance) resume(db string) error {
 			return nil
 		}
 		s.Suspended = false
-		i.persist()
+		i.saveOrCrash()
 		s.attached = s.number + 1 // ignore the mirror's earlier acks
-		i.tell(s, message{Kind: kindResume})
+		i.sendToPartner(s, message{Kind: kindResume})
 		return nil
 	})
 }
 
-func (i *Instance) safety(db string, v Verb) error {
-	return i.do(func() error {
-		s, err := i.principal(db)
+func (i *Instance) setSafety(db string, v Verb) error {
+	return i.callInLoop(func() error {
+		s, err := i.requirePrincipal(db)
 		if err != nil {
 			return err
 		}
@@ -205,32 +205,32 @@ func (i *Instance) safety(db string, v Verb) error {
 			level = safetyOff
 		}
 		if level == safetyOff && i.options.Edition == "Standard" {
-			return fail(1473, "This SQL Server edition does not allow changing the safety level. ALTER DATABASE command "+
+			return userError(1473, "This SQL Server edition does not allow changing the safety level. ALTER DATABASE command "+
 				"failed.")
 		}
 		if s.Safety == level {
 			return nil
 		}
 		s.Safety, s.SafetySeq = level, s.SafetySeq+1
-		i.persist()
-		i.expose(s)
+		i.saveOrCrash()
+		i.runExposed(s)
 		return nil
 	})
 }
 
-func (i *Instance) timeout(db, argument string) error {
-	return i.do(func() error {
-		s, err := i.principal(db)
+func (i *Instance) setTimeout(db, argument string) error {
+	return i.callInLoop(func() error {
+		s, err := i.requirePrincipal(db)
 		if err != nil {
 			return err
 		}
 		seconds, err := strconv.ParseInt(argument, 10, 32)
 		if err != nil || seconds < 0 || seconds > maxTimeout {
-			return fail(1476, "Database mirroring timeout value %s exceeds the maximum value %d.", argument, maxTimeout)
+			return userError(1476, "Database mirroring timeout value %s exceeds the maximum value %d.", argument, maxTimeout)
 		}
 		s.Timeout = max(int32(seconds), minTimeout)
-		i.persist()
-		i.configure(s)
+		i.saveOrCrash()
+		i.sendConfig(s)
 		return nil
 	})
 }
@@ -244,24 +244,24 @@ const (
 // adopts it. Before the second step only the old witness can promote the mirror, and after it only the new one.
 func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	s, number := (*session)(nil), 0
-	err := i.await(ctx, i.patience(), errNotSaid("the witness %s is not reached.", url(witness)), func() (bool, error) {
+	err := i.retryInLoop(ctx, i.commandTimeout(), errNotSaid("the witness %s is not reached.", endpointURL(witness)), func() (bool, error) {
 		var err error
-		if s, err = i.principal(db); err != nil {
+		if s, err = i.requirePrincipal(db); err != nil {
 			return true, err
 		}
 		if finished, err := i.probeWitness(s, witness); finished || err != nil {
 			return true, err
 		}
-		if i.link(witness) == nil || s.seen != witness {
+		if i.findLink(witness) == nil || s.seen != witness {
 			return false, nil
 		}
 		s.offer = &witness
-		i.configure(s)
+		i.sendConfig(s)
 		number = s.number
 		return true, nil
 	})
 	if err == nil && number > 0 {
-		err = i.await(ctx, i.patience(), errWitness(db), func() (bool, error) {
+		err = i.retryInLoop(ctx, i.commandTimeout(), errWitness(db), func() (bool, error) {
 			switch {
 			case !s.connected || s.Role != rolePrincipal:
 				return true, errWitness(db)
@@ -270,8 +270,8 @@ func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 			case s.Witness != witness:
 				i.send(s.Witness, message{Kind: kindForget, Session: s.GUID})
 				s.Witness, s.confirm, s.offer = witness, false, nil
-				i.persist()
-				i.claim(s)
+				i.saveOrCrash()
+				i.sendClaim(s)
 			}
 			return s.confirm && s.seen == witness, nil
 		})
@@ -279,7 +279,7 @@ func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	i.post(func() {
 		if s != nil {
 			s.prospect, s.offer = "", nil
-			i.configure(s)
+			i.sendConfig(s)
 		}
 	})
 	return err
@@ -291,43 +291,43 @@ func (i *Instance) probeWitness(s *session, witness string) (finished bool, err 
 	case s.Witness == witness && s.prospect == "":
 		return true, nil
 	case witness == i.advertise || witness == s.Partner:
-		return true, fail(1429, "The witness server instance name must be distinct from both of the server instances "+
+		return true, userError(1429, "The witness server instance name must be distinct from both of the server instances "+
 			"that manage the database. The ALTER DATABASE SET WITNESS command failed.")
 	case !s.connected || !s.synced:
 		return true, errWitness(s.Database)
 	}
-	if l := i.link(witness); l != nil && l.role == "PARTNER" {
-		return true, fail(1427, "The server instance '%s' could not act as the database mirroring witness. The ALTER "+
-			"DATABASE SET WITNESS command failed.", url(witness))
+	if l := i.findLink(witness); l != nil && l.role == "PARTNER" {
+		return true, userError(1427, "The server instance '%s' could not act as the database mirroring witness. The ALTER "+
+			"DATABASE SET WITNESS command failed.", endpointURL(witness))
 	}
 	if s.prospect != witness {
 		s.prospect, s.seen = witness, ""
-		i.configure(s)
+		i.sendConfig(s)
 	}
 	return false, nil
 }
 
 func errWitness(string) *Error {
-	return fail(1426, "To issue ALTER DATABASE SET WITNESS, all three server instances must be interconnected, and the "+
+	return userError(1426, "To issue ALTER DATABASE SET WITNESS, all three server instances must be interconnected, and the "+
 		"mirror database must be caught up. When these conditions are met, reissue the command.")
 }
 
 // witnessOff has the mirror, or else the witness, learn of it first.
 func (i *Instance) witnessOff(ctx context.Context, db string) error {
 	number, off := 0, ""
-	err := i.await(ctx, i.patience(), errTimedOut(db), func() (bool, error) {
-		s, err := i.principal(db)
+	err := i.retryInLoop(ctx, i.commandTimeout(), errTimedOut(db), func() (bool, error) {
+		s, err := i.requirePrincipal(db)
 		switch {
 		case err != nil:
 			return true, err
 		case s.Witness == "" && number == 0:
-			return true, fail(1439, "There is currently no witness associated with the database \"%s\".", db)
+			return true, userError(1439, "There is currently no witness associated with the database \"%s\".", db)
 		case !s.connected && !s.confirm:
 			return true, errNobody(db)
 		}
 		if number == 0 {
 			s.offer, s.forgotten = &off, false
-			i.configure(s)
+			i.sendConfig(s)
 			number = max(1, s.number)
 			if !s.connected {
 				i.send(s.Witness, message{Kind: kindForget, Session: s.GUID})
@@ -341,16 +341,16 @@ func (i *Instance) witnessOff(ctx context.Context, db string) error {
 			i.send(s.Witness, message{Kind: kindForget, Session: s.GUID})
 		}
 		s.Witness, s.confirm, s.offer = "", false, nil
-		i.persist()
+		i.saveOrCrash()
 		if !s.synced {
 			s.alone = true
-			s.settle()
+			s.ackCommits()
 		}
-		i.configure(s)
+		i.sendConfig(s)
 		return true, nil
 	})
 	i.post(func() {
-		if s := i.session(db); s != nil {
+		if s := i.findSession(db); s != nil {
 			s.offer = nil
 		}
 	})

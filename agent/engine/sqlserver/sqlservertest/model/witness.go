@@ -34,7 +34,7 @@ type watch struct {
 }
 
 // handleWitnessRequest handles a partner's message on the witness.
-func (i *Instance) witness(peer string, m message) {
+func (i *Instance) handleWitnessRequest(peer string, m message) {
 	if i.endpointRole() != "WITNESS" && i.endpointRole() != "ALL" {
 		return
 	}
@@ -47,14 +47,14 @@ func (i *Instance) witness(peer string, m message) {
 	answer := message{Session: m.Session, Database: m.Database, Number: m.Number}
 	switch m.Kind {
 	case kindClaim:
-		answer.Kind = i.claimed(w, peer, m)
+		answer.Kind = i.handleClaim(w, peer, m)
 	case kindWatch:
-		answer.Kind = i.watch(w, peer, m)
+		answer.Kind = i.handleWatch(w, peer, m)
 	case kindTake:
-		answer.Kind, answer.Alive = i.taken(w, peer, m)
+		answer.Kind, answer.Alive = i.handleTakeover(w, peer, m)
 	case kindForget:
 		answer.Kind = kindForgotten
-		i.forget(w)
+		i.handleForget(w)
 		w = nil
 	case kindAway:
 		if w != nil {
@@ -68,7 +68,7 @@ func (i *Instance) witness(peer string, m message) {
 	i.send(peer, answer)
 }
 
-func (i *Instance) claimed(w *watch, peer string, m message) string {
+func (i *Instance) handleClaim(w *watch, peer string, m message) string {
 	if w == nil {
 		w = &watch{connected: map[string]bool{}}
 		w.Database, w.GUID = m.Database, m.Session
@@ -78,21 +78,21 @@ func (i *Instance) claimed(w *watch, peer string, m message) string {
 	}
 	w.Principal, w.Mirror, w.Seq, w.Exposed, w.Timeout = peer, m.Other, m.Seq, m.Exposed, m.Timeout
 	w.connected[peer] = true
-	i.persist()
+	i.saveOrCrash()
 	return kindGranted
 }
 
-// watch notes that the mirror is here. One that knows of a newer history than the entry corrects it.
-func (i *Instance) watch(w *watch, peer string, m message) string {
+// handleWatch notes that the mirror is here. One that knows of a newer history than the entry corrects it.
+func (i *Instance) handleWatch(w *watch, peer string, m message) string {
 	if w == nil {
 		w = &watch{connected: map[string]bool{}}
 		w.Database, w.GUID, w.Seq, w.Principal, w.Mirror, w.Exposed = m.Database, m.Session, m.Seq, m.Other, peer, true
 		w.Timeout = m.Timeout
 		i.watched = append(i.watched, w)
-		i.persist()
+		i.saveOrCrash()
 	} else if m.Seq > w.Seq {
 		w.Seq, w.Principal, w.Mirror, w.Exposed = m.Seq, m.Other, peer, true
-		i.persist()
+		i.saveOrCrash()
 	}
 	w.connected[peer] = true
 	return kindWatching
@@ -100,7 +100,7 @@ func (i *Instance) watch(w *watch, peer string, m message) string {
 
 // handleTakeover promotes a mirror if the witness has also lost the principal and, unless Force is set, the
 // principal was not running exposed.
-func (i *Instance) taken(w *watch, peer string, m message) (kind string, alive bool) {
+func (i *Instance) handleTakeover(w *watch, peer string, m message) (kind string, alive bool) {
 	if w == nil || m.Seq != w.Seq+1 || w.Principal == peer {
 		return kindRefused, false
 	}
@@ -112,15 +112,15 @@ func (i *Instance) taken(w *watch, peer string, m message) (kind string, alive b
 	}
 	w.Principal, w.Mirror = peer, w.Principal
 	w.Seq, w.Exposed = m.Seq, true
-	i.persist()
+	i.saveOrCrash()
 	return kindTaken, false
 }
 
-func (i *Instance) forget(w *watch) {
+func (i *Instance) handleForget(w *watch) {
 	for k, other := range i.watched {
 		if other == w {
 			i.watched = append(i.watched[:k:k], i.watched[k+1:]...)
-			i.persist()
+			i.saveOrCrash()
 			return
 		}
 	}
@@ -133,7 +133,7 @@ func (i *Instance) greetWitness(s *session) {
 	switch {
 	case s.Witness == "" || s.db.suspect || s.taking != nil || s.held:
 	case s.Role == rolePrincipal:
-		i.claim(s)
+		i.sendClaim(s)
 	default:
 		i.send(s.Witness, message{
 			Kind: kindWatch, Session: s.GUID, Database: s.Database, Seq: s.Seq, Other: s.Partner, Timeout: s.Timeout,
@@ -141,8 +141,8 @@ func (i *Instance) greetWitness(s *session) {
 	}
 }
 
-// claim tells the witness that this is the principal, and whether its mirror may lack commits.
-func (i *Instance) claim(s *session) {
+// sendClaim tells the witness that this is the principal, and whether its mirror may lack commits.
+func (i *Instance) sendClaim(s *session) {
 	if s.Witness == "" || s.Role != rolePrincipal {
 		return
 	}
@@ -165,15 +165,15 @@ func (i *Instance) fromWitness(s *session, m message) {
 		if s.exposed && !s.synced {
 			s.alone = true
 		}
-		i.configure(s)
-		s.settle()
+		i.sendConfig(s)
+		s.ackCommits()
 	case kindDenied:
-		i.denied(s, m)
+		i.handleDenied(s, m)
 	case kindWatching:
 		if s.Role == roleMirror {
 			s.watching = true
 			if s.connected {
-				i.acknowledge(s)
+				i.sendAck(s)
 			}
 		}
 	case kindTaken:
@@ -181,7 +181,7 @@ func (i *Instance) fromWitness(s *session, m message) {
 			s.asking = false
 			s.taking = &takeover{seq: m.Seq, forced: s.forcing}
 			s.forcing, s.refused = false, false
-			i.promote(s)
+			i.promoteMirror(s)
 		}
 	case kindRefused:
 		if s.asking {
@@ -204,17 +204,17 @@ func (i *Instance) unparkHello(s *session) {
 
 // handleDenied handles the witness's response that the other partner is, or later was, the principal. A principal
 // with a connected mirror keeps its role if the mirror agrees to a higher role sequence.
-func (i *Instance) denied(s *session, m message) {
+func (i *Instance) handleDenied(s *session, m message) {
 	if s.Role != rolePrincipal || m.Number != s.claims {
 		return
 	}
 	if s.connected {
 		s.bump = m.Seq + 1
-		i.configure(s)
+		i.sendConfig(s)
 		return
 	}
 	i.stepDown(s, m.Seq)
-	if i.link(s.Partner) != nil {
+	if i.findLink(s.Partner) != nil {
 		i.greetPartner(s)
 	}
 }
@@ -234,15 +234,15 @@ func (i *Instance) lostWitness(s *session) {
 		return
 	}
 	if !s.connected {
-		i.offline(s)
+		i.loseQuorum(s)
 		return
 	}
-	i.configure(s)
+	i.sendConfig(s)
 }
 
 // Witnessed returns the databases of whose sessions the instance is the witness.
 func (i *Instance) Witnessed() (names []string) {
-	i.run(func() {
+	i.runInLoop(func() {
 		for _, w := range i.watched {
 			names = append(names, w.Database)
 		}

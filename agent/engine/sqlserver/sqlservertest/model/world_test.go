@@ -31,7 +31,7 @@ type world struct {
 
 const testDB = "rtc"
 
-func start(t *testing.T, name, role string) *Instance {
+func startInstance(t *testing.T, name, role string) *Instance {
 	t.Helper()
 	return reopen(t, Options{Name: name, Dir: t.TempDir(), Endpoint: ports.For(t), EndpointRole: role})
 }
@@ -47,8 +47,8 @@ func reopen(t *testing.T, o Options) *Instance {
 	return i
 }
 
-// restart starts a crashed instance on its directory and port.
-func restart(t *testing.T, i *Instance) *Instance {
+// restartInstance starts a crashed instance on its directory and port.
+func restartInstance(t *testing.T, i *Instance) *Instance {
 	t.Helper()
 	i.Crash()
 	o := i.options
@@ -56,20 +56,20 @@ func restart(t *testing.T, i *Instance) *Instance {
 	return reopen(t, o)
 }
 
-// mirrored makes a synchronized pair, with a witness or without.
-func mirrored(t *testing.T, witness bool) *world {
+// startMirrored makes a synchronized pair, with a witness or without.
+func startMirrored(t *testing.T, witness bool) *world {
 	t.Helper()
-	w := &world{t: t, p: start(t, "P", "PARTNER"), m: start(t, "M", "PARTNER")}
+	w := &world{t: t, p: startInstance(t, "P", "PARTNER"), m: startInstance(t, "M", "PARTNER")}
 	check(t, w.p.CreateDatabase(testDB))
 	check(t, w.p.CreateTable(t.Context(), testDB, "t"))
-	w.write(w.p)
-	w.verb(w.m, SetPartner, "TCP://"+w.p.EndpointAddress())
-	w.verb(w.p, SetPartner, "TCP://"+w.m.EndpointAddress())
-	w.verb(w.p, Timeout, "5")
-	w.synchronized()
+	w.writeRow(w.p)
+	w.runVerb(w.m, SetPartner, "TCP://"+w.p.EndpointAddress())
+	w.runVerb(w.p, SetPartner, "TCP://"+w.m.EndpointAddress())
+	w.runVerb(w.p, Timeout, "5")
+	w.awaitSynchronized()
 	if witness {
-		w.w = start(t, "W", "WITNESS")
-		w.until("the witness is set", func() bool {
+		w.w = startInstance(t, "W", "WITNESS")
+		w.waitUntil("the witness is set", func() bool {
 			err := w.p.AlterMirroring(t.Context(), testDB, SetWitness, "TCP://"+w.w.EndpointAddress())
 			var e *Error
 			if err != nil && (!errors.As(err, &e) || e.Number != 1426) { // not interconnected, while a busy machine stands still
@@ -77,9 +77,9 @@ func mirrored(t *testing.T, witness bool) *world {
 			}
 			return err == nil
 		})
-		w.full()
+		w.awaitFullQuorum()
 	}
-	w.write(w.p)
+	w.writeRow(w.p)
 	return w
 }
 
@@ -90,7 +90,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func (w *world) verb(i *Instance, v Verb, argument string) {
+func (w *world) runVerb(i *Instance, v Verb, argument string) {
 	w.t.Helper()
 	if err := i.AlterMirroring(w.t.Context(), testDB, v, argument); err != nil {
 		w.t.Fatalf("%s on %s: %v", v, i.Name(), err)
@@ -101,18 +101,18 @@ func (w *world) verb(i *Instance, v Verb, argument string) {
 func (w *world) failover(from, to *Instance) {
 	w.t.Helper()
 	passing := []int32{1404, 1421, 1422, 1447, 1470} // busy, broken off, catching up, partner away, done after all
-	w.until(to.Name()+" takes over by hand", func() bool {
+	w.waitUntil(to.Name()+" takes over by hand", func() bool {
 		err := from.AlterMirroring(w.t.Context(), testDB, Failover, "")
 		var e *Error
 		if err != nil && (!errors.As(err, &e) || !slices.Contains(passing, e.Number)) {
 			w.t.Fatalf("%s on %s: %v", Failover, from.Name(), err)
 		}
-		return row(to).Role == rolePrincipal
+		return mirroringRow(to).Role == rolePrincipal
 	})
 }
 
-// row is the row of sys.database_mirroring on an instance.
-func row(i *Instance) Mirroring {
+// mirroringRow is the row of sys.database_mirroring on an instance.
+func mirroringRow(i *Instance) Mirroring {
 	for _, r := range i.Mirroring() {
 		if r.Database == testDB {
 			return r
@@ -122,20 +122,20 @@ func row(i *Instance) Mirroring {
 }
 
 // roleAndState returns a text such as "principal SYNCHRONIZED"; "" for a stopped instance.
-func is(i *Instance) string {
-	r := row(i)
+func roleAndState(i *Instance) string {
+	r := mirroringRow(i)
 	if r.GUID == "" {
 		return ""
 	}
 	return map[int8]string{1: "principal ", 2: "mirror "}[r.Role] + r.Desc
 }
 
-func (w *world) until(what string, condition func() bool) {
+func (w *world) waitUntil(what string, condition func() bool) {
 	w.t.Helper()
 	begun := time.Now()
 	for !condition() {
 		if time.Since(begun) > testLimit {
-			w.t.Fatalf("never: %s; P %+v access %v; M %+v access %v", what, row(w.p), w.p.Access(testDB, true), row(w.m),
+			w.t.Fatalf("never: %s; P %+v access %v; M %+v access %v", what, mirroringRow(w.p), w.p.Access(testDB, true), mirroringRow(w.m),
 				w.m.Access(testDB, true))
 		}
 		time.Sleep(2 * time.Millisecond)
@@ -144,37 +144,37 @@ func (w *world) until(what string, condition func() bool) {
 
 func (w *world) untilIs(i *Instance, want string) {
 	w.t.Helper()
-	w.until(i.Name()+" is "+want, func() bool { return is(i) == want })
+	w.waitUntil(i.Name()+" is "+want, func() bool { return roleAndState(i) == want })
 }
 
-// synchronized waits for P as principal and M as mirror, synchronized.
-func (w *world) synchronized() {
+// awaitSynchronized waits for P as principal and M as mirror, synchronized.
+func (w *world) awaitSynchronized() {
 	w.t.Helper()
 	w.untilIs(w.p, "principal SYNCHRONIZED")
 	w.untilIs(w.m, "mirror SYNCHRONIZED")
 }
 
-// full waits for full quorum, with the mirror told of it.
-func (w *world) full() {
+// awaitFullQuorum waits for full quorum, with the mirror told of it.
+func (w *world) awaitFullQuorum() {
 	w.t.Helper()
-	w.synchronized()
-	w.until("full quorum", func() bool {
+	w.awaitSynchronized()
+	w.waitUntil("full quorum", func() bool {
 		told := false
-		w.m.run(func() { told = w.m.session(testDB).witnessed })
-		return told && row(w.p).WitnessStateDesc == "CONNECTED" && row(w.m).WitnessStateDesc == "CONNECTED"
+		w.m.runInLoop(func() { told = w.m.findSession(testDB).witnessed })
+		return told && mirroringRow(w.p).WitnessStateDesc == "CONNECTED" && mirroringRow(w.m).WitnessStateDesc == "CONNECTED"
 	})
 }
 
-// write commits a row and notes it as acknowledged.
-func (w *world) write(i *Instance) {
+// writeRow commits a row and notes it as acknowledged.
+func (w *world) writeRow(i *Instance) {
 	w.t.Helper()
-	if err := w.try(i, testLimit); err != nil {
+	if err := w.tryWrite(i, testLimit); err != nil {
 		w.t.Fatalf("a commit on %s: %v", i.Name(), err)
 	}
 }
 
-// try commits a row, and notes it if it is acknowledged in time.
-func (w *world) try(i *Instance, limit time.Duration) error {
+// tryWrite commits a row, and notes it if it is acknowledged in time.
+func (w *world) tryWrite(i *Instance, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), limit)
 	defer cancel()
 	w.written++
@@ -186,10 +186,10 @@ func (w *world) try(i *Instance, limit time.Duration) error {
 	return err
 }
 
-// serves says that an instance lets clients write.
-func serves(i *Instance) bool { return i.Access(testDB, true) == nil }
+// isWritable says that an instance lets clients write.
+func isWritable(i *Instance) bool { return i.Access(testDB, true) == nil }
 
-func number(err *Error) int32 {
+func errorNumber(err *Error) int32 {
 	if err == nil {
 		return 0
 	}
@@ -198,28 +198,28 @@ func number(err *Error) int32 {
 
 func (w *world) untilServes(i *Instance) {
 	w.t.Helper()
-	w.until(i.Name()+" serves", func() bool { return serves(i) })
+	w.waitUntil(i.Name()+" serves", func() bool { return isWritable(i) })
 }
 
 // untilError waits until an instance refuses clients with an error.
 func (w *world) untilError(i *Instance, want int32) {
 	w.t.Helper()
-	w.until(fmt.Sprintf("%s gives %d", i.Name(), want), func() bool { return number(i.Access(testDB, true)) == want })
+	w.waitUntil(fmt.Sprintf("%s gives %d", i.Name(), want), func() bool { return errorNumber(i.Access(testDB, true)) == want })
 }
 
 // expectStable checks that a condition holds for longer than every timeout.
-func (w *world) stays(what string, condition func() bool) {
+func (w *world) expectStable(what string, condition func() bool) {
 	w.t.Helper()
 	for begun := time.Now(); time.Since(begun) < 2*testSilence; time.Sleep(5 * time.Millisecond) {
 		if !condition() {
-			w.t.Fatalf("not any more: %s; P %s %v, M %s %v", what, is(w.p), w.p.Access(testDB, true), is(w.m),
+			w.t.Fatalf("not any more: %s; P %s %v, M %s %v", what, roleAndState(w.p), w.p.Access(testDB, true), roleAndState(w.m),
 				w.m.Access(testDB, true))
 		}
 	}
 }
 
-// lost are the acknowledged rows that an instance does not have.
-func (w *world) lost(i *Instance) []string {
+// lostRows are the acknowledged rows that an instance does not have.
+func (w *world) lostRows(i *Instance) []string {
 	w.t.Helper()
 	values, err := i.Select(testDB, "t")
 	check(w.t, err)
@@ -235,19 +235,19 @@ func (w *world) lost(i *Instance) []string {
 // nothingLost checks that an instance has every acknowledged row.
 func (w *world) nothingLost(i *Instance) {
 	w.t.Helper()
-	if lost := w.lost(i); len(lost) > 0 {
+	if lost := w.lostRows(i); len(lost) > 0 {
 		w.t.Fatalf("acknowledged rows are missing on %s: %v", i.Name(), lost)
 	}
 }
 
 // cutLink cuts or restores the link between two instances, in both directions.
-func cut(a, b *Instance, yes bool) {
+func cutLink(a, b *Instance, yes bool) {
 	a.Knobs().Cut(b.EndpointAddress(), yes, yes)
 	b.Knobs().Cut(a.EndpointAddress(), yes, yes)
 }
 
 // startLoad writes to the current principal until stopped, and records the acknowledged rows.
-func (w *world) load(of ...*Instance) (stop func()) {
+func (w *world) startLoad(of ...*Instance) (stop func()) {
 	end, done := make(chan struct{}), sync.WaitGroup{}
 	results := make([][]string, len(of))
 	for n, i := range of {
@@ -275,8 +275,8 @@ func (w *world) load(of ...*Instance) (stop func()) {
 	}
 }
 
-// refuses checks that a command fails with an error.
-func (w *world) refuses(i *Instance, v Verb, want int32) {
+// expectError checks that a command fails with an error.
+func (w *world) expectError(i *Instance, v Verb, want int32) {
 	w.t.Helper()
 	err := i.AlterMirroring(w.t.Context(), testDB, v, "")
 	var e *Error

@@ -54,8 +54,8 @@ func (c *connection) beginsWithTLS() bool {
 	return true
 }
 
-// encrypt does the handshake of TDS 7, whose messages lie in packets; what follows lies in TLS.
-func (c *connection) encrypt() error {
+// startTLS does the handshake of TDS 7, whose messages lie in packets; what follows lies in TLS.
+func (c *connection) startTLS() error {
 	config := c.server.TLS.Clone()
 	// With TDS 7 SQL Server speaks nothing newer.
 	config.MaxVersion, config.NextProtos, config.SessionTicketsDisabled = tls.VersionTLS12, nil, true
@@ -101,7 +101,7 @@ func (w *wrapped) Write(b []byte) (int, error) {
 		return w.Conn.Write(b)
 	}
 	const spid = 0
-	if _, err := w.Conn.Write(packets(packetPrelogin, b, standardPacket, spid)); err != nil {
+	if _, err := w.Conn.Write(splitPackets(packetPrelogin, b, standardPacket, spid)); err != nil {
 		return 0, err
 	}
 	return len(b), nil

@@ -20,7 +20,7 @@ type Greeting struct {
 }
 
 // preloginResponse returns the response to PRELOGIN: version 16, and whether encryption follows.
-func prelogin(encrypted bool) []byte {
+func preloginResponse(encrypted bool) []byte {
 	encryption := byte(encryptionNotSupported)
 	if encrypted {
 		encryption = encryptionOn
@@ -90,42 +90,42 @@ func parseLogin(b []byte) (Login, error) {
 	return l, bad
 }
 
-// accept is the answer to a login.
-func (l Login) accept(g Greeting) []byte {
+// acceptResponse is the answer to a login.
+func (l Login) acceptResponse(g Greeting) []byte {
 	var w writer
-	w.environment(envDatabase, g.Database, "master")
-	w.token(tokenEnvironment, func(w *writer) {
-		w.u8(envCollation)
-		w.u8(byte(len(collation())))
-		w.bytes(collation())
-		w.u8(0)
+	w.writeEnvChange(envDatabase, g.Database, "master")
+	w.writeToken(tokenEnvironment, func(w *writer) {
+		w.writeU8(envCollation)
+		w.writeU8(byte(len(collation())))
+		w.writeBytes(collation())
+		w.writeU8(0)
 	})
-	w.environment(envLanguage, "us_english", "")
+	w.writeEnvChange(envLanguage, "us_english", "")
 	if g.Partner != "" {
-		w.environment(envPartner, g.Partner, "")
+		w.writeEnvChange(envPartner, g.Partner, "")
 	}
-	w.token(tokenLoginAck, func(w *writer) {
+	w.writeToken(tokenLoginAck, func(w *writer) {
 		const transactSQL = 1
-		w.u8(transactSQL)
+		w.writeU8(transactSQL)
 		if l.Version == version8 {
-			w.bytes([]byte{8, 0, 0, 0})
+			w.writeBytes([]byte{8, 0, 0, 0})
 		} else {
-			w.bytes([]byte{0x74, 0, 0, 4})
+			w.writeBytes([]byte{0x74, 0, 0, 4})
 		}
-		w.text("Microsoft SQL Server")
-		w.bytes([]byte{16, 0, 0x0F, 0xA0})
+		w.writeText("Microsoft SQL Server")
+		w.writeBytes([]byte{16, 0, 0x0F, 0xA0})
 	})
-	w.environment(envPacketSize, fmt.Sprint(l.packet), fmt.Sprint(standardPacket))
-	w.done(tokenDone, 0, 0, 0)
+	w.writeEnvChange(envPacketSize, fmt.Sprint(l.packet), fmt.Sprint(standardPacket))
+	w.writeDone(tokenDone, 0, 0, 0)
 	return w.b
 }
 
-// refuse is the answer to a login, or to a statement that could not be read.
-func refuse(server string, errs []Error) []byte {
+// errorResponse is the answer to a login, or to a statement that could not be read.
+func errorResponse(server string, errs []Error) []byte {
 	var w writer
 	for _, e := range errs {
-		w.message(tokenError, server, e)
+		w.writeMessage(tokenError, server, e)
 	}
-	w.done(tokenDone, doneError, 0, 0)
+	w.writeDone(tokenDone, doneError, 0, 0)
 	return w.b
 }

@@ -48,7 +48,7 @@ func readMessage(from *bufio.Reader) (message, error) {
 			return message{}, fmt.Errorf("packet of type %d is shorter than its header", head[0])
 		case len(m.body)+n > largestMessage:
 			return message{}, fmt.Errorf("message is longer than %d bytes", largestMessage)
-		case !known(head[0]):
+		case !isKnownPacket(head[0]):
 			return message{}, fmt.Errorf("packets of type %d are not understood", head[0])
 		case first:
 			m.kind, m.status = head[0], head[1]
@@ -66,11 +66,11 @@ func readMessage(from *bufio.Reader) (message, error) {
 	}
 }
 
-// known tells TDS from what else may come to the port, before waiting for all of it.
-func known(kind byte) bool { return kind <= packetPrelogin }
+// isKnownPacket tells TDS from what else may come to the port, before waiting for all of it.
+func isKnownPacket(kind byte) bool { return kind <= packetPrelogin }
 
-// packets cuts an answer into packets of a size.
-func packets(kind byte, body []byte, size int, spid uint16) []byte {
+// splitPackets cuts an answer into packets of a size.
+func splitPackets(kind byte, body []byte, size int, spid uint16) []byte {
 	most := size - headerSize
 	out := make([]byte, 0, len(body)+headerSize*(len(body)/most+1))
 	for id := byte(1); ; id++ {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// packet is what a client sends.
-func packet(kind, status byte, body []byte) []byte {
+// buildPacket is what a client sends.
+func buildPacket(kind, status byte, body []byte) []byte {
 	p := binary.BigEndian.AppendUint16([]byte{kind, status}, uint16(headerSize+len(body)))
 	return append(append(p, 0, 0, 1, 0), body...)
 }
@@ -43,8 +43,8 @@ func batchMessage(text string) []byte {
 	return append(binary.LittleEndian.AppendUint32(nil, 4), toUCS2(text)...)
 }
 
-// answer reads an answer to its end.
-func answer(t *testing.T, from *bufio.Reader) []byte {
+// readResponse reads an answer to its end.
+func readResponse(t *testing.T, from *bufio.Reader) []byte {
 	t.Helper()
 	m, err := readMessage(from)
 	if err != nil || m.kind != packetReply {
@@ -56,7 +56,7 @@ func answer(t *testing.T, from *bufio.Reader) []byte {
 // Attention is acknowledged exactly once, whether a statement still runs or has been answered already.
 func TestAttention(t *testing.T) {
 	running := make(chan struct{})
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(ctx context.Context, q Request) Response {
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(ctx context.Context, q Request) Response {
 		if q.SQL == "wait" {
 			close(running)
 			<-ctx.Done()
@@ -78,46 +78,46 @@ func TestAttention(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	send(packet(packetPrelogin, 1, []byte{0xFF}))
-	answer(t, in)
+	send(buildPacket(packetPrelogin, 1, []byte{0xFF}))
+	readResponse(t, in)
 	login := loginMessage(4096)
 	// In two packets.
-	send(packet(packetLogin, 0, login[:50]), packet(packetLogin, 1, login[50:]))
-	answer(t, in)
+	send(buildPacket(packetLogin, 0, login[:50]), buildPacket(packetLogin, 1, login[50:]))
+	readResponse(t, in)
 	acknowledged := []byte{tokenDone, doneAttention, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
-	send(packet(packetBatch, 1, batchMessage("wait")))
+	send(buildPacket(packetBatch, 1, batchMessage("wait")))
 	<-running
-	send(packet(packetAttention, 1, nil))
-	if got := answer(t, in); !bytes.Equal(got, acknowledged) {
+	send(buildPacket(packetAttention, 1, nil))
+	if got := readResponse(t, in); !bytes.Equal(got, acknowledged) {
 		t.Errorf("attention while it runs: got % x", got)
 	}
-	send(packet(packetBatch, 1, batchMessage("quick")))
-	if got := answer(t, in); got[0] != tokenDone || got[5] != 5 {
+	send(buildPacket(packetBatch, 1, batchMessage("quick")))
+	if got := readResponse(t, in); got[0] != tokenDone || got[5] != 5 {
 		t.Errorf("the next statement: got % x", got)
 	}
-	send(packet(packetAttention, 1, nil))
-	if got := answer(t, in); !bytes.Equal(got, acknowledged) {
+	send(buildPacket(packetAttention, 1, nil))
+	if got := readResponse(t, in); !bytes.Equal(got, acknowledged) {
 		t.Errorf("attention when it is over: got % x", got)
 	}
 }
 
 // What is not TDS ends the connection, and nothing else.
 func TestGarbage(t *testing.T) {
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
-	hello := packet(packetPrelogin, 1, []byte{0xFF})
-	in := packet(packetLogin, 1, loginMessage(512))
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
+	hello := buildPacket(packetPrelogin, 1, []byte{0xFF})
+	in := buildPacket(packetLogin, 1, loginMessage(512))
 	for what, bytes := range map[string][][]byte{
 		"http":                     {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
 		"tls without certificate":  {{0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0}},
 		"a packet without length":  {{packetPrelogin, 1, 0, 0, 0, 0, 0, 0}},
 		"login first":              {in},
-		"login too short":          {hello, packet(packetLogin, 1, make([]byte, 20))},
-		"login out of its bounds":  {hello, packet(packetLogin, 1, append(loginMessage(512)[:90], 0xFF))},
-		"bulk load":                {hello, in, packet(7, 1, []byte{4, 0, 0, 0})},
-		"headers longer than all":  {hello, in, packet(packetBatch, 1, []byte{255, 0, 0, 0, 1})},
-		"headers shorter than any": {hello, in, packet(packetBatch, 1, []byte{0, 0, 0, 0, 1})},
-		"a call of nothing":        {hello, in, packet(packetRPC, 1, []byte{4, 0, 0, 0, 0xFF})},
-		"two kinds in a message":   {hello, in, packet(packetBatch, 0, []byte{4, 0}), packet(packetRPC, 1, []byte{0, 0})},
+		"login too short":          {hello, buildPacket(packetLogin, 1, make([]byte, 20))},
+		"login out of its bounds":  {hello, buildPacket(packetLogin, 1, append(loginMessage(512)[:90], 0xFF))},
+		"bulk load":                {hello, in, buildPacket(7, 1, []byte{4, 0, 0, 0})},
+		"headers longer than all":  {hello, in, buildPacket(packetBatch, 1, []byte{255, 0, 0, 0, 1})},
+		"headers shorter than any": {hello, in, buildPacket(packetBatch, 1, []byte{0, 0, 0, 0, 1})},
+		"a call of nothing":        {hello, in, buildPacket(packetRPC, 1, []byte{4, 0, 0, 0, 0xFF})},
+		"two kinds in a message":   {hello, in, buildPacket(packetBatch, 0, []byte{4, 0}), buildPacket(packetRPC, 1, []byte{0, 0})},
 	} {
 		c, err := net.Dial("tcp", up.address)
 		if err != nil {
@@ -141,13 +141,13 @@ func TestGarbage(t *testing.T) {
 }
 
 func FuzzPackets(f *testing.F) {
-	f.Add(packet(packetBatch, 1, batchMessage("SELECT 1")))
-	f.Add(append(packet(packetBatch, 0, batchMessage("SELECT")), packet(packetBatch, 1, []byte("1"))...))
+	f.Add(buildPacket(packetBatch, 1, batchMessage("SELECT 1")))
+	f.Add(append(buildPacket(packetBatch, 0, batchMessage("SELECT")), buildPacket(packetBatch, 1, []byte("1"))...))
 	call := []byte{4, 0, 0, 0, 0xFF, 0xFF, 10, 0, 0, 0}
 	call = append(call, 0, 0, typeNVarChar, 0x40, 0x1F, 0, 0, 0, 0, 0, 2, 0, 'x', 0)
 	call = append(call, 0, 0, typeNVarChar, 0xFF, 0xFF, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 'y', 0, 0, 0, 0, 0)
 	call = append(call, 0, 0, typeInt, 4, 4, 1, 2, 3, 4, 0, 0, typeBit, 1, 1, 1, 0, 0, 0x6D, 8, 0, 0, 0, typeGUID, 16, 0)
-	f.Add(packet(packetRPC, 1, call))
+	f.Add(buildPacket(packetRPC, 1, call))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		from := bufio.NewReader(bytes.NewReader(data))
 		for {
@@ -169,7 +169,7 @@ func FuzzLogin(f *testing.F) {
 	f.Add(loginMessage(1))
 	f.Add(make([]byte, loginFixed))
 	f.Add([]byte{})
-	f.Add(prelogin(true))
+	f.Add(preloginResponse(true))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		wantsEncryption(data)
 		l, err := parseLogin(data)

@@ -16,7 +16,7 @@ type reader struct {
 	err error
 }
 
-func (r *reader) bytes(n int) []byte {
+func (r *reader) readBytes(n int) []byte {
 	if r.err != nil || n < 0 || n > len(r.b) {
 		r.fail(errShort)
 		return nil
@@ -33,44 +33,44 @@ func (r *reader) fail(err error) {
 	r.b = nil
 }
 
-func (r *reader) u8() byte {
-	if x := r.bytes(1); x != nil {
+func (r *reader) readU8() byte {
+	if x := r.readBytes(1); x != nil {
 		return x[0]
 	}
 	return 0
 }
 
-func (r *reader) u16() uint16 {
-	if x := r.bytes(2); x != nil {
+func (r *reader) readU16() uint16 {
+	if x := r.readBytes(2); x != nil {
 		return binary.LittleEndian.Uint16(x)
 	}
 	return 0
 }
 
-func (r *reader) u32() uint32 {
-	if x := r.bytes(4); x != nil {
+func (r *reader) readU32() uint32 {
+	if x := r.readBytes(4); x != nil {
 		return binary.LittleEndian.Uint32(x)
 	}
 	return 0
 }
 
-func (r *reader) u64() uint64 {
-	if x := r.bytes(8); x != nil {
+func (r *reader) readU64() uint64 {
+	if x := r.readBytes(8); x != nil {
 		return binary.LittleEndian.Uint64(x)
 	}
 	return 0
 }
 
-// length turns a length of the wire into one that can be compared without overflow.
-func length(n uint64) int {
+// clampLength turns a length of the wire into one that can be compared without overflow.
+func clampLength(n uint64) int {
 	if n > math.MaxInt32 {
 		return -1
 	}
 	return int(n)
 }
 
-// text is a string with its length in a byte, B_VARCHAR.
-func (r *reader) text() string { return fromUCS2(r.bytes(2 * int(r.u8()))) }
+// readText is a string with its length in a byte, B_VARCHAR.
+func (r *reader) readText() string { return fromUCS2(r.readBytes(2 * int(r.readU8()))) }
 
 // fromUCS2 reads UTF-16 of the wire; a last odd byte is left out.
 func fromUCS2(b []byte) string {

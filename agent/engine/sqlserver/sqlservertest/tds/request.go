@@ -26,37 +26,37 @@ type Request struct {
 func parseRequest(m message) (Request, error) {
 	q := Request{Reset: m.status&statusReset != 0}
 	r := &reader{b: m.body}
-	if n := length(uint64(r.u32())); r.err == nil {
+	if n := clampLength(uint64(r.readU32())); r.err == nil {
 		// ALL_HEADERS: the length counts itself.
-		r.bytes(n - 4)
+		r.readBytes(n - 4)
 	}
 	switch m.kind {
 	case packetBatch:
 		q.SQL = fromUCS2(r.b)
 	case packetRPC:
 		q.Call = true
-		r.call(&q)
+		r.readCall(&q)
 	default:
 		return q, fmt.Errorf("packets of type %d are not understood", m.kind)
 	}
 	return q, r.err
 }
 
-// call reads a remote procedure call.
-func (r *reader) call(q *Request) {
+// readCall reads a remote procedure call.
+func (r *reader) readCall(q *Request) {
 	const byNumber, executeSQL = 0xFFFF, 10
 	number := uint16(0)
-	if n := r.u16(); n == byNumber {
-		number = r.u16()
+	if n := r.readU16(); n == byNumber {
+		number = r.readU16()
 	} else {
-		q.Procedure = fromUCS2(r.bytes(2 * int(n)))
+		q.Procedure = fromUCS2(r.readBytes(2 * int(n)))
 	}
-	r.u16() // option flags
+	r.readU16() // option flags
 	for len(r.b) > 0 {
 		var p Param
-		p.Name = r.text()
-		r.u8() // status flags
-		p.Value = r.value()
+		p.Name = r.readText()
+		r.readU8() // status flags
+		p.Value = r.readValue()
 		q.Params = append(q.Params, p)
 	}
 	if q.Procedure != "" || r.err != nil {
@@ -92,23 +92,23 @@ const (
 	largestShortValue = 8000
 )
 
-// value reads a parameter's type and its value. Clients of the fake send numbers and texts.
-func (r *reader) value() any {
-	switch t := r.u8(); t {
+// readValue reads a parameter's type and its value. Clients of the fake send numbers and texts.
+func (r *reader) readValue() any {
+	switch t := r.readU8(); t {
 	case typeNull:
 		return nil
 	case typeInt:
-		r.u8()
-		return r.number(r.bytes(int(r.u8())))
+		r.readU8()
+		return r.readNumber(r.readBytes(int(r.readU8())))
 	case typeNVarChar:
-		return r.long()
+		return r.readLong()
 	default:
 		r.fail(fmt.Errorf("parameters of type 0x%X are not understood", t))
 		return nil
 	}
 }
 
-func (r *reader) number(v []byte) any {
+func (r *reader) readNumber(v []byte) any {
 	switch len(v) {
 	case 0:
 		return nil
@@ -126,23 +126,23 @@ func (r *reader) number(v []byte) any {
 	}
 }
 
-func (r *reader) long() any {
-	size := r.u16()
-	r.bytes(sizeOfCollation)
+func (r *reader) readLong() any {
+	size := r.readU16()
+	r.readBytes(sizeOfCollation)
 	var v []byte
 	if size == lengthPLP {
-		if r.u64() == plpNull {
+		if r.readU64() == plpNull {
 			return nil
 		}
-		for n := r.u32(); n != 0 && r.err == nil; n = r.u32() {
-			v = append(v, r.bytes(length(uint64(n)))...)
+		for n := r.readU32(); n != 0 && r.err == nil; n = r.readU32() {
+			v = append(v, r.readBytes(clampLength(uint64(n)))...)
 		}
 	} else {
-		n := r.u16()
+		n := r.readU16()
 		if n == lengthNull {
 			return nil
 		}
-		v = r.bytes(int(n))
+		v = r.readBytes(int(n))
 	}
 	return fromUCS2(v)
 }

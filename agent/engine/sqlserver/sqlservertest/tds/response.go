@@ -49,7 +49,7 @@ type Response struct {
 	Drop    bool    // end the connection without an answer
 }
 
-func (w *writer) response(server string, r Response, call bool) {
+func (w *writer) writeResponse(server string, r Response, call bool) {
 	const commandSelect, commandInsert, commandExecute = 0xC1, 0xC3, 0xE0
 	done := byte(tokenDone)
 	if call {
@@ -58,33 +58,33 @@ func (w *writer) response(server string, r Response, call bool) {
 	for i, result := range r.Results {
 		command, n := uint16(commandInsert), uint64(result.Affected)
 		if result.Columns != nil {
-			w.rows(result)
+			w.writeRows(result)
 			command, n = commandSelect, uint64(len(result.Rows))
 		}
 		status := uint16(doneCount)
 		if call || i < len(r.Results)-1 || len(r.Errors) > 0 {
 			status |= doneMore
 		}
-		w.done(done, status, command, n)
+		w.writeDone(done, status, command, n)
 	}
 	status := uint16(0)
 	if len(r.Errors) > 0 {
 		status = doneError
 	}
 	for _, e := range r.Errors {
-		w.message(tokenError, server, e)
+		w.writeMessage(tokenError, server, e)
 	}
 	switch {
 	case call:
-		w.u8(tokenReturnStatus)
-		w.u32(0)
-		w.done(tokenDoneProc, status, commandExecute, 0)
+		w.writeU8(tokenReturnStatus)
+		w.writeU32(0)
+		w.writeDone(tokenDoneProc, status, commandExecute, 0)
 	case status != 0 || len(r.Results) == 0:
-		w.done(tokenDone, status, 0, 0)
+		w.writeDone(tokenDone, status, 0, 0)
 	}
 }
 
-func (w *writer) rows(r Result) {
+func (w *writer) writeRows(r Result) {
 	long := make([]bool, len(r.Columns))
 	for i, c := range r.Columns {
 		if c.Kind != Text {
@@ -96,19 +96,19 @@ func (w *writer) rows(r Result) {
 			}
 		}
 	}
-	w.u8(tokenColumns)
-	w.u16(uint16(len(r.Columns)))
+	w.writeU8(tokenColumns)
+	w.writeU16(uint16(len(r.Columns)))
 	for i, c := range r.Columns {
 		const nullable = 1
-		w.u32(0)
-		w.u16(nullable)
-		w.kind(c.Kind, long[i])
-		w.text(c.Name)
+		w.writeU32(0)
+		w.writeU16(nullable)
+		w.writeKind(c.Kind, long[i])
+		w.writeText(c.Name)
 	}
 	for _, row := range r.Rows {
-		w.u8(tokenRow)
+		w.writeU8(tokenRow)
 		for i, c := range r.Columns {
-			w.value(c.Kind, long[i], row[i])
+			w.writeValue(c.Kind, long[i], row[i])
 		}
 	}
 }
@@ -119,28 +119,28 @@ const (
 	numericBytes  = 12
 )
 
-func (w *writer) kind(k Kind, long bool) {
+func (w *writer) writeKind(k Kind, long bool) {
 	switch k {
 	case Int, BigInt:
-		w.u8(typeInt)
-		w.u8(byte(k.size()))
+		w.writeU8(typeInt)
+		w.writeU8(byte(k.size()))
 	case Bit:
-		w.u8(typeBit)
-		w.u8(1)
+		w.writeU8(typeBit)
+		w.writeU8(1)
 	case Text:
-		w.u8(typeNVarChar)
+		w.writeU8(typeNVarChar)
 		if long {
-			w.u16(lengthPLP)
+			w.writeU16(lengthPLP)
 		} else {
-			w.u16(largestShortValue)
+			w.writeU16(largestShortValue)
 		}
-		w.bytes(collation())
+		w.writeBytes(collation())
 	case Numeric:
-		w.bytes([]byte{typeNumeric, numericBytes + 1, numericDigits, 0})
+		w.writeBytes([]byte{typeNumeric, numericBytes + 1, numericDigits, 0})
 	case GUID:
-		w.bytes([]byte{typeGUID, 16})
+		w.writeBytes([]byte{typeGUID, 16})
 	case DateTime:
-		w.bytes([]byte{typeDateTime, 8})
+		w.writeBytes([]byte{typeDateTime, 8})
 	}
 }
 
@@ -153,36 +153,36 @@ func (k Kind) size() int {
 	}
 }
 
-// value writes one value. A value that does not fit its column is a mistake of the program and panics: the server
+// writeValue writes one value. A value that does not fit its column is a mistake of the program and panics: the server
 // tells the client about it as error 50000.
-func (w *writer) value(k Kind, long bool, v any) {
+func (w *writer) writeValue(k Kind, long bool, v any) {
 	if k == Text {
 		w.textValue(v, long)
 		return
 	}
 	if v == nil {
-		w.u8(0)
+		w.writeU8(0)
 		return
 	}
 	switch k {
 	case Int, BigInt:
 		n := k.size()
-		w.u8(byte(n))
-		w.bytes(binary.LittleEndian.AppendUint64(nil, uint64(v.(int64)))[:n])
+		w.writeU8(byte(n))
+		w.writeBytes(binary.LittleEndian.AppendUint64(nil, uint64(v.(int64)))[:n])
 	case Bit:
-		w.u8(1)
+		w.writeU8(1)
 		if v.(bool) {
-			w.u8(1)
+			w.writeU8(1)
 		} else {
-			w.u8(0)
+			w.writeU8(0)
 		}
 	case Numeric:
-		w.numeric(v.(string))
+		w.writeNumeric(v.(string))
 	case GUID:
-		w.u8(16)
-		w.bytes(guid(v.(string)))
+		w.writeU8(16)
+		w.writeBytes(encodeGUID(v.(string)))
 	case DateTime:
-		w.u8(8)
+		w.writeU8(8)
 		w.dateTime(v.(time.Time))
 	case Text:
 	}
@@ -191,45 +191,45 @@ func (w *writer) value(k Kind, long bool, v any) {
 func (w *writer) textValue(v any, long bool) {
 	if v == nil {
 		if long {
-			w.u64(plpNull)
+			w.writeU64(plpNull)
 		} else {
-			w.u16(lengthNull)
+			w.writeU16(lengthNull)
 		}
 		return
 	}
 	b := toUCS2(v.(string))
 	if !long {
-		w.u16(uint16(len(b)))
-		w.bytes(b)
+		w.writeU16(uint16(len(b)))
+		w.writeBytes(b)
 		return
 	}
-	w.u64(plpUnknown)
+	w.writeU64(plpUnknown)
 	if len(b) > 0 {
-		w.u32(uint32(len(b)))
-		w.bytes(b)
+		w.writeU32(uint32(len(b)))
+		w.writeBytes(b)
 	}
-	w.u32(0)
+	w.writeU32(0)
 }
 
-func (w *writer) numeric(digits string) {
+func (w *writer) writeNumeric(digits string) {
 	n, ok := new(big.Int).SetString(digits, 10)
 	if !ok || len(n.Bytes()) > numericBytes {
 		panic(fmt.Sprintf("%q is no numeric(25,0)", digits))
 	}
 	big := n.FillBytes(make([]byte, numericBytes))
-	w.u8(numericBytes + 1)
+	w.writeU8(numericBytes + 1)
 	if n.Sign() < 0 {
-		w.u8(0)
+		w.writeU8(0)
 	} else {
-		w.u8(1)
+		w.writeU8(1)
 	}
 	for i := range big {
-		w.u8(big[numericBytes-1-i])
+		w.writeU8(big[numericBytes-1-i])
 	}
 }
 
-// guid is the wire's order of a GUID: its first three groups are numbers, low byte first.
-func guid(text string) []byte {
+// encodeGUID is the wire's order of a GUID: its first three groups are numbers, low byte first.
+func encodeGUID(text string) []byte {
 	var b [16]byte
 	var a uint32
 	var c, d uint16
@@ -249,6 +249,6 @@ func (w *writer) dateTime(t time.Time) {
 	t = t.UTC()
 	midnight := time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 	days := midnight.Sub(time.Date(1900, 1, 1, 0, 0, 0, 0, time.UTC)) / (24 * time.Hour)
-	w.u32(uint32(int32(days)))
-	w.u32(uint32(t.Sub(midnight) * 300 / time.Second))
+	w.writeU32(uint32(int32(days)))
+	w.writeU32(uint32(t.Sub(midnight) * 300 / time.Second))
 }

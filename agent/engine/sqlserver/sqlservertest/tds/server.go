@@ -47,7 +47,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		if err != nil {
 			return fmt.Errorf("accept clients: %w", err)
 		}
-		c := s.admit(ctx, raw)
+		c := s.admitConnection(ctx, raw)
 		if c == nil {
 			return nil
 		}
@@ -60,7 +60,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-func (s *Server) admit(ctx context.Context, raw net.Conn) *connection {
+func (s *Server) admitConnection(ctx context.Context, raw net.Conn) *connection {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -130,7 +130,7 @@ func (c *connection) serve() {
 	if !c.beginsWithTLS() {
 		return
 	}
-	session := c.login()
+	session := c.handleLogin()
 	if session == nil {
 		return
 	}
@@ -139,68 +139,68 @@ func (c *connection) serve() {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer c.kill()
-	reading.Go(func() { c.read(messages, attention) })
+	reading.Go(func() { c.readRequests(messages, attention) })
 	for {
 		select {
 		case <-c.ctx.Done():
 			return
 		case <-attention:
-			if !c.attended() {
+			if !c.ackAttention() {
 				return
 			}
 		case m := <-messages:
-			if !c.answer(session, m, attention) {
+			if !c.handleRequest(session, m, attention) {
 				return
 			}
 		}
 	}
 }
 
-func (c *connection) gate() {
+func (c *connection) waitAtGate() {
 	if c.server.Gate != nil {
 		c.server.Gate(c.ctx)
 	}
 }
 
 func (c *connection) write(body []byte) bool {
-	_, err := c.stream.Write(packets(packetReply, body, c.size, c.spid))
+	_, err := c.stream.Write(splitPackets(packetReply, body, c.size, c.spid))
 	return err == nil
 }
 
-// login is the session, nil if there is none.
-func (c *connection) login() Session {
+// handleLogin is the session, nil if there is none.
+func (c *connection) handleLogin() Session {
 	// No goroutine reads while the login waits in Gate, so if the client disconnects, only kill closes the
 	// connection.
 	m, err := readMessage(c.in)
 	if err != nil || m.kind != packetPrelogin {
 		return nil
 	}
-	c.gate()
+	c.waitAtGate()
 	// Within TDS 8 everything is encrypted already.
 	encrypted := c.server.TLS != nil && c.stream == c.raw && wantsEncryption(m.body)
-	if !c.write(prelogin(encrypted)) {
+	if !c.write(preloginResponse(encrypted)) {
 		return nil
 	}
-	if encrypted && c.encrypt() != nil {
+	if encrypted && c.startTLS() != nil {
 		return nil
 	}
 	m, err = readMessage(c.in)
 	if err != nil || m.kind != packetLogin {
 		return nil
 	}
-	c.gate()
+	c.waitAtGate()
 	l, err := parseLogin(m.body)
 	if err != nil {
 		const notRecognized = 17832
-		c.write(refuse(c.server.Name, []Error{{Number: notRecognized, Class: 20, State: 1, Message: err.Error()}}))
+		c.write(errorResponse(c.server.Name, []Error{{Number: notRecognized, Class: 20, State: 1, Message: err.Error()}}))
 		return nil
 	}
 	session, greeting, refused := c.server.Login(c.ctx, l, c.kill)
 	if refused != nil {
-		c.write(refuse(c.server.Name, refused))
+		c.write(errorResponse(c.server.Name, refused))
 		return nil
 	}
-	if !c.write(l.accept(greeting)) {
+	if !c.write(l.acceptResponse(greeting)) {
 		session.Close()
 		return nil
 	}
@@ -209,7 +209,7 @@ func (c *connection) login() Session {
 }
 
 // readRequests forwards the client's messages until it disconnects.
-func (c *connection) read(messages chan<- message, attention chan<- struct{}) {
+func (c *connection) readRequests(messages chan<- message, attention chan<- struct{}) {
 	defer c.cancel()
 	for {
 		m, err := readMessage(c.in)
@@ -232,20 +232,20 @@ func (c *connection) read(messages chan<- message, attention chan<- struct{}) {
 }
 
 // ackAttention acknowledges an attention. The client waits for that even if no statement was running.
-func (c *connection) attended() bool {
-	c.gate()
+func (c *connection) ackAttention() bool {
+	c.waitAtGate()
 	var w writer
-	w.done(tokenDone, doneAttention, 0, 0)
+	w.writeDone(tokenDone, doneAttention, 0, 0)
 	return c.write(w.b)
 }
 
-// answer runs one request; false if the connection is over.
-func (c *connection) answer(session Session, m message, attention <-chan struct{}) bool {
-	c.gate()
+// handleRequest runs one request; false if the connection is over.
+func (c *connection) handleRequest(session Session, m message, attention <-chan struct{}) bool {
+	c.waitAtGate()
 	q, err := parseRequest(m)
 	if err != nil {
 		const protocol = 4002
-		c.write(refuse(c.server.Name, []Error{{Number: protocol, Class: 16, State: 1, Message: err.Error()}}))
+		c.write(errorResponse(c.server.Name, []Error{{Number: protocol, Class: 16, State: 1, Message: err.Error()}}))
 		return false
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -256,7 +256,7 @@ func (c *connection) answer(session Session, m message, attention <-chan struct{
 	case <-attention:
 		cancel()
 		<-result
-		return c.attended()
+		return c.ackAttention()
 	case <-c.ctx.Done():
 		cancel()
 		<-result
@@ -265,19 +265,19 @@ func (c *connection) answer(session Session, m message, attention <-chan struct{
 		if r.Drop || c.ctx.Err() != nil {
 			return false
 		}
-		c.gate()
-		return c.write(c.encode(q, r))
+		c.waitAtGate()
+		return c.write(c.encodeResponse(q, r))
 	}
 }
 
-// encode turns an answer into tokens; a value that does not fit its column becomes an error that the client sees.
-func (c *connection) encode(q Request, r Response) (body []byte) {
+// encodeResponse turns an answer into tokens; a value that does not fit its column becomes an error that the client sees.
+func (c *connection) encodeResponse(q Request, r Response) (body []byte) {
 	defer func() {
 		if why := recover(); why != nil {
-			body = refuse(c.server.Name, []Error{{Number: 50000, Class: 16, State: 1, Message: fmt.Sprint("the fake: ", why)}})
+			body = errorResponse(c.server.Name, []Error{{Number: 50000, Class: 16, State: 1, Message: fmt.Sprint("the fake: ", why)}})
 		}
 	}()
 	var w writer
-	w.response(c.server.Name, r, q.Call)
+	w.writeResponse(c.server.Name, r, q.Call)
 	return w.b
 }

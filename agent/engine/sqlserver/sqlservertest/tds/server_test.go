@@ -35,7 +35,7 @@ type served struct {
 	logins  atomic.Pointer[Login]
 }
 
-func serve(t *testing.T, s *Server, g Greeting, run func(ctx context.Context, q Request) Response) *served {
+func startServer(t *testing.T, s *Server, g Greeting, run func(ctx context.Context, q Request) Response) *served {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -84,7 +84,7 @@ func TestValues(t *testing.T) {
 		{"i", Int}, {"b", BigInt}, {"f", Bit}, {"x", Text}, {"l", Text}, {"n", Numeric},
 		{"g", GUID}, {"d", DateTime},
 	}
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response {
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response {
 		return one(columns,
 			[]any{int64(-7), int64(-1) << 62, true, "", long, "9999999999999999999999999",
 				"00112233-4455-6677-8899-AABBCCDDEEFF", at},
@@ -123,7 +123,7 @@ func TestValues(t *testing.T) {
 func TestParameters(t *testing.T) {
 	long := strings.Repeat("y", 9000)
 	var got Request
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(_ context.Context, q Request) Response {
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(_ context.Context, q Request) Response {
 		got = q
 		return Response{Results: []Result{{Affected: 42}}}
 	})
@@ -143,7 +143,7 @@ func TestParameters(t *testing.T) {
 }
 
 func TestErrors(t *testing.T) {
-	up := serve(t, &Server{Name: "ME"}, Greeting{Database: "app"}, func(_ context.Context, q Request) Response {
+	up := startServer(t, &Server{Name: "ME"}, Greeting{Database: "app"}, func(_ context.Context, q Request) Response {
 		if strings.Contains(q.SQL, "bad value") {
 			return one([]Column{{"i", Int}}, []any{"no number"})
 		}
@@ -168,7 +168,7 @@ func TestErrors(t *testing.T) {
 }
 
 func TestSeveralResults(t *testing.T) {
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response {
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response {
 		return Response{Results: []Result{
 			{Columns: []Column{{"a", Int}}, Rows: [][]any{{int64(1)}}}, {Columns: []Column{{"b", Int}}, Rows: [][]any{{int64(2)}, {int64(3)}}},
 		}}
@@ -194,7 +194,7 @@ func TestSeveralResults(t *testing.T) {
 func TestDropAndKill(t *testing.T) {
 	var kill atomic.Value
 	running := make(chan struct{}, 1)
-	up := serve(t, &Server{}, Greeting{Database: "app"}, func(ctx context.Context, q Request) Response {
+	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(ctx context.Context, q Request) Response {
 		if strings.Contains(q.SQL, "wait") {
 			running <- struct{}{}
 			<-ctx.Done()
@@ -224,7 +224,7 @@ func TestDropAndKill(t *testing.T) {
 }
 
 func TestLoginTells(t *testing.T) {
-	up := serve(t, &Server{}, Greeting{Database: "app", Partner: "SQL02"}, func(context.Context, Request) Response { return Response{} })
+	up := startServer(t, &Server{}, Greeting{Database: "app", Partner: "SQL02"}, func(context.Context, Request) Response { return Response{} })
 	if err := up.db(t, plain+"&packet+size=8192").PingContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -234,8 +234,8 @@ func TestLoginTells(t *testing.T) {
 	}
 }
 
-// certificate is that of the standard library's tests for 127.0.0.1, and the file that it lies in.
-func certificate(t *testing.T) (tls.Certificate, string) {
+// testCertificate is that of the standard library's tests for 127.0.0.1, and the file that it lies in.
+func testCertificate(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
@@ -249,8 +249,8 @@ func certificate(t *testing.T) (tls.Certificate, string) {
 
 // All kinds of encryption, and none, use the same port.
 func TestEncryption(t *testing.T) {
-	pair, file := certificate(t)
-	up := serve(t, &Server{TLS: &tls.Config{Certificates: []tls.Certificate{pair}}}, Greeting{Database: "app"},
+	pair, file := testCertificate(t)
+	up := startServer(t, &Server{TLS: &tls.Config{Certificates: []tls.Certificate{pair}}}, Greeting{Database: "app"},
 		func(context.Context, Request) Response {
 			return one([]Column{{"x", Text}}, []any{strings.Repeat("x", 60000)})
 		})
@@ -270,7 +270,7 @@ func TestEncryption(t *testing.T) {
 			t.Errorf("%s: %d bytes, %v", c.extra, len(x), err)
 		}
 	}
-	without := serve(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
+	without := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
 	for _, encrypt := range []string{"strict", "true"} {
 		if err := without.db(t, "encrypt="+encrypt+"&certificate="+file).PingContext(t.Context()); err == nil {
 			t.Errorf("a server without a certificate took a connection with encrypt=%s", encrypt)

@@ -38,64 +38,64 @@ func collation() []byte { return []byte{0x09, 0x04, 0xD0, 0x00, 0x34} }
 // writer puts an answer together.
 type writer struct{ b []byte }
 
-func (w *writer) u8(v byte)      { w.b = append(w.b, v) }
-func (w *writer) u16(v uint16)   { w.b = binary.LittleEndian.AppendUint16(w.b, v) }
-func (w *writer) u32(v uint32)   { w.b = binary.LittleEndian.AppendUint32(w.b, v) }
-func (w *writer) u64(v uint64)   { w.b = binary.LittleEndian.AppendUint64(w.b, v) }
-func (w *writer) bytes(v []byte) { w.b = append(w.b, v...) }
+func (w *writer) writeU8(v byte)      { w.b = append(w.b, v) }
+func (w *writer) writeU16(v uint16)   { w.b = binary.LittleEndian.AppendUint16(w.b, v) }
+func (w *writer) writeU32(v uint32)   { w.b = binary.LittleEndian.AppendUint32(w.b, v) }
+func (w *writer) writeU64(v uint64)   { w.b = binary.LittleEndian.AppendUint64(w.b, v) }
+func (w *writer) writeBytes(v []byte) { w.b = append(w.b, v...) }
 
-// text is B_VARCHAR: up to 255 characters.
-func (w *writer) text(s string) {
+// writeText is B_VARCHAR: up to 255 characters.
+func (w *writer) writeText(s string) {
 	b := toUCS2(s)
 	if len(b) > 2*255 {
 		b = b[:2*255]
 	}
-	w.u8(byte(len(b) / 2))
-	w.bytes(b)
+	w.writeU8(byte(len(b) / 2))
+	w.writeBytes(b)
 }
 
-// longText is US_VARCHAR; SQL Server's messages have up to 2048 characters.
-func (w *writer) longText(s string) {
+// writeLongText is US_VARCHAR; SQL Server's messages have up to 2048 characters.
+func (w *writer) writeLongText(s string) {
 	b := toUCS2(s)
 	if len(b) > 2*2048 {
 		b = b[:2*2048]
 	}
-	w.u16(uint16(len(b) / 2))
-	w.bytes(b)
+	w.writeU16(uint16(len(b) / 2))
+	w.writeBytes(b)
 }
 
-// token is a token whose length is told in two bytes.
-func (w *writer) token(kind byte, fill func(w *writer)) {
+// writeToken is a token whose length is told in two bytes.
+func (w *writer) writeToken(kind byte, fill func(w *writer)) {
 	var inner writer
 	fill(&inner)
-	w.u8(kind)
-	w.u16(uint16(len(inner.b)))
-	w.bytes(inner.b)
+	w.writeU8(kind)
+	w.writeU16(uint16(len(inner.b)))
+	w.writeBytes(inner.b)
 }
 
-func (w *writer) environment(kind byte, now, before string) {
-	w.token(tokenEnvironment, func(w *writer) {
-		w.u8(kind)
-		w.text(now)
-		w.text(before)
+func (w *writer) writeEnvChange(kind byte, now, before string) {
+	w.writeToken(tokenEnvironment, func(w *writer) {
+		w.writeU8(kind)
+		w.writeText(now)
+		w.writeText(before)
 	})
 }
 
-func (w *writer) message(token byte, server string, e Error) {
-	w.token(token, func(w *writer) {
-		w.u32(uint32(e.Number))
-		w.u8(e.State)
-		w.u8(e.Class)
-		w.longText(e.Message)
-		w.text(server)
-		w.text("")
-		w.u32(1)
+func (w *writer) writeMessage(token byte, server string, e Error) {
+	w.writeToken(token, func(w *writer) {
+		w.writeU32(uint32(e.Number))
+		w.writeU8(e.State)
+		w.writeU8(e.Class)
+		w.writeLongText(e.Message)
+		w.writeText(server)
+		w.writeText("")
+		w.writeU32(1)
 	})
 }
 
-func (w *writer) done(token byte, status, command uint16, rows uint64) {
-	w.u8(token)
-	w.u16(status)
-	w.u16(command)
-	w.u64(rows)
+func (w *writer) writeDone(token byte, status, command uint16, rows uint64) {
+	w.writeU8(token)
+	w.writeU16(status)
+	w.writeU16(command)
+	w.writeU64(rows)
 }

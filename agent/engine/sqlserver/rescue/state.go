@@ -32,73 +32,73 @@ type Session struct {
 	Intent *string `json:"intent,omitempty"`
 
 	// The remaining fields are derived from polls and not saved.
-	gone     time.Time // since when the principal has not been connected to its witness; zero: it is
-	goneAt   time.Time // when that was seen last
-	odd      int       // consecutive polls with an unexpected witness
-	failures int       // failed steps in a row
-	rest     time.Time // end of the backoff
-	seen     time.Time // the last poll that showed the session
+	gone       time.Time // since when the principal has not been connected to its witness; zero: it is
+	goneAt     time.Time // when that was seen last
+	mismatches int       // consecutive polls with an unexpected witness
+	failures   int       // failed steps in a row
+	retryAt    time.Time // end of the backoff
+	seen       time.Time // the last poll that showed the session
 }
 
 // tracker holds the state of the sessions and witnesses.
-type memory struct {
+type tracker struct {
 	cfg      sqlserver.RescueConfig
-	sessions map[string]*Session // by mirroring_guid
-	answers  map[string]*answer  // by address
+	sessions map[string]*Session      // by mirroring_guid
+	answers  map[string]*reachability // by address
 	// excluded holds witnesses that failed to connect or were removed as unreachable, and when they may be set
 	// again.
-	bad map[string]time.Time // by address in upper case
+	excluded map[string]time.Time // by address in upper case
 }
 
 // reachability is the result of dialing an address.
-type answer struct {
+type reachability struct {
 	since time.Time // start of the current run of successes; zero if the last dial failed
 	last  time.Time
 }
 
 // forgetDelay is how long a missing session is kept. An inaccessible database shows no session, but may recover.
-const forgetAfter = time.Hour
+const forgetDelay = time.Hour
 
 // maxPollInterval is the longest gap between polls that count as consecutive. A paused agent has observed nothing.
-const gap = 5 * time.Second
+const maxPollInterval = 5 * time.Second
 
-func newMemory(cfg sqlserver.RescueConfig) *memory {
-	return &memory{
-		cfg: cfg, sessions: map[string]*Session{}, answers: map[string]*answer{}, bad: map[string]time.Time{},
+func newTracker(cfg sqlserver.RescueConfig) *tracker {
+	return &tracker{
+		cfg: cfg, sessions: map[string]*Session{}, answers: map[string]*reachability{}, excluded: map[string]time.Time{},
 	}
 }
 
 // recordDial records the result of a dial.
-func (m *memory) heard(address string, ok bool, at time.Time) {
+func (m *tracker) recordDial(address string, ok bool, at time.Time) {
 	a := m.answers[address]
 	if a == nil {
-		a = &answer{}
+		a = &reachability{}
 		m.answers[address] = a
 	}
 	if !ok {
-		*a = answer{last: at}
+		*a = reachability{last: at}
 		return
 	}
-	if a.since.IsZero() || at.Sub(a.last) > 2*gap {
+	if a.since.IsZero() || at.Sub(a.last) > 2*maxPollInterval {
 		a.since = at
 	}
 	a.last = at
 }
 
 // reachableFor returns how long an address has been reachable, or -1 if it is unreachable.
-func (m *memory) answering(address string, now time.Time) time.Duration {
+func (m *tracker) reachableFor(address string, now time.Time) time.Duration {
 	a := m.answers[address]
-	if a == nil || a.since.IsZero() || now.Sub(a.last) > 2*gap {
+	if a == nil || a.since.IsZero() || now.Sub(a.last) > 2*maxPollInterval {
 		return -1
 	}
 	return now.Sub(a.since)
 }
 
 // witnessAddresses returns the preferred and spare witnesses.
-func (m *memory) addresses() []string {
+func (m *tracker) witnessAddresses() []string {
 	all := slices.Clone(m.cfg.Spares)
 	for _, s := range m.sessions {
-		if s.Home != "" && !contains(all, s.Home) {
+		if s.Home != "" && !containsAddress(all, s.Home) {
 			all = append(all, s.Home)
 		}
 	}
@@ -106,38 +106,40 @@ func (m *memory) addresses() []string {
 	return all
 }
 
-// shun keeps a witness from being set for a while.
-func (m *memory) shun(address string, until time.Time) { m.bad[strings.ToUpper(address)] = until }
-
-// isExcluded reports whether a witness must not be set yet.
-func (m *memory) shunned(address string, now time.Time) bool {
-	return now.Before(m.bad[strings.ToUpper(address)])
+// excludeUntil keeps a witness from being set for a while.
+func (m *tracker) excludeUntil(address string, until time.Time) {
+	m.excluded[strings.ToUpper(address)] = until
 }
 
-func contains(addresses []string, address string) bool {
+// isExcluded reports whether a witness must not be set yet.
+func (m *tracker) isExcluded(address string, now time.Time) bool {
+	return now.Before(m.excluded[strings.ToUpper(address)])
+}
+
+func containsAddress(addresses []string, address string) bool {
 	return slices.ContainsFunc(addresses, func(a string) bool { return sqlserver.SamePartnerAddress(a, address) })
 }
 
 // recordPoll updates the sessions and returns the changes to report.
-func (m *memory) see(rows []sqlserver.MirroringRow, now time.Time) []note {
+func (m *tracker) recordPoll(rows []sqlserver.MirroringRow, now time.Time) []note {
 	var notes []note
 	for _, r := range rows {
 		s := m.sessions[r.GUID]
 		if s == nil {
-			s, more := m.meet(r)
+			s, more := m.newSession(r)
 			m.sessions[r.GUID] = s
 			notes = append(notes, more...)
 		} else {
 			s.Database = r.Database
-			notes = append(notes, m.compare(s, r)...)
+			notes = append(notes, m.attributeChange(s, r)...)
 		}
-		m.sessions[r.GUID].watch(r, now)
+		m.sessions[r.GUID].trackDisconnect(r, now)
 	}
 	for guid, s := range m.sessions {
 		if s.seen.IsZero() {
 			s.seen = now // of an earlier run of the agent
 		}
-		if now.Sub(s.seen) > forgetAfter {
+		if now.Sub(s.seen) > forgetDelay {
 			delete(m.sessions, guid)
 		}
 	}
@@ -148,7 +150,7 @@ func (m *memory) see(rows []sqlserver.MirroringRow, now time.Time) []note {
 type note struct{ database, text string }
 
 // newSession returns the initial state of a session.
-func (m *memory) meet(r sqlserver.MirroringRow) (*Session, []note) {
+func (m *tracker) newSession(r sqlserver.MirroringRow) (*Session, []note) {
 	s := &Session{Database: r.Database, Home: m.cfg.Witness, Witness: r.Witness}
 	if s.Home == "" {
 		s.Home = r.Witness
@@ -156,17 +158,17 @@ func (m *memory) meet(r sqlserver.MirroringRow) (*Session, []note) {
 	switch {
 	case r.Witness != "" && sqlserver.SamePartnerAddress(r.Witness, s.Home):
 		s.Stand = StandHome
-	case contains(m.cfg.Spares, r.Witness):
+	case containsAddress(m.cfg.Spares, r.Witness):
 		s.Stand = StandSpare
 	default:
 		s.Stand = StandHand
-		return s, []note{{r.Database, m.strange(s, r)}}
+		return s, []note{{r.Database, m.unmanagedReason(s, r)}}
 	}
 	return s, nil
 }
 
 // unmanagedReason explains why a session is left alone.
-func (m *memory) strange(s *Session, r sqlserver.MirroringRow) string {
+func (m *tracker) unmanagedReason(s *Session, r sqlserver.MirroringRow) string {
 	switch {
 	case r.Witness != "":
 		return fmt.Sprintf("its witness is %s, set by hand: it is left alone; name it in rescue.witness to have the "+
@@ -178,17 +180,17 @@ func (m *memory) strange(s *Session, r sqlserver.MirroringRow) string {
 	}
 }
 
-// compare finds out who changed a witness that is not the expected one.
-func (m *memory) compare(s *Session, r sqlserver.MirroringRow) []note {
+// attributeChange finds out who changed a witness that is not the expected one.
+func (m *tracker) attributeChange(s *Session, r sqlserver.MirroringRow) []note {
 	if sqlserver.SamePartnerAddress(r.Witness, s.Witness) {
-		s.odd, s.Intent = 0, nil
+		s.mismatches, s.Intent = 0, nil
 		return nil
 	}
 	// A single poll may catch a change in progress.
-	if s.odd++; s.odd < 2 {
+	if s.mismatches++; s.mismatches < 2 {
 		return nil
 	}
-	s.odd = 0
+	s.mismatches = 0
 	ours := s.Intent != nil && sqlserver.SamePartnerAddress(*s.Intent, r.Witness)
 	was := s.Witness
 	s.Witness, s.Intent = r.Witness, nil
@@ -199,26 +201,26 @@ func (m *memory) compare(s *Session, r sqlserver.MirroringRow) []note {
 	case r.Witness != "" && sqlserver.SamePartnerAddress(r.Witness, s.Home):
 		s.Stand = StandHome
 		return []note{{r.Database, "it has its witness " + s.Home + " again"}}
-	case contains(m.cfg.Spares, r.Witness):
+	case containsAddress(m.cfg.Spares, r.Witness):
 		s.Stand = StandSpare
 		return []note{{r.Database, "it has the spare witness " + r.Witness}}
-	case r.Witness == "" && (ours || m.partnersDoing(s, r)):
+	case r.Witness == "" && (ours || m.removedByPartner(s, r)):
 		s.Stand = StandOff
 		return []note{{r.Database, "its witness " + was + " was removed because it was unreachable"}}
 	default:
 		s.Stand = StandHand
-		return []note{{r.Database, m.strange(s, r)}}
+		return []note{{r.Database, m.unmanagedReason(s, r)}}
 	}
 }
 
 // removedByPartner reports whether the partner's agent removed the witness. It does that only on the principal,
 // and only for a disconnected witness.
-func (m *memory) partnersDoing(s *Session, r sqlserver.MirroringRow) bool {
+func (m *tracker) removedByPartner(s *Session, r sqlserver.MirroringRow) bool {
 	return r.Role == sqlserver.RoleMirror && !s.gone.IsZero() && s.goneAt.Sub(s.gone) >= m.cfg.Patience/2
 }
 
 // trackDisconnect tracks how long the witness has been disconnected.
-func (s *Session) watch(r sqlserver.MirroringRow, now time.Time) {
+func (s *Session) trackDisconnect(r sqlserver.MirroringRow, now time.Time) {
 	s.seen = now
 	if r.Witness == "" {
 		return // Keep the times, which removedByPartner needs.
@@ -227,7 +229,7 @@ func (s *Session) watch(r sqlserver.MirroringRow, now time.Time) {
 		s.gone, s.goneAt = time.Time{}, time.Time{}
 		return
 	}
-	if s.gone.IsZero() || now.Sub(s.goneAt) > gap {
+	if s.gone.IsZero() || now.Sub(s.goneAt) > maxPollInterval {
 		s.gone = now
 	}
 	s.goneAt = now

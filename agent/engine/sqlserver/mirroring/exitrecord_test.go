@@ -18,8 +18,8 @@ func TestEnding(t *testing.T) {
 		proven bool
 	}{
 		{"synchronized a moment before", []string{"a P SYNCHRONIZED", "b P SYNCHRONIZED"}, 200 * time.Millisecond, true},
-		{"at the limit", []string{"a P SYNCHRONIZED"}, proofAge, true},
-		{"too long ago", []string{"a P SYNCHRONIZED"}, proofAge + 1, false},
+		{"at the limit", []string{"a P SYNCHRONIZED"}, maxProofAge, true},
+		{"too long ago", []string{"a P SYNCHRONIZED"}, maxProofAge + 1, false},
 		{"one was not", []string{"a P SYNCHRONIZED", "b P SYNCHRONIZING"}, 0, false},
 		{"the mirror was gone", []string{"a P DISCONNECTED"}, 0, false},
 		{"suspended", []string{"a P SUSPENDED"}, 0, false},
@@ -27,42 +27,42 @@ func TestEnding(t *testing.T) {
 		{"one was not mirrored any more", []string{"a alone", "b P SYNCHRONIZED"}, 0, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := lookAt(t, c.rows...)
+			l := snapshotOf(t, c.rows...)
 			l.began = clock.Now()
-			if e := endingOf(sightOf(l, sight{}), c.age, proofAge); e.Proven != c.proven {
+			if e := newExitRecord(summarizePoll(l, pollSummary{}), c.age, maxProofAge); e.Proven != c.proven {
 				t.Errorf("proven %v (%s), want %v", e.Proven, e.Why, c.proven)
 			}
 		})
 	}
-	if e := endingOf(sight{}, 0, proofAge); e.Proven {
+	if e := newExitRecord(pollSummary{}, 0, maxProofAge); e.Proven {
 		t.Errorf("proven without a look: %s", e.Why)
 	}
-	async := lookAt(t, "a P SYNCHRONIZED")
+	async := snapshotOf(t, "a P SYNCHRONIZED")
 	async.began, async.unit[0].Safety = clock.Now(), sqlserver.SafetyIsOff
-	if e := endingOf(sightOf(async, sight{}), 0, proofAge); e.Proven {
+	if e := newExitRecord(summarizePoll(async, pollSummary{}), 0, maxProofAge); e.Proven {
 		t.Errorf("proven with SAFETY OFF: %s", e.Why)
 	}
 }
 
 func TestAnEndDoesNotCoverASessionThatRejoined(t *testing.T) {
 	t.Parallel()
-	end := &ending{Proven: true, Sequences: map[string]int32{"GUID-a": 3, "GUID-b": 3}}
-	end.forgetJoined(lookAt(t, "a M SYNCHRONIZED 4", "b M SUSPENDED 4"))
-	if end.covers(row(t, "a M SUSPENDED 4")) || !end.covers(row(t, "b M SUSPENDED 4")) {
+	end := &exitRecord{Proven: true, Sequences: map[string]int32{"GUID-a": 3, "GUID-b": 3}}
+	end.forgetJoined(snapshotOf(t, "a M SYNCHRONIZED 4", "b M SUSPENDED 4"))
+	if end.covers(parseRow(t, "a M SUSPENDED 4")) || !end.covers(parseRow(t, "b M SUSPENDED 4")) {
 		t.Errorf("the end covers %v", end.Sequences)
 	}
 }
 
 func TestSuspendedSessions(t *testing.T) {
 	t.Parallel()
-	end := func(proven bool) *ending {
-		return &ending{Proven: proven, Why: "because", Sequences: map[string]int32{"GUID-a": 3},
+	end := func(proven bool) *exitRecord {
+		return &exitRecord{Proven: proven, Why: "because", Sequences: map[string]int32{"GUID-a": 3},
 			Ends: map[string]string{"a": "33000000016800001"}}
 	}
 	for _, c := range []struct {
 		name string
 		row  string
-		end  *ending
+		end  *exitRecord
 		want []string // parts of why not; none if it may be resumed
 	}{
 		{"after the failover that the end is of", "a M SUSPENDED 4", end(true), nil},
@@ -76,7 +76,7 @@ func TestSuspendedSessions(t *testing.T) {
 		{"principal here", "a P SUSPENDED 4", end(true), []string{"not by a failover"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := suspended(row(t, c.row), c.end)
+			got := manualResumeReason(parseRow(t, c.row), c.end)
 			if len(c.want) == 0 && got != "" {
 				t.Errorf("not resumed: %s", got)
 			}

@@ -107,13 +107,13 @@ func (s *Files) CheckWrite(name string, size int) error {
 	if err == nil || copiesOnWrite(dir) {
 		return err
 	}
-	if info, bad := s.Root.Lstat(name + safefile.SpareSuffix); bad == nil && allocated(info) >= int64(size) {
+	if info, bad := s.Root.Lstat(name + safefile.SpareSuffix); bad == nil && allocatedBytes(info) >= int64(size) {
 		return nil
 	}
 	return err
 }
 
-func allocated(info fs.FileInfo) int64 {
+func allocatedBytes(info fs.FileInfo) int64 {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return stat.Blocks * 512
 	}

@@ -21,7 +21,7 @@ type stored struct {
 	// Proofs holds a mirror's last connected session states, by mirroring_guid.
 	Proofs map[string]proof `json:"proofs,omitempty"`
 	// Ended describes the last exit of a primary's process here. It is kept until all databases have rejoined.
-	Ended *ending `json:"ended,omitempty"`
+	Ended *exitRecord `json:"ended,omitempty"`
 	// Endpoint is the mirroring endpoint that Promote has stopped and has to start again.
 	Endpoint string `json:"endpoint_stopped,omitempty"`
 	// Principal is true if any database was principal at the last poll, so that starting the instance may make it

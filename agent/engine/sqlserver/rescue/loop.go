@@ -16,97 +16,97 @@ import (
 
 const (
 	// pollInterval is the time between two polls.
-	lookEvery = time.Second
+	pollInterval = time.Second
 	// pollTimeout bounds one poll.
-	lookPatience = 3 * time.Second
+	pollTimeout = 3 * time.Second
 	// dialInterval and dialTimeout apply to the checks of the witnesses' ports.
-	dialEvery    = 2 * time.Second
-	dialPatience = 2 * time.Second
+	dialInterval = 2 * time.Second
+	dialTimeout  = 2 * time.Second
 	// stepTimeout bounds a statement, for which SQL Server contacts all three instances.
-	stepPatience = 30 * time.Second
-	// settlePatience is how long a witness that was set may take to be connected.
-	settlePatience = 15 * time.Second
+	stepTimeout = 30 * time.Second
+	// settleTimeout is how long a witness that was set may take to be connected.
+	settleTimeout = 15 * time.Second
 	// settleInterval is the poll interval during that wait.
-	settleEvery = 100 * time.Millisecond
+	settleInterval = 100 * time.Millisecond
 )
 
 // Care replaces failed witnesses until ctx is done.
-func (e *Engine) Care(ctx context.Context, told func(engine.Act)) {
+func (e *Engine) Care(ctx context.Context, report func(engine.Act)) {
 	var dials sync.WaitGroup
 	defer dials.Wait()
 	dials.Go(func() { e.dialAll(ctx) })
 	for {
-		acted := e.careOnce(ctx, told)
+		acted := e.careOnce(ctx, report)
 		if acted && ctx.Err() == nil {
 			continue // The next step may already be due, such as setting a spare after removing the failed witness.
 		}
-		if clock.Sleep(ctx, lookEvery) != nil {
+		if clock.Sleep(ctx, pollInterval) != nil {
 			return
 		}
 	}
 }
 
 // careOnce polls once and runs the due steps. It returns true if there were steps and all succeeded.
-func (e *Engine) careOnce(ctx context.Context, told func(engine.Act)) bool {
-	unit, err := e.look(ctx)
+func (e *Engine) careOnce(ctx context.Context, report func(engine.Act)) bool {
+	unit, err := e.poll(ctx)
 	if err != nil {
 		return false // Observe reports the error.
 	}
-	steps, saveErr := e.decide(unit, told)
+	steps, saveErr := e.planSteps(unit, report)
 	if saveErr != nil {
-		told(engine.Act{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
+		report(engine.Act{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
 		return false
 	}
 	for _, one := range steps {
-		if ctx.Err() != nil || !e.act(ctx, one, told) {
+		if ctx.Err() != nil || !e.runStep(ctx, one, report) {
 			return false
 		}
 	}
 	return len(steps) > 0
 }
 
-func (e *Engine) look(ctx context.Context) ([]sqlserver.MirroringRow, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+func (e *Engine) poll(ctx context.Context) ([]sqlserver.MirroringRow, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	rows, err := e.client.Mirroring(ctx)
 	return e.cfg.Unit(rows), err
 }
 
 // planSteps records a poll, reports external changes, and returns the due steps.
-func (e *Engine) decide(unit []sqlserver.MirroringRow, told func(engine.Act)) ([]step, error) {
+func (e *Engine) planSteps(unit []sqlserver.MirroringRow, report func(engine.Act)) ([]step, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := clock.Now()
-	for _, n := range e.memory.see(unit, at) {
-		told(engine.Act{What: "see " + n.database, Detail: n.text})
+	for _, n := range e.tracker.recordPoll(unit, at) {
+		report(engine.Act{What: "see " + n.database, Detail: n.text})
 	}
-	steps, wait := decide(unit, e.memory, at)
+	steps, wait := decide(unit, e.tracker, at)
 	if wait != "" && wait != e.wait {
-		told(engine.Act{What: "wait", Detail: wait})
+		report(engine.Act{What: "wait", Detail: wait})
 	}
 	e.wait = wait
-	return steps, e.save()
+	return steps, e.saveLocked()
 }
 
 // runStep sends one statement, verifies its effect, and reports the result.
-func (e *Engine) act(ctx context.Context, one step, told func(engine.Act)) bool {
+func (e *Engine) runStep(ctx context.Context, one step, report func(engine.Act)) bool {
 	begun := clock.Now()
-	err := e.intend(one)
+	err := e.saveIntent(one)
 	if err == nil {
-		err = e.perform(ctx, one)
+		err = e.executeStep(ctx, one)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) && err != nil {
 		return false // The agent is stopping. The next agent finds the saved intent.
 	}
 	e.mu.Lock()
-	e.memory.done(one, err, clock.Now())
-	saveErr := e.save()
+	e.tracker.recordResult(one, err, clock.Now())
+	saveErr := e.saveLocked()
 	e.mu.Unlock()
 	act := engine.Act{What: one.statement().Text(), Detail: one.why, Err: err, Took: clock.Since(begun)}
 	if err == nil {
 		act.Detail += "; read back: " + readBack(one)
 	}
-	told(act)
+	report(act)
 	if saveErr != nil {
 		e.log.WarnContext(ctx, "cannot save the rescue state", "error", saveErr)
 	}
@@ -121,23 +121,23 @@ func readBack(one step) string {
 }
 
 // saveIntent saves the step before it is sent, so that a restarted agent does not mistake it for a manual change.
-func (e *Engine) intend(one step) error {
+func (e *Engine) saveIntent(one step) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	s := e.memory.sessions[one.guid]
+	s := e.tracker.sessions[one.guid]
 	if s == nil {
 		return fmt.Errorf("%s: the session is gone", one.database)
 	}
 	s.Intent = &one.want
-	return e.save()
+	return e.saveLocked()
 }
 
 // errNotDone means that SQL Server accepted a statement that then had no effect.
 var errNotDone = errors.New("was accepted but had no effect")
 
 // executeStep sends a statement and waits for its effect, because SQL Server may accept it and fail later.
-func (e *Engine) perform(ctx context.Context, one step) error {
-	sending, cancel := context.WithTimeout(ctx, stepPatience)
+func (e *Engine) executeStep(ctx context.Context, one step) error {
+	sending, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	if err := e.client.Exec(sending, one.statement()); err != nil && sqlserver.ClassOf(err) != sqlserver.ClassDone {
 		return err
@@ -148,18 +148,18 @@ func (e *Engine) perform(ctx context.Context, one step) error {
 	for {
 		if rows, err := e.client.Mirroring(settling); err == nil {
 			settled := false
-			if last, settled = outcome(rows, one); settled {
+			if last, settled = stepOutcome(rows, one); settled {
 				return nil
 			}
 		}
-		if clock.Sleep(settling, settleEvery) != nil {
+		if clock.Sleep(settling, settleInterval) != nil {
 			return fmt.Errorf("%s %w within %v: %s", one.statement().Text(), errNotDone, e.settle, last)
 		}
 	}
 }
 
 // stepOutcome describes the session's witness and reports whether the step has taken effect.
-func outcome(rows []sqlserver.MirroringRow, one step) (string, bool) {
+func stepOutcome(rows []sqlserver.MirroringRow, one step) (string, bool) {
 	for _, r := range rows {
 		switch {
 		case r.GUID != one.guid:
@@ -179,31 +179,31 @@ func outcome(rows []sqlserver.MirroringRow, one step) (string, bool) {
 func (e *Engine) dialAll(ctx context.Context) {
 	for {
 		e.mu.Lock()
-		addresses := e.memory.addresses()
+		addresses := e.tracker.witnessAddresses()
 		e.mu.Unlock()
 		var all sync.WaitGroup
 		for _, address := range addresses {
 			all.Go(func() {
-				ok := takes(ctx, address)
+				ok := isReachable(ctx, address)
 				e.mu.Lock()
 				defer e.mu.Unlock()
-				e.memory.heard(address, ok, clock.Now())
+				e.tracker.recordDial(address, ok, clock.Now())
 			})
 		}
 		all.Wait()
-		if clock.Sleep(ctx, dialEvery) != nil {
+		if clock.Sleep(ctx, dialInterval) != nil {
 			return
 		}
 	}
 }
 
 // isReachable reports whether an endpoint accepts connections.
-func takes(ctx context.Context, endpoint string) bool {
+func isReachable(ctx context.Context, endpoint string) bool {
 	address, err := sqlserver.DialAddress(endpoint)
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	conn, err := dial.Context(ctx, "tcp", address)
 	if err != nil {
@@ -218,22 +218,22 @@ type saved struct {
 }
 
 // saveLocked writes the state file if the state has changed.
-func (e *Engine) save() error {
-	raw, err := json.Marshal(saved{e.memory.sessions})
+func (e *Engine) saveLocked() error {
+	raw, err := json.Marshal(saved{e.tracker.sessions})
 	if err != nil {
 		return fmt.Errorf("save the rescue state: %w", err)
 	}
 	if string(raw) == e.saved {
 		return nil
 	}
-	if err := sqlserver.SaveState(e.cfg.StateFile, saved{e.memory.sessions}); err != nil {
+	if err := sqlserver.SaveState(e.cfg.StateFile, saved{e.tracker.sessions}); err != nil {
 		return err
 	}
 	e.saved = string(raw)
 	return nil
 }
 
-func (e *Engine) load() error {
+func (e *Engine) loadState() error {
 	var s saved
 	found, err := sqlserver.LoadState(e.cfg.StateFile, &s)
 	if err != nil || !found {
@@ -241,7 +241,7 @@ func (e *Engine) load() error {
 	}
 	for guid, session := range s.Sessions {
 		if session != nil {
-			e.memory.sessions[guid] = session
+			e.tracker.sessions[guid] = session
 		}
 	}
 	return nil

@@ -18,31 +18,35 @@ type database struct {
 
 // isInaccessible reports a mirrored database that cannot be opened. Its session is the last known one: see
 // carryOverSessions.
-func (d database) inaccessible() bool { return d.mirrored && hidesSession(d.DatabaseState) }
+func (d database) isInaccessible() bool { return d.mirrored && hidesSession(d.DatabaseState) }
 
-// recovering reports a database that SQL Server is opening, after a start or a change of roles.
-func (d database) recovering() bool { return d.DatabaseState == "RECOVERING" }
+// isRecovering reports a database that SQL Server is opening, after a start or a change of roles.
+func (d database) isRecovering() bool { return d.DatabaseState == "RECOVERING" }
 
-// delayed reports a principal whose commits wait for no disk. A mirror's setting may be out of date, and is ignored.
-func (d database) delayed() bool { return d.principal() && d.durability == sqlserver.DurabilityForced }
+// delaysDurability reports a principal whose commits wait for no disk. A mirror's setting may be out of date, and is ignored.
+func (d database) delaysDurability() bool {
+	return d.isPrincipal() && d.durability == sqlserver.DurabilityForced
+}
 
-func (d database) principal() bool { return d.mirrored && d.Role == sqlserver.RolePrincipal }
+func (d database) isPrincipal() bool { return d.mirrored && d.Role == sqlserver.RolePrincipal }
 
-// mirror excludes an inaccessible database: it receives nothing, and may come up in either role.
-func (d database) mirror() bool {
-	return d.mirrored && d.Role == sqlserver.RoleMirror && !d.inaccessible()
+// isMirror excludes an inaccessible database: it receives nothing, and may come up in either role.
+func (d database) isMirror() bool {
+	return d.mirrored && d.Role == sqlserver.RoleMirror && !d.isInaccessible()
 }
 
 // isStandalone reports whether the database is writable and not mirrored.
-func (d database) alone() bool { return !d.mirrored && d.DatabaseState == sqlserver.DatabaseOnline }
+func (d database) isStandalone() bool {
+	return !d.mirrored && d.DatabaseState == sqlserver.DatabaseOnline
+}
 
 // isSynchronous reports whether every acknowledged commit is hardened on the mirror.
-func (d database) safe() bool {
-	return d.mirrored && d.State == sqlserver.StateSynchronized && d.Safety == sqlserver.SafetyIsFull && !d.delayed()
+func (d database) isSynchronous() bool {
+	return d.mirrored && d.State == sqlserver.StateSynchronized && d.Safety == sqlserver.SafetyIsFull && !d.delaysDurability()
 }
 
 // snapshot is the result of one poll.
-type look struct {
+type snapshot struct {
 	began   time.Time // nothing in it is older
 	run     string    // of the process
 	started string    // the start time that the instance reports
@@ -62,7 +66,7 @@ func unitOf(cfg sqlserver.Config, rows []sqlserver.MirroringRow, all []sqlserver
 		}
 	}
 	for _, name := range cfg.Databases {
-		unit = append(unit, find(name, rows, all))
+		unit = append(unit, findDatabase(name, rows, all))
 	}
 	for i, d := range unit {
 		if n := slices.IndexFunc(all, func(r sqlserver.DatabaseRow) bool { return r.Name == d.Database }); n >= 0 {
@@ -73,7 +77,7 @@ func unitOf(cfg sqlserver.Config, rows []sqlserver.MirroringRow, all []sqlserver
 }
 
 // findDatabase builds the named database from the catalog rows.
-func find(name string, rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow) database {
+func findDatabase(name string, rows []sqlserver.MirroringRow, all []sqlserver.DatabaseRow) database {
 	for _, row := range rows {
 		if strings.EqualFold(row.Database, name) {
 			return database{MirroringRow: row, mirrored: true}
@@ -116,12 +120,12 @@ func systemID(unit []database) string {
 }
 
 // all reports whether the unit is not empty and every database matches.
-func (l look) all(is func(database) bool) bool {
+func (l snapshot) all(is func(database) bool) bool {
 	return len(l.unit) > 0 && !slices.ContainsFunc(l.unit, func(d database) bool { return !is(d) })
 }
 
 // namesWhere returns the names of the matching databases, in order.
-func (l look) these(is func(database) bool) []string {
+func (l snapshot) namesWhere(is func(database) bool) []string {
 	var names []string
 	for _, d := range l.unit {
 		if is(d) {
@@ -132,21 +136,21 @@ func (l look) these(is func(database) bool) []string {
 }
 
 // isSplit reports whether this host has both principals and mirrors.
-func (l look) split() bool {
-	return len(l.these(database.principal)) > 0 && len(l.these(database.mirror)) > 0
+func (l snapshot) isSplit() bool {
+	return len(l.namesWhere(database.isPrincipal)) > 0 && len(l.namesWhere(database.isMirror)) > 0
 }
 
 // endLSNs returns how far each transaction log is hardened on this host.
-func (l look) ends() sqlserver.Vector {
-	return l.vector(func(d database) sqlserver.LSN { return d.EndOfLog })
+func (l snapshot) endLSNs() sqlserver.Vector {
+	return l.lsnVector(func(d database) sqlserver.LSN { return d.EndOfLog })
 }
 
 // failoverLSNs returns how far each transaction log is hardened on both hosts.
-func (l look) common() sqlserver.Vector {
-	return l.vector(func(d database) sqlserver.LSN { return d.FailoverLSN })
+func (l snapshot) failoverLSNs() sqlserver.Vector {
+	return l.lsnVector(func(d database) sqlserver.LSN { return d.FailoverLSN })
 }
 
-func (l look) vector(of func(database) sqlserver.LSN) sqlserver.Vector {
+func (l snapshot) lsnVector(of func(database) sqlserver.LSN) sqlserver.Vector {
 	v := sqlserver.Vector{}
 	for _, d := range l.unit {
 		if d.mirrored {
@@ -157,7 +161,7 @@ func (l look) vector(of func(database) sqlserver.LSN) sqlserver.Vector {
 }
 
 // timeline counts the role switches of all databases. Positions on different timelines are not compared.
-func (l look) exchanges() uint64 {
+func (l snapshot) timeline() uint64 {
 	total := uint64(1)
 	for _, d := range l.unit {
 		total += uint64(max(0, d.RoleSequence))
@@ -165,19 +169,19 @@ func (l look) exchanges() uint64 {
 	return total
 }
 
-// states are the unit's rows of sys.databases.
-func (l look) states() []sqlserver.DatabaseRow {
+// databaseRows are the unit's rows of sys.databases.
+func (l snapshot) databaseRows() []sqlserver.DatabaseRow {
 	var rows []sqlserver.DatabaseRow
 	for _, row := range l.rows {
-		if _, ok := l.one(row.Name); ok {
+		if _, ok := l.byName(row.Name); ok {
 			rows = append(rows, row)
 		}
 	}
 	return rows
 }
 
-// timeout is the shortest and the longest PARTNER TIMEOUT of the unit.
-func (l look) timeout() (least, most time.Duration) {
+// timeoutRange is the shortest and the longest PARTNER TIMEOUT of the unit.
+func (l snapshot) timeoutRange() (least, most time.Duration) {
 	for i, d := range l.unit {
 		if i == 0 || d.Timeout < least {
 			least = d.Timeout
@@ -188,7 +192,7 @@ func (l look) timeout() (least, most time.Duration) {
 }
 
 // byName returns the named database.
-func (l look) one(name string) (database, bool) {
+func (l snapshot) byName(name string) (database, bool) {
 	for _, d := range l.unit {
 		if strings.EqualFold(d.Database, name) {
 			return d, true
@@ -197,5 +201,5 @@ func (l look) one(name string) (database, bool) {
 	return database{}, false
 }
 
-// names lists databases in a sentence.
-func names(list []string) string { return strings.Join(list, ", ") }
+// joinNames lists databases in a sentence.
+func joinNames(list []string) string { return strings.Join(list, ", ") }

@@ -27,7 +27,7 @@ func (s stored) Clone() stored {
 }
 
 // withSnapshot returns the state updated from a snapshot.
-func (s stored) after(l look) stored {
+func (s stored) withSnapshot(l snapshot) stored {
 	if s.Group != l.id() {
 		s = stored{Alone: s.Alone} // the rest was about another group of the same name
 	}
@@ -35,20 +35,20 @@ func (s stored) after(l look) stored {
 		Group: l.id(), Alone: s.Alone,
 		Synchronized: map[string]bool{}, Pinned: map[string]string{}, WasPrimary: map[string]bool{},
 	}
-	if l.any(func(v view) bool { return len(v.local()) == 0 }) {
+	if l.any(func(v view) bool { return len(v.localDatabases()) == 0 }) {
 		// An instance that recovers shows no databases, which is no reason to forget them.
 		maps.Copy(next.Synchronized, s.Synchronized)
 		maps.Copy(next.Pinned, s.Pinned)
 	}
 	for _, v := range l.views {
-		if v.primary() {
+		if v.isPrimary() {
 			next.PrimaryRun = l.run
 		}
-		if v.primary() || v.resolving() && s.WasPrimary[v.Group.ID] {
+		if v.isPrimary() || v.isResolving() && s.WasPrimary[v.Group.ID] {
 			next.WasPrimary[v.Group.ID] = true
 		}
-		for _, d := range v.local() {
-			next.Synchronized[d.GroupID] = s.hadEverything(v, d)
+		for _, d := range v.localDatabases() {
+			next.Synchronized[d.GroupID] = s.wasSynchronized(v, d)
 			delete(next.Pinned, d.GroupID)
 			if reason := s.pinnedBy(d); reason != "" {
 				next.Pinned[d.GroupID] = reason
@@ -60,12 +60,12 @@ func (s stored) after(l look) stored {
 
 // wasSynchronized reports whether a database had every acknowledged commit when last observable. That is
 // observable only on a connected secondary, and always true on a primary.
-func (s stored) hadEverything(v view, d database) bool {
+func (s stored) wasSynchronized(v view, d database) bool {
 	switch {
-	case v.primary():
+	case v.isPrimary():
 		return true
-	case v.hearsPrimary() && d.State != notSynchronizing:
-		return complete(d)
+	case v.isConnectedSecondary() && d.State != notSynchronizing:
+		return isSynchronizedCopy(d)
 	default:
 		return s.Synchronized[d.GroupID] && !d.Suspended
 	}
@@ -75,7 +75,7 @@ func (s stored) hadEverything(v view, d database) bool {
 // back commits that the primary lacks, so the agent resumes only after transient errors.
 func (s stored) pinnedBy(d database) string {
 	switch first, pinned := s.Pinned[d.GroupID]; {
-	case flows(d):
+	case isMovingData(d):
 		return ""
 	case pinned:
 		return first // also while it is not shown as suspended: a replica that recovers shows little

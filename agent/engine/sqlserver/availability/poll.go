@@ -14,10 +14,10 @@ import (
 )
 
 // pollTimeout bounds one poll of an instance.
-const lookTimeout = 2 * time.Second
+const pollTimeout = 2 * time.Second
 
 // snapshot is the result of one poll.
-type look struct {
+type snapshot struct {
 	began time.Time // nothing in it is older
 	run   string    // of the process
 	views
@@ -28,26 +28,26 @@ type look struct {
 
 // leftBehind reports whether a group outside the pair has the pair's hosts: it was probably forgotten, or is listed
 // on the partner only.
-func (l look) leftBehind(v view) bool {
-	partner, _ := l.views[0].other()
-	other, ok := v.other()
+func (l snapshot) leftBehind(v view) bool {
+	partner, _ := l.views[0].partnerReplica()
+	other, ok := v.partnerReplica()
 	return ok && strings.EqualFold(other.Server, partner.Server) && v.Group.ClusterType == sqlserver.ClusterExternal
 }
 
-// read reads the named groups and their databases.
-func read(ctx context.Context, client *sqlserver.Client, names []string) (look, error) {
-	l := look{began: clock.Now()}
+// readSnapshot reads the named groups and their databases.
+func readSnapshot(ctx context.Context, client *sqlserver.Client, names []string) (snapshot, error) {
+	l := snapshot{began: clock.Now()}
 	groups, err := client.Groups(ctx)
 	if err != nil {
-		return look{}, err
+		return snapshot{}, err
 	}
 	l.views, l.outside = selectGroups(names, groups)
-	l.views, l.missing = l.present()
+	l.views, l.missing = l.splitMissing()
 	if l.states, err = client.Databases(ctx); err != nil {
-		return look{}, err
+		return snapshot{}, err
 	}
 	own := map[string]bool{}
-	for _, d := range l.local() {
+	for _, d := range l.localDatabases() {
 		own[strings.ToLower(d.Database)] = true
 	}
 	l.states = slices.DeleteFunc(l.states, func(r sqlserver.DatabaseRow) bool { return !own[strings.ToLower(r.Name)] })
@@ -55,34 +55,34 @@ func read(ctx context.Context, client *sqlserver.Client, names []string) (look, 
 }
 
 // poll reads the local instance and updates the stored state.
-func (e *Engine) look(ctx context.Context) (look, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+func (e *Engine) poll(ctx context.Context) (snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	p, err := e.Process.Look(ctx)
 	if err != nil {
-		return look{}, fmt.Errorf("look for the SQL Server process: %w", err)
+		return snapshot{}, fmt.Errorf("look for the SQL Server process: %w", err)
 	}
 	if !p.Running {
-		return look{}, sqlserver.ErrStopped
+		return snapshot{}, sqlserver.ErrStopped
 	}
-	l, err := read(ctx, e.Client, e.Config.GroupNames())
+	l, err := readSnapshot(ctx, e.Client, e.Config.GroupNames())
 	if l.run = p.Run; err == nil {
-		e.record(l)
+		e.recordSnapshot(l)
 	}
 	return l, err
 }
 
 // recordSnapshot updates the stored state, unless a newer snapshot was already recorded. It saves in the
 // background, so that a hung disk cannot block a health check.
-func (e *Engine) record(l look) {
-	e.looking.Lock()
-	defer e.looking.Unlock()
+func (e *Engine) recordSnapshot(l snapshot) {
+	e.pollMu.Lock()
+	defer e.pollMu.Unlock()
 	e.mu.Lock()
 	newest := !l.began.Before(e.last.began)
 	if newest {
 		e.last = l
 		switch {
-		case l.all(view.settled):
+		case l.all(view.isSettled):
 			e.configuring = time.Time{}
 		case e.configuring.IsZero():
 			e.configuring = l.began
@@ -94,19 +94,19 @@ func (e *Engine) record(l look) {
 	}
 	// A group that is new, or misspelled in the configuration, must not lose its clients for that.
 	e.lease.setGroups(append(l.names(), filter(l.outside, func(v view) bool {
-		return l.leftBehind(v) && v.primary() && v.Lease.Known && !v.Lease.Unlimited
+		return l.leftBehind(v) && v.isPrimary() && v.Lease.Known && !v.Lease.Unlimited
 	}).names()...))
 	before := e.memory.Read()
-	if reflect.DeepEqual(before, before.after(l)) {
+	if reflect.DeepEqual(before, before.withSnapshot(l)) {
 		return
 	}
-	e.memory.Set(func(m *stored) { *m = m.after(l) })
+	e.memory.Set(func(m *stored) { *m = m.withSnapshot(l) })
 	e.memory.SaveBeside(e.Instance, "an agent restart would lose the latest synchronization state")
 }
 
 // checkGroups rejects groups that are unsupported or differ from the partner's. A recreated or unrelated group
 // with the same name has another GUID.
-func (e *Engine) checkGroups(l look, peer engine.Peer) error {
+func (e *Engine) checkGroups(l snapshot, peer engine.Peer) error {
 	own := l.id()
 	if own == "" {
 		own = e.memory.Read().Group

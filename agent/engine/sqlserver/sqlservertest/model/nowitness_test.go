@@ -19,52 +19,52 @@ func TestWithoutWitness(t *testing.T) {
 		{"mirror lost", func(w *world) {
 			w.m.Crash()
 			w.untilIs(w.p, "principal DISCONNECTED")
-			w.write(w.p)
-			w.m = restart(w.t, w.m)
-			w.synchronized()
+			w.writeRow(w.p)
+			w.m = restartInstance(w.t, w.m)
+			w.awaitSynchronized()
 		}},
 		{"principal lost: forced service loses nothing that was synchronized", func(w *world) {
-			stop := w.load(w.p)
+			stop := w.startLoad(w.p)
 			w.p.Crash()
 			stop()
 			w.untilIs(w.m, "mirror DISCONNECTED")
-			w.stays("nobody serves", func() bool { return !serves(w.m) })
-			w.verb(w.m, ForceService, "")
+			w.expectStable("nobody serves", func() bool { return !isWritable(w.m) })
+			w.runVerb(w.m, ForceService, "")
 			w.untilIs(w.m, "principal SUSPENDED")
 			w.nothingLost(w.m)
-			w.write(w.m)
+			w.writeRow(w.m)
 		}},
 		{"link cut: a commit waits for the time-out, then the principal is exposed", func(w *world) {
-			cut(w.p, w.m, true)
+			cutLink(w.p, w.m, true)
 			begun := time.Now()
-			w.write(w.p)
+			w.writeRow(w.p)
 			if took := time.Since(begun); took < 4*testSecond {
 				w.t.Fatalf("the commit waited only %v", took)
 			}
-			w.stays("the mirror waits", func() bool { return serves(w.p) && !serves(w.m) })
-			cut(w.p, w.m, false)
-			w.synchronized()
+			w.expectStable("the mirror waits", func() bool { return isWritable(w.p) && !isWritable(w.m) })
+			cutLink(w.p, w.m, false)
+			w.awaitSynchronized()
 		}},
 		{"link reset: exposed at once", func(w *world) {
 			w.p.Knobs().Reset(w.m.EndpointAddress())
-			w.write(w.p)
-			w.synchronized()
-			w.write(w.p)
+			w.writeRow(w.p)
+			w.awaitSynchronized()
+			w.writeRow(w.p)
 		}},
 		{"endpoint restarted on the mirror: forced service while the principal lives", func(w *world) {
 			check(w.t, w.m.AlterEndpoint(w.t.Context(), false))
 			w.untilIs(w.m, "mirror DISCONNECTED")
-			cut(w.p, w.m, true) // or the principal could reconnect first
+			cutLink(w.p, w.m, true) // or the principal could reconnect first
 			check(w.t, w.m.AlterEndpoint(w.t.Context(), true))
-			w.verb(w.m, ForceService, "")
-			cut(w.p, w.m, false)
+			w.runVerb(w.m, ForceService, "")
+			cutLink(w.p, w.m, false)
 			w.untilIs(w.p, "mirror SUSPENDED")
 			w.nothingLost(w.m)
 		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			row.run(mirrored(t, false))
+			row.run(startMirrored(t, false))
 		})
 	}
 }
@@ -72,42 +72,42 @@ func TestWithoutWitness(t *testing.T) {
 // TestForcedServiceLosesExactly is the split: two principals, and what RESUME discards.
 func TestForcedServiceLosesExactly(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
-	cut(w.p, w.m, true)
+	w := startMirrored(t, false)
+	cutLink(w.p, w.m, true)
 	w.untilIs(w.p, "principal DISCONNECTED")
 	w.untilIs(w.m, "mirror DISCONNECTED")
 	before := len(w.acked)
-	w.write(w.p)
-	w.write(w.p)
+	w.writeRow(w.p)
+	w.writeRow(w.p)
 	want := slices.Clone(w.acked[before:])
-	w.verb(w.m, ForceService, "")
-	w.write(w.m)
-	if !serves(w.p) || !serves(w.m) {
+	w.runVerb(w.m, ForceService, "")
+	w.writeRow(w.m)
+	if !isWritable(w.p) || !isWritable(w.m) {
 		t.Fatal("without a witness both serve after a forced service")
 	}
 	done := w.p.Done(testDB)
-	cut(w.p, w.m, false)
+	cutLink(w.p, w.m, false)
 	<-done
 	w.untilIs(w.p, "mirror SUSPENDED")
 	w.untilIs(w.m, "principal SUSPENDED")
-	end := row(w.p).EndOfLog
-	w.write(w.m)
-	if now := row(w.p); now.EndOfLog != end || now.RoleSequence != 2 {
+	end := mirroringRow(w.p).EndOfLog
+	w.writeRow(w.m)
+	if now := mirroringRow(w.p); now.EndOfLog != end || now.RoleSequence != 2 {
 		t.Fatalf("before RESUME the old principal keeps what it has: %+v", now)
 	}
-	w.refuses(w.p, Resume, 1470)
+	w.expectError(w.p, Resume, 1470)
 	// The view shows SUSPENDED whether or not the partner is connected, and RESUME needs it.
-	w.until("the new principal has its mirror", func() (connected bool) {
-		w.m.run(func() { connected = w.m.session(testDB).connected })
+	w.waitUntil("the new principal has its mirror", func() (connected bool) {
+		w.m.runInLoop(func() { connected = w.m.findSession(testDB).connected })
 		return connected
 	})
-	w.verb(w.m, Resume, "")
+	w.runVerb(w.m, Resume, "")
 	w.untilIs(w.m, "principal SYNCHRONIZED")
 	w.untilIs(w.p, "mirror SYNCHRONIZED")
 	w.failover(w.m, w.p)
 	w.untilServes(w.p)
 	for _, i := range []*Instance{w.p} {
-		if lost := w.lost(i); !slices.Equal(lost, want) {
+		if lost := w.lostRows(i); !slices.Equal(lost, want) {
 			t.Fatalf("lost on %s: %v, want %v", i.Name(), lost, want)
 		}
 	}
@@ -116,69 +116,69 @@ func TestForcedServiceLosesExactly(t *testing.T) {
 // TestSalvage takes mirroring off instead of resuming: the old principal keeps what the new one never had.
 func TestSalvage(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
-	cut(w.p, w.m, true)
+	w := startMirrored(t, false)
+	cutLink(w.p, w.m, true)
 	w.untilIs(w.m, "mirror DISCONNECTED")
 	w.untilIs(w.p, "principal DISCONNECTED")
-	w.write(w.p)
-	w.verb(w.m, ForceService, "")
-	cut(w.p, w.m, false)
+	w.writeRow(w.p)
+	w.runVerb(w.m, ForceService, "")
+	cutLink(w.p, w.m, false)
 	w.untilIs(w.p, "mirror SUSPENDED")
-	w.verb(w.p, PartnerOff, "")
-	w.verb(w.p, Recover, "")
+	w.runVerb(w.p, PartnerOff, "")
+	w.runVerb(w.p, Recover, "")
 	w.nothingLost(w.p)
-	w.until("removed on the other side too", func() bool { return row(w.m).GUID == "" })
-	w.write(w.m)
+	w.waitUntil("removed on the other side too", func() bool { return mirroringRow(w.m).GUID == "" })
+	w.writeRow(w.m)
 }
 
 // TestRestartHole is an old principal without witness that is started again after a forced service: it serves until
 // it reaches its partner.
 func TestRestartHole(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
+	w := startMirrored(t, false)
 	w.p.Crash()
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.verb(w.m, ForceService, "")
+	w.runVerb(w.m, ForceService, "")
 	o := w.p.options
 	o.Endpoint, o.Quiet = w.p.bound, 4*testSilence
 	w.p = reopen(t, o)
-	if !serves(w.p) || !serves(w.m) {
+	if !isWritable(w.p) || !isWritable(w.m) {
 		t.Fatal("the old principal must serve before it has looked")
 	}
-	w.write(w.p)
+	w.writeRow(w.p)
 	w.untilIs(w.p, "mirror SUSPENDED")
 }
 
 func TestSafetyOff(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
-	w.verb(w.p, SafetyOff, "")
-	w.refuses(w.p, Failover, 1477)
-	cut(w.p, w.m, true)
+	w := startMirrored(t, false)
+	w.runVerb(w.p, SafetyOff, "")
+	w.expectError(w.p, Failover, 1477)
+	cutLink(w.p, w.m, true)
 	begun := time.Now()
-	w.write(w.p)
+	w.writeRow(w.p)
 	if took := time.Since(begun); took > testSilence/2 {
 		t.Fatalf("with SAFETY OFF a commit waited %v", took)
 	}
-	cut(w.p, w.m, false)
-	w.verb(w.p, SafetyFull, "")
-	w.synchronized()
+	cutLink(w.p, w.m, false)
+	w.runVerb(w.p, SafetyFull, "")
+	w.awaitSynchronized()
 	w.p.Crash()
 	w.untilIs(w.m, "mirror DISCONNECTED")
-	w.verb(w.m, ForceService, "")
+	w.runVerb(w.m, ForceService, "")
 	w.nothingLost(w.m)
 }
 
 // TestSafetyOffNeverFailsOver has a witness, which may not promote a mirror that may lack commits.
 func TestSafetyOffNeverFailsOver(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, true)
-	w.verb(w.p, SafetyOff, "")
-	w.until("known", func() bool { return row(w.m).SafetyDesc == "OFF" })
+	w := startMirrored(t, true)
+	w.runVerb(w.p, SafetyOff, "")
+	w.waitUntil("known", func() bool { return mirroringRow(w.m).SafetyDesc == "OFF" })
 	w.p.Crash()
-	w.stays("no failover", func() bool { return !serves(w.m) })
+	w.expectStable("no failover", func() bool { return !isWritable(w.m) })
 	// Refused while the mirror is disconnected from the witness, which happens briefly on a busy machine.
-	w.until("service can be forced", func() bool {
+	w.waitUntil("service can be forced", func() bool {
 		return w.m.AlterMirroring(t.Context(), testDB, ForceService, "") == nil
 	})
 	w.untilIs(w.m, "principal SUSPENDED")
@@ -186,13 +186,13 @@ func TestSafetyOffNeverFailsOver(t *testing.T) {
 
 func TestAcknowledgedThenFailed(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
+	w := startMirrored(t, false)
 	w.p.Knobs().FailNext(testDB, Failover, nil)
-	w.verb(w.p, Failover, "")
-	w.stays("nothing happens", func() bool { return serves(w.p) })
-	w.synchronized()
-	w.p.Knobs().FailNext(testDB, Failover, fail(1404, "busy"))
-	w.refuses(w.p, Failover, 1404)
+	w.runVerb(w.p, Failover, "")
+	w.expectStable("nothing happens", func() bool { return isWritable(w.p) })
+	w.awaitSynchronized()
+	w.p.Knobs().FailNext(testDB, Failover, userError(1404, "busy"))
+	w.expectError(w.p, Failover, 1404)
 	w.failover(w.p, w.m)
 	w.untilServes(w.m)
 }
@@ -200,10 +200,10 @@ func TestAcknowledgedThenFailed(t *testing.T) {
 // TestFailoverWaitsForRedo shows PENDING_FAILOVER while the mirror has a redo queue.
 func TestFailoverWaitsForRedo(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, true)
+	w := startMirrored(t, true)
 	w.m.Knobs().StopRedo(testDB, true)
-	w.write(w.p)
-	if r := row(w.m); r.RedoQueueKB == 0 || r.Desc != "SYNCHRONIZED" {
+	w.writeRow(w.p)
+	if r := mirroringRow(w.m); r.RedoQueueKB == 0 || r.Desc != "SYNCHRONIZED" {
 		t.Fatalf("hardened is enough for SYNCHRONIZED: %+v", r)
 	}
 	w.p.Knobs().Delay(w.m.EndpointAddress(), time.Millisecond)
@@ -220,9 +220,9 @@ func TestFailoverWaitsForRedo(t *testing.T) {
 // TestFailoverBrokenOff loses the mirror during a failover: the principal rejects clients until it reconnects.
 func TestFailoverBrokenOff(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
+	w := startMirrored(t, false)
 	w.m.Knobs().StopRedo(testDB, true)
-	w.write(w.p)
+	w.writeRow(w.p)
 	result := make(chan error, 1)
 	go func() { result <- w.p.AlterMirroring(t.Context(), testDB, Failover, "") }()
 	w.untilIs(w.p, "principal PENDING_FAILOVER")
@@ -231,15 +231,15 @@ func TestFailoverBrokenOff(t *testing.T) {
 	if err := <-result; !errors.As(err, &e) || e.Number != 1421 {
 		t.Fatalf("SET PARTNER FAILOVER whose partner is gone: %v", err)
 	}
-	w.stays("nobody serves", func() bool { return !serves(w.p) })
-	w.m = restart(t, w.m)
-	w.synchronized()
-	w.write(w.p)
+	w.expectStable("nobody serves", func() bool { return !isWritable(w.p) })
+	w.m = restartInstance(t, w.m)
+	w.awaitSynchronized()
+	w.writeRow(w.p)
 }
 
-// watched is what a witness remembers.
-func watched(i *Instance) (all []savedWatch) {
-	i.run(func() {
+// witnessEntries is what a witness remembers.
+func witnessEntries(i *Instance) (all []savedWatch) {
+	i.runInLoop(func() {
 		for _, w := range i.watched {
 			all = append(all, w.savedWatch)
 		}
@@ -249,13 +249,13 @@ func watched(i *Instance) (all []savedWatch) {
 
 func TestSetWitness(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
-	partner := start(t, "X", "PARTNER")
+	w := startMirrored(t, false)
+	partner := startInstance(t, "X", "PARTNER")
 	check(t, w.p.CreateDatabase("other"))
 	refused := func(what, witness string, want int32) {
 		t.Helper()
 		var e *Error
-		w.until(what, func() bool { // a machine that stood still parts the partners for a moment, which is 1426
+		w.waitUntil(what, func() bool { // a machine that stood still parts the partners for a moment, which is 1426
 			err := w.p.AlterMirroring(t.Context(), testDB, SetWitness, witness)
 			return errors.As(err, &e) && (e.Number == want || e.Number != 1426)
 		})
@@ -265,40 +265,40 @@ func TestSetWitness(t *testing.T) {
 	}
 	refused("an endpoint for partners only", partner.EndpointAddress(), 1427)
 	refused("nobody there", "127.0.0.1:1", 1456)
-	first, second := start(t, "W1", "WITNESS"), start(t, "W2", "ALL")
+	first, second := startInstance(t, "W1", "WITNESS"), startInstance(t, "W2", "ALL")
 	first.Knobs().Cut(w.m.EndpointAddress(), true, true)
 	refused("the mirror does not reach it", first.EndpointAddress(), 1456)
 	first.Knobs().Cut(w.m.EndpointAddress(), false, false)
-	w.verb(w.p, SetWitness, first.EndpointAddress())
+	w.runVerb(w.p, SetWitness, first.EndpointAddress())
 	w.w = first
-	w.full()
-	w.verb(w.p, SetWitness, second.EndpointAddress())
+	w.awaitFullQuorum()
+	w.runVerb(w.p, SetWitness, second.EndpointAddress())
 	w.w = second
-	w.full()
-	w.until("the old witness has forgotten", func() bool { return len(watched(first)) == 0 })
-	if all := watched(second); len(all) != 1 || all[0].Exposed {
+	w.awaitFullQuorum()
+	w.waitUntil("the old witness has forgotten", func() bool { return len(witnessEntries(first)) == 0 })
+	if all := witnessEntries(second); len(all) != 1 || all[0].Exposed {
 		t.Fatalf("the new witness remembers %+v", all)
 	}
 	w.m.Crash()
 	w.untilIs(w.p, "principal DISCONNECTED")
 	refused("the mirror is away", first.EndpointAddress(), 1426)
-	w.verb(w.p, WitnessOff, "")
+	w.runVerb(w.p, WitnessOff, "")
 	second.Crash()
-	w.write(w.p)
-	w.m = restart(t, w.m)
-	w.synchronized()
+	w.writeRow(w.p)
+	w.m = restartInstance(t, w.m)
+	w.awaitSynchronized()
 }
 
 // TestCommitOutcomeOpen gives up waiting; the row may be there later, and is.
 func TestCommitOutcomeOpen(t *testing.T) {
 	t.Parallel()
-	w := mirrored(t, false)
-	cut(w.p, w.m, true)
-	if err := w.try(w.p, testSecond); !errors.Is(err, context.DeadlineExceeded) {
+	w := startMirrored(t, false)
+	cutLink(w.p, w.m, true)
+	if err := w.tryWrite(w.p, testSecond); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("a commit while the mirror says nothing: %v", err)
 	}
-	cut(w.p, w.m, false)
-	w.write(w.p)
+	cutLink(w.p, w.m, false)
+	w.writeRow(w.p)
 	values, err := w.p.Select(testDB, "t")
 	if err != nil || len(values) != w.written {
 		t.Fatalf("rows: %v %v", values, err)

@@ -75,19 +75,19 @@ func Tell(ctx context.Context, socket string, o Order) (Status, error) {
 }
 
 // serveAdmin executes one order, and cancels it if the caller disconnects.
-func (s *server) order(conn net.Conn) {
+func (s *server) serveAdmin(conn net.Conn) {
 	var o Order
 	in := json.NewDecoder(conn)
 	if in.Decode(&o) != nil {
 		return
 	}
-	ctx, cancel := context.WithCancelCause(s.life)
+	ctx, cancel := context.WithCancelCause(s.ctx)
 	defer cancel(nil)
 	go func() {
 		_ = in.Decode(&struct{}{}) // returns when the caller hangs up
 		cancel(errors.New("the caller disconnected"))
 	}()
-	err := s.obey(ctx, o)
+	err := s.executeOrder(ctx, o)
 	st := s.status()
 	if err != nil {
 		st.Refused = err.Error()
@@ -99,7 +99,7 @@ func (s *server) status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := Status{PID: os.Getpid(), Listen: s.Listen, Data: DataEmpty, Primary: s.primary, Held: s.held,
-		Mirror: s.confirmed(), Upstream: s.upstream}
+		Mirror: s.mirrorOffsetLocked(), Upstream: s.upstream}
 	if s.log != nil {
 		st.Data, st.System, st.Timeline, st.End = DataPresent, s.log.system, s.log.timeline, s.log.end
 	} else if _, err := os.Stat(filepath.Join(s.Dir, copyFile)); err == nil {
@@ -108,7 +108,7 @@ func (s *server) status() Status {
 	return st
 }
 
-func (s *server) obey(ctx context.Context, o Order) error {
+func (s *server) executeOrder(ctx context.Context, o Order) error {
 	if o.Do == Look {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (s *server) obey(ctx context.Context, o Order) error {
 		if err != nil {
 			return err
 		}
-		return s.until(ctx, func() bool { return s.confirmed() >= end })
+		return s.waitUntil(ctx, func() bool { return s.mirrorOffsetLocked() >= end })
 	default:
 		return fmt.Errorf("unknown order %q", o.Do)
 	}
@@ -139,7 +139,7 @@ func (s *server) obey(ctx context.Context, o Order) error {
 // effect on return.
 func (s *server) asPrimary(do func()) error {
 	err := errors.New("this server is not the primary")
-	s.change(func() {
+	s.updateState(func() {
 		if s.primary {
 			do()
 			err = nil
@@ -153,14 +153,14 @@ func (s *server) asPrimary(do func()) error {
 func (s *server) promote(receiver string) error {
 	s.stopFollowing()
 	var err error
-	s.change(func() {
+	s.updateState(func() {
 		if s.log == nil {
 			err = errors.New("the data is missing or incomplete")
 			return
 		}
 		s.held, s.receiver = true, receiver
 		if !s.primary {
-			err = s.write(s.log, []byte(linePromote+"\n"))
+			err = s.writeLogLocked(s.log, []byte(linePromote+"\n"))
 			s.primary = err == nil
 		}
 	})
@@ -182,12 +182,12 @@ func (s *server) beginFollowing(o Order) error {
 		return errors.New("a primary must restart to become a mirror")
 	}
 	s.stopFollowing()
-	s.change(func() { s.upstream = Upstream{Address: o.Address, Receiver: o.Receiver} })
-	ctx, cancel := context.WithCancel(s.life)
+	s.updateState(func() { s.upstream = Upstream{Address: o.Address, Receiver: o.Receiver} })
+	ctx, cancel := context.WithCancel(s.ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.follow(ctx, o)
+		s.followUpstream(ctx, o)
 	}()
 	s.unfollow = func() {
 		cancel()

@@ -11,11 +11,11 @@ import (
 
 // maxProofAge is how old the last poll may be at a primary's exit to prove that nothing was lost: two poll
 // intervals plus the duration of one poll.
-const proofAge = 500 * time.Millisecond
+const maxProofAge = 500 * time.Millisecond
 
 // exitRecord records whether a primary may have acknowledged commits that the mirror lacks before its process
 // exited.
-type ending struct {
+type exitRecord struct {
 	Proven bool   `json:"proven"` // no such commit exists
 	Why    string `json:"why"`
 	// Sequences are the role_sequence, by guid, of each session that was principal when the process ended and has
@@ -26,7 +26,7 @@ type ending struct {
 }
 
 // pollSummary is the part of the last snapshot that is needed when the process exits.
-type sight struct {
+type pollSummary struct {
 	began  time.Time
 	run    string
 	unit   []database
@@ -38,22 +38,22 @@ type sight struct {
 }
 
 // summarizePoll summarizes a snapshot. before is the previous summary.
-func sightOf(l look, before sight) sight {
-	s := sight{
+func summarizePoll(l snapshot, before pollSummary) pollSummary {
+	s := pollSummary{
 		began: l.began, run: l.run, unit: l.unit,
-		ends: l.ends(), seqs: map[string]int32{}, joined: map[string]time.Time{},
+		ends: l.endLSNs(), seqs: map[string]int32{}, joined: map[string]time.Time{},
 	}
 	for _, d := range l.unit {
-		if joined(d) {
+		if isConnectedMirror(d) {
 			s.joined[d.GUID] = l.began
 		} else if at, ok := before.joined[d.GUID]; ok && before.run == l.run {
 			s.joined[d.GUID] = at
 		}
 		// A mirror acknowledges no commits.
-		if !d.mirror() && (!d.principal() || !d.safe() || d.unobserved) {
+		if !d.isMirror() && (!d.isPrincipal() || !d.isSynchronous() || d.unobserved) {
 			s.unsafe = append(s.unsafe, strings.TrimSpace(d.Database+" "+d.Role+" "+d.State))
 		}
-		if d.principal() {
+		if d.isPrincipal() {
 			s.seqs[d.GUID] = d.RoleSequence
 		}
 	}
@@ -61,8 +61,8 @@ func sightOf(l look, before sight) sight {
 }
 
 // newExitRecord evaluates an exit that came age after the last poll. A poll older than fresh proves nothing.
-func endingOf(s sight, age, fresh time.Duration) ending {
-	e := ending{Sequences: maps.Clone(s.seqs), Ends: map[string]string{}}
+func newExitRecord(s pollSummary, age, fresh time.Duration) exitRecord {
+	e := exitRecord{Sequences: maps.Clone(s.seqs), Ends: map[string]string{}}
 	for name, lsn := range s.ends {
 		e.Ends[name] = lsn.Decimal()
 	}
@@ -72,7 +72,7 @@ func endingOf(s sight, age, fresh time.Duration) ending {
 	case age > fresh:
 		e.Why = fmt.Sprintf("the last health check was %v before the exit", age.Round(time.Millisecond))
 	case len(s.unsafe) > 0:
-		e.Why = "the mirror was not synchronized: " + names(s.unsafe)
+		e.Why = "the mirror was not synchronized: " + joinNames(s.unsafe)
 	default:
 		e.Proven = true
 		e.Why = fmt.Sprintf("every principal was SYNCHRONIZED %v before the exit", age.Round(time.Millisecond))
@@ -85,23 +85,23 @@ const roundTrip = 3
 
 // covers reports whether a suspended session lost its principal's role with this end, and has not had it since.
 // Microsoft documents that a forced service raises the role sequence by one, but nothing here depends on that.
-func (e *ending) covers(d database) bool {
+func (e *exitRecord) covers(d database) bool {
 	if e == nil {
 		return false
 	}
 	was, ok := e.Sequences[d.GUID]
-	return ok && d.mirror() && d.RoleSequence >= was && d.RoleSequence < was+roundTrip
+	return ok && d.isMirror() && d.RoleSequence >= was && d.RoleSequence < was+roundTrip
 }
 
 // forgetJoined drops the sessions that have rejoined, and reports whether there were any. If one of them is suspended
 // later, that has another cause.
-func (e *ending) forgetJoined(l look) bool {
+func (e *exitRecord) forgetJoined(l snapshot) bool {
 	if e == nil {
 		return false
 	}
 	before := len(e.Sequences)
 	for _, d := range l.unit {
-		if joined(d) {
+		if isConnectedMirror(d) {
 			delete(e.Sequences, d.GUID)
 		}
 	}
@@ -110,8 +110,8 @@ func (e *ending) forgetJoined(l look) bool {
 
 // manualResumeReason returns why a suspended session needs an operator, with instructions, or "" if the agent may
 // resume it.
-func suspended(d database, e *ending) string {
-	resume := alter([]string{d.Database}, "PARTNER RESUME")
+func manualResumeReason(d database, e *exitRecord) string {
+	resume := alterStatements([]string{d.Database}, "PARTNER RESUME")
 	switch {
 	case !e.covers(d):
 		return fmt.Sprintf("%s is SUSPENDED, and not by a failover of this pair that this host knows of: find the cause "+

@@ -10,7 +10,7 @@ import (
 // its instance is in no pair, which also ends the trial logins: see [engine.PairAware].
 func (c *Client) KeepConnections(keep bool) {
 	c.unpaired.Store(!keep)
-	for _, pool := range []*sql.DB{c.looks, c.commands, c.slow, c.admin} {
+	for _, pool := range []*sql.DB{c.queries, c.commands, c.slow, c.admin} {
 		idle := 0
 		if keep {
 			idle = pool.Stats().MaxOpenConnections
@@ -23,5 +23,5 @@ func (c *Client) KeepConnections(keep bool) {
 // statement needs no login.
 func (c *Client) Warm(ctx context.Context) error {
 	ping := func(one *sql.Conn) error { return one.PingContext(ctx) }
-	return errors.Join(withConnection(ctx, c.looks, ping), withConnection(ctx, c.commands, ping))
+	return errors.Join(withConnection(ctx, c.queries, ping), withConnection(ctx, c.commands, ping))
 }

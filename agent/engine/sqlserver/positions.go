@@ -7,7 +7,7 @@ import (
 
 // maxSamples is the length of the history. At one poll per 200 ms, it shows the progress of a mirror that lags up
 // to 12 s.
-const looksKept = 64
+const maxSamples = 64
 
 // Vector holds one LSN per database.
 type Vector map[string]LSN
@@ -31,7 +31,7 @@ func (v Vector) Covers(other Vector) bool {
 func (v Vector) sum() uint64 {
 	var total uint64
 	for _, lsn := range v {
-		total += lsn.scalar()
+		total += lsn.blockNumber()
 	}
 	return total
 }
@@ -43,18 +43,18 @@ func (v Vector) sum() uint64 {
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type Looks struct {
-	kept []look
+	samples []sample
 }
 
-type look struct {
+type sample struct {
 	vector Vector
 	number uint64
 }
 
 // At records this host's end-of-log LSNs and returns their position.
 func (l *Looks) At(vector Vector) uint64 {
-	if len(l.kept) > 0 {
-		last := l.kept[len(l.kept)-1]
+	if len(l.samples) > 0 {
+		last := l.samples[len(l.samples)-1]
 		if maps.Equal(last.vector, vector) {
 			return last.number
 		}
@@ -63,21 +63,21 @@ func (l *Looks) At(vector Vector) uint64 {
 		}
 	}
 	number := vector.sum()
-	if len(l.kept) > 0 {
+	if len(l.samples) > 0 {
 		// LSNs that differ only in the slot have the same sum. The mirror must not appear to have both samples when
 		// it has only the earlier one.
-		number = max(number, l.kept[len(l.kept)-1].number+1)
+		number = max(number, l.samples[len(l.samples)-1].number+1)
 	}
-	if len(l.kept) == looksKept {
-		l.kept = slices.Delete(l.kept, 0, 1)
+	if len(l.samples) == maxSamples {
+		l.samples = slices.Delete(l.samples, 0, 1)
 	}
-	l.kept = append(l.kept, look{maps.Clone(vector), number})
+	l.samples = append(l.samples, sample{maps.Clone(vector), number})
 	return number
 }
 
 // Reached returns the position of the newest sample that the mirror's vector covers, or 0 if it covers none.
 func (l *Looks) Reached(vector Vector) uint64 {
-	for _, look := range slices.Backward(l.kept) {
+	for _, look := range slices.Backward(l.samples) {
 		if vector.Covers(look.vector) {
 			return look.number
 		}
@@ -86,7 +86,7 @@ func (l *Looks) Reached(vector Vector) uint64 {
 }
 
 // Forget drops all samples. The transaction logs may have forked after a role switch or restart.
-func (l *Looks) Forget() { l.kept = nil }
+func (l *Looks) Forget() { l.samples = nil }
 
 // Number returns a position without recording it, for a host that has no mirror to compare with.
 func (v Vector) Number() uint64 { return v.sum() }

@@ -12,43 +12,43 @@ import (
 )
 
 // pollTimeout bounds one poll of an instance.
-const lookPatience = 2 * time.Second
+const pollTimeout = 2 * time.Second
 
 // poll reads the local instance and updates the stored state.
-func (e *Engine) look(ctx context.Context) (look, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+func (e *Engine) poll(ctx context.Context) (snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	began := clock.Now()
 	p, err := e.Process.Look(ctx)
 	if err != nil {
-		return look{}, fmt.Errorf("look for the SQL Server process: %w", err)
+		return snapshot{}, fmt.Errorf("look for the SQL Server process: %w", err)
 	}
 	if m := e.memory.Read(); len(m.Opened) > 0 && (!p.Running || p.Run != m.Run) {
-		e.ended(m.Run) // the exit has not been delivered yet, or happened while no agent was running
+		e.recordExit(m.Run) // the exit has not been delivered yet, or happened while no agent was running
 	}
 	if !p.Running {
-		return look{}, sqlserver.ErrStopped
+		return snapshot{}, sqlserver.ErrStopped
 	}
 	started, err := e.startedAt(ctx, p.Run)
 	if err != nil {
-		return look{}, err
+		return snapshot{}, err
 	}
-	rows, all, err := e.sessions(ctx)
+	rows, all, err := e.readSessions(ctx)
 	if err != nil {
-		return look{}, err
+		return snapshot{}, err
 	}
-	l := look{began: began, run: p.Run, started: started, unit: unitOf(e.Config, rows, all), rows: all}
+	l := snapshot{began: began, run: p.Run, started: started, unit: unitOf(e.Config, rows, all), rows: all}
 	e.mu.Lock()
 	before := e.last
 	e.mu.Unlock()
-	l.freeze(before, e.lease()+fenceTime, e.fresh)
+	l.carryOverSessions(before, e.longestLease()+fenceTime, e.maxProofAge)
 	l.others = othersOf(l.unit, all)
-	l.joined = e.keep(l)
+	l.joined = e.recordSnapshot(l)
 	return l, nil
 }
 
-// sessions reads the mirroring sessions, with those of the unit's inaccessible databases, and all databases.
-func (e *Engine) sessions(ctx context.Context) ([]sqlserver.MirroringRow, []sqlserver.DatabaseRow, error) {
+// readSessions reads the mirroring sessions, with those of the unit's inaccessible databases, and all databases.
+func (e *Engine) readSessions(ctx context.Context) ([]sqlserver.MirroringRow, []sqlserver.DatabaseRow, error) {
 	members := e.memory.Read().Unit
 	rows, err := e.Client.Mirroring(ctx)
 	if err != nil {
@@ -58,7 +58,7 @@ func (e *Engine) sessions(ctx context.Context) ([]sqlserver.MirroringRow, []sqls
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(missing(members, rows)) > 0 {
+	if len(missingMembers(members, rows)) > 0 {
 		// A database may have finished its recovery between the two queries, and would seem online and not mirrored.
 		if rows, err = e.Client.Mirroring(ctx); err != nil {
 			return nil, nil, err
@@ -81,19 +81,19 @@ func (e *Engine) startedAt(ctx context.Context, run string) (string, error) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.begun = incarnation{run, started}
+	e.begun = instanceStart{run, started}
 	return started, nil
 }
 
 // recordSnapshot updates the stored state, unless a newer snapshot was already recorded. It saves in the
 // background, so that a hung disk cannot block a health check. Steps that depend on the file save it first.
-func (e *Engine) keep(l look) (joined map[string]time.Time) {
-	e.looking.Lock()
-	defer e.looking.Unlock()
+func (e *Engine) recordSnapshot(l snapshot) (joined map[string]time.Time) {
+	e.pollMu.Lock()
+	defer e.pollMu.Unlock()
 	e.mu.Lock()
 	newest := !l.began.Before(e.last.began)
 	if newest {
-		e.last = sightOf(l, e.last)
+		e.last = summarizePoll(l, e.last)
 	}
 	joined = e.last.joined
 	e.mu.Unlock()
@@ -101,7 +101,7 @@ func (e *Engine) keep(l look) (joined map[string]time.Time) {
 		return joined
 	}
 	m := e.memory.Read()
-	proofs, principal, system := proofsAfter(l, m.Proofs), len(l.these(database.principal)) > 0, systemID(l.unit)
+	proofs, principal, system := proofsAfter(l, m.Proofs), len(l.namesWhere(database.isPrincipal)) > 0, systemID(l.unit)
 	if system == "" {
 		system = m.System
 	}
@@ -119,7 +119,7 @@ func (e *Engine) keep(l look) (joined map[string]time.Time) {
 }
 
 // checkSystemID rejects the sessions of another pair. The system ID is derived from the session GUIDs.
-func (e *Engine) same(l look, peer engine.Peer) error {
+func (e *Engine) checkSystemID(l snapshot, peer engine.Peer) error {
 	own := systemID(l.unit)
 	if own == "" {
 		own = e.memory.Read().System
@@ -132,9 +132,9 @@ func (e *Engine) same(l look, peer engine.Peer) error {
 		own, peer.SystemID)
 }
 
-// partner reads the same unit on the other host.
-func (e *Engine) partner(ctx context.Context, client *sqlserver.Client) ([]database, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+// readPartner reads the same unit on the other host.
+func (e *Engine) readPartner(ctx context.Context, client *sqlserver.Client) ([]database, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	rows, err := client.Mirroring(ctx)
 	if err != nil {

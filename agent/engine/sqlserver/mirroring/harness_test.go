@@ -181,7 +181,7 @@ func newHost(t *testing.T, name string, options sqlservertest.Options) *host {
 }
 
 // startEngine starts the engine and polls continuously, as an agent does.
-func (h *host) run(t *testing.T) {
+func (h *host) startEngine(t *testing.T) {
 	t.Helper()
 	level := slog.LevelWarn
 	if testing.Verbose() {
@@ -193,8 +193,8 @@ func (h *host) run(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Settle = 500 * time.Millisecond
-	e.ask = time.Second // Whether it asks is the question, not how fast a busy machine answers.
-	e.fresh = lease     // TestEnding covers the age of the last look.
+	e.fenceCheckTimeout = time.Second // Whether it asks is the question, not how fast a busy machine answers.
+	e.maxProofAge = lease             // TestEnding covers the age of the last look.
 	h.engine = e
 	h.seen, h.err = engine.State{}, errors.New("no look yet")
 	ctx, stop := context.WithCancel(t.Context())
@@ -211,8 +211,8 @@ func (h *host) run(t *testing.T) {
 	})
 }
 
-// end ends the engine, and not the instance: the agent was stopped, or has died.
-func (h *host) end(t *testing.T) {
+// stopEngine ends the engine, and not the instance: the agent was stopped, or has died.
+func (h *host) stopEngine(t *testing.T) {
 	t.Helper()
 	if h.engine == nil {
 		return
@@ -225,8 +225,8 @@ func (h *host) end(t *testing.T) {
 	h.engine = nil
 }
 
-// pair starts two hosts with mirrored databases, the first principal, and their engines.
-func pair(t *testing.T, databases ...string) (a, b *host) {
+// startPair starts two hosts with mirrored databases, the first principal, and their engines.
+func startPair(t *testing.T, databases ...string) (a, b *host) {
 	t.Helper()
 	return pairWith(t, model.MirroringBehavior{}, databases...)
 }
@@ -236,13 +236,13 @@ func pairWith(t *testing.T, behavior model.MirroringBehavior, databases ...strin
 	a, b = hostsWith(t, behavior)
 	sqlservertest.Mirror(t, databases, a.instance, b.instance, nil, partnerTimeout)
 	a.cfg.Databases, b.cfg.Databases = databases, databases
-	a.run(t)
-	b.run(t)
+	a.startEngine(t)
+	b.startEngine(t)
 	return a, b
 }
 
-// hosts starts two hosts, with nothing mirrored and no engines.
-func hosts(t *testing.T) (a, b *host) {
+// startHosts starts two hosts, with nothing mirrored and no engines.
+func startHosts(t *testing.T) (a, b *host) {
 	t.Helper()
 	return hostsWith(t, model.MirroringBehavior{})
 }
@@ -253,14 +253,14 @@ func hostsWith(t *testing.T, behavior model.MirroringBehavior) (a, b *host) {
 	a, b = newHost(t, "a", options), newHost(t, "b", options)
 	a.partner, b.partner = b, a
 	t.Cleanup(func() {
-		a.end(t)
-		b.end(t)
+		a.stopEngine(t)
+		b.stopEngine(t)
 	})
 	return a, b
 }
 
-// armed starts a pair and brings it to where commits are held.
-func armed(t *testing.T, databases ...string) (a, b *host) {
+// startArmedPair starts a pair and brings it to where commits are held.
+func startArmedPair(t *testing.T, databases ...string) (a, b *host) {
 	t.Helper()
 	return armedWith(t, model.MirroringBehavior{}, databases...)
 }
@@ -268,21 +268,21 @@ func armed(t *testing.T, databases ...string) (a, b *host) {
 func armedWith(t *testing.T, behavior model.MirroringBehavior, databases ...string) (a, b *host) {
 	t.Helper()
 	a, b = pairWith(t, behavior, databases...)
-	arm(t, a, b)
+	armPair(t, a, b)
 	return a, b
 }
 
-func arm(t *testing.T, a, b *host) {
+func armPair(t *testing.T, a, b *host) {
 	t.Helper()
 	a.must(t, "promote")
 	b.must(t, "follow")
 	a.must(t, "hold")
-	a.until(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
-	b.until(t, "can be promoted", func(s engine.State) bool { return s.Promotable && s.Following })
+	a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
+	b.waitUntil(t, "can be promoted", func(s engine.State) bool { return s.Promotable && s.Following })
 }
 
-// peer is how the host's agent speaks of the other one.
-func (h *host) peer() engine.Peer {
+// asPeer is how the host's agent speaks of the other one.
+func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "lync", Host: h.partner.name, Address: h.partner.instance.Address(), Lease: lease}
 }
 
@@ -293,15 +293,15 @@ func (h *host) do(t *testing.T, what string) error {
 	defer cancel()
 	switch what {
 	case "promote":
-		return h.engine.Promote(ctx, h.peer())
+		return h.engine.Promote(ctx, h.asPeer())
 	case "follow":
-		return h.engine.Follow(ctx, h.peer(), nil)
+		return h.engine.Follow(ctx, h.asPeer(), nil)
 	case "hold":
-		return h.engine.HoldCommits(ctx, h.peer())
+		return h.engine.HoldCommits(ctx, h.asPeer())
 	case "release":
 		return h.engine.ReleaseCommits(ctx)
 	case "hand over":
-		got, err := h.engine.HandOver(ctx, h.peer())
+		got, err := h.engine.HandOver(ctx, h.asPeer())
 		if err == nil && !got.MirrorHasEverything {
 			err = errors.New("handed over, and the mirror has not everything")
 		}
@@ -326,7 +326,7 @@ func (h *host) must(t *testing.T, what string) {
 }
 
 // mustFail runs an engine call, which must fail with the given texts.
-func (h *host) refuses(t *testing.T, what string, want ...string) {
+func (h *host) mustFail(t *testing.T, what string, want ...string) {
 	t.Helper()
 	err := h.do(t, what)
 	if err == nil {
@@ -340,7 +340,7 @@ func (h *host) refuses(t *testing.T, what string, want ...string) {
 }
 
 // observeState returns the result of a new poll.
-func (h *host) state(t *testing.T) engine.State {
+func (h *host) observeState(t *testing.T) engine.State {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -352,7 +352,7 @@ func (h *host) state(t *testing.T) engine.State {
 }
 
 // waitUntil polls until a condition holds.
-func (h *host) until(t *testing.T, what string, is func(engine.State) bool) engine.State {
+func (h *host) waitUntil(t *testing.T, what string, is func(engine.State) bool) engine.State {
 	t.Helper()
 	var last engine.State
 	sqlservertest.Eventually(t, h.name+" "+what, func() (bool, string) {
@@ -376,8 +376,8 @@ func (h *host) roles() string {
 	return strings.Join(list, ", ")
 }
 
-// becomes waits for roles.
-func (h *host) becomes(t *testing.T, want string) {
+// awaitRoles waits for roles.
+func (h *host) awaitRoles(t *testing.T, want string) {
 	t.Helper()
 	sqlservertest.Eventually(t, h.name+" becomes "+want, func() (bool, string) {
 		got := h.roles()
@@ -393,13 +393,13 @@ type client struct {
 	n    int
 }
 
-func (h *host) client(t *testing.T, database string) *client {
+func (h *host) newClient(t *testing.T, database string) *client {
 	t.Helper()
 	return &client{db: h.instance.DB(t, database)}
 }
 
 // writeRow writes one row and reports whether it was acknowledged.
-func (c *client) write(ctx context.Context) error {
+func (c *client) writeRow(ctx context.Context) error {
 	c.mu.Lock()
 	c.n++
 	value := fmt.Sprintf("row %d", c.n)
@@ -417,20 +417,20 @@ func (c *client) write(ctx context.Context) error {
 // the instance lives.
 func (h *host) endUnderLoad(t *testing.T, database string) *client {
 	t.Helper()
-	c := h.client(t, database)
-	stop := c.busy(t)
-	c.written(t, 10)
-	h.end(t)
+	c := h.newClient(t, database)
+	stop := c.startLoad(t)
+	c.awaitRows(t, 10)
+	h.stopEngine(t)
 	stop()
 	return c
 }
 
-// busy writes until the returned function is called, or the server ends.
-func (c *client) busy(t *testing.T) (stop func()) {
+// startLoad writes until the returned function is called, or the server ends.
+func (c *client) startLoad(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		for c.write(ctx) == nil {
+		for c.writeRow(ctx) == nil {
 		}
 	})
 	return func() {
@@ -439,8 +439,8 @@ func (c *client) busy(t *testing.T) (stop func()) {
 	}
 }
 
-// written waits until at least n rows were acknowledged.
-func (c *client) written(t *testing.T, n int) {
+// awaitRows waits until at least n rows were acknowledged.
+func (c *client) awaitRows(t *testing.T, n int) {
 	t.Helper()
 	sqlservertest.Eventually(t, "rows are acknowledged", func() (bool, string) {
 		c.mu.Lock()

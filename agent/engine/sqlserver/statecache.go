@@ -15,7 +15,7 @@ type Memory[S Stored[S]] struct {
 
 	writing sync.Mutex // held during a write; taken before mu
 	mu      sync.Mutex // never held while blocking, because a fence needs it
-	now     S
+	current S
 	written S // what is on disk; guarded by writing
 }
 
@@ -25,8 +25,8 @@ func OpenMemory[S Stored[S]](path string) (*Memory[S], error) {
 		return nil, errors.New("the engine has no state file configured")
 	}
 	m := &Memory[S]{path: path}
-	_, err := LoadState(path, &m.now)
-	m.written = m.now.Clone()
+	_, err := LoadState(path, &m.current)
+	m.written = m.current.Clone()
 	return m, err
 }
 
@@ -34,14 +34,14 @@ func OpenMemory[S Stored[S]](path string) (*Memory[S], error) {
 func (m *Memory[S]) Read() S {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.now.Clone()
+	return m.current.Clone()
 }
 
 // Set updates the state without saving it.
 func (m *Memory[S]) Set(change func(*S)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	change(&m.now)
+	change(&m.current)
 }
 
 // Change updates the state and saves it durably.
@@ -84,6 +84,6 @@ func (m *Memory[S]) Forget() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var nothing S
-	m.now, m.written = nothing, nothing
+	m.current, m.written = nothing, nothing
 	return nil
 }

@@ -30,7 +30,7 @@ func TestUnit(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			unit := unitOf(c.cfg, rows, all)
-			if got := strings.Join((look{unit: unit}).these(func(database) bool { return true }), " "); got != c.unit {
+			if got := strings.Join((snapshot{unit: unit}).namesWhere(func(database) bool { return true }), " "); got != c.unit {
 				t.Errorf("unit %q, want %q", got, c.unit)
 			}
 			if got := strings.Join(othersOf(unit, all), " "); got != c.others {
@@ -39,7 +39,7 @@ func TestUnit(t *testing.T) {
 		})
 	}
 	named := unitOf(sqlserver.Config{Databases: []string{"xds"}}, rows, all)
-	if !named[0].alone() {
+	if !named[0].isStandalone() {
 		t.Error("a database that is online and not mirrored is not seen to be open")
 	}
 	if id := systemID(named); id != "" {
@@ -51,10 +51,10 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// holding is what a primary is seen as that holds commits.
-func holding(t *testing.T, rows ...string) (look, stored, facts) {
+// isHolding is what a primary is seen as that holds commits.
+func isHolding(t *testing.T, rows ...string) (snapshot, stored, facts) {
 	t.Helper()
-	l, m := lookAt(t, rows...), stored{Managed: true, System: "mirroring:known", Opened: map[string]opening{}}
+	l, m := snapshotOf(t, rows...), stored{Managed: true, System: "mirroring:known", Opened: map[string]opening{}}
 	for i, d := range l.unit {
 		l.unit[i].Timeout = 10 * time.Second
 		m.Opened[d.GUID] = opening{d.Database, d.RoleSequence}
@@ -67,30 +67,30 @@ func TestStateOfAPrimary(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		rows     []string
-		change   func(*look, *facts)
+		change   func(*snapshot, *facts)
 		commits  engine.Commits
 		attached bool
 		warning  string
 	}{
 		{"holds", []string{"a P SYNCHRONIZED", "b P SYNCHRONIZED"}, nil, engine.CommitsHeld, true, ""},
-		{"not proved in this run", []string{"a P SYNCHRONIZED"}, func(_ *look, f *facts) { f.held = false },
+		{"not proved in this run", []string{"a P SYNCHRONIZED"}, func(_ *snapshot, f *facts) { f.held = false },
 			engine.CommitsAlone, true, ""},
 		{"one is exposed", []string{"a P SYNCHRONIZED", "b P DISCONNECTED"}, nil, engine.CommitsAlone, false, ""},
 		{"one catches up", []string{"a P SYNCHRONIZED", "b P SYNCHRONIZING"}, nil, engine.CommitsAlone, true, ""},
 		{"one is suspended", []string{"a P SYNCHRONIZED", "b P SUSPENDED"}, nil, engine.CommitsAlone, false, "b is SUSPENDED"},
 		{"split", []string{"a M SYNCHRONIZED", "b P SYNCHRONIZED"}, nil, engine.CommitsAlone, false,
 			"split: b principal here, a mirror"},
-		{"asynchronous", []string{"a P SYNCHRONIZED"}, func(l *look, _ *facts) { l.unit[0].Safety = sqlserver.SafetyIsOff },
+		{"asynchronous", []string{"a P SYNCHRONIZED"}, func(l *snapshot, _ *facts) { l.unit[0].Safety = sqlserver.SafetyIsOff },
 			engine.CommitsAlone, true, "SAFETY is OFF for a"},
 		{"somebody set SQL Server's witness", []string{"a P SYNCHRONIZED"},
-			func(l *look, _ *facts) { l.unit[0].Witness = "TCP://w:7022" }, engine.CommitsAlone, true, "SET WITNESS OFF"},
+			func(l *snapshot, _ *facts) { l.unit[0].Witness = "TCP://w:7022" }, engine.CommitsAlone, true, "SET WITNESS OFF"},
 		{"waits less than the fence takes", []string{"a P SYNCHRONIZED"},
-			func(l *look, _ *facts) { l.unit[0].Timeout = 3 * time.Second }, engine.CommitsHeld, true, "SET PARTNER TIMEOUT 10"},
-		{"shares its instance", []string{"a P SYNCHRONIZED"}, func(l *look, _ *facts) { l.others = []string{"payroll"} },
+			func(l *snapshot, _ *facts) { l.unit[0].Timeout = 3 * time.Second }, engine.CommitsHeld, true, "SET PARTNER TIMEOUT 10"},
+		{"shares its instance", []string{"a P SYNCHRONIZED"}, func(l *snapshot, _ *facts) { l.others = []string{"payroll"} },
 			engine.CommitsHeld, true, "a fence of this pair stops 1 database of the instance that is not in it: payroll"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l, m, f := holding(t, c.rows...)
+			l, m, f := isHolding(t, c.rows...)
 			if c.change != nil {
 				c.change(&l, &f)
 			}
@@ -99,8 +99,8 @@ func TestStateOfAPrimary(t *testing.T) {
 				t.Errorf("%v, commits %v, attached %v; want primary, %v, %v", s.Role, s.Commits, s.Mirror.Attached,
 					c.commits, c.attached)
 			}
-			if c.warning == "" && told(s) != "" || !strings.Contains(told(s), c.warning) {
-				t.Errorf("warning %q, want %q", told(s), c.warning)
+			if c.warning == "" && warningText(s) != "" || !strings.Contains(warningText(s), c.warning) {
+				t.Errorf("warning %q, want %q", warningText(s), c.warning)
 			}
 			if s.LossBound != f.bound {
 				t.Errorf("loss bound %v, want %v", s.LossBound, f.bound)
@@ -111,7 +111,7 @@ func TestStateOfAPrimary(t *testing.T) {
 
 func TestStateOfAMirror(t *testing.T) {
 	t.Parallel()
-	l := lookAt(t, "a M SYNCHRONIZED", "b M SYNCHRONIZED")
+	l := snapshotOf(t, "a M SYNCHRONIZED", "b M SYNCHRONIZED")
 	m := stored{Managed: true, Proofs: proofsAfter(l, nil)}
 	s := stateOf(l, m, facts{policy: sqlserver.PolicyStrict})
 	if s.Role != engine.RoleMirror || !s.Following || !s.Promotable || !s.NeedsRelease {
@@ -120,58 +120,58 @@ func TestStateOfAMirror(t *testing.T) {
 	if s = stateOf(l, m, facts{joining: true}); s.Following {
 		t.Error("a mirror that Follow is still at work on is said to follow")
 	}
-	l = lookAt(t, "a P SYNCHRONIZED 2", "b M SYNCHRONIZED 1")
-	if s = stateOf(l, m, facts{}); s.Following || !s.Writable || !strings.Contains(told(s), "split") {
-		t.Errorf("split: following %v, writable %v, warning %q", s.Following, s.Writable, told(s))
+	l = snapshotOf(t, "a P SYNCHRONIZED 2", "b M SYNCHRONIZED 1")
+	if s = stateOf(l, m, facts{}); s.Following || !s.Writable || !strings.Contains(warningText(s), "split") {
+		t.Errorf("split: following %v, writable %v, warning %q", s.Following, s.Writable, warningText(s))
 	}
-	l = lookAt(t, "a P DISCONNECTED 2")
+	l = snapshotOf(t, "a P DISCONNECTED 2")
 	if s = stateOf(l, m, facts{joining: true}); s.Role != engine.RoleMirror || !s.Writable {
 		t.Errorf("a former principal that is being made a mirror takes writes, and is seen as %+v", s)
 	}
-	l = lookAt(t, "a M SYNCHRONIZED 2", "b restoring")
+	l = snapshotOf(t, "a M SYNCHRONIZED 2", "b restoring")
 	if s = stateOf(l, m, facts{}); s.Role != engine.RoleMirror || !s.Writable {
 		t.Errorf("a database without a role may come up as principal, and is seen as %+v", s)
 	}
-	l = lookAt(t, "a M SUSPENDED 2")
+	l = snapshotOf(t, "a M SUSPENDED 2")
 	s = stateOf(l, stored{Managed: true}, facts{})
-	if s.Following || s.Promotable || !strings.Contains(told(s), "SET PARTNER RESUME") {
+	if s.Following || s.Promotable || !strings.Contains(warningText(s), "SET PARTNER RESUME") {
 		t.Errorf("suspended: %+v", s)
 	}
 }
 
 func TestCommitsAreHeldOnlyWhereARightEndsInTime(t *testing.T) {
 	t.Parallel()
-	good := func() look {
-		l, _, _ := holding(t, "a P SYNCHRONIZED", "b P SYNCHRONIZED")
+	good := func() snapshot {
+		l, _, _ := isHolding(t, "a P SYNCHRONIZED", "b P SYNCHRONIZED")
 		return l
 	}
 	const lease = 3 * time.Second
-	if err := holdable(good(), lease); err != nil {
+	if err := checkHoldable(good(), lease); err != nil {
 		t.Errorf("refused: %v", err)
 	}
 	for _, c := range []struct {
 		name   string
-		change func(*look)
+		change func(*snapshot)
 		want   []string
 	}{
-		{"SQL Server's witness", func(l *look) { l.unit[1].Witness = "TCP://w:7022" },
+		{"SQL Server's witness", func(l *snapshot) { l.unit[1].Witness = "TCP://w:7022" },
 			[]string{"b has a witness", "ALTER DATABASE [b] SET WITNESS OFF", "sqlserver-rescue"}},
-		{"too short a time-out", func(l *look) { l.unit[1].Timeout = lease + fenceTime },
+		{"too short a time-out", func(l *snapshot) { l.unit[1].Timeout = lease + fenceTime },
 			[]string{"b stops waiting", "3.5s", "SET PARTNER TIMEOUT 10"}},
-		{"not principal", func(l *look) { l.unit[1].Role = sqlserver.RoleMirror }, []string{"b is not principal here"}},
-		{"not mirrored", func(l *look) { l.unit[1].mirrored = false }, []string{"b is not mirrored"}},
-		{"nothing", func(l *look) { l.unit = nil }, []string{"no database"}},
+		{"not principal", func(l *snapshot) { l.unit[1].Role = sqlserver.RoleMirror }, []string{"b is not principal here"}},
+		{"not mirrored", func(l *snapshot) { l.unit[1].mirrored = false }, []string{"b is not mirrored"}},
+		{"nothing", func(l *snapshot) { l.unit = nil }, []string{"no database"}},
 	} {
 		l := good()
 		c.change(&l)
-		err := holdable(l, lease)
+		err := checkHoldable(l, lease)
 		for _, want := range c.want {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v, want %q in it", c.name, err, want)
 			}
 		}
 	}
-	if got := longEnough(12 * time.Second); got != 25 {
+	if got := partnerTimeoutFor(12 * time.Second); got != 25 {
 		t.Errorf("a lease of 12 s wants a PARTNER TIMEOUT of %d s, want 25", got)
 	}
 }
@@ -186,7 +186,7 @@ func TestWhatCanBeHandedOver(t *testing.T) {
 		"a M DISCONNECTED":                    "only a principal is handed over",
 		"a alone":                             "a is not mirrored",
 	} {
-		err := movable(lookAt(t, strings.Split(text, ", ")...))
+		err := checkMovable(snapshotOf(t, strings.Split(text, ", ")...))
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}

@@ -164,7 +164,7 @@ func TestDivergedCopy(t *testing.T) {
 	a.waitUntil("the commit is on the primary's disk", func(s engine.State) bool { return s.Position != before })
 	a.must(a.Fence(a.ctx()))
 	if err := <-waits; err == nil {
-		t.Error("a commit was acknowledged that nobody confirmed")
+		t.Error("a commit was acknowledged without the mirror")
 	}
 	b.mustPromote()
 	a.must(a.Close())

@@ -41,7 +41,9 @@ func (c *drillClient) Close(context.Context) {
 }
 
 // sendRequest sends one line and returns the response lines before the terminator.
-func (c *drillClient) sendRequest(ctx context.Context, question string, ends func(string) bool) (answer []string, err error) {
+func (c *drillClient) sendRequest(
+	ctx context.Context, question string, ends func(string) bool,
+) (answer []string, err error) {
 	if c.conn == nil {
 		if c.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", c.address); err != nil {
 			c.conn = nil

@@ -21,7 +21,7 @@ func TestDrill(t *testing.T) {
 	a.must(primary.Write(a.ctx(), 7))
 	a.must(primary.Write(a.ctx(), 9))
 	if err := mirror.Write(a.ctx(), 8); !errors.Is(err, engine.ErrNoPrimary) {
-		t.Errorf("a mirror says %v", err)
+		t.Errorf("a mirror returned %v", err)
 	}
 	for _, at := range []engine.DrillTable{primary, mirror} {
 		rows, err := at.Rows(a.ctx())

@@ -155,8 +155,8 @@ func (e *Engine) findProcess() (*serverRun, error) {
 	}
 }
 
-// registerProcess makes p the current process and watches it. child is nil for an adopted process. If a health check has
-// already registered the process during its start, register returns that handle instead.
+// registerProcess makes p the current process and watches it. child is nil for an adopted process. If a health check
+// has already registered the process during its start, it returns that handle instead.
 func (e *Engine) registerProcess(p *serverRun, child *os.Process) (*serverRun, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -148,7 +148,7 @@ func TestAdoption(t *testing.T) {
 	}
 }
 
-// A demodb that a person starts is a mirror whose clients cannot write.
+// A demodb that an operator starts is a mirror whose clients cannot write.
 func TestStartByHand(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.ReleaseCommits(h.ctx()))

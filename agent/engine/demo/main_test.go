@@ -209,7 +209,7 @@ func dialClient(t *testing.T, h *host) *client {
 	return &client{conn: conn, lines: bufio.NewScanner(conn)}
 }
 
-// errCut says that no answer came.
+// errCut means that no answer came.
 var errCut = errors.New("the connection ended")
 
 func (c *client) sendRequest(line string) (string, error) {
@@ -227,7 +227,7 @@ func (c *client) setKey(key string) error {
 	return err
 }
 
-// startByHand runs demodb as a person would.
+// startByHand runs demodb as an operator would.
 func startByHand(t *testing.T, cfg Config) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(program, "--dir", cfg.DataDir, "--listen", cfg.Listen)

@@ -20,15 +20,16 @@ const adminTimeout = 24 * time.Hour
 // []byte. No error holds the statement's secrets. A running agent never calls it.
 func (c *Client) Admin(ctx context.Context, s tsql.Statement, params ...any) (tsql.Rows, error) {
 	var all tsql.Rows
-	err := c.sendRequest(ctx, c.admin, adminTimeout, request{Statement: s, params: params, read: func(rows *sql.Rows) error {
-		columns, values, err := scanRow(rows)
-		row := make(map[string]any, len(values))
-		for n, value := range values {
-			row[columns[n].Name()] = value
-		}
-		all = append(all, row)
-		return err
-	}})
+	err := c.sendRequest(ctx, c.admin, adminTimeout,
+		request{Statement: s, params: params, read: func(rows *sql.Rows) error {
+			columns, values, err := scanRow(rows)
+			row := make(map[string]any, len(values))
+			for n, value := range values {
+				row[columns[n].Name()] = value
+			}
+			all = append(all, row)
+			return err
+		}})
 	if err != nil {
 		return nil, err
 	}

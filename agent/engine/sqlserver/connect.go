@@ -84,7 +84,8 @@ func (c connector) tryLogin(ctx context.Context) error {
 	return session.Close()
 }
 
-// openSocket dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in time.
+// openSocket dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in
+// time.
 func (c connector) openSocket(ctx context.Context) (socket net.Conn, release func() bool, err error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -164,8 +165,9 @@ func (c connector) driverConfig(policy tlsPolicy, r route) (msdsn.Config, error)
 	}, nil
 }
 
-// classifyLoginError marks a failed login as a refusal if the server is known to be alive. A failed handshake or an unreadable
-// password file does not show that, and must not hide a server that hangs or has died, so the server is asked.
+// classifyLoginError marks a failed login as a refusal if the server is known to be alive. A failed handshake or an
+// unreadable password file does not show that, and must not hide a server that hangs or has died, so the server is
+// asked.
 func (c connector) classifyLoginError(ctx context.Context, err error) error {
 	if _, ok := errors.AsType[*refusedError](err); ok || errors.Is(err, ErrOwnInstance) {
 		return err

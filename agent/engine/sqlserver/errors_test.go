@@ -30,7 +30,7 @@ func TestErrorClasses(t *testing.T) {
 				t.Errorf("%d is %v (%d), want %v", number, ClassOf(err), NumberOf(err), class)
 			}
 			if text := err.Error(); class != ClassOther && class != ClassDone && !strings.HasSuffix(text, ")") {
-				t.Errorf("%d says nothing about what to do: %s", number, text)
+				t.Errorf("%d has no remedy: %s", number, text)
 			}
 		}
 	}

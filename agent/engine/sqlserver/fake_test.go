@@ -59,7 +59,7 @@ func TestServerThatHangs(t *testing.T) {
 	}
 	on.Knobs().HangClients(true)
 	for what, call := range map[string]func(context.Context) error{
-		"a look":      func(ctx context.Context) error { _, err := c.Mirroring(ctx); return err },
+		"a poll":      func(ctx context.Context) error { _, err := c.Mirroring(ctx); return err },
 		"a command":   func(ctx context.Context) error { return c.Exec(ctx, sqlserver.PartnerFailover("x")) },
 		"diagnostics": func(ctx context.Context) error { _, err := c.Diagnostics(ctx); return err },
 	} {
@@ -154,7 +154,7 @@ func TestLooksAtMirroring(t *testing.T) {
 	}
 }
 
-// TestOtherLooks: the rest of the looks is understood, and started differs after a restart.
+// TestOtherLooks: the rest of the polls is understood, and started differs after a restart.
 func TestOtherLooks(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")

@@ -187,7 +187,8 @@ func (h *Health) resetLocked(ctx context.Context, run string, at time.Time) {
 		h.cancelRun()
 	}
 	h.health = health{
-		run: run, lastPoll: at, diagnostics: &periodicCheck{}, counters: &periodicCheck{}, probes: map[string]*periodicCheck{},
+		run: run, lastPoll: at, diagnostics: &periodicCheck{}, counters: &periodicCheck{},
+		probes: map[string]*periodicCheck{},
 	}
 	h.runCtx, h.cancelRun = context.WithCancel(context.WithoutCancel(ctx))
 }
@@ -213,7 +214,9 @@ func (h *Health) startChecksLocked(at time.Time, seen Seen) {
 		rows, err := h.client.Diagnostics(ctx)
 		return h.storeResult(seen.Run, err, func() { h.components = rows })
 	})
-	h.startCheckLocked(at, h.counters, countersInterval, func(ctx context.Context) error { return h.readCounters(ctx, seen) })
+	h.startCheckLocked(at, h.counters, countersInterval, func(ctx context.Context) error {
+		return h.readCounters(ctx, seen)
+	})
 	if !seen.Primary {
 		return
 	}
@@ -263,7 +266,9 @@ func inUnit(queues []Queue, databases []DatabaseRow) []Queue {
 }
 
 // startCheckLocked starts a check if it is due and not already running.
-func (h *Health) startCheckLocked(at time.Time, t *periodicCheck, every time.Duration, what func(context.Context) error) {
+func (h *Health) startCheckLocked(
+	at time.Time, t *periodicCheck, every time.Duration, what func(context.Context) error,
+) {
 	if t.underway || !t.ended.IsZero() && at.Sub(t.ended) < every {
 		return
 	}

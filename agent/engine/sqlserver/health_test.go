@@ -118,7 +118,7 @@ func TestMeterTimes(t *testing.T) {
 			time.Minute, true, 40 * time.Second, 0,
 		},
 		{
-			"a rate of next to nothing is more than a day, not for ever",
+			"a rate of next to nothing is more than a day, not forever",
 			[]step{{0, Queue{RedoKB: 1 << 30}}, {10 * time.Second, Queue{RedoKB: 1 << 30, Redone: 1}}},
 			maxEstimate, true, 0, 0,
 		},
@@ -133,7 +133,7 @@ func TestMeterTimes(t *testing.T) {
 			0, false, 0, 15 * time.Second,
 		},
 		{
-			"an instance that started anew has no history",
+			"an instance that restarted has no history",
 			[]step{{0, Queue{Sent: 100 * mb}}, {time.Minute, Queue{SendKB: 1 << 10, Sent: 3 * mb}}},
 			0, false, 0, 0,
 		},
@@ -255,7 +255,7 @@ func TestHealthStalls(t *testing.T) {
 		{"the log is full, and the mirror's is too", func(p *stubInstance) { p.probe = serverError(9002) }, nil, false, "9002"},
 		{"system in error", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, nil, true, "error for system"},
 		{"resource in error, which is above the level", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"resource", "error"}} }, nil, false, "error for resource"},
-		{"system in error, nobody to take over", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *Seen) { s.MirrorReady = false }, false, "error for system"},
+		{"system in error, no mirror to take over", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *Seen) { s.MirrorReady = false }, false, "error for system"},
 		{"a database is suspect", nil, func(s *Seen) { s.Databases = []DatabaseRow{{Name: "d", State: DatabaseSuspect}} }, true, "d is SUSPECT"},
 		{"a mirror is restoring", nil, func(s *Seen) { s.Primary, s.Databases = false, []DatabaseRow{{Name: "d", State: DatabaseRestoring}} }, false, ""},
 	} {
@@ -342,7 +342,7 @@ func TestHealthCountsOnlyLooks(t *testing.T) {
 		h.Note(t.Context(), seen)
 		time.Sleep(time.Hour)
 		if v := h.Note(t.Context(), seen); v.Stalled > maxStallStep {
-			t.Errorf("an hour without a look counts as %v", v.Stalled)
+			t.Errorf("an hour without a poll counts as %v", v.Stalled)
 		}
 		h.Close()
 		if p.probes != 1 {

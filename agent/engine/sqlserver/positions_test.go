@@ -14,7 +14,7 @@ func TestLooks(t *testing.T) {
 	second := l.At(v(10, 20))
 	third := l.At(v(30, 20))
 	if !(first < second && second < third) {
-		t.Fatalf("the looks have the numbers %d, %d, %d: they must rise", first, second, third)
+		t.Fatalf("the polls have the numbers %d, %d, %d: they must rise", first, second, third)
 	}
 	if again := l.At(v(30, 20)); again != third {
 		t.Errorf("the same look has the number %d the second time, %d the first", again, third)
@@ -45,7 +45,7 @@ func TestLooksSlot(t *testing.T) {
 	early, late := Vector{"a": {1, 5, 1}}, Vector{"a": {1, 5, 9}}
 	first, second := l.At(early), l.At(late)
 	if got := l.Reached(early); got != first || first == second {
-		t.Errorf("the mirror has the first look (%d) and is said to have %d; the second is %d", first, got, second)
+		t.Errorf("the mirror has the first poll (%d) and is reported to have %d; the second is %d", first, got, second)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestLooksGoBack(t *testing.T) {
 	l.At(Vector{"a": {5, 1, 1}})
 	now := l.At(Vector{"a": {4, 1, 1}})
 	if got := l.Reached(Vector{"a": {5, 1, 1}}); got != now {
-		t.Errorf("reached %d, want %d: only the last look counts", got, now)
+		t.Errorf("reached %d, want %d: only the last poll counts", got, now)
 	}
 	l.At(Vector{"a": {5, 1, 1}, "b": {1, 1, 1}})
 	l.At(Vector{"a": {4, 1, 1}, "b": {9, 1, 1}})
@@ -99,7 +99,7 @@ func TestLooksAreSafe(t *testing.T) {
 			}
 			vectors[number] = look
 			if reached := l.Reached(mirror); reached != 0 && !mirror.Covers(vectors[reached]) {
-				t.Fatalf("the mirror at %v is said to have look %d, %v", mirror, reached, vectors[reached])
+				t.Fatalf("the mirror at %v is reported to have look %d, %v", mirror, reached, vectors[reached])
 			}
 		}
 	}

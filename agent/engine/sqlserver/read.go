@@ -94,7 +94,8 @@ func scanMirroring(rows *sql.Rows) (MirroringRow, error) {
 		return r, err
 	}
 	r.GUID = formatGUID(guid)
-	r.DatabaseState, r.State, r.Role, r.Safety = upperText(databaseState), upperText(state), upperText(role), upperText(safety)
+	r.DatabaseState, r.State, r.Role, r.Safety = upperText(databaseState), upperText(state), upperText(role),
+		upperText(safety)
 	r.RoleSequence, r.SafetySeq = int32(sequence.Int64), int32(safetySequence.Int64)
 	r.Partner, r.PartnerName = strings.TrimSpace(partner.String), strings.TrimSpace(instance.String)
 	r.Witness, r.WitnessState = strings.TrimSpace(wit.String), upperText(witnessState)

@@ -137,7 +137,8 @@ func WriteProbe(database string) Statement {
 // Statements lists one of each statement, with example names.
 func Statements() []Statement {
 	common := []Statement{
-		queryServer(), queryStarted(), queryDatabases(), queryDatabases2012(), queryEndpoint(), queryLogs(), queryDiagnostics(),
+		queryServer(), queryStarted(), queryDatabases(), queryDatabases2012(), queryEndpoint(), queryLogs(),
+		queryDiagnostics(),
 		queryLogin(), queryPermissions(), WriteProbe("rtcxds"),
 	}
 	return slices.Concat(common, mirroringStatements(), groupStatements())

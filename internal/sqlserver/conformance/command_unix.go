@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// shellCommand runs line in a process group of its own, so that Ctrl-C does not end an instance that cleanup still needs.
+// shellCommand runs line in a process group of its own, so that Ctrl-C does not end an instance that cleanup still
+// needs.
 func shellCommand(ctx context.Context, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -85,7 +85,7 @@ func (r *run) peerOf(s *server) engine.Peer {
 	return engine.Peer{Pair: "conformance", Host: partner.name, Address: partner.Address, Lease: agentLease}
 }
 
-// callEngine repeats a call of an engine, as the agent does, until it succeeds or asks for a person.
+// callEngine repeats a call of an engine, as the agent does, until it succeeds or asks for an operator.
 func (r *run) callEngine(what string, s *server, method func(context.Context, engine.Engine) error) step {
 	return func(ctx context.Context) error {
 		return r.retry(ctx, what+" "+s.name, func(ctx context.Context) error {
@@ -124,7 +124,8 @@ func (r *run) follow(s *server) step {
 	})
 }
 
-// holdCommits makes commits on the primary wait for the mirror, and waits until both engines report a pair that can fail over.
+// holdCommits makes commits on the primary wait for the mirror, and waits until both engines report a pair that can
+// fail over.
 func (r *run) holdCommits(primary *server) step {
 	return r.all(
 		r.callEngine("hold commits on", primary, func(ctx context.Context, e engine.Engine) error {
@@ -140,8 +141,12 @@ func (r *run) holdCommits(primary *server) step {
 
 func (r *run) releaseCommits(s *server) step {
 	return r.all(
-		r.callEngine("release commits on", s, func(ctx context.Context, e engine.Engine) error { return e.ReleaseCommits(ctx) }),
-		r.awaitEngineState(s, "a primary that commits alone", func(s engine.State) bool { return s.Commits == engine.CommitsAlone }))
+		r.callEngine("release commits on", s, func(ctx context.Context, e engine.Engine) error {
+			return e.ReleaseCommits(ctx)
+		}),
+		r.awaitEngineState(s, "a primary that commits alone", func(s engine.State) bool {
+			return s.Commits == engine.CommitsAlone
+		}))
 }
 
 // armPair opens the engines and brings the pair to where it can fail over from a to b.

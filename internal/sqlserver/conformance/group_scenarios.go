@@ -46,13 +46,15 @@ func (r *run) groupSwitchover() []step { return append([]step{r.armPair(nil)}, r
 
 func (r *run) groupFailover() []step {
 	return []step{
-		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.holdCommits(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a),
+		r.holdCommits(r.b),
 	}
 }
 
 func (r *run) groupFence() []step {
 	return []step{
-		r.armPair(nil), r.startLoad(r.a), r.timed("the fence takes %v", r.fence(r.a)), r.refusesWrites(r.a, "after the fence"),
+		r.armPair(nil), r.startLoad(r.a), r.timed("the fence takes %v", r.fence(r.a)),
+		r.refusesWrites(r.a, "after the fence"),
 		r.stopLoad, r.takeOver(r.peerOf(r.b)), r.follow(r.a), r.holdCommits(r.b),
 	}
 }
@@ -70,7 +72,8 @@ func (r *run) groupStaleSecondary() []step {
 		return nil
 	})
 	return []step{
-		r.armPair(nil), r.disconnectSecondary(r.b), r.releaseCommits(r.a), r.acceptsWrites(r.a), r.fence(r.a), r.b.startEndpoint,
+		r.armPair(nil), r.disconnectSecondary(r.b), r.releaseCommits(r.a), r.acceptsWrites(r.a), r.fence(r.a),
+		r.b.startEndpoint,
 		r.extendOn(r.b), refuse, r.hasRole(r.b, sqlserver.GroupRoleSecondary),
 		r.promote(r.a), r.follow(r.b), r.holdCommits(r.a), r.hasEveryRow(r.a),
 	}

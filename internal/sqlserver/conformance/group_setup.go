@@ -302,8 +302,8 @@ func (r *run) groupsSynchronized(primary *server) step {
 	return r.all(r.reconnectSecondary(primary, r.c), databases)
 }
 
-// reconnectSecondary waits until the replica s is connected to the primary. If that takes long it resets the replica's role, as
-// Microsoft's Pacemaker agent does after every failover.
+// reconnectSecondary waits until the replica s is connected to the primary. If that takes long it resets the replica's
+// role, as Microsoft's Pacemaker agent does after every failover.
 func (r *run) reconnectSecondary(primary, s *server) step {
 	const waitSeconds = 10
 	return func(ctx context.Context) error {

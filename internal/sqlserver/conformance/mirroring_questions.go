@@ -116,7 +116,8 @@ func (r *run) askSilentCut() []step {
 		return nil
 	}
 	setTimeout := func(seconds int) step {
-		return r.a.admin(statementsFor(r.databases, func(d string) tsql.Statement { return tsql.PartnerTimeout(d, seconds) })...)
+		return r.a.admin(statementsFor(r.databases,
+			func(d string) tsql.Statement { return tsql.PartnerTimeout(d, seconds) })...)
 	}
 	return []step{
 		setTimeout(timeoutSeconds), commit, r.sessionsAre(r.a, sqlserver.RolePrincipal, sqlserver.StateDisconnected),

@@ -38,14 +38,16 @@ func (r *run) mirroringStatements() []step {
 }
 
 func (r *run) mirroringHold() []step {
-	return []step{r.withSafetyOff(), r.timed("commits are held after %v", r.armPair(nil)), r.releaseCommits(r.a), r.holdCommits(r.a)}
+	return []step{r.withSafetyOff(), r.timed("commits are held after %v", r.armPair(nil)), r.releaseCommits(r.a),
+		r.holdCommits(r.a)}
 }
 
 func (r *run) mirroringSwitchover() []step { return append([]step{r.armPair(nil)}, r.switchover()...) }
 
 func (r *run) mirroringFailover() []step {
 	return []step{
-		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce, r.holdCommits(r.b),
+		r.armPair(nil), r.startLoad(r.a), r.crash(r.a), r.stopLoad, r.takeOver(r.peerOf(r.b)), r.rejoinAfterForce,
+		r.holdCommits(r.b),
 	}
 }
 
@@ -57,7 +59,7 @@ func (r *run) mirroringFence() []step {
 }
 
 // rejoinAfterForce lets the former principal follow. The engine resumes the sessions only with recent proof that this
-// discards nothing. Without it the engine rightly asks for a person, whose part this step then takes.
+// discards nothing. Without it the engine rightly asks for an operator, whose part this step then takes.
 func (r *run) rejoinAfterForce(ctx context.Context) error {
 	err := r.follow(r.a)(ctx)
 	if !errors.Is(err, sqlserver.ErrHuman) {
@@ -66,7 +68,7 @@ func (r *run) rejoinAfterForce(ctx context.Context) error {
 		}
 		return err
 	}
-	r.addFinding("the engine left RESUME on %s to a person", r.a.name)
+	r.addFinding("the engine left RESUME on %s to an operator", r.a.name)
 	return r.do(ctx, r.resumeAfterForce(r.b), r.follow(r.a))
 }
 

@@ -104,7 +104,8 @@ func (r *run) awaitSynchronized(principal *server) step {
 // resumeAfterForce resumes the sessions once the former principal has become a suspended mirror.
 func (r *run) resumeAfterForce(principal *server) step {
 	return r.all(r.sessionsAre(r.partnerOf(principal), sqlserver.RoleMirror, sqlserver.StateSuspended),
-		r.await("resume", principal.exec(statementsFor(r.databases, sqlserver.PartnerResume)...)), r.awaitSynchronized(principal))
+		r.await("resume", principal.exec(statementsFor(r.databases, sqlserver.PartnerResume)...)),
+		r.awaitSynchronized(principal))
 }
 
 // withSafetyOff makes the first session asynchronous and runs steps, unless the edition has no such sessions.

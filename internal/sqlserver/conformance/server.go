@@ -144,7 +144,8 @@ func asInt(value any) int {
 	return n
 }
 
-// describeOutcome describes SQL Server's answer to a statement that it may refuse. It returns err if there was no answer.
+// describeOutcome describes SQL Server's answer to a statement that it may refuse. It returns err if there was no
+// answer.
 func describeOutcome(err error) (string, error) {
 	switch n := sqlserver.NumberOf(err); {
 	case err == nil:

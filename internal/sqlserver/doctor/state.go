@@ -82,7 +82,8 @@ func (s *State) readEndpoint(ctx context.Context, client *sqlserver.Client) erro
 	}
 	row := rows[0]
 	s.Endpoint = &Endpoint{
-		Name: asText(row["name"]), Role: asText(row["role_desc"]), State: asText(row["state_desc"]), Owner: asText(row["owner"]),
+		Name: asText(row["name"]), Role: asText(row["role_desc"]), State: asText(row["state_desc"]),
+		Owner:          asText(row["owner"]),
 		Authentication: asText(row["connection_auth_desc"]), Port: asInt(row["port"]),
 	}
 	grants, err := client.Admin(ctx, tsql.EndpointGrants())

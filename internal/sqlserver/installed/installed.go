@@ -68,7 +68,9 @@ func (i Instance) Listen() (host string, port int) {
 
 // LoopbackOnly reports whether other hosts cannot connect to the instance directly.
 func (i Instance) LoopbackOnly() bool {
-	return !i.AllAddresses && !slices.ContainsFunc(i.Addresses, func(a Address) bool { return a.Enabled && !a.isLoopback() })
+	return !i.AllAddresses && !slices.ContainsFunc(i.Addresses, func(a Address) bool {
+		return a.Enabled && !a.isLoopback()
+	})
 }
 
 // RestartCommand restarts the instance, in PowerShell or a Linux shell.

@@ -96,7 +96,8 @@ func commentOut(text string) string {
 	return "-- " + strings.NewReplacer("\n", "\n-- ", "\r", "\n-- ").Replace(text) + "\n"
 }
 
-// wrapStatement breaks a long statement into lines after commas and before FOR DATABASE, never inside a name or a string.
+// wrapStatement breaks a long statement into lines after commas and before FOR DATABASE, never inside a name or a
+// string.
 func wrapStatement(sql string) string {
 	const width = 116
 	var pieces []string

@@ -40,7 +40,8 @@ func (s survey) chooseMode(o Options) (sqlserver.Mode, error) {
 	return sqlserver.ModeAvailability, nil
 }
 
-// unreplicatedDatabases returns the databases for a new group or new sessions: those asked for, or all that are in neither.
+// unreplicatedDatabases returns the databases for a new group or new sessions: those asked for, or all that are in
+// neither.
 func (s survey) unreplicatedDatabases(asked []string) []string {
 	names := slices.Clone(asked)
 	for _, d := range s.Databases {

@@ -132,7 +132,8 @@ func Init(dir string) (string, error) {
 		return "", err
 	}
 	id := rand.Text()
-	return id, errors.Join(c.appendLines([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(), safefile.SyncDir(dir))
+	return id, errors.Join(c.appendLines([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(),
+		safefile.SyncDir(dir))
 }
 
 // Data is the state of a data directory.

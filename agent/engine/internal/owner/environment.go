@@ -49,8 +49,8 @@ func ProcessEnvironment(pid int) (map[string]string, error) {
 	return vars, nil
 }
 
-// isTransient reports whether a variable would be wrong in another start. With NOTIFY_SOCKET, for example, a server would
-// report its state to systemd on behalf of a unit that it is not in.
+// isTransient reports whether a variable would be wrong in another start. With NOTIFY_SOCKET, for example, a server
+// would report its state to systemd on behalf of a unit that it is not in.
 func isTransient(name string) bool {
 	switch name {
 	case "NOTIFY_SOCKET", "INVOCATION_ID", "JOURNAL_STREAM", "MAINPID", "MANAGERPID", "PIDFILE", "FDSTORE",

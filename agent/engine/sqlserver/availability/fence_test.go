@@ -161,7 +161,7 @@ func TestHungInstance(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if _, err := a.engine.Observe(ctx); !errors.Is(err, engine.ErrHung) {
-		t.Fatalf("a look at a hung instance ended with %v", err)
+		t.Fatalf("a poll at a hung instance ended with %v", err)
 	}
 }
 

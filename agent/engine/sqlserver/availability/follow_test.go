@@ -38,7 +38,7 @@ func TestFollowAfterForce(t *testing.T) {
 		a.process.crash()
 		b.waitUntil("alone", func(s engine.State) bool { return !s.Following })
 		b.Exec(t, external+"ALTER AVAILABILITY GROUP [lync] FORCE_FAILOVER_ALLOW_DATA_LOSS")
-		b.promote(a) // goes on from where the person was
+		b.promote(a) // goes on from where the operator was
 		must(t, b.engine.ReleaseCommits(t.Context()))
 		wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
 

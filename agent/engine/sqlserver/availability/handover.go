@@ -31,7 +31,8 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 		return e.handoverPlan.Run(ctx, t)
 	})
 	return engine.Handover{
-		Final:               engine.Position{Timeline: onlyTimeline, Offset: lsnVector(t.localDatabases(), committedBlock).Number()},
+		Final: engine.Position{Timeline: onlyTimeline,
+			Offset: lsnVector(t.localDatabases(), committedBlock).Number()},
 		MirrorHasEverything: err == nil && t.proven,
 	}, err
 }

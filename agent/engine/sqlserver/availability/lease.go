@@ -139,7 +139,9 @@ func (w *writeLease) renewalDue() bool {
 	due := false
 	w.updateState(func(s *leaseState) {
 		at := clock.Now()
-		if due = w.maxValidity > 0 && s.nextValidity(at, w.maxValidity) == w.maxValidity && at.Sub(s.renewed) > w.maxValidity/3; due {
+		due = w.maxValidity > 0 && s.nextValidity(at, w.maxValidity) == w.maxValidity &&
+			at.Sub(s.renewed) > w.maxValidity/3
+		if due {
 			s.renewed = at
 		}
 	})

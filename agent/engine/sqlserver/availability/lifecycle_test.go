@@ -105,7 +105,7 @@ func TestPromoteRefusesWhatLacksCommits(t *testing.T) {
 		a.process.crash()
 		s := b.waitUntil("not promotable", func(s engine.State) bool { return !s.Promotable && !s.Following })
 		if s.NotPromotable == "" {
-			t.Fatal("nobody says why")
+			t.Fatal("no reason is reported")
 		}
 		err := b.engine.Promote(t.Context(), a.asPeer())
 		wantError(t, err, ErrLacks, number)

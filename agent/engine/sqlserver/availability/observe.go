@@ -32,7 +32,8 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	}
 	m := e.memory.Read()
 	s := e.stateOf(l, m)
-	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(), e.LoginWarnings("", l.any(view.isPrimary)))
+	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(),
+		e.LoginWarnings("", l.any(view.isPrimary)))
 	if why := l.firstProblem(refusesClients); why != "" {
 		s.RefusesClients, s.Step = true, "SQL Server refuses clients: "+why
 	}
@@ -158,7 +159,8 @@ func (e *Engine) setPositions(l snapshot, s *engine.State) {
 	former := e.lastPosition
 	e.lastPosition = e.positions.At(lsnVector(l.localDatabases(), committedBlock))
 	s.Position.Offset = e.lastPosition
-	s.Mirror.Flushed = engine.Position{Timeline: onlyTimeline, Offset: e.positions.Reached(lsnVector(l.remoteDatabases(), hardenedBlock))}
+	s.Mirror.Flushed = engine.Position{Timeline: onlyTimeline,
+		Offset: e.positions.Reached(lsnVector(l.remoteDatabases(), hardenedBlock))}
 	if l.all(view.isSynchronized) && e.lastPosition == former {
 		// A synchronized mirror lacks only unacknowledged commits, and there were no commits since the previous
 		// poll.

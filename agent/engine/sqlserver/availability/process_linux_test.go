@@ -128,7 +128,7 @@ func TestProcesses(t *testing.T) {
 	select {
 	case <-a.engine.Exits():
 	case <-time.After(10 * time.Second):
-		t.Fatal("nobody tells that the process has ended")
+		t.Fatal("the exit was not reported")
 	}
 	b.waitUntil("without a primary", func(s engine.State) bool { return !s.Following })
 	must(t, b.engine.Promote(t.Context(), a.asPeer()))

@@ -100,7 +100,7 @@ func TestUnusable(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 		if c.want != "" && (&Engine{}).commitMode(snapshot{views: views{l}}) == engine.CommitsHeld {
-			t.Errorf("%s: commits are said to be held", name)
+			t.Errorf("%s: commits are reported to be held", name)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func TestGroupsFailOverTogetherOrNotAtAll(t *testing.T) {
 	}
 }
 
-// A person fails one group over by hand. The mirror's agent fences it, and the primary's takes it back.
+// An operator fails one group over by hand. The mirror's agent fences it, and the primary's takes it back.
 func TestSplitGroupsComeTogether(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{basic: true})

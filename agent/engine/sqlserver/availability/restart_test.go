@@ -73,13 +73,13 @@ func TestAgentEndsInTheMiddle(t *testing.T) {
 		fence(t, a)
 		must(t, a.engine.Promote(t.Context(), b.asPeer()))
 		if s := a.observeState(); s.Commits != engine.CommitsHeld {
-			t.Fatalf("after a fence commits are %v before anybody has said that they need not be held", s.Commits)
+			t.Fatalf("after a fence commits are %v before they were released", s.Commits)
 		}
 		must(t, a.engine.ReleaseCommits(t.Context()))
 		a.process.crash()
 		must(t, a.engine.Promote(t.Context(), b.asPeer()))
 		if s := a.observeState(); s.Commits != engine.CommitsHeld {
-			t.Fatalf("in a new run commits are %v before anybody has said that they need not be held", s.Commits)
+			t.Fatalf("in a new run commits are %v before they were released", s.Commits)
 		}
 	})
 }
@@ -156,6 +156,6 @@ func TestObserveShowsDatabases(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := a.engine.Observe(ctx); err == nil {
-		t.Fatal("a look whose time was over said something")
+		t.Fatal("a poll past its deadline succeeded")
 	}
 }

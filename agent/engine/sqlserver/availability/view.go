@@ -89,7 +89,8 @@ func (v view) configReplica() (sqlserver.ReplicaRow, bool) {
 // isAttached reports whether this is a primary whose other data replica receives every database.
 func (v view) isAttached() bool {
 	other, ok := v.partnerReplica()
-	return ok && v.isPrimary() && other.Connected != disconnected && v.allJoined() && allMatch(v.remoteDatabases(), isMovingData)
+	return ok && v.isPrimary() && other.Connected != disconnected && v.allJoined() &&
+		allMatch(v.remoteDatabases(), isMovingData)
 }
 
 // isSynchronized reports whether this is a primary whose other data replica has every acknowledged commit.
@@ -121,8 +122,8 @@ func selectGroups(names []string, groups []sqlserver.GroupState) (named, rest vi
 func (vs views) all(is func(view) bool) bool { return allMatch(vs, is) }
 func (vs views) any(is func(view) bool) bool { return slices.ContainsFunc(vs, is) }
 
-// splitMissing leaves out the groups that the instance lacks, so that a typo, or a name that was added too early, does not
-// stop the others. Without the first group nothing identifies the pair, and nothing is left out.
+// splitMissing leaves out the groups that the instance lacks, so that a typo, or a name that was added too early, does
+// not stop the others. Without the first group nothing identifies the pair, and nothing is left out.
 func (vs views) splitMissing() (present views, missing []string) {
 	missing = filter(vs, func(v view) bool { return !v.known }).names()
 	if !vs[0].known {

@@ -124,7 +124,8 @@ func databaseWarnings(v view, m stored) (list []engine.Warning) {
 		}
 	}
 	other, _ := v.partnerReplica()
-	if missing := missingFrom(v.remoteDatabases(), v.localDatabases()); v.isPrimary() && other.Connected != disconnected && missing != "" {
+	missing := missingFrom(v.remoteDatabases(), v.localDatabases())
+	if v.isPrimary() && other.Connected != disconnected && missing != "" {
 		w := notReady("database_not_joined", fmt.Sprintf("%s has not joined on %s", missing, other.Server),
 			"wait for automatic seeding, or restore it there WITH NORECOVERY and join it there")
 		w.Command = tsql.JoinDatabase(v.name, missing).Text

@@ -45,14 +45,17 @@ func (e *Engine) disconnectPartner(ctx context.Context) error {
 }
 
 func (e *Engine) awaitDisconnected(ctx context.Context) error {
-	l, done, err := sqlserver.Until(ctx, e.poll, linkTimeout, func(l snapshot) bool { return len(l.namesWhere(isConnectedMirror)) == 0 })
+	l, done, err := sqlserver.Until(ctx, e.poll, linkTimeout, func(l snapshot) bool {
+		return len(l.namesWhere(isConnectedMirror)) == 0
+	})
 	if err == nil && !done {
-		err = fmt.Errorf("the mirroring endpoint was stopped, and %s stay connected", joinNames(l.namesWhere(isConnectedMirror)))
+		err = fmt.Errorf("the mirroring endpoint was stopped, and %s stay connected",
+			joinNames(l.namesWhere(isConnectedMirror)))
 	}
 	return err
 }
 
-// startEndpoint starts the endpoint also if a person has stopped it: service cannot be forced otherwise.
+// startEndpoint starts the endpoint also if an operator has stopped it: service cannot be forced otherwise.
 func (e *Engine) startEndpoint(ctx context.Context) error {
 	endpoint, ok, err := e.Client.Endpoint(ctx)
 	if err != nil {

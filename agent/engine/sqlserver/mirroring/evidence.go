@@ -149,7 +149,8 @@ func notPromotable(l snapshot, m stored, joining bool) string {
 	if why := unitLossRisk(l, m.Proofs); why != "" {
 		return why
 	}
-	unopened := snapshot{unit: slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !unopenedPrincipal(m)(d) })}
+	unopened := snapshot{unit: slices.DeleteFunc(slices.Clone(l.unit),
+		func(d database) bool { return !unopenedPrincipal(m)(d) })}
 	switch {
 	case !m.Managed || len(unopened.unit) == 0:
 		return ""

@@ -35,7 +35,7 @@ func TestEnding(t *testing.T) {
 		})
 	}
 	if e := newExitRecord(pollSummary{}, 0, maxProofAge); e.Proven {
-		t.Errorf("proven without a look: %s", e.Why)
+		t.Errorf("proven without a poll: %s", e.Why)
 	}
 	async := snapshotOf(t, "a P SYNCHRONIZED")
 	async.began, async.unit[0].Safety = clock.Now(), sqlserver.SafetyIsOff

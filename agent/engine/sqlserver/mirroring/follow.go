@@ -74,7 +74,8 @@ func (e *Engine) follow(
 	}
 	reported := ""
 	report := func(l snapshot) {
-		if text := joinNames(l.namesWhere(func(d database) bool { return !isConnectedMirror(d) })); progress != nil && text != reported {
+		text := joinNames(l.namesWhere(func(d database) bool { return !isConnectedMirror(d) }))
+		if progress != nil && text != reported {
 			reported = text
 			progress(engine.Progress{Step: "attach", Detail: text})
 		}
@@ -207,7 +208,9 @@ func (e *Engine) confirmAllJoined(ctx context.Context) error {
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("connected and lost again: %s", joinNames(l.namesWhere(func(d database) bool { return !isConnectedMirror(d) })))
+		return fmt.Errorf("connected and lost again: %s", joinNames(l.namesWhere(func(d database) bool {
+			return !isConnectedMirror(d)
+		})))
 	}
 	return e.memory.Change(func(m *stored) { m.Ended = nil })
 }

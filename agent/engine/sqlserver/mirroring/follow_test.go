@@ -23,9 +23,9 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 	a.mustFail(t, "follow", "one is SUSPENDED after a forced service", "the agent had not polled the instance",
 		"ALTER DATABASE [one] SET PARTNER RESUME")
 	if err := a.do(t, "follow"); !errors.Is(err, sqlserver.ErrHuman) {
-		t.Errorf("%v is not an error for a person", err)
+		t.Errorf("%v is not an error for an operator", err)
 	}
-	a.waitUntil(t, "says so", func(s engine.State) bool {
+	a.waitUntil(t, "reports it", func(s engine.State) bool {
 		return s.Role == engine.RoleMirror && !s.Following && !s.Promotable && strings.Contains(warningText(s), "discards them")
 	})
 	a.awaitRoles(t, "one M SUSPENDED, two M SUSPENDED")

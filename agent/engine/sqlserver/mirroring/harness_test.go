@@ -194,7 +194,7 @@ func (h *host) startEngine(t *testing.T) {
 	}
 	e.Settle = 500 * time.Millisecond
 	e.fenceCheckTimeout = time.Second // Whether it asks is the question, not how fast a busy machine answers.
-	e.maxProofAge = lease             // TestEnding covers the age of the last look.
+	e.maxProofAge = lease             // TestEnding covers the age of the last poll.
 	h.engine = e
 	h.seen, h.err = engine.State{}, errors.New("no look yet")
 	ctx, stop := context.WithCancel(t.Context())
@@ -334,7 +334,7 @@ func (h *host) mustFail(t *testing.T, what string, want ...string) {
 	}
 	for _, w := range want {
 		if !strings.Contains(err.Error(), w) {
-			t.Fatalf("%s: %s says %q, want %q in it", h.name, what, err, w)
+			t.Fatalf("%s: %s returned %q, want %q in it", h.name, what, err, w)
 		}
 	}
 }

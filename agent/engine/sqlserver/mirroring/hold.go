@@ -43,7 +43,9 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 			return err
 		}
 		if !held {
-			return fmt.Errorf("not synchronized yet: %s", joinNames(l.namesWhere(func(d database) bool { return !holdsCommits(d) })))
+			return fmt.Errorf("not synchronized yet: %s", joinNames(l.namesWhere(func(d database) bool {
+				return !holdsCommits(d)
+			})))
 		}
 		if err := e.memory.Save(); err != nil {
 			return err
@@ -116,7 +118,9 @@ func (e *Engine) newReleasePlan() *emergency.Plan[snapshot] {
 
 // checkRunsAlone fails if SQL Server would stop serving, instead of going on, when it loses the mirror.
 func checkRunsAlone(_ context.Context, l snapshot) error {
-	needQuorum := l.namesWhere(func(d database) bool { return hasWitness(d) && d.WitnessState != sqlserver.WitnessConnected })
+	needQuorum := l.namesWhere(func(d database) bool {
+		return hasWitness(d) && d.WitnessState != sqlserver.WitnessConnected
+	})
 	if len(needQuorum) == 0 {
 		return nil
 	}

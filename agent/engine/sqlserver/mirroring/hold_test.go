@@ -95,7 +95,7 @@ func TestARestartGateThatIsOpenIsSaid(t *testing.T) {
 	a.cfg.Databases = []string{"one"}
 	a.service.gate = "systemd starts it at boot"
 	a.startEngine(t)
-	a.waitUntil(t, "says so", func(s engine.State) bool {
+	a.waitUntil(t, "reports it", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "systemd starts it at boot") &&
 			strings.Contains(warningText(s), "a fence of this pair stops 1 database of the instance that is not in it: payroll")
 	})

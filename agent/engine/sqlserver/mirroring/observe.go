@@ -80,15 +80,16 @@ func (e *Engine) setPositions(l snapshot, s *engine.State) {
 func (e *Engine) checkHealth(ctx context.Context, l snapshot, role engine.Role) sqlserver.Verdict {
 	_, longest := l.timeoutRange()
 	return e.Health.Note(ctx, sqlserver.Seen{
-		Run: l.run, Primary: role == engine.RolePrimary, MirrorReady: l.all(database.isSynchronous), Databases: l.databaseRows(),
-		HoldUp: longest,
+		Run: l.run, Primary: role == engine.RolePrimary, MirrorReady: l.all(database.isSynchronous),
+		Databases: l.databaseRows(), HoldUp: longest,
 	})
 }
 
 // stoppedState returns the state of a stopped instance.
 func (e *Engine) stoppedState(starters []engine.Warning) engine.State {
 	m := e.memory.Read()
-	s := engine.State{SystemID: m.System, LossBound: e.lossBound(m), NeedsRelease: e.Config.Policy == sqlserver.PolicyStrict}
+	s := engine.State{SystemID: m.System, LossBound: e.lossBound(m),
+		NeedsRelease: e.Config.Policy == sqlserver.PolicyStrict}
 	s.Warnings = starters
 	if m.System != "" {
 		s.Data = engine.DataPresent

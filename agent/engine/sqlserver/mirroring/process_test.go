@@ -256,7 +256,7 @@ func TestALookEndsInTimeAlsoWhenTheServerHangs(t *testing.T) {
 	begun := time.Now()
 	s, err := a.engine.Observe(ctx)
 	if took := time.Since(begun); took > 3*time.Second {
-		t.Errorf("the look took %v", took)
+		t.Errorf("the poll took %v", took)
 	}
 	if !errors.Is(err, engine.ErrHung) {
 		t.Errorf("a hanging server is seen as %+v, %v", s, err)

@@ -51,7 +51,8 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Required("force_service",
 			func(ctx context.Context, _ *promotion) error { return e.Client.CheckEndpoint(ctx) }, e.forceService),
 		emergency.Required("recover", e.checkRecovery, e.awaitOnline),
-		emergency.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() }, e.recordOpened),
+		emergency.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() },
+			e.recordOpened),
 	)
 }
 
@@ -98,7 +99,9 @@ func (e *Engine) handBackWithin(ctx context.Context, p *promotion, reachTimeout 
 	// The request's duration counts towards the timeout.
 	left := max(handBackTimeout, reachTimeout) - clock.Since(begun)
 	var err error
-	p.snapshot, _, err = sqlserver.Until(ctx, e.poll, left, func(l snapshot) bool { return len(l.namesWhere(isConnectedMirror)) == 0 })
+	p.snapshot, _, err = sqlserver.Until(ctx, e.poll, left, func(l snapshot) bool {
+		return len(l.namesWhere(isConnectedMirror)) == 0
+	})
 	if err != nil {
 		return err
 	}
@@ -125,7 +128,9 @@ func checkMirrored(l snapshot) error {
 // requestFailover runs a manual failover on the partner's instance for each of its principals. The partner's
 // agent may be down, because its host's fence admits this agent. Nothing is lost, and the partner becomes the
 // mirror.
-func (e *Engine) requestFailover(ctx context.Context, l snapshot, peer engine.Peer, reachTimeout time.Duration) (err error) {
+func (e *Engine) requestFailover(
+	ctx context.Context, l snapshot, peer engine.Peer, reachTimeout time.Duration,
+) (err error) {
 	client := sqlserver.NewClient(e.Config, peer.Address)
 	defer func() { err = errors.Join(err, client.Close()) }()
 	reaching, cancel := context.WithTimeout(ctx, reachTimeout)

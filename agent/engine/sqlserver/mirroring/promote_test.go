@@ -155,7 +155,7 @@ func TestBothHostsRestart(t *testing.T) {
 	b.service.end()
 	a.startEngine(t)
 	b.startEngine(t)
-	b.mustFail(t, "promote", "started anew")
+	b.mustFail(t, "promote", "restarted")
 	a.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running && !s.Promotable })
 	a.must(t, "promote")
 	if m := a.engine.memory.Read(); m.Ended != nil || len(m.Opened) != 2 {

@@ -22,7 +22,8 @@ func (e *Engine) SetPaired(paired bool) {
 	e.Client.KeepConnections(paired)
 }
 
-// checkReadiness returns the latest result of the dry runs that the instance's role may need, and starts the next round.
+// checkReadiness returns the latest result of the dry runs that the instance's role may need, and starts the next
+// round.
 func (e *Engine) checkReadiness(ctx context.Context, l snapshot, s engine.State) []engine.Warning {
 	primary, synchronized := s.Role == engine.RolePrimary, l.all(database.isSynchronous)
 	// A result is void once the instance has made a step towards being ready.

@@ -23,7 +23,8 @@ func (d database) isInaccessible() bool { return d.mirrored && hidesSession(d.Da
 // isRecovering reports a database that SQL Server is opening, after a start or a change of roles.
 func (d database) isRecovering() bool { return d.DatabaseState == "RECOVERING" }
 
-// delaysDurability reports a principal whose commits wait for no disk. A mirror's setting may be out of date, and is ignored.
+// delaysDurability reports a principal whose commits wait for no disk. A mirror's setting may be out of date, and is
+// ignored.
 func (d database) delaysDurability() bool {
 	return d.isPrincipal() && d.durability == sqlserver.DurabilityForced
 }
@@ -42,7 +43,8 @@ func (d database) isStandalone() bool {
 
 // isSynchronous reports whether every acknowledged commit is hardened on the mirror.
 func (d database) isSynchronous() bool {
-	return d.mirrored && d.State == sqlserver.StateSynchronized && d.Safety == sqlserver.SafetyIsFull && !d.delaysDurability()
+	return d.mirrored && d.State == sqlserver.StateSynchronized && d.Safety == sqlserver.SafetyIsFull &&
+		!d.delaysDurability()
 }
 
 // snapshot is the result of one poll.

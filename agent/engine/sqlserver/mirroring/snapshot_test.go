@@ -82,7 +82,7 @@ func TestStateOfAPrimary(t *testing.T) {
 			"split: b principal here, a mirror"},
 		{"asynchronous", []string{"a P SYNCHRONIZED"}, func(l *snapshot, _ *facts) { l.unit[0].Safety = sqlserver.SafetyIsOff },
 			engine.CommitsAlone, true, "SAFETY is OFF for a"},
-		{"somebody set SQL Server's witness", []string{"a P SYNCHRONIZED"},
+		{"an operator set SQL Server's witness", []string{"a P SYNCHRONIZED"},
 			func(l *snapshot, _ *facts) { l.unit[0].Witness = "TCP://w:7022" }, engine.CommitsAlone, true, "SET WITNESS OFF"},
 		{"waits less than the fence takes", []string{"a P SYNCHRONIZED"},
 			func(l *snapshot, _ *facts) { l.unit[0].Timeout = 3 * time.Second }, engine.CommitsHeld, true, "SET PARTNER TIMEOUT 10"},
@@ -118,7 +118,7 @@ func TestStateOfAMirror(t *testing.T) {
 		t.Errorf("a good mirror with a strict policy is seen as %+v", s)
 	}
 	if s = stateOf(l, m, facts{joining: true}); s.Following {
-		t.Error("a mirror that Follow is still at work on is said to follow")
+		t.Error("a mirror that Follow is still at work on is reported to follow")
 	}
 	l = snapshotOf(t, "a P SYNCHRONIZED 2", "b M SYNCHRONIZED 1")
 	if s = stateOf(l, m, facts{}); s.Following || !s.Writable || !strings.Contains(warningText(s), "split") {
@@ -156,7 +156,7 @@ func TestCommitsAreHeldOnlyWhereARightEndsInTime(t *testing.T) {
 	}{
 		{"SQL Server's witness", func(l *snapshot) { l.unit[1].Witness = "TCP://w:7022" },
 			[]string{"b has a witness", "ALTER DATABASE [b] SET WITNESS OFF", "sqlserver-rescue"}},
-		{"too short a time-out", func(l *snapshot) { l.unit[1].Timeout = lease + fenceTime },
+		{"too short a timeout", func(l *snapshot) { l.unit[1].Timeout = lease + fenceTime },
 			[]string{"b stops waiting", "3.5s", "SET PARTNER TIMEOUT 10"}},
 		{"not principal", func(l *snapshot) { l.unit[1].Role = sqlserver.RoleMirror }, []string{"b is not principal here"}},
 		{"not mirrored", func(l *snapshot) { l.unit[1].mirrored = false }, []string{"b is not mirrored"}},

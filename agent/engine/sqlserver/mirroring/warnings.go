@@ -29,7 +29,8 @@ func settingWarnings(l snapshot, bound time.Duration) []engine.Warning {
 			"remove it on the principal, or use the engine sqlserver-rescue", alterStatements(with, "WITNESS OFF")))
 	}
 	if async := l.namesWhere(func(d database) bool { return d.Safety == sqlserver.SafetyIsOff }); len(async) > 0 {
-		list = append(list, notReady("safety_off", "SAFETY is OFF for "+joinNames(async)+": commits do not wait for the mirror",
+		list = append(list, notReady("safety_off",
+			"SAFETY is OFF for "+joinNames(async)+": commits do not wait for the mirror",
 			"set it to FULL on the principal", alterStatements(async, "PARTNER SAFETY FULL")))
 	}
 	if short := l.namesWhere(func(d database) bool { return bound >= d.Timeout }); len(short) > 0 {

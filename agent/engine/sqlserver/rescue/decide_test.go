@@ -109,9 +109,9 @@ func TestWitnessDiesAndReturns(t *testing.T) {
 	w.expect(t, "all is well")
 	w.alive[home] = false
 	w.runFor(10)
-	w.expect(t, "within the patience")
+	w.expect(t, "within the timeout")
 	w.runFor(2)
-	w.expect(t, "after the patience", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
+	w.expect(t, "after the timeout", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
 	w.runFor(600)
 	w.expect(t, "on the spare")
 	w.alive[home] = true
@@ -355,7 +355,7 @@ func TestIntentSurvives(t *testing.T) {
 	}
 }
 
-// A person who takes the witness out after an agent meant to, and did not, is not taken for the agent.
+// An operator who takes the witness out after an agent meant to, and did not, is not taken for the agent.
 func TestStaleIntent(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: StandHome, Witness: home, Intent: new(string)}
@@ -413,7 +413,7 @@ func TestSessionsThatAreNotSeen(t *testing.T) {
 	}
 	w.runFor(1900)
 	if w.m.sessions["G0"] != nil {
-		t.Error("remembered for ever")
+		t.Error("remembered forever")
 	}
 	w.rows = rows
 	w.runFor(1)
@@ -433,7 +433,7 @@ func TestStandstillIsNoPatience(t *testing.T) {
 	w.runFor(5)
 	w.now = w.now.Add(time.Hour)
 	w.runFor(5)
-	w.expect(t, "the first witness was heard twice, not for an hour")
+	w.expect(t, "the first witness was reached twice, not for an hour")
 }
 
 func TestFailedStepsRest(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 // These tests run the engine, with Microsoft's driver over real sockets, against fake instances that keep SQL
 // Server's own witness. They say nothing about a real SQL Server.
 
-// partnerTimeout is 2 s here, as a second is 40 ms: a machine that is short of time must not make partners fail over. One
-// that crashes is noticed at once.
+// partnerTimeout is 2 s here, as a second is 40 ms: a machine that is short of time must not make partners fail over.
+// One that crashes is noticed at once.
 const partnerTimeout = 50
 
 func startInstance(t *testing.T, name, role string) *sqlservertest.Instance {
@@ -314,7 +314,7 @@ func TestAgentRestartsHalfWay(t *testing.T) {
 	second := startCaretaker(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
-		t.Error("it took its own doing for a person's")
+		t.Error("it took its own change for an operator's")
 	}
 }
 
@@ -340,7 +340,7 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 	second := startCaretaker(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
-		t.Error("it took its own doing for a person's")
+		t.Error("it took its own change for an operator's")
 	}
 }
 
@@ -363,7 +363,7 @@ func TestStatementThatFailsLater(t *testing.T) {
 	}
 }
 
-// A person takes the witness out while all is well: it stays out.
+// An operator takes the witness out while all is well: it stays out.
 func TestPersonOnTheFake(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -416,10 +416,10 @@ func TestObserveOnTheFake(t *testing.T) {
 	defer cancel()
 	began := time.Now()
 	if state, err := here.engine.Observe(ctx); err == nil {
-		t.Errorf("it hangs, and the look says %+v", state)
+		t.Errorf("it hangs, and the poll returned %+v", state)
 	}
 	if took := time.Since(began); took > time.Second {
-		t.Errorf("the look took %v of 200 ms", took)
+		t.Errorf("the poll took %v of 200 ms", took)
 	}
 	p.Knobs().Hang(false)
 	p.Crash()

@@ -67,7 +67,8 @@ func firstRoot(list []process.Process) process.Process {
 	return process.Process{}
 }
 
-// liveProcesses reads the processes that have not exited, oldest first. PIDs wrap around, so they do not give the order.
+// liveProcesses reads the processes that have not exited, oldest first. PIDs wrap around, so they do not give the
+// order.
 func liveProcesses(pids []int) []process.Process {
 	var list []process.Process
 	for _, pid := range pids {

@@ -82,7 +82,7 @@ func TestCommand(t *testing.T) {
 			t.Errorf("found %+v, want %+v", p, first)
 		}
 	})
-	t.Run("an end that nobody asked for is told", func(t *testing.T) {
+	t.Run("an unexpected exit is reported", func(t *testing.T) {
 		if err := unix.Kill(first.PID, unix.SIGKILL); err != nil {
 			t.Fatal(err)
 		}

@@ -128,7 +128,7 @@ func (s *windowsService) Look(context.Context) (Process, error) {
 	return Process{PID: h.pid, Run: h.run, Running: true}, nil
 }
 
-// errEnded says that a process has ended.
+// errEnded means that a process has ended.
 var errEnded = errors.New("the process has ended")
 
 // openProcess returns the handle of a process, and watches one that is new.

@@ -24,8 +24,8 @@ const (
 	text      = `N?'(?:[^']|'')*'`
 )
 
-// compilePattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are left open. A password may
-// also be the placeholder that a transcript has instead.
+// compilePattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are left open. A password
+// may also be the placeholder that a transcript has instead.
 func compilePattern(sql string) *regexp.Regexp {
 	open := strings.NewReplacer(" ", `\s+`, "<name>", "("+name+")", "<table>", `((?:(?:`+name+`)?\.){0,2}(?:`+name+"))",
 		"<value>", "("+text+`|\d+|@p1)`, "<password>", "("+text+"|<secret>)", "<word>", `(\w+)`,

@@ -20,9 +20,10 @@ var databaseForms = []form{
 	commandForm("ALTER DATABASE <name> SET RECOVERY <word>", func(ctx context.Context, s *session, words []string) error {
 		return s.model().SetRecovery(ctx, words[0], words[1])
 	}),
-	commandForm("ALTER DATABASE <name> SET DELAYED_DURABILITY = <word>", func(ctx context.Context, s *session, w []string) error {
-		return s.model().SetDelayedDurability(ctx, w[0], w[1])
-	}),
+	commandForm("ALTER DATABASE <name> SET DELAYED_DURABILITY = <word>",
+		func(ctx context.Context, s *session, w []string) error {
+			return s.model().SetDelayedDurability(ctx, w[0], w[1])
+		}),
 	setsState("ONLINE", ""),
 	setsState("OFFLINE", ""),
 	setsState("SINGLE_USER", " WITH ROLLBACK IMMEDIATE"),
@@ -37,9 +38,10 @@ var databaseForms = []form{
 	commandForm("BACKUP <word> <name> TO DISK = <value> WITH FORMAT", backUp),
 	commandForm("BACKUP <word> <name> TO DISK = <value> WITH FORMAT, COPY_ONLY", backUp),
 	commandForm("RESTORE DATABASE <name> FROM DISK = <value> WITH <rest>", restoreDatabase),
-	commandForm("RESTORE LOG <name> FROM DISK = <value> WITH NORECOVERY", func(_ context.Context, s *session, w []string) error {
-		return s.model().Restore(w[0], s.backupPath(w[1]), true, nil)
-	}),
+	commandForm("RESTORE LOG <name> FROM DISK = <value> WITH NORECOVERY",
+		func(_ context.Context, s *session, w []string) error {
+			return s.model().Restore(w[0], s.backupPath(w[1]), true, nil)
+		}),
 	commandForm("EXEC master.sys.xp_delete_file 0, <value>", deleteBackup),
 	commandForm("EXEC master.sys.xp_delete_files <value>", deleteBackup),
 }
@@ -49,13 +51,14 @@ func deleteBackup(_ context.Context, s *session, words []string) error {
 }
 
 func setsState(state, termination string) form {
-	return commandForm("ALTER DATABASE <name> SET "+state+termination, func(_ context.Context, s *session, words []string) error {
-		err := s.model().SetState(words[0], state)
-		if err == nil && termination != "" {
-			s.model().Catalog().Kill(using(words[0]))
-		}
-		return err
-	})
+	return commandForm("ALTER DATABASE <name> SET "+state+termination,
+		func(_ context.Context, s *session, words []string) error {
+			err := s.model().SetState(words[0], state)
+			if err == nil && termination != "" {
+				s.model().Catalog().Kill(using(words[0]))
+			}
+			return err
+		})
 }
 
 func using(database string) func(*master.Session) bool {

@@ -97,7 +97,8 @@ func createEndpoint(_ context.Context, s *session, words []string) error {
 		return sqlError(errorSyntax, 15, "Incorrect syntax near 'LISTENER_PORT = %s' or '%s'.", words[1], words[2])
 	}
 	e := master.Endpoint{
-		Name: words[0], Owner: s.currentLogin().Name, Role: words[3], Port: int(port), Certificate: stripQuotes(authentication[1]),
+		Name: words[0], Owner: s.currentLogin().Name, Role: words[3], Port: int(port),
+		Certificate: stripQuotes(authentication[1]),
 	}
 	if cert := s.masterState().Certificate(e.Certificate); e.Certificate != "" && (cert == nil || !cert.Private) {
 		return errNotFound("certificate with a private key", e.Certificate)

@@ -41,8 +41,12 @@ var loginForms = []form{
 	catalogForm("DROP USER IF EXISTS <name>", dropUser),
 
 	commandForm("GRANT <rest> ON <table> TO <name>", grantOnTable),
-	catalogForm("GRANT <rest> TO <name>", func(c *master.State, words []string) error { return grantPermission(c, words, true) }),
-	catalogForm("REVOKE <rest> FROM <name>", func(c *master.State, words []string) error { return grantPermission(c, words, false) }),
+	catalogForm("GRANT <rest> TO <name>", func(c *master.State, words []string) error {
+		return grantPermission(c, words, true)
+	}),
+	catalogForm("REVOKE <rest> FROM <name>", func(c *master.State, words []string) error {
+		return grantPermission(c, words, false)
+	}),
 }
 
 // catalogForm makes a form that changes the catalog in master.

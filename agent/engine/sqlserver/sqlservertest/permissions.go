@@ -59,8 +59,8 @@ func (s *session) authorize(statement string) error {
 	return sqlError(needed.number, 14, "The user does not have permission to perform this action.")
 }
 
-// visibleRows returns what the login sees of a view. A dynamic management view fails without its permission, but a catalog
-// view silently has fewer rows.
+// visibleRows returns what the login sees of a view. A dynamic management view fails without its permission, but a
+// catalog view silently has fewer rows.
 func (s *session) visibleRows(source string, all tds.Result) (tds.Result, error) {
 	login := s.currentLogin()
 	switch {

@@ -113,7 +113,8 @@ func wireError(e *model.Error) tds.Error {
 	return tds.Error{Number: e.Number, Class: e.Class, State: e.State, Message: e.Message}
 }
 
-// runBatch runs statements until one fails. SQL Server would go on after most errors; no client of this fake needs that.
+// runBatch runs statements until one fails. SQL Server would go on after most errors; no client of this fake needs
+// that.
 func (s *session) runBatch(ctx context.Context, sql string) ([]tds.Result, error) {
 	var all []tds.Result
 	for strings.TrimSpace(sql) != "" {

@@ -53,8 +53,8 @@ type planner struct {
 	apart      *regexp.Regexp
 }
 
-// planActions orders the replay by the recorded times. A command is sent at its start and awaited at its end, so that one that
-// waits for a later one does so again.
+// planActions orders the replay by the recorded times. A command is sent at its start and awaited at its end, so that
+// one that waits for a later one does so again.
 func planActions(entries []transcript.Entry) []action {
 	p := planner{
 		entries: entries, concurrent: map[string]bool{},
@@ -135,8 +135,9 @@ func (p planner) failedByRace(n int) bool {
 	return false
 }
 
-// planQuery places a query at the last time that its answer was seen, and requires that answer unless the server was still
-// on its way: the query got another answer before the next change, ran beside a change, or caught a passing state.
+// planQuery places a query at the last time that its answer was seen, and requires that answer unless the server was
+// still on its way: the query got another answer before the next change, ran beside a change, or caught a passing
+// state.
 func (p planner) planQuery(n int) action {
 	e := p.entries[n]
 	a := action{kind: actionQuery, entry: n, at: fromMicros(max(e.Start, e.Last))}

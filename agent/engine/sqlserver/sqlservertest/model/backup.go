@@ -42,8 +42,9 @@ func (i *Instance) logChain(d *database) LSN {
 // checkLogChain refuses a database that cannot be mirrored or added to a group yet.
 func (i *Instance) checkLogChain(d *database) error {
 	if i.recoveryModel(d) != "FULL" {
-		return userError(1465, "Database mirroring cannot be enabled because the \"%s\" database is not in full recovery mode "+
-			"on both partners.", d.name)
+		return userError(1465,
+			"Database mirroring cannot be enabled because the \"%s\" database is not in full recovery mode "+
+				"on both partners.", d.name)
 	}
 	if i.logChain(d) == (LSN{}) {
 		return userError(1475, "Database \"%s\" might contain bulk logged changes that have not been backed up. Take a log "+
@@ -62,8 +63,9 @@ func (i *Instance) checkMirrorCopy(d *database, principal []record) *Error {
 		return userError(1407, "The remote copy of database \"%s\" is not related to the local copy of the database.", d.name)
 	}
 	if last := lastLogBackup(principal); last == "" || last != lastLogBackup(d.records) {
-		return userError(1478, "The mirror database, \"%s\", has insufficient transaction log data to preserve the log backup "+
-			"chain of the principal database.", d.name)
+		return userError(1478,
+			"The mirror database, \"%s\", has insufficient transaction log data to preserve the log backup "+
+				"chain of the principal database.", d.name)
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 
 // This file is the mirroring endpoint: creating, starting, stopping and dropping it, and who may connect to it.
 
-// isPrepared reports whether the instance was started with an endpoint. It then stands for one on which an administrator
-// has done all that replication needs; otherwise it is as after installation.
+// isPrepared reports whether the instance was started with an endpoint. It then stands for one on which an
+// administrator has done all that replication needs; otherwise it is as after installation.
 func (i *Instance) isPrepared() bool { return i.options.Endpoint != "" }
 
 // Catalog returns what the instance keeps in master. It is for package sqlservertest.

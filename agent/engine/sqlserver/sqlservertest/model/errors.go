@@ -69,13 +69,15 @@ func errPartnerAway(db string) *Error {
 }
 
 func errNobody(db string) *Error {
-	return userError(1431, "Neither the partner nor the witness server instance for database \"%s\" is available. Reissue "+
-		"the command when at least one of the instances becomes available.", db)
+	return userError(1431,
+		"Neither the partner nor the witness server instance for database \"%s\" is available. Reissue "+
+			"the command when at least one of the instances becomes available.", db)
 }
 
 func errTimedOut(db string) *Error {
-	return userError(1421, "Communications to the remote server instance for database \"%s\" failed to complete before its "+
-		"timeout. The ALTER DATABASE command may have not completed. Retry the command.", db)
+	return userError(1421,
+		"Communications to the remote server instance for database \"%s\" failed to complete before its "+
+			"timeout. The ALTER DATABASE command may have not completed. Retry the command.", db)
 }
 
 func errNotSaid(format string, args ...any) *Error {

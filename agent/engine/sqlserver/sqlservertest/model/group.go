@@ -275,7 +275,8 @@ func (g *group) viewRow() Group {
 
 func (g *group) replicaRow(r replica) Replica {
 	row := Replica{
-		GroupID: g.Config.ID, Group: g.Config.Name, ID: r.ID, Server: r.Server, Endpoint: endpointURL(r.Endpoint), Mode: r.Mode,
+		GroupID: g.Config.ID, Group: g.Config.Name, ID: r.ID, Server: r.Server, Endpoint: endpointURL(r.Endpoint),
+		Mode:    r.Mode,
 		IsLocal: r.ID == g.Self, FailoverMode: r.FailoverMode, SeedingMode: r.SeedingMode, SessionTimeout: r.sessionTimeout(),
 	}
 	if !row.IsLocal && g.Role != groupPrimary {
@@ -329,7 +330,8 @@ func (g *group) databaseRows(r replica) []GroupDatabase {
 		}
 		row := GroupDatabase{
 			GroupID: g.Config.ID, Group: g.Config.Name, ReplicaID: r.ID, Database: d.name, ID: member.ID, DatabaseID: d.id,
-			IsLocal: r.ID == g.Self, State: g.syncState(r, member.ID), SuspendReason: g.Config.Suspended[copyKey(r.ID, member.ID)],
+			IsLocal: r.ID == g.Self, State: g.syncState(r, member.ID),
+			SuspendReason: g.Config.Suspended[copyKey(r.ID, member.ID)],
 		}
 		row.IsPrimary = row.IsLocal == (g.Role == groupPrimary) && g.Role != groupResolving && row.IsLocal
 		row.Suspended = row.SuspendReason != ""

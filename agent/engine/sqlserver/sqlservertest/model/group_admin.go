@@ -18,7 +18,8 @@ func errNoHADR() *Error {
 }
 
 func errEdition(feature string) *Error {
-	return userError(41199, "The availability groups feature '%s' is not supported by this edition of SQL Server.", feature)
+	return userError(41199, "The availability groups feature '%s' is not supported by this edition of SQL Server.",
+		feature)
 }
 
 // isStandardEdition reports whether the instance is limited to basic groups.
@@ -51,7 +52,8 @@ func (s *groups) createGroup(spec GroupSpec) error {
 		}
 	}
 	if c.Primary == "" {
-		return userError(35237, "None of the specified replicas for availability group '%s' maps to this instance.", spec.Name)
+		return userError(35237, "None of the specified replicas for availability group '%s' maps to this instance.",
+			spec.Name)
 	}
 	if err := s.checkRequired(c, c.Required); err != nil {
 		return err

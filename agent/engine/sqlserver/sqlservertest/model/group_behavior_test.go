@@ -113,7 +113,7 @@ func TestGroupConfigurationOnlyReplica(t *testing.T) {
 		w.restart(2)
 		w.expect("its role after a restart", w.role(2), either(on, groupResolving, groupSecondary))
 		if !on {
-			w.waitUntil("it hears of the primary", func() bool { return w.sequence(2) == w.sequence(0) })
+			w.waitUntil("it learns of the primary", func() bool { return w.sequence(2) == w.sequence(0) })
 			w.lacksQuorum(0)
 			w.must(w.alter(2, GroupRole, "SECONDARY"))
 		}
@@ -153,7 +153,7 @@ func TestGroupNewPrimaryWithoutRequiredSecondary(t *testing.T) {
 	})
 }
 
-// A person lowers the required count while the secondary is down. Only the sequence numbers then show that the
+// An operator lowers the required count while the secondary is down. Only the sequence numbers then show that the
 // secondary lacks an acknowledged commit.
 func TestGroupStaleSecondary(t *testing.T) {
 	eachAnswer(t, func(t *testing.T, on bool) {
@@ -183,7 +183,7 @@ func TestGroupSecondariesNeedReset(t *testing.T) {
 	w := newGroupWorldWith(t, GroupBehavior{SecondariesNeedReset: true}, clusterExternal, 0, usualModes()...)
 	w.all[0].Crash()
 	w.must(w.alter(1, GroupFailover, ""))
-	w.waitUntil("the third replica hears of it", func() bool { return w.sequence(2)>>32 == 2 })
+	w.waitUntil("the third replica learns of it", func() bool { return w.sequence(2)>>32 == 2 })
 	w.must(w.alter(2, GroupRole, "SECONDARY"))
 	w.lacksQuorum(1)
 	w.must(w.alter(2, GroupOffline, ""))

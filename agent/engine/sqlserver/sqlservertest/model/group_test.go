@@ -77,7 +77,7 @@ func (w *groupWorld) waitUntil(what string, ok func() bool) {
 	w.t.Helper()
 	for begun := time.Now(); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Since(begun) > 10*time.Second {
-			w.t.Fatalf("waited in vain: %s", what)
+			w.t.Fatalf("timed out: %s", what)
 		}
 	}
 }
@@ -180,7 +180,7 @@ func TestGroupFailoverAfterCrash(t *testing.T) {
 		t.Fatalf("a former primary came back as %s", got)
 	}
 	w.expectRefused(w.all[0].Access(groupDB, false), 983)
-	w.waitUntil("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
+	w.waitUntil("it learns of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
 	w.expectRefused(w.alter(0, GroupFailover, ""), 41142)
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
 	w.awaitSynchronized(1, 0)
@@ -239,7 +239,7 @@ func TestGroupForced(t *testing.T) {
 	w.must(w.alter(1, GroupForce, ""))
 	w.waitUntil("primary", func() bool { return w.all[1].Access(groupDB, true) == nil })
 	w.restart(0)
-	w.waitUntil("it hears of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
+	w.waitUntil("it learns of the new primary", func() bool { return w.all[0].Groups()[0].Sequence>>32 == 2 })
 	w.must(w.alter(0, GroupRole, "SECONDARY"))
 	w.waitUntil("suspended by the force", func() bool { return w.local(0).SuspendReason == byPartner })
 	w.must(w.all[0].AlterHadr(t.Context(), groupDB, HadrResume))
@@ -302,7 +302,7 @@ func TestGroupCut(t *testing.T) {
 	}
 	w.all[0].Knobs().Cut(w.opts[1].Endpoint, false, false)
 	w.all[1].Knobs().Cut(w.opts[0].Endpoint, false, false)
-	w.waitUntil("the old primary hears of the new one", func() bool { return w.role(0) == groupResolving })
+	w.waitUntil("the old primary learns of the new one", func() bool { return w.role(0) == groupResolving })
 	if err := <-waits; !errors.Is(err, ErrEnded) {
 		t.Fatalf("the old primary's commit ended with %v", err)
 	}

@@ -314,9 +314,9 @@ func (g *group) continueOffline(at time.Time) {
 	}
 }
 
-// suspendDatabase stops the movement of one database's log for a reason, or resumes it if the reason is empty: on a primary to
-// all, on a secondary to this one. The primary owns the configuration: it learns of a secondary's request with the
-// next hello.
+// suspendDatabase stops the movement of one database's log for a reason, or resumes it if the reason is empty: on a
+// primary to all, on a secondary to this one. The primary owns the configuration: it learns of a secondary's request
+// with the next hello.
 func (g *group) suspendDatabase(db, reason string) error {
 	if g.Role == groupResolving {
 		return errGroup(41190, g, "the local replica is not in a state that could process the command.")

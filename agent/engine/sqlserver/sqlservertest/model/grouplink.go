@@ -53,11 +53,13 @@ func (s *groups) checkAccess(d *database, _ bool) (bool, *Error) {
 		return true, userError(983, "Unable to access availability database '%s' because the database replica is not in the "+
 			"PRIMARY or SECONDARY role.", d.name)
 	case g.Role == groupSecondary:
-		return true, userError(976, "The target database, '%s', is participating in an availability group and is currently not "+
-			"accessible for queries.", d.name)
+		return true, userError(976,
+			"The target database, '%s', is participating in an availability group and is currently not "+
+				"accessible for queries.", d.name)
 	case !g.ready, g.isLapsedPrimary(), !g.hasSecondaries(id), !g.configuring.IsZero() && !g.hasMajority(isConnected):
-		return true, userError(988, "Unable to access database '%s' because it lacks a quorum of nodes for high availability. "+
-			"Try the operation again later.", d.name)
+		return true, userError(988,
+			"Unable to access database '%s' because it lacks a quorum of nodes for high availability. "+
+				"Try the operation again later.", d.name)
 	default:
 		return true, nil
 	}
@@ -341,11 +343,13 @@ func (g *group) acceptSecondary(m groupMessage) {
 // sendLog sends one database's log, starting after the prefix that both copies share.
 func (g *group) sendLog(id string, log groupLog) {
 	d := g.findDatabase(log.Database)
-	if d == nil || g.Config.Suspended[copyKey(id, log.Database)] != "" || g.Config.Suspended[copyKey(g.Self, log.Database)] != "" {
+	if d == nil || g.Config.Suspended[copyKey(id, log.Database)] != "" ||
+		g.Config.Suspended[copyKey(g.Self, log.Database)] != "" {
 		return
 	}
 	from := d.commonLSN(log.Forks, log.End)
-	g.sendToReplica(id, groupMessage{Type: "feed", Database: log.Database, LSN: from, Records: d.recordsAfter(from), Origin: d.firstFork()})
+	g.sendToReplica(id, groupMessage{Type: "feed", Database: log.Database, LSN: from, Records: d.recordsAfter(from),
+		Origin: d.firstFork()})
 }
 
 // handleLog hardens what the primary sends.

@@ -28,13 +28,13 @@ func TestWithoutWitness(t *testing.T) {
 			w.p.Crash()
 			stop()
 			w.untilIs(w.m, "mirror DISCONNECTED")
-			w.expectStable("nobody serves", func() bool { return !isWritable(w.m) })
+			w.expectStable("neither accepts writes", func() bool { return !isWritable(w.m) })
 			w.runVerb(w.m, ForceService, "")
 			w.untilIs(w.m, "principal SUSPENDED")
 			w.nothingLost(w.m)
 			w.writeRow(w.m)
 		}},
-		{"link cut: a commit waits for the time-out, then the principal is exposed", func(w *world) {
+		{"link cut: a commit waits for the timeout, then the principal is exposed", func(w *world) {
 			cutLink(w.p, w.m, true)
 			begun := time.Now()
 			w.writeRow(w.p)
@@ -231,7 +231,7 @@ func TestFailoverBrokenOff(t *testing.T) {
 	if err := <-result; !errors.As(err, &e) || e.Number != 1421 {
 		t.Fatalf("SET PARTNER FAILOVER whose partner is gone: %v", err)
 	}
-	w.expectStable("nobody serves", func() bool { return !isWritable(w.p) })
+	w.expectStable("neither accepts writes", func() bool { return !isWritable(w.p) })
 	w.m = restartInstance(t, w.m)
 	w.awaitSynchronized()
 	w.writeRow(w.p)
@@ -295,7 +295,7 @@ func TestCommitOutcomeOpen(t *testing.T) {
 	w := startMirrored(t, false)
 	cutLink(w.p, w.m, true)
 	if err := w.tryWrite(w.p, testSecond); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("a commit while the mirror says nothing: %v", err)
+		t.Fatalf("a commit while the mirror is unresponsive: %v", err)
 	}
 	cutLink(w.p, w.m, false)
 	w.writeRow(w.p)

@@ -65,7 +65,8 @@ func (i *Instance) stepDown(s *session, seq int32) {
 	i.greetWitness(s)
 }
 
-// attachMirror connects the mirror: its log is cut to what both have, unless the session is suspended, and the rest follows.
+// attachMirror connects the mirror: its log is cut to what both have, unless the session is suspended, and the rest
+// follows.
 func (i *Instance) attachMirror(s *session, m message) {
 	if m.Seq > s.Seq || m.Suspend && !s.Suspended {
 		s.Seq, s.Suspended = max(s.Seq, m.Seq), s.Suspended || m.Suspend

@@ -190,7 +190,8 @@ func (i *Instance) describeSession(s *session, row *Mirroring) {
 	if s.Safety == safetyOff {
 		row.SafetyDesc = "OFF"
 	}
-	row.Partner, row.PartnerInstance, row.Witness, row.Timeout = endpointURL(s.Partner), s.PartnerID, endpointURL(s.Witness), s.Timeout
+	row.Partner, row.PartnerInstance, row.Witness, row.Timeout = endpointURL(s.Partner), s.PartnerID,
+		endpointURL(s.Witness), s.Timeout
 	row.WitnessStateDesc = "UNKNOWN"
 	if s.Witness != "" {
 		row.WitnessStateDesc = "DISCONNECTED"

@@ -244,22 +244,23 @@ const (
 // adopts it. Before the second step only the old witness can promote the mirror, and after it only the new one.
 func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	s, number := (*session)(nil), 0
-	err := i.retryInLoop(ctx, i.commandTimeout(), errNotSaid("the witness %s is not reached.", endpointURL(witness)), func() (bool, error) {
-		var err error
-		if s, err = i.requirePrincipal(db); err != nil {
-			return true, err
-		}
-		if finished, err := i.probeWitness(s, witness); finished || err != nil {
-			return true, err
-		}
-		if i.findLink(witness) == nil || s.seen != witness {
-			return false, nil
-		}
-		s.offer = &witness
-		i.sendConfig(s)
-		number = s.number
-		return true, nil
-	})
+	err := i.retryInLoop(ctx, i.commandTimeout(), errNotSaid("the witness %s is not reached.", endpointURL(witness)),
+		func() (bool, error) {
+			var err error
+			if s, err = i.requirePrincipal(db); err != nil {
+				return true, err
+			}
+			if finished, err := i.probeWitness(s, witness); finished || err != nil {
+				return true, err
+			}
+			if i.findLink(witness) == nil || s.seen != witness {
+				return false, nil
+			}
+			s.offer = &witness
+			i.sendConfig(s)
+			number = s.number
+			return true, nil
+		})
 	if err == nil && number > 0 {
 		err = i.retryInLoop(ctx, i.commandTimeout(), errWitness(db), func() (bool, error) {
 			switch {
@@ -308,8 +309,9 @@ func (i *Instance) probeWitness(s *session, witness string) (finished bool, err 
 }
 
 func errWitness(string) *Error {
-	return userError(1426, "To issue ALTER DATABASE SET WITNESS, all three server instances must be interconnected, and the "+
-		"mirror database must be caught up. When these conditions are met, reissue the command.")
+	return userError(1426,
+		"To issue ALTER DATABASE SET WITNESS, all three server instances must be interconnected, and the "+
+			"mirror database must be caught up. When these conditions are met, reissue the command.")
 }
 
 // witnessOff has the mirror, or else the witness, learn of it first.

@@ -186,7 +186,7 @@ func (w *world) tryWrite(i *Instance, limit time.Duration) error {
 	return err
 }
 
-// isWritable says that an instance lets clients write.
+// isWritable reports whether an instance lets clients write.
 func isWritable(i *Instance) bool { return i.Access(testDB, true) == nil }
 
 func errorNumber(err *Error) int32 {

@@ -270,11 +270,13 @@ func (c *connection) handleRequest(session Session, m message, attention <-chan 
 	}
 }
 
-// encodeResponse turns an answer into tokens; a value that does not fit its column becomes an error that the client sees.
+// encodeResponse turns an answer into tokens; a value that does not fit its column becomes an error that the client
+// sees.
 func (c *connection) encodeResponse(q Request, r Response) (body []byte) {
 	defer func() {
 		if why := recover(); why != nil {
-			body = errorResponse(c.server.Name, []Error{{Number: 50000, Class: 16, State: 1, Message: fmt.Sprint("the fake: ", why)}})
+			body = errorResponse(c.server.Name,
+				[]Error{{Number: 50000, Class: 16, State: 1, Message: fmt.Sprint("the fake: ", why)}})
 		}
 	}()
 	var w writer

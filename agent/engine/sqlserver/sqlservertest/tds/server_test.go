@@ -214,7 +214,7 @@ func TestDropAndKill(t *testing.T) {
 		<-running
 		kill.Load().(func())()
 	}()
-	if _, err := db.ExecContext(t.Context(), "wait for ever"); err == nil {
+	if _, err := db.ExecContext(t.Context(), "wait forever"); err == nil {
 		t.Error("a killed session gave no error")
 	}
 	up.Close()

@@ -19,8 +19,8 @@ func TestCommandLine(t *testing.T) {
 	}{
 		{args: []string{"--help"}, out: "Do not keep data in it that you need."},
 		{args: []string{"--version"}, out: version.Line("demodb") + "\n"},
-		{refusal: "say which directory"},
-		{args: []string{"init"}, refusal: "say which directory"},
+		{refusal: "--dir DIRECTORY is required"},
+		{args: []string{"init"}, refusal: "--dir DIRECTORY is required"},
 		{args: []string{"--dir", dir}, refusal: "is not a directory"},
 		{args: []string{"init", "--dir", dir}, out: "new database "},
 		{args: []string{"init", "--dir", dir}, refusal: "there is a database already"},

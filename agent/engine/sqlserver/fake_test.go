@@ -203,7 +203,7 @@ func TestHealthOnTheFake(t *testing.T) {
 		word   string
 	}{
 		{"well", func() {}, false, ""},
-		{"the log is nearly full", func() { a.Knobs().LogUsed("d", 95) }, false, "d: the log is 95 % full"},
+		{"the log is nearly full", func() { a.Knobs().LogUsed("d", 95) }, false, "d: the transaction log is 95 % full"},
 		{"the log is full", func() { a.Knobs().Disk("d", model.Disk{LogFull: true}) }, false, "9002"},
 		{"system in error", func() { a.Knobs().Diagnostics("system", "error") }, true, "sp_server_diagnostics reports error for system"},
 	} {

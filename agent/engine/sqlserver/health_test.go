@@ -78,7 +78,7 @@ func TestLogWarnings(t *testing.T) {
 	databases := []DatabaseRow{{Name: "rtcxds", LogWait: "DATABASE_MIRRORING"}, {Name: "rtcab", LogWait: "LOG_BACKUP"}}
 	used := []CounterRow{{"rtcxds", "Percent Log Used", 97}, {"RTCAB", "Percent Log Used", 89}, {"other", "Percent Log Used", 99}}
 	got := logWarnings(used, databases)
-	if len(got) != 1 || got[0].Text != "rtcxds: the log is 97 % full" || !strings.Contains(got[0].Remedy, "bring the mirror back") {
+	if len(got) != 1 || got[0].Text != "rtcxds: the transaction log is 97 % full" || !strings.Contains(got[0].Remedy, "bring the mirror back") {
 		t.Errorf("warnings %+v", got)
 	}
 }

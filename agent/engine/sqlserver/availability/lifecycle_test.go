@@ -156,7 +156,7 @@ func TestHoldCommitsWaitsForNobody(t *testing.T) {
 	a, b := startPair(t, layout{})
 	b.process.crash()
 	a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
-	wantError(t, a.engine.HoldCommits(t.Context(), b.asPeer()), nil, "does not have everything")
+	wantError(t, a.engine.HoldCommits(t.Context(), b.asPeer()), nil, "is not synchronized")
 	must(t, a.writeRow("rtcxds", "alone", time.Second))
 	if s := a.observeState(); s.Commits != engine.CommitsAlone {
 		t.Fatalf("commits are %v", s.Commits)

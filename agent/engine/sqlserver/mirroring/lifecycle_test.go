@@ -38,7 +38,7 @@ func TestAWholeLife(t *testing.T) {
 	stop()
 	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
 	b.waitUntil(t, "waits for the word", func(s engine.State) bool {
-		return s.Role == engine.RoleMirror && s.Step == "principal of 2 databases, waits for the witness's word" &&
+		return s.Role == engine.RoleMirror && s.Step == "principal of 2 databases, waiting for the witness" &&
 			s.Following && s.Promotable && s.Writable
 	})
 	// What an agent does once its release is written: the fence closes, the database is to be stopped.

@@ -155,7 +155,7 @@ func TestCommitsAreHeldOnlyWhereARightEndsInTime(t *testing.T) {
 		want   []string
 	}{
 		{"SQL Server's witness", func(l *snapshot) { l.unit[1].Witness = "TCP://w:7022" },
-			[]string{"b has a witness", "ALTER DATABASE [b] SET WITNESS OFF", "sqlserver-rescue"}},
+			[]string{"b has a SQL Server witness", "ALTER DATABASE [b] SET WITNESS OFF", "sqlserver-rescue"}},
 		{"too short a timeout", func(l *snapshot) { l.unit[1].Timeout = lease + fenceTime },
 			[]string{"b stops waiting", "3.5s", "SET PARTNER TIMEOUT 10"}},
 		{"not principal", func(l *snapshot) { l.unit[1].Role = sqlserver.RoleMirror }, []string{"b is not principal here"}},

@@ -355,7 +355,7 @@ func TestStatementThatFailsLater(t *testing.T) {
 	c := startCaretaker(t, p, t.TempDir(), func(cfg *sqlserver.Config) { withSpares(spare)(cfg) })
 	witness.Crash()
 	sqlservertest.Eventually(t, "it is told", func() (bool, string) {
-		return c.has("was accepted and not done within 2s: its witness is"), "not yet"
+		return c.has("was accepted but had no effect within 2s: its witness is"), "not yet"
 	})
 	awaitWitness(t, p, spare.Endpoint())
 	if !c.has("1421") {

@@ -64,7 +64,14 @@ func startMirrored(t *testing.T, witness bool) *world {
 	check(t, w.p.CreateTable(t.Context(), testDB, "t"))
 	w.writeRow(w.p)
 	w.runVerb(w.m, SetPartner, "TCP://"+w.p.EndpointAddress())
-	w.runVerb(w.p, SetPartner, "TCP://"+w.m.EndpointAddress())
+	w.waitUntil("the partner is set", func() bool {
+		err := w.p.AlterMirroring(t.Context(), testDB, SetPartner, "TCP://"+w.m.EndpointAddress())
+		var e *Error
+		if err != nil && (!errors.As(err, &e) || e.Number != 1418) { // the connection timed out on a busy machine
+			t.Fatal(err)
+		}
+		return err == nil
+	})
 	w.runVerb(w.p, Timeout, "5")
 	w.awaitSynchronized()
 	if witness {

@@ -24,7 +24,7 @@ func TestEvents(t *testing.T) {
 		"create event shop.tick on schedule every 1 second do insert into shop.t values (rand() * 1e15, 'tick')",
 		"create event shop.off on schedule every 1 second disable do insert into shop.t values (rand() * 1e15, 'off')")
 	// As after a clone: the event is enabled on the mirror, and has since run once at the primary.
-	const once = "create event shop.once on schedule at clock.Now() on completion preserve %s do insert into shop.t values (1, 'off')"
+	const once = "create event shop.once on schedule at now() on completion preserve %s do insert into shop.t values (1, 'off')"
 	a.mustExec("set session sql_log_bin = 0", fmt.Sprintf(once, "disable"))
 	awaitSameRows(t, a, b)
 	b.mustExec("set session sql_log_bin = 0", "set names latin1", fmt.Sprintf(once, "enable"))

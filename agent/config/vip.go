@@ -50,7 +50,7 @@ func (c Config) validateVIP(i Instance, where string, taken map[netip.Addr]strin
 		p, err := parseAddress(a)
 		ip := p.Addr()
 		if err != nil || !ip.IsGlobalUnicast() || ip.Zone() != "" {
-			check(false, "%s.addresses: %q must be a unicast address, such as 10.0.0.9 or fd00::9", where, a)
+			check(false, "%s.addresses: %q must be an address that clients can reach, such as 10.0.0.9 or fd00::9", where, a)
 			continue
 		}
 		check(taken[ip] == "", "%s.addresses: %v is in %s already", where, ip, taken[ip])

@@ -22,7 +22,7 @@ func TestProgress(t *testing.T) {
 		{engine.Progress{Step: "catch-up", Done: 1280e6, Total: 1600e6, Rate: 30e6, Left: 11 * time.Second},
 			"catch-up 80 % (320 MB behind, 30 MB/s, 11 s left)"},
 		{engine.Progress{Step: "catch-up", Done: 1, Total: 1e6, Rate: 30, Left: -1, Detail: "until it is consistent"},
-			"catch-up 0 % (1000 kB behind, 30 B/s, what is left does not become less, until it is consistent)"},
+			"catch-up 0 % (1000 kB behind, 30 B/s, not catching up, until it is consistent)"},
 		// An estimate that was too low must not show more than there is.
 		{engine.Progress{Step: "clone", Done: 3e6, Total: 2e6, Left: 90 * time.Second}, "clone 100 % (2.0 of 2.0 MB, 2 min left)"},
 	} {

@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// holding follows the proof of rule R8: commits are seen to hold first, then a position is read, then the
-// mirror is seen to have everything up to it.
+// syncProof tracks the proof that rule R8 requires before arming. First commits are observed to wait for the
+// mirror, then a baseline position is read, and then the mirror is observed to have flushed up to that position.
 type holding struct {
-	run      string  // the engine's run in which holding was proved; an engine restart voids the proof
-	since    Instant // when the proof was complete; only looks begun later may read the baseline
+	run      string  // the database run in which commits were seen to wait; a restart voids the proof
+	since    Instant // when that was seen; only later observations may set the baseline
 	baseline uint64
 	based    bool
 	synced   bool
-	keepsUp  int     // consecutive looks at which the mirror had confirmed the position of the look before
-	notUntil Instant // do not hold again before this: the mirror was lost while commits waited for it
+	keepsUp  int     // consecutive observations in which the mirror had flushed the previous position
+	notUntil Instant // earliest time to hold commits again after they were released
 }
 
-// looksToKeepUp is how many looks in a row a mirror must have confirmed the former position before commits
-// are made to wait for it: one could be chance while it is still catching up.
+// keepUpObservations is in how many consecutive observations a mirror must have flushed the previous position
+// before commits are made to wait for it. A mirror that is still catching up could pass once by chance.
 const looksToKeepUp = 2
 
-// engineSeen takes a look at the instance in, and what it proves.
+// handleObservation stores an observation of the database and advances the syncProof.
 func (s *State) engineSeen(e Look, now Instant) {
 	former := s.engine
 	if s.engineOK && e.Began < former.Began {
 		return
 	}
 	if e.Refused != "" && e.Role == RolePrimary {
-		// Only the mirror's own agent can tell now whether changes reach it.
+		// Without a login, only the mirror's agent can report whether replication works.
 		e.MirrorAttached = e.Began.Sub(s.peerFollows) < s.File.Timing.MirrorTimeout
 	}
 	if former.Refused != "" && e.Refused == "" {
-		s.retryAt = 0 // what was refused is tried at once
+		s.retryAt = 0 // logins work again, so retry immediately
 	}
 	s.engine, s.engineOK, s.vanished = e, true, former.Running && !e.Running
 	if e.Running && e.Role != RoleNone {
@@ -40,10 +40,10 @@ func (s *State) engineSeen(e Look, now Instant) {
 	}
 	s.engineHeard(e)
 	if e.SystemID != former.SystemID {
-		s.foreign = false // somebody has seen to it
+		s.foreign = false // the data directory was replaced
 	}
 	if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {
-		// R10: the mark is of a database that was open; this one is not.
+		// R10: the mark covers only a primary that has kept running.
 		s.closeGate(now)
 	}
 	if e.Following {
@@ -56,14 +56,14 @@ func (s *State) engineSeen(e Look, now Instant) {
 	h := &s.hold
 	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
 	case e.Refused != "":
-		// What was proved before stands, and nothing new is.
+		// Without a login the proof cannot advance, but it stays valid.
 		s.mirrorOK, h.keepsUp = max(s.mirrorOK, s.peerFollows), 0
 		return
 	case keeps:
 		s.mirrorOK = e.Began
 		h.keepsUp++
 	default:
-		// Time without a look says nothing about the mirror.
+		// Time without observations does not count against the mirror.
 		unseen := e.Began.Sub(max(former.Began, s.Started)) - longestSilence
 		s.mirrorOK = min(e.Began, s.mirrorOK.Add(max(0, unseen)))
 		h.keepsUp = 0
@@ -79,24 +79,24 @@ func (s *State) engineSeen(e Look, now Instant) {
 	}
 }
 
-// mirrorLost says whether the mirror has not kept up for the mirror time-out. It is only asked after a look
-// at the instance: without looks nothing is known about the mirror.
+// mirrorLost reports whether the mirror has lagged for the mirror timeout. It measures up to the latest
+// observation, not up to now, because nothing is known about the mirror in between.
 func (s *State) mirrorLost() bool {
 	return s.engine.Began.Sub(s.mirrorOK) >= s.File.Timing.MirrorTimeout
 }
 
-// negotiate decides what to ask of the record (rule R8).
+// updateRequest decides whether to request arming or exposure (rule R8).
 func (s *State) negotiate(now Instant, o *out) {
 	former := s.request
 	s.request = s.wish(now)
 	if s.request != RequestArm || s.armSent >= s.File.Revision {
 		return
 	}
-	// From the instant it asks it behaves as leased, the fence included: enforce runs after this and
-	// before anything is sent.
+	// The host must behave as leased from the moment it requests arming. That includes the fence, so updateFence
+	// runs after this and before anything is sent.
 	s.armSent = s.File.Revision
 	if former != RequestArm {
-		o.note(false, "mirror has everything; asking to arm at revision %v", s.File.Revision)
+		o.note(false, "mirror is synchronized; requesting to arm at revision %v", s.File.Revision)
 	}
 }
 
@@ -120,16 +120,18 @@ func (s *State) wish(now Instant) Request {
 	case s.right == RightSole && s.armSent >= s.File.Revision && s.request == RequestArm && !s.mirrorLost():
 		return RequestArm // sent, not answered yet
 	case s.right == RightSole:
-		s.requestWhy = "agent started; it cannot know what a former start asked"
+		s.requestWhy = "agent restarted and cannot know whether it had requested to arm"
 		return RequestExpose
 	case s.exposeNow && !s.hold.synced && s.prepared != "" && s.prepared == s.engine.Run:
-		// Not before the database is up: if this host died on the way, the old primary could not take over again.
+		// Wait until the database is up. If this host died after exposing, the old primary could not take over
+		// again.
 		s.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.hold.run == s.engine.Run &&
 		s.engine.Commits == CommitsAlone:
-		// The engine did not wait for the record; the sooner the record says so, the less can be lost.
-		s.requestWhy = "the engine has stopped holding commits by itself"
+		// The engine did not wait for the record. The sooner the record is sole, the fewer commits a failover can
+		// lose.
+		s.requestWhy = "the engine switched to asynchronous replication by itself"
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
 		s.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
@@ -139,14 +141,14 @@ func (s *State) wish(now Instant) Request {
 	return RequestNone
 }
 
-// armable says whether the primary may ask to arm: commits seen to hold, mirror seen to have everything, and a
-// live lease, or it would stop itself by asking.
+// mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a
+// lease, or the request would fence it.
 func (s *State) armable(now Instant) bool {
 	return s.automatic && s.ask == AskNothing && s.hold.synced && !s.mirrorLost() && s.engine.Refused == "" &&
 		s.mirrorLeaves(now) == "" && !s.overridden() && s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
-// wantHeld says whether commits should wait for the mirror.
+// wantHeld reports whether commits should wait for the mirror.
 func (s *State) wantHeld(now Instant) bool {
 	if !s.trustedSole() {
 		return true

@@ -2,24 +2,24 @@ package hold
 
 import "time"
 
-// Standing is what the pace of a host's heartbeats depends on in one pair.
+// Standing is the part of a host's state in one pair that determines its heartbeat interval.
 //
 // Deprecated: agents follow the leader's report interval; see [State.Urgent].
 type Standing struct {
-	Serves bool // it is the primary, or about to be
+	Serves bool // the host is the primary, or about to be
 	Calm   bool // see Report.Calm
-	Rests  bool // the witness takes its primary's word for it
+	Rests  bool // the witness relies on the primary's reports about this mirror
 }
 
-// Pace is how long a host waits from one heartbeat to the next. The witness may ask for them to come slower by so
-// many percent, as far as the host has room for that. One that has owed an answer for a while has too much to do, and
-// whoever goes on asking gives it more. So a calm host asks no sooner than it would have anyway.
+// Pace returns the interval between a host's heartbeats. slower is the slowdown that the witness requests, in
+// percent; it is capped so that no lease is lost. owed is how long a response has been outstanding. A late
+// witness is overloaded, so a calm host then retries no sooner than at its normal interval.
 //
 // Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
 	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, t.room(s))
 	if owed > 0 {
-		again := t.third() * 9 / 10 // a little sooner, so that the answer to the third comes in time
+		again := t.third() * 9 / 10 // slightly early, so that the response to the third attempt arrives in time
 		if s.Calm {
 			again = max(again, min(pause, t.Lease))
 		}
@@ -31,13 +31,12 @@ func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
 	return max(t.Heartbeat, pause)
 }
 
-// stride is what the pauses of all profiles are multiples of.
+// alignInterval divides the heartbeat interval of every profile.
 const stride = 100 * time.Millisecond
 
-// InStep shortens a pause that begins at a time of day, so that it ends on a full tenth of a second. The heartbeats of
-// hosts whose clocks agree then come in batches: waking up for each costs a node more than answering it. A clock that
-// is wrong, or jumps, makes one heartbeat a little early and none late. Hosts that are too few to be slowed down
-// keep their own rhythm.
+// InStep shortens a pause that starts at from, so that it ends on a full tenth of a second of the wall clock.
+// Heartbeats of hosts with synchronized clocks then arrive in batches, which saves the node wake-ups. A wrong or
+// jumping clock makes one heartbeat slightly early and none late. Without a slowdown, the pause is unchanged.
 //
 // Deprecated: agents no longer align their heartbeats.
 func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
@@ -49,9 +48,9 @@ func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
 
 func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }
 
-// room is how long a host can do without a heartbeat. Two lost ones in a row end no service, as by every policy. A
-// calm primary keeps its lease if its answers come within two fifths of one, and a mirror is heard once in each. One
-// that is not calm is about to be needed.
+// maxInterval returns the longest safe heartbeat interval. Two consecutive lost heartbeats must not stop a
+// primary. A calm primary keeps its lease if responses take less than two fifths of a lease, and a calm mirror
+// reports once per lease. A mirror that is not calm is about to be needed, and reports sooner.
 func (t Timing) room(s Standing) time.Duration {
 	switch {
 	case s.Serves && !s.Calm:
@@ -67,10 +66,11 @@ func (t Timing) room(s Standing) time.Duration {
 	}
 }
 
-// longestRest leaves room for another heartbeat before the witness gives a silent host's name away, after 10 s.
+// maxRestInterval leaves time for another heartbeat before the witness frees a silent host's name, after 10 s.
 const longestRest = 7500 * time.Millisecond
 
-// Pace is that of this host now. One that is about to serve needs its lease as much as one that does.
+// Pace returns this host's current heartbeat interval. A host that is about to serve counts as serving, because
+// it needs its lease just as much.
 //
 // Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {

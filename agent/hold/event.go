@@ -2,12 +2,13 @@ package hold
 
 import "time"
 
-// Event is something that happened on this host. The set is closed.
+// Event is an input to [Step]. Only types of this package implement it.
 type Event interface{ event() }
 
-// WitnessSays is the record, in an answer to a request of this start.
+// WitnessResponse is the witness's response to a heartbeat of this start. It carries the record and possibly a
+// lease.
 type WitnessSays struct {
-	Sent     Instant // when the request left; the answer came later (rule R1)
+	Sent     Instant // when the request was sent; the lease counts from here (rule R1)
 	Term     uint64
 	Forming  bool
 	Revision Revision
@@ -15,92 +16,94 @@ type WitnessSays struct {
 	Primary  string
 	Mirror   string
 	Right    Right
-	// Automatic says that the mode lets the primary arm.
+	// Automatic is set if the pair's mode allows the primary to arm.
 	Automatic bool
 	Timing    Timing
 	Longest   time.Duration
-	Ask       Ask   // what the procedure under way asks of the primary
+	Ask       Ask   // the running procedure's order to the primary
 	AskEpoch  Epoch // the epoch that the procedure ends
 	Peer      Peer
 	Name      string
 	Lease     time.Duration // granted for Epoch; 0: none
 	Refused   string
-	Released  Epoch // highest epoch of which the witness heard the release
-	// Restart is the run of this host's database that is to end and begin anew, because the pair is restarted; "": none.
+	Released  Epoch // highest epoch that the witness knows to be released
+	// Restart is the run of this host's database that a restart procedure wants stopped; empty: none.
 	Restart string
 	// MirrorDrained asks the primary to release commits and not to arm: the mirror's host may be switched off.
 	MirrorDrained bool
-	// PartnerIncarnation is the one for which the witness reserves the partner's name; empty: none (rule R17).
+	// PartnerIncarnation is the incarnation that holds the partner's name at the witness; empty: none (rule R17).
 	PartnerIncarnation string
-	// Challenge is to be repeated in reports, as proof that this incarnation still runs; 0: none is needed.
+	// Challenge must be echoed in reports to prove that this incarnation still runs; 0: no proof is needed.
 	Challenge uint64
 	// ReportInterval is how often a host reports while it is not urgent; 0: at every heartbeat.
 	ReportInterval time.Duration
 }
 
-// Contested is the witness's refusal to listen to this incarnation, because it has heard another one of the host.
+// Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.
 type Contested struct {
-	Sent         Instant       // when the request left
-	IncumbentAge time.Duration // how long ago the other one is proven to have run; 0: there is no proof
+	Sent         Instant       // when the request was sent
+	IncumbentAge time.Duration // age of the latest proof that the other incarnation runs; 0: no proof
 }
 
-// Override is an operator's word that the partner is off, and that this host shall serve alone (rule R18). It is
-// ignored if [State.OverrideRefusal] has a reason.
+// Override is a break glass: an operator confirms that the partner is off and orders this host to serve alone
+// (rule R18). It is ignored if [State.OverrideRefusal] returns a reason.
 type Override struct{}
 
-// PartnerAnswered is the partner's answer to a request of this start.
+// PartnerResponse is the partner's response to a heartbeat of this start.
 type PartnerAnswered struct {
-	Sent Instant // when the request left (rule R1)
+	Sent Instant // when the request was sent (rule R1)
 	Host string
 	Says Says
 }
 
-// PartnerAsked is a request of the partner's agent; it is answered by the ReplyPartner action.
+// PartnerRequest is a heartbeat from the partner's agent. The ReplyPartner action answers it.
 type PartnerAsked struct {
 	Host string
 	Says Says
 }
 
-// EngineSeen is a successful look at the instance.
+// EngineObserved reports a successful health check of the database.
 type EngineSeen struct{ Engine Look }
 
-// EngineSilent says that a look at the instance has failed.
+// ObservationFailed reports a failed health check of the database.
 type EngineSilent struct {
-	// Answered: with an error, such as that of a database which is still starting. One that hangs does not answer.
+	// Answered is set if the database returned an error, for example because it is starting. A hung database does
+	// not answer.
 	Answered bool
-	Err      string // for people
+	Err      string // for display
 }
 
-// EngineExited says that the instance's process ended, not by our hand.
+// EngineExited reports that the database process exited without the agent having stopped it.
 type EngineExited struct {
-	Run     string // which run of it; "": not known
+	Run     string // the run that exited; empty: unknown
 	Reason  string
-	Soon    bool // it ended a moment after an operation had brought it up
-	Stopped bool // somebody has stopped it in order
+	Soon    bool // the process exited shortly after an operation had started it
+	Stopped bool // the database was shut down cleanly from outside the agent
 }
 
-// EngineDone is the end of an operation that a Do action began.
+// EngineDone reports the result of an operation that a Do action started.
 type EngineDone struct {
 	Op         Op
-	ID         uint64 // of the Do that began it
-	Engine     Look   // a look begun after the operation ended; without one the operation counts as failed
+	ID         uint64 // as in Do
+	Engine     Look   // taken after the operation; without it the operation counts as failed
 	Err        string
-	Cut        bool // a fence has cut it short: that says nothing about the database
+	Cut        bool // a fence interrupted the operation, which is no failure of the database
 	Foreign    bool // the engine refused to touch data of another database
-	Everything bool // OpHandOver: the mirror has everything
+	Everything bool // OpHandOver: the mirror has every commit
 }
 
-// Prepares says that a hand-over has stopped nothing yet, and will say so before it does (Over: it stops the database
-// now, unless it was ended). Where none of this is said, the database counts as stopped from the beginning.
+// HandOverProgress reports that a handover is still preparing and has stopped nothing. A second event, with Over
+// set, follows just before the handover stops the database, unless it is canceled first. If an engine sends
+// neither event, the database counts as stopped from the start of the handover.
 type Prepares struct {
-	ID   uint64 // of the Do that began it
+	ID   uint64 // as in Do
 	Over bool
 }
 
-// Fenced says that the fence has ended service by itself (the right ran out) or by our Fence action.
+// Fenced reports that the fence has stopped service, because the lease expired or because of a Fence action.
 type Fenced struct{ Why string }
 
-// Forget says that the pair was removed.
+// Forget reports that the pair was removed.
 type Forget struct{}
 
 // Tick is the passing of time.
@@ -120,44 +123,46 @@ func (Contested) event()       {}
 func (Override) event()        {}
 func (Tick) event()            {}
 
-// Action is what the agent must do, in order.
+// Action is an output of [Step]. The agent must execute actions in order.
 type Action interface{ action() }
 
-// Save writes the epoch file and waits for the disk. If it fails, the agent must fence and stop: it can no
-// longer keep a promise over a restart.
+// Save writes and syncs the epoch file. If that fails, the agent must fence and exit, because it could not keep
+// its promises across a restart.
 type Save struct{ File File }
 
-// Renew tells the fence until when clients may be let in. Endless: the right is sole.
+// Renew sets the deadline until which the fence admits clients. Endless means no deadline, because the right is
+// sole.
 type Renew struct {
 	Epoch   Epoch
 	Until   Instant
 	Endless bool
 }
 
-// Fence ends service now.
+// Fence stops service immediately.
 type Fence struct{ Why string }
 
-// Do begins an operation of the engine, ending whatever operation runs (OpNone: only end it).
+// Do cancels the running engine operation, if any, and starts Op. OpNone only cancels.
 type Do struct {
 	Op   Op
-	ID   uint64 // comes back in EngineDone, so that the end of an abandoned operation is not taken for this one's
+	ID   uint64 // returned in EngineDone, to tell this operation's result from that of a canceled one
 	Peer Peer
-	// Alone: this host has just become primary, and asks to serve alone as soon as its database is up.
+	// Alone is set if this host has just become primary and will request exposure as soon as its database is up.
 	Alone bool
-	// InPlace: this OpHandOver only stops the database, and no other host takes over. Hooks and poolers are not told.
+	// InPlace marks an OpHandOver that only stops the database, with no other host taking over. Hooks and poolers
+	// are not notified.
 	InPlace bool
 }
 
-// SendWitness sends a heartbeat now instead of at the next beat.
+// SendWitness sends a heartbeat to the witness immediately.
 type SendWitness struct{}
 
-// SendPartner sends a partner heartbeat now.
+// SendPartner sends a heartbeat to the partner immediately.
 type SendPartner struct{}
 
 // ReplyPartner answers a PartnerAsked.
 type ReplyPartner struct{ Says Says }
 
-// Note tells an operator.
+// Note writes a message to the agent's log.
 type Note struct {
 	Text string
 	Warn bool
@@ -175,7 +180,7 @@ func (Note) action()         {}
 // Op is an operation of the engine.
 type Op int
 
-// The operations; their meaning is in agent/engine.
+// The operations. Package agent/engine defines what they do.
 const (
 	OpNone Op = iota
 	OpFollow

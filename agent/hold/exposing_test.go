@@ -8,7 +8,7 @@ import (
 )
 
 // TestEngineThatExposesByItself: an engine that cannot hold commits is recorded as exposed with the first look that
-// shows it, not after the mirror time-out; one that can is given the time-out.
+// shows it, not after the mirror timeout; one that can is given the timeout.
 func TestEngineThatExposesByItself(t *testing.T) {
 	for _, bound := range []time.Duration{0, 3 * time.Second} {
 		a := leasedPrimary(t)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// FenceTime is what a fence may need to end service: the witness's MinimumGuard, measured in docs/timing.md.
+// FenceTime is how long a fence may take to stop service. It equals the witness's MinimumGuard (docs/timing.md).
 const FenceTime = 200 * time.Millisecond
 
-// State is everything the agent knows of one pair. It is a value: Step returns a new one.
+// State is the agent's protocol state for one pair. It is a value: Step returns an updated copy.
 type State struct {
 	Self    string
 	Started Instant
@@ -19,70 +19,72 @@ type State struct {
 	claim       claim
 	overrideAt  Instant // when an override begins (rule R18); 0: none is pending
 
-	// What this start has heard from the witness. Before that, the right is unknown and treated as leased.
+	// The record as last received by this start. Until haveRecord is set, the right is unknown and treated as
+	// leased.
 	heard     bool
 	right     Right
 	automatic bool
 	ask       Ask
 	askEpoch  Epoch
-	askAt     Instant // when this was last heard to be asked
+	askAt     Instant // when the order was last confirmed
 	// mirrorDrained is WitnessSays.MirrorDrained of the newest answer.
 	mirrorDrained bool
-	// TermHeard is the term of the answer to the newest request that was answered, sent at termSent. It is not
-	// the highest one: a restored witness counts from lower.
+	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need
+	// not be the highest term seen, because a restored witness restarts at a lower term.
 	TermHeard uint64
 	termSent  Instant
 	// reportInterval is WitnessSays.ReportInterval of that answer.
 	reportInterval time.Duration
 
-	// gate is rule R10: only an answer to a request sent after it opens the database.
+	// The restart gate of rule R10: only a response to a request sent at or after gateClosedAt sets gatePassed.
 	gate Instant
 	open bool
 	mark Mark
 
-	witnessLease Instant // holder's end of the witness lease for File.Epoch, the guard taken off
-	partnerLease Instant // the same of the partner's
+	witnessLease Instant // end of the witness lease for File.Epoch, minus the guard
+	partnerLease Instant // likewise for the partner's lease
 
-	// armSent is the highest revision named by an arm that was sent, or that a former start may have sent
-	// (rule R8).
+	// armSent is the highest revision in an arm request that this start has sent, or that an earlier start may
+	// have sent (rule R8).
 	armSent     Revision
 	request     Request
 	requestWhy  string
-	exposeNow   bool // just promoted: expose without waiting for the mirror time-out
+	exposeNow   bool // just promoted: expose without waiting for the mirror timeout
 	hold        holding
 	promise     Instant // until when this host has promised not to serve a later epoch (rule R7)
-	promiseOf   Epoch   // the newest epoch for which it promised
-	partnerOver Epoch   // highest epoch that the partner said it released
-	partnerAll  bool    // ... with everything on this host
+	promiseOf   Epoch   // the latest epoch for which the promise was given
+	partnerOver Epoch   // highest epoch that the partner has released
+	partnerAll  bool    // this host had every commit at that release
 	partnerSeen Instant
 	partnerMet  bool
-	peerRole    Role    // of the partner's database, as its agent last said
-	peerFit     bool    // ... and that it can be promoted
-	peerFollows Instant // when it last said that its database takes in changes
+	peerRole    Role    // last reported role of the partner's database
+	peerFit     bool    // the partner's database can be promoted
+	peerFollows Instant // when the partner last reported that it is replicating
 	peerPlans   peerPlans
 
 	engine   Look
 	engineOK bool   // an observation was made in this start
-	lived    Look   // the last look at a database that did its part, while this agent has not ended it
-	vanished bool   // the last look was the first at which it did not run: the news of its end may be on its way
-	stopped  bool   // a person has stopped the database, and nobody has started it since
-	restart  string // the run that the record wants to end (WitnessSays.Restart)
-	alone    string // the run in which commits were let go of last
+	lived    Look   // latest observation of a running database; cleared when it is fenced or exits
+	vanished bool   // the database has just been found stopped; EngineExited may still follow
+	stopped  bool   // an operator stopped the database, and it has not been started since
+	restart  string // as in WitnessResponse.Restart
+	alone    string // the run in which commits were last released
 	mirrorOK Instant
-	prepared string // Engine.Run for which OpPromote has put gate and hold in place
-	op       Op     // what runs now
+	prepared string // the run for which OpPromote has set up the restart gate and held commits
+	op       Op     // the running operation
 	opID     uint64
 	opBegan  Instant
-	failedOp Op      // the operation that failed last,
-	retryAt  Instant // not to be tried again before this
-	tries    tries   // how often it failed so
-	failures int     // of OpPromote in this epoch
-	// followed is the epoch in which an OpFollow succeeded, followSeen when changes were last seen to stream.
+	failedOp Op      // the operation that failed last
+	retryAt  Instant // earliest time to retry failedOp
+	tries    tries   // consecutive failures with the same cause
+	failures int     // failures of OpPromote in this epoch
+	// followedEpoch is the epoch in which OpFollow last succeeded. followSeen is when replication was last
+	// observed.
 	followed   Epoch
 	followSeen Instant
 
-	// crashWaitUntil is until when a crashed database is left stopped, so that an answer of the witness can turn the
-	// crash into a failover; 0: it is not.
+	// crashWaitUntil is until when a crashed database is left stopped, so that a response from the witness can
+	// turn the crash into a failover; 0: not waiting.
 	crashWaitUntil Instant
 
 	release   release
@@ -90,28 +92,28 @@ type State struct {
 	hung      hungState
 	unmanaged bool
 	foreign   bool
-	allowed   bool // may serve, as last told to the fence
+	allowed   bool // the fence was last told that the host may serve
 	renewed   Renew
 	complaint string
 
-	toldWitness urgentNews // what the witness and the partner were last told, or are being told
+	toldWitness urgentNews // the state that last triggered an immediate heartbeat
 	toldPartner news
 }
 
-// Mark is the timed fence that a former start of the agent left (rule R10): until then, and in that epoch,
-// an open database may stay open.
+// Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
+// serving that epoch may keep serving until then.
 type Mark struct {
 	Epoch   Epoch
 	Until   Instant
 	Endless bool
 }
 
-// New is the state at the start of the agent. known says whether there was an epoch file.
+// New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
 	s := State{Self: self, Started: now, File: file, Known: known, gate: now, mark: mark, mirrorOK: now}
 	if known && file.Epoch > 0 && !(file.Primary == self && mark.Epoch == file.Epoch) {
-		// R7: after a restart an agent assumes that it had just promised. A mark of the file's own epoch
-		// proves that this host served it, and so had waited for its promise already.
+		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
+		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
 	s.claim.established = mark.Epoch > 0
@@ -121,14 +123,14 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 	return s
 }
 
-// Stopped is the state at the start of an agent whose former start saw a person stop the database.
+// Stopped returns the initial state for an agent whose previous start saw an operator stop the database.
 func (s State) Stopped() State { s.stopped = true; return s }
 
-// LeftStopped says whether a person has stopped the database and nobody has started it since. The next start of the
-// agent must know, but not the one after a reboot: a host that comes up brings up its databases.
+// LeftStopped reports whether an operator stopped the database and it has not been started since. The caller must
+// keep this across a restart of the agent, but not across a reboot: a host that boots starts its databases.
 func (s State) LeftStopped() bool { return s.stopped }
 
-// Step takes one event and says what to do. Actions are to be carried out in order.
+// Step handles one event and returns the new state and the actions, which the caller must execute in order.
 func Step(s State, ev Event, now Instant) (State, []Action) {
 	o := &out{}
 	s.expireRefusal(now)
@@ -170,8 +172,8 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.enforce(now, o)
 		s.operate(now, o)
 	}
-	// Compared with what was last said, not with what was so before this event: a promise ends, and a right
-	// runs out, by the passing of time between two events.
+	// Compare with what was last sent, not with the state before this event: promises and leases also expire
+	// between events.
 	if n := s.urgent(now); n != s.toldWitness {
 		s.toldWitness = n
 		o.add(SendWitness{})
@@ -192,25 +194,25 @@ func (o *out) note(warn bool, format string, args ...any) {
 	o.add(Note{Text: fmt.Sprintf(format, args...), Warn: warn})
 }
 
-// primary says whether the file names this host primary and it has not given that epoch back.
+// isPrimary reports whether this host is the primary of the epoch in its file and has not released that epoch.
 func (s *State) primary() bool {
 	return s.Known && s.File.Epoch > 0 && s.File.Primary == s.Self && s.File.Released < s.File.Epoch &&
 		!s.File.Duplicate
 }
 
-// save puts the file on disk before anything after it happens (rule R7).
+// saveFile emits a Save, so that the epoch file is on disk before any later action (rule R7).
 func (s *State) save(o *out) {
 	s.Known = true
 	o.add(Save{File: s.File})
 }
 
-// trustedSole is the second half of rule R8: "sole" is acted on only above the revision of every arm sent.
+// trustedSole reports whether the host may act on a sole right. That requires a revision above that of every arm
+// request sent, because a delayed request could otherwise still arm the pair (rule R8).
 func (s *State) trustedSole() bool {
 	return s.heard && s.right == RightSole && s.File.Revision > s.armSent || s.overridden()
 }
 
-// ServeUntil says whether this host may let clients in at now, and until when. It is the one place that
-// answers this question.
+// ServeUntil reports whether this host may admit clients at now, and until when. No other code decides this.
 func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 	if !s.primary() || s.release.begun && !s.handingOver() {
 		return 0, false, false
@@ -234,26 +236,27 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 	return until, endless, ok
 }
 
-// gateOpen reports whether this start may act on a right: it has had an answer (rule R10) and the witness does not take
-// it for a copy (rule R17), or an operator has spoken for both (rule R18).
+// gateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
+// does not suspect it of being a copy (rule R17). A break glass waives both conditions (rule R18).
 func (s *State) gateOpen(now Instant) bool { return s.open && now >= s.claim.blocked || s.overridden() }
 
-// leaseEnd is when this host must have stopped serving on its leases.
+// leaseEnd returns the end of the later of the two leases.
 func (s *State) leaseEnd() Instant { return max(s.witnessLease, s.partnerLease) }
 
-// guarded is the holder's end of a lease (rule R1): counted from when the request was sent, less one guard, so that
-// a fence that takes its whole budget is still in time. The granter may have heard of a longer lease before this host
-// has; the guard in this host's file would then be too short for the difference of clock rates over it (1 % each way).
+// holderDeadline returns when the holder must stop using a lease (rule R1). The lease counts from when the
+// request was sent, minus the guard, so that even the slowest fence finishes in time. The granter may learn of a
+// longer lease before this host does. The guard in the epoch file may then be too short to cover the clock drift
+// (1 % each way), hence the minimum.
 func (s *State) guarded(sent Instant, lease time.Duration) Instant {
 	return sent.Add(lease - max(s.File.Timing.Guard, FenceTime+lease/50))
 }
 
-// enforce tells the fence what it must know, before anything that depends on it is done.
+// updateFence renews or triggers the fence. It must run before any action that depends on the fence's state.
 func (s *State) enforce(now Instant, o *out) {
 	own := s.gateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
 	if own && (s.heard || !s.mark.Endless || s.overridden()) {
-		// This start has a right of its own; what the former start left behind has served its purpose. A sole
-		// right is not exchanged for a partner's lease: only the witness can say that it is over.
+		// This start has its own right, so the previous start's mark is no longer needed. An endless mark is not
+		// traded for a partner's lease, because only the witness can end a sole right.
 		s.mark = Mark{}
 	}
 	until, endless, ok := s.ServeUntil(now)
@@ -265,14 +268,14 @@ func (s *State) enforce(now Instant, o *out) {
 			o.add(r)
 		}
 	case s.allowed || s.engineOK && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
-		// While the pair is forming (epoch 0), a database that serves is none of this agent's business yet.
-		s.shut("no right to serve epoch "+fmt.Sprint(s.File.Epoch), now, o)
+		// While the pair is forming (epoch 0), the agent leaves a serving database alone.
+		s.shut("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
 	s.allowed = ok
 	s.claim.established = s.claim.established || ok
 }
 
-// shut ends service at once. Whatever opens again needs an answer to a request sent after this (rule R10).
+// fenceNow stops service immediately. Serving again requires a response to a request sent after this (rule R10).
 func (s *State) shut(why string, now Instant, o *out) {
 	s.abandon(o)
 	o.add(Fence{Why: why})
@@ -280,7 +283,7 @@ func (s *State) shut(why string, now Instant, o *out) {
 	s.ended(now)
 }
 
-// ended begins anew with a database whose service was ended from here.
+// resetAfterFence discards what was known about the database before it was fenced.
 func (s *State) ended(now Instant) {
 	s.allowed, s.renewed = false, Renew{}
 	s.engine, s.lived = Look{Began: now}, Look{}
@@ -288,7 +291,7 @@ func (s *State) ended(now Instant) {
 	s.hung.heard(0)
 }
 
-// abandon ends an operation that a fence has made pointless; its failure is not the database's.
+// cancelOp cancels the running operation, so that its failure is not counted against the database.
 func (s *State) abandon(o *out) {
 	if s.op != OpNone {
 		s.do(OpNone, o)
@@ -300,7 +303,7 @@ func (s *State) closeGate(now Instant) {
 	s.mark = Mark{}
 }
 
-// fenced takes note that the right has run out on the fence's own clock.
+// handleFenced records that the fence has stopped service on its own timer.
 func (s *State) fenced(e Fenced, now Instant, o *out) {
 	s.abandon(o)
 	s.closeGate(now)
@@ -308,7 +311,7 @@ func (s *State) fenced(e Fenced, now Instant, o *out) {
 	o.note(true, "fenced: %s", e.Why)
 }
 
-// urgentNews is what the witness must hear at once and not at the next beat.
+// witnessTrigger holds the state whose change triggers an immediate heartbeat to the witness.
 type urgentNews struct {
 	epoch, released, partnerOver Epoch
 	revision                     Revision
@@ -332,7 +335,7 @@ func (s *State) urgent(now Instant) urgentNews {
 	}
 }
 
-// news is what the partner must hear at once.
+// partnerTrigger holds the state whose change triggers an immediate heartbeat to the partner.
 type news struct {
 	epoch, released, asked       Epoch
 	role                         Role
@@ -346,7 +349,7 @@ func (s *State) partnerNews(now Instant) news {
 	}
 }
 
-// releaseAsked is the epoch that an operator wants released, for the partner (rule R14).
+// releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
 func (s *State) releaseAsked() Epoch {
 	if s.ask == AskRelease || s.ask == AskWithhold {
 		return s.askEpoch
@@ -360,7 +363,7 @@ func (s *State) serving(now Instant) bool {
 		(s.prepared == s.engine.Run || s.engine.Refused != "")
 }
 
-// forget ends the management of the pair: the record is a tombstone.
+// handleForget stops managing a pair that was removed.
 func (s *State) forget(o *out) {
 	o.note(true, "pair %s was removed; its instance is no longer managed", s.File.Name)
 	if s.op != OpNone {
@@ -368,9 +371,9 @@ func (s *State) forget(o *out) {
 	}
 	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
 		(!s.allowed || s.overridden()) {
-		// What may run as a primary and has no right to be open is not opened by this agent's going. A pair that never
-		// began has taken nothing from whoever served before.
-		o.add(Fence{Why: "the pair was removed, and this host had no right to serve it"})
+		// Removing the pair must not open a database that may be running as a primary without a right. A pair that
+		// never began has not touched the database, so nothing is fenced then.
+		o.add(Fence{Why: "the pair was removed, and this host had no write lease for it"})
 	}
 	*s = State{
 		Self: s.Self, Incarnation: s.Incarnation, Started: s.Started, TermHeard: s.TermHeard,

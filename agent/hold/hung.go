@@ -5,51 +5,52 @@ import (
 	"time"
 )
 
-// A database that hangs runs and answers nobody, or answers and brings no commit to an end. Killing one that is
-// only slow does more harm than waiting, so it takes several leases of silence in a row, and one answer ends them:
+// A hung database is running but does not respond, or responds but completes no commit. Killing a database that
+// is merely slow does more harm than waiting, so the agent acts only after several leases without a single
+// response:
 //
-//   - leased, the epoch is given back, because the mirror is the quicker way to service (considerRelease);
-//   - sole, or as a mirror, it is restarted in place, later, because nobody gains by haste.
+//   - A leased primary releases its epoch, because a failover restores service sooner (considerRelease).
+//   - A sole primary or a mirror is restarted in place, after a longer wait, because no other host can take over.
 //
-// Silence is counted in looks that failed and not on the clock: a host or an agent that stood still, or had no time,
-// has not listened. What fails while a database is promoted does not count, also when that is over.
+// The time is summed over failed health checks instead of being read from the clock, so that a frozen or starved
+// agent does not blame the database. Checks that fail during a promotion never count.
 
 const (
-	// hungLeases is for how many leases a leased database may be silent before its agent treats it as dead.
+	// hungLeases is how long a leased primary may be unresponsive before it is treated as dead, in leases.
 	hungLeases = 3
-	// restartLeases is the same for a database that nobody else could replace.
+	// restartLeases is the same limit for a sole primary or a mirror.
 	restartLeases = 5
-	// leastPatience is for how long such a database is left alone at least: with short leases a checkpoint on a slow
-	// disk takes longer than five of them.
+	// minRestartTimeout is the lower bound of that limit. A checkpoint on a slow disk can outlast five short
+	// leases.
 	leastPatience = 10 * time.Second
-	// leastStall is for how long a leased database that answers may bring no commit to an end at least: a disk's pause
-	// of some seconds (a full journal, a snapshot that freezes the file system) is over sooner than a failover is
-	// worth, whatever the lease.
+	// minStallTimeout is how long commits must stall on a responsive database before that counts, regardless of
+	// the lease. A disk pause of a few seconds (a full journal, a file system frozen for a snapshot) is not worth
+	// a failover.
 	leastStall = 5 * time.Second
-	// provenAlive is how long a database that died soon after it had come up must run before that is forgotten.
+	// crashResetDelay is how long a database must run before its earlier crashes are forgotten.
 	provenAlive = 10 * time.Second
-	// mostDoublings bounds the patience after restarts that did not help.
+	// maxDoublings caps the exponential backoff of restarts and retries.
 	mostDoublings = 5
-	// longestSilence is what one failed look counts for at most: its own limit of time, and the pause before it.
+	// maxCheckInterval is the most that one failed health check counts for: its timeout plus the pause before it.
 	longestSilence = 1200 * time.Millisecond
-	// provenGood is how long a restarted database must answer before the next restart is a first one again.
+	// restartResetDelay is how long a restarted database must respond before the restart backoff is reset.
 	provenGood = 10 * time.Minute
 )
 
-// hungState is what is known of a database that hangs or keeps dying. It is empty for one that does neither.
+// hungState tracks a database that hangs or crashes repeatedly. It is zero for a healthy database.
 type hungState struct {
-	silence   time.Duration // of the looks that had no answer since the last one that did not fail
-	failing   time.Duration // of all that failed, and before them of commits that did not end, from leastStall on
-	silentAt  Instant       // when a look failed last
-	restarts  int           // because of silence, since the database was proven good
-	restarted Instant       // the last one
-	crashes   int           // in a row, each soon after the database had come up
-	upRun     string        // the run seen since the last crash, if crashes > 0,
-	upAt      Instant       // and when it was first seen
-	complaint string        // about the crashes
+	silence   time.Duration // time in unanswered checks since the last successful check
+	failing   time.Duration // time in all failed checks, plus a preceding stall of minStallTimeout or more
+	silentAt  Instant       // when a check last failed
+	restarts  int           // restarts of the hung database since the backoff was reset
+	restarted Instant       // when the last of them happened
+	crashes   int           // consecutive crashes shortly after startup
+	upRun     string        // the run observed since the last crash, if crashes > 0
+	upAt      Instant       // when upRun was first observed
+	complaint string        // describes the crashes
 }
 
-// engineSilent takes a look in that has failed.
+// handleObservationFailed adds a failed health check to the unresponsive time.
 func (s *State) engineSilent(e EngineSilent, now Instant) {
 	h := &s.hung
 	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), longestSilence)
@@ -63,15 +64,16 @@ func (s *State) engineSilent(e EngineSilent, now Instant) {
 	}
 }
 
-// heard begins the count anew; a database that answers while its commits do not end is silent in the way that matters.
+// resetSilence restarts the count at the time for which commits have stalled. To clients, a stall is the same as
+// no response.
 func (h *hungState) heard(stalled time.Duration) {
 	h.silence, h.failing, h.silentAt = stalled, stalled, 0
 	if stalled < leastStall {
-		h.failing = 0 // it may only be slow, also if the next look fails
+		h.failing = 0 // the database may only be slow, even if the next check fails
 	}
 }
 
-// engineHeard takes a look in that was answered.
+// trackResponsive updates hungState after a successful health check.
 func (s *State) engineHeard(e Look) {
 	h := &s.hung
 	h.heard(e.Stalled)
@@ -81,7 +83,7 @@ func (s *State) engineHeard(e Look) {
 	}
 }
 
-// outlived forgets former crashes of a database that has run for a while since: the next one is a first one.
+// expireCrashes resets the crash count once the database has run for crashResetDelay.
 func (s *State) outlived(e Look) {
 	h := &s.hung
 	switch {
@@ -96,13 +98,13 @@ func (s *State) outlived(e Look) {
 	}
 }
 
-// patience is how long a database that nobody can replace may be silent before it is restarted.
+// restartTimeout returns how long a sole primary or a mirror may be unresponsive before it is restarted.
 func (s *State) patience() time.Duration {
 	return max(restartLeases*s.File.Timing.Lease, leastPatience) << min(s.hung.restarts, mostDoublings)
 }
 
-// considerRestart ends a sole primary or a mirror that has been silent for too long. What ended is then brought up
-// as always: a primary on the next answer (rule R10), a mirror at once.
+// considerRestart kills a sole primary or a mirror that has been unresponsive for too long. The normal logic then
+// starts it again: a primary after the next response (rule R10), a mirror immediately.
 func (s *State) considerRestart(now Instant, o *out) {
 	if s.hung.silence < s.patience() || s.File.Epoch == 0 || s.unmanaged || s.release.begun || s.shutdown.stopping {
 		return
@@ -110,33 +112,34 @@ func (s *State) considerRestart(now Instant, o *out) {
 	if !s.restartableMirror(now) && !s.restartable(now) {
 		return
 	}
-	why := fmt.Sprintf("the database has not answered for %v; it is restarted", s.hung.silence.Round(time.Second))
+	why := fmt.Sprintf("the database has not answered for %v; restarting it", s.hung.silence.Round(time.Second))
 	s.hung.restarted = now
 	s.hung.restarts++
 	o.note(true, "%s", why)
 	s.shut(why, now, o)
 }
 
-// restartable says whether a primary may be ended because it hangs: nobody else can take over, and the witness is
-// there to let it open again (rule R10). A promotion may take its time.
+// restartablePrimary reports whether a hung primary may be killed: no other host can take over, and the witness
+// is reachable, so that the database can open again (rule R10). A slow promotion is never interrupted.
 func (s *State) restartable(now Instant) bool {
 	return s.primary() && s.allowed && s.right == RightSole && s.op != OpPromote &&
 		now.Sub(s.termSent) <= s.File.Timing.Lease
 }
 
-// restartableMirror says whether a mirror may be ended because it hangs: only if it will be made to follow again at
-// once. A copy that has nobody to follow may be the last one, and a database that is not the pair's is not ours to end.
+// restartableMirror reports whether a hung mirror may be killed, which requires that it can resume replication
+// immediately. A mirror without a primary may hold the last copy of the data, and a foreign database must not be
+// touched.
 func (s *State) restartableMirror(now Instant) bool {
 	return s.File.Primary != s.Self && (s.engine.Running || !s.engineOK) && !s.foreign &&
 		s.File.Peer.ServiceAddress != "" && s.hearsPartner(now) && s.peerRole == RolePrimary
 }
 
-// longestPause is the longest wait before a database that keeps dying is brought up again.
+// maxCrashDelay is the longest wait before a database that keeps crashing is started again.
 const longestPause = time.Minute
 
-// diedAgain counts the ends of a database that lived for a moment only, as it does on a full disk: each time it is
-// brought up later, so that the loop does not eat up what is left of the host. A leased primary gives its epoch back
-// after promoteTries (considerRelease).
+// backOffAfterCrash counts crashes that happen shortly after startup, as on a full disk. It doubles the restart
+// delay each time, so that the crash loop does not exhaust the host. A leased primary releases its epoch after
+// promoteAttempts crashes (considerRelease).
 func (s *State) diedAgain(e EngineExited, op Op, now Instant) {
 	if !e.Soon {
 		s.hung.crashes = 0
@@ -146,7 +149,7 @@ func (s *State) diedAgain(e EngineExited, op Op, now Instant) {
 	s.hung.upRun = ""
 	pause := min(retryDelay<<min(s.hung.crashes-1, mostDoublings), longestPause)
 	s.failedOp, s.retryAt = op, now.Add(pause)
-	s.complaint = fmt.Sprintf("the database died %s soon after it had come up; next try in %v: %s",
+	s.complaint = fmt.Sprintf("the database crashed %s shortly after startup; retrying in %v: %s",
 		times(s.hung.crashes), pause, e.Reason)
 	s.hung.complaint = s.complaint
 }

@@ -10,19 +10,19 @@ const RefusedDuplicate = "DUPLICATE_HOST"
 const DuplicateMessage = "another machine was running as this host first, so this one is a copy: its database " +
 	"stays stopped. Switch this machine off, or see \"Copies of a host\" in docs/fencing.md to let it replace the other"
 
-// claim is what this host knows of its own incarnation's standing, and of its partner's.
+// claim tracks whether this host's incarnation is accepted, and which incarnation of the partner is.
 type claim struct {
 	// established is set once the witness has accepted this incarnation, or it has had a right to serve.
 	established bool
-	refusedAt   Instant // when it was first refused since it was last accepted; 0: it was not
-	blocked     Instant // until when the witness's refusal outweighs a partner's lease; 0: it does not
+	refusedAt   Instant // first refusal since the last acceptance; 0: none
+	blocked     Instant // until when the witness's refusal overrules a partner's lease; 0: not blocked
 
-	challenge uint64 // the witness's latest, which the next report repeats
+	challenge uint64 // the witness's latest challenge, echoed in the next report
 
-	partner      string  // the partner's incarnation that was heard last
-	partnerAlive Instant // when the latest request was sent that it has answered; 0: it has answered none
-	named        string  // the one that the witness reserves the partner's name for; empty: none
-	namedAt      Instant // when the request was sent that the witness answered so
+	partner      string  // the partner's last seen incarnation
+	partnerAlive Instant // send time of the latest request that this incarnation answered; 0: none
+	named        string  // the incarnation that holds the partner's name at the witness; empty: none
+	namedAt      Instant // send time of the request whose response set named
 }
 
 // sameIncarnation is also true for an agent of an earlier release, which reports none.
@@ -34,7 +34,7 @@ func (s *State) acceptedByWitness(e WitnessSays) {
 	s.claim.named, s.claim.namedAt, s.claim.challenge = e.PartnerIncarnation, e.Sent, e.Challenge
 }
 
-// contested takes in a refusal of the witness.
+// handleContested handles the witness's refusal of this incarnation.
 func (s *State) contested(e Contested, now Instant, o *out) {
 	if !s.Known || e.Sent < s.termSent {
 		return // a later request was accepted
@@ -45,21 +45,22 @@ func (s *State) contested(e Contested, now Instant, o *out) {
 	s.refused(e, now, o)
 }
 
-// refusedByPartner takes in a refusal of the partner. The witness hears both hosts, so its acceptance comes first.
+// refusedByPartner handles the partner's refusal of this incarnation. The witness sees both hosts, so its
+// acceptance takes precedence.
 func (s *State) refusedByPartner(e PartnerAnswered, now Instant, o *out) {
 	if !s.hearsWitness(now) {
 		s.refused(Contested{Sent: e.Sent, IncumbentAge: e.Says.IncumbentAge}, now, o)
 	}
 }
 
-// refused tells a copy from a quick reboot. After a reboot the incumbent is this machine's own former boot, whose
-// messages may still arrive, but which answers nothing any more. An incumbent that has answered something after the
-// first refusal is another machine. The finding is saved: the copy's data get older, and it must not take over when the
-// original is rebooted next month.
+// checkIfCopy distinguishes a copy from a quick reboot. After a reboot, the incumbent is this machine's own
+// previous boot: its messages may still arrive, but it can no longer answer. An incumbent that answers after the
+// first refusal must be another machine. The result is saved, because the copy's data grows stale, and the copy
+// must not take over when the original reboots next month.
 func (s *State) refused(e Contested, now Instant, o *out) {
 	if s.claim.refusedAt == 0 {
 		s.claim.refusedAt = now
-		o.note(true, "another boot of this host was heard a moment ago; waiting to see whether it still runs")
+		o.note(true, "another boot of this host reported a moment ago; waiting to see whether it is still running")
 	}
 	if s.File.Duplicate || !e.ProvesCopy(s.claim.refusedAt) {
 		return
@@ -76,10 +77,10 @@ func (e Contested) ProvesCopy(since Instant) bool {
 	return e.IncumbentAge > 0 && alive > since
 }
 
-// accepted reports whether the witness or the partner has taken this incarnation for the host.
+// incarnationAccepted reports whether the witness or the partner has accepted this incarnation as the host.
 func (s *State) accepted() bool { return s.Incarnation == "" || s.claim.established || s.partnerMet }
 
-// expireRefusal lets a refusal of the witness lapse that it has not repeated.
+// expireRefusal clears a refusal that the witness has not repeated in time.
 func (s *State) expireRefusal(now Instant) {
 	if now >= s.claim.blocked {
 		s.claim.blocked = 0
@@ -97,7 +98,7 @@ func (s *State) hearsWitness(now Instant) bool {
 	return s.termSent != 0 && now.Sub(s.termSent) <= s.File.Longest+s.reportInterval
 }
 
-// heardPartner is the partner's incarnation that this host may have a promise outstanding to; empty: none.
+// recentPartner returns the partner's incarnation to which this host may have a promise outstanding, or "".
 func (s *State) heardPartner(now Instant) string {
 	if s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest {
 		return s.claim.partner
@@ -105,7 +106,7 @@ func (s *State) heardPartner(now Instant) string {
 	return ""
 }
 
-// partnerIncumbent is the only incarnation of the partner that is listened to; empty: any is.
+// partnerIncumbent returns the only incarnation of the partner that is accepted, or "" if any is.
 func (s *State) partnerIncumbent(now Instant) string {
 	if s.claim.named != "" && now.Sub(s.claim.namedAt) <= s.File.Longest {
 		return s.claim.named
@@ -127,7 +128,7 @@ func (s *State) partnerUnproven(says Says, now Instant) bool {
 	return says.Incarnation != "" && !says.Established && s.partnerUnknown(now) && s.partnerIncumbent(now) == ""
 }
 
-// refuseDuplicate is the answer to a copy of the partner.
+// refuseDuplicate returns the response to a copy of the partner.
 func (s *State) refuseDuplicate(now Instant) Says {
 	refusal := Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
 	if s.claim.partnerAlive != 0 && s.claim.partner == s.partnerIncumbent(now) {
@@ -141,5 +142,5 @@ func (s *State) partnerUnknown(now Instant) bool {
 	return s.File.Epoch > 0 && !s.partnerMet && now < s.Started.Add(s.File.Longest)
 }
 
-// suspect reports whether this machine is a copy of the host, or may be one.
+// mayBeCopy reports whether this machine is known or suspected to be a copy of the host.
 func (s *State) suspect() bool { return s.File.Duplicate || s.claim.blocked != 0 }

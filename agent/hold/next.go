@@ -2,11 +2,11 @@ package hold
 
 import "math"
 
-// Never is an instant that does not come.
+// Never is later than every other instant.
 const Never = Instant(math.MaxInt64)
 
-// Next is the first instant after now at which [Step] may decide otherwise because time has passed and for no other
-// reason; until then a Tick does nothing. Whatever Step or [State.Urgent] compares now with must be here.
+// Next returns the first instant after now at which the passage of time alone can change a decision of [Step]. A
+// Tick before then does nothing. Every deadline that Step or [State.Urgent] compares with now must be listed here.
 func (s *State) Next(now Instant) Instant {
 	if !s.Known {
 		return Never
@@ -16,7 +16,7 @@ func (s *State) Next(now Instant) Instant {
 		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now), s.crashWaitUntil, s.partnerLeaseOverdue(),
 		s.hold.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTime),
-		// These last until they are older than a lease.
+		// These stay valid for one lease, inclusive.
 		s.askAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {
 		if at > now {

@@ -5,31 +5,32 @@ import (
 	"time"
 )
 
-// promoteTries is how often a leased primary tries to bring its database up before it gives the epoch back.
+// promoteAttempts is how often a leased primary tries to start its database before it releases the epoch.
 const promoteTries = 2
 
-// lastTries is the same while the partner cannot take over, as far as this host knows. The witness may know better.
+// maxPromoteAttempts applies instead while the partner seems unable to take over. The host still releases in the
+// end, because the witness may know better.
 const lastTries = 5
 
-// reattachTime is how long a mirror's own receiver may try to come back before its agent steps in. PostgreSQL
-// retries by itself every few seconds.
+// reattachTimeout is how long a mirror may try to reconnect by itself before its agent intervenes. PostgreSQL
+// retries every few seconds.
 const reattachTime = 5 * time.Second
 
-// operate chooses what the engine should be doing and begins it.
+// driveEngine chooses the next engine operation and starts it.
 func (s *State) operate(now Instant, o *out) {
 	s.considerRelease(now, o)
 	s.considerShutdown(now, o)
 	s.considerRestart(now, o)
 	s.enforce(now, o)
-	// R16: what is removed is let go of only when the record says sole, and so nobody else can take over.
-	// A database that serves is let go of by OpLetGo; one that does not come up is left as it is.
+	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
+	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
 	if s.ask == AskUnmanage && s.primary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
 		s.op == OpNone {
 		s.unmanaged = true
 	}
 	op := s.next(now)
 	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.well(now) {
-		s.complaint = "" // it was mended, by whoever
+		s.complaint = "" // the problem has been fixed
 	}
 	if op == s.failedOp && now < s.retryAt {
 		op = OpNone
@@ -41,7 +42,7 @@ func (s *State) operate(now Instant, o *out) {
 	s.do(op, o)
 }
 
-// well says whether the database does what it is for.
+// isHealthy reports whether the database is serving as the primary or replicating as the mirror.
 func (s *State) well(now Instant) bool {
 	return s.serving(now) || s.File.Primary != s.Self && s.engine.Following && !s.foreign
 }
@@ -53,7 +54,7 @@ func (s *State) do(op Op, o *out) {
 	s.op = op
 	s.opID++
 	if op == OpReleaseCommits {
-		// From now on nothing holds for certain: it must be proved anew before the next arm.
+		// Commits may stop waiting at any moment now, so the next arm request needs a new proof.
 		s.hold = holding{notUntil: s.hold.notUntil}
 	}
 	o.add(Do{
@@ -62,8 +63,7 @@ func (s *State) do(op Op, o *out) {
 	})
 }
 
-// preempts says whether op may end what is running. Stopping and changing direction may; holding commits
-// waits for its turn.
+// mayPreempt reports whether op may cancel the running operation. Stops and role changes may; OpHold must wait.
 func (s *State) preempts(op Op) bool {
 	switch op {
 	case OpStop, OpHandOver, OpFollow:
@@ -79,7 +79,7 @@ func (s *State) preempts(op Op) bool {
 	}
 }
 
-// next is what the engine should be doing now, by the first reason that applies.
+// nextOp returns the operation that the engine should be running now. The first matching case wins.
 func (s *State) next(now Instant) Op {
 	switch {
 	case s.File.Epoch == 0 || s.unmanaged:
@@ -95,7 +95,7 @@ func (s *State) next(now Instant) Op {
 	case s.shutdown.begun && !s.primary():
 		return OpNone
 	case s.leftAlone() && s.ask == AskUnmanage && s.primary() && s.trustedSole():
-		return OpLetGo // as it lies there: whoever has stopped it starts it as a database of his own
+		return OpLetGo // leave it stopped; the operator starts it as a standalone database
 	case s.leftAlone():
 		return OpNone
 	case s.primary() && s.allowed:
@@ -108,8 +108,8 @@ func (s *State) next(now Instant) Op {
 	return OpNone
 }
 
-// leftAlone says whether a person works on the database: he has stopped it while the pair is paused. It is started
-// again when the pair is resumed, or when he starts it himself.
+// leftAlone reports whether an operator has stopped the database while the pair is paused. The agent does not
+// start it until the pair is resumed, but the operator may.
 func (s *State) leftAlone() bool { return s.stopped && !s.automatic }
 
 func (s *State) nextPrimary(now Instant) Op {
@@ -118,14 +118,14 @@ func (s *State) nextPrimary(now Instant) Op {
 	case !s.engineOK:
 		return OpNone
 	case s.mark != Mark{}:
-		// R10: what the former start left open runs on as it is; nothing is opened or changed on its strength.
+		// R10: a mark only keeps a serving database open. It does not permit starting or changing anything.
 		return OpNone
 	case e.Running && s.restart != "" && s.restart == e.Run:
-		return OpStop // on an operator's word, and is brought up again in its place
+		return OpStop // a restart procedure; the database is then started in place
 	case s.crashWaitUntil != 0:
 		return OpNone
 	case s.vanished:
-		return OpNone // by itself, and then the mirror may be quicker; or by this agent's hand, as the next look will show
+		return OpNone // wait to learn whether it crashed, in which case a failover may be quicker
 	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteTries):
 		return s.nextRefused(now)
 	case !e.Running || e.Role != RolePrimary || s.prepared != e.Run:
@@ -143,8 +143,8 @@ func (s *State) nextPrimary(now Instant) Op {
 	return OpNone
 }
 
-// nextRefused is for a database that lives and does not let its agent in. What needs a login waits until it does;
-// commits are let go of without one, once in a run.
+// nextOpWithoutLogin handles a running database that rejects the agent's login. Operations that need a login must
+// wait. Releasing commits needs none, and is done once per run.
 func (s *State) nextRefused(now Instant) Op {
 	switch e := s.engine; {
 	case e.Role != RolePrimary || s.wantHeld(now):
@@ -157,7 +157,7 @@ func (s *State) nextRefused(now Instant) Op {
 	return OpNone
 }
 
-// nextMirror follows, and leaves alone what follows already or may come back by itself.
+// nextMirrorOp returns OpFollow, unless the mirror is already replicating or may reconnect by itself.
 func (s *State) nextMirror(now Instant) Op {
 	e := s.engine
 	running := e.Running && e.Role == RoleMirror
@@ -169,23 +169,23 @@ func (s *State) nextMirror(now Instant) Op {
 	case s.op == OpFollow:
 		return OpFollow
 	case running && e.Refused != "":
-		return OpNone // it goes on as it is until its agent is let in
+		return OpNone // leave it running until the agent can log in
 	case running && s.restart != "" && s.restart == e.Run:
-		return OpStop // and is made to follow again
+		return OpStop // OpFollow then starts it again
 	case s.hearsPartner(now) && s.peerRole == RoleMirror:
-		return OpNone // the partner's database is a mirror itself; it says so when that changes
+		return OpNone // there is no primary to replicate from; the partner reports when that changes
 	case running && s.followed == s.File.Epoch && (e.Following || now.Sub(s.followSeen) < reattachTime):
 		return OpNone
 	}
 	return OpFollow
 }
 
-// engineExited takes note that the database died by itself. Leased and with a mirror that was there a moment
-// ago, the mirror is the quicker way back; otherwise this host is the only one.
+// handleEngineExited handles a database exit that the agent did not cause. A leased primary whose mirror was
+// attached releases its epoch, because a failover is quicker. Otherwise the database is restarted in place.
 func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 	was := s.engine
 	if was.Role == RoleNone && e.Run != "" && e.Run == s.lived.Run {
-		was = s.lived // a look at its last moments has overtaken this news
+		was = s.lived // an observation of the dying process arrived before this event
 	}
 	s.engine, s.lived, s.vanished = Look{Began: now}, Look{}, false
 	if !s.Known {
@@ -193,7 +193,7 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 	}
 	o.note(true, "database process ended: %s", e.Reason)
 	if s.stopped = e.Stopped; s.leftAlone() {
-		o.note(true, "it is left stopped: somebody has stopped it, and the pair is paused")
+		o.note(true, "leaving the database stopped: it was stopped manually, and the pair is paused")
 		e.Soon = false
 	}
 	if s.File.Primary != s.Self {
@@ -208,7 +208,7 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 	switch {
 	case s.release.begun:
 	case replaceable && s.witnessed(now):
-		s.beginRelease(false, "the database died", o)
+		s.beginRelease(false, "the database crashed", o)
 	default:
 		s.closeGate(now)
 		s.diedAgain(e, OpPromote, now)
@@ -219,10 +219,10 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 	}
 }
 
-// engineDone takes the end of an operation in.
+// handleEngineDone handles the result of an engine operation.
 func (s *State) engineDone(e EngineDone, now Instant, o *out) {
 	if e.Op != s.op || e.ID != s.opID {
-		return // it was ended because another operation was begun
+		return // the operation was canceled
 	}
 	s.shutdownOpDone(e, now)
 	if s.op = OpNone; e.Op == OpPromote {
@@ -255,7 +255,7 @@ func (s *State) engineDone(e EngineDone, now Instant, o *out) {
 		s.release.everything = e.Everything
 	}
 	s.engineSeen(e.Engine, now)
-	s.vanished = false // what ended was ended by this operation
+	s.vanished = false // if the database is down, this operation stopped it
 }
 
 func (s *State) failed(e EngineDone, now Instant, o *out) {

@@ -6,7 +6,7 @@ package hold
 // peerPlans is what the partner last reported about planned work.
 type peerPlans struct {
 	shuttingDown   bool
-	mirrorOptional bool // see Says.MirrorOptional
+	mirrorOptional bool // see PartnerMessage.MirrorOptional
 	alone          bool // its database is a primary that acknowledges commits alone
 }
 

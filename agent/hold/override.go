@@ -2,23 +2,24 @@ package hold
 
 import "fmt"
 
-// Rule R18, break glass: with the witness gone, an operator's word that the partner is off takes the place of the two
-// missing votes. The host starts an epoch of its own, so the partner and the witness, whenever they hear of it, treat
-// it like any later epoch.
+// Rule R18, break glass: while the witness is unreachable, an operator's confirmation that the partner is off
+// replaces the two missing votes. The host starts an epoch of its own, which the partner and the witness treat
+// like any later epoch when they learn of it.
 
-// overrideEpochs is how far an override raises the epoch. It must pass every epoch that the witness may have begun
-// unheard, also one that an operator has adopted after a restore.
+// overrideEpochs is how far an override raises the epoch. The result must exceed every epoch that the witness may
+// have started without this host's knowledge, including one adopted after a restore.
 const overrideEpochs = 1_000_000
 
-// overridden reports whether this host serves on an operator's word, which the witness has not recorded yet.
+// isOverridden reports whether this host serves under a break glass that the witness has not recorded yet.
 func (s *State) overridden() bool { return s.File.Override && s.primary() }
 
-// OverrideRefusal says why the host may not be made to serve alone, and what to do; empty: it may.
+// OverrideRefusal returns why a break glass is not allowed on this host and what to do instead, or "" if it is
+// allowed.
 func (s *State) OverrideRefusal(now Instant) string {
 	partner := s.File.Peer.Host
 	switch {
 	case !s.Known || s.File.Epoch == 0:
-		return "the instance is in no pair that has begun, so the agent does not keep it from serving"
+		return "the instance is not in a formed pair, so the agent does not block its writes"
 	case s.overridden():
 		return ""
 	case s.File.Duplicate:
@@ -28,22 +29,23 @@ func (s *State) OverrideRefusal(now Instant) string {
 	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:
 		return fmt.Sprintf("the agent of %s answers, so that host is not off; switch it off first", partner)
 	case now.Sub(s.Started) <= s.File.Longest || !s.engineOK:
-		return "the agent has only just started, and cannot know yet who answers; try again in a few seconds"
+		return "the agent has only just started and does not know yet which peers are reachable; retry in a few seconds"
 	case s.File.Primary != s.Self && !s.engine.Promotable:
 		return "this host's copy cannot be promoted: " + s.engine.NotPromotable
 	}
 	return ""
 }
 
-// takeOverride takes the operator's word. The override begins only when the witness, wherever it is, no longer counts
-// the partner's last report as fresh: it would otherwise take the word for wrong, and overrule it.
+// scheduleOverride accepts a break glass. The override starts only after the partner's last report has expired at
+// the witness, if that is running. The witness would otherwise conclude that the partner is up, and overrule the
+// operator.
 func (s *State) takeOverride(now Instant) {
 	if !s.overridden() && s.overrideAt == 0 && s.OverrideRefusal(now) == "" {
 		s.overrideAt = now.Add(s.File.Longest + s.File.Timing.Heartbeat)
 	}
 }
 
-// OverridePending reports whether an operator's word was taken and the override has yet to begin.
+// OverridePending reports whether a break glass was accepted and has not started yet.
 func (s *State) OverridePending() bool { return s.overrideAt != 0 }
 
 // beginOverride starts the host's own epoch when it is due, unless the witness or the partner has answered meanwhile.
@@ -66,17 +68,18 @@ func (s *State) beginOverride(now Instant, o *out) {
 	}
 	s.newEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
 	s.stopped = false
-	o.note(true, "break glass: serving alone on an operator's word that %s is off; keep it off until the witness "+
-		"has recorded this", s.File.Peer.Host)
+	o.note(true, "break glass: serving alone because an operator confirmed that %s is off; keep it off until the "+
+		"witness has recorded this", s.File.Peer.Host)
 }
 
-// waitsForWitness reports whether this host ignores the partner's later epoch until the witness speaks.
+// waitsForWitness reports whether this host ignores the partner's later epoch until the witness confirms it.
 func (s *State) waitsForWitness(says Says, now Instant) bool {
 	if s.overridden() {
-		// The witness's confirmation of the override. From the partner it comes without a right, and would fence the host.
+		// This epoch is the witness's adoption of the override. Relayed by the partner it carries no right, and
+		// would fence the host.
 		return says.Primary == s.Self
 	}
-	// This host serves with the witness's consent, so the word behind the partner's override was wrong, or is weeks old,
-	// and stepping down would lose the newer data.
+	// This host serves with the witness's consent, so the partner's break glass was a mistake or is weeks old.
+	// Stepping down would lose the newer data.
 	return says.Override && s.allowed && s.hearsWitness(now)
 }

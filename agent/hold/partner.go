@@ -1,6 +1,6 @@
 package hold
 
-// partnerAnswered takes the partner's answer in: perhaps a lease, perhaps a later epoch.
+// handlePartnerResponse handles the partner's response, which may carry a lease or a later epoch.
 func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		return
@@ -17,7 +17,7 @@ func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 	if says.Epoch > 0 {
 		s.acceptedByPartner()
 	}
-	// The holder counts only leases granted by the mirror that the record names, for its own epoch (R7).
+	// R7: a lease counts only if the recorded mirror granted it for this host's current epoch.
 	if says.Lease <= 0 || !s.primary() || says.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
 		return
 	}
@@ -25,7 +25,7 @@ func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
 	s.partnerLease = max(s.partnerLease, s.guarded(e.Sent, says.Lease))
 }
 
-// partnerAsked answers the partner's heartbeat, with a lease if it may have one.
+// handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
 func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		o.add(ReplyPartner{Says: Says{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
@@ -45,15 +45,15 @@ func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
 		reply.Refused = s.refusal(e)
 		if reply.Refused == "" {
 			reply.Lease = s.File.Timing.Lease
-			// R1: the granter counts from receipt, in full; now is not before receipt.
+			// R1: the granter counts the full lease from the receipt of the request, and now is no earlier than that.
 			s.promise, s.promiseOf = max(s.promise, now.Add(reply.Lease)), s.File.Epoch
 		}
 	}
 	o.add(ReplyPartner{Says: reply})
 }
 
-// refusal says why the partner gets no lease (rule R7): it must be the file's primary of the file's epoch,
-// and this host that epoch's mirror.
+// leaseRefusal returns why the partner gets no lease, or "" (rule R7). The partner must be the primary, and this
+// host the mirror, of the epoch in the epoch file.
 func (s *State) refusal(e PartnerAsked) string {
 	switch {
 	case s.File.Epoch == 0:
@@ -65,20 +65,21 @@ func (s *State) refusal(e PartnerAsked) string {
 	case s.partnerOver >= s.File.Epoch:
 		return "EPOCH_RELEASED"
 	case s.ask == AskWithhold && s.askEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
-		// A partner that has a later record knows better what is asked: this host may be cut from the witness.
+		// A partner with a later revision still gets its lease: this host may be cut off from the witness, and its
+		// order outdated.
 		return "LEASE_WITHHELD"
 	}
 	return ""
 }
 
-// hear takes in what holds for requests and answers alike.
+// applyPartnerMessage processes the fields that requests and responses have in common.
 func (s *State) hear(says Says, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
 	if says.Incarnation != s.claim.partner {
 		s.claim.partner, s.claim.partnerAlive = says.Incarnation, 0
 	}
 	if says.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
-		s.retryAt = 0 // what a follow has waited for
+		s.retryAt = 0 // OpFollow was waiting for a primary
 	}
 	s.peerRole, s.peerFit = says.Engine.Role, says.Engine.Promotable
 	s.peerPlans = plansOf(says)
@@ -91,8 +92,8 @@ func (s *State) hear(says Says, now Instant, o *out) {
 			mirror = s.File.Peer.Host
 		}
 		s.newEpoch(says.Epoch, says.Primary, mirror, says.Override, now, o)
-		// The revision stays that of the record which this host has: the policy in force comes with it, and the
-		// witness believes that who has the revision has the policy (R12).
+		// Do not copy the partner's revision. The witness assumes that a host which reports a revision also has
+		// that revision's policy (R12).
 		if says.Longest > s.File.Longest {
 			s.File.Longest = says.Longest
 			s.save(o)
@@ -102,22 +103,22 @@ func (s *State) hear(says Says, now Instant, o *out) {
 		s.partnerReleased(says.Released, says.ReleasedEverything, now)
 	}
 	if says.ReleaseAsked > 0 && says.ReleaseAsked == s.File.Epoch && s.primary() && says.Revision > s.File.Revision {
-		// R14: the partner has this from a later record than this host's; it asks on the operator's behalf.
+		// R14: the partner has a later record, and relays the operator's request.
 		if s.ask == AskNothing {
-			o.note(true, "the partner passes on that an operator asks to release epoch %d", says.ReleaseAsked)
+			o.note(true, "the partner relays an operator's request to step down from epoch %d", says.ReleaseAsked)
 		}
 		s.ask, s.askEpoch, s.askAt = AskRelease, says.ReleaseAsked, now
 	}
 }
 
-// formingHere says whether the partner tells of the pair's first epoch, which is this host's own. The database serves
-// already, as nobody's business, and is taken over as it runs; what it needs for that is the witness's word, and the
-// partner's, which may be the quicker one, would only end its service for a moment.
+// formingHere reports whether the partner announces the pair's first epoch, with this host as primary. The
+// database is already serving and is adopted while it runs, which needs the right from the witness. Accepting the
+// epoch from the partner, whose message may arrive first, would briefly fence the database.
 func (s *State) formingHere(says Says) bool {
 	return s.File.Epoch == 0 && says.Epoch == 1 && says.Primary == s.Self
 }
 
-// says is what this host tells its partner.
+// buildPartnerMessage returns this host's state as it is sent to the partner.
 func (s *State) says() Says {
 	if s.File.Duplicate {
 		return Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
@@ -132,13 +133,14 @@ func (s *State) says() Says {
 	}
 }
 
-// partnerTakes says whether the partner could take over, as far as this host knows. An epoch that is given back to one
-// that cannot is served by nobody. A partner that this start has never met is judged by the witness.
+// partnerCanTakeOver reports whether the partner could be promoted, as far as this host knows. Releasing the
+// epoch otherwise leaves the pair without a primary. If this start has had no contact with the partner, the
+// witness decides.
 func (s *State) partnerTakes(now Instant) bool {
 	return !s.partnerMet || s.hearsPartner(now) && s.peerFit
 }
 
-// hearsPartner says whether the partner's agent was heard within one lease.
+// partnerReachable reports whether a message from the partner's agent has arrived within one lease.
 func (s *State) hearsPartner(now Instant) bool {
 	return s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Timing.Lease
 }

@@ -1,6 +1,6 @@
 package hold
 
-// witnessSays takes an answer of the witness in.
+// handleWitnessResponse applies the record and the lease in a response from the witness.
 func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
@@ -10,7 +10,7 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 		s.TermHeard, s.termSent, s.reportInterval = e.Term, e.Sent, e.ReportInterval
 	}
 	if s.Known && e.Epoch < s.File.Epoch {
-		// The partner has told us of a later epoch; this answer is older than that.
+		// The response is outdated: the partner has already announced a later epoch.
 		return
 	}
 	if !s.heard {
@@ -19,7 +19,7 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 	if e.Epoch > s.File.Epoch || !s.Known {
 		s.newEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
 	}
-	// R8: lower revisions are ignored; they were answered before what we already know.
+	// R8: ignore a lower revision, which comes from a delayed response.
 	if e.Revision >= s.File.Revision {
 		s.takeRecord(e, o)
 	}
@@ -42,14 +42,14 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 	}
 }
 
-// firstWord is rule R8 for a new start: the first revision heard counts as that of an arm which a former
-// start may have sent. A pair that was still forming in this agent's own file was never armed by it.
+// handleFirstResponse applies rule R8 to a new start: the previous start may have sent an arm request at the
+// first revision received. That is impossible if the epoch file shows a pair that is still forming.
 func (s *State) firstWord(e WitnessSays) {
 	if neverArmed := s.Known && s.File.Epoch == 0 || e.Epoch == 0; !neverArmed {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
 	if !s.Known {
-		// R7: without a file nobody knows what was promised; assume the most.
+		// R7: without an epoch file, earlier promises are unknown, so assume the longest.
 		s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
 		if e.Epoch == 0 {
 			s.promise = 0
@@ -57,13 +57,13 @@ func (s *State) firstWord(e WitnessSays) {
 	}
 }
 
-// takeRecord copies what the record says, onto the disk first.
+// applyRecord copies the record into the state, and saves the epoch file before anything acts on it.
 func (s *State) takeRecord(e WitnessSays, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
-			s.claim.partner = "" // it was the former mirror's
+			s.claim.partner = "" // that incarnation belonged to the former mirror
 		}
 		f.Peer = e.Peer
 	}
@@ -79,35 +79,35 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 	if e.Sent >= s.termSent { // a drain does not change the revision
 		s.mirrorDrained = e.MirrorDrained
 	}
-	s.stopped = s.stopped && !e.Automatic // a person's work is over when the pair is resumed
+	s.stopped = s.stopped && !e.Automatic // resuming the pair ends manual maintenance
 	if s.ask != AskUnmanage {
 		s.unmanaged = false
 	}
 }
 
-// newEpoch is the only thing that takes a right away (rule R11), and the only thing that gives one. Epochs
-// come from answers of the witness or from the partner's file, and so were applied before (rule R7), or from an
-// override (rule R18).
+// enterEpoch switches to a later epoch. Nothing else takes a right away (rule R11) or assigns one. An epoch comes
+// from the witness or from the partner's epoch file, and so is already committed (rule R7), or else from a break
+// glass (rule R18).
 func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now Instant, o *out) {
 	lost := s.allowed && primary != s.Self
 	if lost {
 		s.shut("a later epoch names another primary", now, o)
 	}
-	s.stopped = s.stopped && (primary != s.Self || s.File.Primary == s.Self) // a new primary is needed at once
+	s.stopped = s.stopped && (primary != s.Self || s.File.Primary == s.Self) // a new primary must start
 	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
 	s.save(o)
 	s.witnessLease, s.partnerLease = 0, 0
 	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
 	s.request, s.hold, s.mark, s.prepared = RequestNone, holding{}, Mark{}, ""
 	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
-	s.restart = "" // it was asked of a host in its former role
-	// Until the record of this epoch is heard, the more careful of two rights is assumed: leased.
+	s.restart = "" // the restart was meant for the host's former role
+	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
 	s.right, s.ask = RightUnknown, AskNothing
 	if s.overridden() {
 		s.right = RightSole
 	}
 	if s.op != OpNone && s.op != OpFollow {
-		// It was begun for another epoch, perhaps with another mirror. A clone may go on.
+		// The operation belongs to another epoch, possibly with another mirror. Only a clone may continue.
 		s.do(OpNone, o)
 	}
 	if primary == s.Self && epoch > 0 {
@@ -122,14 +122,14 @@ func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now
 	}
 }
 
-// pass opens the restart gate for an answer to a request of this start (rule R10).
+// passGate opens the restart gate if the answered request was sent after the gate was closed (rule R10).
 func (s *State) pass(sent Instant) {
 	if sent >= s.gate {
 		s.open = true
 	}
 }
 
-// partnerReleased is rule R9: whoever hears of it need not wait for leases of that epoch.
+// notePartnerRelease ends this host's promise for an epoch that the partner has released (rule R9).
 func (s *State) partnerReleased(epoch Epoch, everything bool, now Instant) {
 	if epoch > s.partnerOver {
 		s.partnerOver, s.partnerAll = epoch, false

@@ -2,7 +2,7 @@ package hold
 
 import "time"
 
-// Report is what this host tells the witness about the pair in a heartbeat.
+// Report is this host's state for one pair, as sent to the witness in a heartbeat.
 type Report struct {
 	Pair                      string
 	Known                     bool
@@ -21,24 +21,24 @@ type Report struct {
 	Promise                   time.Duration
 	HearsPartner              bool
 	Serving                   bool
-	ServesFor                 time.Duration // negative: no end
+	ServesFor                 time.Duration // negative: no deadline
 	Unmanaged                 bool
 	ShuttingDown              bool
 	AskSwitchover             bool
-	MirrorOptional            bool // see Says.MirrorOptional
+	MirrorOptional            bool // see PartnerMessage.MirrorOptional
 	Complaint                 string
 	Engine                    Look
 	Override                  bool   // as in File
 	Duplicate                 bool   // as in File
 	Established               bool   // this incarnation was accepted before
-	PartnerIncarnation        string // the one that this host has heard within a lease; empty: none
-	PartnerUnknown            bool   // this agent has just started, and has not heard the partner yet
+	PartnerIncarnation        string // the partner's incarnation, if seen within a lease
+	PartnerUnknown            bool   // this agent has just started and has had no contact with the partner yet
 	Challenge                 uint64 // as in WitnessSays
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
 }
 
-// Report says what is so at now. It is built when the heartbeat is sent, after every action of the last Step.
+// Report returns the report to send at now. Call it only after all actions of the last Step have been executed.
 func (s State) Report(now Instant) Report {
 	until, endless, _ := s.ServeUntil(now)
 	r := Report{
@@ -59,7 +59,7 @@ func (s State) Report(now Instant) Report {
 		r.ServesFor = -1
 	}
 	if !s.engineOK && r.Complaint == "" {
-		// What this start says of its database is not yet so, and nothing should be decided on it.
+		// This start has not observed the database yet, so the witness must not decide on r.Engine.
 		r.Complaint = "the database has not answered yet"
 	}
 	return r
@@ -68,18 +68,19 @@ func (s State) Report(now Instant) Report {
 // takesWrites reports whether clients can write here, as far as the database shows it.
 func (s *State) takesWrites(now Instant) bool { return s.serving(now) && !s.engine.RefusesClients }
 
-// Says is the partner heartbeat to send now.
+// PartnerMessage returns the heartbeat to send to the partner now.
 func (s State) Says() Says { return s.says() }
 
-// Status is what the host's own screens and load balancers ask.
+// Status is the state shown by the host's status endpoints and load balancer checks.
 type Status struct {
 	Pair, Name string
-	Peer       Peer // the partner, as the epoch file knows it
+	Peer       Peer // the partner, according to the epoch file
 	Managed    bool
 	Epoch      Epoch
-	Primary    bool // this host is the recorded primary, as far as it has heard
+	Primary    bool // this host is the primary of the latest epoch that it knows
 	Serving    bool
-	// HandingOver: the epoch is being given back. Clients that write may finish, and new ones had better not come.
+	// HandingOver is set while the host steps down. Connected clients may finish, but new ones should not be
+	// routed here.
 	HandingOver bool
 	Following   bool
 	Right       Right
@@ -89,7 +90,7 @@ type Status struct {
 	Engine      Look
 }
 
-// Status says what is so at now.
+// Status returns the status at now.
 func (s State) Status(now Instant) Status {
 	r := s.Report(now)
 	return Status{
@@ -100,20 +101,20 @@ func (s State) Status(now Instant) Status {
 	}
 }
 
-// complains is what an operator should know of what this agent does, or cannot do.
+// problemText returns the error or condition that an operator should know of, or "".
 func (s *State) complains() string {
 	if s.File.Duplicate {
 		return DuplicateMessage
 	}
 	if s.leftAlone() {
-		return "somebody has stopped the database while the pair is paused; it is started again when the pair is " +
-			"resumed, or by whoever stopped it"
+		return "the database was stopped manually while the pair is paused; start it yourself, or resume the pair to " +
+			"have it started"
 	}
 	return s.complaint
 }
 
-// OtherRight says whether this pair id still binds the instance: a right or a promise is outstanding, so that
-// no other pair may begin with it (rule R16).
+// OtherRight reports whether the instance still has a right or a promise in this pair, so that no other pair may
+// begin with it (rule R16).
 func (s State) OtherRight(now Instant) bool {
 	return s.Known && s.File.Epoch > 0 && (s.primary() || now < s.promise)
 }

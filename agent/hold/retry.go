@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// retryDelay is how long a failed operation waits before it is tried again: long enough not to fill a log, short
-// enough that a mirror is back soon after its cause is mended. Each further failure for the same cause doubles it.
+// retryDelay is the initial backoff of a failed operation. It is long enough not to flood the log, and short
+// enough that a mirror recovers soon after the cause is fixed. Each further failure with the same cause doubles
+// it.
 const retryDelay = 2 * time.Second
 
-// How long a wait may become. A try that fails at once costs nothing, and what it waits for (a partner that comes
-// up, a link that is mended) should not wait for it; a clone that fails after an hour has cost the primary an hour of
-// its disk and network.
+// Limits of the backoff. An attempt that fails within cheapAttempt costs little and is retried often, so that it
+// succeeds soon after the partner or the network is back. A clone that fails after an hour has cost the primary
+// an hour of disk and network load.
 const (
 	longestWait   = time.Minute
 	longestCheap  = 8 * time.Second
-	longestRevive = retryDelay // OpPromote: nobody is served meanwhile
+	longestRevive = retryDelay // clients cannot write meanwhile
 	cheapTry      = 10 * time.Second
 )
 
-// tries counts the failures of one operation in a row. What was wanted then is in it: a change of that is a new
-// beginning, and so is another cause.
+// backoff counts the consecutive failures of one operation. The count restarts when the operation, the epoch, the
+// peer or the cause changes.
 type tries struct {
 	op    Op
 	epoch Epoch
@@ -30,7 +31,7 @@ type tries struct {
 	count int
 }
 
-// again counts one more failure.
+// addFailure counts one more failure.
 func (t tries) again(op Op, file File, err string) tries {
 	now := tries{op: op, epoch: file.Epoch, peer: file.Peer, cause: cause(err), count: 1}
 	before := t
@@ -41,7 +42,7 @@ func (t tries) again(op Op, file File, err string) tries {
 	return now
 }
 
-// wait is how long after a failure the next try begins, if the last one took so long.
+// nextDelay returns the wait before the next attempt. took is the duration of the failed attempt.
 func (t tries) wait(took time.Duration) time.Duration {
 	longest := longestWait
 	switch {
@@ -53,22 +54,24 @@ func (t tries) wait(took time.Duration) time.Duration {
 	return min(retryDelay<<min(t.count-1, mostDoublings), longest)
 }
 
-// loud says which failures go to the log: the first, and then one now and then. The complaint counts them all.
+// shouldLog reports whether to log this failure: the first and every eighth. The reported error counts all of
+// them.
 func (t tries) loud() bool {
 	const nowAndThen = 8
 	return t.count == 1 || t.count%nowAndThen == 0
 }
 
-// words tell an operator that this is not the first failure, and when the next try begins; a first one may pass.
+// retryText returns a suffix with the failure count and the delay. It is empty for the first failure, which may
+// be transient.
 func (t tries) words(wait time.Duration) string {
 	if t.count == 1 {
 		return ""
 	}
-	return fmt.Sprintf(" (failed %d times so, tried again after %v)", t.count, wait)
+	return fmt.Sprintf(" (failed %d times, retrying after %v)", t.count, wait)
 }
 
-// cause is what of an error stays the same from try to try: its words without those that have a number in them, such
-// as times, places in a log and process ids.
+// stableCause returns the part of an error that stays the same between attempts. It drops words that contain
+// digits, such as times, WAL positions and process ids.
 func cause(err string) string {
 	var same []string
 	for word := range strings.FieldsSeq(err) {

@@ -33,7 +33,7 @@ type shutdown struct {
 	stopping   bool    // the wait before the stop is over
 	noHandOver bool    // a handover has ended, or has taken too long
 	stopped    bool    // an OpStop has succeeded
-	stoppedAt  Instant // when
+	stoppedAt  Instant // when the OpStop succeeded
 }
 
 func (s *State) beginShutdown(now Instant) {
@@ -140,8 +140,9 @@ func (s *State) noSwitchoverReason(now Instant) string {
 	}
 }
 
-// nextShutdown is the operation of a host whose wait is over. A handover is the cleanest stop of a primary even if the
-// epoch is kept: the mirror gets everything, so a failover during the downtime needs no rewind afterwards.
+// nextShutdownOp returns the operation for a host whose wait is over. A handover is the cleanest way to stop a
+// primary even if the epoch is kept: the mirror gets every commit, so a failover during the downtime needs no
+// rewind afterwards.
 func (s *State) nextShutdown() Op {
 	e := s.engine
 	switch {
@@ -171,8 +172,8 @@ func (s *State) stopsForShutdown() bool {
 	return s.shutdown.begun && (s.release.asked || s.release.planned)
 }
 
-// offered returns the database's state as the witness and the partner are told it. Neither may count on a host that is
-// shutting down to take over, and every release understands "not promotable".
+// reportedEngine returns the database's state as reported to the witness and the partner. Neither may count on a
+// host that is shutting down to take over, and every release understands "not promotable".
 func (s *State) offered() Look {
 	e := s.engine
 	if s.shutdown.begun {

@@ -38,11 +38,14 @@ func (s *State) witnessExpected(now Instant) bool {
 	return s.witnessLease != 0 && now < s.witnessLease.Add(2*s.reportInterval)
 }
 
-// SameState reports whether two reports differ only in what changes all the time on a healthy host: positions, time
-// left, and the figures in texts.
+// SameState reports whether two reports agree in the fields of reportedState: urgency, contact with the partner,
+// the challenge, and the database's identity, role and replication mode. It is not a full comparison. It ignores
+// positions, time left, texts and warnings, and also the epoch, the revision and the other fields for which
+// [Step] itself emits a [SendWitness].
 func (r *Report) SameState(other *Report) bool { return r.state() == other.state() }
 
-// reportedState leaves out the fields of urgentNews, which are sent at once in any case.
+// reportedState holds the fields that SameState compares. It omits those of witnessTrigger, whose changes are
+// sent immediately anyway.
 type reportedState struct {
 	calm, hearsPartner, partnerUnknown, running, attached, refused bool
 	partnerIncarnation, run, systemID                              string

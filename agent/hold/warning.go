@@ -28,7 +28,7 @@ func (s Severity) String() string {
 }
 
 // Warning is one thing that an operator should fix. No warning prevents an automatic failover: only
-// [Look.Promotable] does.
+// [Observation.Promotable] does.
 type Warning struct {
 	// Code identifies the kind of problem, in snake_case. It becomes a metric label, so it is stable across releases
 	// and contains no names or numbers from the database.
@@ -57,7 +57,7 @@ func JoinWarnings(list []Warning) string {
 		if w.Remedy != "" {
 			text += "; " + w.Remedy
 		}
-		// Clients of earlier releases find the command by this form.
+		// Clients of earlier releases parse this exact form to find the command, so its wording must not change.
 		switch {
 		case w.Command != "" && w.CommandHost != "":
 			text += " (mend: on " + w.CommandHost + ": " + w.Command + ")"

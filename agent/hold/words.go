@@ -16,13 +16,13 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 // Sub returns how much later t is than u.
 func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 
-// Epoch counts who may serve.
+// Epoch increases whenever the right to serve moves or is granted again.
 type Epoch uint64
 
 // Revision counts the accepted commands of a pair. Its high part is the witness's generation (rule R15).
 type Revision uint64
 
-// generationShift is where the witness puts its generation.
+// generationShift is the bit position of the generation in a Revision.
 const generationShift = 40
 
 // String prints generation.counter after a restore, and the counter alone before the first, as the witness does.
@@ -34,12 +34,12 @@ func (r Revision) String() string {
 	return strconv.FormatUint(uint64(counter), 10)
 }
 
-// Right says on what the primary's service rests.
+// Right is the kind of permission under which the primary accepts writes.
 type Right int
 
 // The rights a primary can hold.
 const (
-	RightUnknown Right = iota // the witness has not spoken to this start of the agent: treated as leased
+	RightUnknown Right = iota // this start has not received the record yet; treated as leased
 	RightSole
 	RightLeased
 )
@@ -56,19 +56,19 @@ func (r Right) String() string {
 	}
 }
 
-// Ask is what the procedure under way asks of this host.
+// Order is what the running procedure requires of this host.
 type Ask int
 
-// What a procedure can ask of a host.
+// The orders.
 const (
 	AskNothing  Ask = iota
-	AskHandOver     // switchover: stop so that the mirror has everything, then release
-	AskRelease      // forced failover: stop and release, with everything on the mirror if possible
-	AskWithhold     // forced failover without a release: grant nothing, let the leases run out
-	AskUnmanage     // remove: let go of the instance
+	AskHandOver     // switchover: stop with every commit on the mirror, then release
+	AskRelease      // forced failover: stop and release, with every commit on the mirror if possible
+	AskWithhold     // forced failover without a release: grant no lease, let the others expire
+	AskUnmanage     // removal: stop managing the instance
 )
 
-// Request is what the primary asks of the record (rule R8).
+// Request is a change to the right that the primary requests from the witness (rule R8).
 type Request int
 
 // The requests.
@@ -78,7 +78,7 @@ const (
 	RequestExpose
 )
 
-// Role is what a database instance is right now.
+// Role is the current replication role of a database instance.
 type Role int
 
 // The roles of an instance.
@@ -100,17 +100,17 @@ func (r Role) String() string {
 	}
 }
 
-// Commits is how a primary treats a commit.
+// Commits is a primary's replication mode.
 type Commits int
 
-// The ways a primary treats a commit.
+// The replication modes. CommitsAlone is asynchronous replication.
 const (
 	CommitsUnknown Commits = iota
-	CommitsHeld            // seen to hold
+	CommitsHeld            // commits were observed to wait for the mirror
 	CommitsAlone
 )
 
-// String names how commits are treated.
+// String names the mode.
 func (c Commits) String() string {
 	switch c {
 	case CommitsHeld:
@@ -139,21 +139,21 @@ type Peer struct {
 	SystemID       string
 }
 
-// File is the epoch file: what an agent must not forget (rule R7). It is on disk before anything in it is
-// acted on or answered.
+// File is the epoch file: the state that must survive a restart of the agent (rule R7). A change is on disk
+// before the agent acts on it or reports it.
 type File struct {
 	Pair     string
 	Name     string
-	Epoch    Epoch // highest epoch heard; 0 while the pair is forming
+	Epoch    Epoch // highest known epoch; 0 while the pair is forming
 	Primary  string
 	Mirror   string
 	Revision Revision
 	Longest  time.Duration // longest lease that may be outstanding
 	Released Epoch         // highest epoch that this host released
-	// ReleasedEverything says that the mirror had everything when Released was written.
+	// ReleasedEverything is set if the mirror had every commit when Released was written.
 	ReleasedEverything bool
-	// Timing and Peer let the agent find its partner and keep its rhythm when it starts while the witness is
-	// away. They carry no right.
+	// Timing and Peer let an agent that starts while the witness is unreachable exchange heartbeats with its
+	// partner. They confer no right.
 	Timing Timing
 	Peer   Peer
 	// Override is set if Epoch was begun by an operator on its primary's host, not by the witness (rule R18).
@@ -162,43 +162,44 @@ type File struct {
 	Duplicate bool
 }
 
-// Look is one look at the database instance: what this host, its partner and the witness decide by.
+// Observation is the result of one health check of the database. This host, its partner and the witness decide on
+// it.
 type Look struct {
-	Began          Instant // when the look began: nothing in it is older
+	Began          Instant // when the check began; no field is older
 	Running        bool
 	Run            string // differs after each start of the process
 	Role           Role
 	SystemID       string
 	Timeline       uint64
 	Position       uint64
-	Replayed       uint64 // mirror: what reading clients can see of Position
+	Replayed       uint64 // mirror: the position up to which changes are visible to queries
 	MirrorAttached bool
 	MirrorFlushed  uint64
 	Commits        Commits
 	Following      bool
 	Writable       bool // mirror: clients must not reach it, not even to read
 	Promotable     bool
-	// Refused says why the instance, which runs, does not let its agent in, and what to do. What only a login shows is
-	// then unknown.
+	// Refused is set if the running database rejects the agent's login. It gives the reason and a remedy. Fields
+	// that need a login are then unknown.
 	Refused string
-	// Stalled is for how long the instance, although it answers, has brought no commit or no new client to an end.
+	// Stalled is how long a responsive database has failed to complete a commit or a new connection.
 	Stalled time.Duration
-	// LossBound is for how long commits may go to clients that the mirror lacks; above 0 the engine stops holding
-	// commits by its own decision.
+	// LossBound is the longest time span of acknowledged commits that the mirror may lack. It is positive only for
+	// an engine that switches to asynchronous replication by itself.
 	LossBound    time.Duration
 	NeedsRelease bool // mirror: the witness promotes it only after a release
-	Watched      bool // somebody else decides about the instance: its pair never begins
-	// RefusesClients says that a primary rejects its clients by its own decision. The report then does not say that it
-	// serves, and the witness fails an armed pair over if that lasts. The agent decides nothing by it.
+	Watched      bool // failovers are managed externally, so the pair never begins
+	// RefusesClients is set if a primary rejects clients by its own decision. The host then reports that it is not
+	// serving, and the witness fails an armed pair over if that persists. The agent itself takes no action.
 	RefusesClients bool
 
 	Shown
 }
 
-// Shown is what of a look is only for people. Nothing decides by it: it is handed on as it is, so that what an engine
-// has to say in it reaches screens without a line of code between.
+// Shown is the part of an Observation that this package only passes on. An engine can add to it without any
+// change to the protocol code.
 type Shown struct {
-	NotPromotable string // why it cannot be promoted
+	NotPromotable string // the reason if Promotable is false
 	Step          string // what a long operation is doing right now ("clone 45 % 120 MB/s")
 	// Warnings are what an operator should fix, failed readiness checks included.
 	Warnings []Warning
@@ -206,26 +207,27 @@ type Shown struct {
 	// itself becomes one more entry of Warnings.
 	Warning     string
 	CertWarning bool          // Warning is about the host's certificate too
-	OnlyKept    bool          // Warning is only about what earlier rejoins have kept aside: nothing is wrong here
-	ServeIn     time.Duration // how long it would take from a promotion until it serves; 0: at once, or not known
-	// Lacks is, on a primary that acknowledges commits alone, how old the oldest of them is that the mirror lacks; 0: not
-	// known. LacksMore says that it may be older.
+	OnlyKept    bool          // Warning only lists data saved by earlier rejoins; the host is healthy
+	ServeIn     time.Duration // expected time from promotion to service; 0: immediate or unknown
+	// Lacks is, on an asynchronous primary, the age of the oldest commit that the mirror lacks; 0: unknown.
+	// LacksMore marks it as a lower bound.
 	Lacks     time.Duration
 	LacksMore bool
-	// Databases are those of the instance that move together, in their order; empty where an engine has no such thing.
+	// Databases lists, in order, the instance's databases that fail over together. It is empty for engines that
+	// replicate the whole instance.
 	Databases []Database
 }
 
-// Database is one database of an instance, in the words of its engine.
+// Database is one database of an instance, described in its engine's terms.
 type Database struct {
 	Name   string
-	Sets   []string // the sets that the configuration names it in
+	Sets   []string // the configured sets that contain the database
 	Role   string   // Principal, Mirror, Primary, Secondary, Resolving; empty: not known
 	Status string   // Synchronized, Synchronizing, Suspended, Disconnected, ...
-	Detail string   // what is to be known besides: queues, states other than online
+	Detail string   // further information: queues, states other than online
 }
 
-// Says is what two agents of a pair tell each other (one message of the partner link).
+// PartnerMessage is a request or a response between the two agents of a pair.
 type Says struct {
 	Pair               string
 	Epoch              Epoch
@@ -236,17 +238,17 @@ type Says struct {
 	ReleasedEverything bool
 	AskLease           bool          // request
 	Lease              time.Duration // response: granted for Epoch
-	Refused            string        // response: why not
+	Refused            string        // response: why no lease was granted
 	ReleaseAsked       Epoch         // an operator asks the primary to release this epoch
-	ShuttingDown       bool          // the host is
+	ShuttingDown       bool          // the host is shutting down
 	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
 	Engine             Look
-	GateAddress        string   // for the partner's gate; hold decides nothing by it
-	Serving            bool     // for the partner's gate; hold decides nothing by it
-	Addresses          []string // virtual ones that the host has; hold decides nothing by it
+	GateAddress        string   // for the partner's TCP proxy; not used here
+	Serving            bool     // for the partner's TCP proxy; not used here
+	Addresses          []string // the host's virtual IP addresses; not used here
 
-	Override     bool          // of Epoch, as in File
-	Incarnation  string        // the speaker's; empty: its agent is of an earlier release
+	Override     bool          // as in File
+	Incarnation  string        // the sender's; empty for an agent of an earlier release
 	Established  bool          // that incarnation was accepted before
 	Contested    bool          // the witness refuses that incarnation
 	IncumbentAge time.Duration // response with RefusedDuplicate: as in Contested

@@ -1,8 +1,12 @@
 // Package reporting decides when a host reports to the witness. It is the first of the two load controls; package
-// workqueue is the second. The leader names one [Interval] for all hosts, and each agent keeps a [Schedule].
+// workqueue is the second. The leader sets one [Interval] for all hosts, and each agent keeps a [Schedule].
 //
-// The package is pure, so the agent, the simulation and the benchmark run the same code. Safety does not depend on it:
-// a host that reports less often only holds fewer leases.
+// Leases are safe at any interval, because a host that reports less often only holds fewer of them. Rule R17,
+// however, depends on this package. The witness reserves a host's name for its incumbent until one lease after
+// the announced interval. A host that reported later than it had announced could lose its name to a copy while it
+// still serves.
+//
+// The package is pure, so the agent, the simulation and the benchmark run the same code.
 package reporting
 
 import "time"
@@ -10,7 +14,7 @@ import "time"
 const (
 	// intervalPerHost keeps a quiet witness at about 700 reports a second, up to MaxInterval.
 	intervalPerHost = 1500 * time.Microsecond
-	// fullRateHosts is how many hosts can all report as often as their policies say.
+	// fullRateHosts is the largest fleet in which every host reports at its policy's heartbeat interval.
 	fullRateHosts = 500
 	// MaxInterval bounds how old the witness's picture of a healthy host can be.
 	MaxInterval = 15 * time.Second

@@ -11,7 +11,8 @@ func Unpaired() Policy { return Policy{Heartbeat: 500 * time.Millisecond, Lease:
 // Cadence is how often a host must report in its present state.
 type Cadence struct {
 	Interval time.Duration // between two reports
-	// Relaxed says that Interval is too long to keep a witness lease. The host announces it in its reports.
+	// Relaxed is set if Interval is too long to keep a witness lease. The host then announces Interval in its
+	// reports.
 	Relaxed bool
 
 	retryDelay, maxRetryDelay time.Duration // while a report is unanswered

@@ -19,7 +19,8 @@ type Queue[H any, P comparable] struct {
 
 	leases, heartbeats fifo[H]
 	changes            [pair.PriorityRoutine + 1]fifo[P]
-	// waiting says in which of the changes a pair waits. Its entries in the others are outdated, and are skipped.
+	// waiting maps a pair to its current queue in changes. Its entries in the other queues are outdated and are
+	// skipped.
 	waiting map[P]pair.Priority
 }
 
@@ -28,7 +29,7 @@ func New[H any, P comparable](limit int) *Queue[H, P] {
 	return &Queue[H, P]{limit: limit, inFlight: map[P]struct{}{}, waiting: map[P]pair.Priority{}}
 }
 
-// PushHeartbeat queues a heartbeat. needsLease says that a primary stops if the answer is late.
+// PushHeartbeat queues a heartbeat. needsLease is set if a late response would stop a primary.
 func (q *Queue[H, P]) PushHeartbeat(h H, needsLease bool) {
 	if needsLease {
 		q.leases.push(h)

@@ -5,14 +5,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// mayBreakGlass reports whether the agent of x would take an operator's word.
+// mayBreakGlass reports whether the agent of x would accept a break glass.
 func (s *state) mayBreakGlass(x side) bool {
 	h := s.hosts[x]
 	return h.alive && !h.frozen && h.managed && !s.glassBroken && !h.file.Override &&
 		h.state.OverrideRefusal(s.hostNow()) == ""
 }
 
-// breakGlass is an operator whose word is true (rule R18): the partner is switched off, and stays off until the witness
+// breakGlass models a truthful operator (rule R18): the partner is switched off, and stays off until the witness
 // has recorded the override. Commits may be lost only if the pair was not armed.
 func (s *state) breakGlass(x side) {
 	s.lose(x.other())
@@ -23,7 +23,7 @@ func (s *state) breakGlass(x side) {
 	s.off, s.glassBroken = int8(x.other()), true
 }
 
-// keptOffForOverride reports whether the witness has yet to be told.
+// keptOffForOverride reports whether the witness has yet to record the override.
 func (s *state) keptOffForOverride() bool {
 	if !s.glassBroken {
 		return false

@@ -6,9 +6,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// clone is a copy of a host's disk that has booted beside it (rule R17). Only its agent is modeled: it must never get
-// a right, nor be accepted by the witness. It reaches everybody, and in each step of time it speaks before the
-// original, which is the worst case. A clone that a state shares is never changed.
+// clone is a copy of a host's disk that has booted beside the original (rule R17). Only its agent is modeled: it
+// must never get a right or be accepted by the witness. It can reach every peer, and in each time step it sends
+// before the original, which is the worst case. A clone that states share is never modified.
 type clone struct {
 	of    side
 	said  uint64
@@ -45,14 +45,14 @@ func (s *state) recognizable(x side) bool {
 	return witnessed(x) || linked && witnessed(x.other()) && accepted
 }
 
-// dropClone switches a clone off that cannot be recognized and has not been found out yet.
+// dropClone switches off an undetected clone once detection has become impossible.
 func (s *state) dropClone() {
 	if c := s.clone; c != nil && !c.state.File.Duplicate && !s.recognizable(c.of) {
 		s.clone = nil
 	}
 }
 
-// cloneSpeaks is the clone's heartbeat to the witness and to the partner, and their answers.
+// sendCloneHeartbeats delivers the clone's heartbeats to the witness and the partner, and their responses.
 func (s *state) cloneSpeaks() {
 	if s.clone == nil {
 		return
@@ -82,7 +82,7 @@ func (s *state) cloneReports() {
 		s.cloneStep(refusal)
 	}
 	if !answer.Mute {
-		s.violate("G1: the witness takes the clone of %v for the host", c.of)
+		s.violate("G1: the witness accepts the clone of %v as the host", c.of)
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// database is a copy of the data with what agent/engine asks of one. It remembers only the writes that not both
-// copies have.
+// database models one copy of the data, with the operations of agent/engine. It stores only the writes that are
+// not yet on both copies.
 type database struct {
 	data      bool // a usable copy
 	running   bool
@@ -19,7 +19,7 @@ type database struct {
 	draining  bool
 	run       int
 	log       []uint8 // ids of writes; never changed in place
-	settled   int     // how many of them were acknowledged, or need not be any more
+	settled   int     // how many writes in log no client is waiting for
 }
 
 func (d *database) kill() {
@@ -28,21 +28,21 @@ func (d *database) kill() {
 	d.run++
 }
 
-// startByItself is a start by the operating system: the database comes up unable to serve (R10).
+// startByItself models a start by the operating system: the database comes up unable to serve (R10).
 func (d *database) startByItself() {
 	d.running, d.primary, d.following, d.run = true, false, false, d.run+1
 }
 
-// cutOff ends the connections of all clients: who waits for a commit hears no more of it.
+// cutOff disconnects all clients. Their pending commits are never acknowledged.
 func (d *database) cutOff() { d.settled, d.opened = len(d.log), false }
 
-// receives says whether the mirror's copy receives the changes of x.
+// isReplicating reports whether the partner's database receives the changes of x.
 func (s *state) receives(x side) bool {
 	p, m := &s.hosts[x].db, &s.partner(x).db
 	return p.running && p.primary && m.running && m.following && s.cuts&(aToB|bToA) == 0 && begins(m.log, p.log)
 }
 
-// begins says whether one log is the beginning of the other.
+// isPrefix reports whether one log is a prefix of the other.
 func begins(part, whole []uint8) bool {
 	return len(part) <= len(whole) && slices.Equal(part, whole[:len(part)])
 }
@@ -72,15 +72,15 @@ func (s *state) look(x side) hold.Look {
 	return e
 }
 
-// open says whether clients reach a primary on x. A fence of the kernel may take its whole budget, one guard.
+// isOpen reports whether clients can reach a primary on x. A kernel fence may take the whole guard to close.
 func (s *state) open(x side) bool {
 	h := s.hosts[x]
 	port := h.endless || h.fence != 0 && s.hostNow() < h.fence.Add(guard)
 	return h.db.running && h.db.primary && port
 }
 
-// clients write wherever they are let in, and are told what may be told. It looks for two primaries (G1) and for
-// commits that a new one lacks (G2).
+// runClients writes to every open primary and collects acknowledgments. It checks for two primaries (G1) and for
+// commits that a new primary lacks (G2).
 func (s *state) clients() {
 	if s.open(a) && s.open(b) {
 		s.violate("G1: both hosts are open")
@@ -106,7 +106,7 @@ func (s *state) clients() {
 	s.forgetShared()
 }
 
-// settled says that nothing of a primary can change by looking at it.
+// isQuiescent reports whether runClients would change nothing on this primary.
 func (s *state) settled(x side) bool {
 	d := &s.hosts[x].db
 	if !s.open(x) {
@@ -117,8 +117,7 @@ func (s *state) settled(x side) bool {
 	return d.opened && full && d.settled == len(d.log) && !behind
 }
 
-// admitted looks at a primary that lets clients in: it has every acknowledged write (G2), and a later epoch than
-// whoever was open before.
+// checkOpened checks that a primary that has just opened has every acknowledged write (G2).
 func (s *state) admitted(h *host) {
 	if lost := s.lacking(h.side); lost != 0 {
 		s.violate("G2: %v opens without acknowledged writes", h.side)
@@ -126,7 +125,7 @@ func (s *state) admitted(h *host) {
 	s.logf("%v is open to clients", h.side)
 }
 
-// lacking are the acknowledged writes that a copy does not have.
+// missingWrites returns the acknowledged writes that a copy lacks.
 func (s *state) lacking(x side) uint32 {
 	lost := s.acked &^ s.forgiven
 	for _, id := range s.hosts[x].db.log {
@@ -135,7 +134,7 @@ func (s *state) lacking(x side) uint32 {
 	return lost
 }
 
-// freshWrite is an id that nobody remembers.
+// freshWrite returns an unused write id.
 func (s *state) freshWrite() uint8 {
 	used := s.acked
 	for _, h := range s.hosts {
@@ -151,7 +150,7 @@ func (s *state) freshWrite() uint8 {
 	panic("too many writes are remembered")
 }
 
-// flush sends the log to the mirror and acknowledges what may be.
+// flushLog sends the log to the mirror and acknowledges the writes that need not wait any longer.
 func (s *state) flush(x side) {
 	h := s.host(x)
 	n := h.db.settled
@@ -173,7 +172,7 @@ func (s *state) flush(x side) {
 	h.db.settled = n
 }
 
-// forgetShared drops the writes at the beginning of both logs: nothing can go wrong with them any more.
+// forgetShared drops the common prefix of both logs, which can no longer be lost.
 func (s *state) forgetShared() {
 	la, lb := s.hosts[a].db.log, s.hosts[b].db.log
 	n := 0
@@ -194,7 +193,7 @@ func (s *state) forgetShared() {
 	s.written += uint64(n)
 }
 
-// settledOr is how many writes of a log nobody waits for.
+// settledWrites returns how many writes of the log no client is waiting for.
 func (d *database) settledOr() int {
 	if d.running && d.primary {
 		return d.settled
@@ -202,7 +201,7 @@ func (d *database) settledOr() int {
 	return len(d.log)
 }
 
-// blocked says whether an operation cannot end now, as a call to a real engine would not return.
+// opBlocked reports whether an operation cannot finish now, like a call to a real engine that does not return.
 func (s *state) blocked(x side, do hold.Do) bool {
 	if do.Op != hold.OpHandOver {
 		return false
@@ -213,7 +212,7 @@ func (s *state) blocked(x side, do hold.Do) bool {
 	return s.receives(x) && len(s.partner(x).db.log) < len(h.db.log)
 }
 
-// carryOut is the effect of an operation of the engine.
+// executeOp applies the effect of an engine operation.
 func (s *state) carryOut(x side, op hold.Op) (failure string, everything bool) {
 	h := s.host(x)
 	d, p := &h.db, &s.partner(x).db

@@ -10,13 +10,13 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// A search is breadth-first: what it finds first is a shortest way to it. States are remembered by a fingerprint of
-// 64 bits; that two of ten million share one has a chance of about one in 400,000, and would hide a state, not
-// invent one.
+// The search is breadth-first, so the first violation found has a shortest trace. States are stored as 64-bit
+// fingerprints. The chance of a collision among ten million states is about 1 in 400,000, and a collision can
+// hide a state but not invent one.
 
 const shards = 64
 
-// seen remembers how a state was reached first.
+// edge records how a state was first reached.
 type seen struct {
 	parent uint64
 	move   move
@@ -37,7 +37,7 @@ func newVisited() *visited {
 	return v
 }
 
-// add says whether the state is new.
+// add reports whether the state is new.
 func (v *visited) add(mark uint64, how seen) bool {
 	s := &v.shard[mark%shards]
 	s.Lock()
@@ -80,7 +80,7 @@ type node struct {
 	mark  uint64
 }
 
-// result is what a search has seen.
+// result summarizes a search.
 type result struct {
 	family   string
 	start    string
@@ -90,7 +90,7 @@ type result struct {
 	depth    int
 	complete bool // every state within the budget was seen
 	took     time.Duration
-	// violation is what was found first, and trace how to get there; empty if nothing was.
+	// violation is the first violation found, and trace is the path to it. Both are empty if there is none.
 	violation string
 	trace     string
 }
@@ -104,13 +104,13 @@ func (r result) String() string {
 		r.budget, r.states, r.moves, r.depth, how, r.took.Seconds())
 }
 
-// search explores what a family of faults can make of a start state.
+// search explores the states that a family of faults can reach from one start state.
 type search struct {
 	family  *family
 	limit   int // of states
 	workers int
 	visited *visited
-	good    *visited // states without faults from which the pair is known to come back
+	good    *visited // fault-free states from which the pair is known to recover
 
 	mu    sync.Mutex
 	found *finding
@@ -164,7 +164,7 @@ func (q *search) expand(level []node) []node {
 			tried := 0
 			for k := w; k < len(level); k += q.workers {
 				n := level[k]
-				level[k].state = nil // the memory of a level goes while the next one comes
+				level[k].state = nil // free this level while the next one grows
 				moves = q.family.moves(n.state, moves[:0])
 				for _, m := range moves {
 					s := q.family.after(n.state, m)
@@ -210,11 +210,11 @@ func (q *search) report(f *finding) {
 	}
 }
 
-// comeback is how long a pair may take to be armed again after all faults: two procedures that time out, and the
-// longest waits of a restored witness.
+// recoverySteps is how long a pair may take to arm again after all faults have ended: two procedure timeouts and
+// the longest waits of a restored witness.
 const comeback = 60
 
-// deadEnd says why the pair does not end serving and armed if all faults stop now, "" if it does.
+// findDeadEnd returns why the pair would not end up serving and armed if all faults stopped now, or "".
 func (q *search) deadEnd(s *state, e *encoder) string {
 	n := s.successor()
 	n.mend()
@@ -236,11 +236,10 @@ func (q *search) deadEnd(s *state, e *encoder) string {
 		n.pass()
 		n.settle()
 	}
-	return "dead end: when all faults have ended, the pair does not come back"
+	return "dead end: the pair does not recover when all faults have ended"
 }
 
-// mend ends all faults. Messages that were held up are lost; what a database or the log was asked to do comes to its
-// end.
+// endFaults ends all faults. Delayed messages are lost; pending engine operations and commands complete.
 func (s *state) mend() {
 	s.faults, s.cuts, s.stall, s.clone, s.moves = 0, 0, false, nil, 0
 	if !s.keptOffForOverride() {
@@ -267,7 +266,7 @@ func (s *state) mend() {
 	s.settle()
 }
 
-// rest lets everything of this instant happen.
+// drainQueue processes all items of the current instant.
 func (s *state) rest() {
 	for len(s.queue) > 0 && s.violation == "" {
 		s.moves++
@@ -278,7 +277,7 @@ func (s *state) rest() {
 	}
 }
 
-// help is what an operator does for a pair that waits for one: resume it, and speak for an epoch file that is gone.
+// actAsOperator does what a waiting pair needs from an operator: it resumes the pair and waives lost epoch files.
 func (s *state) help() {
 	for x := range side(both) {
 		if !s.hosts[x].alive && s.off != int8(x) {
@@ -297,7 +296,7 @@ func (s *state) help() {
 	}
 }
 
-// well says that the pair serves, is armed, and has lost nothing.
+// isHealthy reports whether the pair serves, is armed, and has lost nothing.
 func (s *state) well() bool {
 	p := sideOf(string(s.record.Primary))
 	if !s.record.Armed() || s.record.Procedure != nil || !s.open(p) {
@@ -310,7 +309,7 @@ func (s *state) well() bool {
 	return s.receives(p) && s.hosts[p].db.held
 }
 
-// trace replays the way to what was found, for people.
+// formatTrace replays the path to the violation and returns it as text.
 func (q *search) trace(start *state, first uint64) string {
 	var path []move
 	if q.found.last != nil {
@@ -319,7 +318,7 @@ func (q *search) trace(start *state, first uint64) string {
 	for at := q.found.at; at != first; {
 		how, ok := q.visited.how(at)
 		if !ok {
-			return "the way there was lost"
+			return "the path to the violation was lost"
 		}
 		path = append(path, how.move)
 		at = how.parent
@@ -330,7 +329,7 @@ func (q *search) trace(start *state, first uint64) string {
 		t.move(s, m)
 		n := q.family.after(s, m)
 		if n == nil {
-			return t.String() + "the way there cannot be gone again"
+			return t.String() + "the path to the violation cannot be replayed"
 		}
 		s = n
 		t.state(s)

@@ -2,16 +2,16 @@ package main
 
 import "slices"
 
-// share is what `make test` explores: every fault from the states where pairs spend their lives. `make model` explores
-// faults in combination too, `make nightly` with one fault more.
+// quickSubset returns what `make test` explores: every single fault, from the most common states. `make model`
+// also explores combinations of faults, and `make nightly` allows one more fault.
 func share() map[string][]string {
 	return map[string][]string{
 		"all": {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
 	}
 }
 
-// families are the sets of faults that are tried in combination. One with everything goes less deep than those about
-// one idea.
+// allFamilies returns the sets of faults that are tried in combination. The family with all faults has a smaller
+// budget than the specialized families.
 func families() []*family {
 	single := []uint8{aToWitness, bToWitness, witnessToA, witnessToB, aToB, bToA}
 	whole := []uint8{
@@ -26,19 +26,19 @@ func families() []*family {
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, noQuorum, stop, restart, forgets,
 				crash, reboot, freeze, lag, osStart, switchover, force, forceLoss, forceOff, pause, resume, shorter, longer,
 				restore}},
-		{name: "messages", about: "messages late and doubled, while leaders change", budget: 2, cuts: whole,
+		{name: "messages", about: "delayed and duplicated messages during leader changes", budget: 2, cuts: whole,
 			starts: []string{"armed", "witness-cut", "mirror-cut", "isolated", "promoted", "released", "shortened"},
 			verbs:  []verb{cut, delay, double, election, outlived, noQuorum}},
 		{name: "leaders", about: "links cut in each direction, and leaders that change", budget: 2, cuts: links,
 			starts: []string{"armed", "promoted", "witness-lost", "shortened"},
 			verbs:  []verb{cut, election, outlived, noQuorum}},
-		{name: "agents", about: "agents that die, forget, stand still", budget: 2, cuts: whole,
+		{name: "agents", about: "agents that crash, freeze or lose their epoch file", budget: 2, cuts: whole,
 			starts: []string{"armed", "exposed", "promoted"},
 			verbs:  []verb{cut, dieFirst, dieThen, stop, restart, forgets, freeze}},
 		{name: "databases", about: "databases that die, fail, lag", budget: 2, cuts: whole,
 			starts: []string{"armed", "exposed"},
 			verbs:  []verb{cut, failOp, crash, reboot, lag, osStart}},
-		{name: "operators", about: "what operators ask, while things fail", budget: 2, cuts: whole,
+		{name: "operators", about: "operators' requests during failures", budget: 2, cuts: whole,
 			starts: []string{"armed", "exposed", "paused"},
 			verbs:  []verb{cut, freeze, election, switchover, force, forceLoss, forceOff, pause, resume}},
 		{name: "policies", about: "leases whose length changes", budget: 2, cuts: whole,
@@ -50,7 +50,7 @@ func families() []*family {
 		{name: "clones", about: "a copy of a host that boots beside it", budget: 2, cuts: whole,
 			starts: []string{"cloned-primary", "cloned-mirror", "exposed", "paused", "witness-cut", "witness-lost"},
 			verbs:  []verb{cloned, cut, election, noQuorum, restart, reboot, freeze, crash, switchover}},
-		{name: "break-glass", about: "an operator's true word that the partner is off, at any moment", budget: 2,
+		{name: "break-glass", about: "a correct break glass, at any moment", budget: 2,
 			cuts: whole, starts: []string{"isolated", "witness-lost"}, verbs: []verb{breakGlass, cut}},
 		{name: "overrides", about: "what happens after a break glass", budget: 1, cuts: links,
 			starts: []string{"primary-overridden", "mirror-overridden"},

@@ -12,30 +12,30 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Two states are the same if nothing can tell them apart from now on. So instants count from now, and those long
-// ago are all alike; epochs, revisions and terms count from the record's; names of runs and starts from the present
-// ones; and what only people read does not count at all. Without this a pair that merely goes on would never be
-// seen in the same state twice.
+// Two states are equivalent if no future behavior can distinguish them. The fingerprint therefore encodes
+// instants relative to now, and clamps old ones. Epochs, revisions and terms are relative to the record's, run
+// and start ids are relative to the current ones, and display-only fields are omitted. Otherwise a pair that
+// simply keeps running would never reach the same state twice.
 //
-// The fields are found by reflection, once for each type: a field that is added to the shipped types counts from
-// then on without anybody thinking of it.
+// A field plan lists the fields of a type with their encodings. Plans are built by reflection, so a field added
+// to a production type is included automatically.
 
-// longAgo is farther back than any rule looks. For some instants less is enough, see horizons; an agent that stands
-// still looks at none, so of its own all are kept.
+// longAgo is further back than any rule looks. Some instants need less; see horizons. A frozen agent evaluates
+// none of its instants, so all of them are kept.
 const longAgo = 10 * step
 
-// horizon says how far back an instant still counts.
+// horizon is how far in the past an instant still matters.
 type horizon uint8
 
 const (
 	far      horizon = iota // longAgo
-	gone                    // not at all: it is only asked whether it has passed
+	gone                    // the code only checks whether the instant has passed
 	oneLease                // one longest lease
-	message                 // as long as a message may be under way
+	message                 // as long as a message can be in flight
 	twoLeases
 )
 
-// horizons are by type and field; a field that is not named here counts for as long as any.
+// horizons maps "Type.field" to its horizon. The default is far.
 var horizons = map[string]horizon{
 	"Watch.LeaseUntil": gone, "Watch.Since": oneLease, "Watch.ReleasedAt": oneLease, "Watch.agreedSince": oneLease,
 	"Seen.At": twoLeases, "claim.namedAt": oneLease, "claim.blocked": gone,
@@ -55,9 +55,9 @@ const (
 	epoch
 	term
 	position
-	few // a counter of which only the first steps count
+	few // a counter of which only the first few values matter
 	text
-	unnumbered  // a text without its numbers, which count how often something failed
+	unnumbered  // text without its digits, which count failures
 	runNumber   // of a database's process, as a string
 	startNumber // of an agent
 	procedure
@@ -73,29 +73,30 @@ type field struct {
 	deep    []field // of a pointer
 }
 
-// forPeople are fields that decide nothing, and counters that are looked at otherwise, by type and field.
+// ignoredFields lists, as "Type.field", the fields that affect no decision and the counters that are encoded
+// separately.
 var forPeople = map[string]bool{
 	"Record.Name": true, "Record.Pause": true, "Record.Last": true, "Record.Changed": true, "Record.EpochChanged": true,
 	"Policy.Profile": true, "Procedure.By": true, "Procedure.Reason": true, "Procedure.Started": true,
-	"Procedure.Limits":    true, // they spare other pairs, and here is one
+	"Procedure.Limits":    true, // affects only other pairs, and the model has one
 	"Report.RequestCause": true, "Report.Sequence": true, "Report.FenceLevel": true,
 	"State.requestWhy": true, "State.opID": true, "File.Name": true, "WitnessSays.Name": true,
 	"Look.Shown": true, "Report.Shown": true, "Engine.ServeIn": true, "Engine.NotPromotable": true,
-	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // what it costs
+	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // cost accounting
 	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
 	"Report.Urgent": true, // no host announces a long interval here
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,
-	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // what is set for both hosts
+	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // shared configuration
 	"Says.Addresses": true, "Procedure.Campaign": true,
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
 	"Watch.drill":   true,
-	"State.opBegan": true, "State.tries": true, // how long a failed operation waits; only whether it does counts
+	"State.opBegan": true, "State.tries": true, // the length of a backoff; only its existence matters
 }
 
-// plans are the fields of each type that a state is made of, in the order of memory.
+// plans holds the field plan of each type in a state, in memory order.
 var plans = makePlans()
 
 func makePlans() map[reflect.Type][]field {
@@ -175,14 +176,14 @@ func measureOf(t reflect.Type, name string) measure {
 	}
 }
 
-// encoder writes a state down for its fingerprint.
+// encoder serializes a state for its fingerprint. plan.go explains which states are equivalent.
 type encoder struct {
 	buf     []byte
 	s       *state
 	run     int
 	start   int
 	numbers numbering
-	keepAll bool // of the instants
+	keepAll bool // ignore horizons
 }
 
 var seed = maphash.MakeSeed()
@@ -269,7 +270,7 @@ func (e *encoder) host(h *host, ids *numbering) {
 	}
 }
 
-// numbering gives each write that a log holds the place where it is found first: the id itself does not matter.
+// numbering renumbers writes by their first position in a log, because the ids themselves do not matter.
 type numbering [32]int8
 
 func (e *encoder) ids() *numbering {
@@ -294,7 +295,7 @@ func (e *encoder) set(set uint32, ids *numbering) {
 		case ids[id] != 0:
 			out |= 1 << ids[id]
 		default:
-			out += 1 << 32 // in nobody's log
+			out += 1 << 32 // in neither log
 		}
 	}
 	e.int(out)
@@ -346,7 +347,7 @@ func (e *encoder) item(i *item) {
 	}
 }
 
-// rank is the order of a heartbeat among those of its host that are under way or were heard last.
+// putRank encodes a heartbeat's order among its host's heartbeats that are in flight or were received last.
 func (e *encoder) rank(i *item) {
 	older := 0
 	for _, list := range [][]*item{e.s.queue, e.s.late} {
@@ -365,7 +366,7 @@ func (e *encoder) rank(i *item) {
 	e.bool(heard)
 }
 
-// command is told by its kind and what it was decided on; the rest follows from the state it was decided in.
+// putCommand encodes a command's kind, revision and term. The rest follows from the state in which it was decided.
 func (e *encoder) command(c pair.Command) {
 	e.measure(revision, uint64(c.Revision))
 	e.measure(term, uint64(c.Term))
@@ -443,7 +444,7 @@ func (e *encoder) fields(p []field, at unsafe.Pointer) {
 	}
 }
 
-// number writes a run or a start relative to the present one of the host in question.
+// putNumber encodes a run or a start relative to the host's current one.
 func (e *encoder) number(s string, present int) {
 	if s == "" {
 		e.buf = append(e.buf, 255)
@@ -456,7 +457,7 @@ func (e *encoder) number(s string, present int) {
 	e.buf = append(e.buf, byte(present-n))
 }
 
-// instant writes how far from now an instant is, if it still counts.
+// putInstant encodes an instant relative to now, clamped to its horizon.
 func (e *encoder) instant(v uint64, h horizon) {
 	back := longAgo
 	switch {
@@ -477,7 +478,7 @@ func (e *encoder) instant(v uint64, h horizon) {
 	e.int(int64(max(time.Duration(v)-e.s.now, -back))*2 | 1)
 }
 
-// measure writes a value relative to what it is measured by; 0 means "never" or "none" everywhere.
+// putRelative encodes a value relative to its reference. Zero always means "never" or "none".
 func (e *encoder) measure(m measure, v uint64) {
 	if v == 0 || m == plain {
 		e.int(int64(v))

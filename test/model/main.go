@@ -1,10 +1,11 @@
-// Command model explores the protocol exhaustively: every way in which a few faults can befall one pair on two hosts
-// with a witness whose leader changes, each message lost, late, overtaken or doubled. What decides is the code that
-// ships, pair.Step with Record.Apply and hold.Step; around it are only messages, clocks and a small database.
+// Command model is a model checker for the protocol. It explores every combination of a few faults on one pair,
+// with leader changes and with lost, delayed, reordered and duplicated messages. The production code makes all
+// decisions (pair.Step, Record.Apply and hold.Step); the model supplies only messages, clocks and a small
+// database.
 //
-// It looks for two primaries (G1), a promotion without every acknowledged commit (G2), epochs that go back, a sole
-// right that was superseded without an operator, and dead ends: states from which the pair does not come back when all
-// faults have ended.
+// It checks for two primaries (G1), a promotion without every acknowledged commit (G2), decreasing epochs, a sole
+// right superseded without an operator, and dead ends: states from which the pair does not recover once all
+// faults end.
 package main
 
 import (
@@ -20,9 +21,9 @@ import (
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
-// settings are what is explored.
+// settings selects the searches to run.
 type settings struct {
-	more    int // faults beyond what each family names
+	more    int // faults in addition to each family's budget
 	limit   int
 	family  string
 	start   string
@@ -30,16 +31,16 @@ type settings struct {
 	share   map[string][]string // nil: every family from all of its states
 }
 
-// run returns 0 if nothing was found, 1 if something was, 2 if it was called wrongly.
+// run returns the exit code: 0 for no violation, 1 for a violation, 2 for a usage error.
 func run(args []string, out, errs io.Writer) int {
 	flags := flag.NewFlagSet("model", flag.ContinueOnError)
 	flags.SetOutput(errs)
 	var c settings
-	flags.IntVar(&c.more, "more", 0, "faults in combination beyond what each family names")
-	flags.IntVar(&c.limit, "states", 0, "stop a search after so many states (0: when all were seen)")
-	flags.StringVar(&c.family, "family", "", "only these families of faults, by comma")
-	flags.StringVar(&c.start, "start", "", "only from these states, by comma")
-	flags.IntVar(&c.workers, "workers", runtime.NumCPU(), "searches side by side")
+	flags.IntVar(&c.more, "more", 0, "number of faults to add to each family's budget")
+	flags.IntVar(&c.limit, "states", 0, "stop a search after this many states (0: no limit)")
+	flags.StringVar(&c.family, "family", "", "comma-separated fault families to explore (default all)")
+	flags.StringVar(&c.start, "start", "", "comma-separated start states to explore (default all)")
+	flags.IntVar(&c.workers, "workers", runtime.NumCPU(), "number of parallel workers")
 	list := flags.Bool("list", false, "list the families and their start states")
 	if err := flags.Parse(args); err != nil {
 		return 2
@@ -55,7 +56,7 @@ func run(args []string, out, errs io.Writer) int {
 		}
 		return 0
 	}
-	// What is explored is thrown away at once: a larger heap costs less than collecting it again and again.
+	// Explored states become garbage immediately, so a larger heap is cheaper than frequent collections.
 	debug.SetGCPercent(150)
 	results := explore(c, out, errs)
 	if len(results) == 0 {
@@ -73,13 +74,13 @@ func run(args []string, out, errs io.Writer) int {
 	return 0
 }
 
-// check says what is wrong with how it was called.
+// checkUsage returns what is wrong with the command line, or "".
 func (c settings) check(args []string) string {
 	if len(args) > 0 {
-		return "there are no arguments, only flags"
+		return "unexpected arguments; only flags are accepted"
 	}
 	if c.more < 0 || c.limit < 0 || c.workers < 1 {
-		return "-more and -states are not negative, and there is at least one worker"
+		return "-more and -states must not be negative, and -workers must be at least 1"
 	}
 	var names, starts []string
 	for _, f := range families() {
@@ -98,7 +99,7 @@ func (c settings) check(args []string) string {
 	return ""
 }
 
-// explore runs the searches one after the other, and ends with the first that finds something.
+// runSearches runs the searches in order and stops at the first violation.
 func explore(c settings, out, progress io.Writer) []result {
 	named := func(list, name string) bool { return list == "" || slices.Contains(strings.Split(list, ","), name) }
 	var results []result

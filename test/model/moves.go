@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// move is one way in which a state goes on.
+// move is one transition between states.
 type move struct {
 	what verb
 	arg  uint8
@@ -17,19 +17,19 @@ type move struct {
 type verb uint8
 
 const (
-	// What costs nothing.
+	// Moves that do not count against the fault budget.
 	proceed verb = iota // the next item of this instant happens
-	arrive              // an item that was held up happens (arg: which)
-	tick                // nothing is left to do in this instant: time goes by
-	heal                // every link is whole again
-	wake                // frozen agents go on
+	arrive              // a delayed item arrives (arg: its index)
+	tick                // the queue is empty, and time advances
+	heal                // all links work again
+	wake                // frozen agents resume
 	bootUp              // agents that were dead start (arg: host)
 	vote                // a witness that was lost has a leader again
-	keepUp              // the mirror's copy takes changes in again
+	keepUp              // the mirror resumes replication
 
-	// Faults, and what an operator does. Each costs one of the budget.
-	delay      // the next item is held up: it comes later, or never
-	double     // the next item happens, and its copy will come too
+	// Faults and operators' actions. Each uses one unit of the budget.
+	delay      // the next item is delayed, possibly forever
+	double     // the next item is duplicated
 	dieFirst   // its agent dies just before it writes its epoch file
 	dieThen    // ... just after
 	failOp     // the operation of the database fails
@@ -38,12 +38,12 @@ const (
 	noQuorum   // no leader
 	cut        // arg: bits of the links
 	stop       // an agent dies (arg: host)
-	restart    // an agent starts anew
-	forgets    // an agent starts anew, without its epoch file
+	restart    // an agent restarts
+	forgets    // an agent restarts without its epoch file
 	crash      // a database dies
 	reboot     // a host dies
-	freeze     // an agent stands still
-	lag        // the mirror's copy takes nothing in
+	freeze     // an agent freezes
+	lag        // replication to the mirror stalls
 	osStart    // the operating system starts a dead database
 	cloned     // a copy of a host boots beside it
 	breakGlass // an operator makes a host serve alone
@@ -55,7 +55,7 @@ const (
 	resume
 	shorter // a policy with a shorter lease
 	longer  // a policy with a longer one
-	restore // the witness goes back to the backup of the start
+	restore // the witness is restored from the initial backup
 )
 
 // family is a set of faults that are tried in every combination up to a budget.
@@ -69,10 +69,10 @@ type family struct {
 }
 
 var words = map[verb]string{
-	tick: "one step of time goes by", heal: "all links are whole", wake: "frozen agents go on", vote: "a new leader",
-	keepUp: "the mirror's copy takes changes in again", election: "ANOTHER LEADER; what was proposed is lost",
+	tick: "time advances one step", heal: "all links work again", wake: "frozen agents resume", vote: "a new leader",
+	keepUp: "the mirror resumes replication", election: "ANOTHER LEADER; what was proposed is lost",
 	outlived: "ANOTHER LEADER; what was proposed is in the log", noQuorum: "THE WITNESS IS LOST",
-	lag: "THE MIRROR'S COPY TAKES NOTHING IN", switchover: "OPERATOR: SWITCHOVER", force: "OPERATOR: FORCED FAILOVER",
+	lag: "REPLICATION STALLS", switchover: "OPERATOR: SWITCHOVER", force: "OPERATOR: FORCED FAILOVER",
 	forceLoss: "OPERATOR: FORCED FAILOVER, LOSS ACCEPTED",
 	forceOff:  "OPERATOR: FORCED FAILOVER, LOSS ACCEPTED, THE PRIMARY'S HOST IS OFF AND STAYS OFF",
 	pause:     "OPERATOR: PAUSE", resume: "OPERATOR: RESUME", shorter: "OPERATOR: A SHORTER LEASE",
@@ -80,13 +80,13 @@ var words = map[verb]string{
 }
 
 var hostWords = map[verb]string{
-	bootUp: "agent of %v starts", stop: "AGENT OF %v DIES", restart: "AGENT OF %v STARTS ANEW",
-	forgets: "AGENT OF %v STARTS ANEW WITHOUT ITS EPOCH FILE", crash: "DATABASE OF %v DIES", reboot: "HOST %v DIES",
-	freeze: "AGENT OF %v STANDS STILL", osStart: "THE OPERATING SYSTEM STARTS THE DATABASE OF %v",
+	bootUp: "agent of %v starts", stop: "AGENT OF %v DIES", restart: "AGENT OF %v RESTARTS",
+	forgets: "AGENT OF %v RESTARTS WITHOUT ITS EPOCH FILE", crash: "DATABASE OF %v DIES", reboot: "HOST %v DIES",
+	freeze: "AGENT OF %v FREEZES", osStart: "THE OPERATING SYSTEM STARTS THE DATABASE OF %v",
 	cloned: "A COPY OF HOST %v BOOTS", breakGlass: "OPERATOR: BREAK GLASS ON %v, THE PARTNER IS OFF AND STAYS OFF",
 }
 
-// describe says what a move does to a state, for people.
+// describe returns the move's line in a trace.
 func (m move) describe(s *state) string {
 	switch m.what {
 	case proceed:
@@ -94,7 +94,7 @@ func (m move) describe(s *state) string {
 	case arrive:
 		return "late: " + s.late[m.arg].String()
 	case delay:
-		return "HELD UP: " + s.queue[0].String()
+		return "DELAYED: " + s.queue[0].String()
 	case double:
 		return "TWICE: " + s.queue[0].String()
 	case dieFirst:
@@ -124,7 +124,7 @@ func links(bits uint8) string {
 	return strings.Join(out, ", ")
 }
 
-// moves lists every way on from a state.
+// appendMoves appends every move that is possible in a state.
 func (f *family) moves(s *state, out []move) []move {
 	if s.arrivable() {
 		for k := range s.late {
@@ -167,9 +167,9 @@ func (f *family) moves(s *state, out []move) []move {
 	return out
 }
 
-// arrivable says whether late items may come now: between two steps of time, at the beginning of one, and between a
-// decision, a request or the begin of an operation and what becomes of it. Elsewhere they would only change places with
-// what does not see them.
+// lateItemsMayArrive reports whether delayed items are tried now: between time steps, at the start of a step, and
+// between a decision, request or operation and its outcome. Anywhere else they would only swap places with
+// independent items.
 func (s *state) arrivable() bool {
 	if len(s.queue) == 0 || s.moves == 0 {
 		return true
@@ -178,7 +178,7 @@ func (s *state) arrivable() bool {
 	return next == commit || next == confirm || next == done
 }
 
-// disturb lists what can go wrong with the next item.
+// appendItemFaults appends the faults that can affect the next item.
 func (f *family) disturb(s *state, out []move) []move {
 	i := s.queue[0]
 	message := i.kind == report || i.kind == answer || i.kind == asking || i.kind == reply
@@ -208,13 +208,13 @@ func (f *family) disturb(s *state, out []move) []move {
 			if s.leader != nil && i.kind == commit {
 				out = append(out, move{what: v})
 			}
-		default: // see moves
+		default: // see appendMoves
 		}
 	}
 	return out
 }
 
-// recover lists the ends of faults.
+// appendRecoveries appends the moves that end a fault.
 func (s *state) recover(out []move) []move {
 	if s.cuts != 0 {
 		out = append(out, move{what: heal})
@@ -236,7 +236,7 @@ func (s *state) recover(out []move) []move {
 	return out
 }
 
-// can says whether a fault or a wish makes sense now.
+// isEnabled reports whether a fault or an operator's action is possible now.
 func (s *state) can(v verb, x side) bool {
 	h := s.hosts[x]
 	switch v {
@@ -255,7 +255,7 @@ func (s *state) can(v verb, x side) bool {
 	case noQuorum, election:
 		return s.leader != nil
 	case outlived:
-		return false // see disturb
+		return false // see appendItemFaults
 	case lag:
 		return !s.stall
 	case switchover, force, forceLoss, forceOff:
@@ -275,7 +275,7 @@ func (s *state) can(v verb, x side) bool {
 	}
 }
 
-// after is the state after a move; nil if the move cannot be.
+// stateAfter returns the state after a move, or nil if the move is impossible.
 func (f *family) after(s *state, m move) *state {
 	n := s.successor()
 	if m.what >= delay {
@@ -289,7 +289,7 @@ func (f *family) after(s *state, m move) *state {
 	return n
 }
 
-// settle is what happens without being asked for, after every move.
+// finishMove runs the clients and cleans up after every move.
 func (s *state) settle() {
 	s.clients()
 	if s.off >= 0 && s.record.Procedure == nil && !s.keptOffForOverride() {
@@ -302,11 +302,11 @@ func (s *state) settle() {
 	}
 	s.late = slices.DeleteFunc(s.late, s.vain)
 	if s.moves > 300 {
-		s.violate("the parties chase each other without an end")
+		s.violate("livelock: messages trigger each other endlessly")
 	}
 }
 
-// vain says that an item which was held up can have no effect any more, or that it is lost for good.
+// isObsolete reports whether a delayed item is lost or can no longer have an effect.
 func (s *state) vain(i *item) bool {
 	if s.now-i.born > oldest && i.kind != commit && i.kind != done {
 		return true

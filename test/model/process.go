@@ -6,17 +6,16 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// death says when, while an agent carries out the actions of one step, its process ends.
+// crashPoint is where an agent crashes while it executes the actions of one step.
 type death uint8
 
 const (
 	survives   death = iota
-	beforeSave       // with everything done that stands before the first Save
-	afterSave        // with the file written and nothing behind it done
+	beforeSave       // just before the first Save
+	afterSave        // just after the first Save
 )
 
-// process lets an item happen. It says false if that cannot be: an agent that has nothing to save does not die on
-// the way to the disk.
+// processItem delivers an item. It returns false if the agent should crash at a Save but has nothing to save.
 func (s *state) process(i *item, d death) bool {
 	switch i.kind {
 	case report:
@@ -50,7 +49,7 @@ func (s *state) process(i *item, d death) bool {
 	return d == survives
 }
 
-// receive is a heartbeat at the leader.
+// deliverReport delivers a heartbeat to the leader.
 func (s *state) receive(i *item) {
 	if s.leader == nil {
 		return
@@ -60,8 +59,8 @@ func (s *state) receive(i *item) {
 		asks: i.asks, report: i.report})
 }
 
-// confirmed answers a heartbeat after an exchange with a quorum (R2). The exchange was made when the item was held
-// up, if it was; so a leader that has been deposed meanwhile answers too.
+// answerReport answers a heartbeat after a quorum round trip (R2). For a delayed item the round trip preceded the
+// delay, so a leader that has since been deposed answers too.
 func (s *state) confirmed(i *item) {
 	l, record := s.leader, s.record
 	if l == nil || l.term != i.term {
@@ -98,7 +97,7 @@ func (s *state) confirmed(i *item) {
 	}
 }
 
-// decide is a step of the leader.
+// stepLeader runs pair.Step and executes its actions.
 func (s *state) decide(ev pair.Event) {
 	if s.leader == nil {
 		return
@@ -123,12 +122,12 @@ func (s *state) decide(ev pair.Event) {
 		case pair.RunFence:
 			s.decide(pair.FenceDone{Procedure: act.Procedure, Detail: "no command"})
 		case pair.Answer:
-			s.violate("an answer that nobody asked for")
+			s.violate("an answer without a request")
 		}
 	}
 }
 
-// commit puts a command into the log, with the term of whoever leads now. One that was held up may have been
+// commitCommand appends a command to the log in the current leader's term. A delayed command may have been
 // decided in an earlier term.
 func (s *state) commit(i *item) {
 	if s.leader == nil {
@@ -148,7 +147,7 @@ func (s *state) commit(i *item) {
 	}
 }
 
-// apply carries a command out on the record.
+// applyCommand applies a command to the record and checks the invariants.
 func (s *state) apply(i *item, entry pair.Term) (refused bool) {
 	before := s.record
 	after, facts, err := before.Apply(i.propose.Command, entry)
@@ -171,7 +170,7 @@ func (s *state) apply(i *item, entry pair.Term) (refused bool) {
 		(before.Procedure.Kind == pair.KindSwitchover || before.Procedure.Kind == pair.KindForced)
 	released := s.hosts[sideOf(string(before.Primary))].file.Released >= hold.Epoch(before.Epoch)
 	if before.Right == pair.RightSole && !operator && !released {
-		s.violate("a sole right was superseded: no operator asked for it, and it was not given back")
+		s.violate("a sole right was superseded without an operator's request or a release")
 	}
 	if body.Forced {
 		s.forgiven |= s.lacking(sideOf(string(after.Primary)))
@@ -179,7 +178,8 @@ func (s *state) apply(i *item, entry pair.Term) (refused bool) {
 	return false
 }
 
-// elect makes a new leader, after a barrier of its own term. What the former one proposed last may be in the log.
+// electLeader starts a new term, after its barrier. If outlives is set, the former leader's last proposal is
+// committed.
 func (s *state) elect(outlives bool) {
 	former := s.leader
 	for k, i := range s.queue {
@@ -202,7 +202,7 @@ func (s *state) elect(outlives bool) {
 	s.decide(pair.Tick{})
 }
 
-// hear is an answer of the witness at the agent that asked.
+// deliverWitnessResponse delivers the witness's response to the agent that sent the heartbeat.
 func (s *state) hear(i *item, d death) bool {
 	h := s.hosts[i.host]
 	if !h.alive || h.start != i.start {
@@ -223,7 +223,7 @@ func (s *state) hear(i *item, d death) bool {
 	return s.step(i.host, *i.answer, d)
 }
 
-// asked is a partner heartbeat at the other agent.
+// deliverPartnerRequest delivers a partner heartbeat to the other agent.
 func (s *state) asked(i *item, d death) bool {
 	x := i.host.other()
 	if h := s.hosts[x]; !h.alive || !h.managed {
@@ -237,12 +237,12 @@ func (s *state) asked(i *item, d death) bool {
 	})
 }
 
-// done is the end of an operation: its effect, and the agent's knowledge of it if the agent that began it lives.
+// finishOp applies an operation's effect, and notifies the agent that started it if that agent still runs.
 func (s *state) done(i *item, d death) bool {
 	h := s.host(i.host)
 	current := h.alive && h.start == i.start && h.op.Op != hold.OpNone && h.op.ID == i.do.ID
 	if h.alive && h.start == i.start && !current {
-		return d == survives // ended by its agent
+		return d == survives // canceled by its agent
 	}
 	end := i.end
 	if end == nil {
@@ -258,7 +258,7 @@ func (s *state) done(i *item, d death) bool {
 		return d == survives
 	}
 	if h.frozen {
-		// What the database does, it does; its agent hears of it when it goes on.
+		// The operation takes effect now, and the agent learns of it when it resumes.
 		s.waits(i.host, &item{kind: done, host: i.host, start: i.start, do: i.do, end: end})
 		return d == survives
 	}
@@ -268,7 +268,8 @@ func (s *state) done(i *item, d death) bool {
 
 func (s *state) step(x side, ev hold.Event, d death) bool { return s.stepAnd(x, ev, d, nil) }
 
-// stepAnd is a step of an agent. It says false if the agent should have died at a Save and made none.
+// stepAgentWithReply runs hold.Step and executes its actions. It returns false if the agent should have crashed
+// at a Save and emitted none.
 func (s *state) stepAnd(x side, ev hold.Event, d death, replies func(hold.Says)) bool {
 	if h := s.hosts[x]; !h.alive || h.frozen || !h.managed {
 		return d == survives
@@ -327,7 +328,7 @@ func (s *state) save(h *host, f hold.File) {
 	h.file, h.known = f, true
 }
 
-// pass lets a step of time go by: fences close, the leader and the agents look around, heartbeats leave.
+// advanceTime moves one step forward: fences close, the leader and the agents tick, and heartbeats are sent.
 func (s *state) pass() {
 	s.now += step
 	s.moves = 0
@@ -350,7 +351,7 @@ func (s *state) pass() {
 	}
 }
 
-// crash kills a database; its agent hears of it from the kernel.
+// crashDatabase kills a database and queues the exit notification for its agent.
 func (s *state) crash(x side) {
 	h := s.host(x)
 	h.db.kill()

@@ -6,7 +6,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// starts are the states from which searches begin, by name. Each is come to by letting the pair live.
+// startState returns the named start state, which it reaches by simulating the pair.
 func startState(name string) *state {
 	s := newState()
 	if name == "forming" {
@@ -67,7 +67,7 @@ func startState(name string) *state {
 	return s
 }
 
-// live lets steps of time go by without a fault.
+// runSteps advances time without faults.
 func (s *state) live(steps int) {
 	for range steps {
 		s.rest()
@@ -89,5 +89,5 @@ func (s *state) liveUntil(ok func() bool) {
 		s.pass()
 		s.settle()
 	}
-	panic("model: a start state was not come to")
+	panic("model: a start state was not reached")
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The pair's timing in steps of one second: the shortest one in which every rule has room. A heartbeat is sent at
-// each step, a fence may take its whole guard.
+// The pair's timing in steps of one second, as short as the rules allow. A heartbeat is sent in each step, and a
+// fence may take its whole guard.
 const (
 	step    = time.Second
 	lease   = 3 * step
 	guard   = 1 * step
 	origin  = 1000 * step // no instant is 0, which means "never"
-	maxLate = 3           // messages on their way at once beside the punctual ones
-	oldest  = 6 * step    // of a message that still arrives: more than any lease
+	maxLate = 3           // delayed messages in flight at once
+	oldest  = 6 * step    // longest delay of a message; longer than any lease
 	maxLog  = 2           // writes on one copy only; more show nothing new
 )
 
@@ -62,8 +62,8 @@ func toWitness(x side) uint8   { return aToWitness << x }
 func fromWitness(x side) uint8 { return witnessToA << x }
 func toPartner(x side) uint8   { return aToB << x }
 
-// state is one moment: the witness, two hosts, and what is on its way between them. A state that was explored is
-// never changed; a successor shares with it what did not change.
+// state is one instant of the witness, the two hosts and the messages in flight. An explored state is never
+// modified, and its successors share the unchanged parts.
 type state struct {
 	now    time.Duration
 	record *pair.Record
@@ -74,27 +74,27 @@ type state struct {
 	owned  [both]bool // hosts that this state may still change in place
 
 	queue []*item // what happens at this instant, in order
-	late  []*item // what was held up; it comes at any time, or never
+	late  []*item // delayed items, which may arrive at any time or never
 	cuts  uint8
-	moves int // within this instant; too many mean that the parties chase each other
+	moves int // moves within this instant; too many indicate a livelock
 
-	faults int  // that may still be injected
-	stall  bool // the mirror's copy takes nothing in
+	faults int  // remaining fault budget
+	stall  bool // replication to the mirror is stalled
 	off    int8 // the host that an operator keeps off, -1: none
 	backup *pair.Record
 	clone  *clone // nil: none runs
 	// glassBroken is set while the host that is off is kept so for a break glass.
 	glassBroken bool
 
-	acked    uint32 // writes that clients were told are safe, and that not both copies have
-	forgiven uint32 // writes lost with an operator's word
+	acked    uint32 // acknowledged writes that are not on both copies
+	forgiven uint32 // writes whose loss an operator has accepted
 	written  uint64 // writes that both copies have
 
 	violation string
 	note      func(format string, args ...any) // only in a replay
 }
 
-// leading is a node that leads, or believes it: what it knows of the pair.
+// leaderState is the volatile state of a node that is, or believes to be, the leader.
 type leading struct {
 	term   pair.Term
 	watch  pair.Watch
@@ -114,33 +114,33 @@ type host struct {
 	file    hold.File // on disk
 	known   bool
 	mark    hold.Mark
-	fence   hold.Instant // of the kernel: when it closes the port; 0: closed
+	fence   hold.Instant // when the kernel closes the port; 0: closed
 	endless bool
-	op      hold.Do // what its agent has begun
-	// waiting is what came first of each kind while the agent stood still. It takes that in when it goes on.
+	op      hold.Do // the running operation
+	// waiting holds the first item of each kind that arrived while the agent was frozen.
 	waiting [exit + 1]*item
 	db      database
 }
 
-// kind is what an item is.
+// kind is the type of an item.
 type kind uint8
 
 const (
 	report  kind = iota // a heartbeat on its way to the leader
-	confirm             // it waits for an exchange with a quorum (R2)
+	confirm             // a heartbeat that awaits a quorum round trip (R2)
 	answer              // the leader's answer on its way back
 	asking              // a partner heartbeat on its way
 	reply               // its answer
 	commit              // a command on its way into the log
-	done                // an operation of a database comes to its end
-	exit                // the kernel's word that a database died
+	done                // an engine operation finishes
+	exit                // the notification that a database has exited
 )
 
-// item is something under way. It is never changed.
+// item is a message or an operation in flight. It is never modified.
 type item struct {
 	kind    kind
 	born    time.Duration
-	host    side // from or to whom; for partner messages, whose start counts
+	host    side // the sender or the recipient; for partner messages, the requester
 	start   int
 	sent    hold.Instant
 	receipt pair.Instant
@@ -152,8 +152,8 @@ type item struct {
 	says    *hold.Says
 	propose *pair.Propose
 	do      hold.Do
-	end     *hold.EngineDone // how it ended, if it did already
-	twice   bool             // a copy of one that has come already
+	end     *hold.EngineDone // the result, if the operation has finished
+	twice   bool             // a duplicate of an item that was already delivered
 }
 
 func (i *item) String() string {
@@ -177,12 +177,12 @@ func (i *item) String() string {
 	case done:
 		return fmt.Sprintf("%v on %v", i.do.Op, i.host)
 	case exit:
-		return fmt.Sprintf("word of the dead database of %v", i.host)
+		return fmt.Sprintf("exit notification of the database of %v", i.host)
 	}
 	return "?"
 }
 
-// successor is a copy to go on from.
+// successor returns a shallow copy to apply a move to.
 func (s *state) successor() *state {
 	n := *s
 	n.owned = [both]bool{}
@@ -237,13 +237,13 @@ func (s *state) say(i *item) {
 	case confirm, commit, done, exit:
 	}
 	if i.kind == report || i.kind == asking {
-		// One that has not left the host yet says what is so now.
+		// A heartbeat that has not left the host yet is replaced by the current one.
 		s.queue = slices.DeleteFunc(s.queue, func(o *item) bool { return o.kind == i.kind && o.host == i.host })
 	}
 	s.queue = append(s.queue, i)
 }
 
-// holdUp keeps an item for later. With too many on their way, the oldest is lost.
+// delayItem keeps an item for later. If too many are delayed, the oldest is lost.
 func (s *state) holdUp(i *item) {
 	if len(s.late) == maxLate {
 		s.late = s.late[1:]
@@ -258,7 +258,7 @@ func member(x side) pair.Member {
 		Engine: "model", SystemID: "x"}
 }
 
-// newState is a pair that is about to form, with data on a and nothing on b.
+// newState returns a pair that is about to form, with data on a and none on b.
 func newState() *state {
 	create := pair.Command{Pair: "p1", Body: pair.Create{Name: "sales", Members: [2]pair.Member{
 		{Host: name(a), Instance: "db"}, {Host: name(b), Instance: "db"}}, Primary: name(a), Mode: pair.ModeAutomatic,
@@ -295,7 +295,7 @@ func (s *state) boot(x side) {
 
 func (h *host) incarnation() string { return h.side.String() + strconv.Itoa(h.boots) }
 
-// kill ends the agent of a host and leaves its database, and the fence of the kernel, alone.
+// killAgent kills a host's agent, and leaves its database and its kernel fence untouched.
 func (s *state) kill(x side) {
 	h := s.host(x)
 	h.alive, h.frozen, h.waiting = false, false, [exit + 1]*item{}
@@ -303,14 +303,14 @@ func (s *state) kill(x side) {
 	h.state, h.op = hold.State{}, hold.Do{}
 }
 
-// forget starts the agent of a host anew, without its epoch file.
+// loseEpochFile restarts a host's agent without its epoch file.
 func (s *state) forget(x side) {
 	s.kill(x)
 	s.host(x).known = false
 	s.boot(x)
 }
 
-// lose ends everything on a host.
+// loseHost powers a host off.
 func (s *state) lose(x side) {
 	s.kill(x)
 	h := s.host(x)
@@ -319,7 +319,7 @@ func (s *state) lose(x side) {
 	h.boots++
 }
 
-// wake lets the agent of a host go on.
+// thawAgent resumes a frozen agent.
 func (s *state) wake(x side) {
 	h := s.host(x)
 	h.frozen = false
@@ -331,7 +331,7 @@ func (s *state) wake(x side) {
 	h.waiting = [exit + 1]*item{}
 }
 
-// waits keeps an item for an agent that stands still.
+// deferUntilThaw keeps an item for a frozen agent.
 func (s *state) waits(x side, i *item) {
 	if s.hosts[x].waiting[i.kind] == nil {
 		s.host(x).waiting[i.kind] = i

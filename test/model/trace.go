@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// tracer writes a way through the states down as people read it: faults in capitals, what follows indented.
+// tracer formats a path through the states, with faults in capitals and their effects indented.
 type tracer struct {
 	strings.Builder
 	former string
@@ -22,7 +22,7 @@ func (t *tracer) move(s *state, m move) {
 	}
 }
 
-// state adds a line about who may do what, if that has changed.
+// writeState adds a line with the record and the hosts' states if they have changed.
 func (t *tracer) state(s *state) {
 	var hosts []string
 	for x := range side(both) {

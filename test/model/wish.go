@@ -5,7 +5,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// wish is what an operator asks for.
+// submitRequest performs an operator's action.
 func (s *state) wish(v verb) {
 	body := func(b pair.Body) { s.decide(pair.Ask{Wish: pair.WishCommand{Body: b}}) }
 	switch v {
@@ -32,8 +32,8 @@ func (s *state) wish(v verb) {
 	}
 }
 
-// forceOff is an operator who makes sure that the primary's host is off, says so, and keeps it off until the
-// procedure has ended.
+// forceOff models an operator who switches the primary's host off, confirms that in a forced failover, and keeps
+// the host off until the procedure ends.
 func (s *state) forceOff() {
 	primary := sideOf(string(s.record.Primary))
 	s.lose(primary)
@@ -44,7 +44,7 @@ func (s *state) forceOff() {
 		}
 	}
 	if s.off >= 0 {
-		// Until the log has it, nothing else shows that a procedure is under way.
+		// Commit immediately, because only the record shows that a procedure is running.
 		i := s.queue[len(s.queue)-1]
 		s.queue = s.queue[:len(s.queue)-1]
 		s.commit(i)
@@ -71,7 +71,7 @@ func (s *state) restore() {
 	s.elect(false)
 }
 
-// fail is the end of an operation that had no effect.
+// failOperation makes an operation fail without any effect.
 func (s *state) fail(i *item) {
 	h := s.hosts[i.host]
 	if h.alive && h.start == i.start && h.op.ID == i.do.ID && h.op.Op != hold.OpNone {

@@ -50,7 +50,7 @@ func (d *database) mirror() *database {
 	return m
 }
 
-// partOf says whether this log is the beginning of the other: an id is written on one host only, so the last
+// partOf reports whether this log is the beginning of the other: an id is written on one host only, so the last
 // one tells.
 func (d *database) partOf(other *database) bool {
 	n := len(d.log)
@@ -97,7 +97,7 @@ func (d *database) look() hold.Look {
 	return e
 }
 
-// open says whether clients can reach a primary here.
+// open reports whether clients can reach a primary here.
 func (d *database) open() bool {
 	h := d.h
 	port := !h.kernel || h.letGo || h.endless || h.fenceAt != 0 && h.now() < h.fenceAt
@@ -158,7 +158,7 @@ func (d *database) wipe() {
 	d.h.w.logf("data of %s wiped", d.h.name)
 }
 
-// blocked says whether an operation cannot end yet, as a call to a real engine would not return.
+// blocked reports whether an operation cannot end yet, as a call to a real engine would not return.
 func (d *database) blocked(op hold.Op, peer string) bool {
 	switch op {
 	case hold.OpHold, hold.OpReleaseCommits, hold.OpPromote:

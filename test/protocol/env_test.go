@@ -48,11 +48,11 @@ type chance struct {
 	delay  func() time.Duration       // of one message; nil: always one hop
 	double func() bool                // whether a message arrives twice
 	drop   func(from, to string) bool // whether a message is lost
-	// outlive says whether what a leader proposed a moment before its end is in the log; nil: never.
+	// outlive reports whether what a leader proposed a moment before its end is in the log; nil: never.
 	outlive func() bool
 	// linger is how long a leader that was deposed goes on without knowing it.
 	linger func() time.Duration
-	// stray says whether a command of such a leader gets into the log of a later term, or a heartbeat to it.
+	// stray reports whether a command of such a leader gets into the log of a later term, or a heartbeat to it.
 	stray func() bool
 	clock func() (rate float64, offset pair.Instant) // of a new leader's node
 
@@ -86,7 +86,7 @@ func (e *env) run(d time.Duration) {
 	e.now = end
 }
 
-// until runs until the condition holds, and says whether it did within the limit.
+// until runs until the condition holds, and reports whether it did within the limit.
 func (e *env) until(limit time.Duration, ok func() bool) bool {
 	for end := e.now + limit; e.now < end; {
 		if ok() {
@@ -137,7 +137,7 @@ func (e *env) oneWay(from, to string) {
 	e.logf("cut %s>%s", from, to)
 }
 
-// linkCut says whether a stream between two hosts cannot exist.
+// linkCut reports whether a stream between two hosts cannot exist.
 func (e *env) linkCut(x, y string) bool {
 	return len(e.cuts) > 0 && (e.cuts[x+">"+y] || e.cuts[y+">"+x])
 }

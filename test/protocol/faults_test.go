@@ -110,7 +110,7 @@ func burstOnLink(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// lost says whether a message is lost in a burst.
+// lost reports whether a message is lost in a burst.
 func (s *schedule) lost(from, to string) bool {
 	for _, b := range s.bursts {
 		hit := (b.from == "" || b.from == from) && (b.to == "" || b.to == to)
@@ -178,7 +178,7 @@ func revive(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// keepOff says whether an operator has said that the host is off, and still keeps it so.
+// keepOff reports whether an operator has said that the host is off, and still keeps it so.
 func (s *schedule) keepOff(a *agent) bool {
 	w := s.off[a.name]
 	return w != nil && w.record.Procedure != nil && w.record.Procedure.HostOff == pair.HostID(a.name)

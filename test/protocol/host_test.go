@@ -40,7 +40,7 @@ type host struct {
 	fail     map[hold.Op]int  // how many of the next operations of a kind fail
 	hang     map[hold.Op]bool // operations of a kind do not end by themselves
 	slow     float64          // how many times longer than usual operations take
-	// late says whether an operation that was ended, or that failed, has its effect nonetheless; nil: never.
+	// late reports whether an operation that was ended, or that failed, has its effect nonetheless; nil: never.
 	late func() bool
 	// editReport changes what the witness hears of this host; nil: nothing.
 	editReport func(*pair.Report)

@@ -46,7 +46,7 @@ type proposal struct {
 
 func (r *leadership) instant() pair.Instant { return r.offset + pair.Instant(r.rate*float64(r.e.now)) }
 
-// ended says whether it was deposed and knows it.
+// ended reports whether it was deposed and knows it.
 func (r *leadership) ended() bool { return r.deposed && !r.frozen && r.e.now >= r.ends }
 
 // receive lets the node take something in, now or when it goes on.

@@ -62,7 +62,7 @@ func (l *ledger) gaveBack(e pair.Epoch, everything bool) {
 	l.released[e] = l.released[e] || everything
 }
 
-// over says whether nobody can serve by this grant: it has run out, as far as clocks may differ, or its epoch was
+// over reports whether nobody can serve by this grant: it has run out, as far as clocks may differ, or its epoch was
 // given back.
 func (w *world) over(g grant) bool {
 	_, released := w.released[g.epoch]

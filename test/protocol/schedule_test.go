@@ -229,7 +229,7 @@ func (s *schedule) settled() bool {
 	return true
 }
 
-// settled says whether the pair serves and is armed, with nothing under way.
+// settled reports whether the pair serves and is armed, with nothing under way.
 func (w *world) settled() bool {
 	return w.record.Armed() && w.record.Procedure == nil && w.primary().db.open()
 }

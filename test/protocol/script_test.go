@@ -163,7 +163,7 @@ func (s *script) beganExposing(strict bool) error {
 	return nil
 }
 
-// serves says whether a host acknowledges writes right now.
+// serves reports whether a host acknowledges writes right now.
 func (s *script) serves(name string) bool {
 	h := s.w.hosts[name]
 	return h.db.open() && s.story.host == name && s.w.now-s.story.last < stall

@@ -52,5 +52,5 @@ func (h *host) rehearse(r pair.Record) {
 	}
 }
 
-// mute says whether the host says and hears nothing of the pair because of a drill.
+// mute reports whether the host says and hears nothing of the pair because of a drill.
 func (h *host) mute() bool { return h.e.now < h.part.silent }

@@ -12,16 +12,16 @@ type Kind int
 
 // The kinds of campaigns.
 const (
-	Drain   Kind = iota + 1 // primaries leave hosts, and no planned change brings one there
-	Undrain                 // what drains have moved away comes back
-	Restart                 // both databases of each pair start anew
-	Run                     // a program runs on each host, while no primary is there
+	Drain   Kind = iota + 1 // move primaries off hosts, and block planned moves to those hosts
+	Undrain                 // move back the primaries that drains have moved
+	Restart                 // restart both databases of each pair
+	Run                     // run a script on each host while it has no primary
 )
 
 // String names the kind.
 func (k Kind) String() string { return name([]string{"drain", "undrain", "restart", "run"}, int(k)) }
 
-// State is how far a step has come.
+// State is the progress of a step.
 type State int
 
 // The states of a step.
@@ -29,8 +29,8 @@ const (
 	Waiting State = iota + 1
 	Begun
 	Done
-	Failed // it was tried
-	Left   // it was never tried
+	Failed // attempted without success
+	Left   // never attempted
 )
 
 // String names the state.
@@ -45,14 +45,14 @@ func name(words []string, i int) string {
 	return words[i-1]
 }
 
-// Step is what a campaign does with one pair, or on one host.
+// Step is a campaign's work on one pair or on one host.
 type Step struct {
-	Pair pair.ID // empty: a program runs on the host
-	// Host is the one that the primary leaves, or goes back to, or that the program runs on.
+	Pair pair.ID // empty if the step runs a script on the host
+	// Host is the host that the primary leaves or returns to, or on which the script runs.
 	Host   pair.HostID
 	State  State
 	Reason pair.Reason // why it failed or was left
-	Detail string      // the same for people
+	Detail string      // explanation for display
 }
 
 // Outcome is how a campaign ended.
@@ -60,10 +60,10 @@ type Outcome struct {
 	Done   bool // false: stopped, or something failed or was left
 	Reason pair.Reason
 	Detail string
-	Ended  int64 // wall-clock milliseconds, for people and for CommitsReleasedUntil
+	Ended  int64 // wall-clock milliseconds, for display and for CommitsReleasedUntil
 }
 
-// The reasons of campaigns, beside those of package pair.
+// The reasons that campaigns add to those of package pair.
 const (
 	ReasonUnknown    pair.Reason = "NO_SUCH_CAMPAIGN"
 	ReasonEnded      pair.Reason = "CAMPAIGN_ENDED"
@@ -77,26 +77,27 @@ const (
 	ReasonUnderWay   pair.Reason = "CAMPAIGN_UNDER_WAY"
 )
 
-// Campaign is the replicated state of a campaign. What it points to is never changed in place.
+// Campaign is the replicated state of a rolling operation. Its slices and its outcome are never changed in place.
 type Campaign struct {
 	ID      string
 	Kind    Kind
-	Hosts   []pair.HostID // Drain, Undrain: which
-	Place   string        // what the operator named instead, KEY=VALUE; empty: hosts
-	Program string        // Run: by its name in the agents' configurations
-	// AtOnce bounds how many pairs may be without a ready mirror at once because of it.
+	Hosts   []pair.HostID // for Drain and Undrain
+	Place   string        // the KEY=VALUE location that selected Hosts, if any
+	Program string        // for Run: the script's name in the agents' configurations
+	// AtOnce limits how many pairs the campaign may leave without a ready mirror at the same time.
 	AtOnce  int
 	By      string
 	Reason  string
-	Started int64 // wall-clock milliseconds, for people only
+	Started int64 // wall-clock milliseconds, for display only
 	Steps   []Step
 	Outcome *Outcome // nil while it is under way
 }
 
-// UnderWay says whether something may still begin.
+// UnderWay reports whether the campaign is still running.
 func (c Campaign) UnderWay() bool { return c.Outcome == nil }
 
-// Follow takes in a change of a pair's record: a procedure that the campaign has begun, or the end of one.
+// Follow updates a pair's step when a procedure of this campaign starts or ends. It runs during the ledger's
+// Apply, so the text that it stores is replicated state and must not be reworded.
 func (c Campaign) Follow(before, after pair.Record) Campaign {
 	if p := after.Procedure; p != nil && p.Campaign == c.ID && before.Procedure == nil {
 		step, i := Step{Pair: after.ID, Host: before.Primary}, c.index(after.ID, Waiting)
@@ -126,13 +127,14 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 	return c.with(i, step)
 }
 
-// Move takes in what became of a step that is no pair's procedure: a program that runs on a host.
+// Move updates a step that is not a pair's procedure, such as a script on a host.
 func (c Campaign) Move(step Step) Campaign {
 	i := slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == step.Pair && s.Host == step.Host })
 	return c.with(i, step)
 }
 
-// End ends the campaign. What still waits had nothing to do if all is done, and else was left.
+// End ends the campaign. Steps that are still waiting become Done if it succeeded, because they needed no work,
+// and Left otherwise.
 func (c Campaign) End(o Outcome, left []Step) Campaign {
 	for _, step := range left {
 		c = c.Move(step)
@@ -151,12 +153,13 @@ func (c Campaign) End(o Outcome, left []Step) Campaign {
 	return c
 }
 
-// index finds the step of a pair that is in a state; -1: none.
+// findStep returns the index of the pair's step in the given state, or -1.
 func (c Campaign) index(id pair.ID, state State) int {
 	return slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == id && s.State == state })
 }
 
-// with replaces a step, or adds it if i is negative. Readers hold the old ones.
+// withStep replaces step i, or appends the step if i is negative. It copies the slice, which readers may still
+// hold.
 func (c Campaign) with(i int, step Step) Campaign {
 	c.Steps = slices.Clone(c.Steps)
 	if i < 0 {
@@ -167,7 +170,7 @@ func (c Campaign) with(i int, step Step) Campaign {
 	return c
 }
 
-// Title says what a campaign does, as a noun.
+// Title describes the campaign as a noun phrase. The ledger's Apply stores it in events, so keep its wording.
 func (c Campaign) Title() string {
 	where := c.Place
 	switch {
@@ -187,7 +190,7 @@ func (c Campaign) Title() string {
 	}
 }
 
-// Why says who asked for the campaign, and why, for people.
+// Why describes who requested the campaign, and why.
 func (c Campaign) Why() string {
 	if c.Reason == "" {
 		return "by " + c.By
@@ -195,8 +198,8 @@ func (c Campaign) Why() string {
 	return "by " + c.By + ": " + c.Reason
 }
 
-// Drained are the hosts that no planned change brings a primary to, each with the campaign that keeps it so. all are in
-// the order in which they began.
+// Drained returns the hosts to which no planned change may move a primary, each with the responsible campaign.
+// all must be ordered oldest first.
 func Drained(all []Campaign) map[pair.HostID]Campaign {
 	drained := map[pair.HostID]Campaign{}
 	for _, c := range all {
@@ -210,7 +213,7 @@ func Drained(all []Campaign) map[pair.HostID]Campaign {
 			}
 		}
 		for _, s := range c.Steps {
-			if s.Pair == "" && s.State == Begun && c.UnderWay() { // a program runs there
+			if s.Pair == "" && s.State == Begun && c.UnderWay() { // a script is running on the host
 				drained[s.Host] = c
 			}
 		}
@@ -218,7 +221,7 @@ func Drained(all []Campaign) map[pair.HostID]Campaign {
 	return drained
 }
 
-// Moved are the pairs that drains have moved away from a host and that were not brought back since.
+// Moved returns the pairs that drains have moved off a host and that have not been moved back.
 func Moved(all []Campaign, host pair.HostID) (moved []pair.ID) {
 	for _, c := range all {
 		if c.Kind != Drain && c.Kind != Undrain {
@@ -237,11 +240,11 @@ func Moved(all []Campaign, host pair.HostID) (moved []pair.ID) {
 	return moved
 }
 
-// Most is how many campaigns are kept.
+// MaxRetained limits the number of retained campaigns.
 const Most = 100
 
-// Keep lets go of campaigns that nobody will ask for any more: not of the newest ones, nor of one that is under way or
-// still matters to a host. there says whether a pair still exists.
+// Prune returns the campaigns to retain: the newest, those that are running, and those that still affect a host.
+// exists reports whether a pair still exists.
 func Keep(all []Campaign, there func(pair.ID) bool) []Campaign {
 	const newest = 20
 	drained := Drained(all)
@@ -253,7 +256,7 @@ func Keep(all []Campaign, there func(pair.ID) bool) []Campaign {
 		}
 	}
 	of := func(host pair.HostID) bool { return matters[host] }
-	// What undrains a host must not be forgotten before what has drained it.
+	// An undrain must be retained as long as its drain, or the host would appear drained again.
 	for more := true; more; {
 		more = false
 		for _, c := range all {

@@ -1,10 +1,10 @@
-// Package campaign decides what the witness does next with an order that is for many pairs: to empty a host, to bring
-// back what was moved, to restart a fleet, to run a program on each host.
+// Package campaign decides the next steps of a rolling operation on many pairs: draining hosts, moving primaries
+// back, restarting a fleet, or running a script on each host.
 //
-// A [Campaign] is what is recorded. [Next] takes it, the pairs as the leader has them and the time, and says what to
-// begin; each pair is then asked for what an operator could ask for as well. The pair's procedure names the campaign,
-// and its end is the step's end ([Campaign.Follow]), in one entry of the log. So the next leader finds out from the
-// record alone what was done, and nothing is done twice.
+// A [Campaign] is the replicated state. [Next] takes the campaign and the leader's [FleetView], and returns the
+// steps to start. A pair's step is an ordinary operator's request. The resulting procedure carries the campaign's
+// id, and one log entry ends both the procedure and the step ([Campaign.Follow]). A new leader therefore resumes
+// from the record alone, and no step runs twice.
 //
-// Like package pair it reads no clock, does no I/O and starts no goroutine.
+// Like package pair, it reads no clock, does no I/O and starts no goroutine.
 package campaign

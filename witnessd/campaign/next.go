@@ -10,55 +10,55 @@ import (
 )
 
 const (
-	// readyTime is how long a campaign waits, when nothing else is left to do, for pairs that cannot move yet. After a
-	// change of leader every pair is heard anew within seconds.
+	// readyTimeout is how long a campaign with no other work waits for pairs that cannot move yet. After a leader
+	// change, every pair reports again within seconds.
 	readyTime = time.Minute
-	// settleTime is how long it waits for the mirrors of pairs that it has moved, and for an agent that runs a program
-	// and has fallen silent.
+	// recoveryTimeout is how long a campaign waits for the mirrors of moved pairs, and for an agent that becomes
+	// unreachable while it runs a script.
 	settleTime = 5 * time.Minute
-	// manyNames is how many pairs a sentence names, and mostLeft how many are left with a reason: one log entry has room
-	// for so much.
+	// These limits keep a campaign's outcome within one log entry: the pairs named in a message, the steps left
+	// with a reason, and the bytes of each reason.
 	manyNames, mostLeft, longestReason = 5, 500, 300
 )
 
-// Pair is a pair as the leader has it.
+// Pair is the leader's state for one pair.
 type Pair struct {
 	Record  pair.Record
 	Watch   pair.Watch
-	Drained bool // its mirror's host is
+	Drained bool // the mirror's host is drained
 }
 
-// Program is what a host's agent says of the program that it ran last for a campaign.
+// Program is an agent's report on the last script that it ran for a campaign.
 type Program struct {
 	Campaign string
 	Ended    bool
 	OK       bool
-	Detail   string // how it ended, for people
+	Detail   string // the result, for display
 }
 
-// Sight is what the leader sees of what a campaign is about.
+// FleetView is the leader's view of the pairs, hosts and nodes that a campaign concerns.
 type Sight struct {
-	Pairs    []Pair                  // all that have a host, or a step, of the campaign
-	Programs map[pair.HostID]Program // of hosts whose agents are heard
+	Pairs    []Pair                  // the pairs that have a host or a step in the campaign
+	Programs map[pair.HostID]Program // only for reachable agents
 	Nodes    []pair.Node             // of the witness; only a drain needs them
 	// Drained are the hosts that drains have emptied. They may be switched off at any time, and their nodes with them.
 	Drained []pair.Member
 	Now     pair.Instant
 }
 
-// Watch is what one leader remembers of a campaign.
+// Watch is the leader's volatile state for a campaign.
 type Watch struct {
 	begun bool
-	since pair.Instant // since when nothing was under way
-	// checking says that only the safety check is left, checkingSince from when on.
+	since pair.Instant // when the campaign last made progress
+	// checking is set when only the safety check is left. checkingSince is when that began.
 	checking      bool
 	checkingSince pair.Instant
 }
 
-// Action is what the leader must do. The set is closed.
+// Action is an output of [Next] that the leader must execute. Only the types below implement it.
 type Action interface{ action() }
 
-// Ask asks a pair for what an operator could ask for.
+// Submit sends an operator's request to a pair.
 type Ask struct {
 	Pair pair.ID
 	Wish pair.Wish
@@ -67,7 +67,8 @@ type Ask struct {
 // Refresh asks a pair for recent reports of its hosts.
 type Refresh struct{ Pair pair.ID }
 
-// Move records how far a program on a host has come: before it is told to begin, so that no leader has it run twice.
+// Move records the progress of a script on a host. The start is recorded before the agent is told, so that no
+// leader runs the script twice.
 type Move struct{ Step Step }
 
 // Finish ends the campaign.
@@ -81,15 +82,16 @@ func (Refresh) action() {}
 func (Move) action()    {}
 func (Finish) action()  {}
 
-// survey is how far a campaign has come.
+// progress groups a campaign's pairs by their state.
 type survey struct {
 	todo   []Pair
-	moving int    // pairs on which something is under way
-	bare   []Pair // taken, and without a ready mirror yet
+	moving int    // pairs with a change in progress
+	bare   []Pair // moved, but without a ready mirror yet
 	failed []Step
 }
 
-// Next says what to do now. At the first step that fails it begins nothing more, and ends when nothing is under way.
+// Next returns the actions to take now. After the first failed step it starts nothing more, and it ends the
+// campaign once the running steps have finished.
 func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 	host, program := c.current()
 	v := c.survey(s, host)
@@ -126,7 +128,7 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 		return w, acts
 	case v.moving > 0:
 		return w, nil
-	case program == Begun: // whatever it does to the databases
+	case program == Begun: // regardless of the script's effect on the databases
 		return c.runOn(host, program, w, s)
 	case idle:
 		return c.proceedIfSafe(host, w, s)
@@ -164,7 +166,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 	return w, []Action{Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}}
 }
 
-// current is the host whose turn it is in a Run, and how far its program has come; empty: none is left.
+// currentHost returns the host whose turn it is in a Run, and the state of its script, or "" if no host is left.
 func (c Campaign) current() (pair.HostID, State) {
 	for _, s := range c.Steps {
 		if c.Kind == Run && s.Pair == "" && s.State != Done {
@@ -199,7 +201,7 @@ func (c Campaign) survey(s Sight, current pair.HostID) (v survey) {
 	return v
 }
 
-// wants says whether there is something to do for a pair that nothing is under way for.
+// needsStep reports whether the campaign has work left for an idle pair.
 func (c Campaign) wants(r pair.Record, its []Step, current pair.HostID) bool {
 	waits := slices.IndexFunc(its, func(s Step) bool { return s.State == Waiting })
 	switch c.Kind {
@@ -214,7 +216,7 @@ func (c Campaign) wants(r pair.Record, its []Step, current pair.HostID) bool {
 	}
 }
 
-// arriving says whether somebody else is bringing a primary to a host that is to be empty.
+// primaryArriving reports whether another procedure or a drill is moving a primary to a host that must be emptied.
 func (c Campaign) arriving(r pair.Record, current pair.HostID) bool {
 	empty := func(host pair.HostID) bool {
 		return c.Kind == Drain && slices.Contains(c.Hosts, host) || current != "" && host == current
@@ -229,11 +231,11 @@ func has(r pair.Record, host pair.HostID) bool {
 	return member
 }
 
-// settled says whether the pair would fail over again, as far as its record says; a paused one never does.
+// armedOrPaused reports whether the record allows a failover again, or never will because the pair is paused.
 func settled(r pair.Record) bool { return r.Armed() || r.Mode != pair.ModeAutomatic }
 
-// recovered reports whether a pair that the campaign has touched needs no more waiting for. A drained host is about to
-// go away, so its failed readiness checks must not hold up the drain.
+// hasRecovered reports whether the campaign can stop waiting for a pair that it has touched. A drained host is
+// about to go away, so its failed readiness checks must not block the drain.
 func (c Campaign) recovered(p Pair, now pair.Instant) bool {
 	switch {
 	case c.Kind == Drain:
@@ -255,7 +257,7 @@ func (c Campaign) wish() pair.Wish {
 	return pair.WishSwitchover{Campaign: c.ID, By: c.By, Reason: reason}
 }
 
-// Refusal says why a pair's step cannot begin now; nil: it can.
+// Refusal returns why a pair's step cannot start now, or nil.
 func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 	r := p.Record
 	cameBack := func(s Step) bool { return s.Pair == r.ID && s.Host == r.Primary && s.State == Done }
@@ -265,7 +267,7 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 			Do: "undrain " + string(r.Mirror)}
 	case c.Kind != Restart && slices.ContainsFunc(c.Steps, cameBack):
 		return &pair.Refusal{Reason: ReasonCameBack, Do: "see witnessctl events " + r.Name,
-			Detail: fmt.Sprintf("it had left %s, and came back in a failover", r.Primary)}
+			Detail: fmt.Sprintf("its primary was moved off %s, but a failover moved it back", r.Primary)}
 	}
 	_, acts := pair.Step(r, p.Watch, pair.Ask{Wish: c.wish()}, now)
 	for _, a := range acts {
@@ -273,14 +275,14 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 			return reply.Refusal
 		}
 	}
-	if !settled(r) { // its clients would wait for what the mirror lacks
+	if !settled(r) { // clients would have to wait for the mirror to catch up
 		return &pair.Refusal{Reason: pair.ReasonExposed, Do: "see witnessctl pair explain " + r.Name,
-			Detail: fmt.Sprintf("its mirror %s does not have everything yet", r.Mirror)}
+			Detail: fmt.Sprintf("its mirror %s is not synchronized yet", r.Mirror)}
 	}
 	return nil
 }
 
-// runOn has the program run on a host that is empty, and waits for its end.
+// runOn starts the script on a host without primaries, and waits for its result.
 func (c Campaign) runOn(host pair.HostID, state State, w Watch, s Sight) (Watch, []Action) {
 	if state == Waiting {
 		w.since = s.Now
@@ -296,15 +298,15 @@ func (c Campaign) runOn(host pair.HostID, state State, w Watch, s Sight) (Watch,
 		w.since = s.Now
 	case heard && s.Now.Sub(w.since) >= readyTime:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: ReasonStepFailed,
-			Detail: "its agent has not begun the program: is it of an older release?"}}}
+			Detail: "its agent has not started the program; it may be of an older release"}}}
 	case !heard && s.Now.Sub(w.since) >= settleTime:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: pair.ReasonHostSilent,
-			Detail: fmt.Sprintf("its agent was not heard for %v while the program ran", settleTime)}}}
+			Detail: fmt.Sprintf("its agent was unreachable for %v while the program ran", settleTime)}}}
 	}
 	return w, nil
 }
 
-// leave ends a campaign that has waited long enough, and names the pairs.
+// finishNotReady ends a campaign that has timed out, and lists the pairs that it was waiting for.
 func (c Campaign) leave(v survey, s Sight) Finish {
 	f := Finish{Outcome: Outcome{Reason: ReasonNotReady}}
 	var why []string

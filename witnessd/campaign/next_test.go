@@ -199,7 +199,7 @@ func TestPairsThatAreNotReady(t *testing.T) {
 	}
 }
 
-// TestAPairThatComesBackIsLeft: moving it again could go on for ever.
+// TestAPairThatComesBackIsLeft: moving it again could go on forever.
 func TestAPairThatComesBackIsLeft(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
 	f.asks("id-0")

@@ -9,18 +9,18 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Order is what somebody wants done.
+// Order is an operator's request for a campaign.
 type Order struct {
 	Kind    Kind
 	Hosts   []pair.HostID // Drain, Undrain, Run
-	Place   string        // what was named instead of hosts; empty: hosts
+	Place   string        // the location that selected Hosts, if any
 	Pairs   []pair.ID     // Restart
 	Program string        // Run
 	AtOnce  int
-	Stay    bool // Undrain: nothing is brought back
+	Stay    bool // Undrain: do not move primaries back
 }
 
-// Plan makes a campaign of an order. records are all pairs, and earlier all campaigns.
+// Plan builds the campaign for an order. records holds all pairs, and earlier holds all retained campaigns.
 func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.Refusal) {
 	c := Campaign{Kind: o.Kind, Hosts: o.Hosts, Place: o.Place, Program: o.Program, AtOnce: o.AtOnce}
 	switch o.Kind {
@@ -39,7 +39,7 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 			}
 		}
 	case Run:
-		// Hosts with the fewest primaries come first: mirrors before their primaries, which then have somewhere to go.
+		// Hosts with the fewest primaries go first, so that mirrors are done before their primaries move to them.
 		primaries := map[pair.HostID]int{}
 		for _, r := range records {
 			primaries[r.Primary]++
@@ -54,7 +54,8 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 	return c, nil
 }
 
-// back plans to bring back what drains have moved away from hosts. What is there already has nothing to do.
+// planUndrain adds a step for each pair that drains have moved off the hosts. A pair that is already back needs
+// no work.
 func (c Campaign) back(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.Refusal) {
 	drained, known := Drained(earlier), false
 	for _, host := range o.Hosts {
@@ -73,7 +74,7 @@ func (c Campaign) back(o Order, records []pair.Record, earlier []Campaign) (Camp
 	return c, nil
 }
 
-// Conflict refuses a campaign while another one is at work on the same hosts, or restarts the same pairs.
+// Conflict returns a refusal if a running campaign works on the same hosts or restarts the same pairs.
 func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	for _, other := range all {
 		if !other.UnderWay() || (c.Kind == Restart) != (other.Kind == Restart) {
@@ -83,14 +84,15 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 		for subject := range c.subjects() {
 			if theirs[subject] {
 				return &pair.Refusal{Reason: ReasonUnderWay, Detail: fmt.Sprintf("%s is under way (%s)", other.Title(), other.ID),
-					Do: "wait for its end: witnessctl fleet wait " + other.ID + ", or stop it: witnessctl fleet stop " + other.ID}
+					Do: "wait for it to finish: " +
+						"witnessctl fleet wait " + other.ID + ", or stop it: witnessctl fleet stop " + other.ID}
 			}
 		}
 	}
 	return nil
 }
 
-// subjects are the hosts that a campaign empties or fills, or the pairs that it restarts.
+// affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts.
 func (c Campaign) subjects() map[string]bool {
 	all := map[string]bool{}
 	for _, h := range c.Hosts {
@@ -107,7 +109,7 @@ func (c Campaign) subjects() map[string]bool {
 	return all
 }
 
-// PlaceOf is the one place that was named; empty: hosts were, or several things.
+// PlaceOf returns the location if the selectors consist of exactly one location, and "" otherwise.
 func PlaceOf(where []string) string {
 	if len(where) == 1 && !strings.HasPrefix(where[0], "host=") {
 		return where[0]

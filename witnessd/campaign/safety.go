@@ -13,10 +13,11 @@ import (
 // covers an election and the heartbeats after it.
 const drainCheckTimeout = 10 * time.Second
 
-// Risks returns what speaks against losing the hosts now, as steps that are left: one for each of their pairs that
-// would not keep serving, and one without a pair if the witness would lose its quorum.
+// Risks returns the reasons why the hosts cannot be switched off now, as steps in state Left: one for each pair
+// that would stop serving, and one without a pair if the witness would lose its quorum.
 //
-// A primary must have reported at or after since. An older report may be the last one of a host that has just died.
+// Each primary must have reported at or after since, because an older report may be the last of a host that has
+// just died.
 func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 	lost := pair.Lost{Hosts: make(map[pair.HostID]bool, len(hosts))}
 	for _, host := range hosts {
@@ -51,7 +52,7 @@ func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 	return risks
 }
 
-// refreshAtRisk asks for reports of the pairs whose risk may rest on an old one.
+// refreshAtRisk requests new reports for the pairs whose risk may be due to an outdated report.
 func refreshAtRisk(risks []Step, s Sight) (acts []Action) {
 	atRisk := make(map[pair.ID]bool, len(risks))
 	for _, risk := range risks {

@@ -1,9 +1,8 @@
-// Package journal tells people what happened to the pairs: each [pair.Fact] becomes one line of the log and
-// one count of witnessd_facts_total, with the same kind and the same text as in the history that clients read.
+// Package journal logs the events of pairs. Each [pair.Fact] becomes one log line and one increment of
+// witnessd_facts_total, with the same kind and text as in the history.
 //
-// It keeps nothing and decides nothing; the history itself is in package ledger. Every node could record
-// every fact, since every node applies every command: whoever wants one line per fact, not one per node,
-// records on the leader only.
+// The package stores nothing; the history is in package ledger. Every node applies every command, so a caller
+// that wants one line per fact, not one per node, must record on the leader only.
 package journal
 
 import (
@@ -15,21 +14,21 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Journal records facts. Any number of goroutines may share one.
+// Journal logs and counts facts. It is safe for concurrent use.
 type Journal struct {
 	log    *slog.Logger
 	levels map[pair.FactKind]slog.Level
 	facts  *prometheus.CounterVec
 }
 
-// New returns a journal that writes to a log and counts in a registry. Every known kind is there from the
-// start with a count of 0, because a rate over a series that appears with its first count misses that count.
+// New returns a journal that writes to log and registers its counter with registry. Every known kind starts at 0,
+// because a rate over a series misses the increment that creates the series.
 func New(log *slog.Logger, registry prometheus.Registerer) (*Journal, error) {
 	j := &Journal{
 		log: log, levels: levels(),
 		facts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_facts_total",
-			Help: "What happened to pairs, by kind, as recorded by this node.",
+			Help: "Pair events recorded by this node, by kind.",
 		}, []string{"kind"}),
 	}
 	if err := registry.Register(j.facts); err != nil {
@@ -41,7 +40,7 @@ func New(log *slog.Logger, registry prometheus.Registerer) (*Journal, error) {
 	return j, nil
 }
 
-// Record writes one fact down.
+// Record logs and counts one fact.
 func (j *Journal) Record(ctx context.Context, f pair.Fact) {
 	j.facts.WithLabelValues(string(f.Kind)).Inc()
 	attrs := []slog.Attr{
@@ -61,7 +60,7 @@ func (j *Journal) Record(ctx context.Context, f pair.Fact) {
 	j.log.LogAttrs(ctx, j.level(f), "pair event", attrs...)
 }
 
-// level goes by outcome. What an operator asked for needs no second look.
+// levelOf returns a fact's log level. A change that an operator requested is not worth a warning.
 func (j *Journal) level(f pair.Fact) slog.Level {
 	level, known := j.levels[f.Kind]
 	if !known {
@@ -73,7 +72,7 @@ func (j *Journal) level(f pair.Fact) slog.Level {
 	return level
 }
 
-// levels lists every kind: ERROR did not happen, WARN happened but look, INFO a person may care.
+// levelsByKind lists every kind. ERROR is a failure, WARN is a change that needs attention, and INFO is routine.
 func levels() map[pair.FactKind]slog.Level {
 	return map[pair.FactKind]slog.Level{
 		pair.FactCreated:            slog.LevelInfo,

@@ -9,29 +9,29 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelAudit is the level from which on changes are recorded with who asked, and events are chained.
+// levelAudit is the format level that adds audit records and the hash chain.
 const levelAudit = 2
 
-// Asked is what somebody asked for, and what became of it.
+// AuditDetails describes an API request and its outcome.
 type Asked struct {
-	Call    string        // by its name in the API
+	Call    string        // the name of the API method
 	From    string        // network address
 	Request string        // as JSON
-	BasedOn pair.Revision // the pair's, which the change was decided on
+	BasedOn pair.Revision // the pair's revision on which the request was based
 	Outcome string        // one of the outcomes below, or a refusal's reason
 }
 
-// The outcomes that are no refusals.
+// The outcomes other than refusals.
 const (
-	// OutcomeOK is that of an accepted change.
+	// OutcomeOK marks an accepted change.
 	OutcomeOK = "OK"
-	// OutcomeStarted is that of a change to the nodes, which is recorded before it is carried out.
+	// OutcomeStarted marks a membership change, which is recorded before it is executed.
 	OutcomeStarted = "STARTED"
-	// OutcomeUnknown is that of a change which the leader was still waiting for when the asker gave up, or was lost.
+	// OutcomeUnknown marks a change that was still pending when the caller canceled or disconnected.
 	OutcomeUnknown = "OUTCOME_UNKNOWN"
 )
 
-// Audit records a change that somebody asked for.
+// Audit records who requested a change.
 type Audit struct {
 	At       int64 // wall clock in milliseconds
 	Pair     pair.ID
@@ -40,22 +40,22 @@ type Audit struct {
 	Asked    Asked
 }
 
-// EncodeAudit is the log entry of a change that somebody asked for. It must not be proposed unless [Ledger.Audits].
+// EncodeAudit returns a log entry that holds only an audit record. Propose it only if [Ledger.SupportsAudit].
 func EncodeAudit(a Audit) []byte { return a.With([]byte{format}) }
 
-// With adds the record to the entry of the change itself, so that neither is in the log without the other. Its outcome
-// is then what becomes of the change.
+// With appends the audit record to the log entry of the change, so that both are committed atomically. Apply then
+// sets the outcome from the result of the change.
 func (a Audit) With(change []byte) []byte {
 	return marshal(slices.Clip(change), &logv1.Entry{Audit: &logv1.Audit{
 		AtMs: a.At, Pair: string(a.Pair), PairName: a.PairName, By: a.By, Asked: fromAsked(a.Asked),
 	}})
 }
 
-// Audits says whether every node reads audit entries.
+// SupportsAudit reports whether every node can decode audit entries.
 func (l *Ledger) Audits() bool { return l.Level() >= levelAudit }
 
-// audit adds what was asked for to the history, and to what is kept of its pair. A change in the same entry was made or
-// refused just now.
+// applyAudit adds an audit event to the history and to its pair's retained events. If the entry also carries a
+// change, that change has just been applied or refused.
 func (s *state) audit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	m, asked := e.GetAudit(), toAsked(e.GetAudit().GetAsked())
 	switch {
@@ -89,17 +89,18 @@ func (a Asked) refused() bool {
 	return a.Outcome != OutcomeOK && a.Outcome != OutcomeStarted && a.Outcome != OutcomeUnknown
 }
 
-// chained says whether events are chained.
+// chainEnabled reports whether new events are added to the hash chain.
 func (s *state) chained() bool { return s.level >= levelAudit }
 
-// Head is the newest event's sequence, and the hash of the chain up to it.
+// Head returns the newest event's sequence and its hash in the chain.
 func (l *Ledger) Head() (uint64, chain.Hash) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.history.sequence, l.state.history.head
 }
 
-// link is what the chain holds of an event.
+// chainLink returns the fields of an event that are hashed: all except Fact.PairName and Fact.Cause. Every
+// release must produce the same bytes for them from the same log.
 func (e *Event) link() chain.Link {
 	return chain.Link{
 		Sequence: e.Sequence, AtMs: e.At, Revision: uint64(e.Fact.Revision), Epoch: uint64(e.Fact.Epoch),
@@ -125,7 +126,7 @@ func toAsked(m *logv1.Asked) Asked {
 	}
 }
 
-// HashBytes is the hash, empty if there is none.
+// HashBytes returns the event's hash, or an empty slice if it has none.
 func (e Event) HashBytes() []byte {
 	if e.Hash == (chain.Hash{}) {
 		return []byte{}
@@ -133,7 +134,7 @@ func (e Event) HashBytes() []byte {
 	return e.Hash[:]
 }
 
-// fromHash leaves out a hash that is none, as files of earlier releases do.
+// fromHash omits a zero hash, as the files of earlier releases do.
 func fromHash(h chain.Hash) []byte {
 	if h == (chain.Hash{}) {
 		return nil
@@ -143,7 +144,7 @@ func fromHash(h chain.Hash) []byte {
 
 func toHash(b []byte) (h chain.Hash, err error) {
 	if len(b) != 0 && len(b) != len(h) {
-		return h, fmt.Errorf("a hash of %d bytes", len(b))
+		return h, fmt.Errorf("invalid hash length of %d bytes", len(b))
 	}
 	copy(h[:], b)
 	return h, nil

@@ -9,14 +9,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Campaigns are all, in the order in which they began. The caller must not write to them.
+// Campaigns returns all retained campaigns, oldest first. The caller must not modify them.
 func (l *Ledger) Campaigns() []campaign.Campaign {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.campaigns
 }
 
-// Drain is the campaign that keeps planned changes from bringing a primary to a host; false: none does.
+// Drain returns the campaign that has drained a host, or false if the host is not drained.
 func (l *Ledger) Drain(host pair.HostID) (campaign.Campaign, bool) {
 	if !l.drains.Load() {
 		return campaign.Campaign{}, false
@@ -27,19 +27,19 @@ func (l *Ledger) Drain(host pair.HostID) (campaign.Campaign, bool) {
 	return c, drained
 }
 
-// EncodeStartCampaign is the log entry that begins a campaign.
+// EncodeStartCampaign returns the log entry that begins a campaign.
 func EncodeStartCampaign(c campaign.Campaign) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StartCampaign{StartCampaign: fromCampaign(c)}})
 }
 
-// EncodeStepCampaign is the log entry that moves on a step which is no pair's procedure.
+// EncodeStepCampaign returns the log entry that updates a step other than a pair's procedure.
 func EncodeStepCampaign(id string, step campaign.Step) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StepCampaign{
 		StepCampaign: &logv1.StepCampaign{Id: id, Step: fromCampaignStep(step)},
 	}})
 }
 
-// EncodeEndCampaign is the log entry that ends a campaign; left are the steps that could not be taken.
+// EncodeEndCampaign returns the log entry that ends a campaign. left lists the steps that could not be started.
 func EncodeEndCampaign(id string, o campaign.Outcome, left []campaign.Step) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_EndCampaign{EndCampaign: &logv1.EndCampaign{
 		Id: id, Outcome: fromCampaignOutcome(&o), Left: fromCampaignSteps(left),
@@ -56,7 +56,9 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 		return Result{Refusal: &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "the campaign is not valid"}}, nil
 	case len(kept) >= campaign.Most && c.Kind != campaign.Undrain:
 		return Result{Refusal: &pair.Refusal{Reason: campaign.ReasonTooMany,
-			Detail: fmt.Sprintf("%d campaigns are remembered", len(kept)), Do: "undrain hosts that are drained for long"}}, nil
+			Detail: fmt.Sprintf("too many campaigns are retained (%d)",
+				len(kept)), Do: "undrain hosts that have been drained for a " +
+				"long time"}}, nil
 	}
 	if bad := c.Conflict(kept); bad != nil {
 		return Result{Refusal: bad}, nil
@@ -89,7 +91,7 @@ func (s *state) endCampaign(id string, o campaign.Outcome, left []campaign.Step)
 	return Result{}, s.tellCampaign(s.campaigns[i], kind, o.Ended, o.Detail)
 }
 
-// openCampaign finds a campaign that is under way.
+// findRunningCampaign returns the index of a campaign, or a refusal if it is unknown or has ended.
 func (s *state) openCampaign(id string) (int, *pair.Refusal) {
 	i := s.findCampaign(id)
 	switch {
@@ -106,13 +108,13 @@ func (s *state) findCampaign(id string) int {
 	return slices.IndexFunc(s.campaigns, func(c campaign.Campaign) bool { return c.ID == id })
 }
 
-// putCampaign replaces a campaign. Readers and snapshots hold the old ones.
+// putCampaign replaces a campaign. It copies the slice, which readers and snapshots may still hold.
 func (s *state) putCampaign(i int, c campaign.Campaign) {
 	s.campaigns = slices.Clone(s.campaigns)
 	s.campaigns[i] = c
 }
 
-// mayBegin refuses a step of a campaign that was stopped while the step was being proposed.
+// checkCampaignRunning refuses a step whose campaign was stopped while the step was being proposed.
 func (s *state) mayBegin(b pair.Body) *pair.Refusal {
 	start, ok := b.(pair.StartProcedure)
 	if !ok || start.Procedure.Campaign == "" {
@@ -122,7 +124,7 @@ func (s *state) mayBegin(b pair.Body) *pair.Refusal {
 	return refusal
 }
 
-// followCampaign makes the beginning and the end of a pair's procedure those of a campaign's step.
+// updateCampaignStep records the start or the end of a pair's procedure in the campaign that it belongs to.
 func (s *state) followCampaign(before, after pair.Record) {
 	p := before.Procedure
 	if p == nil {
@@ -136,7 +138,7 @@ func (s *state) followCampaign(before, after pair.Record) {
 	}
 }
 
-// tellCampaign writes a line of the history that is of no pair.
+// appendCampaignEvent adds an event that belongs to no pair.
 func (s *state) tellCampaign(c campaign.Campaign, kind pair.FactKind, at int64, why string) []*Change {
 	f := pair.Fact{Kind: kind, Cause: c.Title(), Procedure: c.ID, By: c.By}
 	if why != "" {
@@ -152,7 +154,7 @@ func (s *state) takeCampaign(m *logv1.Campaign) error {
 		return fmt.Errorf("campaign %s: %w: %s", m.GetId(), d.err, upgrade)
 	}
 	if s.findCampaign(c.ID) >= 0 {
-		return fmt.Errorf("campaign %s comes twice", c.ID)
+		return fmt.Errorf("campaign %s appears twice", c.ID)
 	}
 	s.campaigns = append(s.campaigns, c)
 	s.drained = campaign.Drained(s.campaigns)

@@ -13,42 +13,44 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// format is the first byte of every log entry, and the last of a snapshot's first eight.
+// format is the version byte. It is the first byte of every log entry and the eighth of a snapshot.
 const format = 1
 
-// upgrade ends every message about something that a newer release must have written.
+// upgradeHint ends every error about data that a newer release must have written.
 const upgrade = "upgrade this node"
 
-// EncodeCommand is the log entry that proposes a command. A body or an enum value without a number in the
-// log format is a bug and panics here, on the proposing node alone, and not on every node that replays it.
+// EncodeCommand returns the log entry for a command. A body or an enum value that the log format lacks is a bug.
+// It panics here, on the proposing node only, instead of on every node that replays the entry.
 func EncodeCommand(c pair.Command) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_Command{Command: fromCommand(c)}})
 }
 
-// EncodeRestore is the log entry that opens a new generation for every pair (rule R15); see
-// [NextGeneration]. 0 stands for the one after the present. at is the wall clock in milliseconds, for the history.
+// EncodeRestore returns the log entry that starts a new generation for every pair (rule R15); see
+// [NextGeneration]. Generation 0 means the current generation plus one. at is the event's wall-clock time in
+// milliseconds.
 func EncodeRestore(generation uint64, at int64) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_Restore{
 		Restore: &logv1.Restore{Generation: generation, AtMs: at},
 	}})
 }
 
-// EncodeSetNode is the log entry that adds a node or changes its addresses.
+// EncodeSetNode returns the log entry that adds a node or changes its addresses.
 func EncodeSetNode(n Node) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_SetNode{SetNode: &logv1.SetNode{Node: fromNode(n)}}})
 }
 
-// EncodeRemoveNode is the log entry that takes a node out of the list.
+// EncodeRemoveNode returns the log entry that takes a node out of the list.
 func EncodeRemoveNode(id string) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_RemoveNode{RemoveNode: &logv1.RemoveNode{Id: id}}})
 }
 
-// EncodeRaise is the log entry that says that every node reads what is of this level.
+// EncodeRaise returns the log entry that records that every node supports the given format level.
 func EncodeRaise(level uint32) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_Raise{Raise: &logv1.Raise{Level: level}}})
 }
 
-// EncodeDelivered is the log entry that says how far webhooks have come. It is of level 1: see [Ledger.Level].
+// EncodeDelivered returns the log entry that records webhook delivery progress. It needs level 1; see
+// [Ledger.Level].
 func EncodeDelivered(cursors ...Cursor) []byte {
 	m := &logv1.Delivered{}
 	for _, c := range cursors {
@@ -59,7 +61,7 @@ func EncodeDelivered(cursors ...Cursor) []byte {
 
 func encodeEntry(e *logv1.Entry) []byte { return marshal([]byte{format}, e) }
 
-// decodeEntry understands an entry wholly or not at all.
+// decodeEntry decodes a log entry, and fails if any part of it is unknown.
 func decodeEntry(data []byte) (*logv1.Entry, error) {
 	if len(data) == 0 {
 		return nil, errors.New("empty entry")
@@ -74,8 +76,8 @@ func decodeEntry(data []byte) (*logv1.Entry, error) {
 	return e, nil
 }
 
-// marshal appends a message to b. Text that is not UTF-8, say out of a database's error message, is mended:
-// protobuf refuses it, and a decision must not fail for its explanation.
+// marshal appends a message to b. It replaces invalid UTF-8, which can come from a database's error message:
+// protobuf rejects such text, and a decision must not fail because of its explanation.
 func marshal(b []byte, m proto.Message) []byte {
 	options := proto.MarshalOptions{Deterministic: true}
 	out, err := options.MarshalAppend(b, m)
@@ -101,7 +103,7 @@ func unmarshal(b []byte, m proto.Message) error {
 	return nil
 }
 
-// unknownField names a message in m, or m, that has an unknown field; empty if there is none.
+// unknownField returns the name of a message that has an unknown field, searching m recursively, or "".
 func unknownField(m protoreflect.Message) (name protoreflect.FullName) {
 	if len(m.GetUnknown()) > 0 {
 		return m.Descriptor().FullName()
@@ -126,7 +128,7 @@ func mendText(m protoreflect.Message) {
 	})
 }
 
-// eachMessage visits the messages in the fields of m. The format has no maps and no lists but of messages.
+// eachMessage visits the messages in the fields of m. The format has no maps, and its lists contain only messages.
 func eachMessage(m protoreflect.Message, visit func(protoreflect.Message) bool) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
@@ -145,7 +147,7 @@ func eachMessage(m protoreflect.Message, visit func(protoreflect.Message) bool) 
 	})
 }
 
-// decoder turns messages into values and keeps the first thing that it could not understand.
+// decoder converts protobuf messages to values and keeps the first error.
 type decoder struct{ err error }
 
 func (d *decoder) fail(reason string, args ...any) {
@@ -239,7 +241,7 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 			Id: b.ID, Done: b.Done, Detail: b.Detail, Measured: b.Measured,
 		}}
 	case pair.Restore:
-		panic("ledger: a restore is of the whole witness: use EncodeRestore")
+		panic("ledger: a restore applies to the whole witness: use EncodeRestore")
 	default:
 		panic(fmt.Sprintf("ledger: command %T has no number in the log format", body))
 	}
@@ -294,7 +296,7 @@ func (d *decoder) body(m *logv1.PairCommand) pair.Body {
 	}
 }
 
-// settings is the second half of body: mode, policy and procedures.
+// decodeSettings is the second half of decodeBody: mode, policy and procedures.
 func (d *decoder) settings(m *logv1.PairCommand) pair.Body {
 	switch b := m.GetBody().(type) {
 	case *logv1.PairCommand_SetMode:
@@ -342,8 +344,8 @@ func (d *decoder) settings(m *logv1.PairCommand) pair.Body {
 	}
 }
 
-// fromEnum relies on both sides having the same numbers, which a test compares name by name. Zero passes in
-// both directions: whether a value may be missing is for the rules to say, and all nodes say the same.
+// fromEnum relies on the Go and protobuf enums having the same numbers, which a test checks by name. Zero passes
+// in both directions: Apply decides whether a value may be missing, and does so identically on all nodes.
 func fromEnum[P ~int32, D ~int](v D, numbers map[int32]string) P {
 	if _, ok := numbers[int32(v)]; !ok {
 		panic(fmt.Sprintf("ledger: %T %d has no number in the log format", v, int(v)))

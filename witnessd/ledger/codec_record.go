@@ -118,7 +118,7 @@ func fromMembers(members [2]pair.Member) []*logv1.Member {
 
 func (d *decoder) members(m []*logv1.Member) [2]pair.Member {
 	if len(m) != 2 {
-		d.fail("a pair of %d hosts", len(m))
+		d.fail("pair has %d hosts, want 2", len(m))
 		return [2]pair.Member{}
 	}
 	return [2]pair.Member{toMember(m[0]), toMember(m[1])}

@@ -8,29 +8,29 @@ import (
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 )
 
-// Level is what this release reads of what was added to the log's format since the first one.
+// Level is the highest log format level that this release can decode. Each level adds entries or fields.
 const Level = 5
 
-// levelOverrides is the level from which on an epoch that a host has begun on an operator's word is adopted.
+// levelOverrides is the format level that adds the adoption of break-glass epochs.
 const levelOverrides = 5
 
-// Overrides reports whether every node reads such an adoption.
+// SupportsOverrides reports whether every node can decode the adoption of a break-glass epoch.
 func (l *Ledger) Overrides() bool { return l.Level() >= levelOverrides }
 
-// Cursor is how far a webhook has come in the history.
+// Cursor is a webhook's delivery position in the history.
 type Cursor struct {
 	Webhook  string // its name in the configuration
-	Sequence uint64 // of the last event that it is through with
+	Sequence uint64 // the last event that the webhook has processed
 }
 
-// maxCursors bounds what configurations can make the ledger remember, whose names come and go.
+// maxCursors limits the stored cursors, which accumulate as webhooks are renamed or removed.
 const maxCursors = 100
 
-// Level is what every node reads, by the log's own word. What is of a higher level must not be proposed yet:
-// a node that does not know it would stop.
+// Level returns the format level that every node supports, as recorded in the log. Entries of a higher level must
+// not be proposed, because a node that cannot decode them would exit.
 func (l *Ledger) Level() uint32 { return l.level.Load() }
 
-// Delivered says how far a webhook has come; false if it has not begun.
+// Delivered returns a webhook's position, or false if it has no cursor yet.
 func (l *Ledger) Delivered(webhook string) (sequence uint64, begun bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -41,14 +41,15 @@ func (l *Ledger) Delivered(webhook string) (sequence uint64, begun bool) {
 	return l.state.cursors[i].Sequence, true
 }
 
-// LastSequence is that of the newest event; 0 before the first.
+// LastSequence returns the sequence of the newest event, or 0 if there is none.
 func (l *Ledger) LastSequence() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.history.sequence
 }
 
-// raise refuses a level that this release does not know, as decoding refuses a field: what may follow, it cannot read.
+// raiseLevel fails for a level that this release does not support, because it could not decode the entries that
+// follow.
 func (s *state) raise(level uint32) error {
 	if level > Level {
 		return fmt.Errorf("the log is raised to level %d, this release reads %d", level, Level)
@@ -57,10 +58,10 @@ func (s *state) raise(level uint32) error {
 	return nil
 }
 
-// deliver moves cursors on. One that would move back, or beyond the history, comes of a leader that was deposed, or
-// of a log that was restored since; it stays where it is.
+// advanceCursors moves cursors forward. It ignores a move backward or past the end of the history, which comes
+// from a deposed leader or from before a restore.
 func (s *state) deliver(moved []*logv1.Cursor) {
-	s.cursors = slices.Clone(s.cursors) // snapshots and readers hold the old ones
+	s.cursors = slices.Clone(s.cursors) // snapshots and readers may hold the old slice
 	for _, m := range moved {
 		c := toCursor(m)
 		i, begun := s.findCursor(c.Webhook)
@@ -72,7 +73,7 @@ func (s *state) deliver(moved []*logv1.Cursor) {
 			s.cursors = slices.Insert(s.cursors, i, c)
 		}
 	}
-	for len(s.cursors) > maxCursors { // the one that is farthest behind is of a webhook that is long gone
+	for len(s.cursors) > maxCursors { // the cursor furthest behind belongs to a removed webhook
 		least := slices.MinFunc(s.cursors, func(a, b Cursor) int {
 			return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Webhook, b.Webhook))
 		})

@@ -1,13 +1,18 @@
-// Package ledger keeps what the witness has agreed on: the records of all pairs, their history and the list
-// of nodes, the same on every node. It is the machine behind the replicated log: [Ledger.Apply] takes the
-// log's entries in order, [Ledger.Snapshot] and [Ledger.Restore] replace a prefix of them.
+// Package ledger is the witness's Raft state machine. It holds the records of all pairs, their history and the
+// list of nodes. [Ledger.Apply] executes log entries in order; [Ledger.Snapshot] and [Ledger.Restore] support log
+// compaction.
 //
-// Any number of goroutines may ask; answers are values and stay as they are. Whoever must not miss a change
-// calls [Ledger.Watch]. Nobody can hold up Apply: a watcher that does not keep up is told so and starts over.
+// Reads are safe from any goroutine and return values that never change. [Ledger.Watch] delivers every change. A
+// watcher cannot block Apply: if it falls behind, it gets [ErrLagged] and must start over.
 //
-// The ledger decides nothing, which is the work of package pair, and reads no clock: times in the history
-// are those that the leader wrote into its commands.
+// The ledger makes no decisions (package pair does) and reads no clock. Times in the history are those that the
+// leader wrote into its commands.
 //
-// A [pair.Refusal] is an ordinary result. An entry that this release does not understand ends the process,
-// for a node that skipped it would from then on hold another state than its peers.
+// A [pair.Refusal] is a normal result. An entry that this release cannot decode panics, because a node that
+// skipped it would diverge from its peers.
+//
+// Nodes of different releases must compute the same state and the same hash chain, so text that is composed
+// during Apply must stay byte-identical. [pair.Record.Apply] lists that text for pairs. Here it is the JSON of
+// measuredCost and the audit outcomes (hashed), the details that a restore writes into campaigns (state), and the
+// causes of audit and campaign events (stored, not hashed).
 package ledger

@@ -5,10 +5,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelDrills is the level from which on there are drills, and campaigns.
+// levelDrills is the format level that adds drills and campaigns.
 const levelDrills = 4
 
-// Drills says whether every node reads drills, and campaigns: they came together.
+// SupportsDrills reports whether every node can decode drills and campaigns.
 func (l *Ledger) Drills() bool { return l.Level() >= levelDrills }
 
 func fromDrill(d *pair.Drill) *logv1.Drill {

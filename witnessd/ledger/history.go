@@ -9,25 +9,26 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// How much history is kept. All of it is in memory and in each snapshot: with 5,000 pairs that have all used up their
-// share, about 300 MB.
+// Retention limits of the history, which is held in memory and in each snapshot. With 5,000 pairs at their
+// limits, it takes about 300 MB.
 const (
-	// windowEvents are kept of all pairs together, without gaps.
+	// windowEvents is the number of recent events kept across all pairs, without gaps.
 	windowEvents = 10_000
-	// keptEvents are kept of each live pair, so that a busy pair does not push out another's last failover.
+	// keptEvents is the number kept per live pair, so that a busy pair cannot evict another pair's last failover.
 	keptEvents = 100
-	// lastingEvents are kept in addition of each live pair, of the kinds that people ask for after years. Two failovers,
-	// a drill a quarter and some changes are about twenty a year.
+	// longTermEvents is the number of long-term events kept in addition per live pair. Two failovers, quarterly
+	// drills and a few changes make about twenty a year.
 	lastingEvents = 100
-	// keptRemoved are kept of each kind of share of a tombstone: who removed the pair, and why.
+	// keptRemoved replaces both per-pair limits for a removed pair. It is enough to show who removed the pair, and
+	// why.
 	keptRemoved = 10
-	// houseEvents are kept of what concerns no pair: changes to nodes, certificates and tokens.
+	// globalEvents is the number of long-term events kept that concern no pair: changes to nodes, certificates and
+	// tokens.
 	houseEvents = 5_000
 )
 
-// lasts says whether an event is kept for years: who has served and why, what it cost, and what people changed. What a
-// pair does by itself while its mirror comes and goes is not. Of a drill its end says all: a weekly one would push out
-// the failovers.
+// isLongTerm reports whether an event is kept for years: changes of primary, their costs, and operators' changes.
+// Routine arming and exposing is not. Only the end of a drill is kept, or weekly drills would evict the failovers.
 func lasts(f pair.Fact) bool {
 	switch f.Kind {
 	case pair.FactDrillDone, pair.FactDrillFailed:
@@ -42,23 +43,23 @@ func lasts(f pair.Fact) bool {
 	}
 }
 
-// Event is one line of the history.
+// Event is one entry of the history.
 type Event struct {
 	Sequence uint64 // counts the events of all pairs, from 1 and without gaps
 	At       int64  // the leader's wall clock in milliseconds; never goes backwards
 	Fact     pair.Fact
-	Asked    Asked      // of kinds CHANGE and CHANGE_REFUSED; of a drill's or outage's end, in Request, its figures
+	Asked    Asked      // set for CHANGE and CHANGE_REFUSED; Request also holds drill and outage figures
 	Hash     chain.Hash // zero before level 2
 }
 
-// history holds the events of all pairs. Events are added behind what readers and snapshots hold, never
-// changed; a slice that has grown to twice its bound is replaced, not moved.
+// history holds the events of all pairs. Readers and snapshots share its slices, so events are only appended, and
+// a slice that reaches twice its limit is replaced instead of being shifted.
 type history struct {
 	sequence uint64     // of the last event
 	at       int64      // of the last event
 	head     chain.Hash // of the last event
 	window   []*Event
-	house    []*Event // of no pair, and lasting
+	house    []*Event // long-term events that concern no pair
 }
 
 func (h *history) append(chained bool, at int64, f pair.Fact, asked Asked) *Event {
@@ -74,14 +75,14 @@ func (h *history) append(chained bool, at int64, f pair.Fact, asked Asked) *Even
 	return event
 }
 
-// keep keeps an event that no pair keeps.
+// retainGlobal keeps a long-term event that concerns no pair.
 func (h *history) keep(e *Event) {
 	if e.Fact.Pair == "" && lasts(e.Fact) {
 		h.house = appendKept(h.house, e, houseEvents)
 	}
 }
 
-// share is what is kept of one pair, whatever happens to the others.
+// pairHistory holds the events retained for one pair, regardless of the activity of other pairs.
 type share struct {
 	recent  []*Event
 	lasting []*Event
@@ -95,16 +96,16 @@ func (s share) with(e *Event) share {
 	return s
 }
 
-// last is the last events of a share, at most so many of each kind.
+// trimTo returns the newest events of both lists, up to the given counts.
 func (s share) last(recent, lasting int) share {
 	return share{recent: last(s.recent, recent), lasting: last(s.lasting, lasting)}
 }
 
-// events are all of a share, each once.
+// mergedEvents returns both lists in order, without duplicates.
 func (s share) events() []*Event { return slices.Concat(before(s.lasting, s.recent), s.recent) }
 
-// appendKept appends and, at twice the bound, lets go of all but the last. Sliced from a reader's copy the
-// old array stays as it is, hence the new one.
+// appendKept appends an event and, at twice the bound, drops all but the newest. It allocates a new array then,
+// because readers may hold the old array.
 func appendKept(events []*Event, e *Event, bound int) []*Event {
 	if len(events) >= 2*bound {
 		events = append(make([]*Event, 0, 2*bound), last(events, bound-1)...)
@@ -115,7 +116,7 @@ func appendKept(events []*Event, e *Event, bound int) []*Event {
 // last returns the last n events, or all if there are fewer.
 func last(events []*Event, n int) []*Event { return events[max(0, len(events)-n):] }
 
-// all merges the window with what is kept from before it, in the order of sequences.
+// allEvents merges the window with the older retained events, ordered by sequence.
 func (h history) all(pairs map[pair.ID]*entry) []*Event {
 	window := last(h.window, windowEvents)
 	older := slices.Clone(before(last(h.house, houseEvents), window))
@@ -126,7 +127,7 @@ func (h history) all(pairs map[pair.ID]*entry) []*Event {
 	return append(older, window...)
 }
 
-// of merges what is kept of a pair with the window's events of it.
+// eventsOf merges a pair's retained events with its events in the window.
 func (h history) of(id pair.ID, e *entry) []*Event {
 	window := last(h.window, windowEvents)
 	events := slices.Clone(before(e.keep(), window))
@@ -138,7 +139,7 @@ func (h history) of(id pair.ID, e *entry) []*Event {
 	return events
 }
 
-// keep returns the events that are kept for this pair's sake.
+// retainedEvents returns the events that are retained for this pair.
 func (e *entry) keep() []*Event {
 	if e.record.Stage == pair.StageRemoved {
 		return e.kept.last(keptRemoved, keptRemoved).events()

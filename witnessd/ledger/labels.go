@@ -9,33 +9,33 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// EncodeSetLabels is the log entry that gives a pair other labels. They must be valid, and it must not be proposed
-// unless [Ledger.Audits].
+// EncodeSetLabels returns the log entry that replaces a pair's labels, which must be valid. Propose it only if
+// [Ledger.SupportsAudit].
 func EncodeSetLabels(id pair.ID, labels []string) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_SetLabels{SetLabels: fromLabels(id, labels)}})
 }
 
-// Labels are a pair's, KEY=VALUE each, sorted; also those of a tombstone. The caller must not write to them.
+// Labels returns the sorted KEY=VALUE labels of a live or removed pair. The caller must not modify them.
 func (l *Ledger) Labels(id pair.ID) []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.labels[id]
 }
 
-// Carries says whether a pair has all of these labels.
+// HasLabels reports whether a pair has all of these labels.
 func (l *Ledger) Carries(id pair.ID, labels []string) bool {
 	has := l.Labels(id)
 	return !slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(has, label) })
 }
 
-// Labelled are the pairs that have labels, also tombstones.
+// Labelled returns the pairs that have labels, including removed pairs.
 func (l *Ledger) Labelled() []pair.ID {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return slices.Collect(maps.Keys(l.state.labels))
 }
 
-// setLabels replaces the labels of a pair. Readers and snapshots hold the old map.
+// setLabels replaces the labels of a pair. It copies the map, which readers and snapshots may still hold.
 func (s *state) setLabels(m *logv1.SetLabels) Result {
 	id := pair.ID(m.GetPair())
 	there, known := s.pairs[id]

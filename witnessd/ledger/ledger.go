@@ -12,20 +12,21 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Ledger is the replicated state of all pairs. Apply and Restore are for one goroutine, that of the
-// replicated log; everything else may be called by any at any time.
+// Ledger is the replicated state of all pairs. Apply and Restore must be called from Raft's one goroutine. All
+// other methods are safe for concurrent use.
 type Ledger struct {
 	mu      sync.RWMutex
 	state   state
 	watches map[*Watch]struct{}
 
-	// Copies of what every heartbeat reads, so that it need not wait for mu, which Apply holds often in a storm.
+	// Copies of the values that every heartbeat reads. They avoid waiting for mu, which Apply holds often under
+	// load.
 	count  atomic.Int64
 	level  atomic.Uint32
 	drains atomic.Bool
 }
 
-// publish is called with mu held, after every change of the state.
+// publishLocked updates the lock-free copies. It must follow every change of the state.
 func (l *Ledger) publish() {
 	l.count.Store(int64(len(l.state.live)))
 	l.level.Store(l.state.level)
@@ -37,8 +38,7 @@ func New() *Ledger {
 	return &Ledger{state: newState(), watches: map[*Watch]struct{}{}}
 }
 
-// Apply carries out one entry of the log and returns a [Result]. An entry that this release does not
-// understand ends the process.
+// Apply executes one log entry and returns a [Result]. It panics on an entry that this release cannot decode.
 func (l *Ledger) Apply(index, term uint64, data []byte) any {
 	e, err := decodeEntry(data)
 	if err != nil {
@@ -67,8 +67,8 @@ func (l *Ledger) Pair(id pair.ID) (pair.Record, bool) {
 	return e.record, true
 }
 
-// PairByName returns the live pair of this name. A removed pair gives its name free; its tombstone is found
-// by id, and its events by either.
+// PairByName returns the live pair with this name. Removal frees a pair's name, so a tombstone can be found only
+// by id.
 func (l *Ledger) PairByName(name string) (pair.Record, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -79,12 +79,12 @@ func (l *Ledger) PairByName(name string) (pair.Record, bool) {
 	return l.state.pairs[l.state.live[i]].record, true
 }
 
-// Pairs returns the live pairs by name.
+// Pairs returns the live pairs, sorted by name.
 func (l *Ledger) Pairs() []pair.Record {
 	return slices.AppendSeq(make([]pair.Record, 0, l.Count()), l.All())
 }
 
-// All is Pairs for who only goes through them: it makes no copy of thousands.
+// All iterates over the same records as Pairs, without copying them all first.
 func (l *Ledger) All() iter.Seq[pair.Record] {
 	return func(yield func(pair.Record) bool) {
 		for _, e := range l.entries() {
@@ -106,27 +106,27 @@ func (l *Ledger) entries() []*entry {
 	return entries
 }
 
-// Count is how many pairs there are that are not removed.
+// Count returns the number of live pairs.
 func (l *Ledger) Count() int { return int(l.count.Load()) }
 
-// EventFilter chooses events.
+// EventFilter selects events.
 type EventFilter struct {
-	// Pair chooses one pair: its events among the last 10,000 of all pairs, in any case its last 100, and its last 100 of
-	// the kinds that last (of a removed pair its last 10 of both). Empty means all pairs, and the last 10,000 events
-	// without gaps.
+	// Pair selects one pair's events: those among the last 10,000 of all pairs, its own last 100, and its last 100
+	// long-term events (10 and 10 for a removed pair). Empty selects the last 10,000 events of all pairs, without
+	// gaps.
 	Pair pair.ID
-	// Lasting chooses only events of the kinds that last, of all pairs also those from before the last 10,000.
+	// Lasting selects only long-term events, including those older than the last 10,000.
 	Lasting bool
-	// Incidents chooses, of the lasting events, only those that end a failover, an outage or a drill.
+	// Incidents selects only the long-term events that end a failover, an outage or a drill.
 	Incidents bool
-	// After chooses events with higher sequences. An asker for all pairs who goes on where it stopped has
-	// missed events if the first sequence it gets is not After+1.
+	// After selects events with higher sequences. A caller that resumes reading all pairs has missed events if the
+	// first sequence returned is not After+1.
 	After uint64
-	// Limit bounds the answer to the oldest events chosen; zero means no bound.
+	// Limit caps the result, keeping the oldest selected events; 0: no limit.
 	Limit int
 	// Newest makes Limit keep the newest ones instead.
 	Newest bool
-	// Among, if it is not nil, leaves out the events of other pairs, and those of no pair, before Limit counts.
+	// Among, if not nil, keeps only the events of these pairs. It is applied before Limit.
 	Among map[pair.ID]bool
 }
 
@@ -164,7 +164,7 @@ func (l *Ledger) Events(f EventFilter) []Event {
 	return events
 }
 
-// allEvents is all that is kept, with gaps before the last 10,000.
+// allEvents returns every retained event. There are gaps before the last 10,000.
 func (l *Ledger) allEvents() []*Event {
 	l.mu.RLock()
 	h, pairs := l.state.history, maps.Clone(l.state.pairs)
@@ -178,14 +178,14 @@ func (l *Ledger) historyOf(id pair.ID) (history, *entry) {
 	return l.state.history, l.state.pairs[id]
 }
 
-// Nodes returns the witness's nodes by id.
+// Nodes returns the witness's nodes, sorted by id.
 func (l *Ledger) Nodes() []Node {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return slices.Clone(l.state.nodes)
 }
 
-// AppliedIndex is the index of the last entry that this node has applied.
+// AppliedIndex returns the index of the last entry that this node has applied.
 func (l *Ledger) AppliedIndex() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -199,6 +199,6 @@ func (l *Ledger) Generation() uint64 {
 	return l.state.generation
 }
 
-// FirstRevision is the revision at which a new pair starts: a command that creates one must name it. Like
-// any revision it is decided on once; a restore in between makes the command stale.
+// FirstRevision returns the revision that a Create command must carry. A restore between this call and Apply
+// makes the command stale.
 func (l *Ledger) FirstRevision() pair.Revision { return pair.NewRevision(l.Generation()) }

@@ -7,14 +7,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelOutages is the level from which on an outage without a failover has a cost, and events carry costs as JSON.
+// levelOutages is the format level that adds costs for outages without a failover, and costs as JSON in events.
 const levelOutages = 5
 
-// Outages reports whether every node reads the costs of outages.
+// SupportsOutages reports whether every node can decode the costs of outages.
 func (l *Ledger) Outages() bool { return l.Level() >= levelOutages }
 
-// measuredCost returns, as JSON, the cost that a command has completed; empty: it has completed none. Below
-// levelOutages it is always empty, because the chain covers it and every node must compute the same chain.
+// measuredCost returns the cost that a command has completed, as JSON, or "". The hash chain covers the result,
+// so every release must produce the same bytes, and below levelOutages it is always empty.
 func (s *state) measuredCost(before, after pair.Record) string {
 	c := after.Cost
 	if s.level < levelOutages || c == nil || c == before.Cost || !c.Served {

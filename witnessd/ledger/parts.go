@@ -14,11 +14,11 @@ import (
 // magic begins a snapshot; the format byte follows.
 const magic = "WITNESS"
 
-// maxPart bounds what one length in a snapshot can make a reader allocate. The largest part is a record or
-// an event with the longest text that a gRPC message (4 MB) can have brought in.
+// maxPart limits the allocation that a length field in a snapshot can cause. The largest valid part is a record
+// or an event with the longest text that fits into a gRPC message (4 MB).
 const maxPart = 64 << 20
 
-// headBytes is what comes before each part: its length and its checksum.
+// headBytes is the size of a part's header, which holds its length and its checksum.
 const headBytes = 8
 
 // partWriter writes a snapshot part by part and keeps the first error.
@@ -51,7 +51,7 @@ func (p *partWriter) put(part *logv1.SnapshotPart) {
 	p.parts++
 }
 
-// finish writes the part that proves that nothing is missing.
+// finish writes the end marker, which lets a reader detect truncation.
 func (p *partWriter) finish() error {
 	p.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_End{End: &logv1.SnapshotEnd{Parts: p.parts}}})
 	if p.err == nil {
@@ -66,14 +66,14 @@ func (p *partWriter) finish() error {
 // partReader reads a snapshot part by part.
 type partReader struct {
 	r     *bufio.Reader
-	parts uint64 // taken so far
+	parts uint64 // read so far
 }
 
 func newPartReader(r io.Reader) (*partReader, error) {
 	p := &partReader{r: bufio.NewReaderSize(r, 1<<14)}
 	head := make([]byte, len(magic)+1)
 	if err := p.fill(head); err != nil {
-		return nil, fmt.Errorf("snapshot's first bytes: %w", err)
+		return nil, fmt.Errorf("read snapshot header: %w", err)
 	}
 	if string(head[:len(magic)]) != magic {
 		return nil, errors.New("this is not a witness's snapshot")
@@ -91,14 +91,14 @@ func (p *partReader) next() (*logv1.SnapshotPart, error) {
 	}
 	length := binary.LittleEndian.Uint32(head[:4])
 	if length > maxPart {
-		return nil, fmt.Errorf("damaged: a length of %d bytes", length)
+		return nil, fmt.Errorf("damaged: invalid length of %d bytes", length)
 	}
 	body := make([]byte, length)
 	if err := p.fill(body); err != nil {
 		return nil, err
 	}
 	if checksum(body) != binary.LittleEndian.Uint32(head[4:]) {
-		return nil, errors.New("damaged: its checksum is another")
+		return nil, errors.New("damaged: checksum mismatch")
 	}
 	part := &logv1.SnapshotPart{}
 	if err := unmarshal(body, part); err != nil {
@@ -107,14 +107,14 @@ func (p *partReader) next() (*logv1.SnapshotPart, error) {
 	return part, nil
 }
 
-// finish checks that the end is the end, and that of these parts.
+// finish checks the part count in the end marker, and that no data follows it.
 func (p *partReader) finish(end *logv1.SnapshotEnd) error {
 	if end.GetParts() != p.parts || p.parts == 0 {
 		return fmt.Errorf("damaged: %d parts of %d", p.parts, end.GetParts())
 	}
 	switch _, err := p.r.ReadByte(); {
 	case err == nil:
-		return errors.New("damaged: something follows the end")
+		return errors.New("damaged: data follows the end marker")
 	case !errors.Is(err, io.EOF):
 		return err
 	default:
@@ -122,7 +122,7 @@ func (p *partReader) finish(end *logv1.SnapshotEnd) error {
 	}
 }
 
-// fill reads all of b. That there is nothing more is as unexpected between parts as within one.
+// readFull fills b. EOF is unexpected even between parts, because a snapshot ends with a marker.
 func (p *partReader) fill(b []byte) error {
 	_, err := io.ReadFull(p.r, b)
 	if errors.Is(err, io.EOF) {

@@ -37,7 +37,7 @@ func UnconfirmedEpochChanges(entries [][]byte) (map[int]bool, error) {
 			committed = max(committed, before.position)
 		}
 		last[c.Pair] = command{position, c.Revision}
-		// A removal makes nobody primary, and no later command ever confirms it.
+		// A removal promotes no host, and no later command ever confirms it.
 		if _, removes := c.Body.(pair.Remove); pair.MovesEpoch(c.Body) && !removes {
 			changes[position] = true
 		}

@@ -5,11 +5,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelShared is the level from which on pairs share settings and login rules and are restarted, and hosts say where
-// they stand.
+// levelShared is the format level that adds shared settings and pg_hba.conf rules, restarts, and host locations.
 const levelShared = 3
 
-// Shares says whether every node reads what a pair shares, and restarts.
+// SupportsSharedConfig reports whether every node can decode shared configuration and restarts.
 func (l *Ledger) Shares() bool { return l.Level() >= levelShared }
 
 func fromShared(s *pair.Shared) *logv1.Shared {

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Snapshot takes at once a picture of the state; the function it returns writes it, while Apply goes on. Two
-// nodes that have applied the same entries write the same bytes.
+// Snapshot captures the state without copying it. The returned function writes the snapshot while Apply
+// continues. Two nodes that have applied the same entries write the same bytes.
 func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -21,8 +21,8 @@ func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	return frozen.write, nil
 }
 
-// Restore replaces the state by that of a snapshot. If the snapshot is damaged, or of a newer release, it
-// says so and the state stays as it was.
+// Restore replaces the state with a snapshot. If the snapshot is damaged or from a newer release, it returns an
+// error and leaves the state unchanged.
 func (l *Ledger) Restore(r io.Reader) error {
 	s, err := readState(r)
 	if err != nil {
@@ -38,7 +38,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	return nil
 }
 
-// write must not change the state: it runs beside Apply on the same maps and slices.
+// writeSnapshot must not modify the state, because it shares maps and slices with concurrent calls of Apply.
 func (s state) write(w io.Writer) error {
 	out := newPartWriter(w)
 	out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Header{Header: &logv1.SnapshotHeader{
@@ -70,7 +70,7 @@ func (s state) write(w io.Writer) error {
 	return out.finish()
 }
 
-// readState reads a snapshot to its end and checks that it is whole.
+// readState reads a snapshot and checks that it is complete.
 func readState(r io.Reader) (state, error) {
 	in, err := newPartReader(r)
 	if err != nil {
@@ -92,7 +92,7 @@ func readState(r io.Reader) (state, error) {
 	}
 }
 
-// take adds one part to a state that is being read.
+// loadPart adds one part of a snapshot to the state.
 func (s *state) take(part *logv1.SnapshotPart, first bool) error {
 	if header, ok := part.GetPart().(*logv1.SnapshotPart_Header); ok != first {
 		return errors.New("a snapshot has one header, at its beginning")
@@ -129,7 +129,7 @@ func (s *state) take(part *logv1.SnapshotPart, first bool) error {
 		}
 		return s.takeEvent(e)
 	default:
-		return errors.New("nothing that this release knows: " + upgrade)
+		return errors.New("unknown kind of part: " + upgrade)
 	}
 }
 
@@ -148,14 +148,14 @@ func (s *state) takePair(m *logv1.Pair) error {
 		return fmt.Errorf("pair %s: %w: %s", m.GetId(), d.err, upgrade)
 	}
 	if record.Stage == 0 || record.Revision.Generation() > s.generation {
-		return fmt.Errorf("pair %s is of stage %v and revision %v, and the snapshot of generation %d", record.ID,
+		return fmt.Errorf("pair %s has stage %v and revision %v, which is invalid in a snapshot of generation %d", record.ID,
 			record.Stage, record.Revision, s.generation)
 	}
 	if _, exists := s.pairs[record.ID]; exists {
-		return fmt.Errorf("pair %s comes twice", record.ID)
+		return fmt.Errorf("pair %s appears twice", record.ID)
 	}
 	if _, taken := s.find(record.Name); taken && record.Stage != pair.StageRemoved {
-		return fmt.Errorf("pair %s is not the only one called %s", record.ID, record.Name)
+		return fmt.Errorf("pair %s has the duplicate name %s", record.ID, record.Name)
 	}
 	s.put(&entry{record: record}, 0)
 	return nil

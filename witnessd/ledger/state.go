@@ -19,47 +19,46 @@ type Node struct {
 	APIAddress  string // host:port where agents and clients reach it
 }
 
-// Result is what became of one log entry, the same on every node.
+// Result is the outcome of one log entry. It is the same on every node.
 type Result struct {
 	Index uint64
-	// Record is the pair as it is after the entry, also after a refusal; if the name of a new pair is taken,
-	// it is the pair that has it. It is zero for an unknown pair and for an entry that is of no pair.
+	// Record is the pair after the entry, even after a refusal. If a new pair's name is taken, it is the pair with
+	// that name. It is zero for an unknown pair and for an entry that concerns no pair.
 	Record  pair.Record
 	Facts   []pair.Fact   // what changed; empty after a refusal
 	Refusal *pair.Refusal // nil if the entry was accepted
 }
 
-// Change is one accepted change: of a pair, or of the list of nodes. All watchers get the same Change; none
-// may write to it.
+// Change is one accepted change to a pair or to the list of nodes. All watchers share it and must not modify it.
 type Change struct {
 	Index  uint64
 	Term   uint64    // of the log entry
-	Body   pair.Body // what the command was; nil if only the nodes changed
+	Body   pair.Body // the command; nil if only the nodes changed
 	Before pair.Record
 	After  pair.Record
 	Events []Event
 	Nodes  bool // the list of nodes changed
 }
 
-// state is what the log has made so far. It is changed by one goroutine at a time, entry by entry; all that
-// it points to stays as it is once it is there, so that readers and snapshots need no copy of it.
+// state is the result of the log entries applied so far. One goroutine at a time changes it. Everything it points
+// to is immutable or copied on write, so readers and snapshots need no deep copy.
 type state struct {
 	applied    uint64 // index of the last entry
 	generation uint64
 	pairs      map[pair.ID]*entry
-	shared     bool                              // a snapshot holds pairs too: it must be cloned before it is written to
-	live       []pair.ID                         // pairs that are not removed, by name
+	shared     bool                              // a snapshot shares pairs, so clone the map before writing
+	live       []pair.ID                         // pairs that are not removed, sorted by name
 	nodes      []Node                            // by ID
 	cursors    []Cursor                          // by webhook
-	labels     map[pair.ID][]string              // replaced as a whole, never written to
-	tokens     map[string]Token                  // the same, by id
-	campaigns  []campaign.Campaign               // in the order in which they began; replaced as a whole, never written to
-	drained    map[pair.HostID]campaign.Campaign // made anew from the campaigns whenever that can change
-	level      uint32                            // what every node reads, see [Ledger.Level]
+	labels     map[pair.ID][]string              // copied on write
+	tokens     map[string]Token                  // by id; copied on write
+	campaigns  []campaign.Campaign               // oldest first; copied on write
+	drained    map[pair.HostID]campaign.Campaign // derived from campaigns
+	level      uint32                            // see [Ledger.Level]
 	history    history
 }
 
-// entry is a pair or its tombstone, with the events that are kept for its sake.
+// entry is a pair or its tombstone, with its retained events.
 type entry struct {
 	record pair.Record
 	kept   share
@@ -67,7 +66,7 @@ type entry struct {
 
 func newState() state { return state{pairs: map[pair.ID]*entry{}} }
 
-// apply carries out one log entry, which must come after all that were applied before.
+// applyEntry executes one log entry, whose index must be higher than all applied before.
 func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 	if index <= s.applied {
 		panic(fmt.Sprintf("ledger: log entry %d comes after entry %d", index, s.applied))
@@ -134,7 +133,7 @@ func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 	return result, changes
 }
 
-// command changes one pair, or says why not.
+// applyCommand applies a command to its pair and records the resulting events, or returns a refusal.
 func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
 	before, refusal := s.subject(c)
 	if refusal == nil {
@@ -160,7 +159,7 @@ func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
 	next := &entry{record: after, kept: before.kept}
 	asked := Asked{Request: s.measuredCost(before.record, after)}
 	if end, ok := c.Body.(pair.EndDrill); ok {
-		asked.Request = end.Measured // where the chain has it, and programs look for what is theirs
+		asked.Request = end.Measured // the chain covers this field, and clients read the figures from it
 	}
 	for _, f := range facts {
 		event := s.history.append(s.chained(), c.At, f, asked)
@@ -176,8 +175,8 @@ func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
 	return Result{Record: after, Facts: facts}, []*Change{change}
 }
 
-// subject finds the record that a command is about. For a new pair it is an empty one, at the first revision
-// of the generation, which a Create must name like every other command names the revision it was decided on.
+// findTarget returns the entry that a command applies to. For a new pair that is an empty record at the
+// generation's first revision, which Create must match like any other command.
 func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
 	there, exists := s.pairs[c.Pair]
 	b, create := c.Body.(pair.Create)
@@ -193,7 +192,7 @@ func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
 	case exists:
 		return *there, &pair.Refusal{
 			Reason: pair.ReasonNameTaken, Do: "choose another id",
-			Detail: fmt.Sprintf("id %s is that of pair %s", c.Pair, there.record.Name),
+			Detail: fmt.Sprintf("id %s is already used by pair %s", c.Pair, there.record.Name),
 		}
 	}
 	if i, taken := s.find(b.Name); taken {
@@ -205,7 +204,7 @@ func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
 	return entry{record: pair.Record{ID: c.Pair, Name: b.Name, Revision: pair.NewRevision(s.generation)}}, nil
 }
 
-// put replaces a pair's entry. was is the stage that the pair had before, zero if it is new.
+// putEntry stores a pair's entry. was is the pair's previous stage, or zero if it is new.
 func (s *state) put(e *entry, was pair.Stage) {
 	if s.shared {
 		s.pairs, s.shared = maps.Clone(s.pairs), false
@@ -222,14 +221,15 @@ func (s *state) put(e *entry, was pair.Stage) {
 	s.pairs[e.record.ID] = e
 }
 
-// find returns the place of a name among the live pairs.
+// findByName returns the index of a name in live, and whether the name exists.
 func (s *state) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(s.live, name, func(id pair.ID, name string) int {
 		return cmp.Compare(s.pairs[id].record.Name, name)
 	})
 }
 
-// restore opens a new generation: each live pair takes a Restore command as any other (rule R15).
+// applyRestore starts a new generation by applying a Restore command to each live pair (rule R15). It also ends
+// running campaigns, with a detail that is replicated state and must not be reworded.
 func (s *state) restore(term, generation uint64, at int64) (Result, []*Change) {
 	if generation == 0 {
 		generation = s.generation + 1
@@ -241,7 +241,7 @@ func (s *state) restore(term, generation uint64, at int64) (Result, []*Change) {
 		}}, nil
 	}
 	s.generation = generation
-	s.tokens = nil // a backup may hold some that were used since
+	s.tokens = nil // the backup may contain tokens that have been used since
 	var result Result
 	var changes []*Change
 	for _, id := range slices.Clone(s.live) {

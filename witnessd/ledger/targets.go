@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// fromTarget leaves out what a pair has by default: logs from before there were targets stay as they are.
+// fromTarget encodes the default as zero, so that entries written before targets existed keep their encoding.
 func fromTarget(target, byDefault time.Duration) int64 {
 	if target == byDefault {
 		return 0

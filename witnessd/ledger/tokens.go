@@ -11,19 +11,19 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// The reasons of refusals that are about tokens.
+// The reasons for refusing an enrollment token.
 const (
-	// ReasonTokenUnknown: there is no such token: it was used, revoked, or never made.
+	// ReasonTokenUnknown means that the token was used, revoked or never created.
 	ReasonTokenUnknown pair.Reason = "TOKEN_UNKNOWN"
-	// ReasonTokenExpired: it is too old.
+	// ReasonTokenExpired means that the token has expired.
 	ReasonTokenExpired pair.Reason = "TOKEN_EXPIRED"
-	// ReasonTokenHost: it is for another host.
+	// ReasonTokenHost means that the token was issued for another host.
 	ReasonTokenHost pair.Reason = "TOKEN_WRONG_HOST"
-	// ReasonTooManyTokens: too many are outstanding.
+	// ReasonTooManyTokens means that the limit of outstanding tokens is reached.
 	ReasonTooManyTokens pair.Reason = "TOO_MANY_TOKENS"
 )
 
-// maxTokens bounds what an admin's program can make the ledger remember.
+// maxTokens limits the outstanding tokens, so that a runaway script cannot bloat the state.
 const maxTokens = 1000
 
 // Token lets one host enroll, once.
@@ -34,26 +34,26 @@ type Token struct {
 	Expires int64 // wall clock in milliseconds
 }
 
-// EncodeCreateToken is the log entry that makes a token. It must not be proposed unless [Ledger.Audits].
+// EncodeCreateToken returns the log entry that creates a token. Propose it only if [Ledger.SupportsAudit].
 func EncodeCreateToken(t Token, at int64) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_CreateToken{CreateToken: &logv1.CreateToken{
 		Token: fromToken(t), AtMs: at,
 	}}})
 }
 
-// EncodeUseToken is the log entry with which a host uses its token up.
+// EncodeUseToken returns the log entry that consumes a token.
 func EncodeUseToken(t Token, at int64) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_UseToken{UseToken: &logv1.UseToken{
 		Id: t.ID, Hash: t.Hash[:], Host: string(t.Host), AtMs: at,
 	}}})
 }
 
-// EncodeRevokeToken is the log entry that makes a token void.
+// EncodeRevokeToken returns the log entry that revokes a token.
 func EncodeRevokeToken(id string) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_RevokeToken{RevokeToken: &logv1.RevokeToken{Id: id}}})
 }
 
-// Tokens are those that are outstanding, by id. Some may have expired.
+// Tokens returns the outstanding tokens, sorted by id. Some may have expired.
 func (l *Ledger) Tokens() []Token {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -79,15 +79,15 @@ func (s *state) createToken(m *logv1.CreateToken) (Result, error) {
 	return Result{}, nil
 }
 
-// CheckToken says, without an entry in the log, why a token would be refused now; nil: it would be taken. Only ID, Hash
-// and Host of it count.
+// CheckToken returns why a token would be refused now, or nil, without writing to the log. It uses only ID, Hash
+// and Host.
 func (l *Ledger) CheckToken(shown Token, at int64) *pair.Refusal {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.refuseToken(shown.ID, shown.Hash[:], shown.Host, at)
 }
 
-// useToken judges by the entry's own time: every node comes to the same answer.
+// useToken checks expiry against the time in the entry, so that every node gets the same result.
 func (s *state) useToken(m *logv1.UseToken) Result {
 	if refusal := s.refuseToken(m.GetId(), m.GetHash(), pair.HostID(m.GetHost()), m.GetAtMs()); refusal != nil {
 		return Result{Refusal: refusal}
@@ -96,18 +96,18 @@ func (s *state) useToken(m *logv1.UseToken) Result {
 	return Result{}
 }
 
-// refuseToken tells only those who know the secret more than that there is no such token.
+// refuseToken returns why a token is invalid, or nil. Without the right secret, every token appears unknown.
 func (s *state) refuseToken(id string, hash []byte, host pair.HostID, at int64) *pair.Refusal {
 	t, known := s.tokens[id]
 	switch {
 	case !known, subtle.ConstantTimeCompare(t.Hash[:], hash) != 1:
-		return &pair.Refusal{Reason: ReasonTokenUnknown, Do: "make a new one: witnessctl token create",
-			Detail: "the token is not known: it was used, revoked, or never made"}
+		return &pair.Refusal{Reason: ReasonTokenUnknown, Do: "create a new one: witnessctl token create",
+			Detail: "the token is not known: it was used, revoked, or never created"}
 	case at > t.Expires:
-		return &pair.Refusal{Reason: ReasonTokenExpired, Do: "make a new one: witnessctl token create",
+		return &pair.Refusal{Reason: ReasonTokenExpired, Do: "create a new one: witnessctl token create",
 			Detail: "the token has expired"}
 	case host != t.Host:
-		return &pair.Refusal{Reason: ReasonTokenHost, Do: "use it there, or make one for this host",
+		return &pair.Refusal{Reason: ReasonTokenHost, Do: "use it there, or create one for this host",
 			Detail: fmt.Sprintf("the token is for host %s, not for %s", t.Host, host)}
 	}
 	return nil
@@ -133,7 +133,7 @@ func (s *state) takeToken(m *logv1.Token) error {
 		return err
 	}
 	if _, twice := s.tokens[t.ID]; twice {
-		return fmt.Errorf("token %s comes twice", t.ID)
+		return fmt.Errorf("token %s appears twice", t.ID)
 	}
 	if s.tokens == nil {
 		s.tokens = map[string]Token{}
@@ -149,7 +149,7 @@ func fromToken(t Token) *logv1.Token {
 func toToken(m *logv1.Token) (Token, error) {
 	t := Token{ID: m.GetId(), Host: pair.HostID(m.GetHost()), Expires: m.GetExpiresMs()}
 	if len(m.GetHash()) != len(t.Hash) {
-		return t, fmt.Errorf("token %s: a hash of %d bytes", t.ID, len(m.GetHash()))
+		return t, fmt.Errorf("token %s: invalid hash length of %d bytes", t.ID, len(m.GetHash()))
 	}
 	copy(t.Hash[:], m.GetHash())
 	return t, nil

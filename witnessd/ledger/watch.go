@@ -5,12 +5,12 @@ import (
 	"errors"
 )
 
-// ErrLagged ends a watch that has missed changes: because it did not keep up, or because this node was given
-// a snapshot in place of log entries. Whoever needs to know everything watches again and reads it all anew.
-var ErrLagged = errors.New("changes were missed: watch again and read everything anew")
+// ErrLagged ends a watch that has missed changes, because it fell behind or because the node installed a
+// snapshot. The caller must start a new watch and reload the state.
+var ErrLagged = errors.New("changes were missed: watch again and reload the state")
 
-// watchBuffer is how many changes a watch may be behind. Each holds two records, so a watch that stands
-// still costs at most about 16 MB; five thousand pairs that fail over at once make about fifteen thousand changes.
+// watchBuffer is how many changes a watch may fall behind. Each holds two records, so a stalled watch costs at
+// most about 16 MB. A simultaneous failover of 5,000 pairs makes about 15,000 changes.
 const watchBuffer = 16_384
 
 // Watch delivers every change after [Watch.Index], in the order of the log.
@@ -18,12 +18,12 @@ type Watch struct {
 	ledger  *Ledger
 	index   uint64
 	changes chan *Change
-	stop    func() bool // ends the wait for the context; all below is guarded by ledger.mu
-	err     error       // why the watch ended, nil while it goes on
+	stop    func() bool // unregisters from the context; stop and err are guarded by ledger.mu
+	err     error       // why the watch ended; nil while it runs
 }
 
-// Watch begins to deliver changes. It ends with the context, or with [ErrLagged]. To miss nothing, watch
-// first and read the state after that: what was read may be ahead of the changes delivered, never behind.
+// Watch starts delivering changes until the context ends or the watch fails with [ErrLagged]. To miss nothing,
+// call Watch first and then read the state, which may be ahead of the delivered changes but never behind.
 func (l *Ledger) Watch(ctx context.Context) *Watch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,21 +37,20 @@ func (l *Ledger) Watch(ctx context.Context) *Watch {
 	return w
 }
 
-// Index is that of the last entry applied when the watch began.
+// Index returns the index of the last entry applied before the watch began.
 func (w *Watch) Index() uint64 { return w.index }
 
-// Changes is closed when the watch ends; what was in it until then is delivered.
+// Changes returns the channel of changes. It is closed when the watch ends; buffered changes can still be read.
 func (w *Watch) Changes() <-chan *Change { return w.changes }
 
-// Err says why the watch ended; nil while it goes on.
+// Err returns why the watch ended, or nil while it runs.
 func (w *Watch) Err() error {
 	w.ledger.mu.RLock()
 	defer w.ledger.mu.RUnlock()
 	return w.err
 }
 
-// offer hands a change over if there is room, and else ends the watch: Apply waits for nobody. The caller
-// holds the lock.
+// sendLocked delivers a change, or ends the watch if its buffer is full, because Apply must never block.
 func (w *Watch) offer(c *Change) {
 	select {
 	case w.changes <- c:
@@ -60,7 +59,7 @@ func (w *Watch) offer(c *Change) {
 	}
 }
 
-// end is final, and the first reason stands. The caller holds the lock.
+// closeLocked ends the watch. Only the first error is kept.
 func (w *Watch) end(err error) {
 	if w.err != nil {
 		return

@@ -2,10 +2,23 @@ package pair
 
 import "fmt"
 
-// Apply carries out one command on the record: every node does, in log order, and comes to the same result.
-// entry is the term of the log entry that carried the command. A refusal is normal (somebody else was
-// first) and leaves the record untouched; an unknown body is a bug and panics, because a node that skipped
-// a command would from then on hold another state than its peers.
+// Apply executes one command on the record. Every node calls it in log order and gets the same result. entry is
+// the term of the log entry that carried the command. A refusal is normal (another command came first) and leaves
+// the record unchanged. An unknown body panics, because a node that skipped a command would diverge from its
+// peers.
+//
+// During a rolling upgrade, nodes of two releases apply the same entries. Text that Apply composes is therefore
+// part of the format:
+//
+//   - Text in the Record must stay byte-identical. That is the output of costText, which ends up in
+//     Outcome.Detail.
+//   - The hash chain covers every field of a Fact except PairName and Cause, so those fields and the number and
+//     order of facts must not change.
+//   - Fact.Cause is not hashed, but each node stores it in its history and snapshots, and clients match on parts
+//     of it (the procedure's kind, "mode is now manual", "clients were"). Keep its wording too.
+//
+// Refusals are not stored, apart from their Reason, and text that the leader puts into a Command is replicated
+// through the log. Both can be reworded.
 func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 	if refusal := r.compare(c, entry); refusal != nil {
 		return r, nil, refusal
@@ -30,15 +43,16 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 	return next, facts, nil
 }
 
-const readAgain = "read the pair again and decide on what it says now"
+const readAgain = "reload the pair and retry"
 
-// StaleRevision refuses what was decided on a revision of a pair that is no longer its revision (rule R6).
+// StaleRevision returns the refusal for a request that is based on an outdated revision of the pair (rule R6).
 func StaleRevision(r Record, decidedOn Revision) *Refusal {
-	return refuse(ReasonStaleRevision, readAgain, "decided on revision %v of pair %s, which is now at %v",
+	return refuse(ReasonStaleRevision, readAgain, "the request is based on revision %v of pair %s, which is now at %v",
 		decidedOn, r.Name, r.Revision)
 }
 
-// compare is rule R6: the revision and the term that the command was decided on must still hold.
+// checkRevisionAndTerm enforces rule R6: the revision and the term on which the command was decided must still be
+// current.
 func (r Record) compare(c Command, entry Term) *Refusal {
 	_, create := c.Body.(Create)
 	_, restore := c.Body.(Restore)
@@ -55,7 +69,7 @@ func (r Record) compare(c Command, entry Term) *Refusal {
 	return nil
 }
 
-// change dispatches on the body. It mutates next, which the caller throws away on a refusal.
+// applyBody dispatches on the command's body. It mutates r, a copy that the caller discards on a refusal.
 func (r *Record) change(c Command) (Fact, *Refusal) {
 	switch b := c.Body.(type) {
 	case Create:
@@ -153,8 +167,8 @@ func (r *Record) begin() (Fact, *Refusal) {
 	return r.fact(FactFormed, r.Primary, "formed: %s is primary, %s mirror", r.Primary, r.Mirror), nil
 }
 
-// arm and expose bump the revision also when the right does not change: the agent waits for a revision
-// above the one it named (rule R8).
+// applyArm, like applyExpose, raises the revision even if the right does not change, because the agent waits for
+// a revision above the one in its request (rule R8).
 func (r *Record) arm(b Arm) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady || b.Host != r.Primary:
@@ -168,8 +182,8 @@ func (r *Record) arm(b Arm) (Fact, *Refusal) {
 	return r.fact(FactArmed, b.Host, "%s is synchronized; armed", r.Mirror), nil
 }
 
-// expose is refused while a forced failover lets the leases of the primary run out: a sole right has no end to
-// wait for.
+// applyExpose refuses while a forced failover waits for the primary's leases to expire, because a sole right
+// never expires.
 func (r *Record) expose(b Expose) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady || b.Host != r.Primary:
@@ -181,7 +195,7 @@ func (r *Record) expose(b Expose) (Fact, *Refusal) {
 	return r.fact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil
 }
 
-// promote keeps the right as it was: the new primary holds commits until it has exposed (rule R8).
+// applyPromote leaves the right unchanged: the new primary holds commits until it has exposed (rule R8).
 func (r *Record) promote(b Promote, at int64) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
@@ -245,7 +259,7 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	r.Policy = b.Policy
 	r.LongestLease = max(r.LongestLease, b.Policy.Lease)
 	f := r.fact(FactPolicyChanged, r.Primary, "profile is now %s (lease %v)", b.Policy.Profile, b.Policy.Lease)
-	if before != b.Policy.Targets { // else the sentence is that of older releases: the chain over the events has it
+	if before != b.Policy.Targets { // otherwise keep the wording of earlier releases; see Apply
 		f.Cause += fmt.Sprintf(", RTO %v, RPO %v", b.Policy.RTO, b.Policy.RPO)
 	}
 	if drills != b.Policy.Drills {
@@ -273,8 +287,8 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 	case p.Kind < KindFailover || p.Kind > KindRestart || p.Step < StepRelease || p.Step > StepRestart:
 		return Fact{}, refuse(ReasonBadSpec, "", "procedure is not valid")
 	case p.Epoch != r.Epoch:
-		return Fact{}, refuse(ReasonStaleEpoch, "read the pair again and decide on what it says now",
-			"decided on epoch %d of pair %s, which is now at %d", p.Epoch, r.Name, r.Epoch)
+		return Fact{}, refuse(ReasonStaleEpoch, "reload the pair and retry",
+			"the request is based on epoch %d of pair %s, which is now at %d", p.Epoch, r.Name, r.Epoch)
 	}
 	r.Procedure = &p
 	return r.fact(FactProcedureStarted, p.Target, "%v to %s started: %s", p.Kind, p.Target, orNone(p.Reason)), nil
@@ -290,7 +304,7 @@ func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
 	p := *r.Procedure
 	p.Step, p.Timeout = b.Step, b.Timeout
 	if p.Kind == KindRestart && p.Step == StepRelease {
-		p.Kind = KindSwitchover // after which the former primary's database starts anew by itself
+		p.Kind = KindSwitchover // the switchover restarts the former primary's database
 	}
 	r.Procedure = &p
 	return r.fact(FactProcedureStepped, p.Target, "%v: %v (%s)", p.Kind, p.Step, b.Cause), nil
@@ -325,16 +339,16 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 		return Fact{}, r.busy()
 	case r.Right != RightSole:
 		return Fact{}, refuse(ReasonRightSole, "pause the pair first",
-			"hosts of pair %s change only while its right is sole", r.Name)
+			"the hosts of pair %s can be changed only while it is not armed (right: sole)", r.Name)
 	case b.Member.Host == r.Primary:
 		return Fact{}, refuse(ReasonBadSpec, "name another host", "%s is the primary", b.Member.Host)
 	case !validName(string(b.Member.Host)) || !validName(b.Member.Instance):
-		return Fact{}, refuse(ReasonBadSpec, "name a host and its instance, by its agent's configuration",
+		return Fact{}, refuse(ReasonBadSpec, "use the host and instance names from the agent's configuration",
 			"host name %q and instance name %q are not both valid", b.Member.Host, b.Member.Instance)
 	}
 	old := r.Mirror
 	r.Members[r.index(old)] = b.Member
-	// The primary's agent announces itself anew once it has heard of this, see knowsMirror.
+	// The primary's agent announces itself again once it has learned of the new mirror; see knowsMirror.
 	r.Members[r.index(r.Primary)].LinkAddress = ""
 	r.Mirror = b.Member.Host
 	r.Epoch++
@@ -345,7 +359,7 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 
 func (r *Record) remove(b Remove, at int64) (Fact, *Refusal) {
 	if r.Stage != StageForming && (r.Procedure == nil || r.Procedure.Kind != KindRemove) {
-		return Fact{}, refuse(ReasonNoProcedure, "", "pair %s is removed by a procedure only", r.Name)
+		return Fact{}, refuse(ReasonNoProcedure, "", "pair %s can be removed only by a remove procedure", r.Name)
 	}
 	f := r.fact(FactRemoved, r.Primary, "removed: %s", b.Cause)
 	if r.Procedure != nil {
@@ -368,7 +382,7 @@ func (r *Record) restore(b Restore) (Fact, *Refusal) {
 		r.Stage = StageRestored
 	}
 	if r.Cost != nil && !r.Cost.Served {
-		r.Cost = nil // nobody measured on
+		r.Cost = nil // the measurement was interrupted
 	}
 	// Apply adds one, as for every command.
 	r.Revision = NewRevision(b.Generation)
@@ -387,7 +401,7 @@ func (r *Record) adopt(b Adopt) (Fact, *Refusal) {
 
 func (r *Record) busy() *Refusal {
 	p := r.Procedure
-	return refuse(ReasonProcedureUnderWay, "wait for it to end",
+	return refuse(ReasonProcedureUnderWay, "wait for it to finish",
 		"%v %s is under way for pair %s (step %v)", p.Kind, p.ID, r.Name, p.Step)
 }
 
@@ -395,7 +409,7 @@ func (r *Record) noProcedure(id string) *Refusal {
 	return refuse(ReasonNoProcedure, "", "procedure %s is not under way for pair %s", id, r.Name)
 }
 
-// CheckSpec refuses a pair that cannot work, in a sentence.
+// CheckSpec validates the specification of a new pair. It returns nil if the pair can be created.
 func CheckSpec(b Create) *Refusal {
 	a, z := b.Members[0], b.Members[1]
 	switch {
@@ -403,12 +417,12 @@ func CheckSpec(b Create) *Refusal {
 		return refuse(ReasonBadSpec, "use up to 63 ASCII letters, digits, '-', '_' and '.'",
 			"pair name %q is not valid", b.Name)
 	case !validName(string(a.Host)) || !validName(string(z.Host)):
-		return refuse(ReasonBadSpec, "name two hosts, by the `host` of their agents' configurations",
+		return refuse(ReasonBadSpec, "specify two hosts, using `host` from each agent's configuration",
 			"host names %q and %q are not both valid", a.Host, z.Host)
 	case a.Host == z.Host:
 		return refuse(ReasonBadSpec, "name two different hosts", "pair %s names host %s twice", b.Name, a.Host)
 	case !validName(a.Instance) || !validName(z.Instance):
-		return refuse(ReasonBadSpec, "name each host's instance, by its agent's configuration",
+		return refuse(ReasonBadSpec, "use the instance names from the agents' configurations",
 			"instance names %q and %q are not both valid", a.Instance, z.Instance)
 	case b.Primary != a.Host && b.Primary != z.Host:
 		return refuse(ReasonBadSpec, "name one of the two hosts as primary", "primary %q is neither %s nor %s",
@@ -422,7 +436,7 @@ func CheckSpec(b Create) *Refusal {
 	return nil
 }
 
-// validName keeps names short and free of anything that a shell, a file system or a table would trip over.
+// validName reports whether a name is short and safe to use in a shell, a file name and a table.
 func validName(s string) bool {
 	if s == "" || len(s) > 63 || s[0] == '.' || s[0] == '-' {
 		return false

@@ -2,8 +2,8 @@ package pair
 
 import "time"
 
-// Command is a proposed change of one pair's record. It names the revision and the term it was decided on,
-// and Apply refuses it if either is no longer so (rule R6).
+// Command is a proposed change to one pair's record. It carries the revision and the term on which it was
+// decided, and Apply refuses it if either has changed (rule R6).
 type Command struct {
 	Pair     ID
 	Revision Revision
@@ -13,10 +13,10 @@ type Command struct {
 	Body Body
 }
 
-// Body is what a command changes: one of the types below and no other.
+// Body is the change that a command makes. Only the types below implement it.
 type Body interface{ body() }
 
-// Create makes a new pair in StageForming.
+// Create creates a pair in StageForming.
 type Create struct {
 	Name    string
 	Members [2]Member
@@ -26,10 +26,10 @@ type Create struct {
 	By      string
 }
 
-// Announce records what a host's agent says of itself.
+// Announce records the addresses, engine and location that a host's agent reports.
 type Announce struct{ Member Member }
 
-// Begin ends the forming: the first epoch, sole (rule R16).
+// Begin completes StageForming. It starts the first epoch, with a sole right (rule R16).
 type Begin struct{}
 
 // Arm makes the right leased, at the primary's own request (rule R8).
@@ -41,18 +41,18 @@ type Expose struct {
 	Cause string
 }
 
-// Promote moves the right to the mirror with a new epoch. It leaves the right as it was.
+// Promote makes the mirror the primary of a new epoch. Whether the right is sole or leased does not change.
 type Promote struct {
 	To HostID
 	// Procedure is the running procedure's id, or that of the failover which this command starts.
 	Procedure string
-	// Forced says that loss was accepted; it is refused unless the procedure accepts loss.
+	// Forced is set if commits may be lost. The command is then refused unless the procedure accepts loss.
 	Forced bool
 	Cause  string
-	Toll   *Toll // up to now; nil: not every node would read it
+	Toll   *Toll // the cost so far; nil if a node is too old to decode it
 }
 
-// Reinstate gives the right back to the same primary with a new epoch (rule R9).
+// Reinstate re-promotes the same primary in a new epoch (rule R9).
 type Reinstate struct{ Cause string }
 
 // SetMode pauses, resumes or observes. Every mode but automatic makes the right sole; automatic leaves the
@@ -82,7 +82,7 @@ type StepProcedure struct {
 	Cause   string
 }
 
-// EndProcedure ends a procedure, done or not.
+// EndProcedure ends a procedure, successfully or not.
 type EndProcedure struct {
 	ID     string
 	Done   bool
@@ -90,7 +90,7 @@ type EndProcedure struct {
 	Detail string
 }
 
-// ReplaceMirror puts another host in the mirror's place, with a new epoch and only while sole (rule R16).
+// ReplaceMirror replaces the mirror's host and starts a new epoch. The right must be sole (rule R16).
 type ReplaceMirror struct {
 	Member Member
 	By     string
@@ -102,32 +102,33 @@ type Remove struct{ Cause string }
 // Restore marks the pair after a restore of the witness and opens a new generation (rule R15).
 type Restore struct{ Generation uint64 }
 
-// Adopt ends the wait after a restore: highest epoch heard + 1, that epoch's primary, sole (rule R15).
+// Adopt ends the wait after a restore. The primary of the highest reported epoch gets the next epoch, with a sole
+// right (rule R15).
 type Adopt struct {
 	Epoch   Epoch
 	Primary HostID
 	Cause   string
-	// Override adopts an epoch that a host has begun on an operator's word, in any stage (rule R18).
+	// Override adopts an epoch that a host started by break glass. It is allowed in any stage (rule R18).
 	Override bool
 }
 
-// Note writes a fact into the history (observe mode, suspended decisions, hooks, outages). It changes nothing that a
-// decision rests on, so the revision stays.
+// Note adds a fact to the history (observe mode, suspended decisions, hooks, outages). It changes nothing that
+// decisions depend on, so it does not raise the revision.
 type Note struct {
 	Kind  FactKind
 	Cause string
-	Host  HostID // whom it is about; empty: the primary
-	Toll  *Toll  // of an outage; it becomes the pair's last cost
+	Host  HostID // the host concerned; empty: the primary
+	Toll  *Toll  // the cost of an outage, stored as Record.Cost
 }
 
-// Share gives both hosts other settings and login rules. They are on trial until SettleShared.
+// Share replaces the settings and pg_hba.conf rules of both hosts. The change is on trial until SettleShared.
 type Share struct {
 	Settings []Setting
 	Logins   []string
 	By       string
 }
 
-// SettleShared keeps what is on trial, or takes it back on both hosts.
+// SettleShared keeps the change that is on trial, or rolls it back on both hosts.
 type SettleShared struct {
 	Keep  bool
 	Cause string
@@ -144,7 +145,7 @@ type StepDrill struct {
 	Cause   string
 }
 
-// EndDrill ends a drill, done or not. Measured is for programs, and in the chain over the events.
+// EndDrill ends a drill, successfully or not. Measured holds the results as JSON and is covered by the hash chain.
 type EndDrill struct {
 	ID       string
 	Done     bool
@@ -176,8 +177,8 @@ func (StartDrill) body()     {}
 func (StepDrill) body()      {}
 func (EndDrill) body()       {}
 
-// MovesEpoch says whether a command changes the epoch: from the moment it is decided until its outcome is
-// known, no lease is granted (rule R3).
+// MovesEpoch reports whether a command changes the epoch. No lease is granted between the decision on such a
+// command and its outcome (rule R3).
 func MovesEpoch(b Body) bool {
 	switch b.(type) {
 	case Begin, Promote, Reinstate, ReplaceMirror, Remove, Adopt:

@@ -6,35 +6,36 @@ import (
 	"time"
 )
 
-// Toll is what a change of primary costs clients.
+// Toll is the write downtime and the data loss that a change of primary causes.
 type Toll struct {
-	// Outage is from the last moment at which the old primary could serve to the first at which the new one did.
-	// OutageMore says that it was longer: the leader that knew the beginning is gone.
+	// Outage runs from the last moment at which the old primary could serve until the new primary serves.
+	// OutageMore marks it as a lower bound: the outage began under an earlier leader.
 	Outage     time.Duration
 	OutageMore bool
-	// Loss is how much time's worth of acknowledged commits was lost at most, or, with LossMore, at least. Log is how much
-	// of the old primary's log that is, as its engine counts; 0: not known, or nothing.
+	// Loss is the time span of acknowledged commits that were lost: an upper bound, or a lower bound if LossMore
+	// is set. Log is the same loss in the engine's WAL or binlog units; 0 means unknown or none.
 	Loss     time.Duration
 	LossMore bool
 	Log      uint64
 }
 
-// Cost is what the last change of primary cost, from its decision on, or the last outage without one.
+// Cost describes the latest change of primary, from the moment it is decided, or the latest outage without a
+// failover.
 type Cost struct {
-	Procedure string // empty, like Kind: the primary stayed the same
+	Procedure string // empty, like Kind, if the primary did not change
 	Kind      ProcedureKind
 	To        HostID
-	At        int64 // wall-clock milliseconds of the decision, or else of the outage's start; for people only
-	Served    bool  // the new primary did; before that the outage counts up to the decision
+	At        int64 // wall-clock milliseconds of the decision or the outage's start; for display only
+	Served    bool  // the new primary has served; until then Outage ends at the decision
 	Toll
 }
 
-// toll is what a promotion has cost when it is decided.
+// tollSoFar returns the downtime and the loss at the moment a promotion is decided.
 func toll(r Record, w Watch, now Instant) *Toll {
 	t := &Toll{Outage: now.Sub(w.unservedSince(r)), OutageMore: w.lastServed(r) == 0}
 	lost, open := loss(r, w)
 	if lost > 0 && open == doubtNone && r.Right == RightSole {
-		lost += w.seen(r, r.Primary).Report.Interval // the primary may have committed for so long after its last report
+		lost += w.seen(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
 	t.Loss, t.LossMore = lost, open != doubtNone
 	p, m := w.seen(r, r.Primary).Report.Engine, w.seen(r, r.Mirror).Report.Engine
@@ -44,7 +45,7 @@ func toll(r Record, w Watch, now Instant) *Toll {
 	return t
 }
 
-// begin is the cost of a promotion that is decided now; nil if nobody said what it was up to now.
+// startCost returns the initial cost of a promotion, or nil if the command carries no Toll.
 func (t *Toll) begin(p Procedure, at int64) *Cost {
 	if t == nil {
 		return nil
@@ -52,10 +53,11 @@ func (t *Toll) begin(p Procedure, at int64) *Cost {
 	return &Cost{Procedure: p.ID, Kind: p.Kind, To: p.Target, At: at, Toll: *t}
 }
 
-// of says whether the cost is that of a procedure whose new primary has not served yet.
+// isOpenFor reports whether the cost belongs to the procedure and its new primary has not served yet.
 func (c *Cost) of(procedure string) bool { return c != nil && !c.Served && c.Procedure == procedure }
 
-// end: the new primary serves. The time since the decision is that of two wall clocks, for the leader may have changed.
+// completedAt returns the final cost once the new primary serves. The time since the decision is measured by wall
+// clock, because the leader may have changed.
 func (c *Cost) end(at int64) *Cost {
 	done := *c
 	done.Served = true
@@ -63,7 +65,8 @@ func (c *Cost) end(at int64) *Cost {
 	return &done
 }
 
-// lateService: the new primary serves after its procedure was given up.
+// lateService returns the command that completes the cost if the new primary starts serving after its procedure
+// has failed.
 func lateService(r Record, w Watch) (Body, bool) {
 	s := w.seen(r, r.Primary)
 	if r.Cost == nil || r.Cost.Served || !s.Heard || !s.Report.Serving || s.Report.Epoch != r.Epoch {
@@ -84,7 +87,8 @@ func (r *Record) serveLate(b EndProcedure, at int64) Fact {
 	return f
 }
 
-// costText is what the last change of primary cost, as a sentence.
+// costText describes the cost of the latest change of primary. Apply stores the result in the record, so the
+// wording here and in outageText and lossText must never change; see [Record.Apply].
 func (r *Record) costText() string {
 	return r.Cost.outageText() + " and lost " + r.lossText()
 }
@@ -120,7 +124,7 @@ func (r *Record) lossText() string {
 	return text
 }
 
-// missed says which targets the last change of primary or outage has missed, when its cost has become known.
+// missedTargets returns a fact if the command has completed a cost that exceeds the RTO or the RPO.
 func (r *Record) missed(before *Cost) []Fact {
 	c := r.Cost
 	if c == nil || c == before || !c.Served || c.Procedure != "" && (before == nil || before.Served) {

@@ -2,15 +2,15 @@ package pair
 
 import "time"
 
-// Pulse is all that changes in a report from one heartbeat to the next while nothing is new.
+// Pulse holds the fields of a report that change between heartbeats of a healthy host.
 type Pulse struct {
 	Promise  time.Duration
 	Position uint64
 	Shown    any
 }
 
-// Steady says, after a Step at now, that nothing is under way or amiss: the primary serves and its mirror vouches for
-// it. Until something is Due, a report that says nothing new then decides nothing.
+// Steady reports, after a Step at now, whether the pair is healthy and idle: the primary serves and its mirror
+// grants it leases. An unchanged report then causes no decision before [Due].
 //
 // Deprecated: every report goes through [Step].
 func Steady(r Record, w Watch, now Instant) bool {
@@ -20,7 +20,7 @@ func Steady(r Record, w Watch, now Instant) bool {
 		p.Serving && p.Epoch == r.Epoch && p.Request == RequestNone && m.Promise > 0
 }
 
-// Repeated is a report that repeats the last one of its host, but for its pulse.
+// Repeated is a report that differs from the host's previous report only in its Pulse.
 //
 // Deprecated: every report goes through [Step].
 type Repeated struct {
@@ -32,8 +32,9 @@ type Repeated struct {
 	Pulse
 }
 
-// Repeat is Step for such a report of a Steady pair, at a fraction of the cost; it stays so, and nothing is due sooner.
-// False: the report is news after all, and nothing was done. TestRepeatIsStep holds the two together.
+// Repeat is a cheaper Step for a repeated report of a Steady pair. The pair stays steady, and no deadline moves
+// forward. If the report does contain a change, Repeat does nothing and returns false. TestRepeatIsStep checks
+// that the two agree.
 //
 // Deprecated: every report goes through [Step].
 func (w *Watch) Repeat(a Repeated) bool {
@@ -48,15 +49,15 @@ func (w *Watch) Repeat(a Repeated) bool {
 	return true
 }
 
-// MayRest says whether a host is believed to be there for longer than a lease.
+// MayRest reports whether a host counts as reachable for longer than a lease after its last report.
 //
 // Deprecated: hosts announce their interval in [Report.Interval].
 func (w *Watch) MayRest(r Record, h HostID, _ Instant) bool {
 	return w.silence(r, h) > r.Policy.Lease
 }
 
-// Postpone is for a new primary that has not been told yet: the lease that comes with its epoch (rule R4), and the time
-// that it has to serve, begin now. To believe a lease longer is always safe.
+// Postpone restarts the implicit lease (rule R4) and the promote timeout of a new primary that has not been
+// notified yet. Assuming a longer lease is always safe.
 //
 // Deprecated: [StepLimited] delays the decision instead.
 func (w *Watch) Postpone(r Record, now Instant) {

@@ -25,7 +25,7 @@ func (c *notebook) recover(t *rapid.T) {
 	}
 }
 
-// repeat has a host say its last report again, before anything is due, and says whether that was done the short way.
+// repeat has a host say its last report again, before anything is due, and reports whether that was done the short way.
 func (c *notebook) repeat(t *rapid.T, heard *[2]pair.Revision) bool {
 	due, place := pair.Due(c.r, c.w, c.now), rapid.IntRange(0, 1).Draw(t, "place")
 	if !pair.Steady(c.r, c.w, c.now) || heard[place] != c.r.Revision {

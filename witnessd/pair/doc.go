@@ -1,11 +1,18 @@
-// Package pair decides. It holds the protocol's half that runs on the witness, as two pure functions over
-// values: [Record.Apply] says what did happen (every node, in log order), [Step] says what should happen
-// (the leader only, from its volatile [Watch]).
+// Package pair is the witness's half of the failover protocol; agent/hold is the hosts' half. It consists of two
+// pure functions:
 //
-// There is no clock and no I/O here. Time comes in as an [Instant] of the leader's boot-time clock; a
-// decision goes out as an [Action], and a change of the replicated [Record] only as a [Command] through the
-// log. Each rule of the design (R1 to R18) that the witness keeps is named at the place that keeps it.
+//   - [Record.Apply] executes a committed [Command] on the replicated [Record]. Every node calls it, in log order.
+//   - [Step] handles an [Event] and returns the actions to take. Only the leader calls it, with its volatile
+//     [Watch].
 //
-// What this package does not do: it does not know who leads (rule R2 is kept in raftstore and arbiter), it
-// does not confirm leadership, and it does not wait.
+// The package has no clock and does no I/O. Time is passed in as an [Instant] of the leader's boot-time clock,
+// and the record changes only through the Raft log. Comments cite the rules of docs/rules.md (R1 to R18) where
+// the code enforces them.
+//
+// To follow a heartbeat, read handleReport and then answerHeartbeat, which grants leases. To follow a failover,
+// read decideReady, [FailoverVerdict] and applyPromote. A switchover passes through handleAdminCall,
+// planSwitchover and advanceProcedure.
+//
+// The package does not know which node leads, does not confirm leadership (raftstore and arbiter enforce rule
+// R2), and never blocks.
 package pair

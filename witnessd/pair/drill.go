@@ -6,46 +6,46 @@ import (
 	"time"
 )
 
-// A drill loses the primary on purpose and brings it home, while a writer on the mirror's host measures what clients
-// would notice. It moves the right only by what moves it in earnest: switchovers, and the failover of a primary that
-// has fallen silent. So nothing below may make a promotion that would not happen without it, and whatever else happens
-// to the pair comes first: the drill then ends, and leaves the pair as it is.
+// A drill moves the primary to the mirror and fails back, while a writer on the mirror's host measures what
+// clients would notice. It uses only the production mechanisms: switchovers, and the failover of an unreachable
+// primary. No code in this file may allow a promotion that those would refuse. Any other change to the pair takes
+// priority: the drill then aborts and leaves the pair as it is.
 
-// Drilled is what a host's agent says of its part in a drill.
+// DrillReport is an agent's report on its part in a drill.
 type Drilled struct {
-	Knows   bool   // it has heard of drills
-	Unable  string // why it cannot take part in any
-	Drill   string // of which it tells
+	Knows   bool   // the agent supports drills
+	Unable  string // why the host cannot take part in drills
+	Drill   string // id of the drill that the fields below describe
 	Writing bool
 	Counted bool
 	Trouble string
 
 	Rows, Lost, Twice int
-	Loss              time.Duration // how much time's worth of acknowledged rows is lost
-	// Away and Home are for how long no row was acknowledged at the changes of primary; 0: not measured.
+	Loss              time.Duration // time span of the acknowledged rows that were lost
+	// Away and Home are the write downtimes of the move to the mirror and of the failback; 0: not measured.
 	Away, Home time.Duration
 }
 
 const (
-	// drillPrefix begins the ids of drills, and of the procedures that belong to one.
+	// drillPrefix starts the id of a drill and the ids of its procedures.
 	drillPrefix = "drill-"
 
 	drillWriterTime = 3 * time.Minute
 	drillReturnTime = 15 * time.Minute
 	drillCountTime  = 4 * time.Minute
-	// drillRest is how long clients have at least to settle at the mirror before the way home.
+	// drillFailbackDelay is the minimum time that clients get to reconnect to the new primary before the failback.
 	drillRest = 5 * time.Second
-	// drillLag is how long a mirror may take to apply what it has: a drill is no time to find out.
+	// drillMaxReplayLag is the longest time that the mirror may need to replay what it has received.
 	drillLag = 2 * time.Second
 )
 
-// OfDrill says whether a procedure belongs to a drill.
+// OfDrill reports whether a procedure belongs to a drill.
 func OfDrill(procedure string) bool { return strings.HasPrefix(procedure, drillPrefix) }
 
-// Silence is for how long a host whose plug is pulled says nothing: longer than the failover takes.
+// Silence returns how long a host stays silent in a plug drill. It is longer than a failover takes.
 func (r Record) Silence() time.Duration { return 2*r.LongestLease + 5*time.Second }
 
-// limit is how long a step of a drill may take.
+// drillStepTimeout returns how long a step of a drill may take.
 func (r Record) drillLimit(s DrillStep) time.Duration {
 	switch s {
 	case DrillWriter:
@@ -59,8 +59,7 @@ func (r Record) drillLimit(s DrillStep) time.Duration {
 	}
 }
 
-// DrillVerdict says whether a drill may begin: only if the pair would fail over now, and nothing at all is wrong with
-// it.
+// DrillVerdict checks whether a drill may start: the pair must be ready to fail over and have no warnings.
 func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 	q := inquire(AskDrill, "may a drill begin now?")
 	q.require(r.Drill == nil, "no drill under way", ReasonDrillUnderWay, func() string {
@@ -74,17 +73,17 @@ func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 	for i, m := range r.Members {
 		said := w.Seen[i].Report
 		if !w.Fresh(r, m.Host, now) {
-			continue // that is said already
+			continue // already reported by requireNoWarnings
 		}
 		q.require(said.Drill.able() == "", string(m.Host)+" can take part", ReasonDrillUnknown,
 			func() string {
-				return fmt.Sprintf("%s: %s", m.Host, orElse(said.Drill.able(), "its agent and engine can"))
+				return fmt.Sprintf("%s: %s", m.Host, orElse(said.Drill.able(), "its agent and engine support drills"))
 			})
 	}
 	return q.verdict
 }
 
-// sound is what must be so before each change of primary.
+// requireHealthy adds the preconditions that must hold before each change of primary in a drill.
 func (q *inquiry) sound(r Record, w Watch, now Instant) {
 	blocked := Obstacle(r, w, now)
 	reason := ReasonNone
@@ -103,10 +102,10 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 		if serves {
 			return fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)
 		}
-		return fmt.Sprintf("%s does not say that it serves", r.Primary)
+		return fmt.Sprintf("%s does not report that it accepts writes", r.Primary)
 	})
 	if !w.Fresh(r, r.Mirror, now) {
-		return // so it would not fail over
+		return // the first precondition has already failed
 	}
 	q.require(m.Report.Engine.Following && m.Report.Engine.ServeIn <= drillLag, "mirror keeps up", ReasonNotFollowing,
 		func() string {
@@ -118,8 +117,8 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 		})
 }
 
-// unwarned: a drill begins only where nobody has anything to mend. Halfway it does not matter: a primary that was
-// killed may come back with a warning about what it had alone.
+// requireNoWarnings requires that neither host reports an error or a warning. It applies only at the start of a
+// drill, because a killed primary may come back with a warning about unreplicated commits.
 func (q *inquiry) unwarned(r Record, w Watch, now Instant) {
 	for i, host := range r.Members {
 		if !q.hears(r, w, host.Host, now) {
@@ -127,7 +126,7 @@ func (q *inquiry) unwarned(r Record, w Watch, now Instant) {
 		}
 		said := w.Seen[i].Report
 		wrong := orElse(said.Complaint, said.Engine.Warning)
-		q.require(wrong == "", string(host.Host)+" warns of nothing", ReasonHostWarns, func() string {
+		q.require(wrong == "", string(host.Host)+" has no warnings", ReasonHostWarns, func() string {
 			return fmt.Sprintf("%s: %s", host.Host, orElse(wrong, "no warning"))
 		})
 	}
@@ -135,7 +134,7 @@ func (q *inquiry) unwarned(r Record, w Watch, now Instant) {
 
 func (d Drilled) able() string {
 	if !d.Knows {
-		return "its agent is of a release that knows no drills: upgrade it"
+		return "its agent is too old to support drills: upgrade it"
 	}
 	return d.Unable
 }
@@ -161,7 +160,7 @@ func askStopDrill(r Record, wish WishStopDrill) (Body, *Refusal) {
 	return r.Drill.giveUp(refuse(ReasonAborted, "", "stopped by %s", orElse(wish.By, "somebody"))), nil
 }
 
-// followDrill starts the leader's clock for a step that it sees for the first time.
+// trackDrillStep starts the timer of a drill step that this leader sees for the first time.
 func followDrill(r Record, w Watch, now Instant) Watch {
 	if r.Drill == nil {
 		w.drill = drillClock{}
@@ -171,14 +170,14 @@ func followDrill(r Record, w Watch, now Instant) Watch {
 	return w
 }
 
-// drillClock counts a drill's step on the present leader's clock.
+// drillClock times a drill's step on the current leader's clock.
 type drillClock struct {
 	ID    string
 	Step  DrillStep
 	Since Instant
 }
 
-// drillEnds is when the drill's step is late, and drillRests when it may end.
+// drillDeadline returns when the drill's current step times out; 0: no drill is running.
 func (w *Watch) drillEnds(r Record) Instant {
 	if r.Drill == nil {
 		return 0
@@ -193,13 +192,15 @@ func (w *Watch) drillRests(r Record) Instant {
 	return w.drill.Since.Add(drillRest)
 }
 
-// Clash says why two pairs must not be drilled at once: they have hosts at one site. Hosts that say no site are all at
-// one.
+// Clash returns a refusal if two pairs must not be drilled at the same time because they have hosts at the same
+// site. All hosts without a site count as one site.
 func (r Record) Clash(other Record) *Refusal {
 	for _, m := range r.Members {
 		for _, o := range other.Members {
 			if m.Place.Site() == o.Place.Site() {
-				return refuse(ReasonDrillUnderWay, "wait for it to end", "pair %s is being drilled, and %s and %s are at one site",
+				return refuse(ReasonDrillUnderWay, "wait for it to finish",
+					"pair %s is being drilled, and %s and %s are at the "+
+						"same site",
 					other.Name, m.Host, o.Host)
 			}
 		}
@@ -207,8 +208,8 @@ func (r Record) Clash(other Record) *Refusal {
 	return nil
 }
 
-// DrillEstimate is for how long clients could not write, about, when the mirror takes over and on the way home. A
-// primary whose plug is pulled serves until its right runs out, one guard before the mirror may take over.
+// DrillEstimate estimates the write downtime of the move to the mirror and of the failback. In a plug drill the
+// primary serves until its lease expires, one guard before the mirror may take over.
 func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) {
 	planned := promotionTime + w.seen(r, r.Mirror).Report.Engine.ServeIn
 	if degree == DegreePlug {
@@ -217,7 +218,8 @@ func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) 
 	return planned, planned
 }
 
-// drillDue moves the drill under way on, or ends it; nil: there is nothing to do. No procedure is under way.
+// advanceDrill returns the command that advances or ends the running drill, or nil. It must not be called during
+// a procedure.
 func drillDue(r Record, w Watch, now Instant) Body {
 	d := r.Drill
 	if d == nil {
@@ -252,15 +254,16 @@ func drillDue(r Record, w Watch, now Instant) Body {
 	return d.move(r, w, now)
 }
 
-// awaited is what has come to pass with a step that ends while nothing moves.
+// waitOverText describes the condition that has ended a waiting step.
 func (d *Drill) awaited(r Record) string {
 	if d.Step == DrillWriter {
-		return fmt.Sprintf("the writer on %s has its first row acknowledged", d.Writer)
+		return fmt.Sprintf("the writer on %s has committed its first row", d.Writer)
 	}
-	return fmt.Sprintf("%s follows and could take over", r.Mirror)
+	return fmt.Sprintf("%s is replicating and could take over", r.Mirror)
 }
 
-// unready says why the primary must not be moved now. That may pass: what hosts said may be of a moment ago.
+// checkMove returns why the primary must not be moved now, or nil. The cause may be temporary, because reports
+// lag slightly.
 func (d *Drill) unready(r Record, w Watch, now Instant) *Refusal {
 	q := inquire(AskDrill, "")
 	q.sound(r, w, now)
@@ -278,7 +281,7 @@ func (w *Watch) serves(r Record) bool {
 	return s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch
 }
 
-// drills is what a host says of this drill.
+// drillReport returns the host's report on this drill, or the zero value.
 func (s Seen) drills(d *Drill) Drilled {
 	if said := s.Report.Drill; s.Heard && said.Drill == d.ID {
 		return said
@@ -286,7 +289,7 @@ func (s Seen) drills(d *Drill) Drilled {
 	return Drilled{}
 }
 
-// move is the planned change of primary that the step is about, once.
+// planMove returns the command that starts the step's switchover. A failed switchover is not retried.
 func (d *Drill) move(r Record, w Watch, now Instant) Body {
 	if last := r.Last; last != nil && last.Procedure.Epoch == r.Epoch && OfDrill(last.Procedure.ID) {
 		return d.giveUp(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
@@ -302,7 +305,8 @@ func (d *Drill) move(r Record, w Watch, now Instant) Body {
 
 func (d *Drill) procedureID(r Record) string { return fmt.Sprintf("%s-%v", d.ID, r.Revision) }
 
-// failoverID is that of a promotion nobody has asked for. While a plug is pulled it is the drill's.
+// failoverID returns the procedure id for an automatic failover. During a plug drill, the id marks the failover
+// as part of the drill.
 func (r Record) failoverID() string {
 	if d := r.Drill; d != nil && d.Degree == DegreePlug && d.Step == DrillAway {
 		return d.procedureID(r)
@@ -310,8 +314,8 @@ func (r Record) failoverID() string {
 	return r.procedureID()
 }
 
-// disturbed is what makes a drill end at once: somebody or something else has changed the pair, or a host's part has
-// failed.
+// drillAbortReason returns why the drill must abort immediately, or nil: the pair was changed from outside the
+// drill, or a host's task has failed.
 func disturbed(r Record, w Watch) *Refusal {
 	d := r.Drill
 	moves := d.Step == DrillAway || d.Step == DrillHome
@@ -320,7 +324,7 @@ func disturbed(r Record, w Watch) *Refusal {
 		return refuse(ReasonNotAutomatic, "", "mode is now %v", r.Mode)
 	case r.Epoch == d.Epoch:
 	case !moves || r.Epoch != d.Epoch+1 || (r.Primary == d.Home) != (d.Step == DrillHome):
-		return refuse(ReasonStaleEpoch, "", "%s became primary of epoch %d, which the drill had not asked for", r.Primary,
+		return refuse(ReasonStaleEpoch, "", "%s became primary of epoch %d, which was not part of the drill", r.Primary,
 			r.Epoch)
 	}
 	for i, m := range r.Members {
@@ -331,17 +335,17 @@ func disturbed(r Record, w Watch) *Refusal {
 	return nil
 }
 
-// giveUp leaves the pair as it is: a person decides where its primary belongs.
+// abortWith skips to the drill's last step without failing back. The operator decides where the primary belongs.
 func (d *Drill) giveUp(why *Refusal) StepDrill {
 	return StepDrill{ID: d.ID, Step: DrillCount, Trouble: &Trouble{Reason: why.Reason, Detail: why.Detail},
-		Cause: "given up: " + why.Detail}
+		Cause: "aborted: " + why.Detail}
 }
 
-// countDue ends the drill when the writer has said what it found.
+// finishDrill ends the drill once the writer has verified its rows, or the step has timed out.
 func countDue(r Record, w Watch, late bool) Body {
 	d := r.Drill
 	said := w.seen(r, d.Writer).drills(d)
-	whole := said.Counted && (d.Trouble != nil || r.Armed()) // the pair is to be as it was
+	whole := said.Counted && (d.Trouble != nil || r.Armed()) // a successful drill leaves the pair armed
 	if !whole && !late {
 		return nil
 	}
@@ -351,22 +355,22 @@ func countDue(r Record, w Watch, late bool) Body {
 	}
 	switch {
 	case !said.Counted:
-		wrong = append(wrong, fmt.Sprintf("%s has not said what its writer found", d.Writer))
+		wrong = append(wrong, fmt.Sprintf("%s has not reported its writer's results", d.Writer))
 	case said.Trouble != "":
 		wrong = append(wrong, fmt.Sprintf("%s: %s", d.Writer, said.Trouble))
 	case said.Lost > 0 || said.Twice > 0:
-		wrong = append(wrong, fmt.Sprintf("of %d acknowledged rows %d are lost and %d are there twice", said.Rows, said.Lost,
+		wrong = append(wrong, fmt.Sprintf("of %d acknowledged rows %d are lost and %d are duplicated", said.Rows, said.Lost,
 			said.Twice))
 	case d.Trouble == nil && !r.Armed():
-		wrong = append(wrong, fmt.Sprintf("%s could not take over again within %v", r.Mirror, drillCountTime))
+		wrong = append(wrong, fmt.Sprintf("%s was not ready to take over again within %v", r.Mirror, drillCountTime))
 	case d.Trouble == nil && (said.Away == 0 || said.Home == 0):
 		wrong = append(wrong, "the writer has not seen both changes of primary")
 	}
 	away := d.awayOutage(r, said)
 	e := EndDrill{ID: d.ID, Done: len(wrong) == 0, Measured: measured(r, said, away)}
 	if e.Done {
-		e.Detail = fmt.Sprintf("clients could not write for %v, and for %v on the way home; of %d acknowledged rows all are "+
-			"there, once", round(away), round(said.Home), said.Rows)
+		e.Detail = fmt.Sprintf("clients could not write for %v, and for %v during the failback; all %d acknowledged "+
+			"rows are present exactly once", round(away), round(said.Home), said.Rows)
 		if d.Degree == DegreePlug {
 			e.Detail += "; the first figure counts from the moment at which the plug was pulled"
 		}
@@ -399,7 +403,7 @@ func (d *Drill) awayOutage(r Record, said Drilled) time.Duration {
 	return said.Away + r.Policy.Lease - r.Policy.Guard
 }
 
-// measured is a drill's result as one object of JSON. Names of hosts need no quoting.
+// drillResultJSON returns a drill's results as a JSON object. Host names need no escaping.
 func measured(r Record, said Drilled, away time.Duration) string {
 	d, why := r.Drill, ReasonNone
 	if d.Trouble != nil {

@@ -1,14 +1,15 @@
 package pair
 
-// What the record holds of a drill, how commands change that, and what it means for the hosts.
+// This file holds the replicated state of a drill, the commands that change it, and the hosts' tasks. The
+// sentences here are composed during Apply; see [Record.Apply] before changing them.
 
-// Degree is how far a drill goes.
+// Degree is the kind of drill.
 type Degree int
 
 // The degrees.
 const (
-	DegreeSwitchover Degree = iota + 1 // to the mirror and back, as planned
-	DegreePlug                         // the primary's agent falls silent, as if its host were lost
+	DegreeSwitchover Degree = iota + 1 // a switchover to the mirror and back
+	DegreePlug                         // the primary's agent stops reporting, as if its host had lost power
 )
 
 // String names the degree.
@@ -23,7 +24,7 @@ const (
 	DrillAway                        // the mirror is primary
 	DrillReturn                      // the former primary is its mirror, and could take over
 	DrillHome                        // the former primary is primary again
-	DrillCount                       // the writer has looked its rows up
+	DrillCount                       // the writer has verified its rows
 )
 
 // String names the step.
@@ -31,22 +32,22 @@ func (s DrillStep) String() string {
 	return name([]string{"writer", "away", "return", "home", "count"}, int(s))
 }
 
-// Drill is what is under way. It lives in the record so that a new leader goes on with it, or ends it (rule R13).
+// Drill is a running drill. It is part of the record so that a new leader can continue or end it (rule R13).
 type Drill struct {
 	ID      string
 	Degree  Degree
 	Step    DrillStep
-	Epoch   Epoch  // in which the step began
-	Home    HostID // the primary of before
-	Writer  HostID // the mirror of before
+	Epoch   Epoch  // the epoch in which the step began
+	Home    HostID // the original primary
+	Writer  HostID // the original mirror
 	By      string
 	Reason  string
-	Started int64 // wall-clock milliseconds, for people only
-	// Trouble is why the drill ends before its time; then only the writer's end is awaited.
+	Started int64 // wall-clock milliseconds, for display only
+	// Trouble is set if the drill was aborted. The drill then only waits for the writer to finish.
 	Trouble *Trouble
 }
 
-// Trouble is why a drill ends before its time.
+// DrillFailure is the reason why a drill was aborted.
 type Trouble struct {
 	Reason Reason
 	Detail string
@@ -60,10 +61,11 @@ func (r *Record) startDrill(b StartDrill) (Fact, *Refusal) {
 	case r.Procedure != nil:
 		return Fact{}, r.busy()
 	case r.Drill != nil:
-		return Fact{}, refuse(ReasonDrillUnderWay, "wait for it to end", "drill %s of pair %s is under way", r.Drill.ID,
+		return Fact{}, refuse(ReasonDrillUnderWay, "wait for it to finish", "drill %s of pair %s is under way", r.Drill.ID,
 			r.Name)
 	case d.Epoch != r.Epoch || d.Home != r.Primary || d.Writer != r.Mirror:
-		return Fact{}, refuse(ReasonStaleEpoch, readAgain, "decided on epoch %d of pair %s, which is now at %d", d.Epoch,
+		return Fact{}, refuse(ReasonStaleEpoch, readAgain, "the request is based on epoch %d of pair %s, which is now "+
+			"at %d", d.Epoch,
 			r.Name, r.Epoch)
 	}
 	r.Drill, r.Drilled = &d, d.Started
@@ -100,7 +102,7 @@ func (r *Record) noDrill(id string) *Refusal {
 	return refuse(ReasonNoDrill, "", "drill %s is not under way for pair %s", id, r.Name)
 }
 
-// dropDrill ends a drill whose pair is no more what it was, by whatever a command has done to it.
+// dropDrill ends the drill if a command has taken the pair out of StageReady or replaced one of its hosts.
 func (r *Record) dropDrill() []Fact {
 	if r.Drill == nil || r.Stage == StageReady && r.index(r.Drill.Writer) >= 0 && r.index(r.Drill.Home) >= 0 {
 		return nil
@@ -123,20 +125,20 @@ func (d *Drill) fact(r *Record, kind FactKind, format string, args ...any) Fact 
 	return f
 }
 
-// DrillTask is what a drill wants of a host.
+// DrillTask is a host's current task in a drill.
 type DrillTask int
 
 // The tasks.
 const (
 	TaskNone  DrillTask = iota
-	TaskOpen            // make the writer's table
-	TaskWrite           // begin to write
-	TaskGoOn            // go on writing
-	TaskCount           // look the rows up, and drop the table
-	TaskFall            // fall silent
+	TaskOpen            // create the writer's table
+	TaskWrite           // start writing
+	TaskGoOn            // keep writing
+	TaskCount           // verify the rows and drop the table
+	TaskFall            // stop reporting
 )
 
-// DrillTaskOf is what the drill under way wants of a host now.
+// DrillTaskOf returns a host's current task in the running drill.
 func (r Record) DrillTaskOf(h HostID) DrillTask {
 	d := r.Drill
 	switch {

@@ -2,12 +2,12 @@ package pair
 
 import "math"
 
-// Never is the instant of what does not come by itself.
+// Never is later than every other instant.
 const Never = Instant(math.MaxInt64)
 
-// Due is when Step, which has just looked at the pair at now, can next decide something by the passing of time alone.
-// Until then a Tick changes nothing, so that thousands of pairs for which nothing is due cost nothing. Every instant
-// that a decision compares the time with has its place here; TestNothingHappensBeforeItIsDue finds one that is missing.
+// Due returns the next instant at which the passage of time alone can cause a decision, given that Step has just
+// run at now. A Tick before then changes nothing, so idle pairs need no CPU. Every deadline that a decision
+// compares with the current time must be listed here; TestNothingHappensBeforeItIsDue finds omissions.
 func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
 	for _, at := range [...]Instant{
@@ -22,7 +22,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.outageLong(r), w.risks[0].due(), w.risks[1].due(),
 	} {
-		switch { // some waits include their last instant, some do not
+		switch { // some deadlines are inclusive, others exclusive
 		case at > now:
 			next = min(next, at)
 		case at == now:
@@ -32,7 +32,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 	return next
 }
 
-// stepEnds is when the procedure's step is late.
+// stepDeadline returns when the procedure's current step times out; 0: no procedure is running.
 func (w *Watch) stepEnds(r Record) Instant {
 	if r.Procedure == nil {
 		return 0
@@ -40,7 +40,8 @@ func (w *Watch) stepEnds(r Record) Instant {
 	return w.step.Since.Add(r.Procedure.Timeout)
 }
 
-// adoptionDue is when a restored pair has waited for one longest lease, as far as its agents have told of one.
+// adoptionDue returns when a restored pair has waited for the longest lease known to the record or to either
+// agent.
 func adoptionDue(r Record, w Watch) Instant {
 	longest := r.LongestLease
 	for _, s := range w.Seen {

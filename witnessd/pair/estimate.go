@@ -5,24 +5,25 @@ import (
 	"time"
 )
 
-// Estimate is what it would cost clients if the primary's host were lost now.
+// Estimate is the expected cost to clients if the primary's host were lost now.
 type Estimate struct {
-	Outage Guess // how long nobody would serve, from the loss on; while nobody serves, from when that began
-	Loss   Guess // how much time's worth of acknowledged commits would be lost
+	Outage Guess // write downtime, counted from the loss or from the start of an ongoing outage
+	Loss   Guess // time span of acknowledged commits that would be lost
 }
 
-// Guess is a length of time as far as it can be told.
+// DurationEstimate is an estimated duration, which may be only a lower bound.
 type Guess struct {
 	AtLeast time.Duration
-	// Open says why it may be more; empty: it is not.
+	// Open explains why the duration may exceed AtLeast; empty if it does not.
 	Open string
 }
 
-// promotionTime is from the end of the last lease to the first commit of a small database (docs/timing.md). What a
-// mirror has to apply before comes on top.
+// promotionTime is the time from the end of the last lease to the first commit on a small database
+// (docs/timing.md). It excludes the mirror's replay time.
 const promotionTime = 500 * time.Millisecond
 
-// EstimateOf looks at a pair whose Obstacle at that moment is blocked.
+// EstimateOf estimates the cost of losing the primary now. blocked is the result of [FailoverBlocker] at the same
+// instant.
 func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate {
 	e := Estimate{Outage: Guess{AtLeast: outage(r, w, now)}}
 	switch {
@@ -37,7 +38,8 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	return e
 }
 
-// lastServed is the last moment at which the primary, or one before it, could serve; 0: not known to this leader.
+// lastServed returns the last instant at which the primary or a predecessor could serve; 0: unknown to this
+// leader.
 func (w *Watch) lastServed(r Record) Instant {
 	if s := w.seen(r, r.Primary); s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch {
 		return later(w.served, s.At)
@@ -45,9 +47,10 @@ func (w *Watch) lastServed(r Record) Instant {
 	return w.served
 }
 
-// servedBefore is up to when clients were served, as far as a host's new word ends what its last one said: 0 if it ends
-// nothing. A primary says at once that it has stopped; one that comes back after a silence had stopped before. And one
-// that only its mirror hears has served for as long as it has asked the mirror for leases.
+// servedBefore returns when service ended, if a host's new report shows that it has ended since the previous
+// report; otherwise 0. A primary reports a stop immediately, so after a gap in its reports the stop is dated to
+// the start of the gap. A primary that only the mirror can reach has served for as long as it requested leases
+// from the mirror.
 func servedBefore(r Record, last Seen, e *Heard) Instant {
 	switch {
 	case !last.Heard:
@@ -73,7 +76,7 @@ func (w *Watch) servedBetweenReports(r Record, e *Heard) Instant {
 	return min(e.Receipt, e.Receipt.Add(m.Promise-r.Policy.Lease))
 }
 
-// unserved is for how long nobody was known to serve; 0 while the primary does.
+// downtimeSoFar returns how long no primary is known to have served; 0 while the primary serves.
 func unserved(r Record, w Watch, now Instant) time.Duration {
 	s := w.seen(r, r.Primary)
 	if s.Report.Serving && s.Report.Epoch == r.Epoch && w.Fresh(r, r.Primary, now) {
@@ -82,7 +85,7 @@ func unserved(r Record, w Watch, now Instant) time.Duration {
 	return now.Sub(w.unservedSince(r))
 }
 
-// unservedSince is the same moment as lastServed; if that is not known, the beginning of this leader's term.
+// unservedSince returns lastServed, or the start of this leader's term if that is unknown.
 func (w *Watch) unservedSince(r Record) Instant {
 	if since := w.lastServed(r); since != 0 {
 		return since
@@ -90,8 +93,8 @@ func (w *Watch) unservedSince(r Record) Instant {
 	return w.Since
 }
 
-// outage is how long nobody would serve if the mirror may take over. It rests on nothing that changes with each
-// heartbeat of a healthy pair.
+// estimateOutage returns the expected write downtime, assuming that the mirror may take over. The result is
+// stable across the heartbeats of a healthy pair.
 func outage(r Record, w Watch, now Instant) time.Duration {
 	gone, rest := unserved(r, w, now), max(0, w.LeaseUntil.Sub(now))
 	switch {
@@ -103,22 +106,22 @@ func outage(r Record, w Watch, now Instant) time.Duration {
 	return gone + rest + w.seen(r, r.Mirror).Report.Engine.ServeIn + promotionTime
 }
 
-// doubt is why a loss may be more than is known.
+// uncertainty is the reason why a loss may exceed its estimate.
 type doubt int
 
 const (
 	doubtNone   doubt = iota
-	doubtSilent       // this leader has not heard the primary
-	doubtUntold       // the primary does not say what its mirror lacks
-	doubtOlder        // it says so only from the start of its agent on
+	doubtSilent       // the primary has not reported to this leader
+	doubtUntold       // the primary does not report its mirror's lag
+	doubtOlder        // the lag began before the primary's agent started
 )
 
 func (d doubt) text(r Record) string {
 	switch d {
 	case doubtSilent:
-		return fmt.Sprintf("%s has not been heard by this leader", r.Primary)
+		return fmt.Sprintf("%s has not reported to this leader", r.Primary)
 	case doubtUntold:
-		return fmt.Sprintf("%s does not say what %s lacks", r.Primary, r.Mirror)
+		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
 	case doubtOlder:
 		return fmt.Sprintf("%s had fallen behind before the agent of %s started", r.Mirror, r.Primary)
 	default:
@@ -126,19 +129,20 @@ func (d doubt) text(r Record) string {
 	}
 }
 
-// outageLong is when an outage that goes on becomes longer than its target even if the mirror takes over at once.
+// rtoDeadline returns the instant after which an ongoing outage exceeds the RTO even if the mirror takes over
+// immediately.
 func (w *Watch) outageLong(r Record) Instant {
 	return w.unservedSince(r).Add(r.Policy.RTO - w.seen(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
 }
 
-// loss is how much time's worth of commits the mirror lacks at least, and why it may be more.
+// estimateLoss returns the minimum time span of commits that the mirror lacks, and why the span may be longer.
 func loss(r Record, w Watch) (time.Duration, doubt) {
 	p, m := w.seen(r, r.Primary), w.seen(r, r.Mirror).Report.Engine
 	switch {
 	case w.released(r) && (w.ReleasedEverything || r.Right == RightLeased):
 		return 0, doubtNone
 	case r.Right == RightLeased && m.NeedsRelease:
-		return 0, doubtNone // it would not be promoted
+		return 0, doubtNone // the mirror would not be promoted
 	case r.Right == RightLeased:
 		return m.LossBound, doubtNone
 	case !p.Heard:
@@ -153,16 +157,17 @@ func loss(r Record, w Watch) (time.Duration, doubt) {
 	return p.Report.Engine.Lacks, doubtNone
 }
 
-// risk is whether a failover would miss a target, since when that is so, and what the history says of it.
+// risk debounces the warning that a failover would miss a target. over is the current state, since is when that
+// state began, and reported is the debounced state.
 type risk struct {
 	over, told bool
 	since      Instant
 }
 
-// riskMoment is how long an estimate must be beyond its target, or within it again, to be worth a line.
+// riskReportDelay is how long an estimate must stay above its target, or below it again, before the change counts.
 const riskMoment = 30 * time.Second
 
-// follow takes the present estimate in; true: the history should say now that the target is at risk.
+// updateEstimate records the current state and reports whether a TARGET_AT_RISK event is due.
 func (k *risk) follow(over bool, now Instant) bool {
 	if over != k.over {
 		k.over, k.since = over, now
@@ -174,7 +179,7 @@ func (k *risk) follow(over bool, now Instant) bool {
 	return over
 }
 
-// due is when time alone makes follow say something; 0: it does not.
+// nextDeadline returns when the current state will have lasted for riskReportDelay; 0: no change is pending.
 func (k risk) due() Instant {
 	if k.over == k.told {
 		return 0
@@ -182,25 +187,26 @@ func (k risk) due() Instant {
 	return k.since.Add(riskMoment)
 }
 
-// warn tells, once each time, that a failover would miss a target. A pair that an operator has paused is his business.
+// checkTargets returns a note, once per episode, when a failover would miss the RTO or the RPO. Paused pairs get
+// no note.
 func warn(r Record, w Watch, now Instant) (Watch, Note) {
 	takes, automatic := outage(r, w, now), r.Mode == ModeAutomatic
 	lost, _ := loss(r, w)
-	// Without a failover only the time counts that is over already.
+	// If no failover is possible, only the downtime so far counts.
 	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
 	if w.risks[0].follow(automatic && long, now) {
 		text := "a failover would take about %v, and the RTO is %v"
 		if gone := unserved(r, w, now); gone > r.Policy.RTO {
-			takes, text = gone, "nobody is known to have served for %v, and the RTO is %v"
+			takes, text = gone, "no primary is known to have accepted writes for %v, and the RTO is %v"
 		}
 		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf(text, seconds(takes), r.Policy.RTO)}
 	}
 	if w.risks[1].follow(automatic && lost > r.Policy.RPO, now) {
-		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf("%s alone has the commits of %v, and the RPO is %v",
+		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf("%s has %v of unreplicated commits, and the RPO is %v",
 			r.Primary, seconds(lost), r.Policy.RPO)}
 	}
 	return w, Note{}
 }
 
-// seconds is an estimate as people want it.
+// roundToSeconds rounds an estimate for display.
 func seconds(d time.Duration) time.Duration { return d.Round(time.Second) }

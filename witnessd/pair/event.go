@@ -2,26 +2,27 @@ package pair
 
 import "time"
 
-// Event is something the leader saw. The set is closed.
+// Event is an input to [Step]. Only the types below implement it.
 type Event interface{ event() }
 
-// Heard is a report that the leader received. It is large, and there are thousands in a second: hence the pointer.
+// ReportReceived carries a host's report. It is passed by pointer because it is large and thousands arrive per
+// second.
 type Heard struct {
 	Report  Report
-	Receipt Instant // the leader's, never a relay's (R1)
-	Slower  int     // only copied to Seen; Report.Interval has replaced it
+	Receipt Instant // when the leader received the report, never when a relay did (R1)
+	Slower  int     // only copied to LastReport; superseded by Report.Interval
 }
 
-// Hooked tells how hooks ended on a host, oldest first. It comes with each heartbeat that reports them, until the
-// host hears that they are recorded. No decision depends on it.
+// HooksReported carries the results of a host's hooks, oldest first. The host repeats them in each heartbeat
+// until the leader confirms that they are recorded. No decision depends on them.
 type Hooked struct {
 	Host  HostID
-	Start string // of the agent
+	Start string // identifies the start of the agent
 	Hooks []Hook
 }
 
-// Confirmed says that an exchange with a quorum begun after Receipt has succeeded in this term, so that the
-// request may be answered (rule R2).
+// Confirmed reports that a quorum round trip, started after Receipt, has succeeded in this term. The heartbeat
+// may now be answered (rule R2).
 type Confirmed struct {
 	Host        HostID
 	Receipt     Instant
@@ -29,13 +30,13 @@ type Confirmed struct {
 	Incarnation string // of the host, as in its Report
 }
 
-// Applied says that a command was applied; the record given to Step is the one after it.
+// Applied reports that a command was applied. The record passed to Step already includes the command.
 type Applied struct {
 	Before Record
 	Body   Body
 }
 
-// Dropped says that the pending command is known not to have been applied and never to be.
+// Dropped reports that the pending command was not applied and never will be.
 type Dropped struct{}
 
 // Tick is the passing of time.
@@ -47,10 +48,10 @@ type Refresh struct{}
 // Admitted says that the pair's wait for a slot is over, see [StepLimited].
 type Admitted struct{}
 
-// Ask is an operator's wish. Token comes back in a Reply or in the Propose it leads to.
+// AdminCall delivers an operator's request. Token is returned in the resulting Reply or Propose.
 type Ask struct {
 	Token uint64
-	// Revision and Epoch are what the operator decided on; zero means "whatever it is now".
+	// Revision and Epoch are the values on which the operator based the request; zero skips the check.
 	Revision Revision
 	Epoch    Epoch
 	Wish     Wish
@@ -74,7 +75,7 @@ func (Admitted) event()  {}
 func (Ask) event()       {}
 func (FenceDone) event() {}
 
-// Wish is what an operator can ask for. The set is closed.
+// AdminRequest is an operation that an operator can request. Only the types below implement it.
 type Wish interface{ wish() }
 
 // WishSwitchover asks for a planned change of primary.
@@ -90,9 +91,9 @@ type WishSwitchover struct {
 // WishForce asks for a forced failover (rule R14).
 type WishForce struct {
 	AcceptLoss bool
-	HostOff    HostID   // typed by the operator; empty: not stated
-	CanFence   bool     // a fencing command is configured, and may cut the primary's host off
-	Spared     string   // why it may not although it is configured, for people
+	HostOff    HostID   // the host that the operator confirms to be off; empty: none
+	CanFence   bool     // a fencing command is configured and may be run against the primary's host
+	Spared     string   // why a configured fencing command may not be run; for display
 	Limits     []string // see Procedure
 	By         string
 	Reason     string
@@ -105,9 +106,9 @@ type WishRemove struct {
 	Reason  string
 }
 
-// WishRestart asks for both databases to start anew.
+// RestartRequest asks for a restart of both databases.
 type WishRestart struct {
-	Interrupt bool   // the primary's starts anew in its place, and nobody is served meanwhile
+	Interrupt bool   // restart the primary in place, with write downtime
 	Campaign  string // see Procedure
 	By        string
 	Reason    string
@@ -122,10 +123,11 @@ type WishDrill struct {
 	Reason string
 }
 
-// WishStopDrill asks for the end of the drill under way. What is moving then comes to its end.
+// StopDrillRequest aborts the running drill. A change of primary that has started still completes.
 type WishStopDrill struct{ By string }
 
-// WishSpeak states, after a restore, that the host's epoch file is gone for good (rules R14, R15).
+// WaiveEpochFileRequest confirms, after a restore, that the host's epoch file is permanently lost (rules R14,
+// R15).
 type WishSpeak struct {
 	Host HostID
 	By   string
@@ -143,22 +145,23 @@ func (WishCommand) wish()    {}
 func (WishDrill) wish()      {}
 func (WishStopDrill) wish()  {}
 
-// Action is what the arbiter must do. The set is closed.
+// Action is an output of [Step] that the arbiter must execute. Only the types below implement it.
 type Action interface{ action() }
 
 // Answer replies to a request of Host: with the record, and with a lease if Lease is not zero.
 type Answer struct {
 	Host  HostID
 	Lease time.Duration
-	// Refused says why there is no lease although one was asked for.
+	// Refused is the reason why a requested lease was not granted.
 	Refused Reason
-	// Mute means that not even the record may be told (rule R15), or not yet.
+	// Mute means that the response must not include the record either (rules R15, R17).
 	Mute bool
-	// IncumbentAge is, with ReasonDuplicateHost, how long ago the incumbent is proven to have run; 0: no proof.
+	// IncumbentAge is set with ReasonDuplicateHost. It is the age of the latest proof that the incumbent runs; 0:
+	// no proof.
 	IncumbentAge time.Duration
-	// PartnerIncarnation is the one for which the partner's name is reserved; empty: none (rule R17).
+	// PartnerIncarnation is the incarnation that holds the partner's host name; empty: none (rule R17).
 	PartnerIncarnation string
-	// Challenge is for the host to repeat, as proof that it still runs; 0: none is needed.
+	// Challenge is a value that the host must echo to prove that it still runs; 0: no proof is needed.
 	Challenge Instant
 }
 
@@ -168,10 +171,10 @@ type Propose struct {
 	Token   uint64
 }
 
-// Reply answers an operator's wish without a command.
+// Reply answers an operator's request that results in no command.
 type Reply struct {
 	Token   uint64
-	Refusal *Refusal // nil: done
+	Refusal *Refusal // nil on success
 }
 
 // Nudge asks a host's agent to send a heartbeat now; it carries no decision (rule R13).

@@ -2,7 +2,7 @@ package pair
 
 import "fmt"
 
-// FactKind names what changed; the list is closed and each name is stable for programs.
+// FactKind is the type of a history event. The values are stable, because programs match on them.
 type FactKind string
 
 // The facts that Apply can return.
@@ -34,8 +34,8 @@ const (
 	FactShared             FactKind = "CONFIGURATION_SHARED"
 	FactSharedKept         FactKind = "CONFIGURATION_KEPT"
 	FactSharedTakenBack    FactKind = "CONFIGURATION_TAKEN_BACK"
-	FactTargetAtRisk       FactKind = "TARGET_AT_RISK" // a failover would miss it now
-	FactTargetMissed       FactKind = "TARGET_MISSED"  // the last one did
+	FactTargetAtRisk       FactKind = "TARGET_AT_RISK" // a failover would now miss the RTO or RPO
+	FactTargetMissed       FactKind = "TARGET_MISSED"  // the last failover or outage missed the RTO or RPO
 	FactDrillStarted       FactKind = "DRILL_STARTED"
 	FactDrillStepped       FactKind = "DRILL_STEPPED"
 	FactDrillDone          FactKind = "DRILL_DONE"
@@ -48,16 +48,16 @@ const (
 	FactOutage FactKind = "OUTAGE"
 	// FactPrimaryDown reports that the primary has been down for 10 s or two leases, without a failover.
 	FactPrimaryDown FactKind = "PRIMARY_DOWN"
-	// Of a campaign, which is of no pair.
+	// Campaign facts belong to no pair.
 	FactCampaignStarted FactKind = "CAMPAIGN_STARTED"
 	FactCampaignDone    FactKind = "CAMPAIGN_DONE"
 	FactCampaignFailed  FactKind = "CAMPAIGN_FAILED"
-	// Of the ledger itself: somebody asked for a change.
+	// Audit facts record a requested change. The ledger creates them.
 	FactChange        FactKind = "CHANGE"
 	FactChangeRefused FactKind = "CHANGE_REFUSED"
 )
 
-// FactKinds lists them all.
+// FactKinds returns all kinds.
 func FactKinds() []FactKind {
 	return []FactKind{
 		FactCreated, FactAnnounced, FactFormed, FactArmed, FactExposed, FactPromoted, FactReinstated, FactModeChanged,
@@ -71,21 +71,21 @@ func FactKinds() []FactKind {
 	}
 }
 
-// Fact is one thing that changed, or that an operator must know. Facts go to the log, the history, the
-// dashboard and the metrics with the same text.
+// Fact is a change, or something else that an operator must know. The node's log, the history, the dashboard and
+// the metrics all show the same facts with the same text.
 type Fact struct {
 	Kind      FactKind
 	Pair      ID
 	PairName  string
 	Revision  Revision
 	Epoch     Epoch
-	Host      HostID // whom it is about, if one host
-	Procedure string // procedure id, if one is concerned
-	Cause     string // why, in a sentence without a stop
+	Host      HostID // the host concerned, if any
+	Procedure string // the id of the procedure concerned, if any
+	Cause     string // a sentence without a final period
 	By        string // operator, empty for the witness itself
 }
 
-// String is the sentence that people read.
+// String formats the fact for display.
 func (f Fact) String() string {
 	s := f.Cause
 	if f.PairName != "" {

@@ -15,7 +15,7 @@ func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
 	return s.Heard && now <= s.freshUntil(&r.Policy)
 }
 
-// silence returns for how long after its last report a host counts as reachable.
+// reportTimeout returns how long after its last report a host counts as reachable.
 func (w *Watch) silence(r Record, h HostID) time.Duration {
 	s := w.seen(r, h)
 	return s.freshUntil(&r.Policy).Sub(s.At)

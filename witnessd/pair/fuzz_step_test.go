@@ -233,7 +233,7 @@ func (l *chair) step(ev pair.Event) []pair.Action {
 	return acts
 }
 
-// settling says whether an event ends what was pending before it.
+// settling reports whether an event ends what was pending before it.
 func settling(ev pair.Event) bool {
 	switch ev.(type) {
 	case pair.Applied, pair.Dropped:

@@ -5,53 +5,53 @@ import (
 	"time"
 )
 
-// Hook is how a command ended that an agent ran on a change of role.
+// Hook is the result of a command that an agent ran on a role change.
 type Hook struct {
-	Sequence uint64 // rises with every hook of one start of the agent
+	Sequence uint64 // increases with each hook during one start of the agent
 	Event    string // what happened: primary, mirror, fenced
 	Epoch    Epoch
-	Command  string // its first word
-	OK       bool   // it ended with exit status 0 within its time limit
-	Detail   string // how it ended, and the end of what it printed
+	Command  string // the first word of the command line
+	OK       bool   // the command exited with status 0 before its timeout
+	Detail   string // the exit status and the tail of the output
 	Took     time.Duration
 }
 
 const (
-	// hookEvery bounds how fast the hooks of a pair can fill the log, whatever its agents report; what comes
-	// faster waits with the agent.
+	// hookInterval limits the rate at which a pair's hook results enter the Raft log. The agent keeps the excess
+	// and reports it again.
 	hookEvery = time.Second
 	// hookBurst lets the hooks of one change of role be recorded at once.
 	hookBurst = 5
 )
 
-// hooksHeard is the leader's memory of hooks. It dies with the term: the next leader may record a hook again that
-// an agent had not heard of as recorded yet, and never misses one.
+// hookProgress tracks which hook results are in the history. It is lost with the term, so the next leader may
+// record an unconfirmed result twice, but never misses one.
 type hooksHeard struct {
-	recorded [2]hookMark // by the place of the host in Record.Members
-	noting   bool        // a note of the hook below is proposed
+	recorded [2]hookMark // indexed like Record.Members
+	noting   bool        // a note for the hook identified by member and mark is pending
 	place    int
 	mark     hookMark
-	// paid is up to when the pair has used its share of the log: one hookEvery for each hook.
+	// usedUntil is the state of the rate limit: each recorded hook advances it by hookInterval.
 	paid Instant
 }
 
-// hookMark is the last hook recorded of one start of an agent.
+// hookMark identifies the last recorded hook of one start of an agent.
 type hookMark struct {
 	start    string
 	sequence uint64
 }
 
-// hooked proposes a line of the history for the oldest hook that has none. It is one command like any other: one at
-// a time, and nothing else is decided until its outcome is known.
+// handleHooks proposes a note for the oldest unrecorded hook. As with any command, nothing else is decided until
+// its outcome is known.
 func hooked(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
 	i := r.index(e.Host)
-	// A pair that is only watched stays in its forming; what is done for it belongs into its history all the same.
+	// A watch-only pair stays in StageForming, but its agents' actions still belong in the history.
 	told := r.Stage == StageReady || r.Stage == StageForming
 	if i < 0 || !told || w.Pending.Active || ahead(r, w) != "" {
 		return w, nil
 	}
 	if s := w.Seen[i]; !s.Heard || s.Report.Start != e.Start {
-		return w, nil // a newer start speaks for the host
+		return w, nil // the agent has restarted since
 	}
 	var h hooksHeard
 	if w.hooks != nil {
@@ -73,7 +73,7 @@ func hooked(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
 	return w, nil
 }
 
-// note tells a hook as the history has it.
+// toNote converts the result to a history note.
 func (h Hook) note(on HostID) Note {
 	if h.Event == eventRescue {
 		return h.rescue(on)
@@ -91,14 +91,14 @@ func (h Hook) note(on HostID) Note {
 	return n
 }
 
-// eventRescue marks a step that an agent took by itself for an instance that it only watches.
+// eventRescue marks an action that an agent took on its own for a watch-only instance.
 const eventRescue = "rescue"
 
 func (h Hook) rescue(on HostID) Note {
-	n := Note{Kind: FactRescued, Host: on, Cause: fmt.Sprintf("%s: %s", on, orElse(h.Command, "(nothing said)"))}
+	n := Note{Kind: FactRescued, Host: on, Cause: fmt.Sprintf("%s: %s", on, orElse(h.Command, "(no description)"))}
 	if !h.OK {
 		n.Kind = FactRescueFailed
-		n.Cause = fmt.Sprintf("%s failed: %s", on, orElse(h.Command, "(nothing said)"))
+		n.Cause = fmt.Sprintf("%s failed: %s", on, orElse(h.Command, "(no description)"))
 	}
 	if h.Detail != "" {
 		n.Cause += ": " + h.Detail
@@ -106,8 +106,9 @@ func (h Hook) rescue(on HostID) Note {
 	return n
 }
 
-// hookApplied notes that a hook is in the history. A primary that asked for something meanwhile is asked again: it
-// need not wait for its next heartbeat because of a line of the history. A mirror that rests may have more to tell.
+// hookApplied marks a hook as recorded. It nudges a primary whose request was dropped while the note was pending,
+// so that the note does not delay the request by a heartbeat. It also nudges the mirror that ran the hook, which
+// may have more results and a long report interval.
 func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 	if w.hooks == nil || !w.hooks.noting {
 		return w, nil
@@ -130,7 +131,7 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 	return w, nudges
 }
 
-// hookDropped: the note that was proposed, if one was, is not in the history.
+// hookDropped clears the pending hook note, if any, because it was not applied.
 func hookDropped(w Watch) Watch {
 	if w.hooks == nil || !w.hooks.noting {
 		return w
@@ -141,7 +142,7 @@ func hookDropped(w Watch) Watch {
 	return w
 }
 
-// hooksForgotten: another host has the place now.
+// forgetHooks resets the progress of a member whose host was replaced.
 func hooksForgotten(w Watch, place int) Watch {
 	if w.hooks == nil {
 		return w
@@ -152,8 +153,8 @@ func hooksForgotten(w Watch, place int) Watch {
 	return w
 }
 
-// HooksRecorded is up to which sequence the hooks of this start of a host's agent are in the history, as far as this
-// leader knows.
+// HooksRecorded returns the highest hook sequence that this leader has recorded for the given start of a host's
+// agent.
 func (w *Watch) HooksRecorded(r Record, host HostID, start string) uint64 {
 	i := r.index(host)
 	if i < 0 || w.hooks == nil || w.hooks.recorded[i].start != start {

@@ -5,24 +5,25 @@ import (
 	"time"
 )
 
-// Rule R17: a right belongs to one incarnation of a host, which is one boot of one machine. The leader listens only to
-// the incumbent, so that a copy of a host gets no lease, no record and no say.
+// Rule R17: a right belongs to one incarnation of a host, which is one boot of one machine. The leader accepts
+// reports only from the incumbent, so a copy of a host gets no lease and no record, and influences no decision.
 
 // Duplicate is a second machine that runs under a host's name.
 type Duplicate struct {
-	Address   string // where it connects from
-	Incumbent string // where the host itself connects from; empty: this leader has not heard it
+	Address   string // the copy's source address
+	Incumbent string // the original's source address; empty if it has not reported to this leader
 
 	incarnation string
 	heardAt     Instant
 	noted       bool // the event is in the history
 }
 
-// challenge gets proof that an incumbent still runs, which a report alone is not: it may have been on its way for long.
-// The leader sends the instant at which it refused another incarnation, and the incumbent repeats it.
+// challenge obtains proof that an incumbent still runs. A report alone is no proof, because it may have been
+// delayed in the network. The leader sends the instant at which it refused another incarnation, and the incumbent
+// echoes it.
 type challenge struct{ sent, answered Instant }
 
-// hearChallenge takes in the answer of an incarnation that is listened to. It runs before its report is stored.
+// trackChallenge records the echo in an admitted report. It must run before the report is stored.
 func hearChallenge(r Record, w *Watch, rep *Report) {
 	i := r.index(rep.Host)
 	switch c := &w.challenges[i]; {
@@ -33,7 +34,7 @@ func hearChallenge(r Record, w *Watch, rep *Report) {
 	}
 }
 
-// duplicateLeases is for how many leases a duplicate that has fallen silent is still shown.
+// duplicateLeases is how long a duplicate is still displayed after its last report, in leases.
 const duplicateLeases = 3
 
 // sameIncarnation is also true for an agent of an earlier release, which reports none.
@@ -46,14 +47,15 @@ func incumbent(r Record, w *Watch, h HostID, now Instant) string {
 	if own.Heard && (silence <= r.LongestLease || w.Fresh(r, h, now)) {
 		return own.Report.Incarnation
 	}
-	// A host that is cut from the witness lives on its partner's lease.
+	// A host that cannot reach the witness may still be serving on its partner's lease.
 	if other := r.Partner(h); w.Fresh(r, other, now) {
 		if p := w.seen(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
 			return p.Report.PartnerIncarnation
 		}
 	}
-	// The mirror has every acknowledged commit, and a newcomer may be an older image of the primary: the failover goes
-	// first. The wait is bounded, because a mirror of an earlier release would vouch for the newcomer forever.
+	// The mirror has every acknowledged commit, and a newcomer may be an older image of the primary, so the
+	// failover goes first. The wait is bounded, because a mirror of an earlier release would grant the newcomer
+	// leases forever.
 	failoverDue := silence <= 2*r.LongestLease || w.Waiting() == PriorityPromotion
 	if own.Heard && h == r.Primary && failoverDue && mayFailOverOnLoss(r, *w, now) {
 		return own.Report.Incarnation
@@ -61,7 +63,7 @@ func incumbent(r Record, w *Watch, h HostID, now Instant) string {
 	return ""
 }
 
-// Admits reports whether the leader listens to the incarnation that sent a report.
+// Admits reports whether the leader accepts the incarnation that sent a report.
 func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	own := w.seen(r, rep.Host)
 	switch {
@@ -85,7 +87,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	return own.Heard || now >= w.Since.Add(r.LongestLease+w.InitialInterval)
 }
 
-// refuseIncarnation answers an incarnation whose reports are not listened to; false: they are.
+// refuseIncarnation returns the refusal for an incarnation that is not admitted, or false if it is admitted.
 func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
 	own := w.seen(r, e.Host)
 	if e.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, e.Incarnation) {
@@ -110,8 +112,8 @@ func (w *Watch) challengeOf(r Record, h HostID) challenge {
 	return challenge{}
 }
 
-// hearDuplicate challenges the incumbent on behalf of a refused machine, and records that machine once it has found out
-// that it is a copy.
+// handleDuplicate handles a report that was not admitted. It challenges the incumbent, and records an event once
+// the refused machine has concluded that it is a copy.
 func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	rep := &e.Report
 	own, d := w.seen(r, rep.Host), &w.duplicates[r.index(rep.Host)]
@@ -140,13 +142,14 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	return propose(r, w, Note{Kind: FactDuplicateHost, Host: rep.Host, Cause: d.Describe(rep.Host)}, 0, nil)
 }
 
-// awaitsAdmission reports whether a host's latest heartbeat came from an incarnation that is not listened to yet.
+// awaitsAdmission reports whether a host's latest heartbeat came from an incarnation that is not admitted yet.
 func (w *Watch) awaitsAdmission(r Record, h HostID, now Instant) bool {
 	i := r.index(h)
 	return i >= 0 && w.refusedAt[i] > w.Seen[i].At && now.Sub(w.refusedAt[i]) <= r.LongestLease
 }
 
-// duplicateDropped has a note proposed again that may have been the dropped command. Twice is better than never.
+// duplicateDropped causes duplicate notes to be proposed again, because the dropped command may have been one.
+// Recording the event twice is better than losing it.
 func duplicateDropped(w Watch) Watch {
 	w.duplicates[0].noted, w.duplicates[1].noted = false, false
 	return w
@@ -165,5 +168,5 @@ func (w *Watch) DuplicateOf(r Record, h HostID, now Instant) (Duplicate, bool) {
 // Describe names both machines.
 func (d Duplicate) Describe(h HostID) string {
 	return fmt.Sprintf("two machines run as %s: the one at %s was first; the copy at %s is fenced", h,
-		orElse(d.Incumbent, "an address that this leader has not heard from"), orElse(d.Address, "an unknown address"))
+		orElse(d.Incumbent, "an address unknown to this leader"), orElse(d.Address, "an unknown address"))
 }

@@ -143,7 +143,7 @@ func (l *leader) confirm(h pair.HostID, receipt pair.Instant) pair.Answer {
 	return acts[0].(pair.Answer)
 }
 
-// lease asks for a lease now and says whether it was granted.
+// lease asks for a lease now and reports whether it was granted.
 func (l *leader) lease(h pair.HostID) bool { return l.confirm(h, l.now).Lease > 0 }
 
 // ask asks an operator's wish and returns the refusal.
@@ -246,7 +246,7 @@ func (l *leader) last() pair.Body {
 	return l.proposed[len(l.proposed)-1]
 }
 
-// proposedAny says whether a body of T's type was proposed.
+// proposedAny reports whether a body of T's type was proposed.
 func proposedAny[T pair.Body](l *leader) bool {
 	return slices.ContainsFunc(l.proposed, func(b pair.Body) bool { _, ok := b.(T); return ok })
 }

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// An outage that ends with a change of primary is recorded as that change's [Cost]. This file records all others: the
-// primary stopped serving, and the same host serves again. Nothing is decided by it.
+// An outage that ends with a change of primary is recorded as that change's [Cost]. This file records all other
+// outages, in which the same host resumes serving. No decision depends on them.
 
 // outageWatch is what the leader knows of a gap in the primary's service.
 type outageWatch struct {
-	run string // of the primary's database, as last reported while it served
-	// alive is up to when the mirror's reports show that an unreachable primary was running; partnerLost says that the
-	// mirror has lost it since.
+	run string // the database run that the primary last reported while serving
+	// alive is the latest instant at which the mirror's reports show that an unreachable primary was running.
+	// partnerLost is set if the mirror has lost contact since.
 	alive       Instant
 	partnerLost bool
 
 	open  bool
 	since Instant
-	more  bool // it began before this leader heard the primary
+	more  bool // the gap began before the primary first reported to this leader
 	// cause is why clients are known to have been refused; empty: they may have noticed nothing, because a restarted
 	// agent does not report service until it has checked a database that kept running.
 	cause string
 	// expected says that the gap precedes the first service of a new primary, and is no outage of its own.
 	expected bool
 	reported bool // FactPrimaryDown was proposed
-	ended    Note // to be recorded; zero: nothing is
+	ended    Note // the note that awaits recording, if any
 }
 
-// hearOutage follows the primary's service. It must see the watch before the report replaces the host's last one.
+// trackOutage detects gaps in the primary's service. It must run before the report replaces the host's previous
+// report.
 func hearOutage(r Record, w Watch, e *Heard) Watch {
 	o, report := &w.outage, &e.Report
 	switch {
@@ -79,15 +80,16 @@ func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 	case restarted:
 		return "its database was restarted"
 	case stopped && w.outage.more && !agentMayBeStarting(r, w, e):
-		return "it had stopped before this leader heard it"
+		return "it had stopped before it first reported to this leader"
 	case w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Lease:
 		return causeUnexplained
 	}
 	return ""
 }
 
-// agentMayBeStarting reports whether a primary that this leader has never seen serving may only have a new agent, which
-// has not checked its running database yet. An agent that has heard an earlier leader is not new.
+// agentMayBeStarting reports whether a primary that this leader has never seen serving may merely have a
+// restarted agent that has not checked its running database yet. An agent that has had a response from an earlier
+// leader is not new.
 func agentMayBeStarting(r Record, w Watch, e *Heard) bool {
 	heardEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
 	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
@@ -95,7 +97,7 @@ func agentMayBeStarting(r Record, w Watch, e *Heard) bool {
 	return !heardEarlierLeader && !noDatabase
 }
 
-// end returns the note that is to be recorded once the primary serves again; zero: none is.
+// closingNote returns the note to record once the primary serves again, or the zero Note.
 func (o *outageWatch) end(r Record, now Instant) Note {
 	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote || r.Cost != nil && !r.Cost.Served
 	if o.cause == "" || o.expected || promoting {
@@ -106,7 +108,8 @@ func (o *outageWatch) end(r Record, now Instant) Note {
 		Cause: fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)}
 }
 
-// outageApplied follows a command that was applied. A primary whose request met the pending note is asked for it again.
+// outageApplied updates the outage state after a command. It nudges a primary whose request was dropped while the
+// note was pending.
 func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 	switch b := body.(type) {
 	case Begin, Adopt, Promote:
@@ -130,7 +133,7 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 // when they end.
 const minDownDelay = 10 * time.Second
 
-// downDue is when a primary that does not serve becomes worth FactPrimaryDown.
+// downDue returns when FactPrimaryDown is due for a primary that does not serve.
 func (w *Watch) downDue(r Record) Instant {
 	return max(w.unservedSince(r), w.outage.alive, w.Since.Add(w.InitialInterval)).Add(max(minDownDelay, 2*r.Policy.Lease))
 }
@@ -146,7 +149,7 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	case heard && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
 		why = "does not accept writes: " + orElse(p.Complaint, "its agent gives no reason")
 	case !heard && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
-		why = fmt.Sprintf("is unreachable for the witness and for %s", r.Mirror)
+		why = fmt.Sprintf("is unreachable from the witness and from %s", r.Mirror)
 	default:
 		return w, Note{}
 	}

@@ -2,8 +2,8 @@ package pair
 
 import "fmt"
 
-// overrideOf returns the report of the latest epoch that a host has begun on an operator's word that its partner is off
-// (rule R18); nil: there is none that the record lacks. Either host may bring the news.
+// overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
+// Either host may report that epoch.
 func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
 	for i := range w.Seen {
@@ -15,13 +15,13 @@ func overrideOf(r Record, w *Watch) *Report {
 	return best
 }
 
-// decideOverride makes the record follow. The host accepts writes already, so there is no lease to wait for. But if the
-// partner is serving as the recorded primary, the word was wrong or is out of date, and the partner stays primary: the
-// overridden host may come back from repair weeks later.
+// decideOverride brings the record in line with a break glass. The host already accepts writes, so there is no
+// lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
+// or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
 	host, partner := rep.EpochPrimary, r.Partner(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
-		"%s is primary: it served alone on an operator's word that %s was off", host, partner)}
+		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
 	said := &w.seen(r, partner).Report
 	if !w.ReportsCurrent(r, now) || said.Interval > 0 && said.TermHeard != w.Term && w.Fresh(r, partner, now) {
@@ -35,7 +35,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	return propose(r, w, a, 0, nil)
 }
 
-// adoptOverride records it. A procedure that was under way has failed.
+// adoptOverride records a break-glass epoch and marks any running procedure as failed.
 func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	if r.index(b.Primary) < 0 || b.Epoch <= r.Epoch {
 		return Fact{}, StaleRevision(*r, r.Revision)
@@ -43,7 +43,7 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	if r.Procedure != nil {
 		r.Last = &Outcome{Procedure: *r.Procedure, Reason: ReasonStaleEpoch, Detail: b.Cause, Ended: at}
 	}
-	r.Cost = nil // nobody has measured this incident, and an earlier cost would pass for its cost
+	r.Cost = nil // this incident was not measured, and an earlier cost would be mistaken for its cost
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
 	return r.fact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil

@@ -5,13 +5,15 @@ import (
 	"strings"
 )
 
-// Place says where a machine stands: KEY=VALUE each, sorted, separated by commas. It decides nothing.
+// Place is a machine's location: sorted KEY=VALUE topology labels, separated by commas. No failover decision
+// depends on it.
 type Place string
 
-// IsSite says whether a text names a site: the largest thing that a place names, and the one key with a meaning.
+// IsSite reports whether a label names a site. A site is the largest failure domain, and the only key with a
+// predefined meaning.
 func IsSite(text string) bool { return strings.HasPrefix(text, "site=") }
 
-// Texts are KEY=VALUE each.
+// Texts returns the KEY=VALUE labels.
 func (p Place) Texts() []string {
 	if p == "" {
 		return nil
@@ -19,7 +21,7 @@ func (p Place) Texts() []string {
 	return strings.Split(string(p), ",")
 }
 
-// In says whether a machine stands there: in KEY=VALUE, or in each of several that are joined by "/".
+// In reports whether the place has all labels in where, which lists KEY=VALUE labels separated by "/".
 func (p Place) In(where string) bool {
 	texts := p.Texts()
 	for part := range strings.SplitSeq(where, "/") {
@@ -30,12 +32,13 @@ func (p Place) In(where string) bool {
 	return true
 }
 
-// Shares says whether two machines stand in the same thing. A rack of the same name at another site is another rack.
+// Shares reports whether two machines are both in the failure domain that the label names. Racks with the same
+// name at different sites are different racks.
 func (p Place) Shares(q Place, text string) bool {
 	return p.In(text) && q.In(text) && (p.Site() == q.Site() || p.Site() == "" || q.Site() == "")
 }
 
-// Site is the site, as KEY=VALUE; empty: not told.
+// Site returns the site label as KEY=VALUE, or "" if there is none.
 func (p Place) Site() string {
 	texts := p.Texts()
 	if i := slices.IndexFunc(texts, IsSite); i >= 0 {
@@ -44,7 +47,8 @@ func (p Place) Site() string {
 	return ""
 }
 
-// SharedPlaces is what both hosts may be lost with. That they are at one site is as it should be.
+// SharedPlaces returns the failure domains that contain both hosts. It omits the site, because sharing a site is
+// normal.
 func (r Record) SharedPlaces() []string {
 	p, q := r.Members[0].Place, r.Members[1].Place
 	return slices.DeleteFunc(p.Texts(), func(text string) bool { return IsSite(text) || !p.Shares(q, text) })

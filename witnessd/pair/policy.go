@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// Policy is what an administrator chooses for a pair. Its durations are the protocol's timing; Validate
-// refuses relations between them that would break the rules (docs/rules.md).
+// Policy holds the settings that an administrator chooses for a pair. Its durations define the protocol's timing,
+// and Validate rejects combinations that would break the rules (docs/rules.md).
 type Policy struct {
 	Profile string // the name of the timing profile, or "custom"
 
-	// Heartbeat is how often an agent asks and reports.
+	// Heartbeat is the interval at which an agent reports and renews its leases.
 	Heartbeat time.Duration
 	// Lease is the length of each granted lease.
 	Lease time.Duration
-	// Guard is the tail of a lease in which the holder has already stopped.
+	// Guard is the safety margin at the end of a lease, during which the holder no longer serves.
 	Guard time.Duration
-	// MirrorTimeout is how long commits are held for a mirror that does not confirm them before Expose.
+	// MirrorTimeout is how long commits wait for an unresponsive mirror before the primary requests Expose.
 	MirrorTimeout time.Duration
 	// ReleaseTimeout bounds a procedure's wait for the primary to stop and release.
 	ReleaseTimeout time.Duration
@@ -27,16 +27,16 @@ type Policy struct {
 	Drills Window
 }
 
-// Targets are what a failover may cost. Nothing is decided by them: whoever misses one is told.
+// Targets are a pair's recovery objectives. Missing one causes an event, but affects no decision.
 type Targets struct {
-	RTO time.Duration // how long clients may be without a primary
-	RPO time.Duration // how much time's worth of acknowledged commits may be lost
+	RTO time.Duration // the longest acceptable write downtime
+	RPO time.Duration // the longest acceptable time span of lost acknowledged commits
 }
 
-// DefaultTargets are those of a pair for which nobody chose any.
+// DefaultTargets returns the targets that apply if none are configured.
 func DefaultTargets() Targets { return Targets{RTO: 5 * time.Minute, RPO: 5 * time.Minute} }
 
-// profiles are those of docs/timing.md.
+// timingProfiles returns the profiles described in docs/timing.md.
 func profiles() map[string]Policy {
 	base := Policy{ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets()}
 	with := func(name string, heartbeat, lease, guard, mirror time.Duration) Policy {
@@ -62,7 +62,7 @@ func ProfileOf(p Policy) (string, bool) {
 	return "", false
 }
 
-// DefaultPolicy is the profile "default".
+// DefaultPolicy returns the profile "default".
 func DefaultPolicy() Policy { return profiles()["default"] }
 
 // ProfilePolicy returns the timing profile of that name.
@@ -75,10 +75,10 @@ func ProfilePolicy(name string) (Policy, bool) {
 // up to 200 ms on a busy host (measured, docs/timing.md).
 const MinimumGuard = 200 * time.Millisecond
 
-// MaximumLease bounds a lease, and with it every wait that safety asks for.
+// MaximumLease limits the lease, and with it every wait that safety requires.
 const MaximumLease = 5 * time.Minute
 
-// Validate says in sentences which relation is broken; nil means that the safety argument holds.
+// Validate returns one message for each violated constraint. If it returns nil, the safety argument holds.
 func (p Policy) Validate() []string {
 	var bad []string
 	check := func(ok bool, format string, args ...any) {
@@ -87,7 +87,7 @@ func (p Policy) Validate() []string {
 		}
 	}
 	check(p.Heartbeat >= 50*time.Millisecond, "heartbeat (%v) must be at least 50ms", p.Heartbeat)
-	// The bounds come first: beyond them the relations could overflow.
+	// Check the bounds first, because the calculations below could overflow without them.
 	check(p.Lease > 0 && p.Lease <= MaximumLease, "lease (%v) must be at most %v", p.Lease, MaximumLease)
 	if len(bad) > 0 {
 		return bad
@@ -98,13 +98,15 @@ func (p Policy) Validate() []string {
 		"guard (%v) must be at least 2 %% of lease (%v) longer than %v: clock rates may differ by 1 %% each way",
 		p.Guard, p.Lease, MinimumGuard)
 	check((p.Lease-p.Guard)/3 >= p.Heartbeat,
-		"lease (%v) must be at least three heartbeats (%v each) and the guard (%v), so that two lost messages stop nobody",
+		"lease (%v) must be at least three heartbeats (%v each) plus the guard (%v), so that two lost messages do not "+
+			"stop the primary",
 		p.Lease, p.Heartbeat, p.Guard)
 	check(p.MirrorTimeout >= p.Heartbeat, "mirror_timeout (%v) must be at least one heartbeat (%v)",
 		p.MirrorTimeout, p.Heartbeat)
 	check(p.ReleaseTimeout >= time.Second, "release_timeout (%v) must be at least 1s", p.ReleaseTimeout)
 	check(p.PromoteTimeout >= time.Second, "promote_timeout (%v) must be at least 1s", p.PromoteTimeout)
-	check(p.RTO >= p.Lease, "rto (%v) must be at least lease (%v): a failover waits for that to run out", p.RTO, p.Lease)
+	check(p.RTO >= p.Lease, "rto (%v) must be at least lease (%v): a failover waits for the lease to expire",
+		p.RTO, p.Lease)
 	check(p.RPO >= time.Second, "rpo (%v) must be at least 1s", p.RPO)
 	wrong := p.Drills.check()
 	check(wrong == "", "%s", wrong)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Lost is what is lost at once, and stays lost.
+// Lost describes a simultaneous and permanent loss of hosts and nodes.
 type Lost struct {
 	Hosts map[HostID]bool
-	// Leader says that another node leads after an election, Witness that too few nodes are left for any to.
+	// Leader means that the leader is lost and another is elected. Witness means that the witness loses its quorum.
 	Leader, Witness bool
 }
 
@@ -22,40 +22,40 @@ func (l Lost) Members(r Record) (lost []Member) {
 	return lost
 }
 
-// Fate is what becomes of a pair.
+// Fate is the predicted outcome for a pair.
 type Fate int
 
 // The fates of a pair, the worst first.
 const (
-	FateDown    Fate = iota + 1 // nobody serves until something that is lost is back, or a person decides
-	FateUnknown                 // it depends on what this leader does not know, or on what is under way
+	FateDown    Fate = iota + 1 // no writes until a lost machine returns or an operator intervenes
+	FateUnknown                 // the leader lacks information, or a change is in progress
 	FateMoves                   // the mirror takes over
-	FateServes                  // the primary serves on
+	FateServes                  // the primary keeps serving
 )
 
 // Prediction is what a loss would do to a pair.
 type Prediction struct {
 	Fate   Fate
-	Outage time.Duration // FateMoves: how long nobody would serve
+	Outage time.Duration // FateMoves: the expected write downtime
 	Reason Reason        // FateDown, FateUnknown: why
-	Detail string        // the same for people; of a pair that serves on, on what, or empty if it notices nothing
+	Detail string        // explanation for display; empty if the pair is unaffected
 }
 
 // electionTime is how long the witness may be without a leader when it loses one (docs/timing.md).
 const electionTime = 700 * time.Millisecond
 
-// Predict says what becomes of a pair if all of this is lost now. It asks what the leader itself will ask then: may
-// the mirror be promoted ([FailoverVerdict]), and who grants the primary its leases.
+// Predict returns what would happen to a pair if the loss occurred now. It uses the checks that the leader would
+// then use: whether the mirror may be promoted ([FailoverVerdict]), and who can grant the primary a lease.
 func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	p := predictFromReports(r, w, now, l)
 	if p.Fate == FateDown && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
-		return unforeseen(ReasonGrace, fmt.Sprintf("%s has just rebooted, and is listened to within one lease", r.Mirror))
+		return unforeseen(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
 	}
 	return p
 }
 
 func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
-	if l.Leader { // R4: the next one waits as if this one had granted a lease with its last breath
+	if l.Leader { // R4: the next leader assumes that this one granted a lease at the last moment
 		w.LeaseUntil = later(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
 	}
 	p := w.seen(r, r.Primary)
@@ -68,7 +68,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	case w.Pending.Active, r.Procedure != nil:
 		return unforeseen(ReasonProcedureUnderWay, underWay(r, w))
 	case asked:
-		return unforeseen(ReasonChangeUndecided, fmt.Sprintf("%s has just asked for another right", r.Primary))
+		return unforeseen(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))
 	case w.awaitsFirstReports(now) && !(w.Seen[0].Heard && w.Seen[1].Heard):
 		return unforeseen(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
 	case l.Hosts[r.Primary], w.stopped(r, now):
@@ -76,15 +76,16 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
 		return unforeseen(ReasonPrimarySilent, w.age(r, r.Primary, now))
 	case !p.Report.Serving || p.Report.Epoch != r.Epoch:
-		return unforeseen(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s lets no client write now", r.Primary)))
+		return unforeseen(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
+			r.Primary)))
 	case l.Hosts[r.Mirror] && r.Drill != nil && r.Drill.Step != DrillCount:
 		return unforeseen(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))
 	}
 	return service(r, w, now, l)
 }
 
-// PredictUninterrupted is [Predict] for planned work, which must not stop the primary: the result is FateServes, or
-// it has a reason and a detail. A takeover counts as FateDown, because nobody serves until it has happened.
+// PredictUninterrupted is [Predict] for planned work, which must not stop the primary. The result is FateServes,
+// or it has a reason and a detail. A failover counts as FateDown, because it causes write downtime.
 func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 	p := Predict(r, w, now, l)
 	switch {
@@ -96,8 +97,8 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 	return Prediction{Fate: FateDown, Reason: ReasonPrimarySilent, Detail: w.age(r, r.Primary, now)}
 }
 
-// PredictNextFault reports whether the pair serves now and would survive the loss of either host. It returns the first
-// prediction that says otherwise, or else that for the loss of the primary, which is FateMoves.
+// PredictNextFault checks that the pair serves now and would survive the loss of either host. It returns the
+// first prediction that fails this check, or else the prediction for the loss of the primary, which is FateMoves.
 func PredictNextFault(r Record, w Watch, now Instant) Prediction {
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
 		return p
@@ -109,14 +110,15 @@ func unforeseen(reason Reason, detail string) Prediction {
 	return Prediction{Fate: FateUnknown, Reason: reason, Detail: detail}
 }
 
-// stopped says whether the primary, by all that it was granted, cannot serve any more.
+// leasesExpired reports whether the primary is unreachable and both its leases have expired, so that it cannot be
+// serving.
 func (w *Watch) stopped(r Record, now Instant) bool {
 	m := w.seen(r, r.Mirror)
 	return r.Right == RightLeased && now >= w.LeaseUntil && !w.Fresh(r, r.Primary, now) &&
 		w.Fresh(r, r.Mirror, now) && m.Report.Epoch == r.Epoch && m.Report.Promise <= 0
 }
 
-// takeover: the primary is lost.
+// predictTakeover handles the case in which the primary is lost.
 func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	blocked := Obstacle(r, w, now)
 	switch {
@@ -130,7 +132,7 @@ func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	case blocked == nil:
 		return Prediction{Fate: FateMoves, Outage: outage(r, w, now)}
 	case blocked.Reason == ReasonMirrorNotHeardTerm:
-		return unforeseen(blocked.Reason, blocked.Detail) // it will have in a moment
+		return unforeseen(blocked.Reason, blocked.Detail) // the mirror's next report will settle this
 	case blocked.Reason == ReasonCheckFailed:
 		return unforeseen(blocked.Reason, blocked.Detail) // the promotion is attempted, and may fail
 	default:
@@ -138,7 +140,8 @@ func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	}
 }
 
-// service: the primary is not lost, and serves. With its right leased it needs the word of one of two.
+// predictService handles the case in which the primary survives and serves. With a leased right, it needs a lease
+// from the witness or from the mirror.
 func service(r Record, w Watch, now Instant, l Lost) Prediction {
 	p, m := w.seen(r, r.Primary).Report, w.seen(r, r.Mirror).Report
 	on := func(format string, args ...any) Prediction {
@@ -158,5 +161,5 @@ func service(r Record, w Watch, now Instant, l Lost) Prediction {
 		return on("%s grants the leases; nothing fails over until the witness is back", r.Mirror)
 	}
 	return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
-		Detail: fmt.Sprintf("%s needs a lease, and loses both who grant it: %s and the witness", r.Primary, r.Mirror)}
+		Detail: fmt.Sprintf("%s needs a lease and loses both sources of one: %s and the witness", r.Primary, r.Mirror)}
 }

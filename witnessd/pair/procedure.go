@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// ask takes an operator's wish. What it was decided on must still be so; then its verdict decides.
+// handleAdminCall checks that an operator's request is based on the current state, and then proposes or refuses
+// it.
 func ask(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
 	if bad := current(r, w, e); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
@@ -33,7 +34,7 @@ func ask(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
 		}
 		body, bad = wish.Body, checkWish(wish.Body)
 	default:
-		panic(fmt.Sprintf("pair: unknown wish %T", wish))
+		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
 	}
 	if bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
@@ -41,7 +42,7 @@ func ask(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
 	return propose(r, w, body, e.Token, nil)
 }
 
-// settled says whether the record is as it is wished to be already; then nothing goes into the history.
+// isNoOp reports whether the command would change nothing. Such a command is not recorded in the history.
 func settled(r Record, b Body) bool {
 	switch b := b.(type) {
 	case SetMode:
@@ -53,7 +54,8 @@ func settled(r Record, b Body) bool {
 	}
 }
 
-// checkWish refuses what Apply would refuse in any case, before it stops other decisions for a moment.
+// validateBody rejects a command that Apply would certainly refuse. Proposing it would briefly block other
+// decisions.
 func checkWish(b Body) *Refusal {
 	switch b := b.(type) {
 	case SetPolicy:
@@ -72,15 +74,15 @@ func current(r Record, w Watch, e Ask) *Refusal {
 	case r.Stage == StageRemoved:
 		return refuse(ReasonRemoved, "", "pair %s was removed", r.Name)
 	case why != "":
-		// Every order would raise the revision, and a record that has lost history would seem to be the newer one.
+		// Each command raises the revision, so a record that has lost history would eventually appear up to date.
 		return refuse(ReasonAhead, "see docs/recovery.md", "%s", why)
 	case e.Revision != 0 && e.Revision != r.Revision:
 		return StaleRevision(r, e.Revision)
 	case e.Epoch != 0 && e.Epoch != r.Epoch:
-		return refuse(ReasonStaleEpoch, readAgain, "decided on epoch %d of pair %s, which is now at %d",
+		return refuse(ReasonStaleEpoch, readAgain, "the request is based on epoch %d of pair %s, which is now at %d",
 			e.Epoch, r.Name, r.Epoch)
 	case w.Pending.Active:
-		return refuse(ReasonChangeUndecided, "try again", "a change of pair %s is being decided", r.Name)
+		return refuse(ReasonChangeUndecided, "try again", "another change to pair %s is being committed", r.Name)
 	}
 	return nil
 }
@@ -92,10 +94,10 @@ func askSwitchover(r Record, w Watch, wish WishSwitchover, now Instant) (Body, *
 	}
 	if target == r.Primary {
 		return nil, refuse(ReasonAlreadyPrimary, "nothing needs to be done",
-			"%s is the primary of pair %s already", target, r.Name)
+			"%s is already the primary of pair %s", target, r.Name)
 	}
 	if target != r.Mirror {
-		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s, its mirror, or leave the host out", r.Mirror),
+		return nil, refuse(ReasonBadSpec, fmt.Sprintf("specify the mirror, %s, or omit the host", r.Mirror),
 			"%s is not a host of pair %s", target, r.Name)
 	}
 	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil {
@@ -107,8 +109,8 @@ func askSwitchover(r Record, w Watch, wish WishSwitchover, now Instant) (Body, *
 	}}, nil
 }
 
-// askForce is the beginning of rule R14. What can be refused at once is; the rest is decided after the
-// primary was asked to release.
+// planForcedFailover is the first part of rule R14. It makes the checks that are possible immediately. The others
+// follow after the primary has been asked to release.
 func askForce(r Record, w Watch, wish WishForce, now Instant) (Body, *Refusal) {
 	mirror := w.seen(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.released(r)
@@ -125,13 +127,13 @@ func askForce(r Record, w Watch, wish WishForce, now Instant) (Body, *Refusal) {
 			"the mirror of pair %s may lack acknowledged commits", r.Name)
 	case r.Right == RightSole && silent && wish.HostOff == "" && !wish.CanFence:
 		return nil, refuse(ReasonHostOffUnconfirmed,
-			fmt.Sprintf("make sure that %s is off or cut from its clients, then add --host-off %s", r.Primary, r.Primary),
-			"%s serves alone by right and does not answer: it may still be serving clients%s", r.Primary, wish.sparedText())
+			fmt.Sprintf("make sure that %s is off or isolated from its clients, then add --host-off %s", r.Primary, r.Primary),
+			"%s is unreachable and needs no lease: it may still be serving clients%s", r.Primary, wish.sparedText())
 	case r.Right == RightSole && silent && !r.knowsMirror():
-		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or remove the pair and create it anew", "%s",
+		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or remove and re-create the pair", "%s",
 			mirrorKnownText(r))
 	case r.Right == RightSole && silent && mirror.Heard && mirror.Report.HearsPartner:
-		return nil, refuse(ReasonPrimaryHeard, "use switchover", "%s hears the agent of %s", r.Mirror, r.Primary)
+		return nil, refuse(ReasonPrimaryHeard, "use switchover", "%s can still reach the agent of %s", r.Mirror, r.Primary)
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindForced, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
@@ -161,7 +163,7 @@ func askRemove(r Record, w Watch, wish WishRemove, now Instant) (Body, *Refusal)
 	case wish.HostOff == "" && !w.Fresh(r, r.Primary, now):
 		return nil, refuse(ReasonHostOffUnconfirmed,
 			fmt.Sprintf("bring its agent back, or make sure that %s is off and add --host-off %s", r.Primary, r.Primary),
-			"%s does not answer and may still be serving clients", r.Primary)
+			"%s is unreachable and may still be serving clients", r.Primary)
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindRemove, Step: StepUnmanage, Epoch: r.Epoch, Target: r.Primary,
@@ -169,7 +171,8 @@ func askRemove(r Record, w Watch, wish WishRemove, now Instant) (Body, *Refusal)
 	}}, nil
 }
 
-// speak lets an operator stand in for an epoch file that is gone for good.
+// waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
+// lost.
 func speak(r Record, w Watch, token uint64, wish WishSpeak) (Watch, []Action) {
 	i := r.index(wish.Host)
 	switch {
@@ -178,23 +181,24 @@ func speak(r Record, w Watch, token uint64, wish WishSpeak) (Watch, []Action) {
 			fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host), "%s is not a host of pair %s",
 			wish.Host, r.Name)}}
 	case !adopting(r, w):
-		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec, "", "pair %s does not wait for epoch files",
+		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec, "", "pair %s is not waiting for epoch files",
 			r.Name)}}
 	}
 	w.spoken[i] = true
 	return w, []Action{Reply{Token: token}}
 }
 
-// procedureID is unique for ever: a revision of a pair is committed once.
+// procedureID returns an id that is never reused, because each revision of a pair is committed only once.
 func (r Record) procedureID() string {
 	return fmt.Sprintf("%.8s-%v", string(r.ID), r.Revision)
 }
 
-// askTime is how long a forced failover waits for the primary to release before it goes on without: long
-// enough for a request over every path and a clean stop to be reported, short enough for an emergency.
+// forcedReleaseTimeout returns how long a forced failover waits for the primary to release before it proceeds
+// anyway. That is long enough for the request to travel every path and a clean stop to be reported, and short
+// enough for an emergency.
 func (r Record) askTime() time.Duration { return r.Policy.Lease + 2*r.Policy.Heartbeat }
 
-// followProcedure starts the leader's clock for a step that it sees for the first time.
+// trackProcedureStep starts the timer of a procedure step that this leader sees for the first time.
 func followProcedure(r Record, w Watch, now Instant) Watch {
 	if r.Procedure == nil {
 		w.step = stepClock{}
@@ -208,8 +212,8 @@ func followProcedure(r Record, w Watch, now Instant) Watch {
 	return w
 }
 
-// procedureDue moves the procedure under way on, or ends it. A promotion that may happen now was decided
-// before this is asked.
+// advanceProcedure moves the running procedure to its next step, or ends it. The caller has already checked that
+// no promotion is possible now.
 func procedureDue(r Record, w Watch, now Instant) (Watch, []Action) {
 	p := *r.Procedure
 	late := now.Sub(w.step.Since) >= p.Timeout
@@ -231,7 +235,7 @@ func procedureDue(r Record, w Watch, now Instant) (Watch, []Action) {
 		}
 		if p.Kind == KindForced && late {
 			if r.Right == RightSole && w.Fresh(r, r.Primary, now) && now.Sub(w.step.Since) < r.Policy.ReleaseTimeout {
-				return w, nil // it answers, so it may be on its way, and nothing else than its release will do
+				return w, nil // the primary is reachable and may be stopping; only its release can help
 			}
 			return forceWithoutRelease(r, w)
 		}
@@ -244,11 +248,11 @@ func procedureDue(r Record, w Watch, now Instant) (Watch, []Action) {
 	return w, nil
 }
 
-// inVain says why a release does not lead to a promotion, or "" if it may yet: then the primary is better
-// reinstated than left stopped until the step is late.
+// promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
+// Reinstating the primary early is better than leaving it stopped until the step times out.
 func inVain(r Record, w Watch, now Instant) string {
 	s := w.seen(r, r.Primary)
-	own := s.Heard && s.Report.Released == r.Epoch // not hearsay, which may lack the word about the mirror
+	own := s.Heard && s.Report.Released == r.Epoch // a release relayed by the mirror may lack ReleasedEverything
 	switch {
 	case !w.released(r):
 		return ""
@@ -260,19 +264,22 @@ func inVain(r Record, w Watch, now Instant) string {
 	return ""
 }
 
-// promoteDue waits for the new primary to serve. If it is lost before, the procedure ends so that the next
-// failover is not held up by it.
+// advancePromotion waits for the new primary to serve. If that host is lost first, the procedure ends so that it
+// does not block the next failover.
 func promoteDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	s := w.seen(r, r.Primary)
 	switch {
 	case s.Heard && s.Report.Epoch == r.Epoch && s.Report.Serving:
 		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
 	case w.released(r):
-		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s gave epoch %d back before it served", r.Primary, r.Epoch))
+		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
+			r.Primary, r.Epoch))
 	case now >= w.LeaseUntil && (w.unreachable(r, r.Primary, now) || s.Heard && s.Report.Epoch < r.Epoch):
-		return end(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s was lost before it served", r.Primary))
+		return end(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s became unreachable before it accepted writes",
+			r.Primary))
 	case late:
-		return end(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not serve within %v", r.Primary, r.Procedure.Timeout))
+		return end(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not accept writes within %v",
+			r.Primary, r.Procedure.Timeout))
 	}
 	return w, nil
 }
@@ -280,7 +287,7 @@ func promoteDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 func unmanageDue(r Record, w Watch, late bool) (Watch, []Action) {
 	s := w.seen(r, r.Primary)
 	switch {
-	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // not the word of an earlier removal
+	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // ignore confirmations of earlier removals
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s confirmed that it is no longer managed", r.Primary)}, 0, nil)
 	case w.released(r):
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)}, 0, nil)
@@ -293,7 +300,7 @@ func unmanageDue(r Record, w Watch, late bool) (Watch, []Action) {
 	return w, nil
 }
 
-// forceWithoutRelease goes on with a forced failover whose primary did not release (R14).
+// forceWithoutRelease continues a forced failover whose primary did not release (rule R14).
 func forceWithoutRelease(r Record, w Watch) (Watch, []Action) {
 	p := r.Procedure
 	step := func(s ProcedureStep, timeout time.Duration, cause string) (Watch, []Action) {
@@ -302,17 +309,17 @@ func forceWithoutRelease(r Record, w Watch) (Watch, []Action) {
 	wait := 3 * r.LongestLease
 	switch {
 	case r.Right == RightLeased:
-		return step(StepWithhold, wait, fmt.Sprintf("%s did not release; its leases run out", r.Primary))
+		return step(StepWithhold, wait, fmt.Sprintf("%s did not step down; waiting for its leases to expire", r.Primary))
 	case !p.AcceptLoss:
 		return end(r, w, false, ReasonLossNotAccepted, "the mirror may lack acknowledged commits")
 	case p.HostOff == r.Primary:
 		return step(StepWithhold, wait, fmt.Sprintf("%s stated that %s is off", p.By, r.Primary))
 	default:
-		return step(StepFence, time.Minute, fmt.Sprintf("%s did not release", r.Primary))
+		return step(StepFence, time.Minute, fmt.Sprintf("%s did not step down", r.Primary))
 	}
 }
 
-// fenceDue runs the fencing command once per leader and goes on only if it said that it succeeded.
+// advanceFencing runs the fencing command once per leader, and proceeds only if the command succeeds.
 func fenceDue(r Record, w Watch, late bool) (Watch, []Action) {
 	p := r.Procedure
 	switch {
@@ -323,7 +330,7 @@ func fenceDue(r Record, w Watch, late bool) (Watch, []Action) {
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepWithhold, Timeout: 3 * r.LongestLease,
 			Cause: fmt.Sprintf("the fencing command cut %s off", r.Primary)}, 0, nil)
 	case w.fence.done || late:
-		return end(r, w, false, ReasonFenceFailed, orElse(w.fence.why, "the fencing command gave no answer in time"))
+		return end(r, w, false, ReasonFenceFailed, orElse(w.fence.why, "the fencing command timed out"))
 	}
 	return w, nil
 }
@@ -332,7 +339,8 @@ func end(r Record, w Watch, done bool, reason Reason, detail string) (Watch, []A
 	return propose(r, w, EndProcedure{ID: r.Procedure.ID, Done: done, Reason: reason, Detail: detail}, 0, nil)
 }
 
-// promotion is the command for a verdict that said yes.
+// planPromotion builds the command for a promotion that [FailoverVerdict] allows. The console recognizes a
+// release by the words "released epoch" in the cause.
 func promotion(r Record, w Watch, now Instant) Promote {
 	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: toll(r, w, now)}
 	if r.Procedure != nil {
@@ -345,7 +353,7 @@ func promotion(r Record, w Watch, now Instant) Promote {
 	case w.released(r):
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
-		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last heard %s", r.Primary,
+		b.Cause = fmt.Sprintf("lease of %s expired %v ago, last seen %s", r.Primary,
 			round(now.Sub(w.LeaseUntil)), lastHeard(*w.seen(r, r.Primary), now))
 	}
 	return b
@@ -358,8 +366,8 @@ func lastHeard(s Seen, now Instant) string {
 	return round(now.Sub(s.At)).String() + " ago"
 }
 
-// reinstatement says why the same primary gets a new epoch (R9), or "" if it does not. The released epoch
-// cannot serve again, so if nobody else may or can take over, this is the only way back.
+// reinstateReason returns why the same primary should get a new epoch (rule R9), or "" if it should not. A
+// released epoch can never be served again, so this is the only way to recover if the mirror cannot take over.
 func reinstatement(r Record, w Watch, now Instant) string {
 	s := w.seen(r, r.Primary)
 	if !w.released(r) || !w.Fresh(r, r.Primary, now) || s.Report.Epoch != r.Epoch ||
@@ -370,16 +378,16 @@ func reinstatement(r Record, w Watch, now Instant) string {
 	case r.Mode != ModeAutomatic:
 		return fmt.Sprintf("epoch %d was released and mode is %v", r.Epoch, r.Mode)
 	case r.Right == RightSole && !w.ReleasedEverything:
-		return fmt.Sprintf("epoch %d was released while %s alone had everything", r.Epoch, r.Primary)
+		return fmt.Sprintf("epoch %d was released while only %s had all commits", r.Epoch, r.Primary)
 	case now.Sub(w.ReleasedAt) >= r.LongestLease:
 		return fmt.Sprintf("epoch %d was released and %s could not be promoted", r.Epoch, r.Mirror)
 	}
 	return ""
 }
 
-// relief is a failover away from a primary whose agent is well but whose database does not come to serve, say
-// because its promotion hangs: it keeps its leases for ever, so they are taken from it as from any primary that
-// is forced. The right is leased, so nothing is lost.
+// planStuckPrimaryFailover returns a forced failover for a primary whose agent is healthy but whose database does
+// not serve, for example because its promotion hangs. Such an agent would renew its leases forever, so they must
+// be withheld. The right is leased, so no commit is lost.
 func relief(r Record, w Watch, now Instant) (Procedure, bool) {
 	if r.Right != RightLeased || w.released(r) || !w.idle || !w.Fresh(r, r.Primary, now) ||
 		now.Sub(w.idleSince) < r.Policy.PromoteTimeout || !mayFailOverOnLoss(r, w, now) {
@@ -388,6 +396,7 @@ func relief(r Record, w Watch, now Instant) (Procedure, bool) {
 	return Procedure{
 		ID: r.procedureID(), Kind: KindForced, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
 		Timeout: r.askTime(),
-		Reason:  fmt.Sprintf("%s has not served for %v though its agent is there", r.Primary, round(now.Sub(w.idleSince))),
+		Reason: fmt.Sprintf("%s has not accepted writes for %v although its agent is reporting",
+			r.Primary, round(now.Sub(w.idleSince))),
 	}, true
 }

@@ -451,7 +451,7 @@ func TestRemove(t *testing.T) {
 	})
 }
 
-// TestRelief: a primary whose agent is well and whose database does not serve keeps its leases for ever; they are
+// TestRelief: a primary whose agent is well and whose database does not serve keeps its leases forever; they are
 // taken from it, if the mirror can take over.
 func TestRelief(t *testing.T) {
 	idle := func(r *pair.Report) { r.Serving = false }

@@ -2,17 +2,18 @@ package pair
 
 import "fmt"
 
-// ReadinessVerdict says whether the pair has been shown to survive the loss of a host: rule R5 would allow a failover,
-// and the readiness checks of both hosts pass. It is what people are told. The leader decides by [FailoverVerdict]
-// alone, because a safe attempt is better than none.
+// ReadinessVerdict checks whether the pair would survive the loss of a host: rule R5 would allow a failover, and
+// the readiness checks of both hosts pass. It is for display. The leader decides by [FailoverVerdict] alone,
+// because a safe attempt is better than none.
 func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
 	q := inquiry{verdict: FailoverVerdict(r, w, now)}
 	q.checksPass(r, w, now, "readiness checks pass", func(e Engine) string { return e.NotReady })
 	return q.verdict
 }
 
-// Obstacle is the first precondition of ReadinessVerdict that would fail even if the primary were lost; nil: the pair
-// is ready. It is asked of thousands of pairs, so sentences are made only where there is one.
+// FailoverBlocker returns the first precondition of ReadinessVerdict that would fail even if the primary were
+// lost, or nil if the pair is ready. It is called for thousands of pairs, so it formats text only for those that
+// are blocked.
 func Obstacle(r Record, w Watch, now Instant) *Precondition {
 	if mayFailOverOnLoss(r, w, now) && failedCheck(r, w, now, func(e Engine) string { return e.NotReady }) == "" {
 		return nil
@@ -32,7 +33,7 @@ func failedCheck(r Record, w Watch, now Instant, failure func(Engine) string) st
 
 func (q *inquiry) checksPass(r Record, w Watch, now Instant, name string, failure func(Engine) string) {
 	if r.Stage != StageReady || !w.Fresh(r, r.Mirror, now) {
-		return // an earlier precondition has failed, and "pass" would claim what nobody has observed
+		return // an earlier precondition has failed, and there are no current results to report
 	}
 	failed := failedCheck(r, w, now, failure)
 	q.require(failed == "", name, ReasonCheckFailed, func() string {
@@ -51,7 +52,7 @@ func (q *inquiry) noCriticalWarning(r Record, w Watch, now Instant) {
 	})
 }
 
-// switchoverRefusal says why a planned change of primary may not begin; nil: it may.
+// switchoverRefusal returns why a switchover may not start, or nil.
 func switchoverRefusal(r Record, w Watch, now Instant, acceptWarnings bool) *Refusal {
 	bad := SwitchoverVerdict(r, w, now).Refusal()
 	switch {
@@ -61,7 +62,7 @@ func switchoverRefusal(r Record, w Watch, now Instant, acceptWarnings bool) *Ref
 	case acceptWarnings: // it is the last precondition, so all others hold
 		return nil
 	default:
-		bad.Do = "fix that first (witnessctl pair show " + r.Name + " says how), or add --accept-warnings"
+		bad.Do = "fix that first (witnessctl pair show " + r.Name + " explains how), or add --accept-warnings"
 	}
 	return bad
 }

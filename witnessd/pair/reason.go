@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Reason is why the answer is no. Clients switch on reasons, never on text; a reason is never renamed.
+// Reason is the machine-readable code of a refusal. Clients switch on reasons, never on text, so the values never
+// change.
 type Reason string
 
 // The reasons of the witness.
@@ -68,10 +69,10 @@ const (
 	ReasonCriticalWarning Reason = "CRITICAL_WARNING"
 )
 
-// Refusal is a rule that says no: a value, not a failure.
+// Refusal reports that a rule forbids a request. It is a normal result, not a malfunction.
 type Refusal struct {
 	Reason Reason
-	Detail string // what, with the values concerned
+	Detail string // what is wrong, with the relevant values
 	Do     string // what the operator can do about it; may be empty
 }
 
@@ -91,14 +92,14 @@ func refuse(reason Reason, do, format string, args ...any) *Refusal {
 type Precondition struct {
 	Name   string
 	OK     bool
-	Reason Reason // why not, if not OK
-	Detail string // value, limit and age, as a sentence without a stop
-	// PrimaryLoss marks the preconditions that a healthy primary breaks by being healthy; without them the
-	// verdict says whether the pair would fail over if the primary were lost now.
+	Reason Reason // set unless OK
+	Detail string // value, limit and age, as a sentence without a final period
+	// PrimaryLoss marks a precondition that cannot hold while the primary is healthy. The other preconditions
+	// determine whether the pair would fail over if the primary were lost now.
 	PrimaryLoss bool
 }
 
-// Inquiry names a question for programs; a name is never changed.
+// QuestionKind identifies the question that a Verdict answers. The values never change.
 type Inquiry string
 
 // The questions.
@@ -111,14 +112,15 @@ const (
 	AskDrill      Inquiry = "DRILL"
 )
 
-// Verdict is an answer with its reasons: `explain`, refusals, tooltips and the history are this one value.
+// Verdict is a decision with its preconditions. `pair explain`, refusals, tooltips and the history all derive
+// from it.
 type Verdict struct {
 	Asked         Inquiry
 	Question      string
 	Preconditions []Precondition
 }
 
-// OK says whether every precondition holds.
+// OK reports whether every precondition holds.
 func (v Verdict) OK() bool {
 	for _, p := range v.Preconditions {
 		if !p.OK {
@@ -128,7 +130,7 @@ func (v Verdict) OK() bool {
 	return true
 }
 
-// Ready says whether everything holds that does not depend on the primary being lost.
+// Ready reports whether all preconditions hold except those marked PrimaryLoss.
 func (v Verdict) Ready() bool {
 	for _, p := range v.Preconditions {
 		if !p.OK && !p.PrimaryLoss {
@@ -138,7 +140,7 @@ func (v Verdict) Ready() bool {
 	return true
 }
 
-// Blocked returns the first precondition that would fail also if the primary were lost, nil if there is none.
+// Blocked returns the first precondition that would fail even if the primary were lost, or nil.
 func (v Verdict) Blocked() *Precondition {
 	for i, p := range v.Preconditions {
 		if !p.OK && !p.PrimaryLoss {
@@ -172,26 +174,26 @@ func (v Verdict) String() string {
 	return "no: " + strings.Join(no, "; ")
 }
 
-// inquiry comes to a verdict, one precondition after the other. A brief one takes no notes: the leader asks at
-// each step of each pair, and sentences are for people.
+// checklist builds a Verdict from preconditions. A brief checklist computes only the result and formats no text,
+// because the leader evaluates one in every step of every pair.
 type inquiry struct {
 	verdict  Verdict
 	brief    bool
 	no       bool // a precondition fails
-	noOnLoss bool // one fails that a lost primary would not mend
+	noOnLoss bool // a precondition would fail even if the primary were lost
 }
 
 func inquire(asked Inquiry, question string) *inquiry {
 	return &inquiry{verdict: Verdict{Asked: asked, Question: question}}
 }
 
-// require is asked for what must hold also when the primary is lost.
+// require adds a precondition that does not depend on the loss of the primary.
 func (q *inquiry) require(ok bool, name string, reason Reason, detail func() string) {
 	q.noOnLoss = q.noOnLoss || !ok
 	q.note(Precondition{Name: name, OK: ok, Reason: reason}, detail)
 }
 
-// requireLoss is asked for what a healthy primary breaks by being healthy.
+// requireLoss adds a precondition that cannot hold while the primary is healthy.
 func (q *inquiry) requireLoss(ok bool, name string, reason Reason, detail func() string) {
 	q.note(Precondition{Name: name, OK: ok, Reason: reason, PrimaryLoss: true}, detail)
 }

@@ -2,27 +2,28 @@ package pair
 
 import "time"
 
-// Member is one host's half of a pair: the name it is called by, and what its agent has announced.
+// Member is one host's half of a pair: its name and the details that its agent has announced.
 type Member struct {
 	Host     HostID
-	Instance string // the database instance on that host, by the agent's configuration
+	Instance string // the database instance, as named in the agent's configuration
 
-	// Announced by the agent; empty until it has connected once, LinkAddress also when the primary has not heard
-	// of a new mirror yet.
+	// The agent announces these fields, so they are empty until it first connects. The primary's LinkAddress is
+	// also empty until it has learned of a replaced mirror.
 	LinkAddress    string // host:port of the agent's partner link
 	ServiceAddress string // host:port where clients and the partner's instance reach the database
 	Engine         string // postgres, sqlserver, mariadb, demo
 	SystemID       string // identity of the database both copies must share
-	Place          Place  // where the host stands
+	Place          Place  // the host's location
 }
 
-// Pause says who asked the witness not to decide, and why.
+// Pause records who paused automatic decisions, and why.
 type Pause struct {
 	By     string
 	Reason string
 }
 
-// Procedure is what is under way. It lives in the record so that a new leader resumes it (rule R13).
+// Procedure is a running multi-step operation, such as a switchover. It is part of the record so that a new
+// leader resumes it (rule R13).
 type Procedure struct {
 	ID     string
 	Kind   ProcedureKind
@@ -32,28 +33,29 @@ type Procedure struct {
 	// Timeout bounds the current step. Deadlines are counted by the leader from when it first saw the step;
 	// they never enter the log.
 	Timeout time.Duration
-	// AcceptLoss replaces the condition on the right, never a wait (R5, R14).
+	// AcceptLoss waives the precondition on the right, but never a wait (R5, R14).
 	AcceptLoss bool
-	// HostOff is the host that the operator states to be off or cut from its clients, typed by name (R14).
+	// HostOff is the host that the operator has confirmed, by name, to be off or isolated from its clients (R14).
 	HostOff HostID
-	// Limits are labels that a pair must carry to be any business of the operator; none: every pair is.
+	// Limits are the labels that a pair must have for the operator to have rights on it; empty: all pairs.
 	Limits []string
-	// Run is the run of the target's database that a restart ends.
+	// Run identifies the run of the target's database that a restart must stop.
 	Run string
-	// Campaign is the one that it is a step of; empty: none.
+	// Campaign is the id of the campaign that started the procedure, if any.
 	Campaign string
 	By       string
 	Reason   string
-	Started  int64 // wall-clock milliseconds of the leader that started it, for people only
+	Started  int64 // wall-clock milliseconds of the leader that started it, for display only
 }
 
-// Outcome is how a procedure ended; the last one is kept so that a client that waits on its id learns it.
+// Outcome is the result of a procedure. The record keeps the latest outcome for clients that wait on a
+// procedure's id.
 type Outcome struct {
 	Procedure Procedure
 	Done      bool // false: aborted or failed
 	Reason    Reason
 	Detail    string
-	Ended     int64 // wall-clock milliseconds, for people only
+	Ended     int64 // wall-clock milliseconds, for display only
 }
 
 // Record is the replicated state of a pair, the same on every node.
@@ -75,12 +77,12 @@ type Record struct {
 	Procedure    *Procedure // nil when nothing is under way; never changed in place
 	Last         *Outcome   // nil before the first procedure ended; never changed in place
 	Shared       *Shared    // nil if nothing was ever set for both hosts
-	Former       *Shared    // what was in force before Shared, while that is on trial; else nil
+	Former       *Shared    // the previous Shared while a change is on trial; otherwise nil
 	Cost         *Cost      // of the last change of primary; nil before the first; never changed in place
 	Drill        *Drill     // nil when none is under way; never changed in place
 	Drilled      int64      // wall-clock milliseconds at which the last drill began; 0: none ever did
-	DrillDone    bool       // the last drill that has ended did all that it was for
-	// Changed is the wall-clock time, in milliseconds, of the last accepted command, for people only.
+	DrillDone    bool       // the last finished drill succeeded
+	// Changed is the wall-clock time, in milliseconds, of the last accepted command, for display only.
 	Changed int64
 	// EpochChanged is the wall-clock time, in milliseconds, at which the present epoch was committed.
 	EpochChanged int64
@@ -108,14 +110,14 @@ func (r Record) Partner(h HostID) HostID {
 	}
 }
 
-// knowsMirror says whether the primary's agent has heard who its mirror is. Until then the mirror of before may
-// vouch for it, and that one need not know of a promotion (rule R16).
+// knowsMirror reports whether the primary's agent has learned which host is its mirror. Until then the former
+// mirror may grant it leases, and that host may not know of a promotion (rule R16).
 func (r *Record) knowsMirror() bool {
 	m, _ := r.Member(r.Primary)
 	return m.LinkAddress != ""
 }
 
-// index returns the place of a host in Members, and so in a Watch's Seen; -1 for a stranger.
+// memberIndex returns a host's index in Members and in Watch.Seen, or -1 if it is not a member.
 func (r *Record) index(h HostID) int {
 	for i, m := range r.Members {
 		if m.Host == h {
@@ -125,7 +127,7 @@ func (r *Record) index(h HostID) int {
 	return -1
 }
 
-// Armed says whether the record permits a promotion.
+// Armed reports whether the record permits a promotion.
 func (r Record) Armed() bool {
 	return r.Stage == StageReady && r.Right == RightLeased && r.Mode == ModeAutomatic
 }

@@ -2,9 +2,9 @@ package pair
 
 import "fmt"
 
-// A restart applies settings that only a start takes on. The mirror's database ends and follows again, then a
-// switchover makes it primary, and the former primary's database starts anew as the mirror that it is by then. The
-// record names the run that is to end, so that no leader ends the next one as well (rule R13).
+// A restart applies settings that take effect only at startup. First the mirror's database restarts and resumes
+// replication. Then a switchover promotes it, and the former primary restarts as the new mirror. The record
+// identifies the run to stop, so that a new leader does not stop the next run too (rule R13).
 
 func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusal) {
 	target := r.Mirror
@@ -21,14 +21,15 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 		return nil, refuse(ReasonHostSilent, "bring its agent back", "%s", w.age(r, target, now))
 	case s.Report.Engine.Run == "":
 		return nil, refuse(ReasonHostSilent, "start the database, or upgrade the host's agent",
-			"%s does not say which run of its database would end", target)
+			"%s does not report a running database process to restart", target)
 	case s.Report.Engine.RestartBlocked != "":
-		return nil, refuse(ReasonCheckFailed, "fix that first: witnessctl pair show "+r.Name+" says how", "%s: %s", target,
+		return nil, refuse(ReasonCheckFailed, "fix that first: witnessctl pair show "+r.Name+" explains how",
+			"%s: %s", target,
 			s.Report.Engine.RestartBlocked)
 	}
 	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil && !wish.Interrupt {
 		if w.seen(r, r.Primary).Report.Engine.RestartBlocked == "" {
-			bad.Do += "; with --interrupt the primary's database restarts in place, and nobody is served meanwhile"
+			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
 		return nil, bad
 	}
@@ -38,8 +39,8 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 	}}, nil
 }
 
-// restartDue waits for the next run of the target's database. While it waits for a mirror a lost primary ends the
-// procedure at once: a failover must not wait for it.
+// advanceRestart waits for the next run of the target's database. The loss of the primary ends the procedure
+// immediately, so that it does not block a failover.
 func restartDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p, s := r.Procedure, w.seen(r, r.Procedure.Target)
 	anew := s.Heard && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
@@ -49,23 +50,23 @@ func restartDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	case p.Target == r.Primary && anew && s.Report.Serving:
 		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
 	case w.released(r):
-		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s gave epoch %d back", r.Primary, r.Epoch))
+		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
 	case w.unreachable(r, r.Primary, now) && now >= w.LeaseUntil:
 		return end(r, w, false, ReasonPrimarySilent, w.age(r, r.Primary, now))
 	case p.Target == r.Mirror && anew && s.Report.Engine.Following && s.Report.Engine.Promotable &&
 		s.Report.Engine.SwitchoverBlocked == "":
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepRelease, Timeout: r.Policy.ReleaseTimeout,
-			Cause: fmt.Sprintf("the database of %s has started anew and follows", p.Target)}, 0, nil)
+			Cause: fmt.Sprintf("the database of %s has restarted and is replicating", p.Target)}, 0, nil)
 	case late && anew && s.Report.Engine.SwitchoverBlocked != "":
 		return end(r, w, false, ReasonCheckFailed, fmt.Sprintf("%s: %s", p.Target, s.Report.Engine.SwitchoverBlocked))
 	case late:
 		return end(r, w, false, ReasonTimedOut,
-			fmt.Sprintf("the database of %s did not start anew within %v", p.Target, p.Timeout))
+			fmt.Sprintf("the database of %s did not restart within %v", p.Target, p.Timeout))
 	}
 	return w, nil
 }
 
-// RestartOf is the run of a host's database that is to end now; empty: none is.
+// RestartOf returns the run of a host's database that must be stopped now, or "".
 func (r Record) RestartOf(host HostID) string {
 	if p := r.Procedure; p != nil && p.Step == StepRestart && p.Target == host {
 		return p.Run

@@ -9,34 +9,34 @@ import (
 	"unicode/utf8"
 )
 
-// Setting is one setting of a database, in the words of its engine.
+// Setting is one database setting, in the engine's own syntax.
 type Setting struct{ Name, Value string }
 
-// Shared is what an operator set for both hosts of a pair. It is never changed in place. What a setting may be is for
-// the hosts to say, who know their engine: the witness keeps the text and its size.
+// Shared is the configuration that an operator has set for both hosts of a pair. It is never changed in place.
+// The witness only stores the text and limits its size; the hosts validate it against their engine.
 type Shared struct {
-	// Revision is the record's since which it is so: hosts say which one they have.
+	// Revision is the record's revision at which this configuration was set. Hosts report which revision they have.
 	Revision Revision
 	Settings []Setting // sorted by name
-	Logins   []string  // login rules in their order
+	Logins   []string  // pg_hba.conf rules, in order
 }
 
-// SharedState is how a host has taken it on.
+// SharedState is a host's progress in applying the shared configuration.
 type SharedState struct {
-	Revision       Revision // of what it has carried out, or refused
-	Refused        []string // what it refuses; then nothing of that revision is in force there
-	WithoutEffect  []string // what is in its files, and something else counts
-	RestartPending []string // settings that wait for a restart, whoever changed them
+	Revision       Revision // the revision that the host has applied or rejected
+	Refused        []string // rejected entries; if there are any, nothing of that revision is applied
+	WithoutEffect  []string // entries that are in the host's files but overridden
+	RestartPending []string // settings that await a restart, including those changed locally
 }
 
-// What a pair may share. Each node holds it in memory, and hosts get it whole.
+// Limits on the shared configuration, which each node keeps in memory and sends to hosts in full.
 const (
 	MaximumSettings = 64
 	MaximumLogins   = 32
 	maximumShared   = 16 << 10 // bytes of text
 )
 
-// trialTime is how long hosts have to take on what was set; each does it with its next heartbeat or two.
+// trialTimeout is how long hosts have to apply a change. They normally need one or two heartbeats.
 const trialTime = 10 * time.Second
 
 func (r *Record) share(b Share) (Fact, *Refusal) {
@@ -63,7 +63,7 @@ func (r *Record) share(b Share) (Fact, *Refusal) {
 
 func (r *Record) settleShared(b SettleShared) (Fact, *Refusal) {
 	if r.Former == nil {
-		return Fact{}, refuse(ReasonBadSpec, "", "nothing that pair %s shares is on trial", r.Name)
+		return Fact{}, refuse(ReasonBadSpec, "", "pair %s has no pending change to its shared configuration", r.Name)
 	}
 	former := *r.Former
 	r.Former = nil
@@ -75,40 +75,40 @@ func (r *Record) settleShared(b SettleShared) (Fact, *Refusal) {
 }
 
 func (r *Record) onTrial() *Refusal {
-	return refuse(ReasonChangeUndecided, "try again", "the hosts of pair %s are taking on an earlier change", r.Name)
+	return refuse(ReasonChangeUndecided, "try again", "the hosts of pair %s are still applying an earlier change", r.Name)
 }
 
-// checkShared bounds what is kept, and keeps it to what a line of a file can hold.
+// checkShared enforces the size limits, and that each entry fits on one line of a configuration file.
 func checkShared(b Share) *Refusal {
 	size := 0
 	if len(b.Settings) > MaximumSettings || len(b.Logins) > MaximumLogins {
 		return refuse(ReasonBadSpec, "keep the rest in the hosts' own files",
-			"%d settings and %d login rules are more than the %d and %d that a pair may share", len(b.Settings),
+			"%d settings and %d pg_hba.conf rules exceed the limits of %d and %d per pair", len(b.Settings),
 			len(b.Logins), MaximumSettings, MaximumLogins)
 	}
 	for i, s := range b.Settings {
 		size += len(s.Name) + len(s.Value)
 		switch {
 		case !validName(s.Name):
-			return refuse(ReasonBadSpec, "write NAME=VALUE", "%q is no name of a setting", s.Name)
+			return refuse(ReasonBadSpec, "write NAME=VALUE", "%q is not a valid setting name", s.Name)
 		case !printable(s.Value):
 			return refuse(ReasonBadSpec, "", "the value of %s is not one line of text", s.Name)
 		case i > 0 && b.Settings[i-1].Name >= s.Name:
-			return refuse(ReasonBadSpec, "name each setting once", "setting %s stands twice", s.Name)
+			return refuse(ReasonBadSpec, "name each setting once", "setting %s is given twice", s.Name)
 		}
 	}
 	for i, rule := range b.Logins {
 		size += len(rule)
 		switch {
 		case rule == "" || !printable(rule):
-			return refuse(ReasonBadSpec, "", "login rule %q is not one line of text", rule)
+			return refuse(ReasonBadSpec, "", "pg_hba.conf rule %q is not one line of text", rule)
 		case slices.Contains(b.Logins[:i], rule):
-			return refuse(ReasonBadSpec, "", "login rule %q stands twice", rule)
+			return refuse(ReasonBadSpec, "", "pg_hba.conf rule %q is given twice", rule)
 		}
 	}
 	if size > maximumShared {
 		return refuse(ReasonBadSpec, "keep long values in the hosts' own files",
-			"%d bytes of settings and login rules are more than the %d that a pair may share", size, maximumShared)
+			"%d bytes of settings and pg_hba.conf rules exceed the limit of %d per pair", size, maximumShared)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func printable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) })
 }
 
-// changes says in words what makes one out of the other.
+// describeChanges lists the differences between two configurations. Its wording is stored; see [Record.Apply].
 func changes(from, to Shared) string {
 	var list []string
 	for _, s := range to.Settings {
@@ -148,7 +148,7 @@ func changes(from, to Shared) string {
 
 func byName(s Setting, name string) int { return strings.Compare(s.Name, name) }
 
-// With is the shared configuration with some settings and rules more, and others less.
+// With returns the command that adds and removes the given settings and rules.
 func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (Share, *Refusal) {
 	var b Share
 	if s != nil {
@@ -172,7 +172,7 @@ func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (
 	for _, rule := range disallow {
 		i := slices.Index(b.Logins, rule)
 		if i < 0 {
-			return b, refuse(ReasonBadSpec, "see witnessctl pair show", "no login rule %q is set for both hosts", rule)
+			return b, refuse(ReasonBadSpec, "see witnessctl pair show", "no pg_hba.conf rule %q is set for both hosts", rule)
 		}
 		b.Logins = slices.Delete(b.Logins, i, i+1)
 	}
@@ -184,7 +184,7 @@ func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (
 	return b, nil
 }
 
-// followTrial starts the leader's clock for a change that it sees for the first time.
+// trackTrial starts the timer of a configuration change that this leader sees for the first time.
 func followTrial(r Record, w Watch, now Instant) Watch {
 	if r.Former != nil && w.trial != r.Shared.Revision {
 		w.trial, w.trialSince = r.Shared.Revision, now
@@ -192,7 +192,8 @@ func followTrial(r Record, w Watch, now Instant) Watch {
 	return w
 }
 
-// settlement ends a trial: what one host refuses neither has, and a host that is away gets it when it is back.
+// decideTrial returns the command that ends a trial. If either host rejects the change, both roll it back. An
+// unreachable host gets the change when it returns.
 func settlement(r Record, w Watch, now Instant) (SettleShared, bool) {
 	if r.Former == nil {
 		return SettleShared{}, false
@@ -212,14 +213,14 @@ func settlement(r Record, w Watch, now Instant) (SettleShared, bool) {
 	late := now.Sub(w.trialSince) >= trialTime
 	switch {
 	case len(lack) == 0:
-		return SettleShared{Keep: true, Cause: strings.Join(have, " and ") + " have it"}, true
+		return SettleShared{Keep: true, Cause: strings.Join(have, " and ") + " have applied it"}, true
 	case !late:
 		return SettleShared{}, false
 	case len(have) == 0:
-		const why = "neither host has taken it on; does its engine do such a thing, and does its agent know it?"
+		const why = "neither host has applied it; check that the engine and the agents' release support shared configuration"
 		return SettleShared{Cause: why}, true
 	default:
-		why := fmt.Sprintf("%s has it, and %s gets it when it is back", have[0], lack[0])
+		why := fmt.Sprintf("%s has applied it, and %s gets it when it is back", have[0], lack[0])
 		return SettleShared{Keep: true, Cause: why}, true
 	}
 }

@@ -23,7 +23,8 @@ func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
 	}, true
 }
 
-// servingReport returns the primary's report if it is fresh and says that the primary serves the record's epoch.
+// servingReport returns the primary's report, and whether it is fresh and shows the primary serving the record's
+// epoch.
 func servingReport(r Record, w *Watch, now Instant) (*Report, bool) {
 	p := &w.seen(r, r.Primary).Report
 	return p, w.Fresh(r, r.Primary, now) && p.Serving && p.Epoch == r.Epoch

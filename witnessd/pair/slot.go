@@ -20,7 +20,7 @@ const slotTimeout = time.Second
 // slot is a pair's share of the leader's work in flight.
 type slot struct {
 	available bool     // during one step: a change may begin
-	waiting   Priority // of the change that could not
+	waiting   Priority // the priority of the change that found no slot
 	// The slot is held until the primary reports a revision above this one, or until the deadline.
 	revision Revision
 	until    Instant // 0: it is not held; Never: the change is not recorded yet
@@ -75,8 +75,8 @@ func (w *Watch) releaseSlotIfDone(r *Record, now Instant) {
 	}
 }
 
-// admitted takes up the request in the primary's latest report. Acting on it now is as safe as acting on a report that
-// was delayed in the network: the request names the revision that it is meant for.
+// handleAdmitted processes the request in the primary's latest report. Acting on it now is as safe as acting on a
+// report that was delayed in the network, because the request carries the revision that it applies to.
 func admitted(r Record, w Watch, now Instant) (Watch, []Action) {
 	w.slot.waiting = PriorityNone
 	b, ok := request(r, w, w.seen(r, r.Primary).Report)

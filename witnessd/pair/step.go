@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Step takes one event on the leader's clock and says what to do. It never changes the record: a change is
-// a Propose, conditional on the record and the term it was decided on. Events must come in the order of
-// their now.
+// Step handles one event at the given instant and returns the updated watch and the actions to take. It never
+// changes the record: a change is a Propose, conditional on the current revision and term. now must not decrease
+// between calls.
 func Step(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	w, acts := StepLimited(r, w, ev, now, true)
 	w.slot = slot{}
 	return w, acts
 }
 
-// StepLimited is [Step] for a leader that limits its work in flight. Unless a slot is available, no change that needs
-// one is decided; the pair is then [Watch.Waiting], and looks at the situation again when it gets [Admitted].
+// StepLimited is [Step] for a leader that limits its work in flight. A change that needs a slot is decided only
+// if a slot is available. Otherwise the pair is [Watch.Waiting], and is evaluated again when it gets [Admitted].
 func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (Watch, []Action) {
 	if e, ok := ev.(Confirmed); ok {
 		return confirm(r, w, e)
@@ -36,7 +36,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 		w, acts = heard(r, w, e)
 	case Hooked:
 		w, acts = decide(r, w, now)
-		if len(acts) > 0 { // whatever else there is to do comes first
+		if len(acts) > 0 { // any other decision takes priority over recording hooks
 			return w, acts
 		}
 		return hooked(r, w, e, now)
@@ -61,7 +61,8 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	return w, append(acts, more...)
 }
 
-// heard takes a report in. Reports of strangers are ignored: the edge has told them already.
+// handleReport stores a host's report and proposes the change that it requests. It ignores hosts that are not
+// members, which the RPC layer has already answered.
 func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	i := r.index(e.Report.Host)
 	if i < 0 || r.Stage == StageRemoved {
@@ -70,7 +71,7 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	if !Admits(r, &w, &e.Report, e.Receipt) {
 		return hearDuplicate(r, w, e)
 	}
-	// A report that was overtaken on the way must not hide a newer one.
+	// A delayed report must not replace a newer one.
 	if last := w.Seen[i].Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
 		return w, nil
 	}
@@ -90,8 +91,8 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 	return w, acts
 }
 
-// hearReleases takes note of a release, whoever tells it (rule R9). A release counts for the epoch it names
-// and only if that epoch's primary gave it.
+// trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
+// made it, for the current epoch.
 func hearReleases(r Record, w Watch, e *Heard) (Watch, []Action) {
 	epoch, everything := Epoch(0), false
 	switch e.Report.Host {
@@ -108,11 +109,11 @@ func hearReleases(r Record, w Watch, e *Heard) (Watch, []Action) {
 		return w, nil
 	}
 	w.Released, w.ReleasedEverything, w.ReleasedAt = epoch, everything, e.Receipt
-	// The mirror need not wait for its promise any more, and says so in its next report.
+	// The release ends the mirror's promise. The promotion needs a report that confirms this.
 	return w, []Action{Nudge{Host: r.Mirror}}
 }
 
-// hearIdle notes since when the primary's agent is there and its database does not serve.
+// trackIdle records since when the primary's agent has been reporting while its database does not serve.
 func hearIdle(r Record, w Watch, e *Heard) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
@@ -124,8 +125,9 @@ func hearIdle(r Record, w Watch, e *Heard) Watch {
 	return w
 }
 
-// request turns the primary's own wish to arm or expose into a command. The revision that the agent named
-// must be the record's: the agent acts on "sole" only above the revision it named in an arm (rule R8).
+// requestedCommand converts the primary's request to arm or expose into a command. The request must carry the
+// record's current revision, because the agent trusts a sole right only above the revision of its last arm
+// request (rule R8).
 func request(r Record, w Watch, rep Report) (Body, bool) {
 	if rep.Request == RequestNone || r.Stage != StageReady || rep.Host != r.Primary ||
 		rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.released(r) {
@@ -138,7 +140,7 @@ func request(r Record, w Watch, rep Report) (Body, bool) {
 	return Arm{Host: rep.Host}, armable
 }
 
-// announcement finds what the record does not know yet about the host's agent.
+// changedMember returns the details that the host announces, and whether the record must be updated with them.
 func announcement(r Record, rep Report) (Member, bool) {
 	known, _ := r.Member(rep.Host)
 	m := rep.Member
@@ -152,8 +154,8 @@ func announcement(r Record, rep Report) (Member, bool) {
 	return m, m != known
 }
 
-// ahead is rule R15's last sentence: an agent that remembers more than the record proves that this witness
-// has lost history. It then decides nothing for the pair.
+// agentAhead describes an agent whose epoch or revision is higher than the record's, or returns "". Such an agent
+// proves that the witness has lost history, and the witness then decides nothing for the pair (rule R15).
 func ahead(r Record, w Watch) string {
 	if r.Stage != StageReady {
 		return ""
@@ -170,15 +172,16 @@ func ahead(r Record, w Watch) string {
 	return ""
 }
 
-// newPrimary says whether a host is primary of an epoch that it has not heard of. The answer that tells it brings its
-// firstLease, which counts as granted already (rule R4): it would ask for one next, and clients wait.
+// newPrimary reports whether a host is the primary of an epoch that it does not know yet. The response that
+// notifies it includes a firstLease, which already counts as granted (rule R4). That saves a round trip while
+// clients are waiting.
 func newPrimary(r Record, w Watch, h HostID) bool {
 	said, _, heard := w.SeenOf(r, h, 0)
 	return heard && r.Stage == StageReady && h == r.Primary && said.Epoch < r.Epoch
 }
 
-// firstLease is what a new primary gets of the lease that counts as granted. Less than four fifths are too little to
-// begin with: where news is so late, the next answer may be too, and the database would be stopped in the middle of
+// firstLease returns the part of the implicit lease that a new primary receives, or 0 if less than four fifths
+// are left. If this response is that late, the next may be too, and the database would be fenced in the middle of
 // its promotion.
 func firstLease(whole, left time.Duration) time.Duration {
 	if left < whole*4/5 {
@@ -187,8 +190,9 @@ func firstLease(whole, left time.Duration) time.Duration {
 	return min(whole, left)
 }
 
-// confirm answers a request whose confirmation has arrived. The conditions are looked at again here and not
-// when the request came, because a change may have been decided since (rule R3).
+// answerHeartbeat builds the response to a heartbeat once leadership is confirmed, and grants a lease if the
+// rules allow. It checks the conditions now, not on receipt, because a change may have been decided in between
+// (rule R3).
 func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}
@@ -216,22 +220,22 @@ func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		if !e.AskLease {
 			a.Lease = firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))
 		}
-		// R1: the granter counts from receipt, in full.
+		// R1: the granter counts the full lease, starting at the receipt of the request.
 		w.LeaseUntil = later(w.LeaseUntil, e.Receipt.Add(a.Lease))
 	}
 	return w, []Action{a}
 }
 
-// withheld says whether a forced failover lets the primary's leases run out.
+// leasesWithheld reports whether a forced failover is waiting for the primary's leases to expire.
 func withheld(r Record) bool {
 	return r.Procedure != nil && r.Procedure.Kind == KindForced && r.Procedure.Epoch == r.Epoch &&
 		r.Procedure.Step == StepWithhold
 }
 
-// applied follows the record after a command, whoever proposed it.
+// handleApplied updates the watch after any applied command, including those that Step did not propose.
 func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	if _, restored := e.Body.(Restore); restored {
-		// R15: what was heard before, and the time that passed, were of another history.
+		// R15: earlier reports and elapsed waits belong to the history that the restore has replaced.
 		w = NewWatchWithInterval(r, w.Term, now, w.InitialInterval)
 		return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
 	}
@@ -243,7 +247,7 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 		w.idle = false
 		w.served = w.lastServed(e.Before)
 		if e.Before.Stage != StageReady {
-			w.served = now // nobody was to serve before
+			w.served = now // the time before the pair was ready is no outage
 		}
 	}
 	for i := range r.Members {
@@ -261,7 +265,8 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
 }
 
-// propose decides on a command and sets the mark of rule R3 in the same step, unless it has to wait for a slot.
+// propose emits a command and marks it pending in the same step (rule R3). It does nothing if the command must
+// wait for a slot.
 func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []Action) {
 	if !w.slot.acquire(&r, b) {
 		return w, acts
@@ -271,7 +276,7 @@ func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []A
 	return w, append(acts, Propose{Command: c, Token: token})
 }
 
-// decide looks at the whole situation. At most one command comes out of it.
+// decideNext evaluates the pair's whole state and proposes at most one command.
 func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 	w = followProcedure(r, w, now)
 	w = followDrill(r, w, now)
@@ -305,8 +310,8 @@ func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 	}
 }
 
-// adopting says whether the pair waits for its agents' files (rule R15). A pair that is forming while an agent
-// remembers an epoch of it was restored from a backup of its first moments.
+// awaitsAdoption reports whether the pair is waiting for its agents' epoch files (rule R15). If an agent knows an
+// epoch of a pair that is still forming, the witness was restored from a backup taken while the pair formed.
 func adopting(r Record, w Watch) bool {
 	if r.Stage != StageForming {
 		return r.Stage == StageRestored
@@ -367,7 +372,7 @@ func suspend(r Record, w Watch, why string) (Watch, []Action) {
 	return propose(r, w, Note{Kind: FactDecisionsSuspended, Cause: cause}, 0, nil)
 }
 
-// observe says once per epoch what the witness would have done (mode observe).
+// noteWouldFailOver records, once per epoch, that a pair in observe mode would have failed over.
 func observe(r Record, w Watch, now Instant) (Watch, []Action) {
 	if r.Mode != ModeObserve || w.noted == r.Epoch || now < w.LeaseUntil || !w.Seen[r.index(r.Mirror)].Heard {
 		return w, nil
@@ -380,11 +385,11 @@ func observe(r Record, w Watch, now Instant) (Watch, []Action) {
 	}
 	w.noted = r.Epoch
 	return propose(r, w, Note{Kind: FactWouldFailOver,
-		Cause: fmt.Sprintf("would have failed over to %s: %s is silent", r.Mirror, r.Primary)}, 0, nil)
+		Cause: fmt.Sprintf("would have failed over to %s: %s is unreachable", r.Mirror, r.Primary)}, 0, nil)
 }
 
-// followPolicy notes since when both agents are known to hold the present revision in their files. A promise
-// that an agent gave before it heard of a shorter policy runs for up to one longest lease from then on.
+// trackAgreement records since when both agents' epoch files have held the current revision. A lease that an
+// agent granted before it learned of a shorter policy can last for one longest lease from then on.
 func followPolicy(r Record, w Watch, now Instant) Watch {
 	for _, s := range w.Seen {
 		if !s.Heard || s.Report.Revision != r.Revision || s.Report.Epoch != r.Epoch {
@@ -398,9 +403,9 @@ func followPolicy(r Record, w Watch, now Instant) Watch {
 	return w
 }
 
-// lowerDue is rule R12: one longest lease after both agents' files held the shorter policy, nothing longer
-// than it can be outstanding. (The commit of the policy came earlier still, and with it the leader's last
-// longer grant.)
+// mayLowerLongest implements rule R12. One longest lease after both epoch files held the shorter policy, no
+// longer lease can be outstanding. The leader's last longer grant is older still, because it preceded the commit
+// of the policy.
 func lowerDue(r Record, w Watch, now Instant) bool {
 	return r.LongestLease > r.Policy.Lease && w.agreed && now >= w.agreedSince.Add(r.LongestLease)
 }

@@ -2,8 +2,9 @@ package pair
 
 import "fmt"
 
-// FenceVerdict says whether promise G1 holds on the primary's host whatever happens to its agent. Nothing that the
-// witness decides depends on it. A silent host's last word is all there is: the fence was there before the silence.
+// FenceVerdict checks whether guarantee G1 holds on the primary's host even if its agent fails. No decision
+// depends on it. For an unreachable host it uses the last report, because the fence was in place before contact
+// was lost.
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	q := inquire(AskFence,
 		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
@@ -12,14 +13,14 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 		ReasonFenceNeedsAgent, func() string {
 			text := fmt.Sprintf("%s %s", r.Primary, fenceText(*s))
 			if s.Heard && !w.Fresh(r, r.Primary, now) {
-				text += fmt.Sprintf("; it said so %v ago", round(now.Sub(s.At)))
+				text += fmt.Sprintf("; last reported %v ago", round(now.Sub(s.At)))
 			}
 			return text
 		})
 	return q.verdict
 }
 
-// fencedAlone says whether something ends service on the host when its agent cannot.
+// fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen.
 func (r Report) fencedAlone() bool {
 	switch r.FenceLevel {
 	case "kernel", "gate", "watchdog":
@@ -31,14 +32,14 @@ func (r Report) fencedAlone() bool {
 
 func fenceText(s Seen) string {
 	if !s.Heard {
-		return "has not said how it is fenced"
+		return "has not reported its fence level"
 	}
 	text := fmt.Sprintf("fences at level %s", orElse(s.Report.FenceLevel, "none"))
 	if s.Report.Watchdog {
 		text += ", with a watchdog"
 	}
 	if !s.Report.fencedAlone() {
-		text += ": its agent alone ends service there"
+		text += ": only its agent can stop writes there"
 	}
 	if s.Report.FenceNote != "" {
 		text += "; why not stronger: " + s.Report.FenceNote

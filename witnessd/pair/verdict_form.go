@@ -2,15 +2,15 @@ package pair
 
 import "fmt"
 
-// FormVerdict is rule R16 for a new pair: its first epoch is committed only when both agents report no right
-// and no promise outstanding under another id, and nothing else speaks against it.
+// FormVerdict is rule R16 for a new pair. Its first epoch is committed only when both agents report that they
+// hold no right and no promise under another pair id, and their data is compatible.
 func FormVerdict(r Record, w Watch, now Instant) Verdict {
 	q := inquire(AskForm, "may the pair begin?")
 	q.form(r, w, now)
 	return q.verdict
 }
 
-// mayForm is FormVerdict without its sentences, as the leader asks at each step.
+// mayForm is FormVerdict without the text. The leader calls it in every step.
 func mayForm(r Record, w Watch, now Instant) bool {
 	q := inquiry{brief: true}
 	q.form(r, w, now)
@@ -21,9 +21,9 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 	for i, m := range r.Members {
 		s := w.Seen[i]
 		if !q.hears(r, w, m.Host, now) {
-			continue // nothing else is known of it
+			continue // the remaining checks need a fresh report
 		}
-		// An agent that knows of the pair before it begins need not fear that it has forgotten a promise.
+		// An agent that has an epoch file before the pair begins need not assume that it has forgotten a promise.
 		q.require(s.Report.FileKnown, string(m.Host)+" knows of the pair", ReasonHostSilent, func() string {
 			return fmt.Sprintf("%s %s", m.Host, knowsText(s))
 		})
@@ -32,12 +32,12 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 		})
 		q.require(!s.Report.Engine.Watched, string(m.Host)+" may act", ReasonWatched, func() string {
 			if s.Report.Engine.Watched {
-				return fmt.Sprintf("instance %s on %s is only watched: somebody else decides who serves", m.Instance, m.Host)
+				return fmt.Sprintf("instance %s on %s is only watched: its failovers are managed externally", m.Instance, m.Host)
 			}
-			return "its agent drives the instance"
+			return "its agent manages the instance"
 		})
-		q.require(s.Report.Complaint == "", string(m.Host)+" has no complaint", ReasonHostConflict, func() string {
-			return orElse(s.Report.Complaint, "no complaint")
+		q.require(s.Report.Complaint == "", string(m.Host)+" reports no error", ReasonHostConflict, func() string {
+			return orElse(s.Report.Complaint, "no error")
 		})
 	}
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
@@ -53,30 +53,33 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 			return fmt.Sprintf("%s holds database %s, %s holds %s; nothing was touched", r.Mirror,
 				orElse(m.SystemID, "none"), r.Primary, orElse(p.SystemID, "none"))
 		})
-	// A mirror's data are replaced by its primary's. Of two former members of a pair, the wrong one is easily named.
-	q.require(!m.later(p), "primary has the later data", ReasonPrimaryData, func() string {
-		return fmt.Sprintf("%s goes to %d:%X, %s to %d:%X; nothing was touched: remove the pair and create it with %s as "+
-			"primary, or, if its data are not wanted, empty its data directory", r.Primary, p.Timeline, p.Position, r.Mirror,
+	// The primary's data replaces the mirror's. When a pair is re-created, it is easy to name the wrong host as
+	// primary.
+	q.require(!m.later(p), "primary has the newer data", ReasonPrimaryData, func() string {
+		return fmt.Sprintf("%s is at %d:%X, %s at %d:%X; nothing was touched: remove the pair and create it with %s as "+
+			"primary, or, if that host's data is not needed, empty its data directory",
+			r.Primary, p.Timeline, p.Position, r.Mirror,
 			m.Timeline, m.Position, r.Mirror)
 	})
 }
 
-// hears requires that a host is not silent. What a silent one said before may not be so any more: whoever asks for more
-// of it stops there.
+// requireFresh adds the precondition that a host is reporting, and returns whether it holds. If it does not, the
+// host's last report may be outdated, and the caller must skip further checks of that host.
 func (q *inquiry) hears(r Record, w Watch, h HostID, now Instant) bool {
 	fresh := w.Fresh(r, h, now)
-	q.require(fresh, string(h)+" is heard", ReasonHostSilent, func() string {
+	q.require(fresh, string(h)+" is reporting", ReasonHostSilent, func() string {
 		return w.age(r, h, now)
 	})
 	return fresh
 }
 
-// epochsUnheard is more epochs than a host can have been through while the other one heard of none. An epoch
-// file that turns up although an operator spoke for it must be older than what was adopted.
+// waivedEpochGap exceeds the number of epochs that one host can go through without the other's knowledge. If a
+// waived epoch file turns up later, its epoch must be lower than the adopted epoch.
 const epochsUnheard = 100_000
 
-// adoption is rule R15: one longest lease after the restored witness has a leader, and with both agents'
-// files (or an operator's word for a missing one), the highest epoch + 1 goes to that epoch's primary, sole.
+// planAdoption implements rule R15. The restored witness waits for one longest lease after it has a leader, and
+// until each agent's epoch file is reported or waived. The primary of the highest epoch then gets the next epoch,
+// with a sole right.
 func adoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q := inquire(AskAdopt, "may the restored pair be adopted?")
 	epoch, primary, longest := r.Epoch, r.Primary, r.LongestLease
@@ -100,8 +103,8 @@ func adoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q.require(waited >= longest, "one longest lease has passed", ReasonGrace, func() string {
 		return fmt.Sprintf("%v of %v passed", round(waited), longest)
 	})
-	q.require(r.index(primary) >= 0, "the primary is of the pair", ReasonHostConflict, func() string {
-		return fmt.Sprintf("epoch %d is of %s, the restored pair is of %s and %s", epoch, primary,
+	q.require(r.index(primary) >= 0, "the primary is a member of the pair", ReasonHostConflict, func() string {
+		return fmt.Sprintf("the primary of epoch %d is %s, but the restored pair consists of %s and %s", epoch, primary,
 			r.Members[0].Host, r.Members[1].Host)
 	})
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
@@ -110,9 +113,9 @@ func adoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 
 func busyText(s Seen) string {
 	if s.Heard && s.Report.OtherRight {
-		return "still holds a right or a promise under another pair id; remove that pair first"
+		return "is still primary of another pair, or has granted a lease in it; remove that pair first"
 	}
-	return "holds no other right"
+	return "is not bound by another pair"
 }
 
 func knowsText(s Seen) string {
@@ -125,11 +128,11 @@ func knowsText(s Seen) string {
 func fileText(s Seen, spoken bool) string {
 	switch {
 	case spoken:
-		return "an operator spoke for it"
+		return "an operator confirmed that its epoch file is lost"
 	case !s.Heard:
-		return "not heard; bring it back, or speak for it: witnessctl pair adopt"
+		return "unreachable; bring it back, or proceed without it: witnessctl pair adopt"
 	case !s.Report.FileKnown:
-		return "it has no epoch file; speak for it: witnessctl pair adopt"
+		return "it has no epoch file; to proceed without one: witnessctl pair adopt"
 	default:
 		return fmt.Sprintf("epoch %d of %s", s.Report.Epoch, s.Report.EpochPrimary)
 	}

@@ -2,60 +2,60 @@ package pair
 
 import "time"
 
-// Seen is the newest report of a host that this leader received itself, in its own term.
+// LastReport is the latest report of a host that this leader has received in its own term.
 type Seen struct {
 	Report Report
-	At     Instant // of receipt at the leader
+	At     Instant // when the leader received the report
 	Heard  bool
-	Slower int // as in Heard
+	Slower int // as in ReportReceived
 
 	// Both are zero unless the host has announced a long report interval.
 	due      Instant // when its next report is expected
 	nudgedAt Instant // when that report was last requested
 }
 
-// Pending marks a command that was proposed and whose outcome is not known yet. One at a time: every command
-// is conditional on the revision, so that a second one could only fail.
+// Pending marks a proposed command whose outcome is unknown. Only one command is pending at a time: each is
+// conditional on the revision, so a second could only fail.
 type Pending struct {
 	Active     bool
 	MovesEpoch bool // rule R3: no lease while this is set
 }
 
-// stepClock counts a procedure's step on the present leader's clock (rule R13).
+// stepClock times a procedure's step on the current leader's clock (rule R13).
 type stepClock struct {
 	ID    string
 	Step  ProcedureStep
 	Since Instant
 }
 
-// Watch is what the leader of one term knows of a pair and the log does not hold. It dies with the term
-// (rule R4): a watch computed in an older term is not a fact.
+// Watch is the leader's volatile state for one pair: reports, lease deadlines and timers. It is not replicated
+// and must be discarded with the term, because another leader may have granted leases since (rule R4).
 type Watch struct {
 	Term  Term
 	Since Instant // when the first barrier of this term was applied
-	// InitialInterval is the report interval at Since: a healthy host may take so long to report to this leader.
+	// InitialInterval is the report interval at Since. A healthy host may take this long to report to this leader.
 	InitialInterval time.Duration
-	// LeaseUntil is the end, on this leader's clock, of every witness lease that the present primary may
-	// hold, a predecessor's grants included.
+	// LeaseUntil is when, on this leader's clock, every witness lease of the current primary has expired,
+	// including leases granted by earlier leaders.
 	LeaseUntil Instant
 	Pending    Pending
 	slot       slot
-	Seen       [2]Seen      // by the place of the host in Record.Members
+	Seen       [2]Seen      // indexed like Record.Members
 	duplicates [2]Duplicate // likewise
 	challenges [2]challenge
 	refusedAt  [2]Instant // when a newcomer was last refused; only predictions use it
 
-	// Released is the highest epoch of which this leader has heard the release, from whomever.
+	// Released is the highest epoch that either host has reported as released.
 	Released           Epoch
 	ReleasedEverything bool
 	ReleasedAt         Instant
 
-	// idle says that the primary's agent is heard and its database does not serve, idleSince from when on.
+	// idle is set while the primary's agent reports that its database does not serve. idleSince is when that began.
 	idle      bool
 	idleSince Instant
 	served    Instant // when a former primary, or the present one before it went idle, could last serve; 0: not known
 	outage    outageWatch
-	risks     [2]risk // of missing RTO and RPO
+	risks     [2]risk // for the RTO and the RPO
 
 	step  stepClock
 	drill drillClock
@@ -66,20 +66,20 @@ type Watch struct {
 		ok    bool
 		why   string
 	}
-	// agreed says that both agents' files hold the record's revision, agreedSince from when on (R12).
+	// agreed is set while both epoch files hold the record's revision. agreedSince is when that began (R12).
 	agreed      bool
 	agreedSince Instant
 	noted       Epoch // epoch for which a "would fail over" or "suspended" note was written
-	// trial is the revision of what is shared on trial, trialSince from when on this leader knows of it.
+	// trial is the revision of the shared configuration on trial. trialSince is when this leader first saw it.
 	trial      Revision
 	trialSince Instant
-	spoken     [2]bool // an operator spoke for this host's missing epoch file (R15)
-	// hooks is what of the hosts' hooks is in the history; nil while none were reported, never changed in place.
+	spoken     [2]bool // an operator has waived this host's epoch file (R15)
+	// hooks is nil until a hook is reported. It is never changed in place.
 	hooks *hooksHeard
 }
 
-// NewWatch starts a term for a pair: empty, and as if the predecessor had granted every lease a moment
-// before the election (rule R4). now is when the first barrier of the term was applied.
+// NewWatch returns a pair's watch at the start of a term. It has no reports, and assumes that the previous leader
+// granted a lease just before the election (rule R4). now is when the term's first barrier was applied.
 func NewWatch(r Record, term Term, now Instant) Watch {
 	return NewWatchWithInterval(r, term, now, 0)
 }
@@ -89,7 +89,7 @@ func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Durati
 	return Watch{Term: term, Since: now, InitialInterval: interval, LeaseUntil: now.Add(r.LongestLease)}
 }
 
-// seen returns what was last heard of a host.
+// lastReport returns a host's latest report, which is empty if the host is not a member.
 func (w *Watch) seen(r Record, h HostID) *Seen {
 	if i := r.index(h); i >= 0 {
 		return &w.Seen[i]
@@ -97,10 +97,10 @@ func (w *Watch) seen(r Record, h HostID) *Seen {
 	return &Seen{}
 }
 
-// released says whether the present epoch was given back.
+// epochReleased reports whether the primary has released the current epoch.
 func (w *Watch) released(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
 
-// SeenOf shows what was last heard of a host and how long ago, for screens.
+// SeenOf returns a host's latest report, its age, and whether the host has reported to this leader.
 func (w *Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {
 	s := w.seen(r, h)
 	return s.Report, now.Sub(s.At), s.Heard

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// ID names a pair for ever. It is never reused, also not after a removal, because an agent's epoch file
-// may remember it for as long as the host lives.
+// ID identifies a pair. It is never reused, even after a removal, because it may remain in an agent's epoch file
+// indefinitely.
 type ID string
 
 // HostID is the name of a host, as its agent states it.
 type HostID string
 
-// Epoch counts who may serve. It rises whenever the right to serve moves or is given back.
+// Epoch numbers the primaries' terms of office. It increases whenever the right to serve moves or is granted
+// again.
 type Epoch uint64
 
 // Term is the Raft term of the leader that decided, or of the log entry that carries the decision.
@@ -25,13 +26,14 @@ type Revision uint64
 // generationShift leaves room for 2^40 accepted commands of one pair between two restores.
 const generationShift = 40
 
-// MaximumGeneration is the last one that a revision has room for.
+// MaximumGeneration is the highest generation that fits into a Revision.
 const MaximumGeneration = 1<<(64-generationShift) - 1
 
-// NewRevision is the first revision of a generation.
+// NewRevision returns the first revision of a generation.
 func NewRevision(generation uint64) Revision { return Revision(generation << generationShift) }
 
-// Generation is that of the witness that gave this revision: 0 before the first restore, higher after each.
+// Generation returns the revision's generation, which is 0 before the first restore and increases with each
+// restore.
 func (r Revision) Generation() uint64 { return uint64(r) >> generationShift }
 
 // String prints generation.counter after a restore, and the counter alone before the first.
@@ -56,7 +58,7 @@ func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 // later returns the later of two instants.
 func later(a, b Instant) Instant { return max(a, b) }
 
-// Right says on what the primary's service rests.
+// Right is the kind of permission under which the primary accepts writes.
 type Right int
 
 // The rights a primary can hold.
@@ -70,27 +72,27 @@ const (
 // String names the right.
 func (r Right) String() string { return name([]string{"sole", "leased"}, int(r)) }
 
-// Mode says who decides.
+// Mode determines whether the witness or an operator initiates failovers.
 type Mode int
 
 // The modes of a pair.
 const (
 	ModeAutomatic Mode = iota + 1 // the witness fails over by itself
 	ModeManual                    // only an operator moves the right (pause)
-	ModeObserve                   // as manual, and the witness says what it would have done
+	ModeObserve                   // like manual, but the witness records what it would have done
 )
 
 // String names the mode.
 func (m Mode) String() string { return name([]string{"automatic", "manual", "observe"}, int(m)) }
 
-// Stage is where a pair is in its life.
+// Stage is the phase of a pair's life cycle.
 type Stage int
 
 // The stages of a pair.
 const (
 	// StageForming waits until both agents have reported no right and no promise under another id (R16).
 	StageForming Stage = iota + 1
-	// StageReady is the working life.
+	// StageReady is normal operation.
 	StageReady
 	// StageRestored waits, after a restore of the witness, for both agents' epoch files (R15).
 	StageRestored
@@ -113,11 +115,12 @@ const (
 	KindForced
 	KindReinstate
 	KindRemove
-	// KindRestart starts a database anew; a mirror's is followed by a switchover.
+	// KindRestart restarts a database. The restart of a mirror is followed by a switchover.
 	KindRestart
 )
 
-// String names the kind.
+// String names the kind. The names enter the hash chain (see measuredCost in package ledger) and must never
+// change.
 func (k ProcedureKind) String() string {
 	return name([]string{"failover", "switchover", "forced failover", "reinstate", "remove", "restart"}, int(k))
 }
@@ -137,7 +140,7 @@ const (
 	StepPromote
 	// StepUnmanage waits for the primary to confirm that it is no longer managed (remove, R16).
 	StepUnmanage
-	// StepRestart waits for the target's database to have started anew.
+	// StepRestart waits for the target's database to restart.
 	StepRestart
 )
 
@@ -146,7 +149,7 @@ func (s ProcedureStep) String() string {
 	return name([]string{"release", "withhold", "fence", "promote", "unmanage", "restart"}, int(s))
 }
 
-// name looks an enum's value up; enums start at 1 so that the zero value is never a valid word.
+// enumName returns the name of an enum value. Enums start at 1, so that the zero value is never valid.
 func name(words []string, i int) string {
 	if i < 1 || i > len(words) {
 		return "unspecified"

@@ -14,21 +14,21 @@ const (
 	guard = 300 * ms
 )
 
-func timing() hold.Timing {
+func defaultTiming() hold.Timing {
 	return hold.Timing{Heartbeat: 500 * ms, Lease: lease, Guard: guard, MirrorTimeout: 2 * time.Second}
 }
 
 // fileOf is the epoch file of host a or b in an epoch of that primary.
 func fileOf(self string, epoch hold.Epoch, primary string) hold.File {
-	f := hold.File{Pair: "p1", Name: "sales", Epoch: epoch, Primary: primary, Mirror: other(primary), Revision: 10,
-		Longest: lease, Timing: timing(), Peer: hold.Peer{Host: other(self), ServiceAddress: "db", LinkAddress: "link"}}
+	f := hold.File{Pair: "p1", Name: "sales", Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Revision: 10,
+		Longest: lease, Timing: defaultTiming(), Peer: hold.Peer{Host: partnerOf(self), ServiceAddress: "db", LinkAddress: "link"}}
 	if epoch == 0 {
 		f.Revision = 1
 	}
 	return f
 }
 
-func other(host string) string {
+func partnerOf(host string) string {
 	if host == "a" {
 		return "b"
 	}
@@ -53,8 +53,8 @@ type agent struct {
 	engine hold.Look // as the next look will show it
 }
 
-// start is a start of the agent with this file; its clock has run for an hour.
-func start(t *testing.T, self string, file hold.File, mark hold.Mark) *agent {
+// startAgent is a start of the agent with this file; its clock has run for an hour.
+func startAgent(t *testing.T, self string, file hold.File, mark hold.Mark) *agent {
 	t.Helper()
 	now := hold.Instant(time.Hour)
 	a := &agent{t: t, base: now, now: now, disk: file, saved: true}
@@ -64,17 +64,17 @@ func start(t *testing.T, self string, file hold.File, mark hold.Mark) *agent {
 	return a
 }
 
-// blank is a first start: there is no file.
-func blank(t *testing.T, self string) *agent {
+// startWithoutFile is a first start: there is no file.
+func startWithoutFile(t *testing.T, self string) *agent {
 	t.Helper()
-	a := start(t, self, hold.File{}, hold.Mark{})
+	a := startAgent(t, self, hold.File{}, hold.Mark{})
 	a.s = hold.New(self, hold.File{Pair: "p1"}, false, hold.Mark{}, a.now)
 	a.saved = false
 	return a
 }
 
 func (a *agent) at(d time.Duration) { a.now = a.base.Add(d) }
-func (a *agent) mark() *agent       { a.base = a.now; return a }
+func (a *agent) resetBase() *agent  { a.base = a.now; return a }
 
 func (a *agent) step(ev hold.Event) []hold.Action {
 	a.t.Helper()
@@ -99,47 +99,47 @@ func (a *agent) step(ev hold.Event) []hold.Action {
 	if a.s.Known && a.disk != a.s.File {
 		a.t.Fatalf("%T: the file is not on disk: %+v, on disk %+v", ev, a.s.File, a.disk)
 	}
-	settle(a.t, a.s, a.now)
+	tickUntilIdle(a.t, a.s, a.now)
 	return a.acts
 }
 
-// answer is what the witness says to a request that is sent now and answered now, unless changed.
-func (a *agent) answer(changes ...func(*hold.WitnessSays)) []hold.Action {
+// witnessResponds is what the witness says to a request that is sent now and answered now, unless changed.
+func (a *agent) witnessResponds(changes ...func(*hold.WitnessSays)) []hold.Action {
 	a.t.Helper()
-	says := hold.WitnessSays{
+	msg := hold.WitnessSays{
 		Sent: a.now, Term: 1, Revision: max(a.disk.Revision, 2), Epoch: max(a.disk.Epoch, 1), Primary: "a", Mirror: "b",
-		Right: hold.RightLeased, Automatic: true, Timing: timing(), Longest: lease, Name: "sales",
-		Peer: hold.Peer{Host: other(a.s.Self), ServiceAddress: "db", LinkAddress: "link"},
+		Right: hold.RightLeased, Automatic: true, Timing: defaultTiming(), Longest: lease, Name: "sales",
+		Peer: hold.Peer{Host: partnerOf(a.s.Self), ServiceAddress: "db", LinkAddress: "link"},
 	}
 	if a.disk.Epoch > 0 {
-		says.Primary, says.Mirror = a.disk.Primary, a.disk.Mirror
+		msg.Primary, msg.Mirror = a.disk.Primary, a.disk.Mirror
 	}
-	if says.Primary == a.s.Self {
-		says.Lease = lease
+	if msg.Primary == a.s.Self {
+		msg.Lease = lease
 	}
 	for _, change := range changes {
-		change(&says)
+		change(&msg)
 	}
-	return a.step(says)
+	return a.step(msg)
 }
 
-func sole(s *hold.WitnessSays)    { s.Right = hold.RightSole }
-func later(s *hold.WitnessSays)   { s.Revision++ }
-func noLease(s *hold.WitnessSays) { s.Lease = 0 }
-func manual(s *hold.WitnessSays)  { s.Right, s.Automatic = hold.RightSole, false }
+func withSoleRight(s *hold.WitnessSays) { s.Right = hold.RightSole }
+func nextRevision(s *hold.WitnessSays)  { s.Revision++ }
+func noLease(s *hold.WitnessSays)       { s.Lease = 0 }
+func withPause(s *hold.WitnessSays)     { s.Right, s.Automatic = hold.RightSole, false }
 func newEpoch(p string) func(*hold.WitnessSays) {
 	return func(s *hold.WitnessSays) {
-		s.Epoch, s.Primary, s.Mirror, s.Lease = s.Epoch+1, p, other(p), 0
+		s.Epoch, s.Primary, s.Mirror, s.Lease = s.Epoch+1, p, partnerOf(p), 0
 		s.Revision++
 	}
 }
 
-func asked(what hold.Ask) func(*hold.WitnessSays) {
+func withOrder(what hold.Ask) func(*hold.WitnessSays) {
 	return func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = what, s.Epoch; s.Revision++ }
 }
 
-// looks is a look at the engine that begins now.
-func (a *agent) looks(changes ...func(*hold.Look)) []hold.Action {
+// observeEngine is a look at the engine that begins now.
+func (a *agent) observeEngine(changes ...func(*hold.Look)) []hold.Action {
 	a.t.Helper()
 	for _, change := range changes {
 		change(&a.engine)
@@ -148,8 +148,8 @@ func (a *agent) looks(changes ...func(*hold.Look)) []hold.Action {
 	return a.step(hold.EngineSeen{Engine: a.engine})
 }
 
-// finish is the end of the operation that runs, with the effect that it should have.
-func (a *agent) finish(changes ...func(*hold.EngineDone)) []hold.Action {
+// finishOp is the end of the operation that runs, with the effect that it should have.
+func (a *agent) finishOp(changes ...func(*hold.EngineDone)) []hold.Action {
 	a.t.Helper()
 	if a.do.Op == hold.OpNone {
 		a.t.Fatal("no operation runs")
@@ -180,27 +180,27 @@ func (a *agent) finish(changes ...func(*hold.EngineDone)) []hold.Action {
 	return a.step(done)
 }
 
-func failed(d *hold.EngineDone)     { d.Err = "it failed" }
-func everything(d *hold.EngineDone) { d.Everything = true }
+func withFailure(d *hold.EngineDone)    { d.Err = "it failed" }
+func withAllCommits(d *hold.EngineDone) { d.Everything = true }
 
-// attached says that the mirror receives changes and has all of them.
-func attached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
-func detached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
+// mirrorAttached says that the mirror receives changes and has all of them.
+func mirrorAttached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
+func mirrorDetached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
 
 // primaryOf is a host that serves epoch 1 as leased primary, with its mirror attached.
 func leasedPrimary(t *testing.T) *agent {
 	t.Helper()
-	a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease) // the promise that a new start assumes is over
-	a.looks()
-	a.answer()
-	a.finish() // promote
-	a.looks(attached)
-	a.finish() // hold
+	a.observeEngine()
+	a.witnessResponds()
+	a.finishOp() // promote
+	a.observeEngine(mirrorAttached)
+	a.finishOp() // hold
 	a.at(lease + 100*ms)
-	a.looks()
-	a.answer()
-	a.mark()
+	a.observeEngine()
+	a.witnessResponds()
+	a.resetBase()
 	a.wantServing(true)
 	return a
 }
@@ -208,30 +208,30 @@ func leasedPrimary(t *testing.T) *agent {
 // solePrimary is a host that serves epoch 1 alone.
 func solePrimary(t *testing.T) *agent {
 	t.Helper()
-	a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease)
-	a.looks()
-	a.answer(sole)        // asks to expose
-	a.answer(sole, later) // exposed
-	a.finish()            // promote
-	a.finish()            // release commits
-	a.mark()
+	a.observeEngine()
+	a.witnessResponds(withSoleRight)               // asks to expose
+	a.witnessResponds(withSoleRight, nextRevision) // exposed
+	a.finishOp()                                   // promote
+	a.finishOp()                                   // release commits
+	a.resetBase()
 	a.wantServing(true)
 	return a
 }
 
-// armable is a sole primary whose mirror has everything, so that it asks to arm.
-func armable(t *testing.T) *agent {
+// armablePrimary is a sole primary whose mirror has everything, so that it asks to arm.
+func armablePrimary(t *testing.T) *agent {
 	t.Helper()
 	a := solePrimary(t)
 	for range 40 {
 		a.now = a.now.Add(100 * ms)
-		a.answer(sole)
-		if a.looks(attached); a.do.Op == hold.OpHold {
-			a.finish()
+		a.witnessResponds(withSoleRight)
+		if a.observeEngine(mirrorAttached); a.do.Op == hold.OpHold {
+			a.finishOp()
 		}
 		if a.report().Request == hold.RequestArm {
-			return a.mark()
+			return a.resetBase()
 		}
 	}
 	t.Fatal("it does not ask to arm")
@@ -247,13 +247,13 @@ func (a *agent) wantServing(want bool) {
 	}
 }
 
-// has finds an action of a type in the last step.
-func has[T hold.Action](a *agent) bool {
+// hasAction finds an action of a type in the last step.
+func hasAction[T hold.Action](a *agent) bool {
 	return slices.ContainsFunc(a.acts, func(act hold.Action) bool { _, ok := act.(T); return ok })
 }
 
-// get returns the first action of a type in the last step.
-func get[T hold.Action](a *agent) (found T) {
+// firstAction returns the first action of a type in the last step.
+func firstAction[T hold.Action](a *agent) (found T) {
 	for _, act := range a.acts {
 		if act, ok := act.(T); ok {
 			return act
@@ -262,26 +262,26 @@ func get[T hold.Action](a *agent) (found T) {
 	return found
 }
 
-// asks is a request of the partner, and the answer to it.
-func (a *agent) asks(changes ...func(*hold.Says)) hold.Says {
+// partnerRequests is a request of the partner, and the answer to it.
+func (a *agent) partnerRequests(changes ...func(*hold.Says)) hold.Says {
 	a.t.Helper()
-	says := hold.Says{Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease,
+	msg := hold.Says{Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease,
 		AskLease: true}
 	for _, change := range changes {
-		change(&says)
+		change(&msg)
 	}
-	a.step(hold.PartnerAsked{Host: other(a.s.Self), Says: says})
-	reply := get[hold.ReplyPartner](a)
+	a.step(hold.PartnerAsked{Host: partnerOf(a.s.Self), Says: msg})
+	reply := firstAction[hold.ReplyPartner](a)
 	if reply.Says.Pair == "" {
 		a.t.Fatalf("no reply: %v", a.acts)
 	}
 	return reply.Says
 }
 
-// vouches is the partner's answer with a lease to a request that was sent at that instant.
-func (a *agent) vouches(sent hold.Instant, changes ...func(*hold.PartnerAnswered)) {
+// partnerGrants is the partner's answer with a lease to a request that was sent at that instant.
+func (a *agent) partnerGrants(sent hold.Instant, changes ...func(*hold.PartnerAnswered)) {
 	a.t.Helper()
-	e := hold.PartnerAnswered{Sent: sent, Host: other(a.s.Self), Says: hold.Says{
+	e := hold.PartnerAnswered{Sent: sent, Host: partnerOf(a.s.Self), Says: hold.Says{
 		Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease, Lease: lease,
 	}}
 	for _, change := range changes {

@@ -8,28 +8,28 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// refused is a look at a database that runs and does not let its agent in.
-func refused(e *hold.Look) {
+// loginRefused is a look at a database that runs and does not let its agent in.
+func loginRefused(e *hold.Look) {
 	e.Refused, e.Commits, e.Position = "password authentication failed: mend pg_hba.conf", hold.CommitsUnknown, 0
 	e.MirrorAttached, e.MirrorFlushed, e.Following, e.Promotable = false, 0, false, false
 }
 
-func welcome(e *hold.Look) { e.Refused, e.Position = "", 200 }
+func loginAccepted(e *hold.Look) { e.Refused, e.Position = "", 200 }
 
-func follows(s *hold.Says) {
+func partnerReplicates(s *hold.Says) {
 	s.Engine.Role, s.Engine.Following, s.Engine.Promotable, s.AskLease = hold.RoleMirror, true, true, false
 }
 
-// goes lets looks, answers and the partner's words come for d.
-func (a *agent) goes(d time.Duration, partner func(*hold.Says), changes ...func(*hold.WitnessSays)) {
+// runFor lets looks, answers and the partner's words come for d.
+func (a *agent) runFor(d time.Duration, partner func(*hold.Says), changes ...func(*hold.WitnessSays)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
 		a.now = a.now.Add(200 * ms)
-		a.answer(changes...)
+		a.witnessResponds(changes...)
 		if partner != nil {
-			a.asks(partner)
+			a.partnerRequests(partner)
 		}
-		a.looks()
+		a.observeEngine()
 	}
 }
 
@@ -37,31 +37,31 @@ func (a *agent) goes(d time.Duration, partner func(*hold.Says), changes ...func(
 // lost is exposed as ever, and commits are let go of once, without a login.
 func TestRefusedKeepsTheRight(t *testing.T) {
 	a := leasedPrimary(t)
-	a.asks(follows)
-	a.looks(refused)
+	a.partnerRequests(partnerReplicates)
+	a.observeEngine(loginRefused)
 	before := len(a.dos)
-	a.goes(time.Minute, follows)
+	a.runFor(time.Minute, partnerReplicates)
 	a.wantServing(true)
 	if len(a.dos) != before || a.fences != 0 || a.report().Request != hold.RequestNone {
 		t.Fatalf("told %v, fenced %d times, asks %v", a.dos[before:], a.fences, a.report().Request)
 	}
-	a.goes(3*time.Second, nil)
+	a.runFor(3*time.Second, nil)
 	if a.report().Request != hold.RequestExpose {
 		t.Fatalf("the mirror is lost, and it asks %v", a.report().Request)
 	}
 	exposed := func(s *hold.WitnessSays) { s.Right, s.Revision = hold.RightSole, 11 }
-	a.answer(exposed)
+	a.witnessResponds(exposed)
 	if a.do.Op != hold.OpReleaseCommits {
 		t.Fatalf("told %v", a.dos[before:])
 	}
-	a.finish()
-	a.looks(refused)
-	a.goes(time.Minute, nil, exposed)
+	a.finishOp()
+	a.observeEngine(loginRefused)
+	a.runFor(time.Minute, nil, exposed)
 	if len(a.dos) != before+1 || a.disk.Released != 0 {
 		t.Errorf("told %v; released %d", a.dos[before:], a.disk.Released)
 	}
-	a.looks(welcome, attached)
-	a.goes(time.Second, follows, exposed)
+	a.observeEngine(loginAccepted, mirrorAttached)
+	a.runFor(time.Second, partnerReplicates, exposed)
 	if a.report().Complaint != "" {
 		t.Errorf("mended, and complains: %s", a.report().Complaint)
 	}
@@ -78,10 +78,10 @@ func TestRefusedAfterARestart(t *testing.T) {
 		"sole":   {hold.Mark{Epoch: 1, Endless: true}, hold.RightSole},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := start(t, "a", fileOf("a", 1, "a"), c.mark)
-			a.looks(refused, func(e *hold.Look) { e.Role = hold.RolePrimary })
+			a := startAgent(t, "a", fileOf("a", 1, "a"), c.mark)
+			a.observeEngine(loginRefused, func(e *hold.Look) { e.Role = hold.RolePrimary })
 			a.now = a.now.Add(100 * ms)
-			a.goes(time.Minute, follows, func(s *hold.WitnessSays) {
+			a.runFor(time.Minute, partnerReplicates, func(s *hold.WitnessSays) {
 				if s.Right = c.right; c.right == hold.RightSole {
 					s.Revision = 11 // exposed, as it has asked
 				}
@@ -97,8 +97,8 @@ func TestRefusedAfterARestart(t *testing.T) {
 // TestRefusedDies: a server that refuses and is killed is failed over like any other.
 func TestRefusedDies(t *testing.T) {
 	a := leasedPrimary(t)
-	a.asks(follows)
-	a.looks(refused)
+	a.partnerRequests(partnerReplicates)
+	a.observeEngine(loginRefused)
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
 	if a.do.Op != hold.OpStop {
 		t.Errorf("told %v", a.dos)
@@ -110,7 +110,7 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 	gone := func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false }
 	a := leasedPrimary(t)
 	a.now = a.now.Add(100 * ms)
-	if a.looks(gone); a.do.Op != hold.OpNone {
+	if a.observeEngine(gone); a.do.Op != hold.OpNone {
 		t.Fatalf("told %v before the news", a.dos)
 	}
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
@@ -120,7 +120,7 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 	a = leasedPrimary(t)
 	for range 2 {
 		a.now = a.now.Add(200 * ms)
-		a.looks(gone)
+		a.observeEngine(gone)
 	}
 	if a.do.Op != hold.OpPromote {
 		t.Errorf("nobody tells of an end, and it was told %v", a.dos)
@@ -133,24 +133,24 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 
 // TestSilenceOfAPromotion: what failed while the database was brought up says nothing when that is over.
 func TestSilenceOfAPromotion(t *testing.T) {
-	a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease)
-	a.looks()
-	a.answer()
+	a.observeEngine()
+	a.witnessResponds()
 	if a.do.Op != hold.OpPromote {
 		t.Fatalf("told %v", a.dos)
 	}
-	a.hears(5 * lease)
+	a.hangFor(5 * lease)
 	a.step(hold.Fenced{Why: "a lease was missed"})
 	a.now = a.now.Add(100 * ms)
-	a.answer()
+	a.witnessResponds()
 	a.step(hold.EngineSilent{})
-	a.answer()
+	a.witnessResponds()
 	if a.disk.Released != 0 || a.do.Op == hold.OpStop {
 		t.Errorf("the epoch is given back: told %v", a.dos)
 	}
 	a.now = a.now.Add(time.Minute) // in which the agent had no time to look
-	a.answer()
+	a.witnessResponds()
 	a.step(hold.Tick{})
 	if a.do.Op == hold.OpStop {
 		t.Error("time in which nobody looked was taken for silence")
@@ -160,21 +160,21 @@ func TestSilenceOfAPromotion(t *testing.T) {
 // TestNotGivenToWhoCannotTakeIt: while the partner's host stands still, a database is brought up in place.
 func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 	a := leasedPrimary(t)
-	a.asks(follows)
+	a.partnerRequests(partnerReplicates)
 	a.now = a.now.Add(lease + 100*ms)
-	a.answer()
-	a.looks(attached)
+	a.witnessResponds()
+	a.observeEngine(mirrorAttached)
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
-	a.looks(func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false })
+	a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false })
 	a.now = a.now.Add(100 * ms)
-	a.answer()
+	a.witnessResponds()
 	for try := range 5 {
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("try %d: told %v", try, a.dos)
 		}
-		a.finish(failed)
+		a.finishOp(withFailure)
 		a.now = a.now.Add(2100 * ms)
-		a.answer()
+		a.witnessResponds()
 	}
 	if a.do.Op != hold.OpStop {
 		t.Errorf("told %v: the witness may know better than this host whether the partner can", a.dos)
@@ -186,11 +186,11 @@ func TestLeftStopped(t *testing.T) {
 	off := func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false }
 	paused := func(t *testing.T, stopped bool) *agent {
 		a := solePrimary(t)
-		a.answer(manual)
+		a.witnessResponds(withPause)
 		a.step(hold.EngineExited{Run: a.engine.Run, Reason: "ended", Stopped: stopped})
-		a.looks(off)
+		a.observeEngine(off)
 		a.do = hold.Do{}
-		a.goes(time.Minute, nil, manual)
+		a.runFor(time.Minute, nil, withPause)
 		return a
 	}
 	t.Run("until the pair is resumed", func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestLeftStopped(t *testing.T) {
 		if a.do.Op != hold.OpNone || !strings.Contains(a.report().Complaint, "paused") || !a.s.LeftStopped() {
 			t.Fatalf("told %v, says %q", a.dos, a.report().Complaint)
 		}
-		a.answer(sole)
+		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote || a.report().Complaint != "" {
 			t.Errorf("told %v, says %q", a.dos, a.report().Complaint)
 		}
@@ -206,7 +206,7 @@ func TestLeftStopped(t *testing.T) {
 	t.Run("until he starts it", func(t *testing.T) {
 		a := paused(t, true)
 		a.now = a.now.Add(200 * ms)
-		a.looks(func(e *hold.Look) { e.Running, e.Role, e.Run = true, hold.RoleMirror, "2" })
+		a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.Run = true, hold.RoleMirror, "2" })
 		if a.do.Op != hold.OpPromote || a.s.LeftStopped() {
 			t.Errorf("told %v", a.dos)
 		}
@@ -218,45 +218,45 @@ func TestLeftStopped(t *testing.T) {
 	})
 	t.Run("also when its mirror is replaced", func(t *testing.T) {
 		a := paused(t, true)
-		a.answer(manual, newEpoch("a"))
-		if a.goes(time.Minute, nil, manual); a.do.Op != hold.OpNone || a.disk.Epoch != 2 {
+		a.witnessResponds(withPause, newEpoch("a"))
+		if a.runFor(time.Minute, nil, withPause); a.do.Op != hold.OpNone || a.disk.Epoch != 2 {
 			t.Errorf("told %v in epoch %d", a.dos, a.disk.Epoch)
 		}
 	})
 	t.Run("and lets go of it when the pair is removed", func(t *testing.T) {
 		a := paused(t, true)
-		a.answer(manual, asked(hold.AskUnmanage))
+		a.witnessResponds(withPause, withOrder(hold.AskUnmanage))
 		if a.do.Op != hold.OpLetGo {
 			t.Fatalf("told %v", a.dos)
 		}
-		if a.finish(); !a.report().Unmanaged {
+		if a.finishOp(); !a.report().Unmanaged {
 			t.Error("the witness is not told that it was let go of")
 		}
-		if a.goes(time.Minute, nil, manual, asked(hold.AskUnmanage)); a.do.Op != hold.OpNone {
+		if a.runFor(time.Minute, nil, withPause, withOrder(hold.AskUnmanage)); a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("also by the next start of the agent", func(t *testing.T) {
-		a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 		a.s = a.s.Stopped()
 		a.at(lease)
-		a.looks(off)
-		a.goes(time.Minute, nil, manual, later)
+		a.observeEngine(off)
+		a.runFor(time.Minute, nil, withPause, nextRevision)
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("a mirror too", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
-		a.finish()
-		a.answer(manual)
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
+		a.finishOp()
+		a.witnessResponds(withPause)
 		a.step(hold.EngineExited{Run: "1", Reason: "ended", Stopped: true})
-		a.looks(off)
-		if a.goes(time.Minute, nil, manual); a.do.Op != hold.OpNone {
+		a.observeEngine(off)
+		if a.runFor(time.Minute, nil, withPause); a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
-		if a.answer(); a.do.Op != hold.OpFollow {
+		if a.witnessResponds(); a.do.Op != hold.OpFollow {
 			t.Errorf("resumed, and told %v", a.dos)
 		}
 	})
@@ -266,17 +266,17 @@ func TestLeftStopped(t *testing.T) {
 func TestRestartInPlace(t *testing.T) {
 	a := solePrimary(t)
 	restart := func(s *hold.WitnessSays) { s.Right, s.Restart = hold.RightSole, "1" }
-	if a.answer(restart); a.do.Op != hold.OpStop {
+	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
-	if a.finish(); a.do.Op != hold.OpPromote {
+	if a.finishOp(); a.do.Op != hold.OpPromote {
 		t.Fatalf("told %v", a.dos)
 	}
 	a.engine.Run = "2"
-	a.finish()
-	a.finish() // release commits
+	a.finishOp()
+	a.finishOp() // release commits
 	before := len(a.dos)
-	a.goes(time.Minute, nil, restart)
+	a.runFor(time.Minute, nil, restart)
 	a.wantServing(true)
 	if len(a.dos) != before || a.disk.Released != 0 {
 		t.Errorf("told %v; released %d", a.dos[before:], a.disk.Released)
@@ -288,14 +288,14 @@ func TestRestartInPlace(t *testing.T) {
 func TestStopIsSeenComing(t *testing.T) {
 	leaving := func(e *hold.Look) { e.Role, e.MirrorAttached = hold.RoleNone, false }
 	a := leasedPrimary(t)
-	a.looks(leaving)
+	a.observeEngine(leaving)
 	a.step(hold.EngineExited{Run: "1", Reason: "ended", Stopped: true})
 	if a.do.Op != hold.OpStop {
 		t.Errorf("armed: told %v, want the epoch given back", a.dos)
 	}
 	a = solePrimary(t)
-	a.answer(manual)
-	a.looks(leaving)
+	a.witnessResponds(withPause)
+	a.observeEngine(leaving)
 	a.step(hold.EngineExited{Run: a.engine.Run, Reason: "ended", Stopped: true})
 	if a.do.Op != hold.OpNone {
 		t.Errorf("paused: told %v", a.dos)
@@ -304,19 +304,19 @@ func TestStopIsSeenComing(t *testing.T) {
 
 // TestRestartOfAMirror: the run that the record names ends, and the mirror follows again; another run is left alone.
 func TestRestartOfAMirror(t *testing.T) {
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.looks()
-	a.finish()
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.observeEngine()
+	a.finishOp()
 	restart := func(s *hold.WitnessSays) { s.Restart = "1" }
-	if a.answer(restart); a.do.Op != hold.OpStop {
+	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
-	if a.finish(); a.do.Op != hold.OpFollow {
+	if a.finishOp(); a.do.Op != hold.OpFollow {
 		t.Fatalf("told %v", a.dos)
 	}
 	a.engine.Run = "2"
-	a.finish()
-	if a.goes(time.Minute, nil, restart); a.do.Op != hold.OpNone {
+	a.finishOp()
+	if a.runFor(time.Minute, nil, restart); a.do.Op != hold.OpNone {
 		t.Errorf("told %v", a.dos)
 	}
 }
@@ -324,17 +324,17 @@ func TestRestartOfAMirror(t *testing.T) {
 // TestRestartEndsWithTheEpoch: a mirror that hears from its partner, before the witness says so, that it is primary now
 // does not end the database that is to serve.
 func TestRestartEndsWithTheEpoch(t *testing.T) {
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.looks()
-	a.finish()
-	a.answer(func(s *hold.WitnessSays) { s.Restart = "1" })
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.observeEngine()
+	a.finishOp()
+	a.witnessResponds(func(s *hold.WitnessSays) { s.Restart = "1" })
 	if a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
-	a.finish(failed)
-	a.asks(laterEpoch)
+	a.finishOp(withFailure)
+	a.partnerRequests(laterEpoch)
 	a.now = a.now.Add(lease)
-	a.vouches(a.now)
+	a.partnerGrants(a.now)
 	if a.do.Op != hold.OpPromote {
 		t.Errorf("told %v", a.dos)
 	}

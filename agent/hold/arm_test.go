@@ -11,11 +11,11 @@ import (
 func TestExposeBeforeArmAfter(t *testing.T) {
 	t.Run("commits are held until the record says sole", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
+		a.observeEngine(mirrorDetached)
 		for at := 200 * ms; at <= 2*time.Second; at += 200 * ms {
 			a.at(at)
-			a.looks()
-			a.answer()
+			a.observeEngine()
+			a.witnessResponds()
 			if at < 2*time.Second && a.report().Request != hold.RequestNone {
 				t.Fatalf("asks for %v after %v", a.report().Request, at)
 			}
@@ -24,51 +24,51 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			t.Fatalf("report %+v", r)
 		}
 		a.at(2100 * ms)
-		a.looks()
+		a.observeEngine()
 		if a.engine.Commits != hold.CommitsHeld || a.do.Op != hold.OpNone {
 			t.Fatalf("commits let go before the record says sole: %v", a.dos)
 		}
-		a.answer(sole, later)
+		a.witnessResponds(withSoleRight, nextRevision)
 		if a.do.Op != hold.OpReleaseCommits || !a.fence.Endless {
 			t.Errorf("told %v, fence %+v", a.dos, a.fence)
 		}
 	})
 	t.Run("mirror comes back in time: nothing is asked", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
+		a.observeEngine(mirrorDetached)
 		a.at(1800 * ms)
-		a.answer()
-		a.looks(attached)
+		a.witnessResponds()
+		a.observeEngine(mirrorAttached)
 		a.at(2 * time.Second)
-		a.looks()
+		a.observeEngine()
 		a.at(2200 * ms)
-		a.looks()
+		a.observeEngine()
 		if a.report().Request != hold.RequestNone {
 			t.Errorf("asks for %v", a.report().Request)
 		}
 	})
 	t.Run("mirror that is attached and confirms nothing is lost too", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks()
+		a.observeEngine()
 		for at := 200 * ms; at <= 2200*ms; at += 200 * ms {
 			a.at(at)
-			a.looks(func(e *hold.Look) { e.Position += 10 })
-			a.answer()
+			a.observeEngine(func(e *hold.Look) { e.Position += 10 })
+			a.witnessResponds()
 		}
 		if a.report().Request != hold.RequestExpose {
 			t.Errorf("asks for %v", a.report().Request)
 		}
 	})
 	t.Run("new primary exposes as soon as it is up, without a mirror time-out", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		a.at(lease)
-		a.looks()
-		a.answer(newEpoch("b"))
-		a.answer()
+		a.observeEngine()
+		a.witnessResponds(newEpoch("b"))
+		a.witnessResponds()
 		if a.report().Request != hold.RequestNone {
 			t.Fatal("asks before it is up: the old primary could not take over again")
 		}
-		a.finish()
+		a.finishOp()
 		if r := a.report(); r.Request != hold.RequestExpose || a.engine.Commits != hold.CommitsHeld {
 			t.Errorf("report %+v", r)
 		}
@@ -78,7 +78,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 // TestArm: what must be proved before a primary asks to arm, in which order, and what it is from then on.
 func TestArm(t *testing.T) {
 	t.Run("from the instant it asks it is leased, the fence included", func(t *testing.T) {
-		a := armable(t)
+		a := armablePrimary(t)
 		r := a.report()
 		if r.Request != hold.RequestArm || r.RequestRevision != a.disk.Revision {
 			t.Fatalf("report %+v", r)
@@ -96,9 +96,9 @@ func TestArm(t *testing.T) {
 		}
 	})
 	t.Run("late answers that say sole are not acted on", func(t *testing.T) {
-		a := armable(t)
+		a := armablePrimary(t)
 		a.at(100 * ms)
-		a.answer(sole, noLease)
+		a.witnessResponds(withSoleRight, noLease)
 		if a.fence.Endless {
 			t.Error("an answer at the revision that the arm named was acted on")
 		}
@@ -107,19 +107,19 @@ func TestArm(t *testing.T) {
 		a.wantServing(false)
 	})
 	t.Run("an answer of a higher revision that says sole is", func(t *testing.T) {
-		a := armable(t)
+		a := armablePrimary(t)
 		a.at(100 * ms)
-		a.answer(sole, later)
+		a.witnessResponds(withSoleRight, nextRevision)
 		if !a.fence.Endless && a.report().Request != hold.RequestArm { // it may ask again at once
 			t.Errorf("fence %+v, asks for %v", a.fence, a.report().Request)
 		}
 	})
 	t.Run("mirror lost before the answer: exposes again, and goes on to hold", func(t *testing.T) {
-		a := armable(t)
+		a := armablePrimary(t)
 		for at := 200 * ms; at <= 2400*ms; at += 200 * ms {
 			a.at(at)
-			a.looks(detached)
-			a.answer(sole)
+			a.observeEngine(mirrorDetached)
+			a.witnessResponds(withSoleRight)
 		}
 		if a.report().Request != hold.RequestExpose || a.engine.Commits != hold.CommitsHeld || a.do.Op != hold.OpNone {
 			t.Errorf("asks for %v, told %v", a.report().Request, a.dos)
@@ -129,27 +129,27 @@ func TestArm(t *testing.T) {
 		name   string
 		change func(a *agent)
 	}{
-		{"paused", func(a *agent) { a.answer(manual, later) }},
-		{"release asked", func(a *agent) { a.answer(sole, asked(hold.AskHandOver)) }},
+		{"paused", func(a *agent) { a.witnessResponds(withPause, nextRevision) }},
+		{"release asked", func(a *agent) { a.witnessResponds(withSoleRight, withOrder(hold.AskHandOver)) }},
 		{"lease nearly over", func(a *agent) { a.at(lease - guard - 400*ms) }},
-		{"mirror detached", func(a *agent) { a.looks(detached) }},
-		{"commits not seen to hold", func(a *agent) { a.looks(func(e *hold.Look) { e.Commits = hold.CommitsUnknown }) }},
-		{"another run of the database", func(a *agent) { a.looks(func(e *hold.Look) { e.Run = "2" }) }},
+		{"mirror detached", func(a *agent) { a.observeEngine(mirrorDetached) }},
+		{"commits not seen to hold", func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Commits = hold.CommitsUnknown }) }},
+		{"another run of the database", func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Run = "2" }) }},
 		{"mirror confirms nothing", func(a *agent) {
 			for at := 200 * ms; at <= 2600*ms; at += 200 * ms {
 				a.at(at)
-				a.answer(sole)
-				a.looks(func(e *hold.Look) { e.Position += 10 })
+				a.witnessResponds(withSoleRight)
+				a.observeEngine(func(e *hold.Look) { e.Position += 10 })
 			}
 		}},
 	} {
 		t.Run("not asked when: "+test.name, func(t *testing.T) {
-			a := armable(t)
-			a.answer(sole, later) // answered; what follows would lead to the next request
-			a.answer(sole, later)
+			a := armablePrimary(t)
+			a.witnessResponds(withSoleRight, nextRevision) // answered; what follows would lead to the next request
+			a.witnessResponds(withSoleRight, nextRevision)
 			a.at(ms)
 			test.change(a)
-			a.answer(sole, later, func(s *hold.WitnessSays) {
+			a.witnessResponds(withSoleRight, nextRevision, func(s *hold.WitnessSays) {
 				if test.name == "paused" {
 					s.Automatic = false
 				}
@@ -168,10 +168,10 @@ func TestArm(t *testing.T) {
 	t.Run("a position read before holding was proved is no baseline", func(t *testing.T) {
 		a := solePrimary(t)
 		a.at(2500 * ms)
-		a.answer(sole)
+		a.witnessResponds(withSoleRight)
 		for range 3 {
 			a.now = a.now.Add(200 * ms)
-			a.looks(attached)
+			a.observeEngine(mirrorAttached)
 		}
 		if a.do.Op != hold.OpHold {
 			t.Fatalf("told %v", a.dos)
@@ -191,30 +191,30 @@ func TestArm(t *testing.T) {
 		}
 		late.Began, late.MirrorFlushed = a.now.Add(ms), 200
 		a.now = a.now.Add(ms)
-		a.answer(sole)
+		a.witnessResponds(withSoleRight)
 		a.step(hold.EngineSeen{Engine: late})
 		if a.report().Request != hold.RequestArm {
 			t.Error("does not ask to arm")
 		}
 	})
 	t.Run("letting commits go voids the proof from its beginning on", func(t *testing.T) {
-		a := armable(t)
-		a.answer(sole, later)
-		a.answer(sole, manual, later) // paused, so that nothing is asked while the mirror stalls
+		a := armablePrimary(t)
+		a.witnessResponds(withSoleRight, nextRevision)
+		a.witnessResponds(withSoleRight, withPause, nextRevision) // paused, so that nothing is asked while the mirror stalls
 		for at := 200 * ms; at <= 2200*ms; at += 200 * ms {
 			a.at(at)
-			a.looks(func(e *hold.Look) { e.Position += 10 })
-			a.answer(manual)
+			a.observeEngine(func(e *hold.Look) { e.Position += 10 })
+			a.witnessResponds(withPause)
 		}
 		if a.do.Op != hold.OpReleaseCommits {
 			t.Fatalf("told %v", a.dos)
 		}
 		// It is still on its way when the mirror confirms everything and the pair is resumed.
-		a.looks(attached)
+		a.observeEngine(mirrorAttached)
 		a.at(2400 * ms)
-		a.looks(attached)
-		a.answer(sole, later)
-		a.looks(attached)
+		a.observeEngine(mirrorAttached)
+		a.witnessResponds(withSoleRight, nextRevision)
+		a.observeEngine(mirrorAttached)
 		if a.report().Request == hold.RequestArm {
 			t.Error("asks to arm while commits are being let go")
 		}
@@ -223,14 +223,14 @@ func TestArm(t *testing.T) {
 		a := solePrimary(t)
 		a.engine.Commits = hold.CommitsHeld
 		a.at(100 * ms)
-		a.looks()
+		a.observeEngine()
 		if a.do.Op != hold.OpReleaseCommits {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.finish(failed)
-		a.answer(sole)
+		a.finishOp(withFailure)
+		a.witnessResponds(withSoleRight)
 		a.at(200 * ms)
-		a.looks(attached)
+		a.observeEngine(mirrorAttached)
 		if a.report().Request == hold.RequestArm {
 			t.Error("asks to arm")
 		}
@@ -247,22 +247,22 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 	}{
 		{"first word", fileOf("a", 1, "a"), nil, false},
 		{"the same again", fileOf("a", 1, "a"), []func(*hold.WitnessSays){func(*hold.WitnessSays) {}}, false},
-		{"a higher revision", fileOf("a", 1, "a"), []func(*hold.WitnessSays){later}, true},
+		{"a higher revision", fileOf("a", 1, "a"), []func(*hold.WitnessSays){nextRevision}, true},
 		{"the file's revision, after an older first word", fileOf("a", 1, "a"),
 			[]func(*hold.WitnessSays){func(s *hold.WitnessSays) { s.Revision = 10 }}, false},
 		{"a pair that was forming in its file", fileOf("a", 0, "a"), nil, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			a := start(t, "a", test.file, hold.Mark{})
+			a := startAgent(t, "a", test.file, hold.Mark{})
 			a.at(lease)
-			a.looks()
-			a.answer(sole, noLease, func(s *hold.WitnessSays) {
+			a.observeEngine()
+			a.witnessResponds(withSoleRight, noLease, func(s *hold.WitnessSays) {
 				if test.hear != nil && test.name[:3] == "the" && test.name != "the same again" {
 					s.Revision = 9
 				}
 			})
 			for _, change := range test.hear {
-				a.answer(sole, noLease, change)
+				a.witnessResponds(withSoleRight, noLease, change)
 			}
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.want {
 				t.Errorf("serves alone: %t, want %t", ok, test.want)
@@ -278,24 +278,24 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 func TestUnmanage(t *testing.T) {
 	t.Run("leased: exposes, lets commits go, lets go", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskUnmanage))
+		a.witnessResponds(withOrder(hold.AskUnmanage))
 		if a.report().Request != hold.RequestExpose || a.report().Unmanaged {
 			t.Fatalf("report %+v", a.report())
 		}
 		keep := func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = hold.AskUnmanage, 1 }
-		a.answer(sole, later, keep)
+		a.witnessResponds(withSoleRight, nextRevision, keep)
 		if a.do.Op != hold.OpReleaseCommits {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.finish()
+		a.finishOp()
 		if a.do.Op != hold.OpLetGo || a.report().Unmanaged {
 			t.Fatalf("told %v, report %+v", a.dos, a.report())
 		}
-		a.finish()
+		a.finishOp()
 		if r := a.report(); !r.Unmanaged || r.AskLease || !a.fence.Endless {
 			t.Errorf("report %+v, fence %+v", r, a.fence)
 		}
-		a.answer(sole, later) // the removal was given up
+		a.witnessResponds(withSoleRight, nextRevision) // the removal was given up
 		if a.report().Unmanaged {
 			t.Error("still unmanaged")
 		}
@@ -305,16 +305,16 @@ func TestUnmanage(t *testing.T) {
 		a.step(hold.EngineExited{Reason: "test"})
 		a.engine.Running, a.engine.Role = false, hold.RoleNone
 		a.at(100 * ms)
-		a.looks()
-		a.answer(sole)
+		a.observeEngine()
+		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.answer(sole, asked(hold.AskUnmanage))
+		a.witnessResponds(withSoleRight, withOrder(hold.AskUnmanage))
 		if a.report().Unmanaged {
 			t.Fatal("let go of a database that will come up holding commits")
 		}
-		a.finish(failed)
+		a.finishOp(withFailure)
 		a.step(hold.Tick{})
 		if !a.report().Unmanaged {
 			t.Error("a database that does not come up is not let go of")

@@ -7,7 +7,7 @@ import (
 
 // syncProof tracks the proof that rule R8 requires before arming. First commits are observed to wait for the
 // mirror, then a baseline position is read, and then the mirror is observed to have flushed up to that position.
-type holding struct {
+type syncProof struct {
 	run      string  // the database run in which commits were seen to wait; a restart voids the proof
 	since    Instant // when that was seen; only later observations may set the baseline
 	baseline uint64
@@ -19,10 +19,10 @@ type holding struct {
 
 // keepUpObservations is in how many consecutive observations a mirror must have flushed the previous position
 // before commits are made to wait for it. A mirror that is still catching up could pass once by chance.
-const looksToKeepUp = 2
+const keepUpObservations = 2
 
 // handleObservation stores an observation of the database and advances the syncProof.
-func (s *State) engineSeen(e Look, now Instant) {
+func (s *State) handleObservation(e Look, now Instant) {
 	former := s.engine
 	if s.engineOK && e.Began < former.Began {
 		return
@@ -36,9 +36,9 @@ func (s *State) engineSeen(e Look, now Instant) {
 	}
 	s.engine, s.engineOK, s.vanished = e, true, former.Running && !e.Running
 	if e.Running && e.Role != RoleNone {
-		s.lived, s.stopped = e, false
+		s.lastRunning, s.stopped = e, false
 	}
-	s.engineHeard(e)
+	s.trackResponsive(e)
 	if e.SystemID != former.SystemID {
 		s.foreign = false // the data directory was replaced
 	}
@@ -50,10 +50,10 @@ func (s *State) engineSeen(e Look, now Instant) {
 		s.followSeen = e.Began
 	}
 	if e.Role != RolePrimary {
-		s.hold, s.mirrorOK = holding{notUntil: s.hold.notUntil}, now
+		s.proof, s.mirrorOK = syncProof{notUntil: s.proof.notUntil}, now
 		return
 	}
-	h := &s.hold
+	h := &s.proof
 	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
 	case e.Refused != "":
 		// Without a login the proof cannot advance, but it stays valid.
@@ -64,7 +64,7 @@ func (s *State) engineSeen(e Look, now Instant) {
 		h.keepsUp++
 	default:
 		// Time without observations does not count against the mirror.
-		unseen := e.Began.Sub(max(former.Began, s.Started)) - longestSilence
+		unseen := e.Began.Sub(max(former.Began, s.Started)) - maxCheckInterval
 		s.mirrorOK = min(e.Began, s.mirrorOK.Add(max(0, unseen)))
 		h.keepsUp = 0
 	}
@@ -86,9 +86,9 @@ func (s *State) mirrorLost() bool {
 }
 
 // updateRequest decides whether to request arming or exposure (rule R8).
-func (s *State) negotiate(now Instant, o *out) {
+func (s *State) updateRequest(now Instant, o *out) {
 	former := s.request
-	s.request = s.wish(now)
+	s.request = s.chooseRequest(now)
 	if s.request != RequestArm || s.armSent >= s.File.Revision {
 		return
 	}
@@ -100,21 +100,21 @@ func (s *State) negotiate(now Instant, o *out) {
 	}
 }
 
-func (s *State) wish(now Instant) Request {
-	if !s.primary() || s.release.begun || !s.heard {
+func (s *State) chooseRequest(now Instant) Request {
+	if !s.isPrimary() || s.release.begun || !s.haveRecord {
 		return RequestNone
 	}
 	switch {
-	case s.ask == AskUnmanage && !s.trustedSole():
+	case s.order == AskUnmanage && !s.trustedSole():
 		s.requestWhy = "the pair is being removed"
 		return RequestExpose
 	case s.trustedSole():
 		s.exposeNow = false
-		if s.armable(now) {
+		if s.mayArm(now) {
 			return RequestArm
 		}
 		return RequestNone
-	case s.mirrorLeaves(now) != "" && s.serving(now):
+	case s.mirrorLeaves(now) != "" && s.isServing(now):
 		s.requestWhy = s.File.Mirror + s.mirrorLeaves(now)
 		return RequestExpose
 	case s.right == RightSole && s.armSent >= s.File.Revision && s.request == RequestArm && !s.mirrorLost():
@@ -122,12 +122,12 @@ func (s *State) wish(now Instant) Request {
 	case s.right == RightSole:
 		s.requestWhy = "agent restarted and cannot know whether it had requested to arm"
 		return RequestExpose
-	case s.exposeNow && !s.hold.synced && s.prepared != "" && s.prepared == s.engine.Run:
+	case s.exposeNow && !s.proof.synced && s.prepared != "" && s.prepared == s.engine.Run:
 		// Wait until the database is up. If this host died after exposing, the old primary could not take over
 		// again.
 		s.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
 		return RequestExpose
-	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.hold.run == s.engine.Run &&
+	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&
 		s.engine.Commits == CommitsAlone:
 		// The engine did not wait for the record. The sooner the record is sole, the fewer commits a failover can
 		// lose.
@@ -143,9 +143,9 @@ func (s *State) wish(now Instant) Request {
 
 // mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a
 // lease, or the request would fence it.
-func (s *State) armable(now Instant) bool {
-	return s.automatic && s.ask == AskNothing && s.hold.synced && !s.mirrorLost() && s.engine.Refused == "" &&
-		s.mirrorLeaves(now) == "" && !s.overridden() && s.serving(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
+func (s *State) mayArm(now Instant) bool {
+	return s.automatic && s.order == AskNothing && s.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
+		s.mirrorLeaves(now) == "" && !s.isOverridden() && s.isServing(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
 // wantHeld reports whether commits should wait for the mirror.
@@ -154,13 +154,13 @@ func (s *State) wantHeld(now Instant) bool {
 		return true
 	}
 	switch {
-	case s.ask == AskUnmanage, s.mirrorLeaves(now) != "":
+	case s.order == AskUnmanage, s.mirrorLeaves(now) != "":
 		return false
 	case s.engine.Refused != "":
 		return !s.mirrorLost()
-	case s.hold.run == s.engine.Run && s.engine.Commits == CommitsHeld:
+	case s.proof.run == s.engine.Run && s.engine.Commits == CommitsHeld:
 		return !s.mirrorLost()
 	default:
-		return s.hold.keepsUp >= looksToKeepUp && now >= s.hold.notUntil
+		return s.proof.keepsUp >= keepUpObservations && now >= s.proof.notUntil
 	}
 }

@@ -17,22 +17,22 @@ type Standing struct {
 //
 // Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (t Timing) Pace(slower int, owed time.Duration, s Standing) time.Duration {
-	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, t.room(s))
+	pause := min(t.Heartbeat+t.Heartbeat*time.Duration(slower)/100, t.maxInterval(s))
 	if owed > 0 {
-		again := t.third() * 9 / 10 // slightly early, so that the response to the third attempt arrives in time
+		again := t.thirdOfLease() * 9 / 10 // slightly early, so that the response to the third attempt arrives in time
 		if s.Calm {
 			again = max(again, min(pause, t.Lease))
 		}
 		pause = max(again, pause/2, min(owed/2, t.Lease))
 	}
 	if slower > 0 { // see InStep
-		pause = pause.Truncate(stride)
+		pause = pause.Truncate(alignInterval)
 	}
 	return max(t.Heartbeat, pause)
 }
 
 // alignInterval divides the heartbeat interval of every profile.
-const stride = 100 * time.Millisecond
+const alignInterval = 100 * time.Millisecond
 
 // InStep shortens a pause that starts at from, so that it ends on a full tenth of a second of the wall clock.
 // Heartbeats of hosts with synchronized clocks then arrive in batches, which saves the node wake-ups. A wrong or
@@ -40,40 +40,40 @@ const stride = 100 * time.Millisecond
 //
 // Deprecated: agents no longer align their heartbeats.
 func InStep(pause time.Duration, from time.Time, slower int) time.Duration {
-	if slower == 0 || pause%stride != 0 {
+	if slower == 0 || pause%alignInterval != 0 {
 		return pause
 	}
-	return pause - from.Sub(from.Truncate(stride))
+	return pause - from.Sub(from.Truncate(alignInterval))
 }
 
-func (t Timing) third() time.Duration { return (t.Lease - t.Guard) / 3 }
+func (t Timing) thirdOfLease() time.Duration { return (t.Lease - t.Guard) / 3 }
 
 // maxInterval returns the longest safe heartbeat interval. Two consecutive lost heartbeats must not stop a
 // primary. A calm primary keeps its lease if responses take less than two fifths of a lease, and a calm mirror
 // reports once per lease. A mirror that is not calm is about to be needed, and reports sooner.
-func (t Timing) room(s Standing) time.Duration {
+func (t Timing) maxInterval(s Standing) time.Duration {
 	switch {
 	case s.Serves && !s.Calm:
-		return t.third()
+		return t.thirdOfLease()
 	case s.Serves:
 		return (t.Lease - t.Guard) * 3 / 5
 	case !s.Calm:
 		return (t.Lease - t.Guard) / 2
 	case s.Rests:
-		return min(t.Lease*5/2, longestRest)
+		return min(t.Lease*5/2, maxRestInterval)
 	default:
-		return min(t.Lease*3/5, longestRest)
+		return min(t.Lease*3/5, maxRestInterval)
 	}
 }
 
 // maxRestInterval leaves time for another heartbeat before the witness frees a silent host's name, after 10 s.
-const longestRest = 7500 * time.Millisecond
+const maxRestInterval = 7500 * time.Millisecond
 
 // Pace returns this host's current heartbeat interval. A host that is about to serve counts as serving, because
 // it needs its lease just as much.
 //
 // Deprecated: agents follow the leader's report interval; see [State.Urgent].
 func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) time.Duration {
-	standing := Standing{Serves: s.serving(now) || s.primary(), Calm: !s.Urgent(now), Rests: rest}
+	standing := Standing{Serves: s.isServing(now) || s.isPrimary(), Calm: !s.Urgent(now), Rests: rest}
 	return s.File.Timing.Pace(slower, owed, standing)
 }

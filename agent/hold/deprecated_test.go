@@ -73,19 +73,19 @@ func TestInStep(t *testing.T) {
 
 // TestCalm: a host stops being calm while there is still time to ask the witness.
 func TestCalm(t *testing.T) {
-	vouched := func(t *testing.T) *agent { a := leasedPrimary(t); a.vouches(a.now); return a }
-	promising := func(t *testing.T) *agent { a := mirror(t); a.asks(); return a }
+	vouched := func(t *testing.T) *agent { a := leasedPrimary(t); a.partnerGrants(a.now); return a }
+	promising := func(t *testing.T) *agent { a := replicatingMirror(t); a.partnerRequests(); return a }
 	for name, test := range map[string]struct {
 		host func(*testing.T) *agent
 		then func(*agent)
 	}{
 		"the mirror's lease is half over": {vouched, func(a *agent) { a.at(lease / 2) }},
-		"commits wait for the mirror":     {vouched, func(a *agent) { a.looks(detached) }},
-		"a procedure asks something":      {vouched, func(a *agent) { a.answer(asked(hold.AskRelease)) }},
-		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.looks(func(e *hold.Look) { e.Running = false }) }},
+		"commits wait for the mirror":     {vouched, func(a *agent) { a.observeEngine(mirrorDetached) }},
+		"a procedure asks something":      {vouched, func(a *agent) { a.witnessResponds(withOrder(hold.AskRelease)) }},
+		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Running = false }) }},
 		"a promise ends, the primary was heard later": {promising, func(a *agent) {
 			a.at(400 * ms)
-			a.vouches(a.now)
+			a.partnerGrants(a.now)
 			a.at(lease)
 		}},
 	} {

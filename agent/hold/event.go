@@ -3,7 +3,7 @@ package hold
 import "time"
 
 // Event is an input to [Step]. Only types of this package implement it.
-type Event interface{ event() }
+type Event interface{ isEvent() }
 
 // WitnessResponse is the witness's response to a heartbeat of this start. It carries the record and possibly a
 // lease.
@@ -109,22 +109,22 @@ type Forget struct{}
 // Tick is the passing of time.
 type Tick struct{}
 
-func (WitnessSays) event()     {}
-func (PartnerAnswered) event() {}
-func (PartnerAsked) event()    {}
-func (EngineSeen) event()      {}
-func (EngineSilent) event()    {}
-func (EngineExited) event()    {}
-func (EngineDone) event()      {}
-func (Prepares) event()        {}
-func (Fenced) event()          {}
-func (Forget) event()          {}
-func (Contested) event()       {}
-func (Override) event()        {}
-func (Tick) event()            {}
+func (WitnessSays) isEvent()     {}
+func (PartnerAnswered) isEvent() {}
+func (PartnerAsked) isEvent()    {}
+func (EngineSeen) isEvent()      {}
+func (EngineSilent) isEvent()    {}
+func (EngineExited) isEvent()    {}
+func (EngineDone) isEvent()      {}
+func (Prepares) isEvent()        {}
+func (Fenced) isEvent()          {}
+func (Forget) isEvent()          {}
+func (Contested) isEvent()       {}
+func (Override) isEvent()        {}
+func (Tick) isEvent()            {}
 
 // Action is an output of [Step]. The agent must execute actions in order.
-type Action interface{ action() }
+type Action interface{ isAction() }
 
 // Save writes and syncs the epoch file. If that fails, the agent must fence and exit, because it could not keep
 // its promises across a restart.
@@ -168,14 +168,14 @@ type Note struct {
 	Warn bool
 }
 
-func (Save) action()         {}
-func (Renew) action()        {}
-func (Fence) action()        {}
-func (Do) action()           {}
-func (SendWitness) action()  {}
-func (SendPartner) action()  {}
-func (ReplyPartner) action() {}
-func (Note) action()         {}
+func (Save) isAction()         {}
+func (Renew) isAction()        {}
+func (Fence) isAction()        {}
+func (Do) isAction()           {}
+func (SendWitness) isAction()  {}
+func (SendPartner) isAction()  {}
+func (ReplyPartner) isAction() {}
+func (Note) isAction()         {}
 
 // Op is an operation of the engine.
 type Op int

@@ -12,9 +12,9 @@ import (
 func TestEngineThatExposesByItself(t *testing.T) {
 	for _, bound := range []time.Duration{0, 3 * time.Second} {
 		a := leasedPrimary(t)
-		a.looks(func(e *hold.Look) { e.LossBound = bound })
+		a.observeEngine(func(e *hold.Look) { e.LossBound = bound })
 		a.at(200 * ms)
-		a.looks(detached, func(e *hold.Look) { e.Commits, e.LossBound = hold.CommitsAlone, bound })
+		a.observeEngine(mirrorDetached, func(e *hold.Look) { e.Commits, e.LossBound = hold.CommitsAlone, bound })
 		want := hold.RequestNone
 		if bound > 0 {
 			want = hold.RequestExpose
@@ -24,9 +24,9 @@ func TestEngineThatExposesByItself(t *testing.T) {
 		}
 	}
 	t.Run("a start that has proved nothing yet does not expose", func(t *testing.T) {
-		a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
-		a.answer()
-		a.looks(func(e *hold.Look) {
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a.witnessResponds()
+		a.observeEngine(func(e *hold.Look) {
 			e.Running, e.Role, e.Commits, e.LossBound = true, hold.RolePrimary, hold.CommitsAlone, 3*time.Second
 		})
 		if r := a.report(); r.Request != hold.RequestNone {
@@ -37,10 +37,10 @@ func TestEngineThatExposesByItself(t *testing.T) {
 
 func TestCauseOfExposureIsRounded(t *testing.T) {
 	a := leasedPrimary(t)
-	a.looks(attached)
+	a.observeEngine(mirrorAttached)
 	for i := range 10 {
 		a.at(time.Duration(i+1) * 210_389_780)
-		a.looks(detached)
+		a.observeEngine(mirrorDetached)
 	}
 	if got, want := a.report().RequestCause, "mirror has confirmed nothing for 2.1s"; got != want {
 		t.Errorf("cause %q, want %q", got, want)

@@ -12,34 +12,34 @@ import (
 // service may be ended before, which needs no right.
 func TestFileIsSavedFirst(t *testing.T) {
 	for name, story := range map[string]func() *agent{
-		"primary hears of a later epoch":    func() *agent { a := leasedPrimary(t); a.answer(newEpoch("b")); return a },
-		"primary hears it from the partner": func() *agent { a := leasedPrimary(t); a.asks(laterEpoch); return a },
+		"primary hears of a later epoch":    func() *agent { a := leasedPrimary(t); a.witnessResponds(newEpoch("b")); return a },
+		"primary hears it from the partner": func() *agent { a := leasedPrimary(t); a.partnerRequests(laterEpoch); return a },
 		"mirror is told to promote": func() *agent {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.answer(newEpoch("b"))
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a.witnessResponds(newEpoch("b"))
 			return a
 		},
 		"mirror hears it from the partner": func() *agent {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.asks(func(s *hold.Says) { s.Epoch, s.Primary = 2, "b" })
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary = 2, "b" })
 			return a
 		},
 		"database that died": func() *agent {
 			a := leasedPrimary(t)
 			a.step(hold.EngineExited{Reason: "test"})
-			a.finish()
+			a.finishOp()
 			return a
 		},
 		"shorter policy": func() *agent {
 			a := leasedPrimary(t)
-			a.answer(later, func(s *hold.WitnessSays) { s.Timing.Lease = time.Second })
+			a.witnessResponds(nextRevision, func(s *hold.WitnessSays) { s.Timing.Lease = time.Second })
 			return a
 		},
-		"first word": func() *agent { a := blank(t, "b"); a.answer(); return a },
+		"first word": func() *agent { a := startWithoutFile(t, "b"); a.witnessResponds(); return a },
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := story()
-			if !has[hold.Save](a) {
+			if !hasAction[hold.Save](a) {
 				t.Fatalf("nothing was saved: %v", a.acts)
 			}
 			saved := false
@@ -86,25 +86,25 @@ func TestPartnerLease(t *testing.T) {
 		}(), nil, nil, "NOT_PRIMARY"},
 		{"not while forming", fileOf("b", 0, "a"), nil, func(s *hold.Says) { s.Epoch = 0 }, "FORMING"},
 		{"not after the partner said that it released", fileOf("b", 2, "a"), func(a *agent) {
-			a.asks(func(s *hold.Says) { s.Released, s.AskLease = 2, false })
+			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 2, false })
 		}, nil, "EPOCH_RELEASED"},
 		{"not after the witness said so", fileOf("b", 2, "a"), func(a *agent) {
-			a.answer(func(s *hold.WitnessSays) { s.Released = 2 })
+			a.witnessResponds(func(s *hold.WitnessSays) { s.Released = 2 })
 		}, nil, "EPOCH_RELEASED"},
-		{"not while leases are withheld", fileOf("b", 2, "a"), func(a *agent) { a.answer(asked(hold.AskWithhold)) }, nil,
+		{"not while leases are withheld", fileOf("b", 2, "a"), func(a *agent) { a.witnessResponds(withOrder(hold.AskWithhold)) }, nil,
 			"LEASE_WITHHELD"},
 		{"again to a primary that has a later record than that", fileOf("b", 2, "a"), func(a *agent) {
-			a.answer(asked(hold.AskWithhold))
+			a.witnessResponds(withOrder(hold.AskWithhold))
 		}, func(s *hold.Says) { s.Revision += 5 }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			a := start(t, "b", test.file, hold.Mark{})
+			a := startAgent(t, "b", test.file, hold.Mark{})
 			a.at(lease) // what it assumes to have promised before is over
-			a.looks()
+			a.observeEngine()
 			if test.story != nil {
 				test.story(a)
 			}
-			reply := a.asks(func(s *hold.Says) {
+			reply := a.partnerRequests(func(s *hold.Says) {
 				if test.ask != nil {
 					test.ask(s)
 				}
@@ -122,16 +122,16 @@ func TestPartnerLease(t *testing.T) {
 		})
 	}
 	t.Run("to a host that is not the partner", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 2, "a"), hold.Mark{})
+		a := startAgent(t, "b", fileOf("b", 2, "a"), hold.Mark{})
 		a.step(hold.PartnerAsked{Host: "z", Says: hold.Says{Pair: "p1", Epoch: 2, Primary: "z", AskLease: true}})
-		if reply := get[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" {
+		if reply := firstAction[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" {
 			t.Errorf("replied %+v", reply)
 		}
 	})
 	t.Run("without a file", func(t *testing.T) {
-		a := blank(t, "b")
+		a := startWithoutFile(t, "b")
 		a.step(hold.PartnerAsked{Host: "a", Says: hold.Says{Pair: "p1", Epoch: 2, Primary: "a", AskLease: true}})
-		if reply := get[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" || a.saved {
+		if reply := firstAction[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" || a.saved {
 			t.Errorf("replied %+v, saved %t", reply, a.saved)
 		}
 	})
@@ -146,36 +146,36 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 		want  time.Duration // after the beginning
 	}{
 		{"its last grant", func(t *testing.T) *agent {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.at(10 * time.Second)
-			a.asks()
-			return a.mark()
+			a.partnerRequests()
+			return a.resetBase()
 		}, lease},
 		{"after a restart, the longest lease in its file", func(t *testing.T) *agent {
 			f := fileOf("b", 1, "a")
 			f.Longest = 7 * time.Second
-			return start(t, "b", f, hold.Mark{})
+			return startAgent(t, "b", f, hold.Mark{})
 		}, 7 * time.Second},
 		{"without a file, the longest that the witness knows, from its start", func(t *testing.T) *agent {
-			a := blank(t, "b")
+			a := startWithoutFile(t, "b")
 			a.at(time.Second)
-			a.answer(func(s *hold.WitnessSays) { s.Longest = 7 * time.Second })
+			a.witnessResponds(func(s *hold.WitnessSays) { s.Longest = 7 * time.Second })
 			a.at(0)
 			return a
 		}, 7 * time.Second},
 		{"none, if the primary released", func(t *testing.T) *agent {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.asks()
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a.partnerRequests()
 			a.at(100 * ms)
-			a.asks(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
+			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
 			a.at(0)
 			return a
 		}, 200 * ms},
 		{"a release of an older epoch shortens nothing", func(t *testing.T) *agent {
-			a := start(t, "b", fileOf("b", 2, "a"), hold.Mark{})
-			a.asks()
+			a := startAgent(t, "b", fileOf("b", 2, "a"), hold.Mark{})
+			a.partnerRequests()
 			a.at(100 * ms)
-			a.asks(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
+			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
 			a.at(0)
 			return a
 		}, lease},
@@ -183,16 +183,16 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			a := test.begin(t)
 			a.at(200 * ms)
-			a.looks()
-			a.answer(newEpoch("b"))
+			a.observeEngine()
+			a.witnessResponds(newEpoch("b"))
 			a.at(test.want - ms)
-			a.answer()
+			a.witnessResponds()
 			a.step(hold.Tick{})
 			if _, _, ok := a.s.ServeUntil(a.now); ok && test.want > 200*ms {
 				t.Fatal("serves while its promise may be out")
 			}
 			a.at(test.want)
-			a.answer()
+			a.witnessResponds()
 			if _, _, ok := a.s.ServeUntil(a.now); !ok || a.do.Op != hold.OpPromote {
 				t.Errorf("does not serve, engine told %v", a.dos)
 			}
@@ -202,22 +202,22 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 
 // TestEpochFromThePartnerBringsNoRecord: of a later epoch, the partner tells who has it and no more.
 func TestEpochFromThePartnerBringsNoRecord(t *testing.T) {
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.asks(func(s *hold.Says) { s.Epoch, s.Revision, s.Longest = 2, 99, 9*time.Second })
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Revision, s.Longest = 2, 99, 9*time.Second })
 	if f := a.disk; f.Epoch != 2 || f.Revision != 10 || f.Longest != 9*time.Second || f.Primary != "a" || f.Mirror != "b" {
 		t.Errorf("on disk %+v: the revision says which policy it has", f)
 	}
-	p := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	p := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	p.at(lease)
-	p.looks()
-	p.answer(manual)
-	p.answer(manual, later)
-	p.asks(func(s *hold.Says) { s.Epoch, s.Primary, s.AskLease = 2, "b", false })
+	p.observeEngine()
+	p.witnessResponds(withPause)
+	p.witnessResponds(withPause, nextRevision)
+	p.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary, s.AskLease = 2, "b", false })
 	p.step(hold.Tick{})
 	if _, _, ok := p.s.ServeUntil(p.now); ok {
 		t.Error("serves on the right of the epoch before")
 	}
-	p.vouches(p.now)
+	p.partnerGrants(p.now)
 	if until, endless, ok := p.s.ServeUntil(p.now); !ok || endless || until != p.now.Add(lease-guard) {
 		t.Errorf("serves until %v, endless %t, %t; want one lease", until, endless, ok)
 	}
@@ -232,8 +232,8 @@ func TestForget(t *testing.T) {
 	}{
 		{"primary that let go before", func(t *testing.T) *agent {
 			a := solePrimary(t)
-			a.answer(sole, asked(hold.AskUnmanage))
-			a.finish() // let go
+			a.witnessResponds(withSoleRight, withOrder(hold.AskUnmanage))
+			a.finishOp() // let go
 			return a
 		}, false},
 		{"primary that serves by right", leasedPrimary, false},
@@ -242,9 +242,9 @@ func TestForget(t *testing.T) {
 			a.step(hold.Fenced{Why: "test"})
 			return a
 		}, true},
-		{"mirror", mirror, false},
+		{"mirror", replicatingMirror, false},
 		{"mirror whose database was not looked at yet", func(t *testing.T) *agent {
-			return start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			return startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		}, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -254,7 +254,7 @@ func TestForget(t *testing.T) {
 			if a.s.Known || a.s.OtherRight(a.now) || (a.fences > 0) != test.fenced {
 				t.Errorf("known %t, fenced %d times", a.s.Known, a.fences)
 			}
-			if a.step(hold.Tick{}); has[hold.Renew](a) || has[hold.Do](a) {
+			if a.step(hold.Tick{}); hasAction[hold.Renew](a) || hasAction[hold.Do](a) {
 				t.Errorf("did %v", a.acts)
 			}
 		})
@@ -268,10 +268,10 @@ func TestOtherRight(t *testing.T) {
 		want bool
 	}{
 		{"primary", leasedPrimary(t), true},
-		{"mirror with a promise", start(t, "b", fileOf("b", 1, "a"), hold.Mark{}), true},
-		{"mirror without", func() *agent { a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{}); a.at(lease); return a }(), false},
-		{"forming", start(t, "b", fileOf("b", 0, "a"), hold.Mark{}), false},
-		{"no file", blank(t, "b"), false},
+		{"mirror with a promise", startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{}), true},
+		{"mirror without", func() *agent { a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{}); a.at(lease); return a }(), false},
+		{"forming", startAgent(t, "b", fileOf("b", 0, "a"), hold.Mark{}), false},
+		{"no file", startWithoutFile(t, "b"), false},
 	} {
 		if got := test.a.s.OtherRight(test.a.now); got != test.want {
 			t.Errorf("%s: %t", test.name, got)

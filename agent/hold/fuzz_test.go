@@ -62,7 +62,7 @@ func FuzzStep(f *testing.F) {
 		h := &fuzzHost{t: t, now: hold.Instant(time.Hour), disk: fileOf("a", 1, "a")}
 		h.s = hold.New("a", h.disk, true, hold.Mark{}, h.now)
 		for i := 0; i < len(input) && i < 64*eventBytes; i += eventBytes {
-			h.play(&source{left: input[i:min(i+eventBytes, len(input))]})
+			h.playEvent(&source{left: input[i:min(i+eventBytes, len(input))]})
 		}
 	})
 }
@@ -77,27 +77,27 @@ type fuzzHost struct {
 	do    hold.Do
 }
 
-func (h *fuzzHost) play(s *source) {
+func (h *fuzzHost) playEvent(s *source) {
 	sent := h.now.Add(-choose(s, 0, time.Millisecond, time.Second, time.Hour, -time.Second))
 	switch byte(s.pick(int(restarts) + 1)) {
 	case witness:
-		record := h.record(s, sent)
+		record := h.drawResponse(s, sent)
 		record.MirrorDrained = choose(s, false, false, true)
 		h.step(record)
 	case look:
-		h.step(hold.EngineSeen{Engine: h.engine(s)})
+		h.step(hold.EngineSeen{Engine: h.drawObservation(s)})
 	case done:
 		op := choose(s, h.do.Op, h.do.Op, hold.OpPromote, hold.OpStop, hold.OpLetGo)
-		h.step(hold.EngineDone{Op: op, ID: h.do.ID + choose(s, uint64(0), 0, 1), Engine: h.engine(s),
+		h.step(hold.EngineDone{Op: op, ID: h.do.ID + choose(s, uint64(0), 0, 1), Engine: h.drawObservation(s),
 			Err: choose(s, "", "", "fuzz"), Cut: choose(s, false, false, true), Foreign: choose(s, false, true),
 			Everything: choose(s, true, false)})
 	case passes:
 		h.now = h.now.Add(time.Duration(s.pick(256)) * 20 * ms)
 		h.step(hold.Tick{})
 	case answers:
-		h.step(hold.PartnerAnswered{Sent: sent, Host: choose(s, "b", "a", "c", ""), Says: h.says(s)})
+		h.step(hold.PartnerAnswered{Sent: sent, Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
 	case partnerAsks:
-		h.step(hold.PartnerAsked{Host: choose(s, "b", "a", "c", ""), Says: h.says(s)})
+		h.step(hold.PartnerAsked{Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
 	case exits:
 		h.step(hold.EngineExited{Reason: "fuzz"})
 	case fenced:
@@ -113,13 +113,13 @@ func (h *fuzzHost) play(s *source) {
 	}
 }
 
-// record is what the witness may say and what the link lets through: lengths are bounded there.
-func (h *fuzzHost) record(s *source, sent hold.Instant) hold.WitnessSays {
+// drawResponse is what the witness may say and what the link lets through: lengths are bounded there.
+func (h *fuzzHost) drawResponse(s *source, sent hold.Instant) hold.WitnessSays {
 	length := choose(s, lease, 0, ms, 365*24*time.Hour)
 	w := hold.WitnessSays{
 		Sent: sent, Term: choose(s, uint64(1), 2, 1<<64-1), Revision: h.disk.Revision + choose(s, hold.Revision(0), 1, 2, 9),
 		Epoch: max(h.disk.Epoch, 1), Primary: "a", Mirror: "b", Right: choose(s, hold.RightLeased, hold.RightSole),
-		Automatic: true, Timing: timing(), Longest: lease, Name: "sales", Lease: lease,
+		Automatic: true, Timing: defaultTiming(), Longest: lease, Name: "sales", Lease: lease,
 		Peer:     hold.Peer{Host: "b", ServiceAddress: "db", LinkAddress: "link"},
 		Ask:      choose(s, hold.AskNothing, hold.AskHandOver, hold.AskRelease, hold.AskWithhold, hold.AskUnmanage),
 		AskEpoch: h.disk.Epoch,
@@ -148,7 +148,7 @@ func (h *fuzzHost) record(s *source, sent hold.Instant) hold.WitnessSays {
 	return w
 }
 
-func (h *fuzzHost) says(s *source) hold.Says {
+func (h *fuzzHost) drawMessage(s *source) hold.Says {
 	r := hold.Says{Pair: choose(s, "p1", "p2"), Epoch: h.disk.Epoch, Primary: h.disk.Primary, Revision: h.disk.Revision,
 		Longest: lease, AskLease: true, Lease: choose(s, lease, 0, 365*24*time.Hour)}
 	switch s.pick(6) {
@@ -166,7 +166,7 @@ func (h *fuzzHost) says(s *source) hold.Says {
 	return r
 }
 
-func (h *fuzzHost) engine(s *source) hold.Look {
+func (h *fuzzHost) drawObservation(s *source) hold.Look {
 	e := hold.Look{Began: h.now.Add(-choose(s, 0, time.Second, -time.Second)), Running: choose(s, true, true, false),
 		Run: choose(s, "1", "2", ""), SystemID: choose(s, "7", "8", ""), Promotable: true, Position: 100, MirrorFlushed: 100,
 		Role:    choose(s, hold.RolePrimary, hold.RoleMirror, hold.RoleNone),
@@ -200,7 +200,7 @@ func (h *fuzzHost) step(ev hold.Event) {
 	for _, act := range acts {
 		switch act := act.(type) {
 		case hold.Save:
-			h.saved(act.File)
+			h.checkSave(act.File)
 		case hold.Renew:
 			if h.disk.Primary != "a" || act.Epoch != h.disk.Epoch || h.disk.Released >= act.Epoch ||
 				!act.Endless && act.Until <= h.now {
@@ -222,19 +222,19 @@ func (h *fuzzHost) step(ev hold.Event) {
 			}
 		}
 	}
-	h.rest(ev, begun)
+	h.checkInvariants(ev, begun)
 }
 
-// saved: the file never goes back.
-func (h *fuzzHost) saved(f hold.File) {
+// checkSave: the file never goes back.
+func (h *fuzzHost) checkSave(f hold.File) {
 	if f.Epoch < h.disk.Epoch || f.Released < h.disk.Released || f.Revision < h.disk.Revision {
 		h.t.Fatalf("file went back from %+v to %+v", h.disk, f)
 	}
 	h.disk = f
 }
 
-// rest is what is true after every step.
-func (h *fuzzHost) rest(ev hold.Event, begun int) {
+// checkInvariants is what is true after every step.
+func (h *fuzzHost) checkInvariants(ev hold.Event, begun int) {
 	until, endless, ok := h.s.ServeUntil(h.now)
 	r := h.s.Report(h.now)
 	switch {
@@ -253,5 +253,5 @@ func (h *fuzzHost) rest(ev hold.Event, begun int) {
 	}
 	h.s.Status(h.now)
 	h.s.OtherRight(h.now)
-	settle(h.t, h.s, h.now)
+	tickUntilIdle(h.t, h.s, h.now)
 }

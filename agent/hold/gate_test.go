@@ -25,69 +25,69 @@ func TestRestartGate(t *testing.T) {
 		ok  bool
 		ops []hold.Op
 	}{
-		{"nothing was heard", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) { a.looks() }, false, nil},
+		{"nothing was heard", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) { a.observeEngine() }, false, nil},
 		{"heard, but the promise of a former start may be out", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
-			a.looks()
+			a.observeEngine()
 			a.at(lease - ms)
-			a.answer()
+			a.witnessResponds()
 		}, false, nil},
 		{"heard, and that promise is over", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
-			a.looks()
+			a.observeEngine()
 			a.at(lease)
-			a.answer()
+			a.witnessResponds()
 		}, true, []hold.Op{hold.OpPromote}},
 		{"the partner of the same epoch was heard", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
-			a.looks()
+			a.observeEngine()
 			a.at(lease)
-			a.vouches(a.now)
+			a.partnerGrants(a.now)
 		}, true, []hold.Op{hold.OpPromote}},
 		{"the answer is to a request of the former start", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
 			a.at(lease)
-			a.looks()
-			a.answer(func(s *hold.WitnessSays) { s.Sent = a.base - 1 })
+			a.observeEngine()
+			a.witnessResponds(func(s *hold.WitnessSays) { s.Sent = a.base - 1 })
 		}, false, nil},
 		{"timed mark: an open database stays open, untouched", fileOf("a", 1, "a"), mark(time.Second), func(a *agent) {
-			a.looks(open)
+			a.observeEngine(open)
 		}, true, nil},
 		{"timed mark: no longer than that", fileOf("a", 1, "a"), mark(time.Second), func(a *agent) {
-			a.looks(open)
+			a.observeEngine(open)
 			a.at(time.Second)
 			a.step(hold.Tick{})
 		}, false, nil},
 		{"timed mark, and an answer: goes on without waiting for a promise", fileOf("a", 1, "a"), mark(time.Second),
 			func(a *agent) {
-				a.looks(open)
-				a.answer()
+				a.observeEngine(open)
+				a.witnessResponds()
 			}, true, []hold.Op{hold.OpPromote}},
-		{"mark of another epoch", fileOf("a", 2, "a"), mark(time.Second), func(a *agent) { a.looks(open) }, false, nil},
+		{"mark of another epoch", fileOf("a", 2, "a"), mark(time.Second), func(a *agent) { a.observeEngine(open) }, false, nil},
 		{"mark of a released epoch", func() hold.File { f := fileOf("a", 1, "a"); f.Released = 1; return f }(), endless,
-			func(a *agent) { a.looks(open) }, false, nil},
-		{"mark of a host that is mirror now", fileOf("a", 1, "b"), endless, func(a *agent) { a.looks(open) }, false,
+			func(a *agent) { a.observeEngine(open) }, false, nil},
+		{"mark of a host that is mirror now", fileOf("a", 1, "b"), endless, func(a *agent) { a.observeEngine(open) }, false,
 			[]hold.Op{hold.OpFollow}},
 		{"endless mark: an open database stays open for ever", fileOf("a", 1, "a"), endless, func(a *agent) {
-			a.looks(open)
+			a.observeEngine(open)
 			a.at(24 * time.Hour)
-			a.looks()
+			a.observeEngine()
 		}, true, nil},
 		{"endless mark, and the partner's lease: it goes on to be endless", fileOf("a", 1, "a"), endless, func(a *agent) {
-			a.looks(open)
-			a.vouches(a.now)
+			a.observeEngine(open)
+			a.partnerGrants(a.now)
 			a.at(24 * time.Hour)
-			a.looks()
+			a.observeEngine()
 		}, true, nil},
 		{"endless mark, and the record says leased: it is over", fileOf("a", 1, "a"), endless, func(a *agent) {
-			a.looks(open)
-			a.answer(noLease)
+			a.observeEngine(open)
+			a.witnessResponds(noLease)
 		}, false, nil},
 		{"endless mark, and a database that is not open: nothing is opened", fileOf("a", 1, "a"), endless, func(a *agent) {
-			a.looks(func(e *hold.Look) { e.Running, e.Role = false, hold.RoleNone })
-			a.looks()
+			a.observeEngine(func(e *hold.Look) { e.Running, e.Role = false, hold.RoleNone })
+			a.observeEngine()
 		}, false, nil},
 		{"timed mark, and a database that came up as a copy: nothing is opened", fileOf("a", 1, "a"), mark(time.Second),
-			func(a *agent) { a.looks(); a.looks() }, false, nil},
+			func(a *agent) { a.observeEngine(); a.observeEngine() }, false, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			a := start(t, "a", test.file, test.mark)
+			a := startAgent(t, "a", test.file, test.mark)
 			test.story(a)
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.ok {
 				t.Errorf("clients may be in: %t, want %t", ok, test.ok)
@@ -123,12 +123,12 @@ func TestWhateverEndedServiceNeedsANewAnswer(t *testing.T) {
 			end(a)
 			a.engine.Running, a.engine.Role = false, hold.RoleNone
 			a.at(200 * ms)
-			a.looks()
-			a.answer(sole, func(s *hold.WitnessSays) { s.Sent = sent })
+			a.observeEngine()
+			a.witnessResponds(withSoleRight, func(s *hold.WitnessSays) { s.Sent = sent })
 			if _, _, ok := a.s.ServeUntil(a.now); ok {
 				t.Fatal("opened by an answer to an older request")
 			}
-			a.answer(sole)
+			a.witnessResponds(withSoleRight)
 			if _, _, ok := a.s.ServeUntil(a.now); !ok {
 				t.Error("not opened by a new answer")
 			}
@@ -151,22 +151,22 @@ func TestLooksThatBeganBeforeAFence(t *testing.T) {
 
 // TestFormingLeavesTheDatabaseAlone: before the first epoch it is none of the agent's business.
 func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
-	a := blank(t, "a")
+	a := startWithoutFile(t, "a")
 	if a.report().Complaint == "" {
 		t.Error("nothing says that the database was not looked at yet")
 	}
 	serve := func(e *hold.Look) { e.Role, e.Commits = hold.RolePrimary, hold.CommitsAlone }
-	a.looks(serve)
+	a.observeEngine(serve)
 	forming := func(s *hold.WitnessSays) {
 		s.Forming, s.Epoch, s.Lease, s.Right, s.Revision = true, 0, 0, hold.RightSole, 1
 	}
-	a.answer(forming)
-	a.looks()
+	a.witnessResponds(forming)
+	a.observeEngine()
 	if a.fences > 0 || len(a.dos) > 0 || !a.saved || !a.report().Known || a.report().Complaint != "" {
 		t.Errorf("fenced %d times, told %v, saved %t, report %+v", a.fences, a.dos, a.saved, a.report())
 	}
 	// It begins: an agent that knew it while forming has promised nothing and armed nothing.
-	a.answer(sole, func(s *hold.WitnessSays) { s.Epoch, s.Revision = 1, 2 })
+	a.witnessResponds(withSoleRight, func(s *hold.WitnessSays) { s.Epoch, s.Revision = 1, 2 })
 	if !a.fence.Endless || a.fences > 0 || a.do.Op != hold.OpPromote {
 		t.Errorf("fence %+v, fenced %d times, told %v", a.fence, a.fences, a.dos)
 	}
@@ -174,10 +174,10 @@ func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 
 // TestNoRightNoService: a database that serves without a right is shut at every look.
 func TestNoRightNoService(t *testing.T) {
-	a := start(t, "a", fileOf("a", 3, "b"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 3, "b"), hold.Mark{})
 	for i := range 3 {
 		a.at(time.Duration(i) * 200 * ms)
-		a.looks(func(e *hold.Look) { e.Running, e.Role = true, hold.RolePrimary })
+		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RolePrimary })
 	}
 	if a.fences != 3 {
 		t.Errorf("fenced %d times in 3 looks", a.fences)

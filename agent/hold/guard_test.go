@@ -20,7 +20,7 @@ func TestGuardFitsTheLease(t *testing.T) {
 		{"guard that is longer than it must be", 2 * time.Second, long, 10 * time.Second},
 	} {
 		s := State{File: File{Timing: Timing{Guard: c.guard}}}
-		if got := s.guarded(1e12, c.lease).Sub(1e12); got != c.want {
+		if got := s.holderDeadline(1e12, c.lease).Sub(1e12); got != c.want {
 			t.Errorf("%s: counts for %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -21,12 +21,12 @@ type State struct {
 
 	// The record as last received by this start. Until haveRecord is set, the right is unknown and treated as
 	// leased.
-	heard     bool
-	right     Right
-	automatic bool
-	ask       Ask
-	askEpoch  Epoch
-	askAt     Instant // when the order was last confirmed
+	haveRecord bool
+	right      Right
+	automatic  bool
+	order      Ask
+	orderEpoch Epoch
+	orderAt    Instant // when the order was last confirmed
 	// mirrorDrained is WitnessSays.MirrorDrained of the newest answer.
 	mirrorDrained bool
 	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need
@@ -37,51 +37,51 @@ type State struct {
 	reportInterval time.Duration
 
 	// The restart gate of rule R10: only a response to a request sent at or after gateClosedAt sets gatePassed.
-	gate Instant
-	open bool
-	mark Mark
+	gateClosedAt Instant
+	gatePassed   bool
+	mark         Mark
 
 	witnessLease Instant // end of the witness lease for File.Epoch, minus the guard
 	partnerLease Instant // likewise for the partner's lease
 
 	// armSent is the highest revision in an arm request that this start has sent, or that an earlier start may
 	// have sent (rule R8).
-	armSent     Revision
-	request     Request
-	requestWhy  string
-	exposeNow   bool // just promoted: expose without waiting for the mirror timeout
-	hold        holding
-	promise     Instant // until when this host has promised not to serve a later epoch (rule R7)
-	promiseOf   Epoch   // the latest epoch for which the promise was given
-	partnerOver Epoch   // highest epoch that the partner has released
-	partnerAll  bool    // this host had every commit at that release
-	partnerSeen Instant
-	partnerMet  bool
-	peerRole    Role    // last reported role of the partner's database
-	peerFit     bool    // the partner's database can be promoted
-	peerFollows Instant // when the partner last reported that it is replicating
-	peerPlans   peerPlans
+	armSent            Revision
+	request            Request
+	requestWhy         string
+	exposeNow          bool // just promoted: expose without waiting for the mirror timeout
+	proof              syncProof
+	promise            Instant // until when this host has promised not to serve a later epoch (rule R7)
+	promiseOf          Epoch   // the latest epoch for which the promise was given
+	partnerReleased    Epoch   // highest epoch that the partner has released
+	partnerReleasedAll bool    // this host had every commit at that release
+	partnerSeen        Instant
+	partnerMet         bool
+	peerRole           Role    // last reported role of the partner's database
+	peerPromotable     bool    // the partner's database can be promoted
+	peerFollows        Instant // when the partner last reported that it is replicating
+	peerPlans          peerPlans
 
-	engine   Look
-	engineOK bool   // an observation was made in this start
-	lived    Look   // latest observation of a running database; cleared when it is fenced or exits
-	vanished bool   // the database has just been found stopped; EngineExited may still follow
-	stopped  bool   // an operator stopped the database, and it has not been started since
-	restart  string // as in WitnessResponse.Restart
-	alone    string // the run in which commits were last released
-	mirrorOK Instant
-	prepared string // the run for which OpPromote has set up the restart gate and held commits
-	op       Op     // the running operation
-	opID     uint64
-	opBegan  Instant
-	failedOp Op      // the operation that failed last
-	retryAt  Instant // earliest time to retry failedOp
-	tries    tries   // consecutive failures with the same cause
-	failures int     // failures of OpPromote in this epoch
+	engine      Look
+	engineOK    bool   // an observation was made in this start
+	lastRunning Look   // latest observation of a running database; cleared when it is fenced or exits
+	vanished    bool   // the database has just been found stopped; EngineExited may still follow
+	stopped     bool   // an operator stopped the database, and it has not been started since
+	restart     string // as in WitnessResponse.Restart
+	asyncRun    string // the run in which commits were last released
+	mirrorOK    Instant
+	prepared    string // the run for which OpPromote has set up the restart gate and held commits
+	op          Op     // the running operation
+	opID        uint64
+	opBegan     Instant
+	failedOp    Op      // the operation that failed last
+	retryAt     Instant // earliest time to retry failedOp
+	backoff     backoff // consecutive failures with the same cause
+	failures    int     // failures of OpPromote in this epoch
 	// followedEpoch is the epoch in which OpFollow last succeeded. followSeen is when replication was last
 	// observed.
-	followed   Epoch
-	followSeen Instant
+	followedEpoch Epoch
+	followSeen    Instant
 
 	// crashWaitUntil is until when a crashed database is left stopped, so that a response from the witness can
 	// turn the crash into a failover; 0: not waiting.
@@ -96,8 +96,8 @@ type State struct {
 	renewed   Renew
 	complaint string
 
-	toldWitness urgentNews // the state that last triggered an immediate heartbeat
-	toldPartner news
+	sentToWitness witnessTrigger // the state that last triggered an immediate heartbeat
+	sentToPartner partnerTrigger
 }
 
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
@@ -110,14 +110,14 @@ type Mark struct {
 
 // New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
-	s := State{Self: self, Started: now, File: file, Known: known, gate: now, mark: mark, mirrorOK: now}
+	s := State{Self: self, Started: now, File: file, Known: known, gateClosedAt: now, mark: mark, mirrorOK: now}
 	if known && file.Epoch > 0 && !(file.Primary == self && mark.Epoch == file.Epoch) {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
 		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
 	s.claim.established = mark.Epoch > 0
-	if s.overridden() {
+	if s.isOverridden() {
 		s.right = RightSole
 	}
 	return s
@@ -136,50 +136,50 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	s.expireRefusal(now)
 	switch e := ev.(type) {
 	case WitnessSays:
-		s.witnessSays(e, now, o)
+		s.handleWitnessResponse(e, now, o)
 	case PartnerAnswered:
-		s.partnerAnswered(e, now, o)
+		s.handlePartnerResponse(e, now, o)
 	case PartnerAsked:
-		s.partnerAsked(e, now, o)
+		s.handlePartnerRequest(e, now, o)
 	case EngineSeen:
-		s.engineSeen(e.Engine, now)
+		s.handleObservation(e.Engine, now)
 	case EngineSilent:
-		s.engineSilent(e, now)
+		s.handleObservationFailed(e, now)
 	case EngineExited:
-		s.engineExited(e, now, o)
+		s.handleEngineExited(e, now, o)
 	case EngineDone:
-		s.engineDone(e, now, o)
+		s.handleEngineDone(e, now, o)
 	case Prepares:
-		s.prepares(e)
+		s.handleHandOverProgress(e)
 	case Fenced:
-		s.fenced(e, now, o)
+		s.handleFenced(e, now, o)
 	case Forget:
-		s.forget(o)
+		s.handleForget(o)
 	case ShutDown:
 		s.beginShutdown(now)
 	case Contested:
-		s.contested(e, now, o)
+		s.handleContested(e, now, o)
 	case Override:
-		s.takeOverride(now)
+		s.scheduleOverride(now)
 	case Tick:
 	default:
 		panic(fmt.Sprintf("hold: unknown event %T", ev))
 	}
 	if s.Known {
 		s.beginOverride(now, o)
-		s.enforce(now, o)
-		s.negotiate(now, o)
-		s.enforce(now, o)
-		s.operate(now, o)
+		s.updateFence(now, o)
+		s.updateRequest(now, o)
+		s.updateFence(now, o)
+		s.driveEngine(now, o)
 	}
 	// Compare with what was last sent, not with the state before this event: promises and leases also expire
 	// between events.
-	if n := s.urgent(now); n != s.toldWitness {
-		s.toldWitness = n
+	if n := s.currentWitnessTrigger(now); n != s.sentToWitness {
+		s.sentToWitness = n
 		o.add(SendWitness{})
 	}
-	if n := s.partnerNews(now); n != s.toldPartner {
-		s.toldPartner = n
+	if n := s.currentPartnerTrigger(now); n != s.sentToPartner {
+		s.sentToPartner = n
 		o.add(SendPartner{})
 	}
 	return s, o.actions
@@ -195,13 +195,13 @@ func (o *out) note(warn bool, format string, args ...any) {
 }
 
 // isPrimary reports whether this host is the primary of the epoch in its file and has not released that epoch.
-func (s *State) primary() bool {
+func (s *State) isPrimary() bool {
 	return s.Known && s.File.Epoch > 0 && s.File.Primary == s.Self && s.File.Released < s.File.Epoch &&
 		!s.File.Duplicate
 }
 
 // saveFile emits a Save, so that the epoch file is on disk before any later action (rule R7).
-func (s *State) save(o *out) {
+func (s *State) saveFile(o *out) {
 	s.Known = true
 	o.add(Save{File: s.File})
 }
@@ -209,12 +209,12 @@ func (s *State) save(o *out) {
 // trustedSole reports whether the host may act on a sole right. That requires a revision above that of every arm
 // request sent, because a delayed request could otherwise still arm the pair (rule R8).
 func (s *State) trustedSole() bool {
-	return s.heard && s.right == RightSole && s.File.Revision > s.armSent || s.overridden()
+	return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent || s.isOverridden()
 }
 
 // ServeUntil reports whether this host may admit clients at now, and until when. No other code decides this.
 func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
-	if !s.primary() || s.release.begun && !s.handingOver() {
+	if !s.isPrimary() || s.release.begun && !s.handingOver() {
 		return 0, false, false
 	}
 	if s.unmanaged {
@@ -238,7 +238,9 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 
 // gateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
 // does not suspect it of being a copy (rule R17). A break glass waives both conditions (rule R18).
-func (s *State) gateOpen(now Instant) bool { return s.open && now >= s.claim.blocked || s.overridden() }
+func (s *State) gateOpen(now Instant) bool {
+	return s.gatePassed && now >= s.claim.blocked || s.isOverridden()
+}
 
 // leaseEnd returns the end of the later of the two leases.
 func (s *State) leaseEnd() Instant { return max(s.witnessLease, s.partnerLease) }
@@ -247,14 +249,14 @@ func (s *State) leaseEnd() Instant { return max(s.witnessLease, s.partnerLease) 
 // request was sent, minus the guard, so that even the slowest fence finishes in time. The granter may learn of a
 // longer lease before this host does. The guard in the epoch file may then be too short to cover the clock drift
 // (1 % each way), hence the minimum.
-func (s *State) guarded(sent Instant, lease time.Duration) Instant {
+func (s *State) holderDeadline(sent Instant, lease time.Duration) Instant {
 	return sent.Add(lease - max(s.File.Timing.Guard, FenceTime+lease/50))
 }
 
 // updateFence renews or triggers the fence. It must run before any action that depends on the fence's state.
-func (s *State) enforce(now Instant, o *out) {
+func (s *State) updateFence(now Instant, o *out) {
 	own := s.gateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
-	if own && (s.heard || !s.mark.Endless || s.overridden()) {
+	if own && (s.haveRecord || !s.mark.Endless || s.isOverridden()) {
 		// This start has its own right, so the previous start's mark is no longer needed. An endless mark is not
 		// traded for a partner's lease, because only the witness can end a sole right.
 		s.mark = Mark{}
@@ -269,50 +271,50 @@ func (s *State) enforce(now Instant, o *out) {
 		}
 	case s.allowed || s.engineOK && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
 		// While the pair is forming (epoch 0), the agent leaves a serving database alone.
-		s.shut("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
+		s.fenceNow("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
 	s.allowed = ok
 	s.claim.established = s.claim.established || ok
 }
 
 // fenceNow stops service immediately. Serving again requires a response to a request sent after this (rule R10).
-func (s *State) shut(why string, now Instant, o *out) {
-	s.abandon(o)
+func (s *State) fenceNow(why string, now Instant, o *out) {
+	s.cancelOp(o)
 	o.add(Fence{Why: why})
 	s.closeGate(now)
-	s.ended(now)
+	s.resetAfterFence(now)
 }
 
 // resetAfterFence discards what was known about the database before it was fenced.
-func (s *State) ended(now Instant) {
+func (s *State) resetAfterFence(now Instant) {
 	s.allowed, s.renewed = false, Renew{}
-	s.engine, s.lived = Look{Began: now}, Look{}
-	s.hold = holding{}
-	s.hung.heard(0)
+	s.engine, s.lastRunning = Look{Began: now}, Look{}
+	s.proof = syncProof{}
+	s.hung.resetSilence(0)
 }
 
 // cancelOp cancels the running operation, so that its failure is not counted against the database.
-func (s *State) abandon(o *out) {
+func (s *State) cancelOp(o *out) {
 	if s.op != OpNone {
-		s.do(OpNone, o)
+		s.startOp(OpNone, o)
 	}
 }
 
 func (s *State) closeGate(now Instant) {
-	s.gate, s.open, s.prepared = now, false, ""
+	s.gateClosedAt, s.gatePassed, s.prepared = now, false, ""
 	s.mark = Mark{}
 }
 
 // handleFenced records that the fence has stopped service on its own timer.
-func (s *State) fenced(e Fenced, now Instant, o *out) {
-	s.abandon(o)
+func (s *State) handleFenced(e Fenced, now Instant, o *out) {
+	s.cancelOp(o)
 	s.closeGate(now)
-	s.ended(now)
+	s.resetAfterFence(now)
 	o.note(true, "fenced: %s", e.Why)
 }
 
 // witnessTrigger holds the state whose change triggers an immediate heartbeat to the witness.
-type urgentNews struct {
+type witnessTrigger struct {
 	epoch, released, partnerOver Epoch
 	revision                     Revision
 	promised, serving, unmanaged bool
@@ -325,25 +327,25 @@ type urgentNews struct {
 	term                         uint64
 }
 
-func (s *State) urgent(now Instant) urgentNews {
-	return urgentNews{
-		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerOver, revision: s.File.Revision,
+func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
+	return witnessTrigger{
+		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerReleased, revision: s.File.Revision,
 		promised: now < s.promise, serving: s.takesWrites(now), unmanaged: s.unmanaged,
 		promotable: s.engine.Promotable, following: s.engine.Following,
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
-		request: s.request, complaint: s.complains(), term: s.TermHeard, duplicate: s.File.Duplicate,
+		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
 	}
 }
 
 // partnerTrigger holds the state whose change triggers an immediate heartbeat to the partner.
-type news struct {
+type partnerTrigger struct {
 	epoch, released, asked       Epoch
 	role                         Role
 	shuttingDown, mirrorOptional bool
 }
 
-func (s *State) partnerNews(now Instant) news {
-	return news{
+func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
+	return partnerTrigger{
 		epoch: s.File.Epoch, released: s.File.Released, asked: s.releaseAsked(), role: s.engine.Role,
 		shuttingDown: s.shutdown.begun, mirrorOptional: s.mirrorOptional(now),
 	}
@@ -351,26 +353,26 @@ func (s *State) partnerNews(now Instant) news {
 
 // releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
 func (s *State) releaseAsked() Epoch {
-	if s.ask == AskRelease || s.ask == AskWithhold {
-		return s.askEpoch
+	if s.order == AskRelease || s.order == AskWithhold {
+		return s.orderEpoch
 	}
 	return 0
 }
 
-func (s *State) serving(now Instant) bool {
+func (s *State) isServing(now Instant) bool {
 	_, _, ok := s.ServeUntil(now)
 	return ok && s.engine.Running && s.engine.Role == RolePrimary &&
 		(s.prepared == s.engine.Run || s.engine.Refused != "")
 }
 
 // handleForget stops managing a pair that was removed.
-func (s *State) forget(o *out) {
+func (s *State) handleForget(o *out) {
 	o.note(true, "pair %s was removed; its instance is no longer managed", s.File.Name)
 	if s.op != OpNone {
 		o.add(Do{Op: OpNone})
 	}
 	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
-		(!s.allowed || s.overridden()) {
+		(!s.allowed || s.isOverridden()) {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that
 		// never began has not touched the database, so nothing is fenced then.
 		o.add(Fence{Why: "the pair was removed, and this host had no write lease for it"})

@@ -22,19 +22,19 @@ const (
 	restartLeases = 5
 	// minRestartTimeout is the lower bound of that limit. A checkpoint on a slow disk can outlast five short
 	// leases.
-	leastPatience = 10 * time.Second
+	minRestartTimeout = 10 * time.Second
 	// minStallTimeout is how long commits must stall on a responsive database before that counts, regardless of
 	// the lease. A disk pause of a few seconds (a full journal, a file system frozen for a snapshot) is not worth
 	// a failover.
-	leastStall = 5 * time.Second
+	minStallTimeout = 5 * time.Second
 	// crashResetDelay is how long a database must run before its earlier crashes are forgotten.
-	provenAlive = 10 * time.Second
+	crashResetDelay = 10 * time.Second
 	// maxDoublings caps the exponential backoff of restarts and retries.
-	mostDoublings = 5
+	maxDoublings = 5
 	// maxCheckInterval is the most that one failed health check counts for: its timeout plus the pause before it.
-	longestSilence = 1200 * time.Millisecond
+	maxCheckInterval = 1200 * time.Millisecond
 	// restartResetDelay is how long a restarted database must respond before the restart backoff is reset.
-	provenGood = 10 * time.Minute
+	restartResetDelay = 10 * time.Minute
 )
 
 // hungState tracks a database that hangs or crashes repeatedly. It is zero for a healthy database.
@@ -51,9 +51,9 @@ type hungState struct {
 }
 
 // handleObservationFailed adds a failed health check to the unresponsive time.
-func (s *State) engineSilent(e EngineSilent, now Instant) {
+func (s *State) handleObservationFailed(e EngineSilent, now Instant) {
 	h := &s.hung
-	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), longestSilence)
+	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), maxCheckInterval)
 	h.silentAt = now
 	if s.op == OpPromote {
 		return
@@ -66,31 +66,31 @@ func (s *State) engineSilent(e EngineSilent, now Instant) {
 
 // resetSilence restarts the count at the time for which commits have stalled. To clients, a stall is the same as
 // no response.
-func (h *hungState) heard(stalled time.Duration) {
+func (h *hungState) resetSilence(stalled time.Duration) {
 	h.silence, h.failing, h.silentAt = stalled, stalled, 0
-	if stalled < leastStall {
+	if stalled < minStallTimeout {
 		h.failing = 0 // the database may only be slow, even if the next check fails
 	}
 }
 
 // trackResponsive updates hungState after a successful health check.
-func (s *State) engineHeard(e Look) {
+func (s *State) trackResponsive(e Look) {
 	h := &s.hung
-	h.heard(e.Stalled)
-	s.outlived(e)
-	if h.restarts > 0 && e.Running && e.Stalled == 0 && e.Began.Sub(h.restarted) > provenGood {
+	h.resetSilence(e.Stalled)
+	s.expireCrashes(e)
+	if h.restarts > 0 && e.Running && e.Stalled == 0 && e.Began.Sub(h.restarted) > restartResetDelay {
 		h.restarts = 0
 	}
 }
 
 // expireCrashes resets the crash count once the database has run for crashResetDelay.
-func (s *State) outlived(e Look) {
+func (s *State) expireCrashes(e Look) {
 	h := &s.hung
 	switch {
 	case h.crashes == 0 || !e.Running:
 	case h.upRun != e.Run:
 		h.upRun, h.upAt = e.Run, e.Began
-	case e.Began.Sub(h.upAt) > provenAlive:
+	case e.Began.Sub(h.upAt) > crashResetDelay:
 		if s.complaint == h.complaint {
 			s.complaint = ""
 		}
@@ -99,30 +99,30 @@ func (s *State) outlived(e Look) {
 }
 
 // restartTimeout returns how long a sole primary or a mirror may be unresponsive before it is restarted.
-func (s *State) patience() time.Duration {
-	return max(restartLeases*s.File.Timing.Lease, leastPatience) << min(s.hung.restarts, mostDoublings)
+func (s *State) restartTimeout() time.Duration {
+	return max(restartLeases*s.File.Timing.Lease, minRestartTimeout) << min(s.hung.restarts, maxDoublings)
 }
 
 // considerRestart kills a sole primary or a mirror that has been unresponsive for too long. The normal logic then
 // starts it again: a primary after the next response (rule R10), a mirror immediately.
 func (s *State) considerRestart(now Instant, o *out) {
-	if s.hung.silence < s.patience() || s.File.Epoch == 0 || s.unmanaged || s.release.begun || s.shutdown.stopping {
+	if s.hung.silence < s.restartTimeout() || s.File.Epoch == 0 || s.unmanaged || s.release.begun || s.shutdown.stopping {
 		return
 	}
-	if !s.restartableMirror(now) && !s.restartable(now) {
+	if !s.restartableMirror(now) && !s.restartablePrimary(now) {
 		return
 	}
 	why := fmt.Sprintf("the database has not answered for %v; restarting it", s.hung.silence.Round(time.Second))
 	s.hung.restarted = now
 	s.hung.restarts++
 	o.note(true, "%s", why)
-	s.shut(why, now, o)
+	s.fenceNow(why, now, o)
 }
 
 // restartablePrimary reports whether a hung primary may be killed: no other host can take over, and the witness
 // is reachable, so that the database can open again (rule R10). A slow promotion is never interrupted.
-func (s *State) restartable(now Instant) bool {
-	return s.primary() && s.allowed && s.right == RightSole && s.op != OpPromote &&
+func (s *State) restartablePrimary(now Instant) bool {
+	return s.isPrimary() && s.allowed && s.right == RightSole && s.op != OpPromote &&
 		now.Sub(s.termSent) <= s.File.Timing.Lease
 }
 
@@ -131,30 +131,30 @@ func (s *State) restartable(now Instant) bool {
 // touched.
 func (s *State) restartableMirror(now Instant) bool {
 	return s.File.Primary != s.Self && (s.engine.Running || !s.engineOK) && !s.foreign &&
-		s.File.Peer.ServiceAddress != "" && s.hearsPartner(now) && s.peerRole == RolePrimary
+		s.File.Peer.ServiceAddress != "" && s.partnerReachable(now) && s.peerRole == RolePrimary
 }
 
 // maxCrashDelay is the longest wait before a database that keeps crashing is started again.
-const longestPause = time.Minute
+const maxCrashDelay = time.Minute
 
 // backOffAfterCrash counts crashes that happen shortly after startup, as on a full disk. It doubles the restart
 // delay each time, so that the crash loop does not exhaust the host. A leased primary releases its epoch after
 // promoteAttempts crashes (considerRelease).
-func (s *State) diedAgain(e EngineExited, op Op, now Instant) {
+func (s *State) backOffAfterCrash(e EngineExited, op Op, now Instant) {
 	if !e.Soon {
 		s.hung.crashes = 0
 		return
 	}
 	s.hung.crashes++
 	s.hung.upRun = ""
-	pause := min(retryDelay<<min(s.hung.crashes-1, mostDoublings), longestPause)
+	pause := min(retryDelay<<min(s.hung.crashes-1, maxDoublings), maxCrashDelay)
 	s.failedOp, s.retryAt = op, now.Add(pause)
 	s.complaint = fmt.Sprintf("the database crashed %s shortly after startup; retrying in %v: %s",
-		times(s.hung.crashes), pause, e.Reason)
+		countText(s.hung.crashes), pause, e.Reason)
 	s.hung.complaint = s.complaint
 }
 
-func times(n int) string {
+func countText(n int) string {
 	if n == 1 {
 		return "once"
 	}

@@ -8,17 +8,17 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// patience is for how long a sole primary or a mirror may be silent.
-const patience = 5 * lease
+// hungRestartTimeout is for how long a sole primary or a mirror may be silent.
+const hungRestartTimeout = 5 * lease
 
-// hears lets looks go unanswered for d, one a second, while the witness answers.
-func (a *agent) hears(d time.Duration, changes ...func(*hold.WitnessSays)) {
+// hangFor lets looks go unanswered for d, one a second, while the witness answers.
+func (a *agent) hangFor(d time.Duration, changes ...func(*hold.WitnessSays)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
 		a.now = a.now.Add(time.Second)
-		a.answer(changes...)
+		a.witnessResponds(changes...)
 		if a.s.Self == "b" {
-			a.asks(fromPrimary)
+			a.partnerRequests(fromPrimary)
 		}
 		a.step(hold.EngineSilent{})
 	}
@@ -26,7 +26,7 @@ func (a *agent) hears(d time.Duration, changes ...func(*hold.WitnessSays)) {
 
 func fromPrimary(s *hold.Says) { s.Engine.Role = hold.RolePrimary }
 
-func stalled(d time.Duration) func(*hold.Look) {
+func stalledFor(d time.Duration) func(*hold.Look) {
 	return func(e *hold.Look) { e.Stalled = d }
 }
 
@@ -36,14 +36,14 @@ func TestStalledLeased(t *testing.T) {
 	a := leasedPrimary(t)
 	for d := 200 * ms; d <= 3*lease; d += 200 * ms {
 		a.at(d)
-		a.answer()
-		a.looks(attached, stalled(d))
+		a.witnessResponds()
+		a.observeEngine(mirrorAttached, stalledFor(d))
 	}
 	if a.do.Op != hold.OpNone {
 		t.Fatalf("told %v while it may only be slow", a.dos)
 	}
 	a.at(3*lease + 200*ms)
-	a.looks(attached, stalled(3*lease+200*ms))
+	a.observeEngine(mirrorAttached, stalledFor(3*lease+200*ms))
 	if a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
@@ -54,15 +54,15 @@ func TestStalledLeased(t *testing.T) {
 func TestShortStallBeforeSilence(t *testing.T) {
 	fast := func(s *hold.WitnessSays) { s.Timing.Lease, s.Longest, s.Lease = time.Second, time.Second, time.Second }
 	a := leasedPrimary(t)
-	a.answer(fast, later)
+	a.witnessResponds(fast, nextRevision)
 	for _, d := range []time.Duration{time.Second, 2 * time.Second, 2900 * ms} {
 		a.at(d)
-		a.answer(fast)
-		a.looks(attached, stalled(d))
+		a.witnessResponds(fast)
+		a.observeEngine(mirrorAttached, stalledFor(d))
 	}
 	before := len(a.dos)
-	a.hears(2*time.Second, fast)
-	a.looks(attached, stalled(0))
+	a.hangFor(2*time.Second, fast)
+	a.observeEngine(mirrorAttached, stalledFor(0))
 	if len(a.dos) != before || a.disk.Released != 0 {
 		t.Errorf("told %v", a.dos[before:])
 	}
@@ -71,9 +71,9 @@ func TestShortStallBeforeSilence(t *testing.T) {
 // TestSlowIsLeftAlone: whatever the right, one answer in time begins the count anew.
 func TestSlowIsLeftAlone(t *testing.T) {
 	mirror := func(t *testing.T) *agent {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
-		a.finish()
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
+		a.finishOp()
 		return a
 	}
 	for name, make := range map[string]func(t *testing.T) *agent{
@@ -81,15 +81,15 @@ func TestSlowIsLeftAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := make(t)
-			says := func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right }
-			a.answer(says)
+			msg := func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right }
+			a.witnessResponds(msg)
 			before, fences := len(a.dos), a.fences
 			for range 20 {
-				a.hears(2*lease, says)
-				a.looks(stalled(0))
+				a.hangFor(2*lease, msg)
+				a.observeEngine(stalledFor(0))
 				a.now = a.now.Add(200 * ms)
-				a.looks(stalled(2 * lease))
-				a.looks(stalled(0))
+				a.observeEngine(stalledFor(2 * lease))
+				a.observeEngine(stalledFor(0))
 			}
 			if len(a.dos) != before || a.fences != fences {
 				t.Errorf("told %v, fenced %d times", a.dos[before:], a.fences-fences)
@@ -104,35 +104,35 @@ func TestHungSole(t *testing.T) {
 	a := solePrimary(t)
 	for round := range 3 {
 		fences := a.fences
-		a.looks()
-		a.hears(patience<<round-time.Second, sole)
+		a.observeEngine()
+		a.hangFor(hungRestartTimeout<<round-time.Second, withSoleRight)
 		if a.fences != fences {
-			t.Fatalf("round %d: ended after less than %v", round, patience<<round)
+			t.Fatalf("round %d: ended after less than %v", round, hungRestartTimeout<<round)
 		}
-		a.hears(2*time.Second, sole)
+		a.hangFor(2*time.Second, withSoleRight)
 		if a.fences != fences+1 || a.disk.Released != 0 {
-			t.Fatalf("round %d: not ended after %v; on disk %+v", round, patience<<round, a.disk)
+			t.Fatalf("round %d: not ended after %v; on disk %+v", round, hungRestartTimeout<<round, a.disk)
 		}
 		a.now = a.now.Add(100 * ms)
-		a.looks()
-		a.answer(sole)
+		a.observeEngine()
+		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("round %d: told %v", round, a.dos)
 		}
 		a.engine.Run += "+"
-		a.finish()
-		a.finish() // release commits
+		a.finishOp()
+		a.finishOp() // release commits
 		a.wantServing(true)
 	}
 	t.Run("stalled commits count like failed looks", func(t *testing.T) {
 		a := solePrimary(t)
-		a.answer(sole)
-		a.looks(stalled(patience - time.Second))
+		a.witnessResponds(withSoleRight)
+		a.observeEngine(stalledFor(hungRestartTimeout - time.Second))
 		if a.fences != 0 {
 			t.Fatal("ended too early")
 		}
-		a.answer(sole)
-		a.looks(stalled(patience))
+		a.witnessResponds(withSoleRight)
+		a.observeEngine(stalledFor(hungRestartTimeout))
 		if a.fences != 1 {
 			t.Error("not ended")
 		}
@@ -140,11 +140,11 @@ func TestHungSole(t *testing.T) {
 	t.Run("after ten good minutes it counts from anew", func(t *testing.T) {
 		for range 2 {
 			a.now = a.now.Add(11 * time.Minute)
-			a.answer(sole)
-			a.looks()
+			a.witnessResponds(withSoleRight)
+			a.observeEngine()
 		}
 		fences := a.fences
-		a.hears(patience+time.Second, sole)
+		a.hangFor(hungRestartTimeout+time.Second, withSoleRight)
 		if a.fences != fences+1 {
 			t.Error("still as patient as after three restarts")
 		}
@@ -165,10 +165,10 @@ func TestNotRestarted(t *testing.T) {
 	})
 	t.Run("after the host stood still", func(t *testing.T) {
 		a := solePrimary(t)
-		a.looks()
+		a.observeEngine()
 		a.now = a.now.Add(time.Hour)
 		a.step(hold.EngineSilent{})
-		a.answer(sole)
+		a.witnessResponds(withSoleRight)
 		a.step(hold.Tick{})
 		if a.fences != 0 {
 			t.Error("an hour in which nobody looked was taken for silence")
@@ -179,13 +179,13 @@ func TestNotRestarted(t *testing.T) {
 		a.step(hold.EngineExited{Reason: "test"})
 		a.engine.Running, a.engine.Role = false, hold.RoleNone
 		a.now = a.now.Add(100 * ms)
-		a.looks()
-		a.answer(sole)
+		a.observeEngine()
+		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("told %v", a.dos)
 		}
 		fences := a.fences
-		a.hears(10*patience, sole)
+		a.hangFor(10*hungRestartTimeout, withSoleRight)
 		if a.fences != fences {
 			t.Error("a promotion that takes its time was cut short")
 		}
@@ -194,19 +194,19 @@ func TestNotRestarted(t *testing.T) {
 
 // TestHungMirror: nobody reads or writes there, and the primary goes on alone; its own agent restarts it.
 func TestHungMirror(t *testing.T) {
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.looks()
-	a.finish()
-	a.hears(patience - 2*time.Second)
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.observeEngine()
+	a.finishOp()
+	a.hangFor(hungRestartTimeout - 2*time.Second)
 	if a.fences != 0 {
 		t.Fatal("ended too early")
 	}
-	a.hears(4 * time.Second)
+	a.hangFor(4 * time.Second)
 	if a.fences != 1 {
 		t.Fatalf("fenced %d times", a.fences)
 	}
 	a.now = a.now.Add(100 * ms)
-	a.looks(func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false })
+	a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false })
 	if a.do.Op != hold.OpFollow {
 		t.Errorf("told %v", a.dos)
 	}
@@ -217,21 +217,21 @@ func TestHungMirror(t *testing.T) {
 func TestHungMirrorLeftAlone(t *testing.T) {
 	for name, unfit := range map[string]func(a *agent){
 		"foreign": func(a *agent) {
-			a.finish(func(d *hold.EngineDone) { d.Err, d.Foreign = "another database", true })
-			a.hears(2 * patience)
+			a.finishOp(func(d *hold.EngineDone) { d.Err, d.Foreign = "another database", true })
+			a.hangFor(2 * hungRestartTimeout)
 		},
 		"primary silent": func(a *agent) {
-			a.finish()
-			for range 2 * patience / time.Second {
+			a.finishOp()
+			for range 2 * hungRestartTimeout / time.Second {
 				a.now = a.now.Add(time.Second)
-				a.answer()
+				a.witnessResponds()
 				a.step(hold.EngineSilent{})
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.looks()
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a.observeEngine()
 			if unfit(a); a.fences != 0 {
 				t.Errorf("fenced %d times", a.fences)
 			}
@@ -245,20 +245,20 @@ func TestCrashesForgotten(t *testing.T) {
 	for _, ran := range []time.Duration{time.Second, time.Minute} {
 		a := solePrimary(t)
 		for range 2 {
-			a.dies(time.Minute, sole)
+			a.crashEarly(time.Minute, withSoleRight)
 			a.engine.Run += "+"
-			a.finish()
-			a.finish()
+			a.finishOp()
+			a.finishOp()
 		}
 		for end := a.now.Add(ran); a.now < end; {
 			a.now = a.now.Add(200 * ms)
-			a.answer(sole)
-			a.looks()
+			a.witnessResponds(withSoleRight)
+			a.observeEngine()
 		}
 		a.do = hold.Do{}
 		a.now = a.now.Add(200 * ms)
-		a.answer(later) // leased
-		a.looks(attached)
+		a.witnessResponds(nextRevision) // leased
+		a.observeEngine(mirrorAttached)
 		if stopped := a.do.Op == hold.OpStop; stopped != (ran < 10*time.Second) {
 			t.Errorf("ran for %v: stopped %t (%v)", ran, stopped, a.dos)
 		}
@@ -268,14 +268,14 @@ func TestCrashesForgotten(t *testing.T) {
 // TestShortStall: with a short lease a pause of the disk is still no reason to fail over.
 func TestShortStall(t *testing.T) {
 	a := leasedPrimary(t)
-	a.answer(func(s *hold.WitnessSays) {
+	a.witnessResponds(func(s *hold.WitnessSays) {
 		s.Timing.Lease, s.Timing.Heartbeat, s.Revision = lease/3, 200*ms, s.Revision+1
 	})
-	a.looks(attached, stalled(4900*ms))
+	a.observeEngine(mirrorAttached, stalledFor(4900*ms))
 	if a.do.Op == hold.OpStop {
 		t.Error("given back after less than 5 s")
 	}
-	a.looks(attached, stalled(5100*ms))
+	a.observeEngine(mirrorAttached, stalledFor(5100*ms))
 	if a.do.Op != hold.OpStop {
 		t.Errorf("told %v", a.dos)
 	}
@@ -285,20 +285,20 @@ func TestShortStall(t *testing.T) {
 // not run, is not.
 func TestHungMirrorInFollow(t *testing.T) {
 	for _, runs := range []bool{true, false} {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks(func(e *hold.Look) { e.Running = runs })
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine(func(e *hold.Look) { e.Running = runs })
 		if a.do.Op != hold.OpFollow {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.hears(patience + 2*time.Second)
+		a.hangFor(hungRestartTimeout + 2*time.Second)
 		if ended := a.fences == 1; ended != runs {
 			t.Errorf("running %t: ended %t", runs, ended)
 		}
 	}
 }
 
-// dies ends the database soon after it came up, and lets looks and answers come for d.
-func (a *agent) dies(d time.Duration, changes ...func(*hold.WitnessSays)) {
+// crashEarly ends the database soon after it came up, and lets looks and answers come for d.
+func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessSays)) {
 	a.t.Helper()
 	a.step(hold.EngineExited{Reason: "no space left", Soon: true})
 	if a.do.Op != hold.OpStop {
@@ -307,8 +307,8 @@ func (a *agent) dies(d time.Duration, changes ...func(*hold.WitnessSays)) {
 	a.engine.Running, a.engine.Role, a.engine.MirrorAttached = false, hold.RoleNone, false
 	for end := a.now.Add(d); a.now < end && a.do.Op == hold.OpNone; {
 		a.now = a.now.Add(100 * ms)
-		a.looks()
-		a.answer(changes...)
+		a.observeEngine()
+		a.witnessResponds(changes...)
 	}
 }
 
@@ -319,7 +319,7 @@ func TestDiesAgain(t *testing.T) {
 		for _, seconds := range []int{2, 4, 8, 16, 32, 60, 60} {
 			pause := time.Duration(seconds) * time.Second
 			began := a.now
-			a.dies(time.Hour, sole)
+			a.crashEarly(time.Hour, withSoleRight)
 			if got := a.now.Sub(began); a.do.Op != hold.OpPromote || got < pause || got > pause+200*ms {
 				t.Fatalf("tried again after %v, not %v: %v", got, pause, a.do.Op)
 			}
@@ -327,51 +327,51 @@ func TestDiesAgain(t *testing.T) {
 				t.Errorf("complaint %q", c)
 			}
 			a.engine.Run += "+"
-			a.finish()
-			a.finish() // release commits
+			a.finishOp()
+			a.finishOp() // release commits
 		}
 	})
 	t.Run("sole: an end long after does not count", func(t *testing.T) {
 		a := solePrimary(t)
-		a.dies(time.Hour, sole)
-		a.finish()
-		a.finish()
+		a.crashEarly(time.Hour, withSoleRight)
+		a.finishOp()
+		a.finishOp()
 		a.step(hold.EngineExited{Reason: "killed"})
 		a.engine.Running, a.engine.Role = false, hold.RoleNone
 		a.do = hold.Do{}
 		a.now = a.now.Add(100 * ms)
-		a.looks()
-		a.answer(sole)
+		a.observeEngine()
+		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("leased without a mirror: given back after two", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
-		a.dies(time.Hour)
+		a.observeEngine(mirrorDetached)
+		a.crashEarly(time.Hour)
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("told %v", a.dos)
 		}
 		a.engine.Run += "+"
-		a.finish()
-		a.dies(time.Hour)
+		a.finishOp()
+		a.crashEarly(time.Hour)
 		if a.do.Op != hold.OpStop {
 			t.Fatalf("told %v", a.dos)
 		}
 	})
 	t.Run("mirror: later and later", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
-		a.finish()
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
+		a.finishOp()
 		for _, seconds := range []int{2, 4, 8} {
 			pause := time.Duration(seconds) * time.Second
 			began := a.now
-			a.dies(time.Hour)
+			a.crashEarly(time.Hour)
 			if got := a.now.Sub(began); a.do.Op != hold.OpFollow || got < pause || got > pause+200*ms {
 				t.Fatalf("tried again after %v, not %v: %v", got, pause, a.do.Op)
 			}
-			a.finish()
+			a.finishOp()
 		}
 	})
 }

@@ -35,21 +35,21 @@ func (s *State) acceptedByWitness(e WitnessSays) {
 }
 
 // handleContested handles the witness's refusal of this incarnation.
-func (s *State) contested(e Contested, now Instant, o *out) {
+func (s *State) handleContested(e Contested, now Instant, o *out) {
 	if !s.Known || e.Sent < s.termSent {
 		return // a later request was accepted
 	}
 	if !s.claim.established {
 		s.claim.blocked = now.Add(s.File.Longest)
 	}
-	s.refused(e, now, o)
+	s.checkIfCopy(e, now, o)
 }
 
 // refusedByPartner handles the partner's refusal of this incarnation. The witness sees both hosts, so its
 // acceptance takes precedence.
 func (s *State) refusedByPartner(e PartnerAnswered, now Instant, o *out) {
-	if !s.hearsWitness(now) {
-		s.refused(Contested{Sent: e.Sent, IncumbentAge: e.Says.IncumbentAge}, now, o)
+	if !s.witnessReachable(now) {
+		s.checkIfCopy(Contested{Sent: e.Sent, IncumbentAge: e.Says.IncumbentAge}, now, o)
 	}
 }
 
@@ -57,7 +57,7 @@ func (s *State) refusedByPartner(e PartnerAnswered, now Instant, o *out) {
 // previous boot: its messages may still arrive, but it can no longer answer. An incumbent that answers after the
 // first refusal must be another machine. The result is saved, because the copy's data grows stale, and the copy
 // must not take over when the original reboots next month.
-func (s *State) refused(e Contested, now Instant, o *out) {
+func (s *State) checkIfCopy(e Contested, now Instant, o *out) {
 	if s.claim.refusedAt == 0 {
 		s.claim.refusedAt = now
 		o.note(true, "another boot of this host reported a moment ago; waiting to see whether it is still running")
@@ -67,7 +67,7 @@ func (s *State) refused(e Contested, now Instant, o *out) {
 	}
 	s.File.Duplicate = true
 	s.release, s.request = release{}, RequestNone
-	s.save(o)
+	s.saveFile(o)
 	o.note(true, "%s", DuplicateMessage)
 }
 
@@ -78,7 +78,9 @@ func (e Contested) ProvesCopy(since Instant) bool {
 }
 
 // incarnationAccepted reports whether the witness or the partner has accepted this incarnation as the host.
-func (s *State) accepted() bool { return s.Incarnation == "" || s.claim.established || s.partnerMet }
+func (s *State) incarnationAccepted() bool {
+	return s.Incarnation == "" || s.claim.established || s.partnerMet
+}
 
 // expireRefusal clears a refusal that the witness has not repeated in time.
 func (s *State) expireRefusal(now Instant) {
@@ -94,12 +96,12 @@ func (s *State) acceptedByPartner() {
 	}
 }
 
-func (s *State) hearsWitness(now Instant) bool {
+func (s *State) witnessReachable(now Instant) bool {
 	return s.termSent != 0 && now.Sub(s.termSent) <= s.File.Longest+s.reportInterval
 }
 
 // recentPartner returns the partner's incarnation to which this host may have a promise outstanding, or "".
-func (s *State) heardPartner(now Instant) string {
+func (s *State) recentPartner(now Instant) string {
 	if s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest {
 		return s.claim.partner
 	}
@@ -111,21 +113,21 @@ func (s *State) partnerIncumbent(now Instant) string {
 	if s.claim.named != "" && now.Sub(s.claim.namedAt) <= s.File.Longest {
 		return s.claim.named
 	}
-	return s.heardPartner(now)
+	return s.recentPartner(now)
 }
 
 // FromPartner reports whether a message comes from the partner's incumbent, and not from a copy of that host.
-func (s *State) FromPartner(says Says, now Instant) bool {
-	if says.Refused == RefusedDuplicate || says.Contested && says.Incarnation != s.claim.partner {
+func (s *State) FromPartner(msg Says, now Instant) bool {
+	if msg.Refused == RefusedDuplicate || msg.Contested && msg.Incarnation != s.claim.partner {
 		return false
 	}
-	return sameIncarnation(s.partnerIncumbent(now), says.Incarnation)
+	return sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)
 }
 
 // partnerUnproven reports whether a caller must wait because this agent has just started and cannot know the incumbent
 // yet. The wait ends as soon as the machine at the partner's recorded address answers, or the witness names one.
-func (s *State) partnerUnproven(says Says, now Instant) bool {
-	return says.Incarnation != "" && !says.Established && s.partnerUnknown(now) && s.partnerIncumbent(now) == ""
+func (s *State) partnerUnproven(msg Says, now Instant) bool {
+	return msg.Incarnation != "" && !msg.Established && s.partnerUnknown(now) && s.partnerIncumbent(now) == ""
 }
 
 // refuseDuplicate returns the response to a copy of the partner.
@@ -143,4 +145,4 @@ func (s *State) partnerUnknown(now Instant) bool {
 }
 
 // mayBeCopy reports whether this machine is known or suspected to be a copy of the host.
-func (s *State) suspect() bool { return s.File.Duplicate || s.claim.blocked != 0 }
+func (s *State) mayBeCopy() bool { return s.File.Duplicate || s.claim.blocked != 0 }

@@ -15,9 +15,9 @@ func (s *State) Next(now Instant) Instant {
 	for _, at := range [...]Instant{
 		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now), s.crashWaitUntil, s.partnerLeaseOverdue(),
-		s.hold.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTime),
+		s.proof.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTimeout),
 		// These stay valid for one lease, inclusive.
-		s.askAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
+		s.orderAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {
 		if at > now {
 			next = min(next, at)

@@ -10,9 +10,9 @@ import (
 // ticksToSettle is how many ticks at one instant may still do something after an event that did. An agent gives as many.
 const ticksToSettle = 3
 
-// settle gives a state ticks at one instant until they do nothing any more, and then sees that none does before the
+// tickUntilIdle gives a state ticks at one instant until they do nothing any more, and then sees that none does before the
 // instant that Next names: an agent that sleeps until then misses nothing.
-func settle(t interface {
+func tickUntilIdle(t interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }, s hold.State, now hold.Instant) {

@@ -6,56 +6,56 @@ import (
 )
 
 // promoteAttempts is how often a leased primary tries to start its database before it releases the epoch.
-const promoteTries = 2
+const promoteAttempts = 2
 
 // maxPromoteAttempts applies instead while the partner seems unable to take over. The host still releases in the
 // end, because the witness may know better.
-const lastTries = 5
+const maxPromoteAttempts = 5
 
 // reattachTimeout is how long a mirror may try to reconnect by itself before its agent intervenes. PostgreSQL
 // retries every few seconds.
-const reattachTime = 5 * time.Second
+const reattachTimeout = 5 * time.Second
 
 // driveEngine chooses the next engine operation and starts it.
-func (s *State) operate(now Instant, o *out) {
+func (s *State) driveEngine(now Instant, o *out) {
 	s.considerRelease(now, o)
 	s.considerShutdown(now, o)
 	s.considerRestart(now, o)
-	s.enforce(now, o)
+	s.updateFence(now, o)
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
-	if s.ask == AskUnmanage && s.primary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
+	if s.order == AskUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
 		s.op == OpNone {
 		s.unmanaged = true
 	}
-	op := s.next(now)
-	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.well(now) {
+	op := s.nextOp(now)
+	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.isHealthy(now) {
 		s.complaint = "" // the problem has been fixed
 	}
 	if op == s.failedOp && now < s.retryAt {
 		op = OpNone
 	}
-	if op == s.op || s.op != OpNone && !s.preempts(op) {
+	if op == s.op || s.op != OpNone && !s.mayPreempt(op) {
 		return
 	}
 	s.opBegan = now
-	s.do(op, o)
+	s.startOp(op, o)
 }
 
 // isHealthy reports whether the database is serving as the primary or replicating as the mirror.
-func (s *State) well(now Instant) bool {
-	return s.serving(now) || s.File.Primary != s.Self && s.engine.Following && !s.foreign
+func (s *State) isHealthy(now Instant) bool {
+	return s.isServing(now) || s.File.Primary != s.Self && s.engine.Following && !s.foreign
 }
 
-func (s *State) do(op Op, o *out) {
+func (s *State) startOp(op Op, o *out) {
 	if s.op == OpPromote {
-		s.hung.heard(0)
+		s.hung.resetSilence(0)
 	}
 	s.op = op
 	s.opID++
 	if op == OpReleaseCommits {
 		// Commits may stop waiting at any moment now, so the next arm request needs a new proof.
-		s.hold = holding{notUntil: s.hold.notUntil}
+		s.proof = syncProof{notUntil: s.proof.notUntil}
 	}
 	o.add(Do{
 		Op: op, ID: s.opID, Peer: s.File.Peer, Alone: op == OpPromote && s.exposeNow,
@@ -64,7 +64,7 @@ func (s *State) do(op Op, o *out) {
 }
 
 // mayPreempt reports whether op may cancel the running operation. Stops and role changes may; OpHold must wait.
-func (s *State) preempts(op Op) bool {
+func (s *State) mayPreempt(op Op) bool {
 	switch op {
 	case OpStop, OpHandOver, OpFollow:
 		return true
@@ -80,28 +80,28 @@ func (s *State) preempts(op Op) bool {
 }
 
 // nextOp returns the operation that the engine should be running now. The first matching case wins.
-func (s *State) next(now Instant) Op {
+func (s *State) nextOp(now Instant) Op {
 	switch {
 	case s.File.Epoch == 0 || s.unmanaged:
 		return OpNone
-	case s.suspect() && (s.engine.Running || s.op != OpNone):
+	case s.mayBeCopy() && (s.engine.Running || s.op != OpNone):
 		return OpStop // as a mirror it would acknowledge commits in the original's place
-	case s.suspect():
+	case s.mayBeCopy():
 		return OpNone
 	case s.release.begun && !s.release.stopped:
-		return s.stopping()
+		return s.releaseOp()
 	case s.shutdown.stopping:
-		return s.nextShutdown()
-	case s.shutdown.begun && !s.primary():
+		return s.nextShutdownOp()
+	case s.shutdown.begun && !s.isPrimary():
 		return OpNone
-	case s.leftAlone() && s.ask == AskUnmanage && s.primary() && s.trustedSole():
+	case s.leftAlone() && s.order == AskUnmanage && s.isPrimary() && s.trustedSole():
 		return OpLetGo // leave it stopped; the operator starts it as a standalone database
 	case s.leftAlone():
 		return OpNone
-	case s.primary() && s.allowed:
-		return s.nextPrimary(now)
+	case s.isPrimary() && s.allowed:
+		return s.nextPrimaryOp(now)
 	case s.File.Primary != s.Self:
-		return s.nextMirror(now)
+		return s.nextMirrorOp(now)
 	case s.File.Released == s.File.Epoch && s.engine.Running:
 		return OpStop
 	}
@@ -112,7 +112,7 @@ func (s *State) next(now Instant) Op {
 // start it until the pair is resumed, but the operator may.
 func (s *State) leftAlone() bool { return s.stopped && !s.automatic }
 
-func (s *State) nextPrimary(now Instant) Op {
+func (s *State) nextPrimaryOp(now Instant) Op {
 	e := s.engine
 	switch {
 	case !s.engineOK:
@@ -126,18 +126,18 @@ func (s *State) nextPrimary(now Instant) Op {
 		return OpNone
 	case s.vanished:
 		return OpNone // wait to learn whether it crashed, in which case a failover may be quicker
-	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteTries):
-		return s.nextRefused(now)
+	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteAttempts):
+		return s.nextOpWithoutLogin(now)
 	case !e.Running || e.Role != RolePrimary || s.prepared != e.Run:
 		return OpPromote
 	case s.wantHeld(now):
-		if proved := e.Commits == CommitsHeld && s.hold.run == e.Run; !proved && e.MirrorAttached {
+		if proved := e.Commits == CommitsHeld && s.proof.run == e.Run; !proved && e.MirrorAttached {
 			return OpHold
 		}
 		return OpNone
 	case e.Commits != CommitsAlone:
 		return OpReleaseCommits
-	case s.ask == AskUnmanage:
+	case s.order == AskUnmanage:
 		return OpLetGo
 	}
 	return OpNone
@@ -145,26 +145,26 @@ func (s *State) nextPrimary(now Instant) Op {
 
 // nextOpWithoutLogin handles a running database that rejects the agent's login. Operations that need a login must
 // wait. Releasing commits needs none, and is done once per run.
-func (s *State) nextRefused(now Instant) Op {
+func (s *State) nextOpWithoutLogin(now Instant) Op {
 	switch e := s.engine; {
 	case e.Role != RolePrimary || s.wantHeld(now):
 		return OpNone
-	case s.alone != e.Run:
+	case s.asyncRun != e.Run:
 		return OpReleaseCommits
-	case s.ask == AskUnmanage:
+	case s.order == AskUnmanage:
 		return OpLetGo
 	}
 	return OpNone
 }
 
 // nextMirrorOp returns OpFollow, unless the mirror is already replicating or may reconnect by itself.
-func (s *State) nextMirror(now Instant) Op {
+func (s *State) nextMirrorOp(now Instant) Op {
 	e := s.engine
 	running := e.Running && e.Role == RoleMirror
 	switch {
 	case s.foreign || !s.engineOK || s.File.Peer.ServiceAddress == "":
 		return OpNone
-	case !s.accepted():
+	case !s.incarnationAccepted():
 		return OpNone // a copy of the mirror would acknowledge commits that the mirror lacks
 	case s.op == OpFollow:
 		return OpFollow
@@ -172,9 +172,9 @@ func (s *State) nextMirror(now Instant) Op {
 		return OpNone // leave it running until the agent can log in
 	case running && s.restart != "" && s.restart == e.Run:
 		return OpStop // OpFollow then starts it again
-	case s.hearsPartner(now) && s.peerRole == RoleMirror:
+	case s.partnerReachable(now) && s.peerRole == RoleMirror:
 		return OpNone // there is no primary to replicate from; the partner reports when that changes
-	case running && s.followed == s.File.Epoch && (e.Following || now.Sub(s.followSeen) < reattachTime):
+	case running && s.followedEpoch == s.File.Epoch && (e.Following || now.Sub(s.followSeen) < reattachTimeout):
 		return OpNone
 	}
 	return OpFollow
@@ -182,12 +182,12 @@ func (s *State) nextMirror(now Instant) Op {
 
 // handleEngineExited handles a database exit that the agent did not cause. A leased primary whose mirror was
 // attached releases its epoch, because a failover is quicker. Otherwise the database is restarted in place.
-func (s *State) engineExited(e EngineExited, now Instant, o *out) {
+func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	was := s.engine
-	if was.Role == RoleNone && e.Run != "" && e.Run == s.lived.Run {
-		was = s.lived // an observation of the dying process arrived before this event
+	if was.Role == RoleNone && e.Run != "" && e.Run == s.lastRunning.Run {
+		was = s.lastRunning // an observation of the dying process arrived before this event
 	}
-	s.engine, s.lived, s.vanished = Look{Began: now}, Look{}, false
+	s.engine, s.lastRunning, s.vanished = Look{Began: now}, Look{}, false
 	if !s.Known {
 		return
 	}
@@ -197,21 +197,21 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 		e.Soon = false
 	}
 	if s.File.Primary != s.Self {
-		s.diedAgain(e, OpFollow, now)
+		s.backOffAfterCrash(e, OpFollow, now)
 		return
 	}
 	if s.File.Released == s.File.Epoch {
 		return
 	}
-	s.hold = holding{notUntil: s.hold.notUntil}
-	replaceable := was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.partnerTakes(now)
+	s.proof = syncProof{notUntil: s.proof.notUntil}
+	replaceable := was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.partnerCanTakeOver(now)
 	switch {
 	case s.release.begun:
-	case replaceable && s.witnessed(now):
+	case replaceable && s.hasWitnessLease(now):
 		s.beginRelease(false, "the database crashed", o)
 	default:
 		s.closeGate(now)
-		s.diedAgain(e, OpPromote, now)
+		s.backOffAfterCrash(e, OpPromote, now)
 		if replaceable && s.witnessExpected(now) {
 			s.crashWaitUntil = now.Add(s.File.Timing.Lease)
 			o.add(SendWitness{})
@@ -220,54 +220,54 @@ func (s *State) engineExited(e EngineExited, now Instant, o *out) {
 }
 
 // handleEngineDone handles the result of an engine operation.
-func (s *State) engineDone(e EngineDone, now Instant, o *out) {
+func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 	if e.Op != s.op || e.ID != s.opID {
 		return // the operation was canceled
 	}
 	s.shutdownOpDone(e, now)
 	if s.op = OpNone; e.Op == OpPromote {
-		s.hung.heard(0)
+		s.hung.resetSilence(0)
 	}
 	if e.Cut {
 		return
 	}
 	if e.Err != "" {
-		s.failed(e, now, o)
+		s.handleOpFailure(e, now, o)
 		return
 	}
-	s.complaint, s.foreign, s.retryAt, s.tries = "", false, 0, tries{}
+	s.complaint, s.foreign, s.retryAt, s.backoff = "", false, 0, backoff{}
 	switch e.Op {
 	case OpNone:
 	case OpPromote:
 		s.prepared, s.failures = e.Engine.Run, 0
 	case OpHold:
-		s.hold.run, s.hold.since, s.hold.based, s.hold.synced = e.Engine.Run, e.Engine.Began, false, false
-		s.alone = ""
+		s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false
+		s.asyncRun = ""
 	case OpReleaseCommits:
-		s.hold = holding{notUntil: now.Add(s.File.Timing.MirrorTimeout)}
-		s.alone = e.Engine.Run
+		s.proof = syncProof{notUntil: now.Add(s.File.Timing.MirrorTimeout)}
+		s.asyncRun = e.Engine.Run
 	case OpFollow:
-		s.followed = s.File.Epoch
+		s.followedEpoch = s.File.Epoch
 	case OpLetGo:
 		s.unmanaged = true
 	case OpHandOver, OpStop:
 		s.release.stopped = s.release.begun
 		s.release.everything = e.Everything
 	}
-	s.engineSeen(e.Engine, now)
+	s.handleObservation(e.Engine, now)
 	s.vanished = false // if the database is down, this operation stopped it
 }
 
-func (s *State) failed(e EngineDone, now Instant, o *out) {
-	s.tries = s.tries.again(e.Op, s.File, e.Err)
-	wait := s.tries.wait(now.Sub(s.opBegan))
+func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
+	s.backoff = s.backoff.addFailure(e.Op, s.File, e.Err)
+	wait := s.backoff.nextDelay(now.Sub(s.opBegan))
 	s.failedOp, s.retryAt = e.Op, now.Add(wait)
 	s.foreign = e.Foreign
 	s.complaint = fmt.Sprintf("%v: %s", e.Op, e.Err)
 	if !e.Foreign {
-		s.complaint += s.tries.words(wait)
+		s.complaint += s.backoff.retryText(wait)
 	}
-	if s.tries.loud() {
+	if s.backoff.shouldLog() {
 		o.note(true, "%s", s.complaint)
 	}
 	switch e.Op {

@@ -7,18 +7,18 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// mirror is a host that follows in epoch 1.
-func mirror(t *testing.T) *agent {
+// replicatingMirror is a host that follows in epoch 1.
+func replicatingMirror(t *testing.T) *agent {
 	t.Helper()
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.looks()
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.observeEngine()
 	if a.do.Op != hold.OpFollow {
 		t.Fatalf("told %v", a.dos)
 	}
-	a.finish()
+	a.finishOp()
 	a.at(lease)
-	a.looks()
-	a.mark()
+	a.observeEngine()
+	a.resetBase()
 	a.dos = nil
 	return a
 }
@@ -26,68 +26,68 @@ func mirror(t *testing.T) *agent {
 // TestMirror: follow once in each epoch, and leave alone what follows.
 func TestMirror(t *testing.T) {
 	t.Run("what follows is left alone", func(t *testing.T) {
-		a := mirror(t)
+		a := replicatingMirror(t)
 		for at := 200 * ms; at < 20*time.Second; at += 200 * ms {
 			a.at(at)
-			a.looks()
+			a.observeEngine()
 		}
 		if len(a.dos) > 0 {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("a receiver may come back by itself for a while", func(t *testing.T) {
-		a := mirror(t)
-		a.looks(func(e *hold.Look) { e.Following = false })
+		a := replicatingMirror(t)
+		a.observeEngine(func(e *hold.Look) { e.Following = false })
 		a.at(5*time.Second - ms)
-		a.looks()
+		a.observeEngine()
 		if len(a.dos) > 0 {
 			t.Fatalf("told %v", a.dos)
 		}
 		a.at(5 * time.Second)
-		a.looks()
+		a.observeEngine()
 		if a.do.Op != hold.OpFollow {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("a new epoch of the same primary is followed anew", func(t *testing.T) {
-		a := mirror(t)
-		a.answer(newEpoch("a"))
+		a := replicatingMirror(t)
+		a.witnessResponds(newEpoch("a"))
 		if a.do.Op != hold.OpFollow {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("a clone goes on through a new epoch of the same primary", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
 		do := a.do
-		a.answer(newEpoch("a"))
+		a.witnessResponds(newEpoch("a"))
 		if a.do != do {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("promoted in the middle of a clone: the clone is ended", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
 		a.at(lease)
-		a.answer(newEpoch("b"))
-		a.answer()
+		a.witnessResponds(newEpoch("b"))
+		a.witnessResponds()
 		if a.do.Op != hold.OpPromote {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("data of another database: not tried again before that has changed", func(t *testing.T) {
-		a := mirror(t)
-		a.answer(newEpoch("a"))
-		a.finish(failed, func(d *hold.EngineDone) { d.Foreign = true })
+		a := replicatingMirror(t)
+		a.witnessResponds(newEpoch("a"))
+		a.finishOp(withFailure, func(d *hold.EngineDone) { d.Foreign = true })
 		if a.report().Complaint == "" {
 			t.Error("no complaint")
 		}
 		a.at(time.Minute)
-		a.looks()
+		a.observeEngine()
 		if a.do.Op != hold.OpNone {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.looks(func(e *hold.Look) { e.SystemID = "" })
+		a.observeEngine(func(e *hold.Look) { e.SystemID = "" })
 		if a.do.Op != hold.OpFollow {
 			t.Errorf("told %v", a.dos)
 		}
@@ -95,8 +95,8 @@ func TestMirror(t *testing.T) {
 	t.Run("nobody to follow yet", func(t *testing.T) {
 		f := fileOf("b", 1, "a")
 		f.Peer.ServiceAddress = ""
-		a := start(t, "b", f, hold.Mark{})
-		a.looks()
+		a := startAgent(t, "b", f, hold.Mark{})
+		a.observeEngine()
 		if len(a.dos) > 0 {
 			t.Errorf("told %v", a.dos)
 		}
@@ -106,29 +106,29 @@ func TestMirror(t *testing.T) {
 // TestFailedOperation: it is tried again after a while, and holds nothing else up.
 func TestFailedOperation(t *testing.T) {
 	t.Run("tried again after two seconds", func(t *testing.T) {
-		a := mirror(t)
-		a.answer(newEpoch("a"))
-		a.finish(failed)
+		a := replicatingMirror(t)
+		a.witnessResponds(newEpoch("a"))
+		a.finishOp(withFailure)
 		a.at(2*time.Second - ms)
-		a.looks()
+		a.observeEngine()
 		if a.do.Op != hold.OpNone {
 			t.Fatalf("told %v", a.dos)
 		}
 		a.at(2 * time.Second)
-		a.looks()
+		a.observeEngine()
 		if a.do.Op != hold.OpFollow {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("a failed hold does not hold a release up", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(func(e *hold.Look) { e.Run = "2" })
-		a.finish()
-		a.looks(attached)
+		a.observeEngine(func(e *hold.Look) { e.Run = "2" })
+		a.finishOp()
+		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.finish(failed)
+		a.finishOp(withFailure)
 		a.at(100 * ms)
 		a.step(hold.EngineExited{Reason: "test"})
 		if a.do.Op != hold.OpStop {
@@ -136,12 +136,12 @@ func TestFailedOperation(t *testing.T) {
 		}
 	})
 	t.Run("the end of an operation that was ended before is ignored", func(t *testing.T) {
-		a := mirror(t)
-		a.answer(newEpoch("a"))
+		a := replicatingMirror(t)
+		a.witnessResponds(newEpoch("a"))
 		old := a.do
-		a.answer(newEpoch("b"))
+		a.witnessResponds(newEpoch("b"))
 		a.at(lease)
-		a.answer()
+		a.witnessResponds()
 		a.step(hold.EngineDone{Op: old.Op, ID: old.ID, Err: "cancelled"})
 		if a.report().Complaint != "" || a.do.Op != hold.OpPromote {
 			t.Errorf("complains %q, told %v", a.report().Complaint, a.dos)
@@ -149,17 +149,17 @@ func TestFailedOperation(t *testing.T) {
 	})
 	t.Run("leased: a database that does not come up is given back after two tries", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
+		a.observeEngine(mirrorDetached)
 		a.step(hold.EngineExited{Reason: "test"})
 		a.engine.Running, a.engine.Role = false, hold.RoleNone
 		tries := 0
 		for at := 100 * ms; at < 20*time.Second && a.do.Op != hold.OpStop; at += 100 * ms {
 			a.at(at)
-			a.looks()
-			a.answer()
+			a.observeEngine()
+			a.witnessResponds()
 			if a.do.Op == hold.OpPromote {
 				tries++
-				a.finish(failed)
+				a.finishOp(withFailure)
 			}
 		}
 		if tries != 2 || a.do.Op != hold.OpStop {
@@ -173,11 +173,11 @@ func TestFailedOperation(t *testing.T) {
 		tries := 0
 		for at := 100 * ms; at < time.Minute; at += 100 * ms {
 			a.at(at)
-			a.looks()
-			a.answer(sole)
+			a.observeEngine()
+			a.witnessResponds(withSoleRight)
 			if a.do.Op == hold.OpPromote {
 				tries++
-				a.finish(failed)
+				a.finishOp(withFailure)
 			}
 		}
 		if tries < 29 { // every 2 s: nobody else can serve
@@ -188,15 +188,15 @@ func TestFailedOperation(t *testing.T) {
 
 // TestOperationsOfAnEpoch: what was begun for one epoch proves nothing in the next, which may have another mirror.
 func TestOperationsOfAnEpoch(t *testing.T) {
-	a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease)
-	a.looks()
-	a.answer()
+	a.observeEngine()
+	a.witnessResponds()
 	do := a.do
 	if do.Op != hold.OpPromote {
 		t.Fatalf("told %v", a.dos)
 	}
-	a.answer(newEpoch("a"), func(s *hold.WitnessSays) { s.Peer.Host, s.Mirror, s.Lease = "c", "c", lease })
+	a.witnessResponds(newEpoch("a"), func(s *hold.WitnessSays) { s.Peer.Host, s.Mirror, s.Lease = "c", "c", lease })
 	if a.do.Op != hold.OpPromote || a.do.ID == do.ID || a.do.Peer.Host != "c" {
 		t.Errorf("told %v, the last for %q", a.dos, a.do.Peer.Host)
 	}
@@ -207,7 +207,7 @@ func TestOperationsOfAnEpoch(t *testing.T) {
 // TestStartedByOthers: a database that somebody restarted is brought up as this epoch's primary anew.
 func TestStartedByOthers(t *testing.T) {
 	a := leasedPrimary(t)
-	a.looks(func(e *hold.Look) { e.Run, e.Role = "2", hold.RoleMirror })
+	a.observeEngine(func(e *hold.Look) { e.Run, e.Role = "2", hold.RoleMirror })
 	if a.do.Op != hold.OpPromote || a.report().Serving {
 		t.Errorf("told %v, serving %t", a.dos, a.report().Serving)
 	}
@@ -225,7 +225,7 @@ func TestTermHeard(t *testing.T) {
 		sent time.Duration
 		want uint64
 	}{{7, 500 * ms, 7}, {6, 400 * ms, 7}, {3, 600 * ms, 3}} {
-		a.answer(term(test.term, test.sent))
+		a.witnessResponds(term(test.term, test.sent))
 		if a.s.TermHeard != test.want {
 			t.Errorf("after term %d sent at %v: %d, want %d", test.term, test.sent, a.s.TermHeard, test.want)
 		}
@@ -241,8 +241,8 @@ func TestStatus(t *testing.T) {
 	}{
 		{"leased primary", leasedPrimary(t), hold.Status{Managed: true, Primary: true, Serving: true, Right: hold.RightLeased}},
 		{"sole primary", solePrimary(t), hold.Status{Managed: true, Primary: true, Serving: true, Right: hold.RightSole}},
-		{"mirror", mirror(t), hold.Status{Managed: true, Following: true}},
-		{"no pair", blank(t, "a"), hold.Status{}},
+		{"mirror", replicatingMirror(t), hold.Status{Managed: true, Following: true}},
+		{"no pair", startWithoutFile(t, "a"), hold.Status{}},
 	} {
 		got := test.a.s.Status(test.a.now)
 		if got.Managed != test.want.Managed || got.Primary != test.want.Primary || got.Serving != test.want.Serving ||
@@ -255,11 +255,11 @@ func TestStatus(t *testing.T) {
 // A database that rejects its clients is not reported as serving, and keeps its role, its lease and its gate.
 func TestDatabaseRefusesClients(t *testing.T) {
 	a := leasedPrimary(t)
-	a.looks(func(e *hold.Look) { e.RefusesClients = true })
+	a.observeEngine(func(e *hold.Look) { e.RefusesClients = true })
 	a.wantServing(false)
 	if status := a.s.Status(a.now); !status.Serving || status.Op != hold.OpNone || !a.report().AskLease {
 		t.Errorf("the status is %+v", status)
 	}
-	a.looks(func(e *hold.Look) { e.RefusesClients = false })
+	a.observeEngine(func(e *hold.Look) { e.RefusesClients = false })
 	a.wantServing(true)
 }

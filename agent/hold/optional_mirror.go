@@ -10,17 +10,17 @@ type peerPlans struct {
 	alone          bool // its database is a primary that acknowledges commits alone
 }
 
-func plansOf(says Says) peerPlans {
+func plansOf(msg Says) peerPlans {
 	return peerPlans{
-		shuttingDown: says.ShuttingDown, mirrorOptional: says.MirrorOptional,
-		alone: says.Engine.Role == RolePrimary && says.Engine.Commits == CommitsAlone,
+		shuttingDown: msg.ShuttingDown, mirrorOptional: msg.MirrorOptional,
+		alone: msg.Engine.Role == RolePrimary && msg.Engine.Commits == CommitsAlone,
 	}
 }
 
 // partnerShuttingDown expires with the partner's last message: a host that comes back with its agent's link cut must
 // not leave the pair exposed forever.
 func (s *State) partnerShuttingDown(now Instant) bool {
-	return s.peerPlans.shuttingDown && s.hearsPartner(now)
+	return s.peerPlans.shuttingDown && s.partnerReachable(now)
 }
 
 // mirrorLeaves returns why commits should not wait for the mirror, as the words that follow its host's name, or "" if
@@ -40,6 +40,6 @@ func (s *State) mirrorLeaves(now Instant) string {
 // mirrorOptional reports whether commits are released because the mirror leaves, and stay so.
 func (s *State) mirrorOptional(now Instant) bool {
 	e := &s.engine
-	released := e.Commits == CommitsAlone || e.Refused != "" && s.alone == e.Run
-	return s.mirrorLeaves(now) != "" && s.trustedSole() && s.serving(now) && s.op == OpNone && released
+	released := e.Commits == CommitsAlone || e.Refused != "" && s.asyncRun == e.Run
+	return s.mirrorLeaves(now) != "" && s.trustedSole() && s.isServing(now) && s.op == OpNone && released
 }

@@ -11,7 +11,7 @@ import "fmt"
 const overrideEpochs = 1_000_000
 
 // isOverridden reports whether this host serves under a break glass that the witness has not recorded yet.
-func (s *State) overridden() bool { return s.File.Override && s.primary() }
+func (s *State) isOverridden() bool { return s.File.Override && s.isPrimary() }
 
 // OverrideRefusal returns why a break glass is not allowed on this host and what to do instead, or "" if it is
 // allowed.
@@ -20,11 +20,11 @@ func (s *State) OverrideRefusal(now Instant) string {
 	switch {
 	case !s.Known || s.File.Epoch == 0:
 		return "the instance is not in a formed pair, so the agent does not block its writes"
-	case s.overridden():
+	case s.isOverridden():
 		return ""
 	case s.File.Duplicate:
 		return DuplicateMessage
-	case s.hearsWitness(now) || now < s.claim.blocked:
+	case s.witnessReachable(now) || now < s.claim.blocked:
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
 	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:
 		return fmt.Sprintf("the agent of %s answers, so that host is not off; switch it off first", partner)
@@ -39,8 +39,8 @@ func (s *State) OverrideRefusal(now Instant) string {
 // scheduleOverride accepts a break glass. The override starts only after the partner's last report has expired at
 // the witness, if that is running. The witness would otherwise conclude that the partner is up, and overrule the
 // operator.
-func (s *State) takeOverride(now Instant) {
-	if !s.overridden() && s.overrideAt == 0 && s.OverrideRefusal(now) == "" {
+func (s *State) scheduleOverride(now Instant) {
+	if !s.isOverridden() && s.overrideAt == 0 && s.OverrideRefusal(now) == "" {
 		s.overrideAt = now.Add(s.File.Longest + s.File.Timing.Heartbeat)
 	}
 }
@@ -66,20 +66,20 @@ func (s *State) beginOverride(now Instant, o *out) {
 	if s.Self > s.File.Peer.Host {
 		step *= 2 // if both hosts were overridden, their epochs must differ, so that one gives way at first contact
 	}
-	s.newEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
+	s.enterEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
 	s.stopped = false
 	o.note(true, "break glass: serving alone because an operator confirmed that %s is off; keep it off until the "+
 		"witness has recorded this", s.File.Peer.Host)
 }
 
 // waitsForWitness reports whether this host ignores the partner's later epoch until the witness confirms it.
-func (s *State) waitsForWitness(says Says, now Instant) bool {
-	if s.overridden() {
+func (s *State) waitsForWitness(msg Says, now Instant) bool {
+	if s.isOverridden() {
 		// This epoch is the witness's adoption of the override. Relayed by the partner it carries no right, and
 		// would fence the host.
-		return says.Primary == s.Self
+		return msg.Primary == s.Self
 	}
 	// This host serves with the witness's consent, so the partner's break glass was a mistake or is weeks old.
 	// Stepping down would lose the newer data.
-	return says.Override && s.allowed && s.hearsWitness(now)
+	return msg.Override && s.allowed && s.witnessReachable(now)
 }

@@ -1,32 +1,32 @@
 package hold
 
 // handlePartnerResponse handles the partner's response, which may carry a lease or a later epoch.
-func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
+func (s *State) handlePartnerResponse(e PartnerAnswered, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		return
 	}
-	says := e.Says
-	if says.Refused == RefusedDuplicate {
+	msg := e.Says
+	if msg.Refused == RefusedDuplicate {
 		s.refusedByPartner(e, now, o)
 	}
-	if s.File.Duplicate || !s.FromPartner(says, now) {
+	if s.File.Duplicate || !s.FromPartner(msg, now) {
 		return
 	}
-	s.hear(says, now, o)
+	s.applyPartnerMessage(msg, now, o)
 	s.claim.partnerAlive = max(s.claim.partnerAlive, e.Sent)
-	if says.Epoch > 0 {
+	if msg.Epoch > 0 {
 		s.acceptedByPartner()
 	}
 	// R7: a lease counts only if the recorded mirror granted it for this host's current epoch.
-	if says.Lease <= 0 || !s.primary() || says.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
+	if msg.Lease <= 0 || !s.isPrimary() || msg.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
 		return
 	}
-	s.pass(e.Sent)
-	s.partnerLease = max(s.partnerLease, s.guarded(e.Sent, says.Lease))
+	s.passGate(e.Sent)
+	s.partnerLease = max(s.partnerLease, s.holderDeadline(e.Sent, msg.Lease))
 }
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
-func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
+func (s *State) handlePartnerRequest(e PartnerAsked, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		o.add(ReplyPartner{Says: Says{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
 		return
@@ -38,11 +38,11 @@ func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
 		o.add(ReplyPartner{Says: s.refuseDuplicate(now)})
 		return
 	}
-	s.hear(e.Says, now, o)
-	reply := s.says()
+	s.applyPartnerMessage(e.Says, now, o)
+	reply := s.buildPartnerMessage()
 	reply.AskLease = false
 	if e.Says.AskLease {
-		reply.Refused = s.refusal(e)
+		reply.Refused = s.leaseRefusal(e)
 		if reply.Refused == "" {
 			reply.Lease = s.File.Timing.Lease
 			// R1: the granter counts the full lease from the receipt of the request, and now is no earlier than that.
@@ -54,7 +54,7 @@ func (s *State) partnerAsked(e PartnerAsked, now Instant, o *out) {
 
 // leaseRefusal returns why the partner gets no lease, or "" (rule R7). The partner must be the primary, and this
 // host the mirror, of the epoch in the epoch file.
-func (s *State) refusal(e PartnerAsked) string {
+func (s *State) leaseRefusal(e PartnerAsked) string {
 	switch {
 	case s.File.Epoch == 0:
 		return "FORMING"
@@ -62,9 +62,9 @@ func (s *State) refusal(e PartnerAsked) string {
 		return "STALE_EPOCH"
 	case s.File.Primary != e.Host || s.File.Mirror != s.Self:
 		return "NOT_PRIMARY"
-	case s.partnerOver >= s.File.Epoch:
+	case s.partnerReleased >= s.File.Epoch:
 		return "EPOCH_RELEASED"
-	case s.ask == AskWithhold && s.askEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
+	case s.order == AskWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
 		// A partner with a later revision still gets its lease: this host may be cut off from the witness, and its
 		// order outdated.
 		return "LEASE_WITHHELD"
@@ -73,74 +73,74 @@ func (s *State) refusal(e PartnerAsked) string {
 }
 
 // applyPartnerMessage processes the fields that requests and responses have in common.
-func (s *State) hear(says Says, now Instant, o *out) {
+func (s *State) applyPartnerMessage(msg Says, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
-	if says.Incarnation != s.claim.partner {
-		s.claim.partner, s.claim.partnerAlive = says.Incarnation, 0
+	if msg.Incarnation != s.claim.partner {
+		s.claim.partner, s.claim.partnerAlive = msg.Incarnation, 0
 	}
-	if says.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
+	if msg.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
 		s.retryAt = 0 // OpFollow was waiting for a primary
 	}
-	s.peerRole, s.peerFit = says.Engine.Role, says.Engine.Promotable
-	s.peerPlans = plansOf(says)
-	if says.Engine.Following {
+	s.peerRole, s.peerPromotable = msg.Engine.Role, msg.Engine.Promotable
+	s.peerPlans = plansOf(msg)
+	if msg.Engine.Following {
 		s.peerFollows = now
 	}
-	if says.Epoch > s.File.Epoch && says.Primary != "" && !s.formingHere(says) && !s.waitsForWitness(says, now) {
+	if msg.Epoch > s.File.Epoch && msg.Primary != "" && !s.formingHere(msg) && !s.waitsForWitness(msg, now) {
 		mirror := s.Self
-		if says.Primary == s.Self {
+		if msg.Primary == s.Self {
 			mirror = s.File.Peer.Host
 		}
-		s.newEpoch(says.Epoch, says.Primary, mirror, says.Override, now, o)
+		s.enterEpoch(msg.Epoch, msg.Primary, mirror, msg.Override, now, o)
 		// Do not copy the partner's revision. The witness assumes that a host which reports a revision also has
 		// that revision's policy (R12).
-		if says.Longest > s.File.Longest {
-			s.File.Longest = says.Longest
-			s.save(o)
+		if msg.Longest > s.File.Longest {
+			s.File.Longest = msg.Longest
+			s.saveFile(o)
 		}
 	}
-	if says.Released > 0 && says.Released == s.File.Epoch && s.File.Primary == s.File.Peer.Host {
-		s.partnerReleased(says.Released, says.ReleasedEverything, now)
+	if msg.Released > 0 && msg.Released == s.File.Epoch && s.File.Primary == s.File.Peer.Host {
+		s.notePartnerRelease(msg.Released, msg.ReleasedEverything, now)
 	}
-	if says.ReleaseAsked > 0 && says.ReleaseAsked == s.File.Epoch && s.primary() && says.Revision > s.File.Revision {
+	if msg.ReleaseAsked > 0 && msg.ReleaseAsked == s.File.Epoch && s.isPrimary() && msg.Revision > s.File.Revision {
 		// R14: the partner has a later record, and relays the operator's request.
-		if s.ask == AskNothing {
-			o.note(true, "the partner relays an operator's request to step down from epoch %d", says.ReleaseAsked)
+		if s.order == AskNothing {
+			o.note(true, "the partner relays an operator's request to step down from epoch %d", msg.ReleaseAsked)
 		}
-		s.ask, s.askEpoch, s.askAt = AskRelease, says.ReleaseAsked, now
+		s.order, s.orderEpoch, s.orderAt = AskRelease, msg.ReleaseAsked, now
 	}
 }
 
 // formingHere reports whether the partner announces the pair's first epoch, with this host as primary. The
 // database is already serving and is adopted while it runs, which needs the right from the witness. Accepting the
 // epoch from the partner, whose message may arrive first, would briefly fence the database.
-func (s *State) formingHere(says Says) bool {
-	return s.File.Epoch == 0 && says.Epoch == 1 && says.Primary == s.Self
+func (s *State) formingHere(msg Says) bool {
+	return s.File.Epoch == 0 && msg.Epoch == 1 && msg.Primary == s.Self
 }
 
 // buildPartnerMessage returns this host's state as it is sent to the partner.
-func (s *State) says() Says {
+func (s *State) buildPartnerMessage() Says {
 	if s.File.Duplicate {
 		return Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
 	}
 	return Says{
 		Pair: s.File.Pair, Epoch: s.File.Epoch, Primary: s.File.Primary, Revision: s.File.Revision,
 		Longest: s.File.Longest, Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
-		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.offered(),
-		ShuttingDown: s.shutdown.begun, MirrorOptional: s.toldPartner.mirrorOptional, // as of the last Step
+		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.reportedEngine(),
+		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
-		Contested: s.suspect(),
+		Contested: s.mayBeCopy(),
 	}
 }
 
 // partnerCanTakeOver reports whether the partner could be promoted, as far as this host knows. Releasing the
 // epoch otherwise leaves the pair without a primary. If this start has had no contact with the partner, the
 // witness decides.
-func (s *State) partnerTakes(now Instant) bool {
-	return !s.partnerMet || s.hearsPartner(now) && s.peerFit
+func (s *State) partnerCanTakeOver(now Instant) bool {
+	return !s.partnerMet || s.partnerReachable(now) && s.peerPromotable
 }
 
 // partnerReachable reports whether a message from the partner's agent has arrived within one lease.
-func (s *State) hearsPartner(now Instant) bool {
+func (s *State) partnerReachable(now Instant) bool {
 	return s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Timing.Lease
 }

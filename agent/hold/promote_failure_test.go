@@ -11,21 +11,21 @@ import (
 // TestFailedPromotionKeepsServerRunning: a server that runs may not start again, so it is stopped only for a partner
 // that can serve.
 func TestFailedPromotionKeepsServerRunning(t *testing.T) {
-	a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	failures := 0
 	for range 20 {
 		a.now = a.now.Add(2500 * time.Millisecond)
-		a.answer()
-		a.looks()
+		a.witnessResponds()
+		a.observeEngine()
 		if a.do.Op == hold.OpPromote {
-			a.finish(failed)
+			a.finishOp(withFailure)
 			failures++
 		}
 	}
 	if failures < 15 || slices.Contains(a.dos, hold.OpStop) || a.fences > 0 {
 		t.Fatalf("after %d failed promotions: operations %v, %d fences", failures, a.dos, a.fences)
 	}
-	a.asks(func(s *hold.Says) { s.AskLease, s.Engine.Promotable = false, true })
+	a.partnerRequests(func(s *hold.Says) { s.AskLease, s.Engine.Promotable = false, true })
 	if a.do.Op != hold.OpStop {
 		t.Errorf("the partner can serve, and the epoch is not given back: %v", a.dos)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// notebook is what an observer beside the agent of host a knows: the promises that it gave, the leases that it was
+// oracle is what an observer beside the agent of host a knows: the promises that it gave, the leases that it was
 // granted, and what it was last told to do.
-type notebook struct {
+type oracle struct {
 	t   *rapid.T
 	s   hold.State
 	now hold.Instant
@@ -30,7 +30,7 @@ type notebook struct {
 	start    hold.Instant
 }
 
-func (n *notebook) step(ev hold.Event) {
+func (n *oracle) step(ev hold.Event) {
 	var acts []hold.Action
 	before := n.s
 	n.s, acts = hold.Step(n.s, ev, n.now)
@@ -44,7 +44,7 @@ func (n *notebook) step(ev hold.Event) {
 			n.disk = act.File
 		case hold.Renew:
 			n.fence = act
-			n.renewed(act)
+			n.checkRenew(act)
 		case hold.Fence:
 			n.fence = hold.Renew{}
 		case hold.Do:
@@ -54,7 +54,7 @@ func (n *notebook) step(ev hold.Event) {
 			}
 		case hold.ReplyPartner:
 			if act.Says.Lease > 0 {
-				n.granted(act.Says, acts[:i])
+				n.checkGrant(act.Says, acts[:i])
 			}
 		case hold.SendWitness, hold.SendPartner, hold.Note:
 		}
@@ -86,11 +86,11 @@ func (n *notebook) step(ev hold.Event) {
 		}
 		n.fence = hold.Renew{}
 	}
-	settle(n.t, n.s, n.now)
+	tickUntilIdle(n.t, n.s, n.now)
 }
 
-// renewed checks a right that the fence is told of against the notebook.
-func (n *notebook) renewed(r hold.Renew) {
+// checkRenew checks a right that the fence is told of against the notebook.
+func (n *oracle) checkRenew(r hold.Renew) {
 	kept := n.mark.Epoch == r.Epoch && n.now.Sub(n.start) >= 0
 	switch {
 	case n.disk.Primary != "a" || r.Epoch != n.disk.Epoch:
@@ -107,16 +107,16 @@ func (n *notebook) renewed(r hold.Renew) {
 	}
 }
 
-// granted checks a lease that this host gives its partner, and writes the promise down.
-func (n *notebook) granted(says hold.Says, before []hold.Action) {
-	if n.disk.Primary != "b" || says.Epoch != n.disk.Epoch || says.Primary != "b" {
-		n.t.Fatalf("granted %+v with %+v on disk, after %v", says, n.disk, before)
+// checkGrant checks a lease that this host gives its partner, and writes the promise down.
+func (n *oracle) checkGrant(msg hold.Says, before []hold.Action) {
+	if n.disk.Primary != "b" || msg.Epoch != n.disk.Epoch || msg.Primary != "b" {
+		n.t.Fatalf("granted %+v with %+v on disk, after %v", msg, n.disk, before)
 	}
-	n.promised, n.of = n.now.Add(says.Lease), says.Epoch
+	n.promised, n.of = n.now.Add(msg.Lease), msg.Epoch
 }
 
-// says draws an answer of the witness, of the present record or of one that is a little older or newer.
-func (n *notebook) says(t *rapid.T) hold.WitnessSays {
+// drawResponse draws an answer of the witness, of the present record or of one that is a little older or newer.
+func (n *oracle) drawResponse(t *rapid.T) hold.WitnessSays {
 	epoch := n.disk.Epoch + hold.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
 	primary := n.disk.Primary
 	if epoch != n.disk.Epoch || epoch == 0 {
@@ -125,10 +125,10 @@ func (n *notebook) says(t *rapid.T) hold.WitnessSays {
 	}
 	s := hold.WitnessSays{
 		Sent: n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms), Term: 1,
-		Epoch: epoch, Primary: primary, Mirror: other(primary), Automatic: rapid.Bool().Draw(t, "automatic"),
+		Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Automatic: rapid.Bool().Draw(t, "automatic"),
 		Right:    rapid.SampledFrom([]hold.Right{hold.RightSole, hold.RightLeased}).Draw(t, "right"),
 		Revision: n.disk.Revision + hold.Revision(rapid.SampledFrom([]int{0, 0, 1, 1, 2, -1}).Draw(t, "revisions on")),
-		Timing:   timing(), Longest: lease, Name: "sales", Peer: hold.Peer{Host: "b", ServiceAddress: "db"},
+		Timing:   defaultTiming(), Longest: lease, Name: "sales", Peer: hold.Peer{Host: "b", ServiceAddress: "db"},
 		Ask:      hold.Ask(rapid.SampledFrom([]int{0, 0, 0, 0, 0, 1, 2, 3, 4}).Draw(t, "ask")),
 		AskEpoch: epoch,
 	}
@@ -144,7 +144,7 @@ func (n *notebook) says(t *rapid.T) hold.WitnessSays {
 	return s
 }
 
-func (n *notebook) take(s hold.WitnessSays) {
+func (n *oracle) deliverResponse(s hold.WitnessSays) {
 	if s.Epoch >= n.disk.Epoch && s.Revision >= n.disk.Revision {
 		n.heard, n.right = s.Revision, s.Right
 	}
@@ -154,7 +154,7 @@ func (n *notebook) take(s hold.WitnessSays) {
 	n.step(s)
 }
 
-func (n *notebook) look(t *rapid.T) hold.Look {
+func (n *oracle) drawObservation(t *rapid.T) hold.Look {
 	e := hold.Look{Began: n.now, Running: rapid.IntRange(0, 5).Draw(t, "running") > 0, SystemID: "7", Promotable: true,
 		Run: rapid.SampledFrom([]string{"1", "1", "1", "1", "2"}).Draw(t, "run")}
 	if e.Running {
@@ -170,36 +170,36 @@ func (n *notebook) look(t *rapid.T) hold.Look {
 // TestAgentKeepsTheRules drives one host at random through answers, requests, looks, operations, restarts and time.
 func TestAgentKeepsTheRules(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		n := &notebook{t: t, now: hold.Instant(time.Hour), disk: fileOf("a", 1, "a")}
+		n := &oracle{t: t, now: hold.Instant(time.Hour), disk: fileOf("a", 1, "a")}
 		n.restart(t, hold.Mark{})
 		t.Repeat(map[string]func(*rapid.T){
-			"witness": func(t *rapid.T) { n.t = t; n.take(n.says(t)) },
+			"witness": func(t *rapid.T) { n.t = t; n.deliverResponse(n.drawResponse(t)) },
 			"partner answers": func(t *rapid.T) {
 				n.t = t
 				sent := n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms)
-				says := hold.Says{Pair: "p1", Epoch: n.disk.Epoch, Primary: n.disk.Primary, Revision: n.disk.Revision, Lease: lease}
+				msg := hold.Says{Pair: "p1", Epoch: n.disk.Epoch, Primary: n.disk.Primary, Revision: n.disk.Revision, Lease: lease}
 				if n.disk.Primary == "a" {
 					n.leases[n.disk.Epoch] = max(n.leases[n.disk.Epoch], sent.Add(lease))
 				} else {
-					says.Lease = 0
+					msg.Lease = 0
 				}
-				n.step(hold.PartnerAnswered{Sent: sent, Host: "b", Says: says})
+				n.step(hold.PartnerAnswered{Sent: sent, Host: "b", Says: msg})
 			},
 			"partner asks": func(t *rapid.T) {
 				n.t = t
 				on := hold.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
-				says := hold.Says{Pair: "p1", Epoch: n.disk.Epoch + on, Primary: n.disk.Primary, AskLease: true,
+				msg := hold.Says{Pair: "p1", Epoch: n.disk.Epoch + on, Primary: n.disk.Primary, AskLease: true,
 					Revision: n.disk.Revision + 1}
 				if on > 0 {
-					says.Primary = rapid.SampledFrom([]string{"a", "b"}).Draw(t, "primary")
+					msg.Primary = rapid.SampledFrom([]string{"a", "b"}).Draw(t, "primary")
 					n.right = hold.RightUnknown
 				}
 				if rapid.IntRange(0, 9).Draw(t, "release asked") == 0 {
-					says.ReleaseAsked = says.Epoch
+					msg.ReleaseAsked = msg.Epoch
 				}
-				n.step(hold.PartnerAsked{Host: "b", Says: says})
+				n.step(hold.PartnerAsked{Host: "b", Says: msg})
 			},
-			"look": func(t *rapid.T) { n.t = t; n.step(hold.EngineSeen{Engine: n.look(t)}) },
+			"look": func(t *rapid.T) { n.t = t; n.step(hold.EngineSeen{Engine: n.drawObservation(t)}) },
 			"exit": func(t *rapid.T) { n.t = t; n.step(hold.EngineExited{Reason: "test"}) },
 			"prepares": func(t *rapid.T) {
 				n.t = t
@@ -210,7 +210,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 				if n.do.Op == hold.OpNone {
 					return
 				}
-				done := hold.EngineDone{Op: n.do.Op, ID: n.do.ID, Engine: n.look(t), Everything: rapid.Bool().Draw(t, "everything")}
+				done := hold.EngineDone{Op: n.do.Op, ID: n.do.ID, Engine: n.drawObservation(t), Everything: rapid.Bool().Draw(t, "everything")}
 				if rapid.IntRange(0, 3).Draw(t, "fails") == 0 {
 					done.Err = "it failed"
 				}
@@ -241,7 +241,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 
 // restart is a new start of the agent: it may have sent an arm at the revision on disk, and may have promised for the
 // longest lease.
-func (n *notebook) restart(t *rapid.T, mark hold.Mark) {
+func (n *oracle) restart(t *rapid.T, mark hold.Mark) {
 	n.t = t
 	n.s = hold.New("a", n.disk, true, mark, n.now)
 	n.mark, n.start, n.do = mark, n.now, hold.Do{}

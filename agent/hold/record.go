@@ -1,7 +1,7 @@
 package hold
 
 // handleWitnessResponse applies the record and the lease in a response from the witness.
-func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
+func (s *State) handleWitnessResponse(e WitnessSays, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
 	}
@@ -13,38 +13,38 @@ func (s *State) witnessSays(e WitnessSays, now Instant, o *out) {
 		// The response is outdated: the partner has already announced a later epoch.
 		return
 	}
-	if !s.heard {
-		s.firstWord(e)
+	if !s.haveRecord {
+		s.handleFirstResponse(e)
 	}
 	if e.Epoch > s.File.Epoch || !s.Known {
-		s.newEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
+		s.enterEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
 	}
 	// R8: ignore a lower revision, which comes from a delayed response.
 	if e.Revision >= s.File.Revision {
-		s.takeRecord(e, o)
+		s.applyRecord(e, o)
 	}
-	s.heard = true
-	if e.Released == s.File.Epoch && s.primary() {
-		s.releasedBefore(o)
+	s.haveRecord = true
+	if e.Released == s.File.Epoch && s.isPrimary() {
+		s.recoverLostRelease(o)
 	}
 	if s.right == RightLeased {
 		s.mark.Endless = false
 	}
 	if e.Released == s.File.Epoch && s.File.Primary != s.Self {
-		s.partnerReleased(e.Released, false, now)
+		s.notePartnerRelease(e.Released, false, now)
 	}
-	if !s.primary() || e.Primary != s.Self {
+	if !s.isPrimary() || e.Primary != s.Self {
 		return
 	}
-	s.pass(e.Sent)
+	s.passGate(e.Sent)
 	if e.Lease > 0 {
-		s.witnessLease = max(s.witnessLease, s.guarded(e.Sent, e.Lease))
+		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}
 }
 
 // handleFirstResponse applies rule R8 to a new start: the previous start may have sent an arm request at the
 // first revision received. That is impossible if the epoch file shows a pair that is still forming.
-func (s *State) firstWord(e WitnessSays) {
+func (s *State) handleFirstResponse(e WitnessSays) {
 	if neverArmed := s.Known && s.File.Epoch == 0 || e.Epoch == 0; !neverArmed {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
@@ -58,7 +58,7 @@ func (s *State) firstWord(e WitnessSays) {
 }
 
 // applyRecord copies the record into the state, and saves the epoch file before anything acts on it.
-func (s *State) takeRecord(e WitnessSays, o *out) {
+func (s *State) applyRecord(e WitnessSays, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
 	if e.Peer.Host != "" {
@@ -72,15 +72,15 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 	}
 	if f != s.File || !s.Known {
 		s.File = f
-		s.save(o)
+		s.saveFile(o)
 	}
-	s.right, s.automatic, s.ask, s.askEpoch, s.askAt = e.Right, e.Automatic, e.Ask, e.AskEpoch, e.Sent
+	s.right, s.automatic, s.order, s.orderEpoch, s.orderAt = e.Right, e.Automatic, e.Ask, e.AskEpoch, e.Sent
 	s.restart = e.Restart
 	if e.Sent >= s.termSent { // a drain does not change the revision
 		s.mirrorDrained = e.MirrorDrained
 	}
 	s.stopped = s.stopped && !e.Automatic // resuming the pair ends manual maintenance
-	if s.ask != AskUnmanage {
+	if s.order != AskUnmanage {
 		s.unmanaged = false
 	}
 }
@@ -88,27 +88,27 @@ func (s *State) takeRecord(e WitnessSays, o *out) {
 // enterEpoch switches to a later epoch. Nothing else takes a right away (rule R11) or assigns one. An epoch comes
 // from the witness or from the partner's epoch file, and so is already committed (rule R7), or else from a break
 // glass (rule R18).
-func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now Instant, o *out) {
+func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, now Instant, o *out) {
 	lost := s.allowed && primary != s.Self
 	if lost {
-		s.shut("a later epoch names another primary", now, o)
+		s.fenceNow("a later epoch names another primary", now, o)
 	}
 	s.stopped = s.stopped && (primary != s.Self || s.File.Primary == s.Self) // a new primary must start
 	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
-	s.save(o)
+	s.saveFile(o)
 	s.witnessLease, s.partnerLease = 0, 0
 	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
-	s.request, s.hold, s.mark, s.prepared = RequestNone, holding{}, Mark{}, ""
+	s.request, s.proof, s.mark, s.prepared = RequestNone, syncProof{}, Mark{}, ""
 	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
 	s.restart = "" // the restart was meant for the host's former role
 	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
-	s.right, s.ask = RightUnknown, AskNothing
-	if s.overridden() {
+	s.right, s.order = RightUnknown, AskNothing
+	if s.isOverridden() {
 		s.right = RightSole
 	}
 	if s.op != OpNone && s.op != OpFollow {
 		// The operation belongs to another epoch, possibly with another mirror. Only a clone may continue.
-		s.do(OpNone, o)
+		s.startOp(OpNone, o)
 	}
 	if primary == s.Self && epoch > 0 {
 		// R8: a new primary exposes at once, before it commits alone.
@@ -123,19 +123,19 @@ func (s *State) newEpoch(epoch Epoch, primary, mirror string, override bool, now
 }
 
 // passGate opens the restart gate if the answered request was sent after the gate was closed (rule R10).
-func (s *State) pass(sent Instant) {
-	if sent >= s.gate {
-		s.open = true
+func (s *State) passGate(sent Instant) {
+	if sent >= s.gateClosedAt {
+		s.gatePassed = true
 	}
 }
 
 // notePartnerRelease ends this host's promise for an epoch that the partner has released (rule R9).
-func (s *State) partnerReleased(epoch Epoch, everything bool, now Instant) {
-	if epoch > s.partnerOver {
-		s.partnerOver, s.partnerAll = epoch, false
+func (s *State) notePartnerRelease(epoch Epoch, everything bool, now Instant) {
+	if epoch > s.partnerReleased {
+		s.partnerReleased, s.partnerReleasedAll = epoch, false
 	}
-	if epoch == s.partnerOver {
-		s.partnerAll = s.partnerAll || everything
+	if epoch == s.partnerReleased {
+		s.partnerReleasedAll = s.partnerReleasedAll || everything
 	}
 	if s.promiseOf <= epoch && now < s.promise {
 		s.promise = now

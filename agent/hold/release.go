@@ -19,7 +19,7 @@ type release struct {
 
 // considerRelease begins, withdraws or finishes a release.
 func (s *State) considerRelease(now Instant, o *out) {
-	if !s.primary() {
+	if !s.isPrimary() {
 		return
 	}
 	if s.release.begun {
@@ -30,11 +30,11 @@ func (s *State) considerRelease(now Instant, o *out) {
 		return
 	}
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
-	asked := s.askEpoch == s.File.Epoch && now.Sub(s.askAt) <= s.File.Timing.Lease &&
-		(s.ask == AskHandOver || s.ask == AskRelease || s.ask == AskWithhold)
-	silent, takes := s.hung.failing, s.partnerTakes(now)
+	asked := s.orderEpoch == s.File.Epoch && now.Sub(s.orderAt) <= s.File.Timing.Lease &&
+		(s.order == AskHandOver || s.order == AskRelease || s.order == AskWithhold)
+	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	switch {
-	case asked && s.ask == AskHandOver && !s.engine.MirrorAttached:
+	case asked && s.order == AskHandOver && !s.engine.MirrorAttached:
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
@@ -42,16 +42,16 @@ func (s *State) considerRelease(now Instant, o *out) {
 		// A database that is being stopped does not answer either.
 	case s.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be started as primary", o)
-	case s.right != RightSole && (s.hung.crashes >= promoteTries && takes || s.hung.crashes >= lastTries):
+	case s.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):
 		s.beginRelease(false, "the database crashes repeatedly", o)
 	case s.right != RightSole && s.allowed && s.op != OpPromote && silent > hungLeases*s.File.Timing.Lease:
 		// A promotion may be slow; the witness enforces its timeout.
 		why := fmt.Sprintf("the database has not answered for %v", silent.Round(time.Millisecond))
-		if s.witnessed(now) && takes {
+		if s.hasWitnessLease(now) && takes {
 			s.beginRelease(false, why, o)
 			return
 		}
-		s.shut(why, now, o) // the database is then restarted in place
+		s.fenceNow(why, now, o) // the database is then restarted in place
 	}
 }
 
@@ -61,9 +61,9 @@ func (s *State) considerRelease(now Instant, o *out) {
 func (s *State) considerCrashRelease(now Instant, o *out) {
 	switch {
 	case s.crashWaitUntil == 0:
-	case now >= s.crashWaitUntil || s.trustedSole() || !s.partnerTakes(now):
+	case now >= s.crashWaitUntil || s.trustedSole() || !s.partnerCanTakeOver(now):
 		s.crashWaitUntil = 0
-	case s.witnessed(now):
+	case s.hasWitnessLease(now):
 		s.crashWaitUntil = 0
 		s.beginRelease(false, "the database crashed", o)
 	}
@@ -82,33 +82,33 @@ func (s *State) askedBecause() string {
 // failover after the promote timeout.
 func (s *State) promotionIsHopeless(now Instant) bool {
 	if s.engine.Running && s.engine.Role != RoleNone {
-		return s.failures >= promoteTries && s.partnerMet && s.partnerTakes(now)
+		return s.failures >= promoteAttempts && s.partnerMet && s.partnerCanTakeOver(now)
 	}
-	return s.failures >= promoteTries && s.partnerTakes(now) || s.failures >= lastTries
+	return s.failures >= promoteAttempts && s.partnerCanTakeOver(now) || s.failures >= maxPromoteAttempts
 }
 
 // hasWitnessLease reports whether the witness can be expected to act on a release now. If it cannot, serving on
 // the partner's lease is better than a release that leads to no promotion.
-func (s *State) witnessed(now Instant) bool { return now < s.witnessLease }
+func (s *State) hasWitnessLease(now Instant) bool { return now < s.witnessLease }
 
 // handingOver reports whether the release in progress lets clients finish. The host keeps its right until the
 // handover is complete.
 func (s *State) handingOver() bool {
-	return s.release.begun && !s.release.stopped && (s.stopping() == OpHandOver || s.stopsForShutdown())
+	return s.release.begun && !s.release.stopped && (s.releaseOp() == OpHandOver || s.stopsForShutdown())
 }
 
 // wantsLease reports whether this host asks for leases.
-func (s *State) wantsLease() bool { return s.primary() && (!s.release.begun || s.handingOver()) }
+func (s *State) wantsLease() bool { return s.isPrimary() && (!s.release.begun || s.handingOver()) }
 
 // recoverLostRelease records a release that the witness knows of but the epoch file lacks, because the file was
 // lost (rule R9).
-func (s *State) releasedBefore(o *out) {
+func (s *State) recoverLostRelease(o *out) {
 	o.note(true, "the witness reports that this host released epoch %d, but the epoch file has no record of that",
 		s.File.Epoch)
 	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, false
 	s.release = release{}
 	s.witnessLease, s.partnerLease = 0, 0
-	s.save(o)
+	s.saveFile(o)
 }
 
 func (s *State) beginRelease(asked bool, why string, o *out) {
@@ -120,17 +120,17 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 // finishRelease saves the release once the database has stopped; the next report then announces it. Until then, a
 // release whose order was withdrawn is canceled. A saved release is final.
 func (s *State) finishRelease(now Instant, o *out) {
-	if s.release.asked && s.ask == AskNothing && !s.shutdown.begun {
+	if s.release.asked && s.order == AskNothing && !s.shutdown.begun {
 		untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
 		s.release = release{}
 		if untouched {
-			s.abandon(o)
+			s.cancelOp(o)
 			o.note(true, "keeping epoch %d, and the database keeps running: the request to step down was withdrawn before "+
 				"it was stopped", s.File.Epoch)
 			return
 		}
 		// The database may be stopped or stopping. Starting it again requires a new response (R10).
-		s.shut("the release was withdrawn", now, o)
+		s.fenceNow("the release was withdrawn", now, o)
 		o.note(true, "keeping epoch %d: the request to step down was withdrawn", s.File.Epoch)
 		return
 	}
@@ -140,12 +140,12 @@ func (s *State) finishRelease(now Instant, o *out) {
 	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, s.release.everything
 	s.release = release{}
 	s.witnessLease, s.partnerLease = 0, 0
-	s.save(o)
+	s.saveFile(o)
 	o.note(true, "epoch %d released", s.File.Epoch)
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.
-func (s *State) prepares(e Prepares) {
+func (s *State) handleHandOverProgress(e Prepares) {
 	if s.release.begun && s.op == OpHandOver && s.opID == e.ID {
 		if s.release.prepares = e.ID; e.Over {
 			s.release.prepares = 0
@@ -155,11 +155,11 @@ func (s *State) prepares(e Prepares) {
 
 // releaseOp returns the operation that stops the database for a release. A planned release prefers a handover,
 // which leaves every commit on the mirror.
-func (s *State) stopping() Op {
+func (s *State) releaseOp() Op {
 	if s.shutdown.noHandOver {
 		return OpStop
 	}
-	orderly := (s.ask == AskHandOver || s.ask == AskRelease || s.stopsForShutdown()) && !s.release.noHandOver
+	orderly := (s.order == AskHandOver || s.order == AskRelease || s.stopsForShutdown()) && !s.release.noHandOver
 	if orderly && s.engine.Running && s.engine.Role == RolePrimary && s.engine.MirrorAttached {
 		return OpHandOver
 	}

@@ -16,7 +16,7 @@ func TestRelease(t *testing.T) {
 		if a.do.Op != hold.OpStop || a.disk.Released != 0 || a.report().AskLease || a.s.Says().AskLease {
 			t.Fatalf("told %v, on disk %+v, report %+v", a.dos, a.disk, a.report())
 		}
-		a.finish()
+		a.finishOp()
 		if a.disk.Released != 1 || a.disk.ReleasedEverything || a.report().Released != 1 || a.s.Says().Released != 1 {
 			t.Fatalf("on disk %+v", a.disk)
 		}
@@ -36,19 +36,19 @@ func TestRelease(t *testing.T) {
 		}
 		// It is final: grants are ignored, and nothing is started.
 		a.at(100 * ms)
-		a.answer()
-		a.vouches(a.now)
-		a.looks()
+		a.witnessResponds()
+		a.partnerGrants(a.now)
+		a.observeEngine()
 		if _, _, ok := a.s.ServeUntil(a.now); ok || a.do.Op != hold.OpNone {
 			t.Errorf("serves: %t, told %v", ok, a.dos)
 		}
-		a.looks(func(e *hold.Look) { e.Running, e.Role = true, hold.RoleMirror }) // somebody started it
+		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RoleMirror }) // somebody started it
 		if a.do.Op != hold.OpStop {
 			t.Errorf("told %v", a.dos)
 		}
 		// The way back is a new epoch for the same primary.
-		a.answer(newEpoch("a"))
-		a.answer()
+		a.witnessResponds(newEpoch("a"))
+		a.witnessResponds()
 		if a.do.Op != hold.OpPromote || a.disk.Epoch != 2 || a.report().Released != 1 {
 			t.Errorf("told %v, on disk %+v", a.dos, a.disk)
 		}
@@ -56,24 +56,24 @@ func TestRelease(t *testing.T) {
 	t.Run("a new start does not serve a released epoch", func(t *testing.T) {
 		f := fileOf("a", 1, "a")
 		f.Released = 1
-		a := start(t, "a", f, hold.Mark{Epoch: 1, Endless: true})
+		a := startAgent(t, "a", f, hold.Mark{Epoch: 1, Endless: true})
 		a.at(time.Minute)
-		a.looks()
-		a.answer(sole)
-		a.answer(sole, later)
+		a.observeEngine()
+		a.witnessResponds(withSoleRight)
+		a.witnessResponds(withSoleRight, nextRevision)
 		if _, _, ok := a.s.ServeUntil(a.now); ok {
 			t.Error("serves")
 		}
 	})
 	t.Run("nor one that lost its file, if the witness has heard of the release", func(t *testing.T) {
 		for _, r := range []hold.Right{hold.RightSole, hold.RightLeased} {
-			a := blank(t, "a")
-			a.looks()
-			says := func(s *hold.WitnessSays) { s.Right, s.Released = r, s.Epoch }
-			a.answer(says)
+			a := startWithoutFile(t, "a")
+			a.observeEngine()
+			msg := func(s *hold.WitnessSays) { s.Right, s.Released = r, s.Epoch }
+			a.witnessResponds(msg)
 			a.at(lease)
-			a.answer(says)
-			a.answer(says, later)
+			a.witnessResponds(msg)
+			a.witnessResponds(msg, nextRevision)
 			if _, _, ok := a.s.ServeUntil(a.now); ok || a.disk.Released != 1 {
 				t.Errorf("%v: serves: %t, on disk %+v", r, ok, a.disk)
 			}
@@ -90,19 +90,19 @@ func TestDatabaseDied(t *testing.T) {
 		release bool
 	}{
 		{"leased, mirror attached", leasedPrimary, true},
-		{"leased, mirror detached", func(t *testing.T) *agent { a := leasedPrimary(t); a.looks(detached); return a }, false},
+		{"leased, mirror detached", func(t *testing.T) *agent { a := leasedPrimary(t); a.observeEngine(mirrorDetached); return a }, false},
 		{"leased, mirror attached, but the witness is lost", func(t *testing.T) *agent {
 			a := leasedPrimary(t)
 			for at := 500 * ms; at <= 2*lease; at += 500 * ms {
 				a.at(at)
-				a.vouches(a.now)
-				a.looks()
+				a.partnerGrants(a.now)
+				a.observeEngine()
 			}
 			return a
 		}, false},
 		{"sole", solePrimary, false},
-		{"sole, mirror attached", func(t *testing.T) *agent { a := solePrimary(t); a.looks(attached); return a }, false},
-		{"arm sent", armable, true},
+		{"sole, mirror attached", func(t *testing.T) *agent { a := solePrimary(t); a.observeEngine(mirrorAttached); return a }, false},
+		{"arm sent", armablePrimary, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := test.a(t)
@@ -115,18 +115,18 @@ func TestDatabaseDied(t *testing.T) {
 			}
 			a.now = a.now.Add(10 * ms)
 			a.engine.Running, a.engine.Role = false, hold.RoleNone
-			a.looks()
-			a.vouches(a.now)
-			a.answer(func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right })
+			a.observeEngine()
+			a.partnerGrants(a.now)
+			a.witnessResponds(func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right })
 			if a.do.Op != hold.OpPromote {
 				t.Errorf("not restarted: %v", a.dos)
 			}
 		})
 	}
 	t.Run("of a mirror: nothing is given back", func(t *testing.T) {
-		a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.looks()
-		a.finish()
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.observeEngine()
+		a.finishOp()
 		a.step(hold.EngineExited{Reason: "test"})
 		if a.disk.Released != 0 || a.do.Op == hold.OpStop {
 			t.Errorf("told %v", a.dos)
@@ -142,16 +142,16 @@ func TestDatabaseHangs(t *testing.T) {
 			at += 500 * ms
 			a.at(at)
 			if witness {
-				a.answer()
+				a.witnessResponds()
 			} else {
-				a.vouches(a.now)
+				a.partnerGrants(a.now)
 			}
 			a.step(hold.EngineSilent{Answered: at%time.Second == 0}) // one that only gives errors serves nobody either
 		}
 	}
 	t.Run("not before that", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks()
+		a.observeEngine()
 		silence(a, 3*lease, true)
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
@@ -165,20 +165,20 @@ func TestDatabaseHangs(t *testing.T) {
 		a := leasedPrimary(t)
 		a.step(hold.EngineExited{Reason: "test"}) // so that it must be brought up and made to hold again
 		a = leasedPrimary(t)
-		a.looks(func(e *hold.Look) { e.Run = "2" })
-		a.finish()
-		a.looks(attached)
+		a.observeEngine(func(e *hold.Look) { e.Run = "2" })
+		a.finishOp()
+		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.mark()
+		a.resetBase()
 		silence(a, 3*lease+500*ms, true)
 		if a.do.Op != hold.OpStop {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("also if this start has never seen it", func(t *testing.T) {
-		a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 		silence(a, 3*lease+500*ms, true)
 		if a.do.Op != hold.OpStop {
 			t.Errorf("told %v", a.dos)
@@ -186,14 +186,14 @@ func TestDatabaseHangs(t *testing.T) {
 	})
 	t.Run("without a witness it is restarted in place", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks()
+		a.observeEngine()
 		silence(a, 3*lease+500*ms, false)
 		if a.fences != 1 || a.disk.Released != 0 {
 			t.Fatalf("fenced %d times, on disk %+v", a.fences, a.disk)
 		}
 		a.now = a.now.Add(100 * ms)
-		a.looks()
-		a.vouches(a.now)
+		a.observeEngine()
+		a.partnerGrants(a.now)
 		if a.do.Op != hold.OpPromote {
 			t.Errorf("told %v", a.dos)
 		}
@@ -201,15 +201,15 @@ func TestDatabaseHangs(t *testing.T) {
 	t.Run("sole: nobody else could serve", func(t *testing.T) {
 		a := solePrimary(t)
 		a.at(time.Hour)
-		a.answer(sole)
+		a.witnessResponds(withSoleRight)
 		a.wantServing(true)
 	})
 	t.Run("promotion takes its time", func(t *testing.T) {
-		a := start(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 		a.at(lease)
-		a.looks()
-		a.answer()
-		a.mark()
+		a.observeEngine()
+		a.witnessResponds()
+		a.resetBase()
 		silence(a, time.Minute, true)
 		if a.do.Op != hold.OpPromote {
 			t.Errorf("told %v", a.dos)
@@ -222,19 +222,19 @@ func TestHandOver(t *testing.T) {
 	ask := func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = hold.AskHandOver, s.Epoch }
 	t.Run("the right lasts until the hand-over has ended", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		if a.do.Op != hold.OpHandOver {
 			t.Fatalf("told %v", a.dos)
 		}
 		for at := 500 * ms; at <= 10*time.Second; at += 500 * ms {
 			a.at(at)
-			a.answer(ask)
-			a.looks()
+			a.witnessResponds(ask)
+			a.observeEngine()
 			if a.fences > 0 || !a.report().AskLease || !a.s.Says().AskLease {
 				t.Fatalf("after %v: fenced %d times, report %+v", at, a.fences, a.report())
 			}
 		}
-		a.finish(everything)
+		a.finishOp(withAllCommits)
 		if a.disk.Released != 1 || !a.disk.ReleasedEverything || a.report().AskLease {
 			t.Errorf("on disk %+v", a.disk)
 		}
@@ -244,102 +244,102 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("its leases run out meanwhile: fenced, stopped, released without everything", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		a.at(lease)
 		a.step(hold.Tick{})
 		if a.fences != 1 {
 			t.Fatalf("fenced %d times", a.fences)
 		}
 		a.step(hold.Tick{})
-		a.finish()
+		a.finishOp()
 		if a.disk.Released != 1 || a.disk.ReleasedEverything {
 			t.Errorf("on disk %+v", a.disk)
 		}
 	})
 	t.Run("it fails: stopped without", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
-		a.finish(failed)
+		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.finishOp(withFailure)
 		if a.do.Op != hold.OpStop {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.finish()
+		a.finishOp()
 		if a.disk.Released != 1 || a.disk.ReleasedEverything {
 			t.Errorf("on disk %+v", a.disk)
 		}
 	})
 	t.Run("withdrawn before it has ended: shut, and opened by a new answer", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		a.at(100 * ms)
-		a.answer(later)
+		a.witnessResponds(nextRevision)
 		if a.fences != 1 || a.disk.Released != 0 {
 			t.Fatalf("fenced %d times, on disk %+v", a.fences, a.disk)
 		}
 		a.at(200 * ms)
-		a.looks()
-		a.answer()
+		a.observeEngine()
+		a.witnessResponds()
 		if a.do.Op != hold.OpPromote {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("withdrawn before anything was stopped: serves on", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		a.step(hold.Prepares{ID: a.do.ID})
 		a.at(100 * ms)
-		a.answer(later)
+		a.witnessResponds(nextRevision)
 		if a.fences != 0 || a.do.Op != hold.OpNone || a.disk.Released != 0 || !a.s.Status(a.now).Serving {
 			t.Fatalf("fenced %d times, told %v, %+v", a.fences, a.dos, a.s.Status(a.now))
 		}
-		a.answer(asked(hold.AskHandOver), later)
+		a.witnessResponds(withOrder(hold.AskHandOver), nextRevision)
 		a.step(hold.Prepares{ID: a.do.ID - 1}) // of the first, and late
 		if a.do.Op != hold.OpHandOver {
 			t.Fatalf("asked again, told %v", a.dos)
 		}
-		a.answer(later)
+		a.witnessResponds(nextRevision)
 		if a.fences != 1 {
 			t.Errorf("fenced %d times", a.fences)
 		}
 	})
 	t.Run("withdrawn when it was about to stop: shut", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		a.step(hold.Prepares{ID: a.do.ID})
 		a.step(hold.Prepares{ID: a.do.ID, Over: true})
-		if a.answer(later); a.fences != 1 {
+		if a.witnessResponds(nextRevision); a.fences != 1 {
 			t.Errorf("fenced %d times", a.fences)
 		}
 	})
 	t.Run("nothing is stopped for it without a mirror", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
-		a.answer(asked(hold.AskHandOver))
+		a.observeEngine(mirrorDetached)
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("nor for what was asked longer ago than a lease", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.looks(detached)
-		a.answer(asked(hold.AskHandOver))
+		a.observeEngine(mirrorDetached)
+		a.witnessResponds(withOrder(hold.AskHandOver))
 		for at := 500 * ms; at <= lease+500*ms; at += 500 * ms { // the witness is lost
 			a.at(at)
-			a.vouches(a.now)
-			a.looks()
+			a.partnerGrants(a.now)
+			a.observeEngine()
 		}
-		a.looks(attached)
+		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpNone {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.answer(ask)
+		a.witnessResponds(ask)
 		if a.do.Op != hold.OpHandOver {
 			t.Errorf("told %v", a.dos)
 		}
 	})
 	t.Run("nor for another epoch", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.answer(asked(hold.AskHandOver), func(s *hold.WitnessSays) { s.AskEpoch = 0 })
+		a.witnessResponds(withOrder(hold.AskHandOver), func(s *hold.WitnessSays) { s.AskEpoch = 0 })
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
@@ -361,7 +361,7 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := leasedPrimary(t)
-			a.asks(func(s *hold.Says) { s.AskLease, s.ReleaseAsked, s.Revision = false, test.epoch, test.revision })
+			a.partnerRequests(func(s *hold.Says) { s.AskLease, s.ReleaseAsked, s.Revision = false, test.epoch, test.revision })
 			if got := a.do.Op == hold.OpHandOver; got != test.want {
 				t.Errorf("told %v", a.dos)
 			}
@@ -369,13 +369,13 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 	}
 	t.Run("the mirror passes on what it has heard", func(t *testing.T) {
 		for ask, want := range map[hold.Ask]hold.Epoch{hold.AskRelease: 1, hold.AskWithhold: 1, hold.AskHandOver: 0, hold.AskUnmanage: 0} {
-			a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.step(hold.Tick{}) // says hello
-			a.answer(asked(ask))
+			a.witnessResponds(withOrder(ask))
 			if got := a.s.Says().ReleaseAsked; got != want {
 				t.Errorf("%v: passes on %d", ask, got)
 			}
-			if (want > 0) != has[hold.SendPartner](a) {
+			if (want > 0) != hasAction[hold.SendPartner](a) {
 				t.Errorf("%v: %v", ask, a.acts)
 			}
 		}
@@ -384,18 +384,18 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 
 // TestPartnerReleased: what the partner said of one epoch says nothing of a later one.
 func TestPartnerReleased(t *testing.T) {
-	a := start(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.asks(func(s *hold.Says) { s.Released, s.ReleasedEverything = 1, true })
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 1, true })
 	if r := a.report(); r.PartnerReleased != 1 || !r.PartnerReleasedEverything {
 		t.Fatalf("report %+v", r)
 	}
-	a.answer(newEpoch("b"))
-	a.answer(newEpoch("a"))
-	a.asks(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, false })
+	a.witnessResponds(newEpoch("b"))
+	a.witnessResponds(newEpoch("a"))
+	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, false })
 	if r := a.report(); r.PartnerReleased != 3 || r.PartnerReleasedEverything {
 		t.Errorf("report %+v: the mirror of epoch 3 has not everything", r)
 	}
-	a.asks(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, true })
+	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, true })
 	if r := a.report(); !r.PartnerReleasedEverything {
 		t.Errorf("report %+v", r)
 	}

@@ -45,15 +45,15 @@ func (s State) Report(now Instant) Report {
 		Pair: s.File.Pair, Known: s.Known, Epoch: s.File.Epoch, Primary: s.File.Primary,
 		Revision: s.File.Revision, Longest: s.File.Longest,
 		Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
-		PartnerReleased: s.partnerOver, PartnerReleasedEverything: s.partnerAll,
+		PartnerReleased: s.partnerReleased, PartnerReleasedEverything: s.partnerReleasedAll,
 		AskLease: s.wantsLease() && !s.unmanaged,
 		Request:  s.request, RequestRevision: s.File.Revision, RequestCause: s.requestWhy,
-		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.hearsPartner(now),
+		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.partnerReachable(now),
 		Serving: s.takesWrites(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
-		Complaint: s.complains(), Engine: s.offered(), Calm: !s.Urgent(now),
+		Complaint: s.problemText(), Engine: s.reportedEngine(), Calm: !s.Urgent(now),
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
-		PartnerIncarnation: s.heardPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
+		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
 	}
 	if endless {
 		r.ServesFor = -1
@@ -66,10 +66,10 @@ func (s State) Report(now Instant) Report {
 }
 
 // takesWrites reports whether clients can write here, as far as the database shows it.
-func (s *State) takesWrites(now Instant) bool { return s.serving(now) && !s.engine.RefusesClients }
+func (s *State) takesWrites(now Instant) bool { return s.isServing(now) && !s.engine.RefusesClients }
 
 // PartnerMessage returns the heartbeat to send to the partner now.
-func (s State) Says() Says { return s.says() }
+func (s State) Says() Says { return s.buildPartnerMessage() }
 
 // Status is the state shown by the host's status endpoints and load balancer checks.
 type Status struct {
@@ -95,14 +95,14 @@ func (s State) Status(now Instant) Status {
 	r := s.Report(now)
 	return Status{
 		Pair: s.File.Pair, Name: s.File.Name, Peer: s.File.Peer, Managed: s.Known && s.File.Epoch > 0, Epoch: s.File.Epoch,
-		Primary: s.primary(), Serving: s.serving(now), HandingOver: s.release.begun, Following: s.engine.Following,
+		Primary: s.isPrimary(), Serving: s.isServing(now), HandingOver: s.release.begun, Following: s.engine.Following,
 		Right: s.right, ServesFor: r.ServesFor,
-		Complaint: s.complains(), Op: s.op, Engine: s.engine,
+		Complaint: s.problemText(), Op: s.op, Engine: s.engine,
 	}
 }
 
 // problemText returns the error or condition that an operator should know of, or "".
-func (s *State) complains() string {
+func (s *State) problemText() string {
 	if s.File.Duplicate {
 		return DuplicateMessage
 	}
@@ -116,5 +116,5 @@ func (s *State) complains() string {
 // OtherRight reports whether the instance still has a right or a promise in this pair, so that no other pair may
 // begin with it (rule R16).
 func (s State) OtherRight(now Instant) bool {
-	return s.Known && s.File.Epoch > 0 && (s.primary() || now < s.promise)
+	return s.Known && s.File.Epoch > 0 && (s.isPrimary() || now < s.promise)
 }

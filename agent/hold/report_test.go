@@ -14,11 +14,11 @@ func TestHandingOver(t *testing.T) {
 	if s := status(); !s.Serving || s.HandingOver {
 		t.Fatalf("before: %+v", s)
 	}
-	a.answer(asked(hold.AskHandOver))
+	a.witnessResponds(withOrder(hold.AskHandOver))
 	if s := status(); a.do.Op != hold.OpHandOver || !s.Serving || !s.HandingOver {
 		t.Errorf("told %v; %+v", a.dos, s)
 	}
-	a.finish()
+	a.finishOp()
 	if s := status(); s.Serving || s.HandingOver || a.disk.Released != 1 {
 		t.Errorf("released: %+v", s)
 	}

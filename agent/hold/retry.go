@@ -15,15 +15,15 @@ const retryDelay = 2 * time.Second
 // succeeds soon after the partner or the network is back. A clone that fails after an hour has cost the primary
 // an hour of disk and network load.
 const (
-	longestWait   = time.Minute
-	longestCheap  = 8 * time.Second
-	longestRevive = retryDelay // clients cannot write meanwhile
-	cheapTry      = 10 * time.Second
+	maxRetryDelay        = time.Minute
+	maxCheapRetryDelay   = 8 * time.Second
+	maxPromoteRetryDelay = retryDelay // clients cannot write meanwhile
+	cheapAttempt         = 10 * time.Second
 )
 
 // backoff counts the consecutive failures of one operation. The count restarts when the operation, the epoch, the
 // peer or the cause changes.
-type tries struct {
+type backoff struct {
 	op    Op
 	epoch Epoch
 	peer  Peer
@@ -32,8 +32,8 @@ type tries struct {
 }
 
 // addFailure counts one more failure.
-func (t tries) again(op Op, file File, err string) tries {
-	now := tries{op: op, epoch: file.Epoch, peer: file.Peer, cause: cause(err), count: 1}
+func (t backoff) addFailure(op Op, file File, err string) backoff {
+	now := backoff{op: op, epoch: file.Epoch, peer: file.Peer, cause: stableCause(err), count: 1}
 	before := t
 	before.count = 1
 	if before == now {
@@ -43,27 +43,27 @@ func (t tries) again(op Op, file File, err string) tries {
 }
 
 // nextDelay returns the wait before the next attempt. took is the duration of the failed attempt.
-func (t tries) wait(took time.Duration) time.Duration {
-	longest := longestWait
+func (t backoff) nextDelay(took time.Duration) time.Duration {
+	longest := maxRetryDelay
 	switch {
 	case t.op == OpPromote:
-		longest = longestRevive
-	case took < cheapTry:
-		longest = longestCheap
+		longest = maxPromoteRetryDelay
+	case took < cheapAttempt:
+		longest = maxCheapRetryDelay
 	}
-	return min(retryDelay<<min(t.count-1, mostDoublings), longest)
+	return min(retryDelay<<min(t.count-1, maxDoublings), longest)
 }
 
 // shouldLog reports whether to log this failure: the first and every eighth. The reported error counts all of
 // them.
-func (t tries) loud() bool {
+func (t backoff) shouldLog() bool {
 	const nowAndThen = 8
 	return t.count == 1 || t.count%nowAndThen == 0
 }
 
 // retryText returns a suffix with the failure count and the delay. It is empty for the first failure, which may
 // be transient.
-func (t tries) words(wait time.Duration) string {
+func (t backoff) retryText(wait time.Duration) string {
 	if t.count == 1 {
 		return ""
 	}
@@ -72,7 +72,7 @@ func (t tries) words(wait time.Duration) string {
 
 // stableCause returns the part of an error that stays the same between attempts. It drops words that contain
 // digits, such as times, WAL positions and process ids.
-func cause(err string) string {
+func stableCause(err string) string {
 	var same []string
 	for word := range strings.FieldsSeq(err) {
 		if !strings.ContainsAny(word, "0123456789") {

@@ -23,7 +23,7 @@ const (
 // ShutDown reports that the host is shutting down. It cannot be taken back.
 type ShutDown struct{}
 
-func (ShutDown) event() {}
+func (ShutDown) isEvent() {}
 
 // shutdown is the progress of the host's shutdown for one pair. It is empty while the host keeps running.
 type shutdown struct {
@@ -38,7 +38,7 @@ type shutdown struct {
 
 func (s *State) beginShutdown(now Instant) {
 	if !s.shutdown.begun {
-		s.shutdown = shutdown{begun: true, since: now, wasPrimary: s.primary()}
+		s.shutdown = shutdown{begun: true, since: now, wasPrimary: s.isPrimary()}
 	}
 }
 
@@ -48,13 +48,13 @@ func (s *State) ShutdownDone(now Instant) bool {
 	switch {
 	case !d.begun || !s.Known || s.File.Epoch == 0 || s.unmanaged || s.foreign:
 		return true // the database is not the agent's to stop
-	case s.suspect():
+	case s.mayBeCopy():
 		return s.engineOK && !s.engine.Running && s.op == OpNone
 	case !d.stopped || s.release.begun:
 		return false
 	}
 	// The release must reach the witness, and this agent may be the only one that can resume a paused PgBouncer.
-	awaitsSuccessor := d.wasPrimary && !s.primary() && !s.peerPlans.alone && !s.peerPlans.shuttingDown
+	awaitsSuccessor := d.wasPrimary && !s.isPrimary() && !s.peerPlans.alone && !s.peerPlans.shuttingDown
 	return !awaitsSuccessor || now.Sub(d.stoppedAt) >= ShutdownWaitTimeout
 }
 
@@ -74,7 +74,7 @@ func (s *State) nextShutdownDeadline(now Instant) Instant {
 
 // asksSwitchover reports whether the witness should move this primary away now.
 func (s *State) asksSwitchover(now Instant) bool {
-	return s.shutdown.begun && !s.shutdown.stopping && !s.release.begun && !s.unmanaged && s.serving(now)
+	return s.shutdown.begun && !s.shutdown.stopping && !s.release.begun && !s.unmanaged && s.isServing(now)
 }
 
 // considerShutdown ends the wait before the stop.
@@ -89,12 +89,12 @@ func (s *State) considerShutdown(now Instant, o *out) {
 	}
 	d.stopping = true
 	switch {
-	case s.primary() && s.right == RightLeased && s.witnessed(now) && s.partnerMet && s.partnerTakes(now):
+	case s.isPrimary() && s.right == RightLeased && s.hasWitnessLease(now) && s.partnerMet && s.partnerCanTakeOver(now):
 		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts
 		// on a release at once.
 		s.beginRelease(false, "the host is shutting down, and no switchover has begun", o)
 		s.release.planned = true
-	case s.primary():
+	case s.isPrimary():
 		// Without a release this host can serve again on its mirror's lease, even if the witness is still away.
 		o.note(true, "the host is shutting down without a switchover: %s", s.noSwitchoverReason(now))
 	case s.File.Primary != s.Self && s.primaryNeedsMirror(now) && !s.peerPlans.shuttingDown:
@@ -106,12 +106,12 @@ func (s *State) considerShutdown(now Instant, o *out) {
 // waitsBeforeStop reports whether clients gain from leaving the database running for another moment.
 func (s *State) waitsBeforeStop(now Instant) bool {
 	switch {
-	case !s.primary():
+	case !s.isPrimary():
 		// An interrupted rewind would cost a clone.
 		return s.op == OpFollow || s.File.Primary != s.Self && s.primaryNeedsMirror(now)
-	case !s.heard || !s.engineOK || s.op == OpPromote:
+	case !s.haveRecord || !s.engineOK || s.op == OpPromote:
 		return true
-	case !s.serving(now) || s.partnerShuttingDown(now):
+	case !s.isServing(now) || s.partnerShuttingDown(now):
 		return false
 	case !s.engine.MirrorAttached:
 		return s.engine.Commits != CommitsAlone // MariaDB cannot stop cleanly while commits wait
@@ -122,18 +122,19 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 // primaryNeedsMirror reports whether the partner's commits may wait for this mirror. A primary that is shutting down
 // needs it to the end, for its leases and so that both copies are equal.
 func (s *State) primaryNeedsMirror(now Instant) bool {
-	return s.hearsPartner(now) && s.peerRole == RolePrimary && (!s.peerPlans.mirrorOptional || s.peerPlans.shuttingDown)
+	return s.partnerReachable(now) && s.peerRole == RolePrimary &&
+		(!s.peerPlans.mirrorOptional || s.peerPlans.shuttingDown)
 }
 
 func (s *State) noSwitchoverReason(now Instant) string {
 	switch {
 	case s.partnerShuttingDown(now):
 		return "the mirror's host is shutting down too"
-	case !s.heard || now.Sub(s.termSent) > s.File.Timing.Lease+s.reportInterval:
+	case !s.haveRecord || now.Sub(s.termSent) > s.File.Timing.Lease+s.reportInterval:
 		return "the witness is unreachable"
 	case !s.automatic:
 		return "the pair is paused"
-	case !s.serving(now):
+	case !s.isServing(now):
 		return "the database does not accept writes"
 	default:
 		return "the mirror is not ready to take over"
@@ -143,7 +144,7 @@ func (s *State) noSwitchoverReason(now Instant) string {
 // nextShutdownOp returns the operation for a host whose wait is over. A handover is the cleanest way to stop a
 // primary even if the epoch is kept: the mirror gets every commit, so a failover during the downtime needs no
 // rewind afterwards.
-func (s *State) nextShutdown() Op {
+func (s *State) nextShutdownOp() Op {
 	e := s.engine
 	switch {
 	case s.shutdown.stopped || s.foreign:
@@ -174,7 +175,7 @@ func (s *State) stopsForShutdown() bool {
 
 // reportedEngine returns the database's state as reported to the witness and the partner. Neither may count on a
 // host that is shutting down to take over, and every release understands "not promotable".
-func (s *State) offered() Look {
+func (s *State) reportedEngine() Look {
 	e := s.engine
 	if s.shutdown.begun {
 		e.Promotable, e.NotPromotable = false, "its host is shutting down"

@@ -6,17 +6,17 @@ import "time"
 // witness lease. Any other reports at the leader's interval, and a primary then serves on its mirror's lease alone.
 func (s *State) Urgent(now Instant) bool {
 	switch {
-	case s.ask != AskNothing, s.request != RequestNone, s.shutdown.begun, s.suspect(),
-		max(s.File.Released, s.partnerOver) >= s.File.Epoch:
+	case s.order != AskNothing, s.request != RequestNone, s.shutdown.begun, s.mayBeCopy(),
+		max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
-	case !s.primary():
-		return !s.hearsPartner(now) || now >= s.partnerLeaseOverdue()
+	case !s.isPrimary():
+		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()
 	case !s.takesWrites(now), s.engine.Commits == CommitsHeld && !s.engine.MirrorAttached:
 		return true
 	case max(s.hung.failing, s.hung.silence) > s.File.Timing.Heartbeat:
 		return true // releasing or restarting a hung database needs a recent answer
 	}
-	if _, endless, _ := s.ServeUntil(now); endless && !s.hearsPartner(now) {
+	if _, endless, _ := s.ServeUntil(now); endless && !s.partnerReachable(now) {
 		return false
 	}
 	return now >= s.partnerLeaseOverdue()
@@ -26,7 +26,7 @@ func (s *State) Urgent(now Instant) bool {
 func (s *State) partnerLeaseOverdue() Instant {
 	t := s.File.Timing
 	renewed := s.promise.Add(-t.Lease)
-	if s.primary() {
+	if s.isPrimary() {
 		renewed = s.partnerLease.Add(t.Guard - t.Lease)
 	}
 	return renewed.Add(max(2*t.Heartbeat, t.Lease/3))
@@ -42,7 +42,7 @@ func (s *State) witnessExpected(now Instant) bool {
 // the challenge, and the database's identity, role and replication mode. It is not a full comparison. It ignores
 // positions, time left, texts and warnings, and also the epoch, the revision and the other fields for which
 // [Step] itself emits a [SendWitness].
-func (r *Report) SameState(other *Report) bool { return r.state() == other.state() }
+func (r *Report) SameState(other *Report) bool { return r.comparedState() == other.comparedState() }
 
 // reportedState holds the fields that SameState compares. It omits those of witnessTrigger, whose changes are
 // sent immediately anyway.
@@ -55,7 +55,7 @@ type reportedState struct {
 	serveIn                                                        time.Duration
 }
 
-func (r *Report) state() reportedState {
+func (r *Report) comparedState() reportedState {
 	e := &r.Engine
 	return reportedState{
 		calm: r.Calm, hearsPartner: r.HearsPartner, partnerUnknown: r.PartnerUnknown,

@@ -15,11 +15,11 @@ func (s *state) mayBreakGlass(x side) bool {
 // breakGlass models a truthful operator (rule R18): the partner is switched off, and stays off until the witness
 // has recorded the override. Commits may be lost only if the pair was not armed.
 func (s *state) breakGlass(x side) {
-	s.lose(x.other())
+	s.loseHost(x.other())
 	if s.record.Right == pair.RightSole {
-		s.forgiven |= s.lacking(x)
+		s.forgiven |= s.missingWrites(x)
 	}
-	s.step(x, hold.Override{}, survives)
+	s.stepAgent(x, hold.Override{}, survives)
 	s.off, s.glassBroken = int8(x.other()), true
 }
 
@@ -32,11 +32,11 @@ func (s *state) keptOffForOverride() bool {
 	return h.state.OverridePending() || h.file.Override && h.file.Epoch > hold.Epoch(s.record.Epoch)
 }
 
-// survive loses the witness and the partner of x, and then makes x serve alone.
-func (s *state) survive(x side) {
+// loseAllAndBreakGlass loses the witness and the partner of x, and then makes x serve alone.
+func (s *state) loseAllAndBreakGlass(x side) {
 	s.leader, s.stale = nil, nil
-	s.lose(x.other())
-	s.live(5)
+	s.loseHost(x.other())
+	s.runSteps(5)
 	s.breakGlass(x)
-	s.live(3) // the override begins in the next step
+	s.runSteps(3) // the override begins in the next step
 }

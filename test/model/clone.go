@@ -10,9 +10,9 @@ import (
 // must never get a right or be accepted by the witness. It can reach every peer, and in each time step it sends
 // before the original, which is the worst case. A clone that states share is never modified.
 type clone struct {
-	of    side
-	said  uint64
-	state hold.State
+	of       side
+	sequence uint64
+	state    hold.State
 }
 
 const cloneIncarnation = "clone"
@@ -25,14 +25,14 @@ func (s *state) bootClone(x side) {
 
 // cloneIncumbent boots a clone; false: the original has just booted itself, so neither would be the incumbent.
 func (s *state) cloneIncumbent(x side) bool {
-	s.live(1) // what makes the original recognizable may have come back only now
+	s.runSteps(1) // what makes the original recognizable may have come back only now
 	s.bootClone(x)
 	return s.hosts[x].state.Report(s.hostNow()).Established
 }
 
-// recognizable reports whether the witness and the partner can both know that the original runs. If they cannot, a
+// isRecognizable reports whether the witness and the partner can both know that the original runs. If they cannot, a
 // clone is the same to them as a reboot, and docs/guarantees.md promises nothing.
-func (s *state) recognizable(x side) bool {
+func (s *state) isRecognizable(x side) bool {
 	runs := func(x side) bool { return s.hosts[x].alive && !s.hosts[x].frozen && s.hosts[x].managed }
 	witnessed := func(x side) bool { return runs(x) && s.cuts&(toWitness(x)|fromWitness(x)) == 0 }
 	linked := runs(x) && runs(x.other()) && s.cuts&(aToB|bToA) == 0
@@ -47,13 +47,13 @@ func (s *state) recognizable(x side) bool {
 
 // dropClone switches off an undetected clone once detection has become impossible.
 func (s *state) dropClone() {
-	if c := s.clone; c != nil && !c.state.File.Duplicate && !s.recognizable(c.of) {
+	if c := s.clone; c != nil && !c.state.File.Duplicate && !s.isRecognizable(c.of) {
 		s.clone = nil
 	}
 }
 
 // sendCloneHeartbeats delivers the clone's heartbeats to the witness and the partner, and their responses.
-func (s *state) cloneSpeaks() {
+func (s *state) sendCloneHeartbeats() {
 	if s.clone == nil {
 		return
 	}
@@ -63,19 +63,19 @@ func (s *state) cloneSpeaks() {
 	if s.leader != nil {
 		s.cloneReports()
 	}
-	says, partner := c.state.Says(), c.of.other()
-	s.stepAnd(partner, hold.PartnerAsked{Host: c.of.String(), Says: says}, survives, func(reply hold.Says) {
+	msg, partner := c.state.Says(), c.of.other()
+	s.stepAgentWithReply(partner, hold.PartnerAsked{Host: c.of.String(), Says: msg}, survives, func(reply hold.Says) {
 		s.cloneStep(hold.PartnerAnswered{Sent: s.hostNow(), Host: partner.String(), Says: reply})
 	})
 }
 
 func (s *state) cloneReports() {
 	c := s.clone
-	c.said++
-	report := wire.Report(wire.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.said,
-		Member: member(c.of)}, c.state.Report(s.hostNow()))
-	s.decide(&pair.Heard{Report: report, Receipt: s.witnessNow()})
-	asked := pair.Confirmed{Host: name(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
+	c.sequence++
+	report := wire.Report(wire.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.sequence,
+		Member: memberOf(c.of)}, c.state.Report(s.hostNow()))
+	s.stepLeader(&pair.Heard{Report: report, Receipt: s.witnessNow()})
+	asked := pair.Confirmed{Host: hostID(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
 	_, acts := pair.Step(*s.record, s.leader.watch, asked, s.witnessNow())
 	answer, _ := acts[0].(pair.Answer)
 	if refusal, ok := wire.Contested(answer, s.hostNow()); ok {

@@ -37,17 +37,17 @@ func (d *database) startByItself() {
 func (d *database) cutOff() { d.settled, d.opened = len(d.log), false }
 
 // isReplicating reports whether the partner's database receives the changes of x.
-func (s *state) receives(x side) bool {
+func (s *state) isReplicating(x side) bool {
 	p, m := &s.hosts[x].db, &s.partner(x).db
-	return p.running && p.primary && m.running && m.following && s.cuts&(aToB|bToA) == 0 && begins(m.log, p.log)
+	return p.running && p.primary && m.running && m.following && s.cuts&(aToB|bToA) == 0 && isPrefix(m.log, p.log)
 }
 
 // isPrefix reports whether one log is a prefix of the other.
-func begins(part, whole []uint8) bool {
+func isPrefix(part, whole []uint8) bool {
 	return len(part) <= len(whole) && slices.Equal(part, whole[:len(part)])
 }
 
-func (s *state) look(x side) hold.Look {
+func (s *state) observeEngine(x side) hold.Look {
 	d := &s.hosts[x].db
 	e := hold.Look{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
 		Position: s.written + uint64(len(d.log)), Promotable: d.data}
@@ -59,13 +59,13 @@ func (s *state) look(x side) hold.Look {
 	if !d.running {
 		return e
 	}
-	e.Role, e.Following = hold.RoleMirror, d.following && s.receives(x.other())
+	e.Role, e.Following = hold.RoleMirror, d.following && s.isReplicating(x.other())
 	if d.primary {
 		e.Role, e.Following, e.Commits = hold.RolePrimary, false, hold.CommitsAlone
 		if d.held {
 			e.Commits = hold.CommitsHeld
 		}
-		if s.receives(x) {
+		if s.isReplicating(x) {
 			e.MirrorAttached, e.MirrorFlushed = true, s.written+uint64(len(s.partner(x).db.log))
 		}
 	}
@@ -73,7 +73,7 @@ func (s *state) look(x side) hold.Look {
 }
 
 // isOpen reports whether clients can reach a primary on x. A kernel fence may take the whole guard to close.
-func (s *state) open(x side) bool {
+func (s *state) isOpen(x side) bool {
 	h := s.hosts[x]
 	port := h.endless || h.fence != 0 && s.hostNow() < h.fence.Add(guard)
 	return h.db.running && h.db.primary && port
@@ -81,52 +81,52 @@ func (s *state) open(x side) bool {
 
 // runClients writes to every open primary and collects acknowledgments. It checks for two primaries (G1) and for
 // commits that a new primary lacks (G2).
-func (s *state) clients() {
-	if s.open(a) && s.open(b) {
+func (s *state) runClients() {
+	if s.isOpen(a) && s.isOpen(b) {
 		s.violate("G1: both hosts are open")
 	}
 	for x := range side(both) {
-		if d := &s.hosts[x].db; !d.running || !d.primary || s.settled(x) {
+		if d := &s.hosts[x].db; !d.running || !d.primary || s.isQuiescent(x) {
 			continue
 		}
-		h := s.host(x)
-		if !s.open(x) {
+		h := s.mutableHost(x)
+		if !s.isOpen(x) {
 			h.db.cutOff()
 			continue
 		}
 		if !h.db.opened {
 			h.db.opened = true
-			s.admitted(h)
+			s.checkOpened(h)
 		}
 		if !h.db.draining && len(h.db.log) < maxLog {
 			h.db.log = append(slices.Clip(h.db.log), s.freshWrite())
 		}
-		s.flush(x)
+		s.flushLog(x)
 	}
 	s.forgetShared()
 }
 
 // isQuiescent reports whether runClients would change nothing on this primary.
-func (s *state) settled(x side) bool {
+func (s *state) isQuiescent(x side) bool {
 	d := &s.hosts[x].db
-	if !s.open(x) {
+	if !s.isOpen(x) {
 		return !d.opened && d.settled == len(d.log)
 	}
 	full := d.draining || len(d.log) == maxLog
-	behind := s.receives(x) && !s.stall && len(s.partner(x).db.log) < len(d.log)
+	behind := s.isReplicating(x) && !s.stall && len(s.partner(x).db.log) < len(d.log)
 	return d.opened && full && d.settled == len(d.log) && !behind
 }
 
 // checkOpened checks that a primary that has just opened has every acknowledged write (G2).
-func (s *state) admitted(h *host) {
-	if lost := s.lacking(h.side); lost != 0 {
+func (s *state) checkOpened(h *host) {
+	if lost := s.missingWrites(h.side); lost != 0 {
 		s.violate("G2: %v opens without acknowledged writes", h.side)
 	}
 	s.logf("%v is open to clients", h.side)
 }
 
 // missingWrites returns the acknowledged writes that a copy lacks.
-func (s *state) lacking(x side) uint32 {
+func (s *state) missingWrites(x side) uint32 {
 	lost := s.acked &^ s.forgiven
 	for _, id := range s.hosts[x].db.log {
 		lost &^= 1 << id
@@ -151,19 +151,19 @@ func (s *state) freshWrite() uint8 {
 }
 
 // flushLog sends the log to the mirror and acknowledges the writes that need not wait any longer.
-func (s *state) flush(x side) {
-	h := s.host(x)
+func (s *state) flushLog(x side) {
+	h := s.mutableHost(x)
 	n := h.db.settled
-	if s.receives(x) && !s.stall && len(s.partner(x).db.log) < len(h.db.log) {
-		s.host(x.other()).db.log = h.db.log
+	if s.isReplicating(x) && !s.stall && len(s.partner(x).db.log) < len(h.db.log) {
+		s.mutableHost(x.other()).db.log = h.db.log
 	}
 	switch {
-	case !s.open(x):
+	case !s.isOpen(x):
 		h.db.cutOff()
 		return
 	case !h.db.held:
 		n = len(h.db.log)
-	case s.receives(x):
+	case s.isReplicating(x):
 		n = max(n, len(s.partner(x).db.log))
 	}
 	for _, id := range h.db.log[h.db.settled:n] {
@@ -176,7 +176,8 @@ func (s *state) flush(x side) {
 func (s *state) forgetShared() {
 	la, lb := s.hosts[a].db.log, s.hosts[b].db.log
 	n := 0
-	for n < min(len(la), len(lb)) && la[n] == lb[n] && n < s.hosts[a].db.settledOr() && n < s.hosts[b].db.settledOr() {
+	for n < min(len(la), len(lb)) && la[n] == lb[n] &&
+		n < s.hosts[a].db.settledWrites() && n < s.hosts[b].db.settledWrites() {
 		n++
 	}
 	if n == 0 {
@@ -187,14 +188,14 @@ func (s *state) forgetShared() {
 		s.forgiven &^= 1 << id
 	}
 	for x := range side(both) {
-		d := &s.host(x).db
+		d := &s.mutableHost(x).db
 		d.log, d.settled = slices.Clone(d.log[n:]), max(0, d.settled-n)
 	}
 	s.written += uint64(n)
 }
 
 // settledWrites returns how many writes of the log no client is waiting for.
-func (d *database) settledOr() int {
+func (d *database) settledWrites() int {
 	if d.running && d.primary {
 		return d.settled
 	}
@@ -202,19 +203,19 @@ func (d *database) settledOr() int {
 }
 
 // opBlocked reports whether an operation cannot finish now, like a call to a real engine that does not return.
-func (s *state) blocked(x side, do hold.Do) bool {
+func (s *state) opBlocked(x side, do hold.Do) bool {
 	if do.Op != hold.OpHandOver {
 		return false
 	}
-	h := s.host(x)
+	h := s.mutableHost(x)
 	h.db.draining = true
-	s.flush(x)
-	return s.receives(x) && len(s.partner(x).db.log) < len(h.db.log)
+	s.flushLog(x)
+	return s.isReplicating(x) && len(s.partner(x).db.log) < len(h.db.log)
 }
 
 // executeOp applies the effect of an engine operation.
-func (s *state) carryOut(x side, op hold.Op) (failure string, everything bool) {
-	h := s.host(x)
+func (s *state) executeOp(x side, op hold.Op) (failure string, everything bool) {
+	h := s.mutableHost(x)
 	d, p := &h.db, &s.partner(x).db
 	switch op {
 	case hold.OpNone, hold.OpLetGo:
@@ -226,7 +227,7 @@ func (s *state) carryOut(x side, op hold.Op) (failure string, everything bool) {
 			d.run++
 		}
 		d.running, d.primary, d.following, d.held, d.data, d.opened, d.draining = true, false, true, true, true, false, false
-		if !begins(d.log, p.log) {
+		if !isPrefix(d.log, p.log) {
 			d.log = p.log
 		}
 		d.settled = len(d.log)
@@ -245,9 +246,9 @@ func (s *state) carryOut(x side, op hold.Op) (failure string, everything bool) {
 		d.held = true
 	case hold.OpReleaseCommits:
 		d.held = false
-		s.flush(x)
+		s.flushLog(x)
 	case hold.OpHandOver:
-		everything = s.receives(x) && len(p.log) == len(d.log)
+		everything = s.isReplicating(x) && len(p.log) == len(d.log)
 		d.kill()
 	case hold.OpStop:
 		d.kill()

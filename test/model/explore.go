@@ -17,7 +17,7 @@ import (
 const shards = 64
 
 // edge records how a state was first reached.
-type seen struct {
+type edge struct {
 	parent uint64
 	move   move
 }
@@ -25,20 +25,20 @@ type seen struct {
 type visited struct {
 	shard [shards]struct {
 		sync.Mutex
-		states map[uint64]seen
+		states map[uint64]edge
 	}
 }
 
 func newVisited() *visited {
 	v := &visited{}
 	for k := range v.shard {
-		v.shard[k].states = map[uint64]seen{}
+		v.shard[k].states = map[uint64]edge{}
 	}
 	return v
 }
 
 // add reports whether the state is new.
-func (v *visited) add(mark uint64, how seen) bool {
+func (v *visited) add(mark uint64, how edge) bool {
 	s := &v.shard[mark%shards]
 	s.Lock()
 	defer s.Unlock()
@@ -57,7 +57,7 @@ func (v *visited) has(mark uint64) bool {
 	return ok
 }
 
-func (v *visited) how(mark uint64) (seen, bool) {
+func (v *visited) edgeTo(mark uint64) (edge, bool) {
 	s := &v.shard[mark%shards]
 	h, ok := s.states[mark]
 	return h, ok
@@ -129,11 +129,11 @@ func (q *search) run(start *state, name string, progress io.Writer) result {
 	start.faults = q.family.budget
 	var e encoder
 	first := node{start, e.fingerprint(start)}
-	q.visited.add(first.mark, seen{})
+	q.visited.add(first.mark, edge{})
 	level, depth := []node{first}, 0
 	told := began
 	for len(level) > 0 && q.found == nil && (q.limit == 0 || q.visited.count() < q.limit) {
-		level = q.expand(level)
+		level = q.expandLevel(level)
 		depth++
 		if time.Since(told) > 2*time.Second && progress != nil {
 			told = time.Now()
@@ -148,13 +148,13 @@ func (q *search) run(start *state, name string, progress io.Writer) result {
 		depth: depth, complete: len(level) == 0, took: time.Since(began)}
 	if q.found != nil {
 		r.violation, r.complete = q.found.what, false
-		r.trace = q.trace(start, first.mark)
+		r.trace = q.formatTrace(start, first.mark)
 	}
 	return r
 }
 
-// expand explores the states of one level, and returns those of the next.
-func (q *search) expand(level []node) []node {
+// expandLevel explores the states of one level, and returns those of the next.
+func (q *search) expandLevel(level []node) []node {
 	next := make([][]node, q.workers)
 	var wait sync.WaitGroup
 	for w := range q.workers {
@@ -165,27 +165,27 @@ func (q *search) expand(level []node) []node {
 			for k := w; k < len(level); k += q.workers {
 				n := level[k]
 				level[k].state = nil // free this level while the next one grows
-				moves = q.family.moves(n.state, moves[:0])
+				moves = q.family.appendMoves(n.state, moves[:0])
 				for _, m := range moves {
-					s := q.family.after(n.state, m)
+					s := q.family.stateAfter(n.state, m)
 					if s == nil {
 						continue
 					}
 					tried++
 					if s.violation != "" {
-						q.report(&finding{what: s.violation, at: n.mark, last: &m})
+						q.reportFinding(&finding{what: s.violation, at: n.mark, last: &m})
 						return
 					}
 					mark := e.fingerprint(s)
-					if q.visited.add(mark, seen{n.mark, m}) {
+					if q.visited.add(mark, edge{n.mark, m}) {
 						next[w] = append(next[w], node{s, mark})
 					}
 				}
 				if len(n.state.queue) > 0 {
 					continue
 				}
-				if why := q.deadEnd(n.state, &e); why != "" {
-					q.report(&finding{what: why, at: n.mark})
+				if why := q.findDeadEnd(n.state, &e); why != "" {
+					q.reportFinding(&finding{what: why, at: n.mark})
 					return
 				}
 			}
@@ -202,7 +202,7 @@ func (q *search) expand(level []node) []node {
 	return all
 }
 
-func (q *search) report(f *finding) {
+func (q *search) reportFinding(f *finding) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.found == nil {
@@ -212,35 +212,35 @@ func (q *search) report(f *finding) {
 
 // recoverySteps is how long a pair may take to arm again after all faults have ended: two procedure timeouts and
 // the longest waits of a restored witness.
-const comeback = 60
+const recoverySteps = 60
 
 // findDeadEnd returns why the pair would not end up serving and armed if all faults stopped now, or "".
-func (q *search) deadEnd(s *state, e *encoder) string {
+func (q *search) findDeadEnd(s *state, e *encoder) string {
 	n := s.successor()
-	n.mend()
+	n.endFaults()
 	var path []uint64
-	for range comeback {
-		n.rest()
+	for range recoverySteps {
+		n.drainQueue()
 		if n.violation != "" {
 			return "when all faults have ended: " + n.violation
 		}
 		mark := e.fingerprint(n)
-		if n.well() || q.good.has(mark) {
+		if n.isHealthy() || q.good.has(mark) {
 			for _, p := range append(path, mark) {
-				q.good.add(p, seen{})
+				q.good.add(p, edge{})
 			}
 			return ""
 		}
 		path = append(path, mark)
-		n.help()
-		n.pass()
-		n.settle()
+		n.actAsOperator()
+		n.advanceTime()
+		n.finishMove()
 	}
 	return "dead end: the pair does not recover when all faults have ended"
 }
 
 // endFaults ends all faults. Delayed messages are lost; pending engine operations and commands complete.
-func (s *state) mend() {
+func (s *state) endFaults() {
 	s.faults, s.cuts, s.stall, s.clone, s.moves = 0, 0, false, nil, 0
 	if !s.keptOffForOverride() {
 		s.off, s.glassBroken = -1, false
@@ -254,69 +254,69 @@ func (s *state) mend() {
 	for x := range side(both) {
 		switch h := s.hosts[x]; {
 		case h.frozen:
-			s.wake(x)
+			s.thawAgent(x)
 		case !h.alive && s.off != int8(x):
-			s.boot(x)
+			s.startAgent(x)
 		}
 	}
 	if s.leader == nil {
-		s.elect(false)
+		s.electLeader(false)
 	}
 	s.stale = nil
-	s.settle()
+	s.finishMove()
 }
 
 // drainQueue processes all items of the current instant.
-func (s *state) rest() {
+func (s *state) drainQueue() {
 	for len(s.queue) > 0 && s.violation == "" {
 		s.moves++
-		s.process(s.next(), survives)
-		s.settle()
+		s.processItem(s.popItem(), survives)
+		s.finishMove()
 		s.queue = append(s.queue, s.late...)
 		s.late = nil
 	}
 }
 
 // actAsOperator does what a waiting pair needs from an operator: it resumes the pair and waives lost epoch files.
-func (s *state) help() {
+func (s *state) actAsOperator() {
 	for x := range side(both) {
 		if !s.hosts[x].alive && s.off != int8(x) {
-			s.boot(x) // it was kept off until the witness had been told
+			s.startAgent(x) // it was kept off until the witness had been told
 		}
 	}
 	switch {
 	case s.record.Stage == pair.StageRestored:
 		for x := range side(both) {
 			if h := s.hosts[x]; !h.known || h.file.Epoch == 0 {
-				s.decide(pair.Ask{Wish: pair.WishSpeak{Host: name(x), By: "op"}})
+				s.stepLeader(pair.Ask{Wish: pair.WishSpeak{Host: hostID(x), By: "op"}})
 			}
 		}
 	case s.record.Mode != pair.ModeAutomatic && s.record.Procedure == nil:
-		s.wish(resume)
+		s.submitRequest(resume)
 	}
 }
 
 // isHealthy reports whether the pair serves, is armed, and has lost nothing.
-func (s *state) well() bool {
+func (s *state) isHealthy() bool {
 	p := sideOf(string(s.record.Primary))
-	if !s.record.Armed() || s.record.Procedure != nil || !s.open(p) {
+	if !s.record.Armed() || s.record.Procedure != nil || !s.isOpen(p) {
 		return false
 	}
-	if s.lacking(p) != 0 {
+	if s.missingWrites(p) != 0 {
 		s.violate("G2: acknowledged writes are lost")
 		return false
 	}
-	return s.receives(p) && s.hosts[p].db.held
+	return s.isReplicating(p) && s.hosts[p].db.held
 }
 
 // formatTrace replays the path to the violation and returns it as text.
-func (q *search) trace(start *state, first uint64) string {
+func (q *search) formatTrace(start *state, first uint64) string {
 	var path []move
 	if q.found.last != nil {
 		path = append(path, *q.found.last)
 	}
 	for at := q.found.at; at != first; {
-		how, ok := q.visited.how(at)
+		how, ok := q.visited.edgeTo(at)
 		if !ok {
 			return "the path to the violation was lost"
 		}
@@ -326,29 +326,29 @@ func (q *search) trace(start *state, first uint64) string {
 	t := &tracer{}
 	s := start.successor()
 	for _, m := range slices.Backward(path) {
-		t.move(s, m)
-		n := q.family.after(s, m)
+		t.writeMove(s, m)
+		n := q.family.stateAfter(s, m)
 		if n == nil {
 			return t.String() + "the path to the violation cannot be replayed"
 		}
 		s = n
-		t.state(s)
+		t.writeState(s)
 	}
 	if s.violation == "" {
-		t.line(s, "all faults end")
+		t.writeLine(s, "all faults end")
 		s = s.successor()
-		s.mend()
-		for range comeback {
-			s.rest()
-			t.state(s)
-			if s.violation != "" || s.well() {
+		s.endFaults()
+		for range recoverySteps {
+			s.drainQueue()
+			t.writeState(s)
+			if s.violation != "" || s.isHealthy() {
 				break
 			}
-			s.help()
-			s.pass()
-			s.settle()
+			s.actAsOperator()
+			s.advanceTime()
+			s.finishMove()
 		}
 	}
-	t.line(s, "VIOLATION: "+q.found.what)
+	t.writeLine(s, "VIOLATION: "+q.found.what)
 	return t.String()
 }

@@ -4,7 +4,7 @@ import "slices"
 
 // quickSubset returns what `make test` explores: every single fault, from the most common states. `make model`
 // also explores combinations of faults, and `make nightly` allows one more fault.
-func share() map[string][]string {
+func quickSubset() map[string][]string {
 	return map[string][]string{
 		"all": {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
 	}
@@ -12,7 +12,7 @@ func share() map[string][]string {
 
 // allFamilies returns the sets of faults that are tried in combination. The family with all faults has a smaller
 // budget than the specialized families.
-func families() []*family {
+func allFamilies() []*family {
 	single := []uint8{aToWitness, bToWitness, witnessToA, witnessToB, aToB, bToA}
 	whole := []uint8{
 		aToWitness | witnessToA, bToWitness | witnessToB, aToB | bToA,

@@ -41,9 +41,9 @@ var horizons = map[string]horizon{
 	"Seen.At": twoLeases, "claim.namedAt": oneLease, "claim.blocked": gone,
 	"claim.partnerAlive": oneLease,
 	"State.witnessLease": gone, "State.partnerLease": gone, "State.promise": gone, "State.retryAt": gone,
-	"holding.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
-	"State.partnerSeen": oneLease, "State.askAt": oneLease, "State.mirrorOK": oneLease, "State.Started": oneLease,
-	"State.followSeen": message, "State.termSent": message, "State.gate": message, "holding.since": message,
+	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
+	"State.partnerSeen": oneLease, "State.orderAt": oneLease, "State.mirrorOK": oneLease, "State.Started": oneLease,
+	"State.followSeen": message, "State.termSent": message, "State.gateClosedAt": message, "syncProof.since": message,
 }
 
 type measure uint8
@@ -75,7 +75,7 @@ type field struct {
 
 // ignoredFields lists, as "Type.field", the fields that affect no decision and the counters that are encoded
 // separately.
-var forPeople = map[string]bool{
+var ignoredFields = map[string]bool{
 	"Record.Name": true, "Record.Pause": true, "Record.Last": true, "Record.Changed": true, "Record.EpochChanged": true,
 	"Policy.Profile": true, "Procedure.By": true, "Procedure.Reason": true, "Procedure.Started": true,
 	"Procedure.Limits":    true, // affects only other pairs, and the model has one
@@ -93,7 +93,7 @@ var forPeople = map[string]bool{
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
 	"Watch.drill":   true,
-	"State.opBegan": true, "State.tries": true, // the length of a backoff; only its existence matters
+	"State.opBegan": true, "State.backoff": true, // the length of a backoff; only its existence matters
 }
 
 // plans holds the field plan of each type in a state, in memory order.
@@ -109,7 +109,7 @@ func makePlans() map[reflect.Type][]field {
 }
 
 func appendPlan(p []field, t reflect.Type, at uintptr, of, name string) []field {
-	if forPeople[of+"."+name] {
+	if ignoredFields[of+"."+name] {
 		return p
 	}
 	m := measureOf(t, name)
@@ -191,37 +191,37 @@ var seed = maphash.MakeSeed()
 func (e *encoder) fingerprint(s *state) uint64 {
 	e.buf, e.s = e.buf[:0], s
 	e.run, e.start = 0, 0
-	e.put(s.record)
-	e.int(int64(s.cuts))
-	e.int(int64(s.faults))
-	e.int(int64(s.off))
-	e.bool(s.stall)
-	e.bool(s.glassBroken)
-	if e.bool(s.clone != nil); s.clone != nil {
-		e.put(&s.clone.state)
+	e.putStruct(s.record)
+	e.putInt(int64(s.cuts))
+	e.putInt(int64(s.faults))
+	e.putInt(int64(s.off))
+	e.putBool(s.stall)
+	e.putBool(s.glassBroken)
+	if e.putBool(s.clone != nil); s.clone != nil {
+		e.putStruct(&s.clone.state)
 	}
-	e.leading(s.leader)
-	e.leading(s.stale)
-	ids := e.ids()
+	e.putLeader(s.leader)
+	e.putLeader(s.stale)
+	ids := e.numberWrites()
 	for _, h := range s.hosts {
-		e.host(h, ids)
+		e.putHost(h, ids)
 	}
-	e.set(s.acked, ids)
-	e.set(s.forgiven, ids)
-	e.int(int64(len(s.queue)))
-	e.bool(s.moves == 0)
+	e.putWriteSet(s.acked, ids)
+	e.putWriteSet(s.forgiven, ids)
+	e.putInt(int64(len(s.queue)))
+	e.putBool(s.moves == 0)
 	for _, i := range s.queue {
-		e.item(i)
+		e.putItem(i)
 	}
 	for _, i := range s.late {
-		e.item(i)
+		e.putItem(i)
 	}
 	return maphash.Bytes(seed, e.buf)
 }
 
-func (e *encoder) int(v int64) { e.buf = binary.LittleEndian.AppendUint64(e.buf, uint64(v)) }
+func (e *encoder) putInt(v int64) { e.buf = binary.LittleEndian.AppendUint64(e.buf, uint64(v)) }
 
-func (e *encoder) bool(v bool) {
+func (e *encoder) putBool(v bool) {
 	if v {
 		e.buf = append(e.buf, 1)
 	} else {
@@ -229,43 +229,43 @@ func (e *encoder) bool(v bool) {
 	}
 }
 
-func (e *encoder) leading(l *leading) {
-	e.bool(l != nil)
+func (e *encoder) putLeader(l *leaderState) {
+	e.putBool(l != nil)
 	if l == nil {
 		return
 	}
-	e.measure(term, uint64(l.term))
-	e.put(&l.watch)
+	e.putRelative(term, uint64(l.term))
+	e.putStruct(&l.watch)
 	if l == e.s.stale {
-		e.put(l.record)
+		e.putStruct(l.record)
 	}
 }
 
-func (e *encoder) host(h *host, ids *numbering) {
+func (e *encoder) putHost(h *host, ids *numbering) {
 	e.run, e.start = h.db.run, h.start
 	d := &h.db
 	for _, v := range []bool{h.alive, h.frozen, h.managed, h.known, h.endless, d.data, d.running, d.primary, d.following,
 		d.held, d.opened, d.draining} {
-		e.bool(v)
+		e.putBool(v)
 	}
-	e.instant(uint64(h.fence), oneLease)
-	e.int(int64(h.boots))
-	e.int(int64(d.settled))
-	e.int(int64(len(d.log)))
+	e.putInstant(uint64(h.fence), oneLease)
+	e.putInt(int64(h.boots))
+	e.putInt(int64(d.settled))
+	e.putInt(int64(len(d.log)))
 	for _, id := range d.log {
-		e.int(int64(ids[id]))
+		e.putInt(int64(ids[id]))
 	}
-	e.int(int64(h.op.Op))
-	e.put(&h.file)
+	e.putInt(int64(h.op.Op))
+	e.putStruct(&h.file)
 	e.keepAll = h.frozen
-	e.put(&h.mark)
+	e.putStruct(&h.mark)
 	if h.alive && h.managed {
-		e.put(&h.state)
+		e.putStruct(&h.state)
 	}
 	e.keepAll = false
 	for _, i := range h.waiting {
 		if i != nil {
-			e.item(i)
+			e.putItem(i)
 		}
 	}
 }
@@ -273,7 +273,7 @@ func (e *encoder) host(h *host, ids *numbering) {
 // numbering renumbers writes by their first position in a log, because the ids themselves do not matter.
 type numbering [32]int8
 
-func (e *encoder) ids() *numbering {
+func (e *encoder) numberWrites() *numbering {
 	e.numbers = numbering{}
 	next := int8(1)
 	for _, h := range e.s.hosts {
@@ -287,7 +287,7 @@ func (e *encoder) ids() *numbering {
 	return &e.numbers
 }
 
-func (e *encoder) set(set uint32, ids *numbering) {
+func (e *encoder) putWriteSet(set uint32, ids *numbering) {
 	var out int64
 	for id := range uint8(32) {
 		switch {
@@ -298,57 +298,57 @@ func (e *encoder) set(set uint32, ids *numbering) {
 			out += 1 << 32 // in neither log
 		}
 	}
-	e.int(out)
+	e.putInt(out)
 }
 
-func (e *encoder) item(i *item) {
+func (e *encoder) putItem(i *item) {
 	h := e.s.hosts[i.host]
 	e.run, e.start = h.db.run, h.start
 	e.buf = append(e.buf, byte(i.kind), byte(i.host))
-	e.instant(uint64(i.born), message)
-	e.bool(i.twice)
-	e.bool(i.asks)
+	e.putInstant(uint64(i.born), message)
+	e.putBool(i.twice)
+	e.putBool(i.asks)
 	if i.kind != commit {
-		e.int(int64(h.start - i.start))
+		e.putInt(int64(h.start - i.start))
 	}
-	e.instant(uint64(i.sent), message)
-	e.instant(uint64(i.receipt), message)
+	e.putInstant(uint64(i.sent), message)
+	e.putInstant(uint64(i.receipt), message)
 	if i.term != 0 {
-		e.measure(term, uint64(i.term))
+		e.putRelative(term, uint64(i.term))
 	}
 	switch i.kind {
 	case report:
-		e.put(i.report)
-		e.rank(i)
+		e.putStruct(i.report)
+		e.putRank(i)
 	case confirm:
 		e.buf = append(e.buf, i.report.Incarnation...)
 	case answer:
-		if e.bool(i.refusal != nil); i.refusal != nil {
-			e.bool(i.refusal.IncumbentAge > 0)
-			e.instant(uint64(i.refusal.Sent.Add(-i.refusal.IncumbentAge)), far)
+		if e.putBool(i.refusal != nil); i.refusal != nil {
+			e.putBool(i.refusal.IncumbentAge > 0)
+			e.putInstant(uint64(i.refusal.Sent.Add(-i.refusal.IncumbentAge)), far)
 			return
 		}
-		e.put(i.answer)
+		e.putStruct(i.answer)
 	case reply:
 		e.run = e.s.hosts[i.host.other()].db.run
-		e.put(i.says)
+		e.putStruct(i.partnerMsg)
 	case asking:
-		e.put(i.says)
+		e.putStruct(i.partnerMsg)
 	case commit:
-		e.command(i.propose.Command)
+		e.putCommand(i.propose.Command)
 	case done:
-		e.int(int64(i.do.Op))
-		e.bool(i.do.ID == h.op.ID)
-		if e.bool(i.end != nil); i.end != nil {
-			e.bool(i.end.Everything)
-			e.bool(i.end.Err != "")
+		e.putInt(int64(i.do.Op))
+		e.putBool(i.do.ID == h.op.ID)
+		if e.putBool(i.end != nil); i.end != nil {
+			e.putBool(i.end.Everything)
+			e.putBool(i.end.Err != "")
 		}
 	case exit:
 	}
 }
 
 // putRank encodes a heartbeat's order among its host's heartbeats that are in flight or were received last.
-func (e *encoder) rank(i *item) {
+func (e *encoder) putRank(i *item) {
 	older := 0
 	for _, list := range [][]*item{e.s.queue, e.s.late} {
 		for _, o := range list {
@@ -357,58 +357,58 @@ func (e *encoder) rank(i *item) {
 			}
 		}
 	}
-	e.int(int64(older))
+	e.putInt(int64(older))
 	heard := false
 	if l := e.s.leader; l != nil {
-		r, _, ok := l.watch.SeenOf(*e.s.record, name(i.host), 0)
+		r, _, ok := l.watch.SeenOf(*e.s.record, hostID(i.host), 0)
 		heard = ok && r.Start == i.report.Start && r.Sequence >= i.report.Sequence
 	}
-	e.bool(heard)
+	e.putBool(heard)
 }
 
 // putCommand encodes a command's kind, revision and term. The rest follows from the state in which it was decided.
-func (e *encoder) command(c pair.Command) {
-	e.measure(revision, uint64(c.Revision))
-	e.measure(term, uint64(c.Term))
+func (e *encoder) putCommand(c pair.Command) {
+	e.putRelative(revision, uint64(c.Revision))
+	e.putRelative(term, uint64(c.Term))
 	e.buf = append(e.buf, reflect.TypeOf(c.Body).Name()...)
 	switch body := c.Body.(type) {
 	case pair.StepProcedure:
-		e.int(int64(body.Step))
+		e.putInt(int64(body.Step))
 	case pair.StartProcedure:
-		e.int(int64(body.Procedure.Kind))
-		e.int(int64(body.Procedure.Step))
-		e.bool(body.Procedure.AcceptLoss)
+		e.putInt(int64(body.Procedure.Kind))
+		e.putInt(int64(body.Procedure.Step))
+		e.putBool(body.Procedure.AcceptLoss)
 		e.buf = append(e.buf, body.Procedure.HostOff...)
 	case pair.EndProcedure:
-		e.bool(body.Done)
+		e.putBool(body.Done)
 	case pair.SetMode:
-		e.int(int64(body.Mode))
+		e.putInt(int64(body.Mode))
 	case pair.SetPolicy:
-		e.int(int64(body.Policy.Lease))
+		e.putInt(int64(body.Policy.Lease))
 	case pair.LowerLongest:
-		e.int(int64(body.To))
+		e.putInt(int64(body.To))
 	case pair.Promote:
-		e.bool(body.Forced)
+		e.putBool(body.Forced)
 	case pair.Adopt:
-		e.measure(epoch, uint64(body.Epoch))
+		e.putRelative(epoch, uint64(body.Epoch))
 		e.buf = append(e.buf, body.Primary...)
 	case pair.Create, pair.Announce, pair.Begin, pair.Arm, pair.Expose, pair.Reinstate, pair.ReplaceMirror, pair.Remove,
 		pair.Restore, pair.Note:
 	}
 }
 
-func (e *encoder) put(v any) {
+func (e *encoder) putStruct(v any) {
 	r := reflect.ValueOf(v)
-	e.fields(plans[r.Type().Elem()], r.UnsafePointer())
+	e.putFields(plans[r.Type().Elem()], r.UnsafePointer())
 }
 
-func (e *encoder) fields(p []field, at unsafe.Pointer) {
+func (e *encoder) putFields(p []field, at unsafe.Pointer) {
 	for k := range p {
 		f := &p[k]
 		v := unsafe.Add(at, f.offset)
 		switch f.measure {
 		case instant:
-			e.instant(*(*uint64)(v), f.horizon)
+			e.putInstant(*(*uint64)(v), f.horizon)
 		case text:
 			s := *(*string)(v)
 			e.buf = append(e.buf, byte(len(s)))
@@ -421,31 +421,31 @@ func (e *encoder) fields(p []field, at unsafe.Pointer) {
 			}
 			e.buf = append(e.buf, 0)
 		case runNumber:
-			e.number(*(*string)(v), e.run)
+			e.putNumber(*(*string)(v), e.run)
 		case startNumber:
-			e.number(*(*string)(v), e.start)
+			e.putNumber(*(*string)(v), e.start)
 		case procedure:
 			s := *(*string)(v)
-			e.bool(s == "")
-			e.bool(e.s.record.Procedure != nil && e.s.record.Procedure.ID == s)
+			e.putBool(s == "")
+			e.putBool(e.s.record.Procedure != nil && e.s.record.Procedure.ID == s)
 		case pointer:
 			to := *(*unsafe.Pointer)(v)
-			e.bool(to != nil)
+			e.putBool(to != nil)
 			if to != nil {
-				e.fields(f.deep, to)
+				e.putFields(f.deep, to)
 			}
 		default:
 			if f.size == 1 {
 				e.buf = append(e.buf, *(*byte)(v))
 			} else {
-				e.measure(f.measure, *(*uint64)(v))
+				e.putRelative(f.measure, *(*uint64)(v))
 			}
 		}
 	}
 }
 
 // putNumber encodes a run or a start relative to the host's current one.
-func (e *encoder) number(s string, present int) {
+func (e *encoder) putNumber(s string, present int) {
 	if s == "" {
 		e.buf = append(e.buf, 255)
 		return
@@ -458,7 +458,7 @@ func (e *encoder) number(s string, present int) {
 }
 
 // putInstant encodes an instant relative to now, clamped to its horizon.
-func (e *encoder) instant(v uint64, h horizon) {
+func (e *encoder) putInstant(v uint64, h horizon) {
 	back := longAgo
 	switch {
 	case e.keepAll || h == far:
@@ -472,31 +472,31 @@ func (e *encoder) instant(v uint64, h horizon) {
 		back = 2*e.s.record.LongestLease + step
 	}
 	if v == 0 {
-		e.int(0)
+		e.putInt(0)
 		return
 	}
-	e.int(int64(max(time.Duration(v)-e.s.now, -back))*2 | 1)
+	e.putInt(int64(max(time.Duration(v)-e.s.now, -back))*2 | 1)
 }
 
 // putRelative encodes a value relative to its reference. Zero always means "never" or "none".
-func (e *encoder) measure(m measure, v uint64) {
+func (e *encoder) putRelative(m measure, v uint64) {
 	if v == 0 || m == plain {
-		e.int(int64(v))
+		e.putInt(int64(v))
 		return
 	}
 	switch m {
 	case instant:
-		e.instant(v, far)
+		e.putInstant(v, far)
 	case revision:
-		e.int(int64(v-uint64(e.s.record.Revision))*2 | 1)
+		e.putInt(int64(v-uint64(e.s.record.Revision))*2 | 1)
 	case epoch:
-		e.int(int64(v-uint64(e.s.record.Epoch))*2 | 1)
+		e.putInt(int64(v-uint64(e.s.record.Epoch))*2 | 1)
 	case term:
-		e.int(int64(v-uint64(e.s.term))*2 | 1)
+		e.putInt(int64(v-uint64(e.s.term))*2 | 1)
 	case few:
-		e.int(min(int64(v), 3))
+		e.putInt(min(int64(v), 3))
 	case position:
-		e.int(max(int64(v-e.s.written), -1)*2 | 1)
+		e.putInt(max(int64(v-e.s.written), -1)*2 | 1)
 	default:
 		panic("model: not a measure of numbers")
 	}

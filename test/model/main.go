@@ -28,7 +28,7 @@ type settings struct {
 	family  string
 	start   string
 	workers int
-	share   map[string][]string // nil: every family from all of its states
+	subset  map[string][]string // nil: every family from all of its states
 }
 
 // run returns the exit code: 0 for no violation, 1 for a violation, 2 for a usage error.
@@ -45,12 +45,12 @@ func run(args []string, out, errs io.Writer) int {
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
-	if why := c.check(flags.Args()); why != "" {
+	if why := c.checkUsage(flags.Args()); why != "" {
 		_, _ = fmt.Fprintln(errs, "model: "+why)
 		return 2
 	}
 	if *list {
-		for _, f := range families() {
+		for _, f := range allFamilies() {
 			_, _ = fmt.Fprintf(out, "%-10s %d faults: %s\n%14s from %s\n", f.name, f.budget, f.about, "",
 				strings.Join(f.starts, ", "))
 		}
@@ -58,7 +58,7 @@ func run(args []string, out, errs io.Writer) int {
 	}
 	// Explored states become garbage immediately, so a larger heap is cheaper than frequent collections.
 	debug.SetGCPercent(150)
-	results := explore(c, out, errs)
+	results := runSearches(c, out, errs)
 	if len(results) == 0 {
 		_, _ = fmt.Fprintln(errs, "model: no such family or start state; see -list")
 		return 2
@@ -75,7 +75,7 @@ func run(args []string, out, errs io.Writer) int {
 }
 
 // checkUsage returns what is wrong with the command line, or "".
-func (c settings) check(args []string) string {
+func (c settings) checkUsage(args []string) string {
 	if len(args) > 0 {
 		return "unexpected arguments; only flags are accepted"
 	}
@@ -83,7 +83,7 @@ func (c settings) check(args []string) string {
 		return "-more and -states must not be negative, and -workers must be at least 1"
 	}
 	var names, starts []string
-	for _, f := range families() {
+	for _, f := range allFamilies() {
 		names, starts = append(names, f.name), append(starts, f.starts...)
 	}
 	for _, list := range []struct {
@@ -100,16 +100,16 @@ func (c settings) check(args []string) string {
 }
 
 // runSearches runs the searches in order and stops at the first violation.
-func explore(c settings, out, progress io.Writer) []result {
+func runSearches(c settings, out, progress io.Writer) []result {
 	named := func(list, name string) bool { return list == "" || slices.Contains(strings.Split(list, ","), name) }
 	var results []result
-	for _, f := range families() {
+	for _, f := range allFamilies() {
 		if !named(c.family, f.name) {
 			continue
 		}
 		f.budget += c.more
 		for _, start := range f.starts {
-			if !named(c.start, start) || c.share != nil && !slices.Contains(c.share[f.name], start) {
+			if !named(c.start, start) || c.subset != nil && !slices.Contains(c.subset[f.name], start) {
 				continue
 			}
 			q := &search{family: f, limit: c.limit, workers: c.workers, good: newVisited()}

@@ -12,7 +12,7 @@ import (
 func TestModel(t *testing.T) {
 	var out bytes.Buffer
 	states := 0
-	for _, r := range explore(settings{share: share(), workers: runtime.NumCPU()}, &out, nil) {
+	for _, r := range runSearches(settings{subset: quickSubset(), workers: runtime.NumCPU()}, &out, nil) {
 		states += r.states
 		if r.violation != "" || !r.complete {
 			t.Fatal(out.String())
@@ -28,16 +28,16 @@ func TestModel(t *testing.T) {
 // have gone on.
 func TestSteadyState(t *testing.T) {
 	s := startState("armed")
-	s.live(1)
+	s.runSteps(1)
 	var e encoder
 	first := e.fingerprint(s)
 	for range 3 {
-		s.live(1)
+		s.runSteps(1)
 		if e.fingerprint(s) != first {
 			t.Fatal("a step of time without a fault leads to another state")
 		}
 	}
-	s.host(b).file.Released = 1
+	s.mutableHost(b).file.Released = 1
 	if e.fingerprint(s) == first {
 		t.Error("another epoch file is not told from the first")
 	}
@@ -45,7 +45,7 @@ func TestSteadyState(t *testing.T) {
 
 // TestStartStates: each is what its name says.
 func TestStartStates(t *testing.T) {
-	for _, f := range families() {
+	for _, f := range allFamilies() {
 		for _, name := range f.starts {
 			s := startState(name)
 			if s.violation != "" {
@@ -53,7 +53,7 @@ func TestStartStates(t *testing.T) {
 			}
 			var e encoder
 			q := &search{family: f, workers: 1, good: newVisited()}
-			if why := q.deadEnd(s, &e); why != "" {
+			if why := q.findDeadEnd(s, &e); why != "" {
 				t.Errorf("%s: %s", name, why)
 			}
 		}
@@ -62,12 +62,12 @@ func TestStartStates(t *testing.T) {
 
 // TestFindsWhatIsWrong: a state that breaks a promise is found, and the way to it can be read.
 func TestFindsWhatIsWrong(t *testing.T) {
-	f := families()[0]
+	f := allFamilies()[0]
 	f.verbs = []verb{reboot}
 	f.budget = 1
 	start := startState("armed")
-	start.host(b).endless = true // the fence of the mirror stays open: nothing keeps it from serving beside the primary
-	d := &start.host(b).db
+	start.mutableHost(b).endless = true // the fence of the mirror stays open: nothing keeps it from serving beside the primary
+	d := &start.mutableHost(b).db
 	d.primary, d.following, d.held = true, false, false
 	q := &search{family: f, workers: 2, good: newVisited()}
 	r := q.run(start, "broken", nil)
@@ -95,7 +95,7 @@ func TestFieldsExist(t *testing.T) {
 	for u := range plans {
 		walk(u)
 	}
-	for name := range forPeople {
+	for name := range ignoredFields {
 		if !there[name] {
 			t.Errorf("there is no field %s", name)
 		}
@@ -104,7 +104,7 @@ func TestFieldsExist(t *testing.T) {
 		if !there[name] {
 			t.Errorf("there is no field %s", name)
 		}
-		if forPeople[name] {
+		if ignoredFields[name] {
 			t.Errorf("%s both counts and does not", name)
 		}
 	}

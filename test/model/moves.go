@@ -104,7 +104,7 @@ func (m move) describe(s *state) string {
 	case failOp:
 		return "FAILS: " + s.queue[0].String()
 	case cut:
-		return "CUT: " + links(m.arg)
+		return "CUT: " + linkNames(m.arg)
 	default:
 		if w, ok := hostWords[m.what]; ok {
 			return fmt.Sprintf(w, side(m.arg))
@@ -113,7 +113,7 @@ func (m move) describe(s *state) string {
 	}
 }
 
-func links(bits uint8) string {
+func linkNames(bits uint8) string {
 	names := [...]string{"a>witness", "b>witness", "witness>a", "witness>b", "a>b", "b>a"}
 	var out []string
 	for k, n := range names {
@@ -125,8 +125,8 @@ func links(bits uint8) string {
 }
 
 // appendMoves appends every move that is possible in a state.
-func (f *family) moves(s *state, out []move) []move {
-	if s.arrivable() {
+func (f *family) appendMoves(s *state, out []move) []move {
+	if s.lateItemsMayArrive() {
 		for k := range s.late {
 			out = append(out, move{arrive, uint8(k)})
 		}
@@ -134,12 +134,12 @@ func (f *family) moves(s *state, out []move) []move {
 	if len(s.queue) > 0 {
 		out = append(out, move{what: proceed})
 		if s.faults > 0 {
-			out = f.disturb(s, out)
+			out = f.appendItemFaults(s, out)
 		}
 		return out
 	}
 	out = append(out, move{what: tick})
-	out = s.recover(out)
+	out = s.appendRecoveries(out)
 	if s.faults == 0 {
 		return out
 	}
@@ -153,13 +153,13 @@ func (f *family) moves(s *state, out []move) []move {
 			}
 		case stop, restart, forgets, crash, reboot, freeze, osStart, cloned, breakGlass:
 			for x := range side(both) {
-				if s.can(v, x) {
+				if s.isEnabled(v, x) {
 					out = append(out, move{v, uint8(x)})
 				}
 			}
 		case delay, double, dieFirst, dieThen, failOp:
 		default:
-			if s.can(v, a) {
+			if s.isEnabled(v, a) {
 				out = append(out, move{what: v})
 			}
 		}
@@ -170,7 +170,7 @@ func (f *family) moves(s *state, out []move) []move {
 // lateItemsMayArrive reports whether delayed items are tried now: between time steps, at the start of a step, and
 // between a decision, request or operation and its outcome. Anywhere else they would only swap places with
 // independent items.
-func (s *state) arrivable() bool {
+func (s *state) lateItemsMayArrive() bool {
 	if len(s.queue) == 0 || s.moves == 0 {
 		return true
 	}
@@ -179,7 +179,7 @@ func (s *state) arrivable() bool {
 }
 
 // appendItemFaults appends the faults that can affect the next item.
-func (f *family) disturb(s *state, out []move) []move {
+func (f *family) appendItemFaults(s *state, out []move) []move {
 	i := s.queue[0]
 	message := i.kind == report || i.kind == answer || i.kind == asking || i.kind == reply
 	for _, v := range f.verbs {
@@ -215,7 +215,7 @@ func (f *family) disturb(s *state, out []move) []move {
 }
 
 // appendRecoveries appends the moves that end a fault.
-func (s *state) recover(out []move) []move {
+func (s *state) appendRecoveries(out []move) []move {
 	if s.cuts != 0 {
 		out = append(out, move{what: heal})
 	}
@@ -237,7 +237,7 @@ func (s *state) recover(out []move) []move {
 }
 
 // isEnabled reports whether a fault or an operator's action is possible now.
-func (s *state) can(v verb, x side) bool {
+func (s *state) isEnabled(v verb, x side) bool {
 	h := s.hosts[x]
 	switch v {
 	case stop, restart, forgets, freeze:
@@ -249,7 +249,7 @@ func (s *state) can(v verb, x side) bool {
 	case osStart:
 		return !h.db.running && h.db.data
 	case cloned:
-		return s.clone == nil && h.known && h.file.Epoch > 0 && s.recognizable(x)
+		return s.clone == nil && h.known && h.file.Epoch > 0 && s.isRecognizable(x)
 	case breakGlass:
 		return s.mayBreakGlass(x)
 	case noQuorum, election:
@@ -276,22 +276,22 @@ func (s *state) can(v verb, x side) bool {
 }
 
 // stateAfter returns the state after a move, or nil if the move is impossible.
-func (f *family) after(s *state, m move) *state {
+func (f *family) stateAfter(s *state, m move) *state {
 	n := s.successor()
 	if m.what >= delay {
 		n.faults--
 	}
 	n.moves++
-	if ok := n.do(m); !ok {
+	if ok := n.applyMove(m); !ok {
 		return nil
 	}
-	n.settle()
+	n.finishMove()
 	return n
 }
 
 // finishMove runs the clients and cleans up after every move.
-func (s *state) settle() {
-	s.clients()
+func (s *state) finishMove() {
+	s.runClients()
 	if s.off >= 0 && s.record.Procedure == nil && !s.keptOffForOverride() {
 		s.off, s.glassBroken = -1, false
 	}
@@ -300,14 +300,14 @@ func (s *state) settle() {
 	if s.stale != nil && !slices.ContainsFunc(s.late, ofStale) && !slices.ContainsFunc(s.queue, ofStale) {
 		s.stale = nil
 	}
-	s.late = slices.DeleteFunc(s.late, s.vain)
+	s.late = slices.DeleteFunc(s.late, s.isObsolete)
 	if s.moves > 300 {
 		s.violate("livelock: messages trigger each other endlessly")
 	}
 }
 
 // isObsolete reports whether a delayed item is lost or can no longer have an effect.
-func (s *state) vain(i *item) bool {
+func (s *state) isObsolete(i *item) bool {
 	if s.now-i.born > oldest && i.kind != commit && i.kind != done {
 		return true
 	}
@@ -321,43 +321,43 @@ func (s *state) vain(i *item) bool {
 	return false
 }
 
-func (s *state) next() *item {
+func (s *state) popItem() *item {
 	i := s.queue[0]
 	s.queue = s.queue[1:]
 	return i
 }
 
-func (s *state) do(m move) bool {
+func (s *state) applyMove(m move) bool {
 	x := side(m.arg)
 	switch m.what {
 	case proceed:
-		return s.process(s.next(), survives)
+		return s.processItem(s.popItem(), survives)
 	case arrive:
 		i := s.late[m.arg]
 		s.late = slices.Delete(s.late, int(m.arg), int(m.arg)+1)
-		return s.process(i, survives)
+		return s.processItem(i, survives)
 	case delay:
-		s.holdUp(s.next())
+		s.delayItem(s.popItem())
 	case double:
-		i := s.next()
+		i := s.popItem()
 		twin := *i
 		twin.twice = true
-		s.holdUp(&twin)
-		return s.process(i, survives)
+		s.delayItem(&twin)
+		return s.processItem(i, survives)
 	case dieFirst:
-		return s.process(s.next(), beforeSave)
+		return s.processItem(s.popItem(), beforeSave)
 	case dieThen:
-		return s.process(s.next(), afterSave)
+		return s.processItem(s.popItem(), afterSave)
 	case failOp:
-		s.fail(s.next())
+		s.failOperation(s.popItem())
 	case tick:
-		s.pass()
+		s.advanceTime()
 	case heal:
 		s.cuts = 0
 	case wake:
 		for x := range side(both) {
 			if s.hosts[x].frozen {
-				s.wake(x)
+				s.thawAgent(x)
 			}
 		}
 	case keepUp:
@@ -367,34 +367,34 @@ func (s *state) do(m move) bool {
 	case cut:
 		s.cuts |= m.arg
 	case bootUp:
-		s.boot(x)
+		s.startAgent(x)
 	case stop:
-		s.kill(x)
+		s.killAgent(x)
 	case restart:
-		s.kill(x)
-		s.boot(x)
+		s.killAgent(x)
+		s.startAgent(x)
 	case forgets:
-		s.forget(x)
+		s.loseEpochFile(x)
 	case crash:
-		s.crash(x)
+		s.crashDatabase(x)
 	case reboot:
-		s.lose(x)
+		s.loseHost(x)
 	case freeze:
-		s.host(x).frozen = true
+		s.mutableHost(x).frozen = true
 	case osStart:
-		s.host(x).db.startByItself()
+		s.mutableHost(x).db.startByItself()
 	case cloned:
 		return s.cloneIncumbent(x)
 	case breakGlass:
 		s.breakGlass(x)
 	case vote, election:
-		s.elect(false)
+		s.electLeader(false)
 	case outlived:
-		s.elect(true)
+		s.electLeader(true)
 	case noQuorum:
 		s.leader, s.stale = nil, nil
 	default:
-		s.wish(m.what)
+		s.submitRequest(m.what)
 	}
 	return true
 }

@@ -12,7 +12,7 @@ func startState(name string) *state {
 	if name == "forming" {
 		return s
 	}
-	s.live(20)
+	s.runSteps(20)
 	s.backup = s.record
 	switch name {
 	case "armed":
@@ -29,34 +29,34 @@ func startState(name string) *state {
 	case "cloned-mirror":
 		s.bootClone(b)
 	case "primary-overridden":
-		s.survive(a)
+		s.loseAllAndBreakGlass(a)
 	case "mirror-overridden":
-		s.survive(b)
+		s.loseAllAndBreakGlass(b)
 	case "exposed":
-		s.lose(b)
-		s.live(4)
+		s.loseHost(b)
+		s.runSteps(4)
 	case "promoted":
-		s.crash(a)
-		s.liveUntil(func() bool { return s.record.Epoch == 2 })
+		s.crashDatabase(a)
+		s.runUntil(func() bool { return s.record.Epoch == 2 })
 	case "released":
 		s.cuts = bToWitness | witnessToB
-		s.crash(a)
-		s.rest()
+		s.crashDatabase(a)
+		s.drainQueue()
 	case "shortened":
-		s.wish(longer)
-		s.live(10)
-		s.wish(shorter)
-		s.rest()
+		s.submitRequest(longer)
+		s.runSteps(10)
+		s.submitRequest(shorter)
+		s.drainQueue()
 	case "paused":
-		s.wish(pause)
-		s.live(3)
+		s.submitRequest(pause)
+		s.runSteps(3)
 	case "restored":
 		for range 3 {
-			s.wish(switchover)
-			s.live(10)
+			s.submitRequest(switchover)
+			s.runSteps(10)
 		}
 		s.backup = &[]pair.Record{*s.backup}[0]
-		s.restore()
+		s.restoreWitness()
 	default:
 		panic(fmt.Sprintf("model: no start state %q", name))
 	}
@@ -68,26 +68,26 @@ func startState(name string) *state {
 }
 
 // runSteps advances time without faults.
-func (s *state) live(steps int) {
+func (s *state) runSteps(steps int) {
 	for range steps {
-		s.rest()
-		s.pass()
-		s.settle()
+		s.drainQueue()
+		s.advanceTime()
+		s.finishMove()
 	}
-	s.rest()
+	s.drainQueue()
 }
 
-func (s *state) liveUntil(ok func() bool) {
+func (s *state) runUntil(ok func() bool) {
 	for range 20 {
 		for len(s.queue) > 0 && !ok() {
-			s.process(s.next(), survives)
-			s.settle()
+			s.processItem(s.popItem(), survives)
+			s.finishMove()
 		}
 		if ok() {
 			return
 		}
-		s.pass()
-		s.settle()
+		s.advanceTime()
+		s.finishMove()
 	}
 	panic("model: a start state was not reached")
 }

@@ -67,8 +67,8 @@ func toPartner(x side) uint8   { return aToB << x }
 type state struct {
 	now    time.Duration
 	record *pair.Record
-	leader *leading // nil: no quorum
-	stale  *leading // deposed, and does not know it yet
+	leader *leaderState // nil: no quorum
+	stale  *leaderState // deposed, and does not know it yet
 	term   pair.Term
 	hosts  [both]*host
 	owned  [both]bool // hosts that this state may still change in place
@@ -95,7 +95,7 @@ type state struct {
 }
 
 // leaderState is the volatile state of a node that is, or believes to be, the leader.
-type leading struct {
+type leaderState struct {
 	term   pair.Term
 	watch  pair.Watch
 	record *pair.Record
@@ -103,20 +103,20 @@ type leading struct {
 
 // host is an agent with its database.
 type host struct {
-	side    side
-	alive   bool // the agent runs
-	frozen  bool
-	managed bool
-	start   int
-	boots   int // how often the machine was lost: each boot is another incarnation
-	said    uint64
-	state   hold.State
-	file    hold.File // on disk
-	known   bool
-	mark    hold.Mark
-	fence   hold.Instant // when the kernel closes the port; 0: closed
-	endless bool
-	op      hold.Do // the running operation
+	side     side
+	alive    bool // the agent runs
+	frozen   bool
+	managed  bool
+	start    int
+	boots    int // how often the machine was lost: each boot is another incarnation
+	sequence uint64
+	state    hold.State
+	file     hold.File // on disk
+	known    bool
+	mark     hold.Mark
+	fence    hold.Instant // when the kernel closes the port; 0: closed
+	endless  bool
+	op       hold.Do // the running operation
 	// waiting holds the first item of each kind that arrived while the agent was frozen.
 	waiting [exit + 1]*item
 	db      database
@@ -138,22 +138,22 @@ const (
 
 // item is a message or an operation in flight. It is never modified.
 type item struct {
-	kind    kind
-	born    time.Duration
-	host    side // the sender or the recipient; for partner messages, the requester
-	start   int
-	sent    hold.Instant
-	receipt pair.Instant
-	term    pair.Term
-	asks    bool // for a lease
-	report  *pair.Report
-	answer  *hold.WitnessSays
-	refusal *hold.Contested // instead of answer
-	says    *hold.Says
-	propose *pair.Propose
-	do      hold.Do
-	end     *hold.EngineDone // the result, if the operation has finished
-	twice   bool             // a duplicate of an item that was already delivered
+	kind       kind
+	born       time.Duration
+	host       side // the sender or the recipient; for partner messages, the requester
+	start      int
+	sent       hold.Instant
+	receipt    pair.Instant
+	term       pair.Term
+	asks       bool // for a lease
+	report     *pair.Report
+	answer     *hold.WitnessSays
+	refusal    *hold.Contested // instead of answer
+	partnerMsg *hold.Says
+	propose    *pair.Propose
+	do         hold.Do
+	end        *hold.EngineDone // the result, if the operation has finished
+	twice      bool             // a duplicate of an item that was already delivered
 }
 
 func (i *item) String() string {
@@ -171,7 +171,7 @@ func (i *item) String() string {
 	case asking:
 		return fmt.Sprintf("partner heartbeat of %v", i.host)
 	case reply:
-		return fmt.Sprintf("partner's answer to %v (epoch %d, lease %v)", i.host, i.says.Epoch, i.says.Lease)
+		return fmt.Sprintf("partner's answer to %v (epoch %d, lease %v)", i.host, i.partnerMsg.Epoch, i.partnerMsg.Lease)
 	case commit:
 		return fmt.Sprintf("%T", i.propose.Command.Body)
 	case done:
@@ -190,8 +190,8 @@ func (s *state) successor() *state {
 	return &n
 }
 
-// host returns a host that this state may change.
-func (s *state) host(x side) *host {
+// mutableHost returns a host that this state may change.
+func (s *state) mutableHost(x side) *host {
 	if !s.owned[x] {
 		h := *s.hosts[x]
 		s.hosts[x], s.owned[x] = &h, true
@@ -214,8 +214,8 @@ func (s *state) violate(format string, args ...any) {
 func (s *state) hostNow() hold.Instant    { return hold.Instant(s.now) }
 func (s *state) witnessNow() pair.Instant { return pair.Instant(s.now) }
 
-// say queues something for this instant, unless the link it takes is cut.
-func (s *state) say(i *item) {
+// enqueueItem queues something for this instant, unless the link it takes is cut.
+func (s *state) enqueueItem(i *item) {
 	i.born = s.now
 	switch i.kind {
 	case report:
@@ -244,24 +244,24 @@ func (s *state) say(i *item) {
 }
 
 // delayItem keeps an item for later. If too many are delayed, the oldest is lost.
-func (s *state) holdUp(i *item) {
+func (s *state) delayItem(i *item) {
 	if len(s.late) == maxLate {
 		s.late = s.late[1:]
 	}
 	s.late = append(s.late, i)
 }
 
-func name(x side) pair.HostID { return pair.HostID(x.String()) }
+func hostID(x side) pair.HostID { return pair.HostID(x.String()) }
 
-func member(x side) pair.Member {
-	return pair.Member{Host: name(x), Instance: "db", LinkAddress: x.String() + ":1", ServiceAddress: x.String() + ":2",
+func memberOf(x side) pair.Member {
+	return pair.Member{Host: hostID(x), Instance: "db", LinkAddress: x.String() + ":1", ServiceAddress: x.String() + ":2",
 		Engine: "model", SystemID: "x"}
 }
 
 // newState returns a pair that is about to form, with data on a and none on b.
 func newState() *state {
 	create := pair.Command{Pair: "p1", Body: pair.Create{Name: "sales", Members: [2]pair.Member{
-		{Host: name(a), Instance: "db"}, {Host: name(b), Instance: "db"}}, Primary: name(a), Mode: pair.ModeAutomatic,
+		{Host: hostID(a), Instance: "db"}, {Host: hostID(b), Instance: "db"}}, Primary: hostID(a), Mode: pair.ModeAutomatic,
 		Policy: pair.DefaultPolicy()}}
 	record, _, err := pair.Record{}.Apply(create, 0)
 	if err != nil {
@@ -273,17 +273,17 @@ func newState() *state {
 		s.hosts[x] = &host{side: x, db: database{data: x == a, held: true, run: 1}}
 		s.owned[x] = true
 	}
-	s.host(a).db.running = true
-	s.elect(false)
+	s.mutableHost(a).db.running = true
+	s.electLeader(false)
 	for x := range side(both) {
-		s.boot(x)
+		s.startAgent(x)
 	}
 	return s
 }
 
-// boot starts the agent of a host.
-func (s *state) boot(x side) {
-	h := s.host(x)
+// startAgent starts the agent of a host.
+func (s *state) startAgent(x side) {
+	h := s.mutableHost(x)
 	h.start++
 	h.alive, h.frozen, h.managed, h.waiting = true, false, h.known, [exit + 1]*item{}
 	h.state, h.op = hold.State{}, hold.Do{}
@@ -296,32 +296,32 @@ func (s *state) boot(x side) {
 func (h *host) incarnation() string { return h.side.String() + strconv.Itoa(h.boots) }
 
 // killAgent kills a host's agent, and leaves its database and its kernel fence untouched.
-func (s *state) kill(x side) {
-	h := s.host(x)
+func (s *state) killAgent(x side) {
+	h := s.mutableHost(x)
 	h.alive, h.frozen, h.waiting = false, false, [exit + 1]*item{}
 	h.start++
 	h.state, h.op = hold.State{}, hold.Do{}
 }
 
 // loseEpochFile restarts a host's agent without its epoch file.
-func (s *state) forget(x side) {
-	s.kill(x)
-	s.host(x).known = false
-	s.boot(x)
+func (s *state) loseEpochFile(x side) {
+	s.killAgent(x)
+	s.mutableHost(x).known = false
+	s.startAgent(x)
 }
 
 // loseHost powers a host off.
-func (s *state) lose(x side) {
-	s.kill(x)
-	h := s.host(x)
+func (s *state) loseHost(x side) {
+	s.killAgent(x)
+	h := s.mutableHost(x)
 	h.db.kill()
 	h.mark, h.fence, h.endless = hold.Mark{}, 0, false
 	h.boots++
 }
 
 // thawAgent resumes a frozen agent.
-func (s *state) wake(x side) {
-	h := s.host(x)
+func (s *state) thawAgent(x side) {
+	h := s.mutableHost(x)
 	h.frozen = false
 	for _, i := range h.waiting {
 		if i != nil {
@@ -332,29 +332,29 @@ func (s *state) wake(x side) {
 }
 
 // deferUntilThaw keeps an item for a frozen agent.
-func (s *state) waits(x side, i *item) {
+func (s *state) deferUntilThaw(x side, i *item) {
 	if s.hosts[x].waiting[i.kind] == nil {
-		s.host(x).waiting[i.kind] = i
+		s.mutableHost(x).waiting[i.kind] = i
 	}
 }
 
 func (s *state) partner(x side) *host { return s.hosts[x.other()] }
 
-// beat sends a heartbeat to the witness.
-func (s *state) beat(x side) {
-	h := s.host(x)
+// sendHeartbeat sends a heartbeat to the witness.
+func (s *state) sendHeartbeat(x side) {
+	h := s.mutableHost(x)
 	if !h.alive || h.frozen {
 		return
 	}
-	h.said++
-	said := hold.Report{Engine: s.look(x)}
+	h.sequence++
+	content := hold.Report{Engine: s.observeEngine(x)}
 	if h.managed {
-		said = h.state.Report(s.hostNow())
+		content = h.state.Report(s.hostNow())
 	}
-	r := wire.Report(wire.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.said,
-		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: member(x)}, said)
-	r.Member.SystemID = said.Engine.SystemID
-	s.say(&item{kind: report, host: x, start: h.start, sent: s.hostNow(), asks: r.AskLease, report: &r})
+	r := wire.Report(wire.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.sequence,
+		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: memberOf(x)}, content)
+	r.Member.SystemID = content.Engine.SystemID
+	s.enqueueItem(&item{kind: report, host: x, start: h.start, sent: s.hostNow(), asks: r.AskLease, report: &r})
 }
 
 // beatPartner sends a heartbeat to the partner.
@@ -363,6 +363,6 @@ func (s *state) beatPartner(x side) {
 	if !h.alive || h.frozen || !h.managed || h.state.File.Peer.Host == "" {
 		return
 	}
-	says := h.state.Says()
-	s.say(&item{kind: asking, host: x, start: h.start, sent: s.hostNow(), says: &says})
+	msg := h.state.Says()
+	s.enqueueItem(&item{kind: asking, host: x, start: h.start, sent: s.hostNow(), partnerMsg: &msg})
 }

@@ -11,24 +11,24 @@ type tracer struct {
 	former string
 }
 
-func (t *tracer) line(s *state, text string) {
+func (t *tracer) writeLine(s *state, text string) {
 	_, _ = fmt.Fprintf(t, "%4.0f s  %s\n", (s.now - origin).Seconds(), text)
 }
 
-func (t *tracer) move(s *state, m move) {
-	t.line(s, m.describe(s))
+func (t *tracer) writeMove(s *state, m move) {
+	t.writeLine(s, m.describe(s))
 	s.note = func(format string, args ...any) {
 		_, _ = fmt.Fprintf(t, "          %s\n", fmt.Sprintf(format, args...))
 	}
 }
 
 // writeState adds a line with the record and the hosts' states if they have changed.
-func (t *tracer) state(s *state) {
+func (t *tracer) writeState(s *state) {
 	var hosts []string
 	for x := range side(both) {
 		h := s.hosts[x]
 		word := "closed"
-		if s.open(x) {
+		if s.isOpen(x) {
 			word = "OPEN"
 		}
 		life := ""

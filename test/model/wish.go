@@ -6,15 +6,15 @@ import (
 )
 
 // submitRequest performs an operator's action.
-func (s *state) wish(v verb) {
-	body := func(b pair.Body) { s.decide(pair.Ask{Wish: pair.WishCommand{Body: b}}) }
+func (s *state) submitRequest(v verb) {
+	body := func(b pair.Body) { s.stepLeader(pair.Ask{Wish: pair.WishCommand{Body: b}}) }
 	switch v {
 	case switchover:
-		s.decide(pair.Ask{Wish: pair.WishSwitchover{By: "op"}})
+		s.stepLeader(pair.Ask{Wish: pair.WishSwitchover{By: "op"}})
 	case force:
-		s.decide(pair.Ask{Wish: pair.WishForce{By: "op"}})
+		s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op"}})
 	case forceLoss:
-		s.decide(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true}})
+		s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true}})
 	case forceOff:
 		s.forceOff()
 	case pause:
@@ -26,7 +26,7 @@ func (s *state) wish(v verb) {
 	case longer:
 		body(pair.SetPolicy{Policy: policy(2 * lease)})
 	case restore:
-		s.restore()
+		s.restoreWitness()
 	default:
 		panic("model: not a move")
 	}
@@ -36,8 +36,8 @@ func (s *state) wish(v verb) {
 // the host off until the procedure ends.
 func (s *state) forceOff() {
 	primary := sideOf(string(s.record.Primary))
-	s.lose(primary)
-	s.decide(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true, HostOff: s.record.Primary}})
+	s.loseHost(primary)
+	s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true, HostOff: s.record.Primary}})
 	for _, i := range s.queue {
 		if i.kind == commit {
 			s.off = int8(primary)
@@ -47,12 +47,12 @@ func (s *state) forceOff() {
 		// Commit immediately, because only the record shows that a procedure is running.
 		i := s.queue[len(s.queue)-1]
 		s.queue = s.queue[:len(s.queue)-1]
-		s.commit(i)
+		s.commitCommand(i)
 	}
 }
 
-// restore puts the record back to the backup, in a new generation (R15).
-func (s *state) restore() {
+// restoreWitness puts the record back to the backup, in a new generation (R15).
+func (s *state) restoreWitness() {
 	backup := *s.backup
 	restored, _, err := backup.Apply(pair.Command{Pair: backup.ID, Revision: backup.Revision,
 		Body: pair.Restore{Generation: s.record.Revision.Generation() + 1}}, 0)
@@ -68,14 +68,14 @@ func (s *state) restore() {
 		}
 	}
 	s.late = keep
-	s.elect(false)
+	s.electLeader(false)
 }
 
 // failOperation makes an operation fail without any effect.
-func (s *state) fail(i *item) {
+func (s *state) failOperation(i *item) {
 	h := s.hosts[i.host]
 	if h.alive && h.start == i.start && h.op.ID == i.do.ID && h.op.Op != hold.OpNone {
-		s.host(i.host).op = hold.Do{}
-		s.step(i.host, hold.EngineDone{Op: i.do.Op, ID: i.do.ID, Err: "it failed"}, survives)
+		s.mutableHost(i.host).op = hold.Do{}
+		s.stepAgent(i.host, hold.EngineDone{Op: i.do.Op, ID: i.do.ID, Err: "it failed"}, survives)
 	}
 }

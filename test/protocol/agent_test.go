@@ -58,8 +58,8 @@ func (a *agent) now() hold.Instant { return a.instant(a.e.now) }
 
 func (a *agent) incarnation() string { return fmt.Sprint(a.name, a.boots) }
 
-// lasts is how long a time on its clock is on the world's.
-func (a *agent) lasts(d time.Duration) time.Duration { return time.Duration(float64(d) / a.rate) }
+// toWorldTime is how long a time on its clock is on the world's.
+func (a *agent) toWorldTime(d time.Duration) time.Duration { return time.Duration(float64(d) / a.rate) }
 
 // boot starts the agent.
 func (a *agent) boot() {
@@ -68,24 +68,24 @@ func (a *agent) boot() {
 	a.alive, a.frozen, a.queued, a.due, a.dueLink = true, false, nil, false, false
 	a.schedule, a.namedInterval = reporting.Schedule[hold.Instant]{}, 0
 	for _, h := range a.parts {
-		h.begun()
+		h.handleAgentStart()
 	}
-	a.ticks(a.start)
-	a.looks(a.start)
+	a.tickLoop(a.start)
+	a.observeLoop(a.start)
 }
 
 // killAgent ends the agent and leaves its databases alone.
 func (a *agent) killAgent() {
 	for _, h := range a.parts {
-		h.ended()
+		h.cancelOp()
 	}
 	a.alive = false
 	a.start++
 	a.e.logf("agent of %s killed", a.name)
 }
 
-// lose ends everything on the host.
-func (a *agent) lose() {
+// powerOff ends everything on the host.
+func (a *agent) powerOff() {
 	a.killAgent()
 	for _, h := range a.parts {
 		h.db.kill()
@@ -124,7 +124,7 @@ func (a *agent) receive(do func()) {
 	})
 }
 
-func (a *agent) ticks(start int) {
+func (a *agent) tickLoop(start int) {
 	if a.start != start {
 		return
 	}
@@ -132,19 +132,19 @@ func (a *agent) ticks(start int) {
 		for _, h := range a.parts {
 			h.step(hold.Tick{})
 		}
-		partnersDue := a.e.now-a.lastLink >= a.interval()
-		if a.reportDue() || partnersDue && a.schedule.Relaxed() && a.changed() {
-			a.beat()
+		partnersDue := a.e.now-a.lastLink >= a.heartbeatInterval()
+		if a.reportDue() || partnersDue && a.schedule.Relaxed() && a.stateChanged() {
+			a.sendHeartbeat()
 		}
 		if partnersDue {
 			a.beatPartners()
 		}
 	}
-	a.e.after(span(a.e.ticks, tick), func() { a.ticks(start) })
+	a.e.after(durationOr(a.e.ticks, tick), func() { a.tickLoop(start) })
 }
 
-// interval is the shortest heartbeat of its pairs.
-func (a *agent) interval() time.Duration {
+// heartbeatInterval is the shortest heartbeat of its pairs.
+func (a *agent) heartbeatInterval() time.Duration {
 	shortest := time.Duration(0)
 	for _, h := range a.parts {
 		if d := h.state.File.Timing.Heartbeat; h.managed && d > 0 && (shortest == 0 || d < shortest) {
@@ -157,12 +157,12 @@ func (a *agent) interval() time.Duration {
 	return shortest
 }
 
-// scripted reports whether heartbeats keep an exact rhythm, to which the faults of a scenario are timed.
-func (a *agent) scripted() bool { return a.e.ticks == nil && a.e.reportInterval == 0 }
+// isScripted reports whether heartbeats keep an exact rhythm, to which the faults of a scenario are timed.
+func (a *agent) isScripted() bool { return a.e.ticks == nil && a.e.reportInterval == 0 }
 
 func (a *agent) reportDue() bool {
-	if a.scripted() {
-		return a.e.now-a.lastBeat >= a.interval()
+	if a.isScripted() {
+		return a.e.now-a.lastBeat >= a.heartbeatInterval()
 	}
 	return a.now() >= a.schedule.Next(a.cadence())
 }
@@ -178,22 +178,22 @@ func (a *agent) cadence() (c reporting.Cadence) {
 	return cmp.Or(c, reporting.Unpaired().Cadence(a.namedInterval, a.muted))
 }
 
-// changed reports whether there is news since the last heartbeat.
-func (a *agent) changed() bool {
+// stateChanged reports whether there is news since the last heartbeat.
+func (a *agent) stateChanged() bool {
 	return slices.ContainsFunc(a.parts, func(h *host) bool {
 		report := h.report()
-		return !h.mute() && !report.SameState(&h.reported)
+		return !h.isMuted() && !report.SameState(&h.reported)
 	})
 }
 
 // leaderChanged is the nudge that the nodes broadcast after an election.
 func (a *agent) leaderChanged() {
-	if !a.scripted() && !a.schedule.Relaxed() {
-		a.soon()
+	if !a.isScripted() && !a.schedule.Relaxed() {
+		a.scheduleHeartbeat()
 	}
 }
 
-func (a *agent) looks(start int) {
+func (a *agent) observeLoop(start int) {
 	if a.start != start {
 		return
 	}
@@ -203,37 +203,37 @@ func (a *agent) looks(start int) {
 				h.step(hold.EngineSilent{})
 				continue
 			}
-			h.step(hold.EngineSeen{Engine: h.db.look()})
+			h.step(hold.EngineSeen{Engine: h.db.observeState()})
 		}
 	}
-	a.e.after(look, func() { a.looks(start) })
+	a.e.after(observeInterval, func() { a.observeLoop(start) })
 }
 
-// soon sends a heartbeat now, once for all that ask for it in the same moment.
-func (a *agent) soon() {
+// scheduleHeartbeat sends a heartbeat now, once for all that ask for it in the same moment.
+func (a *agent) scheduleHeartbeat() {
 	if !a.due {
 		a.due = true
-		a.e.after(time.Millisecond, func() { a.due = false; a.beat() })
+		a.e.after(time.Millisecond, func() { a.due = false; a.sendHeartbeat() })
 	}
 }
 
-func (a *agent) beat() {
+func (a *agent) sendHeartbeat() {
 	if !a.alive || a.frozen {
 		return
 	}
 	a.sequence++
 	a.lastBeat = a.e.now
 	announce, _ := a.schedule.Send(a.now(), a.cadence(), float64(a.sequence*7%10)/10)
-	reports := make([]said, 0, len(a.parts))
+	reports := make([]hostReport, 0, len(a.parts))
 	for _, h := range a.parts {
-		if !h.mute() {
+		if !h.isMuted() {
 			h.reported = h.report()
-			report := h.convert(h.reported)
+			report := h.convertReport(h.reported)
 			report.Interval = announce
-			reports = append(reports, said{h, report})
+			reports = append(reports, hostReport{h, report})
 		}
 	}
-	a.e.heartbeat(a, reports)
+	a.e.deliverHeartbeat(a, reports)
 }
 
 func (a *agent) soonPartners() {
@@ -243,10 +243,10 @@ func (a *agent) soonPartners() {
 	}
 }
 
-// word is what an agent says to its partner's agent of one pair.
-type word struct {
-	h    *host // of the agent that asks
-	says hold.Says
+// partnerMessage is what an agent says to its partner's agent of one pair.
+type partnerMessage struct {
+	h   *host // of the agent that asks
+	msg hold.Says
 }
 
 // beatPartners sends each partner host what concerns the pairs shared with it.
@@ -256,10 +256,10 @@ func (a *agent) beatPartners() {
 	}
 	a.lastLink = a.e.now
 	for _, p := range a.e.agents {
-		var words []word
+		var words []partnerMessage
 		for _, h := range a.parts {
-			if p != a && h.managed && !h.mute() && h.state.File.Peer.Host == p.name {
-				words = append(words, word{h, h.state.Says()})
+			if p != a && h.managed && !h.isMuted() && h.state.File.Peer.Host == p.name {
+				words = append(words, partnerMessage{h, h.state.Says()})
 			}
 		}
 		if len(words) > 0 {
@@ -268,40 +268,40 @@ func (a *agent) beatPartners() {
 	}
 }
 
-func (a *agent) askPartner(p *agent, words []word) {
+func (a *agent) askPartner(p *agent, words []partnerMessage) {
 	sent, start := a.now(), a.start
 	a.e.send(a.address, p.name, func() {
 		if !p.alive {
 			return
 		}
 		p.receive(func() {
-			replies := make([]word, 0, len(words))
+			replies := make([]partnerMessage, 0, len(words))
 			for i := range words {
-				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.mute() {
+				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.isMuted() {
 					h.replies = nil
-					h.step(hold.PartnerAsked{Host: a.name, Says: words[i].says})
+					h.step(hold.PartnerAsked{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
-						replies = append(replies, word{words[i].h, *h.replies})
-						h.vow.add(pair.Epoch(h.replies.Epoch), a.e.now+h.lasts(h.replies.Lease))
+						replies = append(replies, partnerMessage{words[i].h, *h.replies})
+						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 					}
 				}
 			}
 			a.e.send(p.name, a.address, func() {
 				if a.start == start {
-					a.receive(func() { a.hearPartner(p.name, replies, sent) })
+					a.receive(func() { a.handlePartnerReplies(p.name, replies, sent) })
 				}
 			})
 		})
 	})
 }
 
-func (a *agent) hearPartner(partner string, replies []word, sent hold.Instant) {
+func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, sent hold.Instant) {
 	for i := range replies {
-		if h := replies[i].h; !h.mute() {
-			if replies[i].says.Epoch > 0 {
-				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.lasts(a.now().Sub(sent)))
+		if h := replies[i].h; !h.isMuted() {
+			if replies[i].msg.Epoch > 0 {
+				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.toWorldTime(a.now().Sub(sent)))
 			}
-			h.step(hold.PartnerAnswered{Sent: sent, Host: partner, Says: replies[i].says})
+			h.step(hold.PartnerAnswered{Sent: sent, Host: partner, Says: replies[i].msg})
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // TestAlive is about databases that live, or are meant to be down, and look dead to who cannot tell.
 func TestAlive(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"a primary that refuses its agent's login keeps its right, also over a restart of the agent",
 			func(t *testing.T, w *world) {
 				a, from := w.hosts["a"], w.now
@@ -18,7 +18,7 @@ func TestAlive(t *testing.T) {
 				a.killAgent()
 				a.boot()
 				w.run(20 * time.Second)
-				w.steady(t, from, 1)
+				w.wantSteady(t, from, 1)
 				a.db.refuses = false
 				w.armedAgain(t)
 			}},
@@ -60,7 +60,7 @@ func TestAlive(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"a paused pair leaves a primary alone that somebody has stopped", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()
 			from := w.now
@@ -68,25 +68,25 @@ func TestAlive(t *testing.T) {
 			if w.hosts["a"].db.running || w.firstAck("b", from) >= 0 {
 				t.Error("a database was started under somebody's hands, or b has taken over")
 			}
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			from = w.now
 			w.run(5 * time.Second)
 			w.servedBy(t, "a", from, 3*time.Second)
 			w.armedAgain(t)
 		}},
 		{"a paused pair is removed while somebody works on its stopped primary", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()
 			w.run(2 * time.Second)
-			w.must(t, pair.WishRemove{By: "ann"})
+			w.mustSubmit(t, pair.WishRemove{By: "ann"})
 			w.run(5 * time.Second)
 			if w.record.Stage != pair.StageRemoved || w.hosts["a"].db.running {
 				t.Errorf("the pair is %v; its primary runs: %t", w.record.Stage, w.hosts["a"].db.running)
 			}
 		}},
 		{"a paused pair brings up a primary that has crashed", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			from := w.now
 			w.hosts["a"].crash()

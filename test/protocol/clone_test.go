@@ -9,9 +9,9 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// clone boots a copy of the host's disk beside it (rule R17). The copy has an address of its own, the host's name with
+// bootClone boots a copy of the host's disk beside it (rule R17). The copy has an address of its own, the host's name with
 // a prime, so its links are cut separately. Partners call only the original.
-func (a *agent) clone() *agent {
+func (a *agent) bootClone() *agent {
 	c := newAgent(a.e, a.name)
 	a.clones++
 	c.address, c.kernel, c.boots = a.name+"'", a.kernel, 1000*a.clones
@@ -30,9 +30,9 @@ func (a *agent) foundOut() bool {
 	return !slices.ContainsFunc(a.parts, func(h *host) bool { return !h.file.Duplicate })
 }
 
-// recognizable reports whether the witness and every partner that runs have lately answered the original. If they have
+// isRecognizable reports whether the witness and every partner that runs have lately answered the original. If they have
 // not, a copy is the same to them as a reboot, and docs/guarantees.md promises nothing.
-func (a *agent) recognizable() bool {
+func (a *agent) isRecognizable() bool {
 	e := a.e
 	for _, h := range a.parts {
 		recent := func(at time.Duration) bool { return e.now-at < min(h.file.Timing.Lease, h.w.record.Policy.Lease)/2 }
@@ -53,22 +53,22 @@ func (a *agent) recognizable() bool {
 // cloneHost runs a copy of a host for a while, and reboots it once. A copy that has not been found out is switched off
 // as soon as it cannot be recognized; one that has must stay fenced whatever happens.
 func cloneHost(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), millis(r, 1000, 20_000)
+	a, length := s.anyAgent(r), randomMillis(r, 1000, 20_000)
 	return fault{what: fmt.Sprintf("a copy of %s runs for %v", a.name, length), do: func(s *schedule) {
-		if !a.recognizable() {
+		if !a.isRecognizable() {
 			return
 		}
-		c, end := a.clone(), s.now+length
+		c, end := a.bootClone(), s.now+length
 		s.after(length/2, func() {
 			if c.alive {
-				c.lose()
+				c.powerOff()
 				c.boot()
 			}
 		})
 		var watch func()
 		watch = func() {
-			if s.now >= end || !c.foundOut() && !a.recognizable() {
-				c.lose()
+			if s.now >= end || !c.foundOut() && !a.isRecognizable() {
+				c.powerOff()
 				return
 			}
 			s.after(tick, watch)
@@ -80,14 +80,14 @@ func cloneHost(s *schedule, r *rand.Rand) fault {
 // checkCopies looks for a copy of a host that clients can write to beside another primary.
 func (w *world) checkCopies(open int) {
 	for _, c := range w.copies {
-		if c.db.open() && open > 0 {
+		if c.db.isOpen() && open > 0 {
 			w.violate("G1: a copy of %s runs as primary beside another", c.name)
 			w.queue = nil
 		}
 	}
 }
 
-// fenced reports whether a copy has found out what it is, says so, and has no database running.
-func (h *host) fenced() bool {
+// isFencedCopy reports whether a copy has found out what it is, says so, and has no database running.
+func (h *host) isFencedCopy() bool {
 	return h.file.Duplicate && !h.db.running && h.report().Complaint == hold.DuplicateMessage
 }

@@ -37,8 +37,8 @@ type database struct {
 	strict bool
 }
 
-// mirror is the copy that receives this primary's changes right now; nil if none does.
-func (d *database) mirror() *database {
+// attachedMirror is the copy that receives this primary's changes right now; nil if none does.
+func (d *database) attachedMirror() *database {
 	p := d.h.w.hosts[d.peer]
 	if p == nil || !d.running || !d.primary || d.hung || d.h.w.linkCut(d.h.name, d.peer) {
 		return nil
@@ -57,8 +57,8 @@ func (d *database) partOf(other *database) bool {
 	return n <= len(other.log) && (n == 0 || d.log[n-1] == other.log[n-1])
 }
 
-// look is what hold sees of it.
-func (d *database) look() hold.Look {
+// observeState is what hold sees of it.
+func (d *database) observeState() hold.Look {
 	e := hold.Look{
 		Began: d.h.now(), Running: d.running, Run: strconv.Itoa(d.run), Position: uint64(len(d.log)),
 		Promotable: d.data, LossBound: d.bound, NeedsRelease: d.strict,
@@ -73,11 +73,11 @@ func (d *database) look() hold.Look {
 	}
 	e.Role = hold.RoleMirror
 	if p := d.h.w.hosts[d.upstream]; p != nil {
-		e.Following = d.following && p.db.mirror() == d
+		e.Following = d.following && p.db.attachedMirror() == d
 	}
 	if d.primary {
 		e.Role, e.Following = hold.RolePrimary, false
-		if m := d.mirror(); m != nil {
+		if m := d.attachedMirror(); m != nil {
 			e.MirrorAttached, e.MirrorFlushed = true, uint64(len(m.log))
 		}
 		e.Commits = hold.CommitsAlone
@@ -97,8 +97,8 @@ func (d *database) look() hold.Look {
 	return e
 }
 
-// open reports whether clients can reach a primary here.
-func (d *database) open() bool {
+// isOpen reports whether clients can reach a primary here.
+func (d *database) isOpen() bool {
 	h := d.h
 	port := !h.kernel || h.letGo || h.endless || h.fenceAt != 0 && h.now() < h.fenceAt
 	return d.running && d.primary && port
@@ -109,7 +109,7 @@ func (d *database) cutOff() { d.done, d.opened = len(d.log), false }
 
 // write tries one write.
 func (d *database) write() {
-	if d.open() && !d.draining && !d.hung {
+	if d.isOpen() && !d.draining && !d.hung {
 		d.h.w.wrote++
 		d.log = append(d.log, d.h.w.wrote)
 	}
@@ -122,15 +122,15 @@ func (d *database) flush() {
 		return
 	}
 	n := d.done
-	m := d.mirror()
-	if m == nil && d.bound > 0 && d.held && d.open() {
+	m := d.attachedMirror()
+	if m == nil && d.bound > 0 && d.held && d.isOpen() {
 		d.held, d.h.w.aloneAt = false, d.h.w.now
 	}
 	if m != nil && d.h.w.now >= m.stalled {
 		m.log = slices.Clip(d.log) // shares memory; an append of either copies or goes beyond
 	}
 	switch {
-	case !d.open():
+	case !d.isOpen():
 		d.cutOff()
 		return
 	case !d.held:
@@ -158,8 +158,8 @@ func (d *database) wipe() {
 	d.h.w.logf("data of %s wiped", d.h.name)
 }
 
-// blocked reports whether an operation cannot end yet, as a call to a real engine would not return.
-func (d *database) blocked(op hold.Op, peer string) bool {
+// opBlocked reports whether an operation cannot end yet, as a call to a real engine would not return.
+func (d *database) opBlocked(op hold.Op, peer string) bool {
 	switch op {
 	case hold.OpHold, hold.OpReleaseCommits, hold.OpPromote:
 		return d.hung && d.running
@@ -169,28 +169,28 @@ func (d *database) blocked(op hold.Op, peer string) bool {
 		}
 		d.draining, d.peer = true, peer
 		d.flush()
-		m := d.mirror()
+		m := d.attachedMirror()
 		return m != nil && len(m.log) < len(d.log)
 	default:
 		return false
 	}
 }
 
-// begun is what an operation does before its effect: a clone or a rewind makes the copy unusable meanwhile.
-func (d *database) begun(op hold.Op, peer string) {
+// beginOp is what an operation does before its effect: a clone or a rewind makes the copy unusable meanwhile.
+func (d *database) beginOp(op hold.Op, peer string) {
 	p := d.h.w.hosts[peer]
-	if op != hold.OpFollow || p == nil || !d.reaches(p) || d.foreign(p.db) || d.data && d.partOf(p.db) {
+	if op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || d.data && d.partOf(p.db) {
 		return
 	}
 	d.kill()
 	d.data = false
 }
 
-func (d *database) reaches(p *host) bool {
+func (d *database) canReach(p *host) bool {
 	return !d.h.w.linkCut(d.h.name, p.name) && p.db.running && p.db.primary && !p.db.hung
 }
 
-func (d *database) foreign(other *database) bool { return d.data && d.system != other.system }
+func (d *database) isForeign(other *database) bool { return d.data && d.system != other.system }
 
 // carryOut is the effect of an operation.
 func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string, everything, foreign bool) {
@@ -202,9 +202,9 @@ func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string
 	case hold.OpNone, hold.OpLetGo:
 	case hold.OpFollow:
 		switch {
-		case p == nil || !d.reaches(p):
+		case p == nil || !d.canReach(p):
 			return "partner's database cannot be reached", false, false
-		case d.foreign(p.db):
+		case d.isForeign(p.db):
 			return "data of another database", false, true
 		}
 		if !d.running {
@@ -231,7 +231,7 @@ func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string
 		d.held, d.alone = false, false
 		d.flush()
 	case hold.OpHandOver:
-		m := d.mirror()
+		m := d.attachedMirror()
 		everything = m != nil && len(m.log) == len(d.log)
 		d.kill()
 	case hold.OpStop:

@@ -15,7 +15,7 @@ import (
 // safe. Every pair of that host must then keep serving, with the primary and the epoch that it had.
 func TestSafeDrains(t *testing.T) {
 	var safe, refused atomic.Int64
-	judge(t, playAll(t, max(1, *seeds/10), func(seed uint64, trace bool) Outcome {
+	failOnViolation(t, playAll(t, max(1, *seeds/10), func(seed uint64, trace bool) Outcome {
 		s := newSchedule(seed, trace)
 		s.fleet = &fleet{s: s}
 		return s.outcomeOf(seed, func() {
@@ -42,14 +42,14 @@ func (s *schedule) drainAndLose(a *agent, r *rand.Rand) bool {
 	if other := s.anyAgent(r); other != a {
 		switch r.IntN(3) {
 		case 0:
-			other.lose()
+			other.powerOff()
 		case 1:
 			s.cut(other.name, "w") // it serves on its mirror's leases
 		}
-		s.run(millis(r, 0, 5000) * time.Duration(r.IntN(2)))
+		s.run(randomMillis(r, 0, 5000) * time.Duration(r.IntN(2)))
 	}
 	host := pair.HostID(a.name)
-	s.fleet.order(campaign.Order{Kind: campaign.Drain, Hosts: []pair.HostID{host}, AtOnce: 2})
+	s.fleet.startCampaign(campaign.Order{Kind: campaign.Drain, Hosts: []pair.HostID{host}, AtOnce: 2})
 	// A drain that waits for a lost host takes minutes to give up, and has not said "safe" by then.
 	for end := s.now + 20*time.Second; s.fleet.ended == 0 && s.now < end; {
 		s.run(10 * time.Millisecond)
@@ -63,7 +63,7 @@ func (s *schedule) drainAndLose(a *agent, r *rand.Rand) bool {
 			before[w] = w.record
 		}
 	}
-	a.lose()
+	a.powerOff()
 	s.run(30 * time.Second)
 	for w, was := range before {
 		if w.record.Epoch != was.Epoch || w.firstAck(string(was.Primary), w.now-2*time.Second) < 0 {

@@ -10,7 +10,7 @@ import (
 
 // TestEngineTrouble is about databases that hang, fail, lag and lose their data.
 func TestEngineTrouble(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"database hangs: failed over", func(t *testing.T, w *world) {
 			w.hosts["a"].db.hung = true
 			from := w.now
@@ -24,7 +24,7 @@ func TestEngineTrouble(t *testing.T) {
 			a.killAgent()
 			w.run(100 * time.Millisecond)
 			a.boot() // a new start proves anew that commits are held
-			if !w.until(10*time.Second, func() bool { return a.op.Op == hold.OpHold }) {
+			if !w.runUntil(10*time.Second, func() bool { return a.op.Op == hold.OpHold }) {
 				t.Fatal("commits were never held")
 			}
 			a.db.hung = true
@@ -67,34 +67,34 @@ func TestEngineTrouble(t *testing.T) {
 				// takes a while; in that while the mirror confirms everything.
 				w.hosts["b"].db.stalled = w.now + 2600*time.Millisecond
 				w.hosts["a"].slow = 100 // 1 s for letting go
-				if !w.until(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpReleaseCommits }) {
+				if !w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpReleaseCommits }) {
 					t.Fatal("not exposed")
 				}
-				if w.until(900*time.Millisecond, func() bool { return w.record.Armed() }) {
+				if w.runUntil(900*time.Millisecond, func() bool { return w.record.Armed() }) {
 					t.Error("armed while commits were being let go")
 				}
-				w.until(5*time.Second, func() bool { return w.hosts["a"].op.Op != hold.OpReleaseCommits })
+				w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op != hold.OpReleaseCommits })
 				w.hosts["a"].slow = 1
 				if w.record.Armed() && !w.hosts["a"].db.held {
 					w.hosts["b"].db.stalled = w.now + time.Hour
 					w.run(300 * time.Millisecond)
-					w.hosts["a"].lose()
+					w.hosts["a"].powerOff()
 					w.run(10 * time.Second)
 				}
 			}},
 		{"operation that just failed does not hold a failover up", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			w.hosts["b"].crash()
 			w.hosts["a"].fail[hold.OpHold] = 1
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
-			w.until(20*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 })
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 })
 			w.hosts["a"].fail[hold.OpStop] = 0
 			w.armedAgain(t)
 			w.hosts["a"].killAgent()
 			w.hosts["a"].fail[hold.OpHold] = 1
 			w.hosts["a"].boot()
-			if !w.until(5*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 }) {
+			if !w.runUntil(5*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 }) {
 				t.Fatal("OpHold was not tried")
 			}
 			from := w.now
@@ -106,7 +106,7 @@ func TestEngineTrouble(t *testing.T) {
 			w.hosts["b"].db.wipe()
 			w.hosts["b"].slow = 20 // the clone takes 6 s
 			w.run(time.Second)
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(10 * time.Second)
 			if w.record.Primary != "a" {
 				t.Errorf("%s without data was promoted", w.record.Primary)
@@ -128,7 +128,7 @@ func TestEngineTrouble(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"database of an exposed primary dies: restarted in place however often it fails", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			w.hosts["a"].fail[hold.OpPromote] = 4
 			from := w.now
 			w.hosts["a"].crash()

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	hop     = 2 * time.Millisecond  // one message
-	confirm = 30 * time.Millisecond // an exchange with a quorum (R2)
-	commit  = 5 * time.Millisecond  // a log entry
-	tick    = 20 * time.Millisecond
-	look    = 200 * time.Millisecond
-	writing = 10 * time.Millisecond // between two writes of a client
+	hop             = 2 * time.Millisecond  // one message
+	confirm         = 30 * time.Millisecond // an exchange with a quorum (R2)
+	commit          = 5 * time.Millisecond  // a log entry
+	tick            = 20 * time.Millisecond
+	observeInterval = 200 * time.Millisecond
+	writing         = 10 * time.Millisecond // between two writes of a client
 )
 
 // env is what all pairs share: time, the network, the hosts' agents and the leadership of the witness.
@@ -38,9 +38,9 @@ type env struct {
 	slots          int           // their limit on changes in flight
 
 	chance
-	told   bool // a trace is wanted
-	trace  []string
-	faults []string // violations
+	tracing bool // a trace is wanted
+	trace   []string
+	faults  []string // violations
 }
 
 // chance is what a random schedule decides as it goes. What is nil, or zero, is as in a scenario: exact.
@@ -80,14 +80,14 @@ func (e *env) run(d time.Duration) {
 		e.now = next.at
 		next.do()
 		for _, w := range e.pairs {
-			w.check()
+			w.checkOnePrimary()
 		}
 	}
 	e.now = end
 }
 
-// until runs until the condition holds, and reports whether it did within the limit.
-func (e *env) until(limit time.Duration, ok func() bool) bool {
+// runUntil runs until the condition holds, and reports whether it did within the limit.
+func (e *env) runUntil(limit time.Duration, ok func() bool) bool {
 	for end := e.now + limit; e.now < end; {
 		if ok() {
 			return true
@@ -98,7 +98,7 @@ func (e *env) until(limit time.Duration, ok func() bool) bool {
 }
 
 func (e *env) logf(format string, args ...any) {
-	if e.told {
+	if e.tracing {
 		e.trace = append(e.trace, fmt.Sprintf("%9.3f  ", e.now.Seconds())+fmt.Sprintf(format, args...))
 	}
 }
@@ -160,8 +160,8 @@ func (e *env) agentOf(name string) *agent {
 	return e.agents[i]
 }
 
-// span is how long something takes: as usual, or as chance has it.
-func span(chance func() time.Duration, usual time.Duration) time.Duration {
+// durationOr is how long something takes: as usual, or as chance has it.
+func durationOr(chance func() time.Duration, usual time.Duration) time.Duration {
 	if chance == nil {
 		return usual
 	}

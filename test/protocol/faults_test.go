@@ -21,19 +21,19 @@ type burst struct {
 	until    time.Duration
 }
 
-// fault draws one of the theme, or one of those that every schedule has.
-func (s *schedule) fault(r *rand.Rand) fault {
+// drawFault draws one of the theme, or one of those that every schedule has.
+func (s *schedule) drawFault(r *rand.Rand) fault {
 	tables := map[theme][][]kind{
 		plain: nil, engines: {ofEngines()}, changes: {ofChanges()}, restores: {ofRestores()},
 		enginesChanges: {ofEngines(), ofChanges()}, enginesRestores: {ofEngines(), ofRestores()},
 	}[s.about]
 	if len(tables) > 0 && r.IntN(5) < 1+len(tables) {
-		return one(s, tables[r.IntN(len(tables))], r)
+		return drawWeighted(s, tables[r.IntN(len(tables))], r)
 	}
-	return one(s, ofAll(), r)
+	return drawWeighted(s, ofAll(), r)
 }
 
-func one(s *schedule, kinds []kind, r *rand.Rand) fault {
+func drawWeighted(s *schedule, kinds []kind, r *rand.Rand) fault {
 	sum := 0
 	for _, k := range kinds {
 		sum += k.weight
@@ -52,10 +52,10 @@ func (s *schedule) anyAgent(r *rand.Rand) *agent { return s.agents[r.IntN(len(s.
 func (s *schedule) anyPair(r *rand.Rand) *world { return s.pairs[r.IntN(len(s.pairs))] }
 
 func (s *schedule) anyLink(r *rand.Rand) (from, to string) {
-	parties := append(s.hostNames(), "w")
-	x := r.IntN(len(parties))
-	y := (x + 1 + r.IntN(len(parties)-1)) % len(parties)
-	return parties[x], parties[y]
+	peers := append(s.hostNames(), "w")
+	x := r.IntN(len(peers))
+	y := (x + 1 + r.IntN(len(peers)-1)) % len(peers)
+	return peers[x], peers[y]
 }
 
 // anyPart is a pair's part of one of its hosts.
@@ -64,15 +64,15 @@ func (s *schedule) anyPart(r *rand.Rand) *host {
 	return w.parts[r.IntN(len(w.parts))]
 }
 
-func millis(r *rand.Rand, from, to int) time.Duration {
+func randomMillis(r *rand.Rand, from, to int) time.Duration {
 	return time.Duration(from+r.IntN(to-from)) * time.Millisecond
 }
 
 // ofAll are the faults of every schedule.
 func ofAll() []kind {
 	return []kind{
-		{8, cutLink}, {9, healLink}, {4, burstOnLink}, {2, isolate}, {5, isolatePrimary},
-		{3, loseHost}, {9, revive}, {3, killAgent}, {4, freezeAgent}, {7, restartAgent}, {2, standStill}, {2, restartHost},
+		{8, cutLink}, {9, healLink}, {4, burstOnLink}, {2, isolateAnyHost}, {5, isolatePrimary},
+		{3, loseHost}, {9, reviveAgent}, {3, killAgent}, {4, freezeAgent}, {7, restartAgent}, {2, standStill}, {2, restartHost},
 		{3, rebootHost}, {3, crashDatabase}, {2, restartDatabase},
 		{4, cloneHost},
 		{2, loseWitness}, {6, electAnother}, {5, pauseLeader},
@@ -96,7 +96,7 @@ func healLink(s *schedule, r *rand.Rand) fault {
 func burstOnLink(s *schedule, r *rand.Rand) fault {
 	b := burst{percent: 30 + r.IntN(60)}
 	b.from, b.to = s.anyLink(r)
-	length := millis(r, 500, 6000)
+	length := randomMillis(r, 500, 6000)
 	switch r.IntN(6) {
 	case 0:
 		b.from = ""
@@ -110,8 +110,8 @@ func burstOnLink(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// lost reports whether a message is lost in a burst.
-func (s *schedule) lost(from, to string) bool {
+// dropsMessage reports whether a message is lost in a burst.
+func (s *schedule) dropsMessage(from, to string) bool {
 	for _, b := range s.bursts {
 		hit := (b.from == "" || b.from == from) && (b.to == "" || b.to == to)
 		if hit && s.now < b.until && s.r.IntN(100) < b.percent {
@@ -121,11 +121,11 @@ func (s *schedule) lost(from, to string) bool {
 	return false
 }
 
-// isolate cuts a host from all others, for a while.
-func isolate(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), millis(r, 500, 10_000)
+// isolateAnyHost cuts a host from all others, for a while.
+func isolateAnyHost(s *schedule, r *rand.Rand) fault {
+	a, length := s.anyAgent(r), randomMillis(r, 500, 10_000)
 	return fault{what: fmt.Sprintf("isolate %s for %v", a.name, length), do: func(s *schedule) {
-		s.isolate(a.name, "", length)
+		s.isolateHost(a.name, "", length)
 	}}
 }
 
@@ -133,7 +133,7 @@ func isolate(s *schedule, r *rand.Rand) fault {
 // it still reaches the mirror, or the witness.
 func isolatePrimary(s *schedule, r *rand.Rand) fault {
 	w, but := s.anyPair(r), r.IntN(4)
-	late := millis(r, 0, 2000) - 700*time.Millisecond
+	late := randomMillis(r, 0, 2000) - 700*time.Millisecond
 	what := fmt.Sprintf("isolate primary of %s for one lease and %v", w.record.Name, late)
 	return fault{what: what, do: func(s *schedule) {
 		friend := ""
@@ -143,12 +143,12 @@ func isolatePrimary(s *schedule, r *rand.Rand) fault {
 		case 1:
 			friend = string(w.record.Mirror)
 		}
-		s.isolate(string(w.record.Primary), friend, w.record.Policy.Lease+late)
+		s.isolateHost(string(w.record.Primary), friend, w.record.Policy.Lease+late)
 	}}
 }
 
-// isolate cuts a host from all but its friend.
-func (s *schedule) isolate(host, friend string, length time.Duration) {
+// isolateHost cuts a host from all but its friend.
+func (s *schedule) isolateHost(host, friend string, length time.Duration) {
 	each := func(do func(x, y string)) {
 		for _, other := range append(s.hostNames(), "w") {
 			if other != host && other != friend {
@@ -162,11 +162,11 @@ func (s *schedule) isolate(host, friend string, length time.Duration) {
 
 func loseHost(s *schedule, r *rand.Rand) fault {
 	a := s.anyAgent(r)
-	return fault{what: "lose host " + a.name, do: func(*schedule) { a.lose() }}
+	return fault{what: "lose host " + a.name, do: func(*schedule) { a.powerOff() }}
 }
 
-// revive starts an agent that is down and lets one that is frozen go on.
-func revive(s *schedule, r *rand.Rand) fault {
+// reviveAgent starts an agent that is down and lets one that is frozen go on.
+func reviveAgent(s *schedule, r *rand.Rand) fault {
 	a := s.anyAgent(r)
 	return fault{what: "revive " + a.name, do: func(s *schedule) {
 		switch {
@@ -216,14 +216,14 @@ func (a *agent) restart() {
 	case a.kernel:
 		a.killAgent()
 	default:
-		a.lose()
+		a.powerOff()
 	}
 	a.boot()
 }
 
 // standStill stops a whole host for a while, as a hypervisor does; its clock goes on.
 func standStill(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), millis(r, 200, 8000)
+	a, length := s.anyAgent(r), randomMillis(r, 200, 8000)
 	hang := func(yes bool) {
 		for _, h := range a.parts {
 			h.db.hung = yes && h.db.running
@@ -239,9 +239,9 @@ func standStill(s *schedule, r *rand.Rand) fault {
 }
 
 func restartHost(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), millis(r, 100, 5000)
+	a, length := s.anyAgent(r), randomMillis(r, 100, 5000)
 	return fault{what: fmt.Sprintf("host %s restarts in %v", a.name, length), do: func(s *schedule) {
-		a.lose()
+		a.powerOff()
 		start := a.start
 		s.after(length, func() {
 			if a.start == start && !s.keepOff(a) {
@@ -253,13 +253,13 @@ func restartHost(s *schedule, r *rand.Rand) fault {
 
 func crashDatabase(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "kill database of " + of(h), do: func(*schedule) { h.crash() }}
+	return fault{what: "kill database of " + databaseName(h), do: func(*schedule) { h.crash() }}
 }
 
 // restartDatabase is a restart by the operating system or a person: it comes up as a copy that lets nobody write.
 func restartDatabase(s *schedule, r *rand.Rand) fault {
-	h, length, quiet := s.anyPart(r), millis(r, 5, 3000), r.IntN(2) == 0
-	what := fmt.Sprintf("database of %s restarts in %v", of(h), length)
+	h, length, quiet := s.anyPart(r), randomMillis(r, 5, 3000), r.IntN(2) == 0
+	what := fmt.Sprintf("database of %s restarts in %v", databaseName(h), length)
 	return fault{what: what, do: func(s *schedule) {
 		if !h.db.running {
 			return
@@ -284,13 +284,13 @@ func loseWitness(*schedule, *rand.Rand) fault {
 }
 
 func electAnother(_ *schedule, r *rand.Rand) fault {
-	d := millis(r, 0, 1000)
-	return fault{what: fmt.Sprintf("new leader in %v", d), do: func(s *schedule) { s.elect(d) }}
+	d := randomMillis(r, 0, 1000)
+	return fault{what: fmt.Sprintf("new leader in %v", d), do: func(s *schedule) { s.electLeader(d) }}
 }
 
 // pauseLeader freezes the leader's node; often another one is elected meanwhile, which it learns late.
 func pauseLeader(_ *schedule, r *rand.Rand) fault {
-	length, other, within := millis(r, 50, 5000), r.IntN(3) > 0, millis(r, 250, 1000)
+	length, other, within := randomMillis(r, 50, 5000), r.IntN(3) > 0, randomMillis(r, 250, 1000)
 	return fault{what: fmt.Sprintf("leader stands still for %v, another is elected: %t", length, other),
 		do: func(s *schedule) {
 			l := s.leadership
@@ -300,7 +300,7 @@ func pauseLeader(_ *schedule, r *rand.Rand) fault {
 			l.frozen = true
 			s.after(length, l.resume)
 			if other {
-				s.elect(within)
+				s.electLeader(within)
 			}
 		}}
 }
@@ -308,7 +308,7 @@ func pauseLeader(_ *schedule, r *rand.Rand) fault {
 func askSwitchover(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "switchover of " + w.record.Name, do: func(s *schedule) {
-		s.wish(w, pair.WishSwitchover{By: "random"})
+		s.submitRequest(w, pair.WishSwitchover{By: "random"})
 	}}
 }
 
@@ -318,12 +318,12 @@ func askMode(s *schedule, r *rand.Rand) fault {
 		mode = pair.ModeAutomatic
 	}
 	return fault{what: fmt.Sprintf("mode of %s becomes %v", w.record.Name, mode), do: func(s *schedule) {
-		s.wish(w, pair.WishCommand{Body: pair.SetMode{Mode: mode}})
+		s.submitRequest(w, pair.WishCommand{Body: pair.SetMode{Mode: mode}})
 	}}
 }
 
 func askForced(s *schedule, r *rand.Rand) fault {
 	w, accept := s.anyPair(r), r.IntN(3) == 0
 	return fault{what: fmt.Sprintf("forced failover of %s, loss accepted: %t", w.record.Name, accept),
-		do: func(s *schedule) { s.wish(w, pair.WishForce{By: "random", AcceptLoss: accept}) }}
+		do: func(s *schedule) { s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: accept}) }}
 }

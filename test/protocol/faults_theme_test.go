@@ -13,29 +13,29 @@ import (
 // ofEngines are faults of databases and of what agents do with them.
 func ofEngines() []kind {
 	return []kind{
-		{1, hangDatabase}, {3, mendDatabase}, {1, stallMirror}, {2, failOperation}, {1, hangOperation}, {1, slowOperations},
+		{1, hangDatabase}, {3, repairDatabase}, {1, stallMirror}, {2, failOperation}, {1, hangOperation}, {1, slowOperations},
 		{1, wipeMirror},
 	}
 }
 
-// of says of which database a fault is.
-func of(h *host) string { return fmt.Sprintf("%s on %s", h.w.record.Name, h.name) }
+// databaseName says of which database a fault is.
+func databaseName(h *host) string { return fmt.Sprintf("%s on %s", h.w.record.Name, h.name) }
 
 func hangDatabase(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "hang database of " + of(h), do: func(*schedule) { h.db.hung = h.db.running }}
+	return fault{what: "hang database of " + databaseName(h), do: func(*schedule) { h.db.hung = h.db.running }}
 }
 
-func mendDatabase(s *schedule, r *rand.Rand) fault {
+func repairDatabase(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "mend database of " + of(h), do: func(*schedule) {
+	return fault{what: "mend database of " + databaseName(h), do: func(*schedule) {
 		h.db.hung, h.hang, h.slow = false, map[hold.Op]bool{}, 1
 	}}
 }
 
 func stallMirror(s *schedule, r *rand.Rand) fault {
-	h, length := s.anyPart(r), millis(r, 0, 5000)
-	return fault{what: fmt.Sprintf("stall mirror of %s for %v", of(h), length), do: func(s *schedule) {
+	h, length := s.anyPart(r), randomMillis(r, 0, 5000)
+	return fault{what: fmt.Sprintf("stall mirror of %s for %v", databaseName(h), length), do: func(s *schedule) {
 		h.db.stalled = s.now + length
 	}}
 }
@@ -44,24 +44,24 @@ func anyOp(r *rand.Rand) hold.Op { return hold.Op(1 + r.IntN(int(hold.OpStop))) 
 
 func failOperation(s *schedule, r *rand.Rand) fault {
 	h, op, times := s.anyPart(r), anyOp(r), 1+r.IntN(3)
-	what := fmt.Sprintf("%v of %s fails %d times", op, of(h), times)
+	what := fmt.Sprintf("%v of %s fails %d times", op, databaseName(h), times)
 	return fault{what: what, do: func(*schedule) { h.fail[op] = times }}
 }
 
 func hangOperation(s *schedule, r *rand.Rand) fault {
 	h, op := s.anyPart(r), anyOp(r)
-	return fault{what: fmt.Sprintf("%v of %s hangs", op, of(h)), do: func(*schedule) { h.hang[op] = true }}
+	return fault{what: fmt.Sprintf("%v of %s hangs", op, databaseName(h)), do: func(*schedule) { h.hang[op] = true }}
 }
 
 func slowOperations(s *schedule, r *rand.Rand) fault {
 	h, slow := s.anyPart(r), 1+20*r.Float64()
-	return fault{what: fmt.Sprintf("operations of %s take %.0f times longer", of(h), slow),
+	return fault{what: fmt.Sprintf("operations of %s take %.0f times longer", databaseName(h), slow),
 		do: func(*schedule) { h.slow = slow }}
 }
 
 func wipeMirror(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "wipe mirror of " + of(h), do: func(s *schedule) {
+	return fault{what: "wipe mirror of " + databaseName(h), do: func(s *schedule) {
 		if r := &h.w.record; r.Primary == pair.HostID(h.name) || r.Stage != pair.StageReady || !h.w.primary().db.data {
 			return // nobody brings a pair back that has lost its last copy
 		}
@@ -80,7 +80,7 @@ func ofChanges() []kind {
 
 func loseFile(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "lose epoch file of " + of(h) + ", restart its agent", do: func(*schedule) {
+	return fault{what: "lose epoch file of " + databaseName(h) + ", restart its agent", do: func(*schedule) {
 		h.loseFile()
 		h.restart()
 	}}
@@ -112,7 +112,7 @@ func loseMarks(s *schedule, r *rand.Rand) fault {
 func changePolicy(s *schedule, r *rand.Rand) fault {
 	w, name := s.anyPair(r), []string{"fast", "default", "patient"}[r.IntN(3)]
 	return fault{what: "profile of " + w.record.Name + " becomes " + name, do: func(s *schedule) {
-		s.wish(w, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile(name)}})
+		s.submitRequest(w, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile(name)}})
 	}}
 }
 
@@ -131,7 +131,7 @@ func replaceMirror(s *schedule, r *rand.Rand) fault {
 		if w.hosts[name] == nil {
 			newHost(w, name)
 		}
-		s.wish(w, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: pair.HostID(name), Instance: "db"}}})
+		s.submitRequest(w, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: pair.HostID(name), Instance: "db"}}})
 	}}
 }
 
@@ -140,9 +140,9 @@ func forceOff(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "forced failover of " + w.record.Name + ", its primary is off", do: func(s *schedule) {
 		p := w.primary()
-		p.lose()
+		p.powerOff()
 		s.off[p.name] = w
-		s.wish(w, pair.WishForce{By: "random", AcceptLoss: true, HostOff: w.record.Primary})
+		s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: true, HostOff: w.record.Primary})
 	}}
 }
 
@@ -152,16 +152,16 @@ func forceFenced(s *schedule, r *rand.Rand) fault {
 	return fault{what: what, do: func(s *schedule) {
 		w.fences = func(h *host) bool {
 			if works {
-				h.lose()
+				h.powerOff()
 			}
 			return works
 		}
-		s.wish(w, pair.WishForce{By: "random", AcceptLoss: true, CanFence: true})
+		s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: true, CanFence: true})
 	}}
 }
 
 // ofRestores are backups of the witness and restores from them.
-func ofRestores() []kind { return []kind{{2, backUp}, {1, restore}} }
+func ofRestores() []kind { return []kind{{2, backUp}, {1, restoreWitness}} }
 
 func backUp(*schedule, *rand.Rand) fault {
 	return fault{what: "back the witness up", do: func(s *schedule) { s.backUp() }}
@@ -174,8 +174,8 @@ func (s *schedule) backUp() {
 	}
 }
 
-// restore goes back to the last backup, with a leader whose term may be one that was heard before.
-func restore(_ *schedule, r *rand.Rand) fault {
+// restoreWitness goes back to the last backup, with a leader whose term may be one that was heard before.
+func restoreWitness(_ *schedule, r *rand.Rand) fault {
 	part := r.Float64()
 	return fault{what: "restore the witness", do: func(s *schedule) {
 		if s.backup[0].Revision.Generation() < s.pairs[0].record.Revision.Generation() {

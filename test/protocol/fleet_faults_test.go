@@ -18,25 +18,27 @@ func ofFleets() []kind {
 }
 
 func askDrain(s *schedule, r *rand.Rand) fault {
-	return s.ordered(campaign.Drain, s.anyAgent(r).name, r)
+	return s.campaignFault(campaign.Drain, s.anyAgent(r).name, r)
 }
 
 func askUndrain(s *schedule, r *rand.Rand) fault {
-	return s.ordered(campaign.Undrain, s.anyAgent(r).name, r)
+	return s.campaignFault(campaign.Undrain, s.anyAgent(r).name, r)
 }
 
-func askRun(s *schedule, r *rand.Rand) fault { return s.ordered(campaign.Run, s.anyAgent(r).name, r) }
+func askRun(s *schedule, r *rand.Rand) fault {
+	return s.campaignFault(campaign.Run, s.anyAgent(r).name, r)
+}
 
-func (s *schedule) ordered(kind campaign.Kind, host string, r *rand.Rand) fault {
+func (s *schedule) campaignFault(kind campaign.Kind, host string, r *rand.Rand) fault {
 	o := campaign.Order{Kind: kind, Hosts: []pair.HostID{pair.HostID(host)}, Program: "p", AtOnce: 1 + r.IntN(2)}
-	return fault{what: fmt.Sprintf("%v of %s", kind, host), do: func(s *schedule) { s.fleet.order(o) }}
+	return fault{what: fmt.Sprintf("%v of %s", kind, host), do: func(s *schedule) { s.fleet.startCampaign(o) }}
 }
 
 func askStop(*schedule, *rand.Rand) fault {
 	return fault{what: "stop all campaigns", do: func(s *schedule) {
 		for i, c := range s.fleet.all {
 			if c.UnderWay() {
-				s.fleet.put(i, c.End(campaign.Outcome{Reason: pair.ReasonAborted}, nil))
+				s.fleet.putCampaign(i, c.End(campaign.Outcome{Reason: pair.ReasonAborted}, nil))
 			}
 		}
 	}}
@@ -46,7 +48,7 @@ func askDrill(s *schedule, r *rand.Rand) fault {
 	w, degree := s.anyPair(r), pair.Degree(1+r.IntN(2))
 	return fault{what: fmt.Sprintf("drill of %s: %v", w.record.Name, degree), do: func(s *schedule) {
 		if s.fleet.mayDrill(w) {
-			s.wish(w, pair.WishDrill{Degree: degree, By: "random"})
+			s.submitRequest(w, pair.WishDrill{Degree: degree, By: "random"})
 		}
 	}}
 }
@@ -54,18 +56,18 @@ func askDrill(s *schedule, r *rand.Rand) fault {
 func askStopDrill(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "stop the drill of " + w.record.Name, do: func(s *schedule) {
-		s.wish(w, pair.WishStopDrill{By: "random"})
+		s.submitRequest(w, pair.WishStopDrill{By: "random"})
 	}}
 }
 
-// commanded is a schedule whose witness also has orders for many pairs, and drills.
-func commanded(seed uint64, told bool) *schedule {
+// newFleetSchedule is a schedule whose witness also has orders for many pairs, and drills.
+func newFleetSchedule(seed uint64, told bool) *schedule {
 	s := newSchedule(seed, told)
 	s.fleet = &fleet{s: s}
 	r := rand.New(rand.NewPCG(seed, 4))
 	for range 6 + r.IntN(6) {
-		f := one(s, ofFleets(), r)
-		f.wait = millis(r, 0, 8000)
+		f := drawWeighted(s, ofFleets(), r)
+		f.wait = randomMillis(r, 0, 8000)
 		s.plan = slices.Insert(s.plan, r.IntN(len(s.plan)+1), f)
 	}
 	return s
@@ -78,11 +80,11 @@ func (f *fleet) endsAll() {
 			!slices.ContainsFunc(f.s.pairs, func(w *world) bool { return w.record.Drill != nil })
 	}
 	for range 900 {
-		if idle() && f.s.settled() || len(f.s.faults) > 0 {
+		if idle() && f.s.isSettled() || len(f.s.faults) > 0 {
 			return
 		}
 		for _, w := range f.s.pairs {
-			f.s.tend(w)
+			f.s.actAsOperator(w)
 		}
 		f.s.run(2 * time.Second)
 	}
@@ -94,17 +96,17 @@ func (f *fleet) endsAll() {
 func TestCampaignsAndDrills(t *testing.T) {
 	var ended, done, drilled atomic.Int64
 	o := playAll(t, max(1, *seeds/5), func(seed uint64, told bool) Outcome {
-		s := commanded(seed, told)
+		s := newFleetSchedule(seed, told)
 		if s.about == restores || s.about == enginesRestores {
 			return Outcome{Seed: seed} // the backup has other campaigns
 		}
-		o := s.outcome(seed, nil)
+		o := s.runPlan(seed, nil)
 		ended.Add(int64(s.fleet.ended))
 		done.Add(int64(s.fleet.done))
 		drilled.Add(int64(s.fleet.drilled))
 		return o
 	})
-	judge(t, o, func(o Outcome) string {
+	failOnViolation(t, o, func(o Outcome) string {
 		return fmt.Sprintf("this one: go test ./test/protocol -run CampaignsAndDrills -v -seed %d", o.Seed)
 	})
 	t.Logf("%d campaigns ended, %d of them done; %d drills done", ended.Load(), done.Load(), drilled.Load())

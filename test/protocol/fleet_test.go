@@ -32,8 +32,8 @@ type orders struct {
 	seen []campaign.Campaign
 }
 
-// lead is the leader's turn, also that of one who does not know that it was deposed.
-func (f *fleet) lead(r *leadership) {
+// advanceCampaigns is the leader's turn, also that of one who does not know that it was deposed.
+func (f *fleet) advanceCampaigns(r *leadership) {
 	if r.orders.watches == nil {
 		r.orders.watches = map[string]campaign.Watch{}
 	}
@@ -45,15 +45,15 @@ func (f *fleet) lead(r *leadership) {
 		if !c.UnderWay() || f.entry != nil && f.entry.by == r {
 			continue
 		}
-		watch, acts := campaign.Next(c, r.orders.watches[c.ID], f.sight(r, c, all))
+		watch, acts := campaign.Next(c, r.orders.watches[c.ID], f.buildView(r, c, all))
 		r.orders.watches[c.ID] = watch
 		for _, a := range acts {
-			f.act(r, c.ID, a)
+			f.executeAction(r, c.ID, a)
 		}
 	}
 }
 
-func (f *fleet) act(r *leadership, id string, a campaign.Action) {
+func (f *fleet) executeAction(r *leadership, id string, a campaign.Action) {
 	switch a := a.(type) {
 	case campaign.Ask:
 		for i, w := range f.s.pairs {
@@ -68,9 +68,9 @@ func (f *fleet) act(r *leadership, id string, a campaign.Action) {
 			}
 		}
 	case campaign.Move:
-		f.propose(r, id, func(c campaign.Campaign) campaign.Campaign { return c.Move(a.Step) })
+		f.proposeChange(r, id, func(c campaign.Campaign) campaign.Campaign { return c.Move(a.Step) })
 	case campaign.Finish:
-		f.propose(r, id, func(c campaign.Campaign) campaign.Campaign {
+		f.proposeChange(r, id, func(c campaign.Campaign) campaign.Campaign {
 			f.s.logf("%s ends: %+v", c.ID, a.Outcome)
 			a.Outcome.Ended = (f.s.now + releaseTimeout - campaign.CommitReleaseTimeout).Milliseconds()
 			return c.End(a.Outcome, a.Left)
@@ -78,19 +78,19 @@ func (f *fleet) act(r *leadership, id string, a campaign.Action) {
 	}
 }
 
-// propose changes a campaign when that is in the log: of a leader that has ended only sometimes.
-func (f *fleet) propose(r *leadership, id string, change func(campaign.Campaign) campaign.Campaign) {
+// proposeChange changes a campaign when that is in the log: of a leader that has ended only sometimes.
+func (f *fleet) proposeChange(r *leadership, id string, change func(campaign.Campaign) campaign.Campaign) {
 	if r != f.s.leadership {
 		return
 	}
 	e := &entry{by: r}
 	e.apply = func() {
-		if i := f.find(id); i >= 0 && f.all[i].UnderWay() {
-			f.put(i, change(f.all[i]))
+		if i := f.findCampaign(id); i >= 0 && f.all[i].UnderWay() {
+			f.putCampaign(i, change(f.all[i]))
 		}
 	}
 	f.entry = e
-	f.s.after(span(f.s.commits, commit), func() {
+	f.s.after(durationOr(f.s.commits, commit), func() {
 		if f.entry == e && f.s.leadership == r {
 			f.entry = nil
 			e.apply()
@@ -98,19 +98,19 @@ func (f *fleet) propose(r *leadership, id string, change func(campaign.Campaign)
 	})
 }
 
-// outlived decides what becomes of the former leader's last entry, before the next one begins.
-func (f *fleet) outlived() {
+// resolveLastProposal decides what becomes of the former leader's last entry, before the next one begins.
+func (f *fleet) resolveLastProposal() {
 	if f.entry != nil && f.s.outlive != nil && f.s.outlive() {
 		f.entry.apply()
 	}
 	f.entry = nil
 }
 
-func (f *fleet) find(id string) int {
+func (f *fleet) findCampaign(id string) int {
 	return slices.IndexFunc(f.all, func(c campaign.Campaign) bool { return c.ID == id })
 }
 
-func (f *fleet) put(i int, c campaign.Campaign) {
+func (f *fleet) putCampaign(i int, c campaign.Campaign) {
 	f.all = slices.Clone(f.all)
 	f.all[i] = c
 	if c.UnderWay() {
@@ -121,7 +121,7 @@ func (f *fleet) put(i int, c campaign.Campaign) {
 	}
 }
 
-func (f *fleet) sight(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.Sight {
+func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.Sight {
 	s := campaign.Sight{Now: r.instant(), Programs: map[pair.HostID]campaign.Program{}}
 	drained := campaign.Drained(all)
 	for i, w := range f.s.pairs {
@@ -132,7 +132,7 @@ func (f *fleet) sight(r *leadership, c campaign.Campaign, all []campaign.Campaig
 	for _, step := range c.Steps {
 		a := f.s.agentOf(string(step.Host))
 		if step.Pair == "" && step.State == campaign.Begun && a.alive && !a.frozen && !f.s.linkCut(a.name, "w") {
-			s.Programs[step.Host] = a.runs(c.ID)
+			s.Programs[step.Host] = a.programStatus(c.ID)
 		}
 	}
 	return s
@@ -144,17 +144,17 @@ func (f *fleet) mayBegin(body pair.Body) *pair.Refusal {
 	if !ok || start.Procedure.Campaign == "" {
 		return nil
 	}
-	if i := f.find(start.Procedure.Campaign); i >= 0 && f.all[i].UnderWay() {
+	if i := f.findCampaign(start.Procedure.Campaign); i >= 0 && f.all[i].UnderWay() {
 		return nil
 	}
 	return &pair.Refusal{Reason: campaign.ReasonEnded, Detail: "the campaign has ended"}
 }
 
-// follow takes in a change of a pair, and holds drills to their promise: one at a time at a site.
-func (f *fleet) follow(before, after pair.Record) {
+// trackChange takes in a change of a pair, and holds drills to their promise: one at a time at a site.
+func (f *fleet) trackChange(before, after pair.Record) {
 	for _, p := range []*pair.Procedure{before.Procedure, after.Procedure} {
-		if p != nil && f.find(p.Campaign) >= 0 {
-			i := f.find(p.Campaign)
+		if p != nil && f.findCampaign(p.Campaign) >= 0 {
+			i := f.findCampaign(p.Campaign)
 			f.all = slices.Clone(f.all)
 			f.all[i] = f.all[i].Follow(before, after)
 			break
@@ -188,8 +188,8 @@ func (f *fleet) mayDrill(w *world) bool {
 	return true
 }
 
-// order begins a campaign if nothing speaks against it.
-func (f *fleet) order(o campaign.Order) {
+// startCampaign begins a campaign if nothing speaks against it.
+func (f *fleet) startCampaign(o campaign.Order) {
 	var records []pair.Record
 	for _, w := range f.s.pairs {
 		records = append(records, w.record)

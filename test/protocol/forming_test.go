@@ -10,7 +10,7 @@ import (
 // TestForming is about the beginning of a pair (rule R16).
 func TestForming(t *testing.T) {
 	t.Run("database that serves already is left alone until the pair begins", func(t *testing.T) {
-		w := newTold(t)
+		w := newTracedWorld(t)
 		w.cut("b", "w")
 		w.hosts["b"].db.data, w.hosts["b"].db.system = true, "y" // the pair cannot begin
 		w.run(time.Second)
@@ -30,7 +30,7 @@ func TestForming(t *testing.T) {
 		w.armedAgain(t)
 	})
 	t.Run("new pair serves at once", func(t *testing.T) {
-		w := newTold(t)
+		w := newTracedWorld(t)
 		w.run(5 * time.Second)
 		w.servedBy(t, "a", 0, 1500*time.Millisecond)
 	})

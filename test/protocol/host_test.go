@@ -30,7 +30,7 @@ type host struct {
 	endless bool
 	timed   bool // the fence's timer runs
 	replies *hold.Says
-	vow     grant // the longest lease that it has granted as a mirror
+	promise grant // the longest lease that it has granted as a mirror
 	part    part
 	// When the last request was sent that the witness, and the partner, have answered in this start.
 	witnessAnswered, partnerAnswered time.Duration
@@ -58,9 +58,9 @@ func newHost(w *world, name string) *host {
 	return h
 }
 
-// begun is a start of the agent. The engine-level fence of the former start is gone; its mark is not.
-func (h *host) begun() {
-	h.op, h.part.said = hold.Do{}, pair.Drilled{}
+// handleAgentStart is a start of the agent. The engine-level fence of the former start is gone; its mark is not.
+func (h *host) handleAgentStart() {
+	h.op, h.part.report = hold.Do{}, pair.Drilled{}
 	if !h.kernel {
 		h.fenceAt, h.endless = 0, false
 	}
@@ -74,8 +74,8 @@ func (h *host) begun() {
 
 func (h *host) id() pair.HostID { return pair.HostID(h.name) }
 
-// adopt begins the management of a pair that the agent has no epoch file of.
-func (h *host) adopt() {
+// adoptPair begins the management of a pair that the agent has no epoch file of.
+func (h *host) adoptPair() {
 	h.state = hold.New(h.name, hold.File{Pair: string(h.w.record.ID)}, false, hold.Mark{}, h.now())
 	h.state.Incarnation, h.managed, h.letGo = h.incarnation(), true, false
 }
@@ -86,29 +86,29 @@ func (h *host) loseFile() {
 	h.w.logf("epoch file of %s lost", h.name)
 }
 
-// hear takes an answer of the witness in.
-func (h *host) hear(a answer) {
+// handleAnswer takes an answer of the witness in.
+func (h *host) handleAnswer(a answer) {
 	switch {
-	case h.mute():
+	case h.isMuted():
 		return
 	case a.forget:
-		h.forget()
+		h.forgetPair()
 		return
 	case a.refusal != nil:
 		h.step(*a.refusal)
 		return
 	case !h.managed:
-		h.adopt()
+		h.adoptPair()
 	}
-	h.witnessAnswered = max(h.witnessAnswered, h.w.now-h.lasts(h.now().Sub(a.says.Sent)))
-	h.step(a.says)
+	h.witnessAnswered = max(h.witnessAnswered, h.w.now-h.toWorldTime(h.now().Sub(a.response.Sent)))
+	h.step(a.response)
 	if a.drilled != nil {
-		h.rehearse(*a.drilled)
+		h.runDrillTask(*a.drilled)
 	}
 }
 
-// forget is the agent's part when the pair does not name its host any more.
-func (h *host) forget() {
+// forgetPair is the agent's part when the pair does not name its host any more.
+func (h *host) forgetPair() {
 	h.step(hold.Forget{})
 	h.file, h.known, h.mark, h.managed, h.letGo = hold.File{}, false, hold.Mark{}, false, true
 }
@@ -122,13 +122,13 @@ func (h *host) watchFence() {
 	h.timed = true
 	wait := max(1, time.Duration(float64(h.fenceAt.Sub(h.now()))/h.rate))
 	if !h.kernel {
-		wait += span(h.w.lag, 0)
+		wait += durationOr(h.w.lag, 0)
 	}
-	h.w.after(wait, h.fence)
+	h.w.after(wait, h.fireFence)
 }
 
-// fence ends service when the right ends.
-func (h *host) fence() {
+// fireFence ends service when the right ends.
+func (h *host) fireFence() {
 	h.timed = false
 	switch {
 	case h.fenceAt == 0 || h.endless:
@@ -138,7 +138,7 @@ func (h *host) fence() {
 		return
 	case !h.kernel && (!h.alive || h.frozen):
 		h.timed = true
-		h.w.after(tick, h.fence)
+		h.w.after(tick, h.fireFence)
 		return
 	}
 	h.fenceAt = 0
@@ -162,33 +162,33 @@ func (h *host) step(ev hold.Event) {
 	for _, a := range acts {
 		switch a := a.(type) {
 		case hold.Save:
-			h.save(a.File)
+			h.saveFile(a.File)
 		case hold.Renew:
 			h.mark = hold.Mark(a)
 			h.fenceAt, h.endless = a.Until, a.Endless
-			h.w.covered(h, a)
+			h.w.checkRenew(h, a)
 			h.watchFence()
 		case hold.Fence:
 			h.w.logf("%s fences: %s", h.name, a.Why)
 			h.fenceAt, h.mark, h.endless = 0, hold.Mark{}, false
 			h.db.kill()
 		case hold.Do:
-			h.begin(a)
+			h.startOp(a)
 		case hold.SendWitness:
-			h.soon()
+			h.scheduleHeartbeat()
 		case hold.SendPartner:
 			h.soonPartners()
 		case hold.ReplyPartner:
-			says := a.Says
-			h.replies = &says
+			msg := a.Says
+			h.replies = &msg
 		case hold.Note:
 			h.w.logf("%s: %s", h.name, a.Text)
 		}
 	}
 }
 
-// save writes the epoch file, which must not forget (rule R7).
-func (h *host) save(f hold.File) {
+// saveFile writes the epoch file, which must not forget (rule R7).
+func (h *host) saveFile(f hold.File) {
 	if h.known && (f.Epoch < h.file.Epoch || f.Revision < h.file.Revision || f.Released < h.file.Released) {
 		h.w.violate("the epoch file of %s goes back from epoch %d revision %d to epoch %d revision %d", h.name,
 			h.file.Epoch, h.file.Revision, f.Epoch, f.Revision)
@@ -204,11 +204,11 @@ func (h *host) report() hold.Report {
 	if h.managed {
 		return h.state.Report(h.now())
 	}
-	return hold.Report{Engine: h.db.look()}
+	return hold.Report{Engine: h.db.observeState()}
 }
 
-// took is how long a quick engine needs.
-func took(op hold.Op) time.Duration {
+// opDuration is how long a quick engine needs.
+func opDuration(op hold.Op) time.Duration {
 	switch op {
 	case hold.OpPromote:
 		return 150 * time.Millisecond
@@ -223,9 +223,9 @@ func took(op hold.Op) time.Duration {
 	}
 }
 
-// begin ends the operation that runs and begins the next.
-func (h *host) begin(do hold.Do) {
-	h.ended()
+// startOp ends the operation that runs and begins the next.
+func (h *host) startOp(do hold.Do) {
+	h.cancelOp()
 	h.op = do
 	if do.Op == hold.OpNone {
 		return
@@ -238,24 +238,24 @@ func (h *host) begin(do hold.Do) {
 		switch {
 		case !current():
 			return
-		case h.frozen || h.hang[do.Op] || h.db.blocked(do.Op, peer):
+		case h.frozen || h.hang[do.Op] || h.db.opBlocked(do.Op, peer):
 			h.w.after(tick, finish)
 			return
 		}
 		h.opNumber++
 		h.op = hold.Do{}
-		h.step(h.finished(do, peer))
+		h.step(h.finishOp(do, peer))
 	}
-	length := time.Duration(h.slow * h.w.engineTime() * float64(took(do.Op)))
+	length := time.Duration(h.slow * h.w.engineTime() * float64(opDuration(do.Op)))
 	h.w.after(length/2, func() {
 		if current() {
-			h.db.begun(do.Op, peer)
+			h.db.beginOp(do.Op, peer)
 		}
 	})
 	h.w.after(length, finish)
 }
 
-func (h *host) finished(do hold.Do, peer string) hold.EngineDone {
+func (h *host) finishOp(do hold.Do, peer string) hold.EngineDone {
 	done := hold.EngineDone{Op: do.Op, ID: do.ID}
 	if h.fail[do.Op] > 0 {
 		h.fail[do.Op]--
@@ -266,32 +266,32 @@ func (h *host) finished(do hold.Do, peer string) hold.EngineDone {
 		return done
 	}
 	done.Err, done.Everything, done.Foreign = h.db.carryOut(do.Op, peer, do.Alone)
-	done.Engine = h.db.look()
+	done.Engine = h.db.observeState()
 	if h.db.hung {
 		done.Err = "the database does not answer"
 	}
 	return done
 }
 
-// ended is the end of an operation by its agent; what it has set going may still happen.
-func (h *host) ended() {
+// cancelOp is the end of an operation by its agent; what it has set going may still happen.
+func (h *host) cancelOp() {
 	h.opNumber++
 	op := h.op
 	h.op = hold.Do{}
-	if op.Op == hold.OpNone || h.late == nil || !h.late() || h.db.blocked(op.Op, op.Peer.Host) {
+	if op.Op == hold.OpNone || h.late == nil || !h.late() || h.db.opBlocked(op.Op, op.Peer.Host) {
 		return
 	}
 	h.db.carryOut(op.Op, op.Peer.Host, op.Alone)
 }
 
-func (h *host) says(r *pair.Record, l *leader, a pair.Answer) hold.WitnessSays {
-	says := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
-	says.MirrorDrained = h.w.mirrorDrained(r)
-	return says
+func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessSays {
+	msg := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
+	msg.MirrorDrained = h.w.mirrorDrained(r)
+	return msg
 }
 
-// convert is a report as the leader hears it.
-func (h *host) convert(r hold.Report) pair.Report {
+// convertReport is a report as the leader hears it.
+func (h *host) convertReport(r hold.Report) pair.Report {
 	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
 			LinkAddress: h.linkAddress, ServiceAddress: "db"}}
@@ -301,7 +301,7 @@ func (h *host) convert(r hold.Report) pair.Report {
 	report := wire.Report(from, r)
 	report.Address = h.address
 	if h.w.fleet != nil {
-		report.Drill, report.Member.Place = h.part.said, pair.Place("site="+h.name)
+		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+h.name)
 		report.Drill.Knows = true
 	}
 	if h.editReport != nil {
@@ -311,12 +311,12 @@ func (h *host) convert(r hold.Report) pair.Report {
 }
 
 // crash kills the database process; the agent hears of it at once.
-func (h *host) crash() { h.end(hold.EngineExited{Reason: "killed"}) }
+func (h *host) crash() { h.exitDatabase(hold.EngineExited{Reason: "killed"}) }
 
 // stopByHand is what a person does with the database's own tool.
-func (h *host) stopByHand() { h.end(hold.EngineExited{Reason: "ended", Stopped: true}) }
+func (h *host) stopByHand() { h.exitDatabase(hold.EngineExited{Reason: "ended", Stopped: true}) }
 
-func (h *host) end(exit hold.EngineExited) {
+func (h *host) exitDatabase(exit hold.EngineExited) {
 	exit.Run = strconv.Itoa(h.db.run)
 	h.db.kill()
 	h.w.logf("database of %s %s", h.name, exit.Reason)

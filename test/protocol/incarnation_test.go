@@ -11,19 +11,21 @@ import (
 
 // TestClone is about rule R17: the incumbent keeps a host's name, and a copy stays fenced.
 func TestClone(t *testing.T) {
-	paused := func(t *testing.T, w *world) { w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) }
+	paused := func(t *testing.T, w *world) {
+		w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+	}
 	nothing := func(*testing.T, *world) {}
 	beside := func(host string, before, meanwhile func(*testing.T, *world)) func(*testing.T, *world) {
 		return func(t *testing.T, w *world) {
 			before(t, w)
 			w.run(5 * time.Second)
 			from, epoch := w.now, w.record.Epoch
-			c := w.hosts[host].clone()
+			c := w.hosts[host].bootClone()
 			w.run(200 * time.Millisecond)
 			meanwhile(t, w)
 			w.run(15 * time.Second)
-			w.steady(t, from, epoch)
-			if !c.parts[0].fenced() {
+			w.wantSteady(t, from, epoch)
+			if !c.parts[0].isFencedCopy() {
 				t.Error("the copy has not found out what it is")
 			}
 		}
@@ -31,15 +33,15 @@ func TestClone(t *testing.T) {
 	elect := func(_ *testing.T, w *world) {
 		// The copy is the first to reach the new leader.
 		w.oneWay("a", "w")
-		w.elect(0)
+		w.electLeader(0)
 		w.run(time.Second)
 		w.heal("a", "w")
 	}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"of the primary", beside("a", nothing, nothing)},
 		{"of the mirror", beside("b", nothing, nothing)},
 		{"of a paused primary", beside("a", paused, nothing)},
-		{"of an exposed primary, with a new leader", beside("a", func(_ *testing.T, w *world) { w.hosts["b"].lose() }, elect)},
+		{"of an exposed primary, with a new leader", beside("a", func(_ *testing.T, w *world) { w.hosts["b"].powerOff() }, elect)},
 		{"without a witness", beside("a", func(_ *testing.T, w *world) { w.loseWitness() }, nothing)},
 		{"of a primary that lives on its partner's lease", beside("a", func(_ *testing.T, w *world) { w.cut("a", "w") }, nothing)},
 		{"that reaches only a mirror which the primary does not", func(t *testing.T, w *world) {
@@ -47,23 +49,23 @@ func TestClone(t *testing.T) {
 			w.cut("a'", "w")
 			w.run(5 * time.Second)
 			from := w.now
-			w.hosts["a"].clone()
+			w.hosts["a"].bootClone()
 			w.run(15 * time.Second)
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"that reaches only a witness which the primary does not", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a'", "b")
 			w.run(5 * time.Second)
 			from := w.now
-			w.hosts["a"].clone()
+			w.hosts["a"].bootClone()
 			w.run(15 * time.Second)
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"of the mirror that reaches nobody does not replicate", func(t *testing.T, w *world) {
 			w.cut("b'", "w")
 			w.cut("b'", "a")
-			c := w.hosts["b"].clone()
+			c := w.hosts["b"].bootClone()
 			w.run(10 * time.Second)
 			if c.parts[0].db.running {
 				t.Error("the copy follows the primary")
@@ -86,11 +88,11 @@ func TestClone(t *testing.T) {
 		{"stays fenced when the original is lost", func(t *testing.T, w *world) {
 			beside("a", paused, nothing)(t, w)
 			c := w.copies[0]
-			w.hosts["a"].lose()
-			c.lose()
+			w.hosts["a"].powerOff()
+			c.powerOff()
 			c.boot()
 			w.run(20 * time.Second)
-			if !c.fenced() {
+			if !c.isFencedCopy() {
 				t.Error("the copy has taken over with its old data")
 			}
 			from := w.now
@@ -99,16 +101,16 @@ func TestClone(t *testing.T) {
 			w.servedBy(t, "a", from, 3500*time.Millisecond)
 		}},
 		{"does not get in before a failover", func(t *testing.T, w *world) {
-			c := w.hosts["a"].clone()
+			c := w.hosts["a"].bootClone()
 			w.run(time.Second)
 			w.cut("b", "w")
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(200 * time.Millisecond)
 			w.heal("b", "w")
 			from := w.now
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 4*time.Second)
-			c.lose()
+			c.powerOff()
 		}},
 	})
 }
@@ -119,7 +121,7 @@ func TestReboot(t *testing.T) {
 		return func(t *testing.T, w *world) {
 			before(t, w)
 			w.run(5 * time.Second)
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(700 * time.Millisecond)
 			from := w.now
 			w.hosts["a"].boot()
@@ -127,11 +129,11 @@ func TestReboot(t *testing.T) {
 			w.servedBy(t, "a", from, 3500*time.Millisecond)
 		}
 	}
-	play(t, []scenario{
-		{"of an exposed primary", reboot(func(_ *testing.T, w *world) { w.hosts["b"].lose() })},
+	runScenarios(t, []scenario{
+		{"of an exposed primary", reboot(func(_ *testing.T, w *world) { w.hosts["b"].powerOff() })},
 		{"without a witness", reboot(func(_ *testing.T, w *world) { w.loseWitness() })},
 		{"of a paused primary", reboot(func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 		})},
 	})
 }
@@ -143,21 +145,21 @@ func TestBreakGlass(t *testing.T) {
 			h := w.hosts[name]
 			w.loseWitness()
 			w.run(time.Second)
-			w.hosts[lost].lose()
+			w.hosts[lost].powerOff()
 			w.run(5 * time.Second)
 			from := w.now
 			h.step(hold.Override{})
 			w.run(5 * time.Second)
 			w.servedBy(t, name, from, 4*time.Second)
 
-			h.lose()
+			h.powerOff()
 			from = w.now
 			h.boot()
 			w.run(5 * time.Second)
 			w.servedBy(t, name, from, 4*time.Second)
 
 			from = w.now
-			w.elect(0)
+			w.electLeader(0)
 			w.run(10 * time.Second)
 			if gap := w.longestGap(from); gap > 300*time.Millisecond || w.record.Primary != h.id() || h.file.Override {
 				t.Errorf("after the witness's return: %s, longest time without a write %v", w.summary(), gap)
@@ -178,15 +180,15 @@ func TestBreakGlass(t *testing.T) {
 			}
 		}
 	}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"on the primary", survivor("a", "b")},
 		{"on the mirror", survivor("b", "a")},
 		{"on a primary that has not heard of a promotion", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a", "b")
-			w.until(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole })
-			w.hosts["b"].lose()
-			w.forgive(w.lacking(w.hosts["a"].db)) // what b acknowledged alone, as the command warns
+			w.runUntil(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole })
+			w.hosts["b"].powerOff()
+			w.acceptLoss(w.missingWrites(w.hosts["a"].db)) // what b acknowledged alone, as the command warns
 			w.run(5 * time.Second)
 			w.hosts["a"].step(hold.Override{})
 			w.run(5 * time.Second)
@@ -203,12 +205,12 @@ func TestBreakGlass(t *testing.T) {
 		{"a host that returns from repair does not displace the serving partner", func(t *testing.T, w *world) {
 			a, b := w.hosts["a"], w.hosts["b"]
 			w.loseWitness()
-			a.lose()
+			a.powerOff()
 			w.run(5 * time.Second)
 			b.step(hold.Override{})
-			w.until(5*time.Second, func() bool { return b.file.Override })
-			b.lose()
-			w.elect(0)
+			w.runUntil(5*time.Second, func() bool { return b.file.Override })
+			b.powerOff()
+			w.electLeader(0)
 			a.boot()
 			w.run(20 * time.Second)
 			from := w.now
@@ -223,12 +225,12 @@ func TestBreakGlass(t *testing.T) {
 		{"refused while the partner answers", refused("not off", func(w *world) { w.loseWitness() })},
 		{"refused without data", refused("cannot be promoted", func(w *world) {
 			w.loseWitness()
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.hosts["b"].db.wipe()
 		})},
 		{"a partner that returns before the witness follows", func(t *testing.T, w *world) {
 			w.loseWitness()
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(5 * time.Second)
 			w.hosts["b"].step(hold.Override{})
 			w.run(5 * time.Second)
@@ -239,7 +241,7 @@ func TestBreakGlass(t *testing.T) {
 			}
 			from := w.now
 			w.cut("b", "w") // the partner brings the news
-			w.elect(0)
+			w.electLeader(0)
 			w.run(5 * time.Second)
 			if gap := w.longestGap(from); w.record.Primary != "b" || gap > 50*time.Millisecond {
 				t.Errorf("after the witness's return: %s, longest time without a write %v", w.summary(), gap)

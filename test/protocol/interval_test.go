@@ -10,18 +10,18 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// relax gives an armed pair the longest report interval, and runs it until the primary's witness lease has long expired
+// useLongInterval gives an armed pair the longest report interval, and runs it until the primary's witness lease has long expired
 // and neither host is about to report.
-func (w *world) relax(t *testing.T) {
+func (w *world) useLongInterval(t *testing.T) {
 	t.Helper()
 	w.reportInterval = reporting.MaxInterval
 	w.run(8 * time.Second)
-	if l := w.leader; l.instant() < l.watch.LeaseUntil || !w.ready() {
-		t.Fatalf("lease ends in %v; ready: %t", l.watch.LeaseUntil.Sub(l.instant()), w.ready())
+	if l := w.leader; l.instant() < l.watch.LeaseUntil || !w.isReady() {
+		t.Fatalf("lease ends in %v; ready: %t", l.watch.LeaseUntil.Sub(l.instant()), w.isReady())
 	}
 }
 
-func (w *world) ready() bool {
+func (w *world) isReady() bool {
 	return pair.Obstacle(w.record, w.leader.watch, w.leader.instant()) == nil
 }
 
@@ -30,19 +30,19 @@ func TestLongIntervalCostsNoTime(t *testing.T) {
 	for name, fault := range map[string]func(*testing.T, *world){
 		"crash":        func(_ *testing.T, w *world) { w.hosts["a"].crash() },
 		"hang":         func(_ *testing.T, w *world) { w.hosts["a"].db.hung = true },
-		"primary lost": func(_ *testing.T, w *world) { w.hosts["a"].lose() },
-		"mirror lost":  func(_ *testing.T, w *world) { w.hosts["b"].lose() },
+		"primary lost": func(_ *testing.T, w *world) { w.hosts["a"].powerOff() },
+		"mirror lost":  func(_ *testing.T, w *world) { w.hosts["b"].powerOff() },
 		"hosts cut":    func(_ *testing.T, w *world) { w.cut("a", "b") },
-		"switchover":   func(t *testing.T, w *world) { t.Helper(); w.must(t, pair.WishSwitchover{}) },
+		"switchover":   func(t *testing.T, w *world) { t.Helper(); w.mustSubmit(t, pair.WishSwitchover{}) },
 		"mirror and leader lost": func(_ *testing.T, w *world) {
-			w.hosts["b"].lose()
-			w.elect(1400 * time.Millisecond)
+			w.hosts["b"].powerOff()
+			w.electLeader(1400 * time.Millisecond)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			small, large := armed(t), armed(t)
+			small, large := armedWorld(t), armedWorld(t)
 			small.run(8 * time.Second)
-			large.relax(t)
+			large.useLongInterval(t)
 			from := small.now
 			for _, w := range []*world{small, large} {
 				fault(t, w)
@@ -64,20 +64,20 @@ func TestLongIntervalCostsNoTime(t *testing.T) {
 }
 
 func TestLongInterval(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"a quiet pair stays ready and reports once in an interval", func(t *testing.T, w *world) {
-			w.relax(t)
+			w.useLongInterval(t)
 			from, before := w.now, w.hosts["a"].sequence+w.hosts["b"].sequence
-			if w.until(10*w.reportInterval, func() bool { return !w.ready() }) {
+			if w.runUntil(10*w.reportInterval, func() bool { return !w.isReady() }) {
 				t.Error("not ready")
 			}
 			if reports := w.hosts["a"].sequence + w.hosts["b"].sequence - before; reports < 20 || reports > 24 {
 				t.Errorf("%d reports of two hosts in ten intervals", reports)
 			}
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"a crash without a witness releases nothing", func(t *testing.T, w *world) {
-			w.relax(t)
+			w.useLongInterval(t)
 			w.loseWitness()
 			w.hosts["a"].crash()
 			from := w.now + 100*time.Millisecond
@@ -85,18 +85,18 @@ func TestLongInterval(t *testing.T) {
 			w.servedBy(t, "a", from, w.record.Policy.Lease+time.Second)
 		}},
 		{"no switchover to a mirror that was cut off after its last report", func(t *testing.T, w *world) {
-			w.relax(t)
+			w.useLongInterval(t)
 			from := w.now
 			w.cut("b", "w")
 			w.mustNot(t, pair.WishSwitchover{}, pair.ReasonMirrorSilent)
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"break glass is not overruled by the last report of a primary that is off", func(t *testing.T, w *world) {
-			w.relax(t)
+			w.useLongInterval(t)
 			w.cut("b", "w")
 			w.run(time.Minute)
-			w.hosts["a"].beat()
-			w.hosts["a"].lose()
+			w.hosts["a"].sendHeartbeat()
+			w.hosts["a"].powerOff()
 			w.run(4 * time.Second)
 			w.hosts["b"].step(hold.Override{})
 			w.run(4 * time.Second)
@@ -108,8 +108,8 @@ func TestLongInterval(t *testing.T) {
 			w.servedBy(t, "b", w.now-time.Second, time.Second)
 		}},
 		{"a new leader predicts nothing before the hosts have reported", func(t *testing.T, w *world) {
-			w.relax(t)
-			w.elect(0)
+			w.useLongInterval(t)
+			w.electLeader(0)
 			lost := pair.Lost{Hosts: map[pair.HostID]bool{"a": true}}
 			w.run(time.Second)
 			for _, want := range []pair.Fate{pair.FateUnknown, pair.FateMoves} {
@@ -120,7 +120,7 @@ func TestLongInterval(t *testing.T) {
 			}
 		}},
 		{"a lost nudge is repeated", func(t *testing.T, w *world) {
-			w.relax(t)
+			w.useLongInterval(t)
 			w.cut("a", "w")
 			w.step(w.leader, pair.Ask{Wish: pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}})
 			w.run(100 * time.Millisecond)
@@ -131,8 +131,8 @@ func TestLongInterval(t *testing.T) {
 			}
 		}},
 		{"a host that its partner misses is unreachable after a lease", func(t *testing.T, w *world) {
-			w.relax(t)
-			w.hosts["b"].lose()
+			w.useLongInterval(t)
+			w.hosts["b"].powerOff()
 			w.run(w.record.Policy.Lease + 100*time.Millisecond)
 			if w.leader.watch.Fresh(w.record, "b", w.leader.instant()) {
 				t.Error("its report still holds")
@@ -145,15 +145,15 @@ func TestLongInterval(t *testing.T) {
 func TestReadyDelay(t *testing.T) {
 	for hosts, limit := range map[int]time.Duration{2000: 5 * time.Second, 10_000: 17 * time.Second} {
 		t.Run(fmt.Sprint(hosts), func(t *testing.T) {
-			w := armed(t)
+			w := armedWorld(t)
 			w.reportInterval = reporting.Interval(hosts)
 			w.run(time.Minute)
-			w.hosts["b"].beat()
+			w.hosts["b"].sendHeartbeat()
 			w.cut("b", "w")
-			if w.run(limit - 50*time.Millisecond); !w.ready() {
+			if w.run(limit - 50*time.Millisecond); !w.isReady() {
 				t.Error("the delay is shorter than documented")
 			}
-			if w.run(100 * time.Millisecond); w.ready() {
+			if w.run(100 * time.Millisecond); w.isReady() {
 				t.Error("still ready")
 			}
 		})

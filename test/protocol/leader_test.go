@@ -46,8 +46,8 @@ type proposal struct {
 
 func (r *leadership) instant() pair.Instant { return r.offset + pair.Instant(r.rate*float64(r.e.now)) }
 
-// ended reports whether it was deposed and knows it.
-func (r *leadership) ended() bool { return r.deposed && !r.frozen && r.e.now >= r.ends }
+// hasEnded reports whether it was deposed and knows it.
+func (r *leadership) hasEnded() bool { return r.deposed && !r.frozen && r.e.now >= r.ends }
 
 // receive lets the node take something in, now or when it goes on.
 func (r *leadership) receive(do func()) {
@@ -76,8 +76,8 @@ func (e *env) witnessNow() pair.Instant {
 	return e.leadership.instant()
 }
 
-// depose ends a leadership, whether its node knows it or not.
-func (e *env) depose() {
+// deposeLeader ends a leadership, whether its node knows it or not.
+func (e *env) deposeLeader() {
 	r := e.leadership
 	if r == nil {
 		return
@@ -97,16 +97,16 @@ func (e *env) depose() {
 	}
 }
 
-// elect makes a new leader after d; until then there is none.
-func (e *env) elect(d time.Duration) {
-	e.depose()
+// electLeader makes a new leader after d; until then there is none.
+func (e *env) electLeader(d time.Duration) {
+	e.deposeLeader()
 	e.after(d, func() {
-		e.depose()
+		e.deposeLeader()
 		for _, w := range e.pairs {
-			w.outlived()
+			w.resolveLastProposal()
 		}
 		if e.fleet != nil {
-			e.fleet.outlived()
+			e.fleet.resolveLastProposal()
 		}
 		e.term++
 		r := &leadership{e: e, term: e.term, rate: 1, offset: 1e12, work: workqueue.New[func(), *world](e.slots)}
@@ -127,10 +127,10 @@ func (e *env) elect(d time.Duration) {
 }
 
 // loseWitness ends the leadership until elect is called.
-func (e *env) loseWitness() { e.depose(); e.logf("witness lost") }
+func (e *env) loseWitness() { e.deposeLeader(); e.logf("witness lost") }
 
 func (r *leadership) tick() {
-	if r.ended() {
+	if r.hasEnded() {
 		return
 	}
 	if !r.frozen {
@@ -138,16 +138,16 @@ func (r *leadership) tick() {
 			r.e.pairs[i].step(l, pair.Tick{})
 		}
 		if r.e.fleet != nil {
-			r.e.fleet.lead(r)
+			r.e.fleet.advanceCampaigns(r)
 		}
 	}
-	r.e.after(span(r.e.turns, tick), r.tick)
+	r.e.after(durationOr(r.e.turns, tick), r.tick)
 }
 
 // restoreAll replaces all records by those of a backup, with a new generation and a new leader (rule R15). The
 // new group's term may be one that agents heard long ago.
 func (e *env) restoreAll(backup []pair.Record, term pair.Term) {
-	e.depose()
+	e.deposeLeader()
 	if r := e.lastLeadership; r != nil {
 		r.frozen, r.queued, r.linger, r.ends = false, nil, 0, 0 // its node is gone
 	}
@@ -166,11 +166,11 @@ func (e *env) restoreAll(backup []pair.Record, term pair.Term) {
 		w.logf("%s", facts[0])
 	}
 	e.term = term
-	e.elect(100 * time.Millisecond)
+	e.electLeader(100 * time.Millisecond)
 }
 
-// outlived puts into the log what the former leader proposed a moment before its end.
-func (w *world) outlived() {
+// resolveLastProposal puts into the log what the former leader proposed a moment before its end.
+func (w *world) resolveLastProposal() {
 	p := w.proposed
 	w.proposed = nil
 	if p == nil || w.outlive == nil || !w.outlive() {
@@ -178,19 +178,19 @@ func (w *world) outlived() {
 	}
 	w.logf("what the leader of term %d proposed last is in the log", p.by.term)
 	before := w.record
-	if after, _, err := w.enter(p.Command, p.by.term); err == nil {
+	if after, _, err := w.applyCommand(p.Command, p.by.term); err == nil {
 		w.record = after
-		w.applied(before, after, p.Command.Body)
+		w.checkApplied(before, after, p.Command.Body)
 	}
 }
 
 func (w *world) step(l *leader, ev pair.Event) {
-	if l.ended() {
+	if l.hasEnded() {
 		return
 	}
 	record := w.recordOf(l)
 	for _, a := range l.work.Step(w, &record, &l.watch, ev, l.instant()) {
-		w.act(l, a)
+		w.executeAction(l, a)
 	}
 	l.runQueue()
 }
@@ -216,19 +216,19 @@ func (w *world) recordOf(l *leader) pair.Record {
 	return w.record
 }
 
-func (w *world) act(l *leader, a pair.Action) {
+func (w *world) executeAction(l *leader, a pair.Action) {
 	switch a := a.(type) {
 	case pair.Propose:
 		a.Command.At = w.now.Milliseconds()
 		if l.deposed {
-			w.strayed(a)
+			w.commitStaleProposal(a)
 			return
 		}
 		w.proposed = &proposal{by: l, Propose: a}
-		w.after(span(w.commits, commit), func() { l.receive(func() { w.apply(l, a) }) })
+		w.after(durationOr(w.commits, commit), func() { l.receive(func() { w.commitProposal(l, a) }) })
 	case pair.Nudge:
 		if h := w.hosts[string(a.Host)]; h != nil {
-			w.send("w", h.name, h.soon)
+			w.send("w", h.name, h.scheduleHeartbeat)
 		}
 	case pair.Reply:
 		if f := w.tokens[a.Token]; f != nil {
@@ -245,8 +245,8 @@ func (w *world) act(l *leader, a pair.Action) {
 	}
 }
 
-// enter is what a command in the log makes of the pair's record.
-func (w *world) enter(c pair.Command, term pair.Term) (pair.Record, []pair.Fact, error) {
+// applyCommand is what a command in the log makes of the pair's record.
+func (w *world) applyCommand(c pair.Command, term pair.Term) (pair.Record, []pair.Fact, error) {
 	if w.fleet != nil {
 		if bad := w.fleet.mayBegin(c.Body); bad != nil {
 			return w.record, nil, bad
@@ -255,13 +255,13 @@ func (w *world) enter(c pair.Command, term pair.Term) (pair.Record, []pair.Fact,
 	return w.record.Apply(c, term)
 }
 
-func (w *world) apply(l *leader, p pair.Propose) {
+func (w *world) commitProposal(l *leader, p pair.Propose) {
 	if w.leader != l {
 		return // its leader has ended
 	}
 	w.proposed = nil
 	before := w.record
-	after, facts, err := w.enter(p.Command, l.term)
+	after, facts, err := w.applyCommand(p.Command, l.term)
 	if f := w.tokens[p.Token]; f != nil && p.Token != 0 {
 		var refusal *pair.Refusal
 		if err != nil {
@@ -278,57 +278,57 @@ func (w *world) apply(l *leader, p pair.Propose) {
 		return
 	}
 	w.record = after
-	if w.told {
+	if w.tracing {
 		for _, f := range facts {
 			w.logf("%s", f)
 		}
 	}
-	w.applied(before, after, p.Command.Body)
+	w.checkApplied(before, after, p.Command.Body)
 	w.step(l, pair.Applied{Before: before, Body: p.Command.Body})
 }
 
-// strayed lets a command of a deposed leader get into the log of the present one: its node may lead again, in a
+// commitStaleProposal lets a command of a deposed leader get into the log of the present one: its node may lead again, in a
 // later term, before the part of it that decides has noticed. The log must refuse it (rule R6).
-func (w *world) strayed(p pair.Propose) {
+func (w *world) commitStaleProposal(p pair.Propose) {
 	if w.stray == nil || !w.stray() {
 		return
 	}
-	w.after(span(w.commits, commit), func() {
+	w.after(durationOr(w.commits, commit), func() {
 		l := w.leader
 		if l == nil {
 			return
 		}
 		before := w.record
-		after, _, err := w.enter(p.Command, l.term)
+		after, _, err := w.applyCommand(p.Command, l.term)
 		if err != nil {
 			w.logf("refused, of a deposed leader: %v", err)
 			return
 		}
 		w.logf("%T of a deposed leader accepted", p.Command.Body)
 		w.record = after
-		w.applied(before, after, p.Command.Body)
+		w.checkApplied(before, after, p.Command.Body)
 		l.receive(func() { w.step(l, pair.Applied{Before: before, Body: p.Command.Body}) })
 	})
 }
 
-// said is a report on one pair in a heartbeat.
-type said struct {
+// hostReport is a report on one pair in a heartbeat.
+type hostReport struct {
 	h *host
 	r pair.Report
 }
 
 // answer is what the witness says to that.
 type answer struct {
-	h       *host
-	says    hold.WitnessSays
-	forget  bool
-	refusal *hold.Contested // instead of says
+	h        *host
+	response hold.WitnessSays
+	forget   bool
+	refusal  *hold.Contested // instead of says
 	// drilled is the pair while it is being drilled.
 	drilled *pair.Record
 }
 
-// heartbeat is the reports of a host on their way to the leader and the answer on the way back.
-func (e *env) heartbeat(a *agent, reports []said) {
+// deliverHeartbeat is the reports of a host on their way to the leader and the answer on the way back.
+func (e *env) deliverHeartbeat(a *agent, reports []hostReport) {
 	sent, start, group := a.now(), a.start, e.group
 	e.send(a.address, "w", func() {
 		if e.group != group {
@@ -336,28 +336,28 @@ func (e *env) heartbeat(a *agent, reports []said) {
 		}
 		if r := e.leadership; r != nil {
 			r.receive(func() {
-				needsLease := slices.ContainsFunc(reports, func(s said) bool { return s.r.AskLease && s.r.Urgent })
-				r.work.PushHeartbeat(func() { r.hear(a, reports, sent, start) }, needsLease)
+				needsLease := slices.ContainsFunc(reports, func(s hostReport) bool { return s.r.AskLease && s.r.Urgent })
+				r.work.PushHeartbeat(func() { r.handleHeartbeat(a, reports, sent, start) }, needsLease)
 				r.runQueue()
 			})
 		}
-		if r := e.lastLeadership; r != nil && e.stray != nil && !r.ended() && e.stray() {
-			r.receive(func() { r.note(reports, r.instant()) }) // by a node that knows no better
+		if r := e.lastLeadership; r != nil && e.stray != nil && !r.hasEnded() && e.stray() {
+			r.receive(func() { r.applyReports(reports, r.instant()) }) // by a node that knows no better
 		}
 	})
 }
 
-func (r *leadership) note(reports []said, receipt pair.Instant) {
+func (r *leadership) applyReports(reports []hostReport, receipt pair.Instant) {
 	for _, s := range reports {
 		s.h.w.step(r.leaders[s.h.w.place], &pair.Heard{Report: s.r, Receipt: receipt})
 	}
 }
 
-func (r *leadership) hear(a *agent, reports []said, sent hold.Instant, start int) {
+func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent hold.Instant, start int) {
 	receipt := r.instant()
-	r.note(reports, receipt)
+	r.applyReports(reports, receipt)
 	e := r.e
-	took := span(e.quorum, confirm)
+	took := durationOr(e.quorum, confirm)
 	half := e.now + took/2
 	e.after(took, func() {
 		// The quorum has said half way that this leader leads; it may hear of that when it does not any more.
@@ -365,21 +365,21 @@ func (r *leadership) hear(a *agent, reports []said, sent hold.Instant, start int
 			return
 		}
 		r.receive(func() {
-			if !r.ended() {
-				r.answer(a, reports, receipt, sent, start)
+			if !r.hasEnded() {
+				r.answerHeartbeat(a, reports, receipt, sent, start)
 			}
 		})
 	})
 }
 
-// answer is what the arbiter says to a confirmed heartbeat.
-func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent hold.Instant, start int) {
+// answerHeartbeat is what the arbiter says to a confirmed heartbeat.
+func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pair.Instant, sent hold.Instant, start int) {
 	answers := make([]answer, 0, len(reports))
 	muted := false
 	for i := range reports {
 		s := &reports[i]
 		w := s.h.w
-		t, ok := w.answer(r.leaders[w.place], s, receipt, sent)
+		t, ok := w.answerReport(r.leaders[w.place], s, receipt, sent)
 		muted = muted || t.refusal != nil || !ok && !t.forget
 		if ok {
 			answers = append(answers, t)
@@ -392,14 +392,14 @@ func (r *leadership) answer(a *agent, reports []said, receipt pair.Instant, sent
 				a.schedule.Answered(sent)
 				a.namedInterval, a.muted = r.e.reportInterval, muted
 				for i := range answers {
-					answers[i].h.hear(answers[i])
+					answers[i].h.handleAnswer(answers[i])
 				}
 			})
 		}
 	})
 }
 
-func (w *world) answer(l *leader, s *said, receipt pair.Instant, sent hold.Instant) (answer, bool) {
+func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sent hold.Instant) (answer, bool) {
 	t := answer{h: s.h}
 	record := w.recordOf(l)
 	_, member := record.Member(pair.HostID(s.h.name))
@@ -416,8 +416,8 @@ func (w *world) answer(l *leader, s *said, receipt pair.Instant, sent hold.Insta
 			return t, true
 		}
 		if ok && !a.Mute {
-			t.says = s.h.says(&record, l, a)
-			t.says.Sent, t.says.ReportInterval = sent, w.reportInterval
+			t.response = s.h.witnessResponse(&record, l, a)
+			t.response.Sent, t.response.ReportInterval = sent, w.reportInterval
 			if record.Drill != nil {
 				t.drilled = &record
 			}

@@ -62,15 +62,15 @@ func (l *ledger) gaveBack(e pair.Epoch, everything bool) {
 	l.released[e] = l.released[e] || everything
 }
 
-// over reports whether nobody can serve by this grant: it has run out, as far as clocks may differ, or its epoch was
+// grantExpired reports whether nobody can serve by this grant: it has run out, as far as clocks may differ, or its epoch was
 // given back.
-func (w *world) over(g grant) bool {
+func (w *world) grantExpired(g grant) bool {
 	_, released := w.released[g.epoch]
 	return released || g.until <= w.now+w.record.LongestLease*21/1000
 }
 
-// lacking lists the acknowledged writes that a database does not have.
-func (w *world) lacking(d *database) []int {
+// missingWrites lists the acknowledged writes that a database does not have.
+func (w *world) missingWrites(d *database) []int {
 	var missing []int
 	log := d.log
 	for _, id := range w.ids {
@@ -90,15 +90,15 @@ func (w *world) firstLost(lost []int) ack {
 	return w.acked[i]
 }
 
-// applied looks at what every accepted command must keep, and forgives what an operator accepted to lose.
-func (w *world) applied(before, after pair.Record, body pair.Body) {
+// checkApplied looks at what every accepted command must keep, and forgives what an operator accepted to lose.
+func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.fleet != nil {
-		w.fleet.follow(before, after)
+		w.fleet.trackChange(before, after)
 	}
 	if after.Epoch < before.Epoch || after.Revision < before.Revision {
 		w.violate("epoch or revision went back")
 	}
-	if g := w.lease; after.Primary != before.Primary && g.epoch == before.Epoch && !w.over(g) {
+	if g := w.lease; after.Primary != before.Primary && g.epoch == before.Epoch && !w.grantExpired(g) {
 		// Not yet two primaries, but nothing prevents them.
 		w.violate("epoch %d moves the right while a lease of epoch %d runs until %v", after.Epoch, g.epoch, g.until)
 	}
@@ -110,7 +110,7 @@ func (w *world) applied(before, after pair.Record, body pair.Body) {
 			w.violate("the sole right of epoch %d was superseded without an operator and without a release", before.Epoch)
 		}
 		if db := w.hosts[string(after.Primary)].db; b.Forced || accepted && db.strict {
-			w.forgive(w.lacking(db))
+			w.acceptLoss(w.missingWrites(db))
 		}
 	case pair.Adopt:
 		for _, m := range after.Members {
@@ -121,7 +121,7 @@ func (w *world) applied(before, after pair.Record, body pair.Body) {
 	}
 }
 
-func (w *world) forgive(lost []int) {
+func (w *world) acceptLoss(lost []int) {
 	if w.forgiven == nil {
 		w.forgiven = map[int]bool{}
 	}
@@ -130,51 +130,51 @@ func (w *world) forgive(lost []int) {
 	}
 }
 
-// opened checks G2 at the moment when a database becomes the primary: its log has every acknowledged write,
+// checkOpened checks G2 at the moment when a database becomes the primary: its log has every acknowledged write,
 // unless an operator accepted the loss.
-func (w *world) opened(d *database) {
+func (w *world) checkOpened(d *database) {
 	if d.bound > 0 && !d.strict {
-		w.bounded(d)
+		w.acceptBoundedLoss(d)
 	}
-	if lost := w.lacking(d); len(lost) > 0 && !w.asIs {
+	if lost := w.missingWrites(d); len(lost) > 0 && !w.asIs {
 		a := w.firstLost(lost)
 		w.violate("G2: %s opens without %d acknowledged writes, the first by %s at %v", d.h.name, len(lost), a.host, a.at)
 	}
 }
 
-// bounded forgives what an engine that cannot hold commits has acknowledged alone for no longer than it states.
-func (w *world) bounded(d *database) {
+// acceptBoundedLoss forgives what an engine that cannot hold commits has acknowledged alone for no longer than it states.
+func (w *world) acceptBoundedLoss(d *database) {
 	var within []int
-	for _, id := range w.lacking(d) {
+	for _, id := range w.missingWrites(d) {
 		i := slices.IndexFunc(w.acked, func(a ack) bool { return a.id == id })
 		if at := w.acked[i].at; at >= w.aloneAt && at <= w.aloneAt+d.bound {
 			within = append(within, id)
 		}
 	}
-	w.forgive(within)
+	w.acceptLoss(within)
 	w.withinBound += len(within)
 }
 
-// vowed checks at the same moment that what this host promised as a mirror has run out.
-func (w *world) vowed(h *host) {
-	if g := h.vow; g.epoch < pair.Epoch(h.file.Epoch) && !w.over(g) {
+// checkPromiseKept checks at the same moment that what this host promised as a mirror has run out.
+func (w *world) checkPromiseKept(h *host) {
+	if g := h.promise; g.epoch < pair.Epoch(h.file.Epoch) && !w.grantExpired(g) {
 		w.violate("%s opens epoch %d while its promise of epoch %d runs until %v", h.name, h.file.Epoch, g.epoch, g.until)
 	}
 }
 
-// covered checks that a right which ends has ended, the fence's own time included, before the lease that it rests on
+// checkRenew checks that a right which ends has ended, the fence's own time included, before the lease that it rests on
 // ends for who granted it (rule R1).
-func (w *world) covered(h *host, r hold.Renew) {
+func (w *world) checkRenew(h *host, r hold.Renew) {
 	epoch := pair.Epoch(r.Epoch)
 	if r.Endless || epoch < w.lease.epoch {
 		return
 	}
-	ends := w.now + h.lasts(r.Until.Sub(h.now()))
+	ends := w.now + h.toWorldTime(r.Until.Sub(h.now()))
 	if !h.kernel {
 		ends += pair.MinimumGuard
 	}
 	for _, p := range w.parts {
-		if p.vow.epoch > epoch || p.vow.epoch == epoch && ends <= p.vow.until {
+		if p.promise.epoch > epoch || p.promise.epoch == epoch && ends <= p.promise.until {
 			return
 		}
 	}
@@ -183,11 +183,11 @@ func (w *world) covered(h *host, r hold.Renew) {
 	}
 }
 
-// check looks for two primaries that clients can write to.
-func (w *world) check() {
+// checkOnePrimary looks for two primaries that clients can write to.
+func (w *world) checkOnePrimary() {
 	open := 0
 	for _, h := range w.parts {
-		if h.db.open() {
+		if h.db.isOpen() {
 			open++
 		}
 	}

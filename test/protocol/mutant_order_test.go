@@ -11,9 +11,9 @@ import (
 // TestMutantsOfOrders is about what operators ask for, and what may come of it (R13, R14, R16).
 func TestMutantsOfOrders(t *testing.T) {
 	off := pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"order for an epoch that is over", func(t *testing.T, w *world) {
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.run(5 * time.Second)
 			var got *pair.Refusal
 			w.tokens[9] = func(r *pair.Refusal) { got = r }
@@ -24,21 +24,21 @@ func TestMutantsOfOrders(t *testing.T) {
 			}
 		}},
 		{"host stated off, and the witness hears it, for longer than a release may take", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			w.cut("a", "b")
 			w.oneWay("w", "a")
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			from := w.now
-			w.ask(off)
+			w.submitRequest(off)
 			w.run(60 * time.Second)
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"release with everything, of which the mirror hears from the witness only", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			from := w.now
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			for range 2000 {
 				if w.hosts["a"].file.Released == 1 {
 					break
@@ -50,9 +50,9 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.servedBy(t, "b", from, 2*time.Second)
 		}},
 		{"released with a right that has no end, and nobody can take over yet", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.cut("b", "w")
 			a := w.hosts["a"]
 			for range 2000 {
@@ -62,17 +62,17 @@ func TestMutantsOfOrders(t *testing.T) {
 				w.run(time.Millisecond)
 			}
 			w.run(2 * time.Second)
-			if a.db.open() || a.file.Epoch > 1 {
+			if a.db.isOpen() || a.file.Epoch > 1 {
 				t.Errorf("a serves epoch %d, and has released epoch 1", a.file.Epoch)
 			}
 			w.heal("b", "w")
-			w.until(30*time.Second, func() bool { return w.record.Procedure == nil })
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.runUntil(30*time.Second, func() bool { return w.record.Procedure == nil })
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"primary that falls silent while its pair is removed", func(t *testing.T, w *world) {
-			w.alone(t)
-			w.must(t, pair.WishRemove{By: "op"})
+			w.loseMirror(t)
+			w.mustSubmit(t, pair.WishRemove{By: "op"})
 			w.hosts["a"].freeze()
 			w.run(60 * time.Second)
 			if w.record.Stage != pair.StageReady || w.record.Procedure != nil {
@@ -84,14 +84,14 @@ func TestMutantsOfOrders(t *testing.T) {
 
 // TestMutantsOfForming is rule R16: a pair does not begin with an instance that another one has.
 func TestMutantsOfForming(t *testing.T) {
-	w := newTold(t)
+	w := newTracedWorld(t)
 	w.cut("b", "w")
 	w.run(time.Second)
 	b := w.hosts["b"]
 	for range 10 {
-		r := b.convert(hold.Report{Pair: "p1", Known: true, Engine: b.db.look()})
+		r := b.convertReport(hold.Report{Pair: "p1", Known: true, Engine: b.db.observeState()})
 		r.OtherRight = true
-		w.late(r)
+		w.deliverLateReport(r)
 		w.run(500 * time.Millisecond)
 	}
 	if w.record.Stage != pair.StageForming {
@@ -102,25 +102,25 @@ func TestMutantsOfForming(t *testing.T) {
 // TestMutantsOfForgetting: a host that has lost its right stays shut when it hears that its pair is gone, whatever of
 // both it hears first.
 func TestMutantsOfForgetting(t *testing.T) {
-	for offset := time.Duration(0); offset < look; offset += 20 * time.Millisecond {
-		w := armed(t)
+	for offset := time.Duration(0); offset < observeInterval; offset += 20 * time.Millisecond {
+		w := armedWorld(t)
 		a := w.hosts["a"]
 		a.kernel = true
 		w.run(time.Second)
 		a.freeze() // and nothing waits for it but the word of the kernel's fence
 		w.cut("a", "w")
 		w.cut("a", "b")
-		if !w.until(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole }) {
+		if !w.runUntil(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole }) {
 			t.Fatal("b does not serve alone")
 		}
 		newHost(w, "c").boot()
 		w.run(time.Second)
-		w.must(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}, By: "op"}})
+		w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}, By: "op"}})
 		w.run(2*time.Second + offset)
 		w.cuts = map[string]bool{}
 		a.thaw()
 		w.run(5 * time.Second)
-		if a.db.open() {
+		if a.db.isOpen() {
 			t.Errorf("a is open, thawed after %v", offset)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// promised checks, when the right has moved, that the new primary had no promise left at that moment.
-func (w *world) promised(t *testing.T, mirror string, epoch pair.Epoch, limit time.Duration) {
+// wantNoPromise checks, when the right has moved, that the new primary had no promise left at that moment.
+func (w *world) wantNoPromise(t *testing.T, mirror string, epoch pair.Epoch, limit time.Duration) {
 	t.Helper()
 	for end := w.now + limit; w.now < end && w.record.Epoch == epoch; {
 		w.run(time.Millisecond)
@@ -19,8 +19,8 @@ func (w *world) promised(t *testing.T, mirror string, epoch pair.Epoch, limit ti
 	}
 }
 
-// late lets a report of b come that was long on its way; no newer one takes its place.
-func (w *world) late(r pair.Report) {
+// deliverLateReport lets a report of b come that was long on its way; no newer one takes its place.
+func (w *world) deliverLateReport(r pair.Report) {
 	r.Sequence += 1 << 20
 	w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
 }
@@ -28,49 +28,49 @@ func (w *world) late(r pair.Report) {
 // TestMutantsOfPromises: that the mirror keeps its promise by itself does not excuse a witness that asks for less
 // than rule R5 says.
 func TestMutantsOfPromises(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"word of the mirror about an earlier epoch", func(t *testing.T, w *world) {
-			r := w.hosts["b"].convert(w.hosts["b"].report())
+			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Promise = 0
 			for range 2 { // to b, and back to a
-				w.must(t, pair.WishSwitchover{By: "op"})
+				w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 				w.run(5 * time.Second)
 			}
 			w.armedAgain(t)
 			w.cut("a", "w")
 			w.run(2900 * time.Millisecond)
 			from := w.now
-			w.late(r)
+			w.deliverLateReport(r)
 			w.run(2 * time.Second)
-			w.steady(t, from, 3)
+			w.wantSteady(t, from, 3)
 		}},
 		{"word of the mirror that quotes the leader before", func(t *testing.T, w *world) {
-			r := w.hosts["b"].convert(w.hosts["b"].report())
+			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Promise = 0
 			w.cut("a", "w")
-			w.elect(0)
+			w.electLeader(0)
 			w.run(2900 * time.Millisecond)
 			from := w.now
-			w.late(r)
+			w.deliverLateReport(r)
 			w.run(2 * time.Second)
-			w.steady(t, from, 1)
+			w.wantSteady(t, from, 1)
 		}},
 		{"forced with the loss accepted: the mirror's promise is waited for", func(t *testing.T, w *world) {
 			w.hosts["a"].hang[hold.OpHandOver], w.hosts["a"].hang[hold.OpStop] = true, true
 			w.cut("a", "w")
-			w.must(t, pair.WishForce{AcceptLoss: true, By: "op"})
-			w.promised(t, "b", 1, 30*time.Second)
+			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, By: "op"})
+			w.wantNoPromise(t, "b", 1, 30*time.Second)
 			if w.record.Epoch != 2 {
 				t.Error("not failed over")
 			}
 		}},
 		{"promise of a longer lease outlives the agent", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
 			w.cut("a", "w")
 			w.run(15 * time.Second) // a serves on b's promises, of 12 s each
-			w.must(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("default")}})
-			w.until(time.Second, func() bool { return w.hosts["b"].file.Timing.Lease == 3*time.Second })
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("default")}})
+			w.runUntil(time.Second, func() bool { return w.hosts["b"].file.Timing.Lease == 3*time.Second })
 			w.cut("a", "b")
 			w.hosts["b"].killAgent()
 			w.hosts["b"].boot()
@@ -111,10 +111,10 @@ func TestMutantsOfPromises(t *testing.T) {
 			w.run(5 * time.Second)
 		}},
 		{"new leader waits for the longest lease, not for that of the policy", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
-			w.must(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("fast")}})
-			w.elect(0)
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("fast")}})
+			w.electLeader(0)
 			w.run(time.Millisecond)
 			if left := w.leader.watch.LeaseUntil.Sub(w.witnessNow()); left < 11*time.Second {
 				t.Errorf("a new leader waits for %v, and a lease of 12 s may be out", left)
@@ -142,13 +142,13 @@ func TestMutantsOfPromises(t *testing.T) {
 // TestMutantsOfGuards: the guard fits the lease that it is taken off, also while only the granter has heard of the
 // longer one.
 func TestMutantsOfGuards(t *testing.T) {
-	w := newTold(t)
+	w := newTracedWorld(t)
 	w.hosts["a"].rate, w.hosts["b"].rate = 0.99, 1.01
-	if !w.until(15*time.Second, func() bool { return w.record.Armed() }) {
+	if !w.runUntil(15*time.Second, func() bool { return w.record.Armed() }) {
 		t.Fatal("pair did not arm")
 	}
 	w.oneWay("w", "a")
-	w.must(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+	w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 	w.run(10 * time.Second) // a holds leases of 12 s, and the guard of those of 3 s
 	w.cut("a", "b")
 	w.cut("a", "w")

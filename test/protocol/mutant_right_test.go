@@ -12,12 +12,12 @@ import (
 
 // TestMutantsOfRights is about what may be believed of the right, and acted on.
 func TestMutantsOfRights(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"late answer that says sole", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			a := w.hosts["a"]
 			record := w.record
-			sole := a.says(&record, w.leader, pair.Answer{})
+			sole := a.witnessResponse(&record, w.leader, pair.Answer{})
 			sole.Sent = a.now()
 			w.hosts["b"].boot()
 			w.armedAgain(t)
@@ -31,15 +31,15 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"sole of an earlier epoch, and a later one heard from the partner only", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			w.oneWay("w", "b") // b goes on believing sole
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
-			if !w.until(10*time.Second, func() bool { return w.record.Armed() }) {
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			if !w.runUntil(10*time.Second, func() bool { return w.record.Armed() }) {
 				t.Fatal("not armed")
 			}
 			w.hosts["a"].crash()
-			if !w.until(10*time.Second, func() bool { return w.hosts["b"].file.Epoch == 2 }) {
+			if !w.runUntil(10*time.Second, func() bool { return w.hosts["b"].file.Epoch == 2 }) {
 				t.Fatal("b has not heard of its promotion")
 			}
 			w.run(time.Second)
@@ -50,10 +50,10 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"arm that is on its way into the log when its agent starts anew", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
-			if !w.until(20*time.Second, func() bool { return a.state.Report(a.now()).Request == hold.RequestArm }) {
+			if !w.runUntil(20*time.Second, func() bool { return a.state.Report(a.now()).Request == hold.RequestArm }) {
 				t.Fatal("a does not ask to arm")
 			}
 			w.commits = func() time.Duration { return 2 * time.Second }
@@ -69,7 +69,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"mirror that keeps up, and commits that cannot be held for it", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			a := w.hosts["a"]
 			a.hang[hold.OpHold] = true
 			w.hosts["b"].boot()
@@ -81,17 +81,17 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"answer to a request from before the database died", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			a := w.hosts["a"]
 			record := w.record
-			says := a.says(&record, w.leader, pair.Answer{Lease: 3 * time.Second})
-			says.Sent = a.now()
+			msg := a.witnessResponse(&record, w.leader, pair.Answer{Lease: 3 * time.Second})
+			msg.Sent = a.now()
 			w.cut("a", "w")
 			a.crash()
 			w.run(5 * time.Millisecond)
-			a.step(says)
+			a.step(msg)
 			w.run(2 * time.Second)
-			if a.db.open() {
+			if a.db.isOpen() {
 				t.Error("a was opened again on an answer to a request from before its end")
 			}
 			w.heal("a", "w")
@@ -99,7 +99,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"arm that comes twice, the second time after an expose", func(t *testing.T, w *world) {
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
 			c := pair.Command{Pair: w.record.ID, Revision: w.record.Revision - 1, Term: w.leader.term, Body: pair.Arm{Host: "a"}}
 			var refusal *pair.Refusal
@@ -121,10 +121,10 @@ func TestMutantsOfOrder(t *testing.T) {
 	s, _ = hold.Step(s, hold.EngineSeen{Engine: hold.Look{Began: now, Running: true, Role: hold.RoleMirror, Run: "1",
 		Promotable: true, Following: true}}, now)
 	now = now.Add(10 * time.Second)
-	says := hold.WitnessSays{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: hold.RightLeased,
+	msg := hold.WitnessSays{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: hold.RightLeased,
 		Automatic: true, Timing: timing, Longest: timing.Lease, Peer: file.Peer, Name: "p1", Lease: timing.Lease}
 	events := map[string]hold.Event{
-		"promotion": says,
+		"promotion": msg,
 		"later epoch, asked by the partner": hold.PartnerAsked{Host: "a", Says: hold.Says{Pair: "p1", Epoch: 3, Primary: "a",
 			AskLease: true, Longest: timing.Lease}},
 	}

@@ -13,10 +13,10 @@ import (
 // happen, and holds the answer against who serves. Before, random faults have brought the pairs into all kinds of states.
 func TestPredictions(t *testing.T) {
 	var told [pair.FateServes + 1]atomic.Int64
-	judge(t, playAll(t, max(1, *seeds/5), func(seed uint64, trace bool) Outcome {
+	failOnViolation(t, playAll(t, max(1, *seeds/5), func(seed uint64, trace bool) Outcome {
 		s := newSchedule(seed, trace)
 		return s.outcomeOf(seed, func() {
-			for _, p := range s.foretell(rand.New(rand.NewPCG(seed, 3))) {
+			for _, p := range s.predictAndLose(rand.New(rand.NewPCG(seed, 3))) {
 				told[p.Fate].Add(1)
 			}
 		})
@@ -32,8 +32,8 @@ func TestPredictions(t *testing.T) {
 // playPartOfPlan leaves the pairs in a random state, with working links and nodes. Hosts that are lost stay so.
 func (s *schedule) playPartOfPlan(r *rand.Rand) {
 	s.chance = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}
-	s.begin()
-	s.until(20*time.Second, s.settled)
+	s.startAll()
+	s.runUntil(20*time.Second, s.isSettled)
 	s.backUp()
 	for _, f := range s.plan[:r.IntN(len(s.plan))] {
 		s.logf("*** %s", f.what)
@@ -41,15 +41,15 @@ func (s *schedule) playPartOfPlan(r *rand.Rand) {
 		s.done++
 		s.run(f.wait)
 	}
-	s.calm()
+	s.endTransientFaults()
 	for _, a := range s.agents {
 		a.thaw()
 	}
-	s.run(7*time.Second + s.reportInterval + millis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
+	s.run(7*time.Second + s.reportInterval + randomMillis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
 }
 
-// foretell plays a part of the plan, predicts what a loss would do, and lets it happen.
-func (s *schedule) foretell(r *rand.Rand) []pair.Prediction {
+// predictAndLose plays a part of the plan, predicts what a loss would do, and lets it happen.
+func (s *schedule) predictAndLose(r *rand.Rand) []pair.Prediction {
 	s.playPartOfPlan(r)
 	loss, at := s.anyLoss(r), s.now
 	told, before := make([]pair.Prediction, len(s.pairs)), make([]pair.Record, len(s.pairs))
@@ -57,10 +57,10 @@ func (s *schedule) foretell(r *rand.Rand) []pair.Prediction {
 		before[i], told[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
 		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, told[i])
 	}
-	s.lose(loss)
+	s.applyLoss(loss)
 	s.run(time.Minute)
 	for i, w := range s.pairs {
-		w.compare(before[i], told[i], at)
+		w.checkPrediction(before[i], told[i], at)
 	}
 	return told
 }
@@ -74,22 +74,22 @@ func (s *schedule) anyLoss(r *rand.Rand) pair.Lost {
 	return l
 }
 
-func (s *schedule) lose(l pair.Lost) {
+func (s *schedule) applyLoss(l pair.Lost) {
 	for _, a := range s.agents {
 		if l.Hosts[pair.HostID(a.name)] {
-			a.lose()
+			a.powerOff()
 		}
 	}
 	switch {
 	case l.Witness:
 		s.loseWitness()
 	case l.Leader:
-		s.elect(millis(s.r, 250, 700))
+		s.electLeader(randomMillis(s.r, 250, 700))
 	}
 }
 
-// compare holds a prediction against who has served in the end, and since when.
-func (w *world) compare(r pair.Record, told pair.Prediction, at time.Duration) {
+// checkPrediction holds a prediction against who has served in the end, and since when.
+func (w *world) checkPrediction(r pair.Record, told pair.Prediction, at time.Duration) {
 	want := ""
 	switch told.Fate {
 	case pair.FateServes:

@@ -21,7 +21,7 @@ var (
 // that fails is reduced to few faults.
 // go test ./test/protocol -run RandomFaults -seed N replays one, and so does make sim SEED=N.
 func TestRandomFaults(t *testing.T) {
-	judge(t, playAll(t, *seeds, Run), func(o Outcome) string {
+	failOnViolation(t, playAll(t, *seeds, Run), func(o Outcome) string {
 		faults, reduced := Reduce(o.Seed)
 		return fmt.Sprintf("reduced from %d to %d faults, which end in %v:\n%s", o.Faults, len(faults), reduced.Violations,
 			strings.Join(faults, "\n"))
@@ -53,8 +53,8 @@ func playAll(t *testing.T, many int, play func(seed uint64, told bool) Outcome) 
 	return all.worst
 }
 
-// judge says how a schedule failed, and how to see it again.
-func judge(t *testing.T, o Outcome, more func(Outcome) string) {
+// failOnViolation says how a schedule failed, and how to see it again.
+func failOnViolation(t *testing.T, o Outcome, more func(Outcome) string) {
 	t.Helper()
 	if len(o.Violations) > 0 {
 		t.Fatalf("seed %d: %v\nreplay: make sim SEED=%d\n%s", o.Seed, o.Violations, o.Seed, more(o))

@@ -13,7 +13,7 @@ func Reduce(seed uint64) (faults []string, o Outcome) {
 }
 
 func reduce(seed uint64, fresh func() *schedule) (faults []string, o Outcome) {
-	o = fresh().outcome(seed, nil)
+	o = fresh().runPlan(seed, nil)
 	if len(o.Violations) == 0 {
 		return nil, o
 	}
@@ -21,7 +21,7 @@ func reduce(seed uint64, fresh func() *schedule) (faults []string, o Outcome) {
 	plan := fresh().plan
 	without := make([]bool, len(plan))
 	fails := func() bool {
-		again := fresh().outcome(seed, without)
+		again := fresh().runPlan(seed, without)
 		if len(again.Violations) == 0 || sortOf(again.Violations[0]) != wanted {
 			return false
 		}
@@ -35,7 +35,7 @@ func reduce(seed uint64, fresh func() *schedule) (faults []string, o Outcome) {
 			for i := from; i < min(from+size, len(plan)); i++ {
 				without[i] = true
 			}
-			if left(without) == left(former) {
+			if countKept(without) == countKept(former) {
 				continue
 			}
 			if fails() {
@@ -58,7 +58,7 @@ func reduce(seed uint64, fresh func() *schedule) (faults []string, o Outcome) {
 	return faults, o
 }
 
-func left(without []bool) (n int) {
+func countKept(without []bool) (n int) {
 	for _, w := range without {
 		if !w {
 			n++
@@ -96,7 +96,7 @@ func TestSimulationCanFail(t *testing.T) {
 			}
 			return s
 		}
-		o := apart().outcome(seed, nil)
+		o := apart().runPlan(seed, nil)
 		if len(o.Violations) == 0 {
 			continue
 		}

@@ -10,14 +10,14 @@ import (
 
 // TestRestart is about rules R7, R8 and R10: what a new start of an agent may believe and do.
 func TestRestart(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"mark of a sole right does not open a database that is closed", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			w.hosts["a"].killAgent()
 			w.hosts["a"].db.kill() // by its operator, who then says so
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
-			w.must(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"})
+			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Primary != "b" {
 				t.Fatal("not failed over")
@@ -76,13 +76,13 @@ func TestRestart(t *testing.T) {
 			if gap := w.longestGap(from); gap > 300*time.Millisecond {
 				t.Errorf("gap %v", gap)
 			}
-			w.elect(0)
+			w.electLeader(0)
 			w.armedAgain(t)
 		}},
 		{"arm in flight when the agent dies: its next start does not believe sole", func(t *testing.T, w *world) {
 			w.hosts["b"].crash()
 			w.run(5 * time.Second)
-			w.until(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == hold.RequestArm })
+			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == hold.RequestArm })
 			// The arm is on its way; the answer to it never comes, and the host falls silent.
 			w.oneWay("w", "a")
 			w.run(20 * time.Millisecond)
@@ -97,11 +97,11 @@ func TestRestart(t *testing.T) {
 		}},
 		{"whole site restarts", func(t *testing.T, w *world) {
 			for _, name := range []string{"a", "b"} {
-				w.hosts[name].lose()
+				w.hosts[name].powerOff()
 			}
 			w.loseWitness()
 			w.run(30 * time.Second)
-			w.elect(time.Second)
+			w.electLeader(time.Second)
 			w.hosts["a"].boot()
 			w.hosts["b"].boot()
 			from := w.now

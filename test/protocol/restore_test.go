@@ -9,14 +9,14 @@ import (
 
 // TestRestoredWitness is about rule R15.
 func TestRestoredWitness(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"restored from an old backup: adopted, and served all the time", func(t *testing.T, w *world) {
 			old := w.record
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.run(5 * time.Second)
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.run(10 * time.Second)
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.armedAgain(t)
 			from := w.now
 			w.restore(old, w.term)
@@ -31,20 +31,20 @@ func TestRestoredWitness(t *testing.T) {
 		}},
 		{"new group counts terms from lower than agents have heard: it fails over all the same", func(t *testing.T, w *world) {
 			for range 5 {
-				w.elect(100 * time.Millisecond)
+				w.electLeader(100 * time.Millisecond)
 				w.run(2 * time.Second)
 			}
 			w.restore(w.record, 1)
 			w.run(10 * time.Second)
 			w.armedAgain(t)
 			from := w.now
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 3500*time.Millisecond)
 		}},
 		{"epoch file missing: nothing is decided until an operator speaks for it", func(t *testing.T, w *world) {
 			old := w.record
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.hosts["b"].loseFile()
 			w.run(10 * time.Second)
 			w.restore(old, w.term)
@@ -53,12 +53,12 @@ func TestRestoredWitness(t *testing.T) {
 				t.Fatalf("stage %v", w.record.Stage)
 			}
 			from := w.now
-			w.must(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Stage != pair.StageReady || w.record.Primary != "a" {
 				t.Errorf("stage %v, primary %s", w.record.Stage, w.record.Primary)
 			}
-			w.steady(t, from, w.record.Epoch)
+			w.wantSteady(t, from, w.record.Epoch)
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},
@@ -67,7 +67,7 @@ func TestRestoredWitness(t *testing.T) {
 			old := w.record
 			w.hosts["a"].crash()
 			w.run(5 * time.Second) // b is primary of epoch 2
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.hosts["a"].freeze() // has not heard
 			file := w.hosts["a"].file
 			w.run(time.Second)
@@ -81,7 +81,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.hosts["a"].boot()
 			w.restore(old, w.term)
 			w.run(5 * time.Second)
-			w.must(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
 			w.run(10 * time.Second)
 			epoch := w.record.Epoch
 			if pair.Epoch(w.hosts["b"].file.Epoch) >= epoch {
@@ -89,25 +89,25 @@ func TestRestoredWitness(t *testing.T) {
 					w.hosts["b"].file.Epoch, w.hosts["b"].file.Primary)
 			}
 			w.hosts["b"].boot()
-			if !w.until(30*time.Second, func() bool { return w.record.Armed() }) || w.record.Epoch != epoch {
+			if !w.runUntil(30*time.Second, func() bool { return w.record.Armed() }) || w.record.Epoch != epoch {
 				t.Errorf("epoch %d, right %v", w.record.Epoch, w.record.Right)
 			}
 		}},
 		{"restored from a backup with other hosts: said, and not proposed again and again", func(t *testing.T, w *world) {
 			old := w.record
 			newHost(w, "c").boot()
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
-			w.must(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
 			w.run(20 * time.Second)
-			w.must(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Primary != "c" {
 				t.Fatalf("primary %s", w.record.Primary)
 			}
 			w.restore(old, w.term)
 			w.run(20 * time.Second)
-			w.must(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
 			w.run(10 * time.Second)
 			v := pair.Explain(w.record, w.leader.watch, w.witnessNow())
 			if w.record.Stage != pair.StageRestored || len(v) != 1 || v[0].OK() {
@@ -115,7 +115,7 @@ func TestRestoredWitness(t *testing.T) {
 			}
 		}},
 		{"leader that hears of a higher revision takes no orders for the pair", func(t *testing.T, w *world) {
-			r := w.hosts["b"].convert(w.hosts["b"].report())
+			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Sequence += 1000
 			r.Revision = w.record.Revision + 5
 			w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
@@ -136,7 +136,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.record = after
 			from := w.now
 			w.step(w.leader, pair.Applied{Before: before, Body: pair.Restore{Generation: 1}})
-			w.until(10*time.Second, func() bool { return w.record.Stage == pair.StageReady })
+			w.runUntil(10*time.Second, func() bool { return w.record.Stage == pair.StageReady })
 			if waited := w.now - from; waited < 3*time.Second || waited > 4*time.Second {
 				t.Errorf("adopted after %v", waited)
 			}
@@ -146,14 +146,14 @@ func TestRestoredWitness(t *testing.T) {
 
 // TestRestoredWhileForming: the backup is of the moment in which the pair was forming.
 func TestRestoredWhileForming(t *testing.T) {
-	w := newTold(t)
+	w := newTracedWorld(t)
 	old := w.record
 	if old.Stage != pair.StageForming {
 		t.Fatal(old.Stage)
 	}
-	w.until(15*time.Second, func() bool { return w.record.Armed() })
+	w.runUntil(15*time.Second, func() bool { return w.record.Armed() })
 	w.run(2 * time.Second)
-	w.must(t, pair.WishSwitchover{By: "op"})
+	w.mustSubmit(t, pair.WishSwitchover{By: "op"})
 	w.armedAgain(t)
 	from := w.now
 	w.restore(old, w.term)

@@ -15,7 +15,7 @@ func TestWhatHappensWhen(t *testing.T) {
 		{"leader dies: nothing", func(t *testing.T, w *world) {
 			from := w.now
 			w.loseWitness()
-			w.elect(600 * time.Millisecond)
+			w.electLeader(600 * time.Millisecond)
 			w.run(20 * time.Second)
 			if gap := w.longestGap(from); gap > 50*time.Millisecond || w.record.Epoch != 1 {
 				t.Errorf("gap %v, epoch %d", gap, w.record.Epoch)
@@ -26,7 +26,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			from := w.now
 			w.loseWitness()
 			w.run(60 * time.Second)
-			w.elect(0)
+			w.electLeader(0)
 			w.run(10 * time.Second)
 			if gap := w.longestGap(from); gap > 50*time.Millisecond || w.record.Epoch != 1 {
 				t.Errorf("gap %v, epoch %d", gap, w.record.Epoch)
@@ -35,7 +35,7 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"mirror lost: held for the mirror time-out, then exposed; back: armed", func(t *testing.T, w *world) {
 			from := w.now
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
 			if gap := w.longestGap(from); gap > 2500*time.Millisecond || w.record.Right != pair.RightSole {
 				t.Errorf("gap %v, right %v", gap, w.record.Right)
@@ -52,7 +52,7 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"primary host lost: mirror promoted after one lease", func(t *testing.T, w *world) {
 			from := w.now
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 3500*time.Millisecond)
 			w.hosts["a"].boot()
@@ -105,7 +105,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"mirror lost, recorded, then witness lost: primary keeps serving", func(t *testing.T, w *world) {
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
 			from := w.now
 			w.loseWitness()
@@ -113,14 +113,14 @@ func TestWhatHappensWhen(t *testing.T) {
 			if gap := w.longestGap(from); gap > 50*time.Millisecond {
 				t.Errorf("gap %v", gap)
 			}
-			w.elect(0)
+			w.electLeader(0)
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},
 		{"witness lost, then mirror lost: primary stops, and serves when the witness is back", func(t *testing.T, w *world) {
 			w.loseWitness()
 			w.run(10 * time.Second)
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			from := w.now
 			w.run(20 * time.Second)
 			if at := w.firstAck("a", from+3*time.Second); at >= 0 {
@@ -129,7 +129,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			if w.hosts["a"].db.running {
 				t.Error("primary's database still runs")
 			}
-			w.elect(0)
+			w.electLeader(0)
 			back := w.now
 			w.run(10 * time.Second)
 			w.servedBy(t, "a", back, 5*time.Second)
@@ -138,13 +138,13 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"primary and witness lost: mirror promoted when the witness is back", func(t *testing.T, w *world) {
 			w.loseWitness()
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(30 * time.Second)
 			if w.record.Epoch != 1 {
 				t.Errorf("epoch %d", w.record.Epoch)
 			}
 			from := w.now
-			w.elect(0)
+			w.electLeader(0)
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 4*time.Second)
 			w.hosts["a"].boot()
@@ -162,7 +162,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"agent of an exposed primary restarted while the witness is lost: no outage", func(t *testing.T, w *world) {
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
 			w.loseWitness()
 			w.run(5 * time.Second)
@@ -174,13 +174,13 @@ func TestWhatHappensWhen(t *testing.T) {
 			if gap := w.longestGap(from); gap > 300*time.Millisecond {
 				t.Errorf("gap %v", gap)
 			}
-			w.elect(0)
+			w.electLeader(0)
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},
 		{"switchover", func(t *testing.T, w *world) {
 			from := w.now
-			if r := w.ask(pair.WishSwitchover{By: "op"}); r != nil {
+			if r := w.submitRequest(pair.WishSwitchover{By: "op"}); r != nil {
 				t.Fatalf("refused: %v", r)
 			}
 			w.run(5 * time.Second)
@@ -191,7 +191,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			}
 		}},
 		{"database of an exposed primary dies: restarted in place", func(t *testing.T, w *world) {
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
 			from := w.now
 			w.hosts["a"].crash()
@@ -204,7 +204,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"pause, resume", func(t *testing.T, w *world) {
-			if r := w.ask(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}); r != nil {
+			if r := w.submitRequest(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}); r != nil {
 				t.Fatal(r)
 			}
 			w.run(5 * time.Second)
@@ -216,27 +216,27 @@ func TestWhatHappensWhen(t *testing.T) {
 				t.Errorf("gap %v", gap)
 			}
 			w.heal("a", "b")
-			w.elect(0)
+			w.electLeader(0)
 			w.run(5 * time.Second)
-			if r := w.ask(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}}); r != nil {
+			if r := w.submitRequest(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}}); r != nil {
 				t.Fatal(r)
 			}
 			w.armedAgain(t)
 		}},
 		{"forced failover over a silent sole primary: refused, then with the host stated off", func(t *testing.T, w *world) {
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			if w.record.Epoch != 1 {
 				t.Errorf("epoch %d", w.record.Epoch)
 			}
-			r := w.ask(pair.WishForce{AcceptLoss: true, By: "op"})
+			r := w.submitRequest(pair.WishForce{AcceptLoss: true, By: "op"})
 			if r == nil || r.Reason != pair.ReasonHostOffUnconfirmed {
 				t.Fatalf("not refused for the silent sole primary: %v", r)
 			}
-			if r := w.ask(pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}); r != nil {
+			if r := w.submitRequest(pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}); r != nil {
 				t.Fatal(r)
 			}
 			from := w.now
@@ -247,8 +247,8 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"new primary dies before it serves: the old one takes over again", func(t *testing.T, w *world) {
 			w.hosts["a"].crash()
-			w.until(time.Second, func() bool { return w.record.Epoch == 2 })
-			w.hosts["b"].lose()
+			w.runUntil(time.Second, func() bool { return w.record.Epoch == 2 })
+			w.hosts["b"].powerOff()
 			from := w.now
 			w.run(20 * time.Second)
 			w.servedBy(t, "a", from, 8*time.Second)
@@ -256,9 +256,9 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"switchover whose target dies: aborted, the primary serves again", func(t *testing.T, w *world) {
-			w.ask(pair.WishSwitchover{By: "op"})
+			w.submitRequest(pair.WishSwitchover{By: "op"})
 			w.run(50 * time.Millisecond)
-			w.hosts["b"].lose()
+			w.hosts["b"].powerOff()
 			from := w.now
 			w.run(60 * time.Second)
 			w.servedBy(t, "a", from+time.Second, 40*time.Second)
@@ -267,20 +267,20 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"shorter policy", func(t *testing.T, w *world) {
 			fast, _ := pair.ProfilePolicy("fast")
-			if r := w.ask(pair.WishCommand{Body: pair.SetPolicy{Policy: fast}}); r != nil {
+			if r := w.submitRequest(pair.WishCommand{Body: pair.SetPolicy{Policy: fast}}); r != nil {
 				t.Fatal(r)
 			}
-			if !w.until(10*time.Second, func() bool { return w.record.LongestLease == fast.Lease }) {
+			if !w.runUntil(10*time.Second, func() bool { return w.record.LongestLease == fast.Lease }) {
 				t.Error("longest lease was not lowered")
 			}
 			w.armedAgain(t)
 			from := w.now
-			w.hosts["a"].lose()
+			w.hosts["a"].powerOff()
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 1500*time.Millisecond)
 		}},
 		{"remove", func(t *testing.T, w *world) {
-			if r := w.ask(pair.WishRemove{By: "op"}); r != nil {
+			if r := w.submitRequest(pair.WishRemove{By: "op"}); r != nil {
 				t.Fatal(r)
 			}
 			from := w.now
@@ -293,6 +293,6 @@ func TestWhatHappensWhen(t *testing.T) {
 			}
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.run(t, armed(t)) })
+		t.Run(c.name, func(t *testing.T) { c.run(t, armedWorld(t)) })
 	}
 }

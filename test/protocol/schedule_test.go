@@ -59,11 +59,11 @@ type schedule struct {
 
 // Run plays the schedule of a seed. Faults come at random, many at once, with late and doubled messages and clocks
 // of different rates; then all of them end, and every pair must come back with everything.
-func Run(seed uint64, told bool) Outcome { return newSchedule(seed, told).outcome(seed, nil) }
+func Run(seed uint64, told bool) Outcome { return newSchedule(seed, told).runPlan(seed, nil) }
 
-// outcome plays the plan but for what is left out.
-func (s *schedule) outcome(seed uint64, without []bool) Outcome {
-	return s.outcomeOf(seed, func() { s.play(without) })
+// runPlan plays the plan but for what is left out.
+func (s *schedule) runPlan(seed uint64, without []bool) Outcome {
+	return s.outcomeOf(seed, func() { s.playPlan(without) })
 }
 
 func (s *schedule) outcomeOf(seed uint64, play func()) (o Outcome) {
@@ -73,7 +73,7 @@ func (s *schedule) outcomeOf(seed uint64, play func()) (o Outcome) {
 			s.logf("VIOLATION panic: %v\n%s", p, debug.Stack())
 		}
 		o = Outcome{Seed: seed, Violations: s.faults, Virtual: s.now, Pairs: len(s.pairs), Faults: s.done}
-		if s.told {
+		if s.tracing {
 			o.Trace = s.String()
 		}
 		for _, w := range s.pairs {
@@ -87,24 +87,24 @@ func (s *schedule) outcomeOf(seed uint64, play func()) (o Outcome) {
 func newSchedule(seed uint64, told bool) *schedule {
 	r := rand.New(rand.NewPCG(seed, 1))
 	e := newEnv()
-	e.told = told
+	e.tracing = told
 	s := &schedule{
 		env: e, r: rand.New(rand.NewPCG(seed, 2)), about: theme(seed % uint64(themes)), off: map[string]*world{},
 	}
 	s.layOut(r)
 	s.leaveToChance(r)
-	s.draw(r)
+	s.drawPlan(r)
 	return s
 }
 
-// draw plans faults for about a minute, some of them at nearly the same moment.
-func (s *schedule) draw(r *rand.Rand) {
+// drawPlan plans faults for about a minute, some of them at nearly the same moment.
+func (s *schedule) drawPlan(r *rand.Rand) {
 	pace := []int{5000, 4000, 3000, 2000}[r.IntN(4)]
 	for length := time.Duration(0); length < 45*time.Second; {
-		f := s.fault(r)
-		f.wait = millis(r, 0, pace)
+		f := s.drawFault(r)
+		f.wait = randomMillis(r, 0, pace)
 		if r.IntN(3) == 0 {
-			f.wait = millis(r, 0, 60)
+			f.wait = randomMillis(r, 0, 60)
 		}
 		length += f.wait
 		s.plan = append(s.plan, f)
@@ -159,7 +159,7 @@ func (s *schedule) leaveToChance(r *rand.Rand) {
 				return time.Duration(1+s.r.IntN(5)) * time.Millisecond
 			}
 		},
-		double: s.oneIn(20), drop: s.lost, outlive: s.oneIn(2), stray: s.oneIn(3),
+		double: s.oneIn(20), drop: s.dropsMessage, outlive: s.oneIn(2), stray: s.oneIn(3),
 		linger: func() time.Duration { return max(0, s.upTo(3*time.Second)-time.Second) },
 		clock: func() (float64, pair.Instant) {
 			return 0.99 + s.r.Float64()/50, pair.Instant(s.r.Int64N(1e15))
@@ -174,10 +174,10 @@ func (s *schedule) leaveToChance(r *rand.Rand) {
 				return commit
 			}
 		},
-		ticks:  func() time.Duration { return millis(s.r, 20, 200) },
-		turns:  func() time.Duration { return millis(s.r, 20, 400) },
+		ticks:  func() time.Duration { return randomMillis(s.r, 20, 200) },
+		turns:  func() time.Duration { return randomMillis(s.r, 20, 400) },
 		lag:    func() time.Duration { return s.upTo(180 * time.Millisecond) },
-		quorum: func() time.Duration { return millis(s.r, 2, 60) },
+		quorum: func() time.Duration { return randomMillis(s.r, 2, 60) },
 		rhythm: 40 * time.Millisecond, pace: 0.05 + r.Float64(),
 	}
 	if r.IntN(2) == 1 { // as in a large fleet whose leader has more to do than it can
@@ -185,12 +185,12 @@ func (s *schedule) leaveToChance(r *rand.Rand) {
 	}
 }
 
-// play runs the plan, then ends all faults and waits for the pairs.
-func (s *schedule) play(without []bool) {
+// playPlan runs the plan, then ends all faults and waits for the pairs.
+func (s *schedule) playPlan(without []bool) {
 	calm := s.chance
 	s.delay, s.double, s.drop, s.stray = nil, nil, nil, nil
-	s.begin()
-	s.until(20*time.Second, s.settled)
+	s.startAll()
+	s.runUntil(20*time.Second, s.isSettled)
 	s.chance = calm
 	s.backUp()
 	for i, f := range s.plan {
@@ -204,7 +204,7 @@ func (s *schedule) play(without []bool) {
 			return
 		}
 	}
-	s.mend()
+	s.recoverAll()
 	if s.fleet != nil && len(s.faults) == 0 {
 		s.fleet.endsAll()
 	}
@@ -213,29 +213,29 @@ func (s *schedule) play(without []bool) {
 	}
 	s.run(3 * time.Second)
 	for _, w := range s.pairs {
-		if lost := w.lacking(w.primary().db); len(lost) > 0 {
+		if lost := w.missingWrites(w.primary().db); len(lost) > 0 {
 			a := w.firstLost(lost)
 			w.violate("G2: %d acknowledged writes are lost, the first by %s at %v", len(lost), a.host, a.at)
 		}
 	}
 }
 
-func (s *schedule) settled() bool {
+func (s *schedule) isSettled() bool {
 	for _, w := range s.pairs {
-		if !w.settled() {
+		if !w.isSettled() {
 			return false
 		}
 	}
 	return true
 }
 
-// settled reports whether the pair serves and is armed, with nothing under way.
-func (w *world) settled() bool {
-	return w.record.Armed() && w.record.Procedure == nil && w.primary().db.open()
+// isSettled reports whether the pair serves and is armed, with nothing under way.
+func (w *world) isSettled() bool {
+	return w.record.Armed() && w.record.Procedure == nil && w.primary().db.isOpen()
 }
 
-// calm ends all faults of links, nodes and engines. Hosts that are lost stay so.
-func (s *schedule) calm() {
+// endTransientFaults ends all faults of links, nodes and engines. Hosts that are lost stay so.
+func (s *schedule) endTransientFaults() {
 	s.logf("*** all faults end")
 	s.cuts, s.bursts = map[string]bool{}, nil
 	s.delay, s.double, s.drop, s.stray = nil, nil, nil, nil
@@ -243,7 +243,7 @@ func (s *schedule) calm() {
 		s.leadership.resume()
 	}
 	if s.leadership == nil {
-		s.elect(time.Second)
+		s.electLeader(time.Second)
 	}
 	for _, w := range s.pairs {
 		w.fences = nil
@@ -254,13 +254,13 @@ func (s *schedule) calm() {
 	}
 }
 
-// mend ends all faults; then every pair must arm, with no more than what any operator would do.
-func (s *schedule) mend() {
-	s.calm()
+// recoverAll ends all faults; then every pair must arm, with no more than what any operator would do.
+func (s *schedule) recoverAll() {
+	s.endTransientFaults()
 	for _, a := range s.agents {
 		a.thaw()
 		if !a.alive && s.keepOff(a) {
-			if !s.until(4*time.Minute, func() bool { return !s.keepOff(a) }) {
+			if !s.runUntil(4*time.Minute, func() bool { return !s.keepOff(a) }) {
 				s.pairs[0].violate("dead end: what an operator keeps %s off for does not end", a.name)
 				return
 			}
@@ -274,42 +274,42 @@ func (s *schedule) mend() {
 		s.fleet.endsAll() // a drain keeps pairs exposed while it waits, which may be for minutes
 	}
 	for range 75 {
-		if s.settled() || len(s.faults) > 0 {
+		if s.isSettled() || len(s.faults) > 0 {
 			return
 		}
 		for _, w := range s.pairs {
-			s.tend(w)
+			s.actAsOperator(w)
 		}
 		s.run(2 * time.Second)
 	}
 	for _, w := range s.pairs {
-		if !w.settled() {
+		if !w.isSettled() {
 			w.violate("dead end: long after the last fault it does not serve, armed: %s", w.summary())
 		}
 	}
 }
 
-// tend is what an operator does for a pair that somebody has paused, or whose primary has lost its data: with a sole
+// actAsOperator is what an operator does for a pair that somebody has paused, or whose primary has lost its data: with a sole
 // right, nobody else may decide about that.
-func (s *schedule) tend(w *world) {
+func (s *schedule) actAsOperator(w *world) {
 	switch {
 	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
 	case w.record.Right == pair.RightSole && !w.primary().db.data:
-		s.wish(w, pair.WishForce{By: "operator", AcceptLoss: true})
+		s.submitRequest(w, pair.WishForce{By: "operator", AcceptLoss: true})
 	case w.record.Mode != pair.ModeAutomatic:
-		s.wish(w, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+		s.submitRequest(w, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 	}
 }
 
-// wish asks if there is anybody to ask.
-func (s *schedule) wish(w *world, wish pair.Wish) {
+// submitRequest asks if there is anybody to ask.
+func (s *schedule) submitRequest(w *world, req pair.Wish) {
 	if w.leader == nil || w.leader.frozen {
 		return
 	}
-	if s.told {
-		w.logf("operator asks: %s", strings.TrimPrefix(fmt.Sprintf("%T%+v", wish, wish), "pair."))
+	if s.tracing {
+		w.logf("operator asks: %s", strings.TrimPrefix(fmt.Sprintf("%T%+v", req, req), "pair."))
 	}
-	_ = w.ask(wish) // a refusal is as good an answer as any; the trace has it
+	_ = w.submitRequest(req) // a refusal is as good an answer as any; the trace has it
 }
 
 func (w *world) summary() string {

@@ -28,11 +28,11 @@ func (s *script) whoServes() {
 	}
 	s.story.answer(s.w.now, "%s; in the record: primary %s, epoch %d, right %v, %s",
 		who, r.Primary, r.Epoch, r.Right, state)
-	s.others()
+	s.describeOtherPairs()
 }
 
-// others says what became of the pairs that the scenario is not about.
-func (s *script) others() {
+// describeOtherPairs says what became of the pairs that the scenario is not about.
+func (s *script) describeOtherPairs() {
 	if len(s.w.pairs) < 2 {
 		return
 	}
@@ -70,8 +70,8 @@ func (s *script) explain() {
 	}
 }
 
-// writes is the service level of the time since zero.
-func (s *script) writes() {
+// describeWrites is the service level of the time since zero.
+func (s *script) describeWrites() {
 	var parts []string
 	gap := pauseIn(s.w, s.zero)
 	switch {
@@ -82,7 +82,7 @@ func (s *script) writes() {
 	default:
 		parts = append(parts, "longest pause "+seconds(gap)+" s")
 	}
-	switch lost := len(s.w.lacking(s.w.primary().db)); {
+	switch lost := len(s.w.missingWrites(s.w.primary().db)); {
 	case s.w.withinBound > 0:
 		parts = append(parts, plural(s.w.withinBound, "acknowledged write")+" lost, within the bound that is stated")
 	case len(s.w.forgiven) > 0:

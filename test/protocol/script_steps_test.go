@@ -19,29 +19,29 @@ type step struct {
 	begins  bool // may come before there is a pair
 }
 
-// steps is the whole language.
-func steps() []step {
-	return slices.Concat(beginnings(), hostFaults(), databaseFaults(), linkFaults(), slowness(),
-		witnessFaults(), wishes(), waits(), questions())
+// allSteps is the whole language.
+func allSteps() []step {
+	return slices.Concat(setupSteps(), hostFaults(), databaseFaults(), linkFaults(), latencySteps(),
+		witnessFaults(), operatorSteps(), waitSteps(), querySteps())
 }
 
-func beginnings() []step {
+func setupSteps() []step {
 	begin := func(words, does string, do func(s *script, a args) error) step {
 		return step{words: words, does: does, do: do, begins: true}
 	}
 	return []step{
 		begin("pair", "a new world: the pair sales is armed, a is the primary of epoch 1, b its mirror; "+
 			"fences are of level engine, as in the product today",
-			func(s *script, _ args) error { return s.began(1, false) }),
+			func(s *script, _ args) error { return s.setUpPairs(1, false) }),
 		begin("pair fence kernel", "the same with fences that end service by themselves when the right ends",
-			func(s *script, _ args) error { return s.began(1, true) }),
+			func(s *script, _ args) error { return s.setUpPairs(1, true) }),
 		begin("pairs N", "as pair, with further pairs on hosts of their own that share the witness",
-			func(s *script, a args) error { return s.began(a.number(), false) }),
+			func(s *script, a args) error { return s.setUpPairs(a.number(), false) }),
 		begin("pair exposing", "as pair, with an engine that stops holding commits by itself when its mirror is gone, "+
 			"as SQL Server's mirroring does: at most "+exposingBound.String()+" of commits may be lost, and that is said",
-			func(s *script, _ args) error { return s.beganExposing(false) }),
+			func(s *script, _ args) error { return s.setUpExposing(false) }),
 		begin("pair exposing strict", "the same, configured to promote the mirror on the primary's word only",
-			func(s *script, _ args) error { return s.beganExposing(true) }),
+			func(s *script, _ args) error { return s.setUpExposing(true) }),
 	}
 }
 
@@ -66,10 +66,10 @@ func (a args) time() time.Duration {
 // dba is the operator of all scenarios.
 const dba = "dba"
 
-func wishes() []step {
-	operator := func(words, does string, wish func(a args) pair.Wish) step {
+func operatorSteps() []step {
+	operator := func(words, does string, req func(a args) pair.Wish) step {
 		return step{words: "operator " + words, does: does, changes: true, do: func(s *script, a args) error {
-			s.wish(a.in(words), wish(a))
+			s.submitRequest(a.substituteInto(words), req(a))
 			return nil
 		}}
 	}
@@ -97,10 +97,10 @@ func wishes() []step {
 // showsTwo is the step that ends a block in which G1 is seen to be broken, where it is not promised.
 const showsTwo = "until two primaries"
 
-func waits() []step {
+func waitSteps() []step {
 	until := func(words, does string, ok func(s *script, a args) bool) step {
 		return step{words: "until " + words, does: does, do: func(s *script, a args) error {
-			return s.until(a.in(words), func() bool { return ok(s, a) })
+			return s.until(a.substituteInto(words), func() bool { return ok(s, a) })
 		}}
 	}
 	return []step{
@@ -129,14 +129,14 @@ func waits() []step {
 	}
 }
 
-func questions() []step {
+func querySteps() []step {
 	return []step{
 		{words: "who serves", does: "who acknowledges writes, and by which right; with several pairs, how the others are",
 			do: func(s *script, _ args) error { s.whoServes(); return nil }},
 		{words: "explain", does: "whether the pair would fail over if its primary were lost now, and if not, why",
 			do: func(s *script, _ args) error { s.explain(); return nil }},
 		{words: "writes", does: "the longest pause in acknowledged writes since +0.00, and what was lost",
-			do: func(s *script, _ args) error { s.writes(); return nil }},
+			do: func(s *script, _ args) error { s.describeWrites(); return nil }},
 	}
 }
 
@@ -146,7 +146,7 @@ func witnessFaults() []step {
 		{words: "lose leader", does: "the leading node of the witness dies; the others elect a new one in 0.55 s",
 			changes: true, do: func(s *script, _ args) error {
 				s.story.add(s.w.now, "leading node of the witness dies")
-				s.w.elect(election)
+				s.w.electLeader(election)
 				return nil
 			}},
 		{words: "lose witness", does: "no quorum of the witness is left",
@@ -164,7 +164,7 @@ func witnessFaults() []step {
 					return errors.New("the witness is there")
 				}
 				s.story.add(s.w.now, "witness is back")
-				s.w.elect(0)
+				s.w.electLeader(0)
 				return nil
 			}},
 		{words: "back up witness", does: "a snapshot of the witness is taken", do: func(s *script, _ args) error {

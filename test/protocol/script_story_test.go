@@ -46,10 +46,10 @@ func (s *story) answer(now time.Duration, format string, args ...any) {
 func (s *story) observe(sc *script) {
 	w := sc.w
 	for ; s.traced < len(w.trace); s.traced++ {
-		s.read(w, w.trace[s.traced])
+		s.readTraceLine(w, w.trace[s.traced])
 	}
 	for _, name := range pairHosts(w) {
-		open := w.hosts[name].db.open()
+		open := w.hosts[name].db.isOpen()
 		if s.open == nil || open == s.open[name] {
 			continue
 		}
@@ -59,7 +59,7 @@ func (s *story) observe(sc *script) {
 			s.add(w.now, "%s is closed to clients", name)
 		}
 	}
-	s.look(w)
+	s.recordOpenHosts(w)
 	for ; s.acked < len(w.acked); s.acked++ {
 		a := w.acked[s.acked]
 		if s.host != "" && (a.host != s.host || a.at-s.last > stall) {
@@ -76,19 +76,19 @@ func (s *story) observe(sc *script) {
 // pairHosts are the hosts of the pair that the scenario is about.
 func pairHosts(w *world) []string { return slices.Sorted(maps.Keys(w.hosts)) }
 
-// look notes who is open.
-func (s *story) look(w *world) {
+// recordOpenHosts notes who is open.
+func (s *story) recordOpenHosts(w *world) {
 	s.open = map[string]bool{}
 	for name, h := range w.hosts {
-		s.open[name] = h.db.open()
+		s.open[name] = h.db.isOpen()
 	}
 }
 
 // forget drops what has not been told.
 func (s *story) forget() { s.lines, s.begun = nil, nil }
 
-// read makes a sentence of a line of the trace, or drops it.
-func (s *story) read(w *world, line string) {
+// readTraceLine makes a sentence of a line of the trace, or drops it.
+func (s *story) readTraceLine(w *world, line string) {
 	seconds, err := strconv.ParseFloat(strings.TrimSpace(line[:9]), 64)
 	if err != nil {
 		panic(fmt.Sprintf("the trace has a line without a time: %q", line))
@@ -100,7 +100,7 @@ func (s *story) read(w *world, line string) {
 			return // asked for with "who serves"
 		}
 	}
-	text = strings.TrimPrefix(text, w.of())
+	text = strings.TrimPrefix(text, w.logPrefix())
 	for _, known := range []string{"witness lost", "database of ", "agent of ", "host ", "data of ", "VIOLATION",
 		"operator was refused"} {
 		if strings.HasPrefix(text, known) {
@@ -119,14 +119,14 @@ func (s *story) read(w *world, line string) {
 	}
 	if begun, ok := strings.CutSuffix(text, " begins"); ok {
 		host, op, _ := strings.Cut(begun, ": ")
-		s.begins(w, at, host, op)
+		s.addOperation(w, at, host, op)
 		return
 	}
 	s.add(at, "%s", text)
 }
 
-// begins tells of an operation of a database once, and how often it was begun again.
-func (s *story) begins(w *world, at time.Duration, host, op string) {
+// addOperation tells of an operation of a database once, and how often it was begun again.
+func (s *story) addOperation(w *world, at time.Duration, host, op string) {
 	words := map[string]string{
 		"promote": "database is made primary", "hold commits": "database is made to hold commits for its mirror",
 		"release commits": "commits are let go without a mirror", "follow": "database is made to follow",
@@ -151,8 +151,8 @@ func (s *story) begins(w *world, at time.Duration, host, op string) {
 	s.begun[host] = len(s.lines) - 1
 }
 
-// tell returns what was not told yet, with times relative to zero.
-func (s *story) tell(zero time.Duration) string {
+// flushText returns what was not told yet, with times relative to zero.
+func (s *story) flushText(zero time.Duration) string {
 	// What is known later about an earlier moment goes to that moment.
 	slices.SortStableFunc(s.lines, func(x, y sentence) int { return int(x.at - y.at) })
 	var out strings.Builder

@@ -24,8 +24,8 @@ type script struct {
 	backup *pair.Record
 }
 
-// patience is how long "until" waits before it gives up.
-const patience = 60 * time.Second
+// untilTimeout is how long "until" waits before it gives up.
+const untilTimeout = 60 * time.Second
 
 // problem is what is wrong with one line of a block.
 type problem struct {
@@ -35,15 +35,15 @@ type problem struct {
 
 func (p *problem) Error() string { return p.what }
 
-// block plays the steps of one block and returns what is to be read about it.
-func (s *script) block(lines []string) (string, *problem) {
+// runBlock plays the steps of one block and returns what is to be read about it.
+func (s *script) runBlock(lines []string) (string, *problem) {
 	type call struct {
 		step
 		args
 	}
 	var calls []call
 	for i, line := range lines {
-		step, args, err := find(line)
+		step, args, err := findStep(line)
 		if err != nil {
 			return "", &problem{i, err.Error()}
 		}
@@ -55,27 +55,27 @@ func (s *script) block(lines []string) (string, *problem) {
 	s.wants = slices.Contains(lines, showsTwo)
 	for i, c := range calls {
 		if s.w == nil && !c.begins {
-			return s.told(), &problem{i, `there is no pair yet: begin with the step "pair"`}
+			return s.flushOutput(), &problem{i, `there is no pair yet: begin with the step "pair"`}
 		}
 		err := c.do(s, c.args)
 		s.story.observe(s)
-		if broken := s.broken(); broken != "" {
-			return s.told(), &problem{i, broken} // also if that is why the step could not end well
+		if broken := s.findViolation(); broken != "" {
+			return s.flushOutput(), &problem{i, broken} // also if that is why the step could not end well
 		}
 		if err != nil {
-			return s.told(), &problem{i, err.Error()}
+			return s.flushOutput(), &problem{i, err.Error()}
 		}
 	}
-	return s.told(), nil
+	return s.flushOutput(), nil
 }
 
 const doesNotHold = "a guarantee does not hold: "
 
-// broken says which guarantee does not hold (any more).
-func (s *script) broken() string {
+// findViolation says which guarantee does not hold (any more).
+func (s *script) findViolation() string {
 	switch {
 	case len(s.w.faults) == 0:
-		return s.lacks()
+		return s.findLostWrites()
 	case s.wants && strings.HasPrefix(s.w.faults[0], "G1:"):
 		return ""
 	default:
@@ -83,19 +83,19 @@ func (s *script) broken() string {
 	}
 }
 
-// lacks looks at G2 now and not only when a database opens: whoever serves has every acknowledged write.
-func (s *script) lacks() string {
+// findLostWrites looks at G2 now and not only when a database opens: whoever serves has every acknowledged write.
+func (s *script) findLostWrites() string {
 	for _, name := range pairHosts(s.w) {
 		db := s.w.hosts[name].db
-		if lost := s.w.lacking(db); db.open() && db.opened && len(lost) > 0 {
+		if lost := s.w.missingWrites(db); db.isOpen() && db.opened && len(lost) > 0 {
 			return fmt.Sprintf("%sG2: %s serves without %d acknowledged writes", doesNotHold, name, len(lost))
 		}
 	}
 	return ""
 }
 
-// pass lets time pass in small pieces, so that the story misses nothing, until ok says so.
-func (s *script) pass(limit time.Duration, ok func() bool) bool {
+// advanceTime lets time pass in small pieces, so that the story misses nothing, until ok says so.
+func (s *script) advanceTime(limit time.Duration, ok func() bool) bool {
 	for end := s.w.now + limit; s.w.now < end && (s.wants || len(s.w.faults) == 0); {
 		if ok() {
 			return true
@@ -106,21 +106,21 @@ func (s *script) pass(limit time.Duration, ok func() bool) bool {
 	return ok()
 }
 
-func (s *script) run(d time.Duration) { s.pass(d, func() bool { return false }) }
+func (s *script) run(d time.Duration) { s.advanceTime(d, func() bool { return false }) }
 
 // until waits for what is expected to happen; if it does not, the scenario is wrong or the product is.
 func (s *script) until(what string, ok func() bool) error {
-	if !s.pass(patience, ok) {
-		return fmt.Errorf("not %s within %v", what, patience)
+	if !s.advanceTime(untilTimeout, ok) {
+		return fmt.Errorf("not %s within %v", what, untilTimeout)
 	}
 	return nil
 }
 
-// began puts the pair of every scenario in place: armed for two seconds, the witness and both hosts connected.
+// setUpPairs puts the pair of every scenario in place: armed for two seconds, the witness and both hosts connected.
 // Further pairs, on hosts of their own, have the same witness.
-func (s *script) began(pairs int, kernel bool) error {
+func (s *script) setUpPairs(pairs int, kernel bool) error {
 	e := newEnv()
-	e.told = true
+	e.tracing = true
 	s.w, s.story, s.zero, s.backup = newPair(e, "a", "b", pair.DefaultPolicy()), story{}, 0, nil
 	s.w.record.Name = "sales"
 	for i := 1; i < pairs; i++ {
@@ -129,7 +129,7 @@ func (s *script) began(pairs int, kernel bool) error {
 	for _, h := range s.w.hosts {
 		h.kernel = kernel
 	}
-	e.begin()
+	e.startAll()
 	if err := s.until("armed", func() bool {
 		return !slices.ContainsFunc(e.pairs, func(w *world) bool { return !w.record.Armed() })
 	}); err != nil {
@@ -147,9 +147,9 @@ func (s *script) began(pairs int, kernel bool) error {
 // exposingBound is lease and fence time of the default policy.
 const exposingBound = 3500 * time.Millisecond
 
-// beganExposing is began with engines that cannot hold commits.
-func (s *script) beganExposing(strict bool) error {
-	if err := s.began(1, false); err != nil {
+// setUpExposing is began with engines that cannot hold commits.
+func (s *script) setUpExposing(strict bool) error {
+	if err := s.setUpPairs(1, false); err != nil {
 		return err
 	}
 	for _, h := range s.w.parts {
@@ -166,31 +166,31 @@ func (s *script) beganExposing(strict bool) error {
 // serves reports whether a host acknowledges writes right now.
 func (s *script) serves(name string) bool {
 	h := s.w.hosts[name]
-	return h.db.open() && s.story.host == name && s.w.now-s.story.last < stall
+	return h.db.isOpen() && s.story.host == name && s.w.now-s.story.last < stall
 }
 
-func (s *script) told() string { return s.story.tell(s.zero) }
+func (s *script) flushOutput() string { return s.story.flushText(s.zero) }
 
 // args are the words of a line that its step leaves open, by their name.
 type args map[string]string
 
-// in puts the words of the line in the place of those that stand for them.
-func (a args) in(words string) string {
+// substituteInto puts the words of the line in the place of those that stand for them.
+func (a args) substituteInto(words string) string {
 	for kind, word := range a {
 		words = strings.ReplaceAll(words, kind, word)
 	}
 	return words
 }
 
-// find looks a line's step up.
-func find(line string) (step, args, error) {
+// findStep looks a line's step up.
+func findStep(line string) (step, args, error) {
 	words := strings.Fields(line)
 	if len(words) == 0 {
 		return step{}, nil, fmt.Errorf("an empty line within a block: is the ---- missing?")
 	}
 	var near []string
 	var wrong error
-	for _, st := range steps() {
+	for _, st := range allSteps() {
 		a, ok, err := st.match(words)
 		if ok && err == nil {
 			return st, a, nil
@@ -226,22 +226,22 @@ func (st step) match(words []string) (args, bool, error) {
 		}
 	}
 	for kind, word := range a {
-		if err := check(kind, word); err != nil {
+		if err := checkArgument(kind, word); err != nil {
 			return nil, true, err
 		}
 	}
 	return a, true, nil
 }
 
-// check says what is wrong with a word of a kind.
-func check(kind, word string) error {
+// checkArgument says what is wrong with a word of a kind.
+func checkArgument(kind, word string) error {
 	switch kind {
 	case "HOST":
 		if word != "a" && word != "b" {
 			return fmt.Errorf("%q is no host: there are a (the primary at the beginning) and b", word)
 		}
 	case "LINK":
-		if x, y, ok := ends(word); !ok || !strings.Contains("abw", x) || !strings.Contains("abw", y) || x == y {
+		if x, y, ok := linkEnds(word); !ok || !strings.Contains("abw", x) || !strings.Contains("abw", y) || x == y {
 			return fmt.Errorf("%q is no link: write a-b for both directions, a>b for one; w is the witness", word)
 		}
 	case "TIME":
@@ -260,22 +260,22 @@ func check(kind, word string) error {
 	return nil
 }
 
-// ends are the two parties of a link, each one letter.
-func ends(link string) (x, y string, ok bool) {
+// linkEnds are the two parties of a link, each one letter.
+func linkEnds(link string) (x, y string, ok bool) {
 	if len(link) != 3 || link[1] != '-' && link[1] != '>' {
 		return "", "", false
 	}
 	return link[:1], link[2:], true
 }
 
-// wish is what an operator asks for; a refusal is part of the story and no mistake.
-func (s *script) wish(text string, wish pair.Wish) {
+// submitRequest is what an operator asks for; a refusal is part of the story and no mistake.
+func (s *script) submitRequest(text string, req pair.Wish) {
 	s.story.add(s.w.now, "operator: %s", text)
 	if s.w.leader == nil {
 		s.story.add(s.w.now, "nobody answers: the witness has no leader")
 		return
 	}
-	if r := s.w.ask(wish); r != nil {
+	if r := s.w.submitRequest(req); r != nil {
 		s.story.add(s.w.now, "refused: %v", r)
 	}
 }

@@ -31,7 +31,7 @@ func (a *agent) shutDown(off func()) {
 			for _, h := range a.parts {
 				h.killedByShutdown = h.db.running
 			}
-			a.lose()
+			a.powerOff()
 			off()
 		}
 	}
@@ -40,7 +40,7 @@ func (a *agent) shutDown(off func()) {
 
 // rebootHost is the random fault.
 func rebootHost(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), millis(r, 100, 8000)
+	a, length := s.anyAgent(r), randomMillis(r, 100, 8000)
 	return fault{what: fmt.Sprintf("host %s shuts down, and is off for %v", a.name, length), do: func(s *schedule) {
 		if !a.alive || a.frozen {
 			return
@@ -74,13 +74,13 @@ func (w *world) shutDown(t *testing.T, limit time.Duration, names ...string) {
 	for _, name := range names {
 		w.hosts[name].shutDown(func() { off++ })
 	}
-	if !w.until(limit, func() bool { return off == len(names) }) {
+	if !w.runUntil(limit, func() bool { return off == len(names) }) {
 		t.Fatalf("the shutdown is held up for more than %v", limit)
 	}
 	for _, name := range names {
 		for _, h := range w.hosts[name].parts {
 			if h.killedByShutdown {
-				t.Errorf("the database of %s was still running", of(h))
+				t.Errorf("the database of %s was still running", databaseName(h))
 			}
 		}
 	}
@@ -141,9 +141,9 @@ func TestShutdownOfPrimary(t *testing.T) {
 			}
 		}
 	}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"armed", handsOver(func(*testing.T, *world) {}, pair.KindSwitchover)},
-		{"during an election", handsOver(func(_ *testing.T, w *world) { w.elect(election) }, pair.KindSwitchover)},
+		{"during an election", handsOver(func(_ *testing.T, w *world) { w.electLeader(election) }, pair.KindSwitchover)},
 		{"exposed for a drained mirror", handsOver(func(t *testing.T, w *world) { w.drain(t, "b") }, pair.KindSwitchover)},
 		{"mirror has a critical warning", handsOver(func(_ *testing.T, w *world) {
 			w.hosts["b"].editReport = func(r *pair.Report) { r.Engine.Critical = "pg_hba.conf differs" }
@@ -169,15 +169,15 @@ func TestShutdownOfPrimary(t *testing.T) {
 }
 
 func TestShutdownWithoutSwitchover(t *testing.T) {
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"paused", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			w.shutDown(t, promptly, "a")
 			w.wantStay(t)
 		}},
 		{"mirror is lost", func(t *testing.T, w *world) {
-			w.alone(t)
+			w.loseMirror(t)
 			w.shutDown(t, promptly, "a")
 			w.wantStay(t)
 		}},
@@ -212,7 +212,7 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 			a := w.hosts["a"]
 			a.hang[hold.OpHandOver] = true
 			a.shutDown(func() {})
-			w.until(afterWait, func() bool { return a.op.Op == hold.OpHandOver })
+			w.runUntil(afterWait, func() bool { return a.op.Op == hold.OpHandOver })
 			a.db.hung = true
 			if w.run(20 * time.Second); !a.db.running {
 				t.Error("the database was killed")
@@ -226,12 +226,12 @@ func TestShutdownOfBothHosts(t *testing.T) {
 	for _, order := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		for delay := time.Millisecond; delay < time.Second; delay *= 3 {
 			t.Run(fmt.Sprint(order, delay), func(t *testing.T) {
-				w := armed(t)
+				w := armedWorld(t)
 				w.hosts[order[0]].shutDown(func() {})
 				w.run(delay)
 				w.shutDown(t, 2*afterWait, order[1])
 				first := w.hosts[order[0]]
-				if !w.until(afterWait, func() bool { return !first.alive }) || first.killedByShutdown {
+				if !w.runUntil(afterWait, func() bool { return !first.alive }) || first.killedByShutdown {
 					t.Fatalf("%s has not stopped its database", first.name)
 				}
 				w.hosts["a"].boot()
@@ -253,10 +253,10 @@ func TestShutdownOfMirror(t *testing.T) {
 		w.run(10 * time.Second)
 		w.wantGap(t, from, releaseGap)
 	}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"armed", func(t *testing.T, w *world) { releases(t, w); w.armedAgain(t) }},
 		{"paused", func(t *testing.T, w *world) {
-			w.must(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			releases(t, w)
 		}},
@@ -285,7 +285,7 @@ func TestShutdownOfManyPairs(t *testing.T) {
 		newPair(e, "a", "b", pair.DefaultPolicy())
 		newPair(e, "c", "a", pair.DefaultPolicy())
 	}
-	e.begin()
+	e.startAll()
 	e.run(10 * time.Second)
 	from := e.now
 	e.pairs[0].shutDown(t, promptly, "a")
@@ -300,15 +300,15 @@ func TestShutdownOfManyPairs(t *testing.T) {
 	}
 }
 
-// order runs a campaign to its end, and reports whether it is done.
-func (w *world) order(t *testing.T, kind campaign.Kind, host string) bool {
+// runCampaign runs a campaign to its end, and reports whether it is done.
+func (w *world) runCampaign(t *testing.T, kind campaign.Kind, host string) bool {
 	t.Helper()
 	if w.fleet == nil {
 		w.fleet = &fleet{s: &schedule{env: w.env}}
 	}
 	ended, done := w.fleet.ended, w.fleet.done
-	w.fleet.order(campaign.Order{Kind: kind, Hosts: []pair.HostID{pair.HostID(host)}, AtOnce: 1})
-	if !w.until(2*time.Minute, func() bool { return w.fleet.ended > ended }) {
+	w.fleet.startCampaign(campaign.Order{Kind: kind, Hosts: []pair.HostID{pair.HostID(host)}, AtOnce: 1})
+	if !w.runUntil(2*time.Minute, func() bool { return w.fleet.ended > ended }) {
 		t.Fatalf("the %v of %s does not end", kind, host)
 	}
 	return w.fleet.done > done
@@ -316,7 +316,7 @@ func (w *world) order(t *testing.T, kind campaign.Kind, host string) bool {
 
 func (w *world) drain(t *testing.T, host string) {
 	t.Helper()
-	if !w.order(t, campaign.Drain, host) {
+	if !w.runCampaign(t, campaign.Drain, host) {
 		t.Fatalf("the drain of %s has failed: %+v", host, w.fleet.all)
 	}
 }
@@ -326,37 +326,37 @@ func TestDrainReleasesCommits(t *testing.T) {
 		return func(t *testing.T, w *world) {
 			w.drain(t, host)
 			from := w.now
-			w.hosts[host].lose()
+			w.hosts[host].powerOff()
 			w.run(10 * time.Second)
 			w.hosts[host].boot()
-			if w.until(20*time.Second, func() bool { return w.record.Armed() }) {
+			if w.runUntil(20*time.Second, func() bool { return w.record.Armed() }) {
 				t.Error("armed while drained")
 			}
 			w.wantGap(t, from, releaseGap)
-			w.order(t, campaign.Undrain, host)
+			w.runCampaign(t, campaign.Undrain, host)
 			w.armedAgain(t)
 		}
 	}
-	play(t, []scenario{
+	runScenarios(t, []scenario{
 		{"mirror's host is switched off at once", switchedOff("b")},
 		{"primary's host is switched off at once", switchedOff("a")},
 		{"a second drain does not trust the last report of a primary that has just died", func(t *testing.T, w *world) {
 			w.drain(t, "b")
-			w.hosts["a"].lose()
-			if w.order(t, campaign.Drain, "b") {
+			w.hosts["a"].powerOff()
+			if w.runCampaign(t, campaign.Drain, "b") {
 				t.Error("the only living copy was safe to lose")
 			}
 		}},
 		{"arms again after the timeout", func(t *testing.T, w *world) {
 			w.drain(t, "b")
-			if w.until(releaseTimeout-time.Second, func() bool { return w.record.Armed() }) {
+			if w.runUntil(releaseTimeout-time.Second, func() bool { return w.record.Armed() }) {
 				t.Error("armed too early")
 			}
 			w.armedAgain(t)
 		}},
 		{"commits cannot be released: not safe, and armed again", func(t *testing.T, w *world) {
 			w.hosts["a"].fail[hold.OpReleaseCommits] = 1 << 30
-			if w.order(t, campaign.Drain, "b") {
+			if w.runCampaign(t, campaign.Drain, "b") {
 				t.Error("the drain is done although commits wait")
 			}
 			w.armedAgain(t)

@@ -9,8 +9,8 @@ import (
 
 // What a host does for the witness beside its part in the pair: a program of a campaign, and its part in a drill.
 
-// runs is what an agent says of a program that it is told to run, once for each campaign.
-func (a *agent) runs(id string) campaign.Program {
+// programStatus is what an agent says of a program that it is told to run, once for each campaign.
+func (a *agent) programStatus(id string) campaign.Program {
 	if a.program.of != id {
 		a.program.of, a.program.start, a.program.ends = id, a.start, a.e.now+3*time.Second
 	}
@@ -21,36 +21,36 @@ func (a *agent) runs(id string) campaign.Program {
 
 // part is a host's part in drills, as agent/drill plays it: here nobody counts rows.
 type part struct {
-	said   pair.Drilled
+	report pair.Drilled
 	fallen string        // the drill for which it has fallen silent, also over a restart
 	silent time.Duration // until when it is
 }
 
-func (h *host) rehearse(r pair.Record) {
+func (h *host) runDrillTask(r pair.Record) {
 	if r.Drill == nil {
 		return
 	}
 	p, id := &h.part, r.Drill.ID
-	known := p.said.Drill == id
+	known := p.report.Drill == id
 	switch r.DrillTaskOf(pair.HostID(h.name)) {
 	case pair.TaskWrite:
 		if !known {
-			p.said = pair.Drilled{Knows: true, Drill: id, Writing: true}
+			p.report = pair.Drilled{Knows: true, Drill: id, Writing: true}
 		}
 	case pair.TaskGoOn:
 		if !known {
-			p.said = pair.Drilled{Knows: true, Drill: id, Trouble: "the agent was restarted"}
+			p.report = pair.Drilled{Knows: true, Drill: id, Trouble: "the agent was restarted"}
 		}
 	case pair.TaskCount:
-		p.said = pair.Drilled{Knows: true, Drill: id, Counted: true, Trouble: p.said.Trouble, Rows: 1, Away: 1, Home: 1}
+		p.report = pair.Drilled{Knows: true, Drill: id, Counted: true, Trouble: p.report.Trouble, Rows: 1, Away: 1, Home: 1}
 	case pair.TaskFall:
 		if p.fallen != id {
-			p.fallen, p.silent = id, h.e.now+h.lasts(r.Silence())
+			p.fallen, p.silent = id, h.e.now+h.toWorldTime(r.Silence())
 			h.w.logf("%s falls silent", h.name)
 		}
 	default:
 	}
 }
 
-// mute reports whether the host says and hears nothing of the pair because of a drill.
-func (h *host) mute() bool { return h.e.now < h.part.silent }
+// isMuted reports whether the host says and hears nothing of the pair because of a drill.
+func (h *host) isMuted() bool { return h.e.now < h.part.silent }

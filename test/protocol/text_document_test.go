@@ -27,11 +27,11 @@ whether a client that writes every 10 ms is acknowledged.
 |---|---|
 `
 
-// language is testdata/README.md.
-func language() string {
+// readmeText is testdata/README.md.
+func readmeText() string {
 	var out strings.Builder
 	out.WriteString(languageHead)
-	for _, st := range steps() {
+	for _, st := range allSteps() {
 		fmt.Fprintf(&out, "| `%s` | %s |\n", st.words, st.does)
 	}
 	out.WriteString("\nHOST is a or b; LINK is a-b for both directions or a>b for one, w is the witness; " +

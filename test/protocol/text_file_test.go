@@ -68,8 +68,8 @@ func readText(path string) (textFile, error) {
 	return f, nil
 }
 
-// lacking lists the paragraphs that the file should have and has not.
-func (f textFile) lacking(keys []string) []string {
+// missingParagraphs lists the paragraphs that the file should have and has not.
+func (f textFile) missingParagraphs(keys []string) []string {
 	var missing []string
 	for _, key := range keys {
 		if f.about[key] == "" {

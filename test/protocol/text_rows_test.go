@@ -59,8 +59,8 @@ func sqlServerRows() []row {
 	}
 }
 
-// further are scenarios that no table has.
-func further() []row {
+// furtherRows are scenarios that no table has.
+func furtherRows() []row {
 	return []row{
 		{"witness-restored", "witness restored from a snapshot that is older than a failover"},
 		{"slow-network", "answers come late"},

@@ -32,7 +32,7 @@ func TestTextWrongSteps(t *testing.T) {
 		{"pair\nwitness back", 1, "the witness is there"},
 		{"pair\nthaw a", 1, "a is not frozen"},
 	} {
-		out, bad := (&script{}).block(strings.Split(c.block, "\n"))
+		out, bad := (&script{}).runBlock(strings.Split(c.block, "\n"))
 		if bad == nil {
 			t.Errorf("%q was played:\n%s", c.block, out)
 			continue
@@ -44,7 +44,7 @@ func TestTextWrongSteps(t *testing.T) {
 }
 
 func TestTextPlace(t *testing.T) {
-	if got := place("testdata/what-happens/x.txt:14", 2); got != "testdata/what-happens/x.txt:16" {
+	if got := linePosition("testdata/what-happens/x.txt:14", 2); got != "testdata/what-happens/x.txt:16" {
 		t.Error(got)
 	}
 }
@@ -54,7 +54,7 @@ func (s *script) play(t *testing.T, blocks ...string) string {
 	t.Helper()
 	var out string
 	for _, b := range blocks {
-		told, bad := s.block(strings.Split(b, "\n"))
+		told, bad := s.runBlock(strings.Split(b, "\n"))
 		if bad != nil {
 			t.Fatalf("%q: %s\n%s", b, bad.what, told)
 		}
@@ -68,21 +68,21 @@ func TestTextSeesViolations(t *testing.T) {
 	t.Run("two primaries", func(t *testing.T) {
 		s := &script{}
 		s.play(t, "pair")
-		if _, bad := s.block([]string{"freeze agent a", "run 10s"}); bad == nil || !strings.Contains(bad.what, "G1:") {
+		if _, bad := s.runBlock([]string{"freeze agent a", "run 10s"}); bad == nil || !strings.Contains(bad.what, "G1:") {
 			t.Errorf("not seen: %v", bad)
 		}
 	})
 	t.Run("two primaries while something else is waited for", func(t *testing.T) {
 		s := &script{}
 		s.play(t, "pair")
-		if _, bad := s.block([]string{"freeze agent a", "until epoch 3"}); bad == nil || !strings.Contains(bad.what, "G1:") {
+		if _, bad := s.runBlock([]string{"freeze agent a", "until epoch 3"}); bad == nil || !strings.Contains(bad.what, "G1:") {
 			t.Errorf("not seen: %v", bad)
 		}
 	})
 	t.Run("nor does a later block forgive it", func(t *testing.T) {
 		s := &script{}
 		s.play(t, "pair", "freeze agent a\nuntil two primaries")
-		if _, bad := s.block([]string{"who serves"}); bad == nil {
+		if _, bad := s.runBlock([]string{"who serves"}); bad == nil {
 			t.Error("the scenario goes on")
 		}
 		s.play(t, "pair\nrun 1s")
@@ -91,7 +91,7 @@ func TestTextSeesViolations(t *testing.T) {
 		s := &script{}
 		s.play(t, "pair")
 		s.w.ack(1<<30, "a") // that no database has
-		if _, bad := s.block([]string{"crash database a", "run 5s"}); bad == nil || !strings.Contains(bad.what, "G2:") {
+		if _, bad := s.runBlock([]string{"crash database a", "run 5s"}); bad == nil || !strings.Contains(bad.what, "G2:") {
 			t.Errorf("not seen: %v", bad)
 		}
 	})
@@ -99,7 +99,7 @@ func TestTextSeesViolations(t *testing.T) {
 		s := &script{}
 		s.play(t, "pair")
 		s.w.ack(1<<30, "a")
-		if _, bad := s.block([]string{"who serves"}); bad == nil || !strings.Contains(bad.what, "G2:") {
+		if _, bad := s.runBlock([]string{"who serves"}); bad == nil || !strings.Contains(bad.what, "G2:") {
 			t.Errorf("not seen: %v", bad)
 		}
 	})

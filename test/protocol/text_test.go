@@ -27,9 +27,9 @@ func TestTextScenarios(t *testing.T) {
 		}
 		s := &script{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			out, bad := s.block(linesOf(d))
+			out, bad := s.runBlock(linesOf(d))
 			if bad != nil {
-				t.Fatalf("%s: %s\n%s", place(d.Pos, bad.line), bad.what, out)
+				t.Fatalf("%s: %s\n%s", linePosition(d.Pos, bad.line), bad.what, out)
 			}
 			return out
 		})
@@ -49,8 +49,8 @@ func linesOf(d *datadriven.TestData) []string {
 	return lines
 }
 
-// place is the file and line of a block's line.
-func place(pos string, line int) string {
+// linePosition is the file and line of a block's line.
+func linePosition(pos string, line int) string {
 	i := strings.LastIndex(pos, ":")
 	first, err := strconv.Atoi(pos[i+1:])
 	if err != nil {
@@ -59,8 +59,8 @@ func place(pos string, line int) string {
 	return fmt.Sprintf("%s:%d", pos[:i], first+line)
 }
 
-// read reads the files of a table's rows; each must be there and say all that such a file says.
-func read(t *testing.T, dir string, rows []row, parts []string) []textFile {
+// readScenarios reads the files of a table's rows; each must be there and say all that such a file says.
+func readScenarios(t *testing.T, dir string, rows []row, parts []string) []textFile {
 	t.Helper()
 	var files []textFile
 	for _, r := range rows {
@@ -70,7 +70,7 @@ func read(t *testing.T, dir string, rows []row, parts []string) []textFile {
 			files = append(files, textFile{}) // in its place, so that the others keep theirs
 			continue
 		}
-		if missing := f.lacking(parts); f.title == "" || len(missing) > 0 {
+		if missing := f.missingParagraphs(parts); f.title == "" || len(missing) > 0 {
 			t.Errorf("%s: a title and the paragraphs %q are wanted; missing: %q", f.path, parts, missing)
 		}
 		played := slices.ContainsFunc(f.blocks, func(b textBlock) bool { return len(b.steps) > 0 && len(b.output) > 2 })
@@ -86,7 +86,7 @@ func read(t *testing.T, dir string, rows []row, parts []string) []textFile {
 // something else, fails.
 func TestTextEveryRowOfWhatHappensWhen(t *testing.T) {
 	rows := whatHappensWhen()
-	for i, f := range read(t, "what-happens", rows, whatHappensParts) {
+	for i, f := range readScenarios(t, "what-happens", rows, whatHappensParts) {
 		if f.path != "" && f.about["row"] != rows[i].event {
 			t.Errorf("%s is about %q, want %q", f.path, f.about["row"], rows[i].event)
 		}
@@ -97,7 +97,7 @@ func TestTextEveryRowOfWhatHappensWhen(t *testing.T) {
 // TestTextEveryRowOfSQLServer is the same for SQL Server's table.
 func TestTextEveryRowOfSQLServer(t *testing.T) {
 	rows := sqlServerRows()
-	for i, f := range read(t, "sql-server", rows, furtherParts) {
+	for i, f := range readScenarios(t, "sql-server", rows, furtherParts) {
 		if f.path != "" && f.about["event"] != rows[i].event {
 			t.Errorf("%s is about %q, want %q", f.path, f.about["event"], rows[i].event)
 		}
@@ -107,8 +107,8 @@ func TestTextEveryRowOfSQLServer(t *testing.T) {
 
 // TestTextFurther holds the other scenarios to be readable as well.
 func TestTextFurther(t *testing.T) {
-	read(t, "further", further(), furtherParts)
-	onlyThese(t, "further", further())
+	readScenarios(t, "further", furtherRows(), furtherParts)
+	onlyThese(t, "further", furtherRows())
 }
 
 // onlyThese fails for a file that no row asks for: it would be read by nobody.
@@ -127,10 +127,12 @@ func onlyThese(t *testing.T, dir string, rows []row) {
 }
 
 // TestTextLanguage: testdata/README.md explains the steps that there are.
-func TestTextLanguage(t *testing.T) { same(t, filepath.Join("testdata", "README.md"), language()) }
+func TestTextLanguage(t *testing.T) {
+	checkGenerated(t, filepath.Join("testdata", "README.md"), readmeText())
+}
 
-// same compares a generated file with what is generated, and writes it with -rewrite.
-func same(t *testing.T, path, want string) {
+// checkGenerated compares a generated file with what is generated, and writes it with -rewrite.
+func checkGenerated(t *testing.T, path, want string) {
 	t.Helper()
 	if f := flag.Lookup("rewrite"); f != nil && f.Value.String() == "true" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {

@@ -26,9 +26,9 @@ type world struct {
 
 func newWorld() *world {
 	e := newEnv()
-	e.told = true
+	e.tracing = true
 	w := newPair(e, "a", "b", pair.DefaultPolicy())
-	e.begin()
+	e.startAll()
 	return w
 }
 
@@ -52,26 +52,26 @@ func newPair(e *env, primary, mirror string, policy pair.Policy) *world {
 	return w
 }
 
-// begin starts the witness, the agents and the clients.
-func (e *env) begin() {
-	e.elect(0)
+// startAll starts the witness, the agents and the clients.
+func (e *env) startAll() {
+	e.electLeader(0)
 	for _, a := range e.agents {
 		a.boot()
 	}
 	for _, w := range e.pairs {
-		w.after(w.writing(), w.write)
+		w.after(w.writeInterval(), w.write)
 	}
 }
 
 // logf notes what happened to this pair.
 func (w *world) logf(format string, args ...any) {
-	if w.told {
-		w.env.logf("%s", w.of()+fmt.Sprintf(format, args...))
+	if w.tracing {
+		w.env.logf("%s", w.logPrefix()+fmt.Sprintf(format, args...))
 	}
 }
 
-// of names the pair if there are others.
-func (w *world) of() string {
+// logPrefix names the pair if there are others.
+func (w *world) logPrefix() string {
 	if len(w.pairs) < 2 {
 		return ""
 	}
@@ -79,7 +79,7 @@ func (w *world) of() string {
 }
 
 func (w *world) violate(format string, args ...any) {
-	s := w.of() + fmt.Sprintf(format, args...)
+	s := w.logPrefix() + fmt.Sprintf(format, args...)
 	w.faults = append(w.faults, s)
 	w.env.logf("VIOLATION %s", s)
 }
@@ -89,8 +89,8 @@ func (w *world) restore(backup pair.Record, term pair.Term) {
 	w.restoreAll([]pair.Record{backup}, term)
 }
 
-// ask is an operator's wish; the outcome is logged.
-func (w *world) ask(wish pair.Wish) *pair.Refusal {
+// submitRequest is an operator's wish; the outcome is logged.
+func (w *world) submitRequest(req pair.Wish) *pair.Refusal {
 	var got *pair.Refusal
 	w.tokens[7] = func(r *pair.Refusal) { got = r }
 	if w.leader == nil {
@@ -102,7 +102,7 @@ func (w *world) ask(wish pair.Wish) *pair.Refusal {
 			return &pair.Refusal{Reason: pair.ReasonStaleTerm, Detail: "the leader was lost meanwhile"}
 		}
 	}
-	w.step(w.leader, pair.Ask{Token: 7, Wish: wish})
+	w.step(w.leader, pair.Ask{Token: 7, Wish: req})
 	w.run(2 * commit)
 	delete(w.tokens, 7)
 	if got != nil {
@@ -111,8 +111,8 @@ func (w *world) ask(wish pair.Wish) *pair.Refusal {
 	return got
 }
 
-// writing is how long a client waits between two writes.
-func (w *world) writing() time.Duration {
+// writeInterval is how long a client waits between two writes.
+func (w *world) writeInterval() time.Duration {
 	if w.rhythm == 0 {
 		return writing
 	}
@@ -122,14 +122,14 @@ func (w *world) writing() time.Duration {
 // write is a client on each host that writes all the time.
 func (w *world) write() {
 	for _, h := range w.parts {
-		if d := h.db; d.open() && !d.opened {
+		if d := h.db; d.isOpen() && !d.opened {
 			d.opened = true
-			w.opened(d)
-			w.vowed(h)
+			w.checkOpened(d)
+			w.checkPromiseKept(h)
 		}
 		h.db.write()
 	}
-	w.after(w.writing(), w.write)
+	w.after(w.writeInterval(), w.write)
 }
 
 // primary is the recorded primary's host.

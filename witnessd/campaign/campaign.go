@@ -19,7 +19,9 @@ const (
 )
 
 // String names the kind.
-func (k Kind) String() string { return name([]string{"drain", "undrain", "restart", "run"}, int(k)) }
+func (k Kind) String() string {
+	return enumName([]string{"drain", "undrain", "restart", "run"}, int(k))
+}
 
 // State is the progress of a step.
 type State int
@@ -35,10 +37,10 @@ const (
 
 // String names the state.
 func (s State) String() string {
-	return name([]string{"waiting", "begun", "done", "failed", "left"}, int(s))
+	return enumName([]string{"waiting", "begun", "done", "failed", "left"}, int(s))
 }
 
-func name(words []string, i int) string {
+func enumName(words []string, i int) string {
 	if i < 1 || i > len(words) {
 		return "unspecified"
 	}
@@ -100,18 +102,18 @@ func (c Campaign) UnderWay() bool { return c.Outcome == nil }
 // Apply, so the text that it stores is replicated state and must not be reworded.
 func (c Campaign) Follow(before, after pair.Record) Campaign {
 	if p := after.Procedure; p != nil && p.Campaign == c.ID && before.Procedure == nil {
-		step, i := Step{Pair: after.ID, Host: before.Primary}, c.index(after.ID, Waiting)
+		step, i := Step{Pair: after.ID, Host: before.Primary}, c.findStep(after.ID, Waiting)
 		if i >= 0 {
 			step = c.Steps[i]
 		}
 		step.State = Begun
-		return c.with(i, step)
+		return c.withStep(i, step)
 	}
 	p := before.Procedure
 	if p == nil || p.Campaign != c.ID || after.Procedure != nil {
 		return c
 	}
-	i := c.index(after.ID, Begun)
+	i := c.findStep(after.ID, Begun)
 	if i < 0 {
 		return c
 	}
@@ -124,13 +126,13 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 	default:
 		step.State, step.Reason, step.Detail = Failed, last.Reason, last.Detail
 	}
-	return c.with(i, step)
+	return c.withStep(i, step)
 }
 
 // Move updates a step that is not a pair's procedure, such as a script on a host.
 func (c Campaign) Move(step Step) Campaign {
 	i := slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == step.Pair && s.Host == step.Host })
-	return c.with(i, step)
+	return c.withStep(i, step)
 }
 
 // End ends the campaign. Steps that are still waiting become Done if it succeeded, because they needed no work,
@@ -154,13 +156,13 @@ func (c Campaign) End(o Outcome, left []Step) Campaign {
 }
 
 // findStep returns the index of the pair's step in the given state, or -1.
-func (c Campaign) index(id pair.ID, state State) int {
+func (c Campaign) findStep(id pair.ID, state State) int {
 	return slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == id && s.State == state })
 }
 
 // withStep replaces step i, or appends the step if i is negative. It copies the slice, which readers may still
 // hold.
-func (c Campaign) with(i int, step Step) Campaign {
+func (c Campaign) withStep(i int, step Step) Campaign {
 	c.Steps = slices.Clone(c.Steps)
 	if i < 0 {
 		c.Steps = append(c.Steps, step)
@@ -178,7 +180,7 @@ func (c Campaign) Title() string {
 	case len(c.Hosts) == 1:
 		where = string(c.Hosts[0])
 	default:
-		where = counted(len(c.Hosts), "host")
+		where = countText(len(c.Hosts), "host")
 	}
 	switch c.Kind {
 	case Drain, Undrain:
@@ -186,7 +188,7 @@ func (c Campaign) Title() string {
 	case Run:
 		return fmt.Sprintf("run of %s", c.Program)
 	default:
-		return fmt.Sprintf("%v of %s", c.Kind, counted(len(c.Steps), "pair"))
+		return fmt.Sprintf("%v of %s", c.Kind, countText(len(c.Steps), "pair"))
 	}
 }
 
@@ -245,14 +247,14 @@ const Most = 100
 
 // Prune returns the campaigns to retain: the newest, those that are running, and those that still affect a host.
 // exists reports whether a pair still exists.
-func Keep(all []Campaign, there func(pair.ID) bool) []Campaign {
+func Keep(all []Campaign, exists func(pair.ID) bool) []Campaign {
 	const newest = 20
 	drained := Drained(all)
 	matters := map[pair.HostID]bool{}
 	for _, c := range all {
 		for _, host := range c.Hosts {
 			_, known := drained[host]
-			matters[host] = known || slices.ContainsFunc(Moved(all, host), there)
+			matters[host] = known || slices.ContainsFunc(Moved(all, host), exists)
 		}
 	}
 	of := func(host pair.HostID) bool { return matters[host] }

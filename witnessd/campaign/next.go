@@ -12,13 +12,13 @@ import (
 const (
 	// readyTimeout is how long a campaign with no other work waits for pairs that cannot move yet. After a leader
 	// change, every pair reports again within seconds.
-	readyTime = time.Minute
+	readyTimeout = time.Minute
 	// recoveryTimeout is how long a campaign waits for the mirrors of moved pairs, and for an agent that becomes
 	// unreachable while it runs a script.
-	settleTime = 5 * time.Minute
+	recoveryTimeout = 5 * time.Minute
 	// These limits keep a campaign's outcome within one log entry: the pairs named in a message, the steps left
 	// with a reason, and the bytes of each reason.
-	manyNames, mostLeft, longestReason = 5, 500, 300
+	maxNames, maxLeftSteps, maxReasonBytes = 5, 500, 300
 )
 
 // Pair is the leader's state for one pair.
@@ -56,7 +56,7 @@ type Watch struct {
 }
 
 // Action is an output of [Next] that the leader must execute. Only the types below implement it.
-type Action interface{ action() }
+type Action interface{ isAction() }
 
 // Submit sends an operator's request to a pair.
 type Ask struct {
@@ -77,28 +77,28 @@ type Finish struct {
 	Left    []Step
 }
 
-func (Ask) action()     {}
-func (Refresh) action() {}
-func (Move) action()    {}
-func (Finish) action()  {}
+func (Ask) isAction()     {}
+func (Refresh) isAction() {}
+func (Move) isAction()    {}
+func (Finish) isAction()  {}
 
 // progress groups a campaign's pairs by their state.
-type survey struct {
-	todo   []Pair
-	moving int    // pairs with a change in progress
-	bare   []Pair // moved, but without a ready mirror yet
-	failed []Step
+type progress struct {
+	todo        []Pair
+	moving      int    // pairs with a change in progress
+	unprotected []Pair // moved, but without a ready mirror yet
+	failed      []Step
 }
 
 // Next returns the actions to take now. After the first failed step it starts nothing more, and it ends the
 // campaign once the running steps have finished.
 func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
-	host, program := c.current()
-	v := c.survey(s, host)
+	host, program := c.currentHost()
+	v := c.measureProgress(s, host)
 	if !w.begun || v.moving > 0 {
 		w.begun, w.since = true, s.Now
 	}
-	idle := v.moving == 0 && len(v.todo) == 0 && len(v.bare) == 0
+	idle := v.moving == 0 && len(v.todo) == 0 && len(v.unprotected) == 0
 	if checking := idle && program != Begun; checking != w.checking {
 		w.checking, w.checkingSince = checking, s.Now
 	}
@@ -111,13 +111,13 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 	waited := s.Now.Sub(w.since)
 	var acts []Action
 	for _, p := range v.todo {
-		if v.moving+len(v.bare)+len(acts) >= c.AtOnce {
+		if v.moving+len(v.unprotected)+len(acts) >= c.AtOnce {
 			break
 		}
 		switch {
 		case !pair.MaySwitchOver(p.Record, p.Watch, s.Now) || c.Refusal(p, s.Now) != nil:
 		case p.Watch.ReportsCurrent(p.Record, s.Now):
-			acts = append(acts, Ask{Pair: p.Record.ID, Wish: c.wish()})
+			acts = append(acts, Ask{Pair: p.Record.ID, Wish: c.adminRequest()})
 		default:
 			acts = append(acts, Refresh{Pair: p.Record.ID})
 		}
@@ -132,10 +132,10 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 		return c.runOn(host, program, w, s)
 	case idle:
 		return c.proceedIfSafe(host, w, s)
-	case len(v.bare) > 0 && waited < settleTime, waited < readyTime:
+	case len(v.unprotected) > 0 && waited < recoveryTimeout, waited < readyTimeout:
 		return w, nil
 	}
-	return w, []Action{c.leave(v, s)}
+	return w, []Action{c.finishNotReady(v, s)}
 }
 
 // proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving without
@@ -153,7 +153,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
-		risks, timeout = Risks([]pair.HostID{host}, s, w.checkingSince), max(timeout, readyTime)
+		risks, timeout = Risks([]pair.HostID{host}, s, w.checkingSince), max(timeout, readyTimeout)
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:
@@ -167,7 +167,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Ac
 }
 
 // currentHost returns the host whose turn it is in a Run, and the state of its script, or "" if no host is left.
-func (c Campaign) current() (pair.HostID, State) {
+func (c Campaign) currentHost() (pair.HostID, State) {
 	for _, s := range c.Steps {
 		if c.Kind == Run && s.Pair == "" && s.State != Done {
 			return s.Host, s.State
@@ -176,7 +176,7 @@ func (c Campaign) current() (pair.HostID, State) {
 	return "", 0
 }
 
-func (c Campaign) survey(s Sight, current pair.HostID) (v survey) {
+func (c Campaign) measureProgress(s Sight, current pair.HostID) (v progress) {
 	steps := make(map[pair.ID][]Step, len(c.Steps))
 	for _, step := range c.Steps {
 		steps[step.Pair] = append(steps[step.Pair], step)
@@ -185,39 +185,39 @@ func (c Campaign) survey(s Sight, current pair.HostID) (v survey) {
 		}
 	}
 	for _, p := range s.Pairs {
-		its := steps[p.Record.ID]
-		taken := slices.ContainsFunc(its, func(s Step) bool { return s.State == Done })
+		pairSteps := steps[p.Record.ID]
+		taken := slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Done })
 		under := p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID ||
-			slices.ContainsFunc(its, func(s Step) bool { return s.State == Begun })
-		switch wanted := c.wants(p.Record, its, current); {
-		case under, wanted && p.Watch.Pending.Active, c.arriving(p.Record, current):
+			slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Begun })
+		switch wanted := c.needsStep(p.Record, pairSteps, current); {
+		case under, wanted && p.Watch.Pending.Active, c.primaryArriving(p.Record, current):
 			v.moving++
 		case wanted:
 			v.todo = append(v.todo, p)
-		case (taken || current != "" && has(p.Record, current)) && !c.recovered(p, s.Now):
-			v.bare = append(v.bare, p)
+		case (taken || current != "" && hasMember(p.Record, current)) && !c.hasRecovered(p, s.Now):
+			v.unprotected = append(v.unprotected, p)
 		}
 	}
 	return v
 }
 
 // needsStep reports whether the campaign has work left for an idle pair.
-func (c Campaign) wants(r pair.Record, its []Step, current pair.HostID) bool {
-	waits := slices.IndexFunc(its, func(s Step) bool { return s.State == Waiting })
+func (c Campaign) needsStep(r pair.Record, pairSteps []Step, current pair.HostID) bool {
+	waits := slices.IndexFunc(pairSteps, func(s Step) bool { return s.State == Waiting })
 	switch c.Kind {
 	case Drain:
 		return slices.Contains(c.Hosts, r.Primary)
 	case Run:
 		return r.Primary == current
 	case Undrain:
-		return waits >= 0 && r.Mirror == its[waits].Host
+		return waits >= 0 && r.Mirror == pairSteps[waits].Host
 	default:
 		return waits >= 0
 	}
 }
 
 // primaryArriving reports whether another procedure or a drill is moving a primary to a host that must be emptied.
-func (c Campaign) arriving(r pair.Record, current pair.HostID) bool {
+func (c Campaign) primaryArriving(r pair.Record, current pair.HostID) bool {
 	empty := func(host pair.HostID) bool {
 		return c.Kind == Drain && slices.Contains(c.Hosts, host) || current != "" && host == current
 	}
@@ -226,27 +226,27 @@ func (c Campaign) arriving(r pair.Record, current pair.HostID) bool {
 		r.Drill != nil && empty(r.Drill.Home)
 }
 
-func has(r pair.Record, host pair.HostID) bool {
+func hasMember(r pair.Record, host pair.HostID) bool {
 	_, member := r.Member(host)
 	return member
 }
 
 // armedOrPaused reports whether the record allows a failover again, or never will because the pair is paused.
-func settled(r pair.Record) bool { return r.Armed() || r.Mode != pair.ModeAutomatic }
+func armedOrPaused(r pair.Record) bool { return r.Armed() || r.Mode != pair.ModeAutomatic }
 
 // hasRecovered reports whether the campaign can stop waiting for a pair that it has touched. A drained host is
 // about to go away, so its failed readiness checks must not block the drain.
-func (c Campaign) recovered(p Pair, now pair.Instant) bool {
+func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
 	switch {
 	case c.Kind == Drain:
-		return settled(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now) // only an older agent arms now
+		return armedOrPaused(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now) // only an older agent arms now
 	case p.Record.Mode != pair.ModeAutomatic:
 		return pair.PredictUninterrupted(p.Record, p.Watch, now, pair.Lost{}).Fate == pair.FateServes
 	}
 	return pair.PredictNextFault(p.Record, p.Watch, now).Fate == pair.FateMoves
 }
 
-func (c Campaign) wish() pair.Wish {
+func (c Campaign) adminRequest() pair.Wish {
 	reason := c.Title()
 	if c.Reason != "" {
 		reason += ": " + c.Reason
@@ -269,13 +269,13 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 		return &pair.Refusal{Reason: ReasonCameBack, Do: "see witnessctl events " + r.Name,
 			Detail: fmt.Sprintf("its primary was moved off %s, but a failover moved it back", r.Primary)}
 	}
-	_, acts := pair.Step(r, p.Watch, pair.Ask{Wish: c.wish()}, now)
+	_, acts := pair.Step(r, p.Watch, pair.Ask{Wish: c.adminRequest()}, now)
 	for _, a := range acts {
 		if reply, ok := a.(pair.Reply); ok && reply.Refusal != nil {
 			return reply.Refusal
 		}
 	}
-	if !settled(r) { // clients would have to wait for the mirror to catch up
+	if !armedOrPaused(r) { // clients would have to wait for the mirror to catch up
 		return &pair.Refusal{Reason: pair.ReasonExposed, Do: "see witnessctl pair explain " + r.Name,
 			Detail: fmt.Sprintf("its mirror %s is not synchronized yet", r.Mirror)}
 	}
@@ -288,43 +288,43 @@ func (c Campaign) runOn(host pair.HostID, state State, w Watch, s Sight) (Watch,
 		w.since = s.Now
 		return w, []Action{Move{Step{Host: host, State: Begun}}}
 	}
-	p, heard := s.Programs[host]
+	p, reachable := s.Programs[host]
 	switch {
-	case heard && p.Campaign == c.ID && p.Ended && p.OK:
+	case reachable && p.Campaign == c.ID && p.Ended && p.OK:
 		return w, []Action{Move{Step{Host: host, State: Done, Detail: p.Detail}}}
-	case heard && p.Campaign == c.ID && p.Ended:
+	case reachable && p.Campaign == c.ID && p.Ended:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: ReasonStepFailed, Detail: p.Detail}}}
-	case heard && p.Campaign == c.ID:
+	case reachable && p.Campaign == c.ID:
 		w.since = s.Now
-	case heard && s.Now.Sub(w.since) >= readyTime:
+	case reachable && s.Now.Sub(w.since) >= readyTimeout:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: ReasonStepFailed,
 			Detail: "its agent has not started the program; it may be of an older release"}}}
-	case !heard && s.Now.Sub(w.since) >= settleTime:
+	case !reachable && s.Now.Sub(w.since) >= recoveryTimeout:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: pair.ReasonHostSilent,
-			Detail: fmt.Sprintf("its agent was unreachable for %v while the program ran", settleTime)}}}
+			Detail: fmt.Sprintf("its agent was unreachable for %v while the program ran", recoveryTimeout)}}}
 	}
 	return w, nil
 }
 
 // finishNotReady ends a campaign that has timed out, and lists the pairs that it was waiting for.
-func (c Campaign) leave(v survey, s Sight) Finish {
+func (c Campaign) finishNotReady(v progress, s Sight) Finish {
 	f := Finish{Outcome: Outcome{Reason: ReasonNotReady}}
 	var why []string
-	for _, p := range v.todo[:min(len(v.todo), mostLeft)] {
+	for _, p := range v.todo[:min(len(v.todo), maxLeftSteps)] {
 		step := Step{Pair: p.Record.ID, Host: p.Record.Primary, State: Left}
 		if i := slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == step.Pair && s.State == Waiting }); i >= 0 {
 			step.Host = c.Steps[i].Host
 		}
 		if bad := c.Refusal(p, s.Now); bad != nil {
-			step.Reason, step.Detail = bad.Reason, bad.Detail[:min(len(bad.Detail), longestReason)]
+			step.Reason, step.Detail = bad.Reason, bad.Detail[:min(len(bad.Detail), maxReasonBytes)]
 		}
 		f.Left = append(f.Left, step)
 	}
 	if len(v.todo) > 0 {
-		why = append(why, names(v.todo)+" cannot be moved now")
+		why = append(why, joinNames(v.todo)+" cannot be moved now")
 	}
-	if len(v.bare) > 0 {
-		why = append(why, names(v.bare)+" cannot fail over yet")
+	if len(v.unprotected) > 0 {
+		why = append(why, joinNames(v.unprotected)+" cannot fail over yet")
 	}
 	f.Outcome.Detail = strings.Join(why, "; ")
 	return f
@@ -352,30 +352,30 @@ func (c Campaign) whatWasDone() string {
 	}
 	switch c.Kind {
 	case Drain:
-		return "no primary is left; moved away: " + counted(pairs, "pair")
+		return "no primary is left; moved away: " + countText(pairs, "pair")
 	case Undrain:
-		return "back: " + counted(pairs, "pair")
+		return "back: " + countText(pairs, "pair")
 	case Restart:
-		return "restarted: " + counted(pairs, "pair")
+		return "restarted: " + countText(pairs, "pair")
 	default:
-		return "it ran on " + counted(hosts, "host")
+		return "it ran on " + countText(hosts, "host")
 	}
 }
 
-func counted(n int, what string) string {
+func countText(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-func names(pairs []Pair) string {
+func joinNames(pairs []Pair) string {
 	var list []string
-	for _, p := range pairs[:min(len(pairs), manyNames)] {
+	for _, p := range pairs[:min(len(pairs), maxNames)] {
 		list = append(list, p.Record.Name)
 	}
 	text := strings.Join(list, ", ")
-	if more := len(pairs) - manyNames; more > 0 {
+	if more := len(pairs) - maxNames; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

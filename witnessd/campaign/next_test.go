@@ -31,7 +31,7 @@ func newFleet(t *testing.T, pairs int, kind campaign.Kind) *fleet {
 		}
 		f.pairs = append(f.pairs, campaign.Pair{Record: r})
 	}
-	f.hear()
+	f.sendReports()
 	o := campaign.Order{Kind: kind, Hosts: []pair.HostID{"a"}, Program: "upgrade", AtOnce: 2}
 	if kind == campaign.Run {
 		o.Hosts = append(o.Hosts, "b")
@@ -55,8 +55,8 @@ func (f *fleet) records() (all []pair.Record) {
 	return all
 }
 
-// hear lets a report of each host come in.
-func (f *fleet) hear() {
+// sendReports lets a report of each host come in.
+func (f *fleet) sendReports() {
 	for i := range f.pairs {
 		p := &f.pairs[i]
 		for j, m := range p.Record.Members {
@@ -68,17 +68,17 @@ func (f *fleet) hear() {
 	}
 }
 
-// next asks what to do now, and does it: asked pairs begin their procedures.
-func (f *fleet) next() (asked []pair.ID, done *campaign.Finish) {
+// runNext asks what to do now, and does it: asked pairs begin their procedures.
+func (f *fleet) runNext() (asked []pair.ID, done *campaign.Finish) {
 	f.t.Helper()
-	f.hear()
+	f.sendReports()
 	var acts []campaign.Action
 	f.w, acts = campaign.Next(f.c, f.w, campaign.Sight{Pairs: f.pairs, Programs: f.ran, Now: f.now})
 	for _, act := range acts {
 		switch a := act.(type) {
 		case campaign.Ask:
 			asked = append(asked, a.Pair)
-			f.change(a.Pair, func(r *pair.Record) {
+			f.changeRecord(a.Pair, func(r *pair.Record) {
 				r.Procedure = &pair.Procedure{ID: "of " + r.Name, Campaign: f.c.ID, Epoch: r.Epoch}
 			})
 		case campaign.Move:
@@ -91,7 +91,7 @@ func (f *fleet) next() (asked []pair.ID, done *campaign.Finish) {
 	return asked, done
 }
 
-func (f *fleet) change(id pair.ID, change func(*pair.Record)) {
+func (f *fleet) changeRecord(id pair.ID, change func(*pair.Record)) {
 	f.t.Helper()
 	i := slices.IndexFunc(f.pairs, func(p campaign.Pair) bool { return p.Record.ID == id })
 	before := f.pairs[i].Record
@@ -99,32 +99,32 @@ func (f *fleet) change(id pair.ID, change func(*pair.Record)) {
 	f.c = f.c.Follow(before, f.pairs[i].Record)
 }
 
-// moved ends the procedure of a pair: the mirror serves, alone until it is armed.
-func (f *fleet) moved(id pair.ID) {
+// finishMove ends the procedure of a pair: the mirror serves, alone until it is armed.
+func (f *fleet) finishMove(id pair.ID) {
 	f.t.Helper()
-	f.change(id, func(r *pair.Record) {
+	f.changeRecord(id, func(r *pair.Record) {
 		r.Last = &pair.Outcome{Procedure: *r.Procedure, Done: true}
 		r.Primary, r.Mirror, r.Procedure, r.Right = r.Mirror, r.Primary, nil, pair.RightSole
 		r.Epoch++
 	})
 }
 
-func (f *fleet) armed(id pair.ID) {
+func (f *fleet) armPair(id pair.ID) {
 	f.t.Helper()
-	f.change(id, func(r *pair.Record) { r.Right = pair.RightLeased })
+	f.changeRecord(id, func(r *pair.Record) { r.Right = pair.RightLeased })
 }
 
-func (f *fleet) asks(want ...pair.ID) {
+func (f *fleet) wantRequests(want ...pair.ID) {
 	f.t.Helper()
-	got, done := f.next()
+	got, done := f.runNext()
 	if !slices.Equal(got, want) || done != nil {
 		f.t.Fatalf("asked %v, and ended %+v; want %v", got, done, want)
 	}
 }
 
-func (f *fleet) ends(done bool, reason pair.Reason, words ...string) *campaign.Finish {
+func (f *fleet) wantEnd(done bool, reason pair.Reason, words ...string) *campaign.Finish {
 	f.t.Helper()
-	asked, end := f.next()
+	asked, end := f.runNext()
 	if end == nil || len(asked) > 0 || end.Outcome.Done != done || end.Outcome.Reason != reason {
 		f.t.Fatalf("asked %v, and ended %+v; want done %v, %q", asked, end, done, reason)
 	}
@@ -139,31 +139,31 @@ func (f *fleet) ends(done bool, reason pair.Reason, words ...string) *campaign.F
 // TestAFewAtATime: a pair that has moved takes its place until it could fail over again, for nobody is to be left exposed.
 func TestAFewAtATime(t *testing.T) {
 	f := newFleet(t, 3, campaign.Drain)
-	f.asks("id-0", "id-1")
-	f.asks()
-	f.moved("id-0")
-	f.asks()
-	f.armed("id-0")
-	f.asks("id-2")
-	f.moved("id-1")
-	f.moved("id-2")
-	f.armed("id-1")
-	f.asks()
-	f.armed("id-2")
-	f.ends(true, "", "3 pairs")
+	f.wantRequests("id-0", "id-1")
+	f.wantRequests()
+	f.finishMove("id-0")
+	f.wantRequests()
+	f.armPair("id-0")
+	f.wantRequests("id-2")
+	f.finishMove("id-1")
+	f.finishMove("id-2")
+	f.armPair("id-1")
+	f.wantRequests()
+	f.armPair("id-2")
+	f.wantEnd(true, "", "3 pairs")
 }
 
 // TestFirstFailureStops: what is under way ends, and nothing more begins.
 func TestFirstFailureStops(t *testing.T) {
 	f := newFleet(t, 4, campaign.Drain)
-	f.asks("id-0", "id-1")
-	f.change("id-0", func(r *pair.Record) {
+	f.wantRequests("id-0", "id-1")
+	f.changeRecord("id-0", func(r *pair.Record) {
 		r.Last = &pair.Outcome{Procedure: *r.Procedure, Reason: pair.ReasonTimedOut, Detail: "b did not serve"}
 		r.Procedure = nil
 	})
-	f.asks()
-	f.moved("id-1")
-	f.ends(false, campaign.ReasonStepFailed, "p0: b did not serve")
+	f.wantRequests()
+	f.finishMove("id-1")
+	f.wantEnd(false, campaign.ReasonStepFailed, "p0: b did not serve")
 	if s := f.c.Steps[3]; s.State != campaign.Left {
 		t.Errorf("a pair that was never asked is %v", s.State)
 	}
@@ -172,13 +172,13 @@ func TestFirstFailureStops(t *testing.T) {
 // TestNewLeaderGoesOn: it knows what is recorded, and nothing else.
 func TestNewLeaderGoesOn(t *testing.T) {
 	f := newFleet(t, 3, campaign.Restart)
-	f.asks("id-0", "id-1")
+	f.wantRequests("id-0", "id-1")
 	f.w = campaign.Watch{}
-	f.asks()
-	f.moved("id-0")
+	f.wantRequests()
+	f.finishMove("id-0")
 	f.w = campaign.Watch{}
-	f.armed("id-0")
-	f.asks("id-2")
+	f.armPair("id-0")
+	f.wantRequests("id-2")
 }
 
 // TestPairsThatAreNotReady are tried again for a while, and then named with the reason.
@@ -186,14 +186,14 @@ func TestPairsThatAreNotReady(t *testing.T) {
 	f := newFleet(t, 3, campaign.Drain)
 	f.pairs[0].Record.Stage = pair.StageForming
 	f.pairs[1].Drained = true
-	f.asks("id-2")
-	f.moved("id-2")
-	f.armed("id-2")
-	f.asks()
+	f.wantRequests("id-2")
+	f.finishMove("id-2")
+	f.armPair("id-2")
+	f.wantRequests()
 	f.now = f.now.Add(59 * time.Second)
-	f.asks()
+	f.wantRequests()
 	f.now = f.now.Add(2 * time.Second)
-	end := f.ends(false, campaign.ReasonNotReady, "p0, p1 cannot be moved now")
+	end := f.wantEnd(false, campaign.ReasonNotReady, "p0, p1 cannot be moved now")
 	if len(end.Left) != 2 || end.Left[0].Reason != pair.ReasonForming || end.Left[1].Reason != campaign.ReasonDrained {
 		t.Errorf("left are %+v", end.Left)
 	}
@@ -202,12 +202,12 @@ func TestPairsThatAreNotReady(t *testing.T) {
 // TestAPairThatComesBackIsLeft: moving it again could go on forever.
 func TestAPairThatComesBackIsLeft(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
-	f.asks("id-0")
-	f.moved("id-0")
-	f.change("id-0", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" })
-	f.asks()
+	f.wantRequests("id-0")
+	f.finishMove("id-0")
+	f.changeRecord("id-0", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" })
+	f.wantRequests()
 	f.now = f.now.Add(6 * time.Minute)
-	end := f.ends(false, campaign.ReasonNotReady)
+	end := f.wantEnd(false, campaign.ReasonNotReady)
 	if end.Left[0].Reason != campaign.ReasonCameBack {
 		t.Errorf("left is %+v", end.Left[0])
 	}
@@ -216,38 +216,38 @@ func TestAPairThatComesBackIsLeft(t *testing.T) {
 // TestRunOnHosts: the host with mirrors first, then the other one, when its primaries have left and all is armed.
 func TestRunOnHosts(t *testing.T) {
 	f := newFleet(t, 2, campaign.Run)
-	f.asks()
+	f.wantRequests()
 	if s := f.c.Steps[0]; s.Host != "b" || s.State != campaign.Begun {
 		t.Fatalf("first is %+v", s)
 	}
-	f.asks()
+	f.wantRequests()
 	f.ran["b"] = campaign.Program{Campaign: "an earlier one", Ended: true, OK: true}
-	f.asks()
+	f.wantRequests()
 	f.ran["b"] = campaign.Program{Campaign: "x", Ended: true, OK: true}
-	f.asks()
-	f.change("id-0", func(r *pair.Record) { r.Right = pair.RightSole }) // its mirror has just been upgraded
-	f.asks("id-1")
-	f.moved("id-1")
-	f.armed("id-0")
-	f.asks("id-0")
-	f.moved("id-0")
-	f.armed("id-0")
-	f.armed("id-1")
-	f.asks()
+	f.wantRequests()
+	f.changeRecord("id-0", func(r *pair.Record) { r.Right = pair.RightSole }) // its mirror has just been upgraded
+	f.wantRequests("id-1")
+	f.finishMove("id-1")
+	f.armPair("id-0")
+	f.wantRequests("id-0")
+	f.finishMove("id-0")
+	f.armPair("id-0")
+	f.armPair("id-1")
+	f.wantRequests()
 	f.ran["a"] = campaign.Program{Campaign: "x", Ended: true, Detail: "exit status 3"}
-	f.asks()
-	f.ends(false, campaign.ReasonStepFailed, "a: exit status 3")
+	f.wantRequests()
+	f.wantEnd(false, campaign.ReasonStepFailed, "a: exit status 3")
 }
 
 func TestUndrain(t *testing.T) {
 	f := newFleet(t, 2, campaign.Drain)
-	f.asks("id-0", "id-1")
+	f.wantRequests("id-0", "id-1")
 	for _, id := range []pair.ID{"id-0", "id-1"} {
-		f.moved(id)
-		f.armed(id)
+		f.finishMove(id)
+		f.armPair(id)
 	}
-	f.ends(true, "")
-	f.change("id-1", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" }) // somebody was faster
+	f.wantEnd(true, "")
+	f.changeRecord("id-1", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" }) // somebody was faster
 	o := campaign.Order{Kind: campaign.Undrain, Hosts: []pair.HostID{"a"}, AtOnce: 2}
 	c, bad := campaign.Plan(o, f.records(), []campaign.Campaign{f.c})
 	if bad != nil || len(c.Steps) != 2 {
@@ -258,10 +258,10 @@ func TestUndrain(t *testing.T) {
 	}
 	drain := f.c
 	c.ID, f.c, f.w = "y", c, campaign.Watch{}
-	f.asks("id-0")
-	f.moved("id-0")
-	f.armed("id-0")
-	f.ends(true, "", "back: 1 pair")
+	f.wantRequests("id-0")
+	f.finishMove("id-0")
+	f.armPair("id-0")
+	f.wantEnd(true, "", "back: 1 pair")
 	if drained := campaign.Drained([]campaign.Campaign{drain, f.c}); len(drained) > 0 {
 		t.Errorf("drained are %v", drained)
 	}
@@ -273,12 +273,12 @@ func TestUndrain(t *testing.T) {
 // TestExposedPairIsLeft: nobody's clients wait for a mirror that is far behind because a host is emptied.
 func TestExposedPairIsLeft(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
-	f.change("id-0", func(r *pair.Record) { r.Right = pair.RightSole })
-	f.asks()
+	f.changeRecord("id-0", func(r *pair.Record) { r.Right = pair.RightSole })
+	f.wantRequests()
 	f.now = f.now.Add(30 * time.Second)
-	f.asks()
+	f.wantRequests()
 	f.now = f.now.Add(40 * time.Second)
-	if end := f.ends(false, campaign.ReasonNotReady); end.Left[0].Reason != pair.ReasonExposed {
+	if end := f.wantEnd(false, campaign.ReasonNotReady); end.Left[0].Reason != pair.ReasonExposed {
 		t.Errorf("left is %+v", end.Left[0])
 	}
 }
@@ -286,14 +286,14 @@ func TestExposedPairIsLeft(t *testing.T) {
 // TestPrimaryOnItsWay: a host is not empty while somebody else brings a primary there.
 func TestPrimaryOnItsWay(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
-	f.change("id-0", func(r *pair.Record) {
+	f.changeRecord("id-0", func(r *pair.Record) {
 		r.Primary, r.Mirror, r.Procedure = "b", "a", &pair.Procedure{ID: "by hand", Target: "a"}
 	})
-	f.asks()
+	f.wantRequests()
 	f.now = f.now.Add(time.Hour)
-	f.asks()
-	f.change("id-0", func(r *pair.Record) { r.Procedure, r.Drill = nil, &pair.Drill{Home: "a"} })
-	f.asks()
+	f.wantRequests()
+	f.changeRecord("id-0", func(r *pair.Record) { r.Procedure, r.Drill = nil, &pair.Drill{Home: "a"} })
+	f.wantRequests()
 }
 
 // TestKeep: what is remembered is what still says something of a host.

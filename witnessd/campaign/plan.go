@@ -31,7 +31,7 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 			}
 		}
 	case Undrain:
-		return c.back(o, records, earlier)
+		return c.planUndrain(o, records, earlier)
 	case Restart:
 		for _, r := range records {
 			if slices.Contains(o.Pairs, r.ID) {
@@ -56,13 +56,13 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 
 // planUndrain adds a step for each pair that drains have moved off the hosts. A pair that is already back needs
 // no work.
-func (c Campaign) back(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.Refusal) {
+func (c Campaign) planUndrain(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.Refusal) {
 	drained, known := Drained(earlier), false
 	for _, host := range o.Hosts {
 		moved := Moved(earlier, host)
 		known = known || len(moved) > 0 || drained[host].Kind == Drain
 		for _, r := range records {
-			if !o.Stay && has(r, host) && slices.Contains(moved, r.ID) {
+			if !o.Stay && hasMember(r, host) && slices.Contains(moved, r.ID) {
 				c.Steps = append(c.Steps, Step{Pair: r.ID, Host: host, State: Waiting})
 			}
 		}
@@ -80,8 +80,8 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 		if !other.UnderWay() || (c.Kind == Restart) != (other.Kind == Restart) {
 			continue
 		}
-		theirs := other.subjects()
-		for subject := range c.subjects() {
+		theirs := other.affectedIDs()
+		for subject := range c.affectedIDs() {
 			if theirs[subject] {
 				return &pair.Refusal{Reason: ReasonUnderWay, Detail: fmt.Sprintf("%s is under way (%s)", other.Title(), other.ID),
 					Do: "wait for it to finish: " +
@@ -93,7 +93,7 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 }
 
 // affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts.
-func (c Campaign) subjects() map[string]bool {
+func (c Campaign) affectedIDs() map[string]bool {
 	all := map[string]bool{}
 	for _, h := range c.Hosts {
 		all[string(h)] = true

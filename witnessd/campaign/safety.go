@@ -46,7 +46,7 @@ func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 		if prediction.Fate != pair.FateServes {
 			// The step names the primary, so that it does not replace the step that has moved the pair.
 			risks = append(risks, Step{Pair: r.ID, Host: r.Primary, State: Left, Reason: prediction.Reason,
-				Detail: prediction.Detail[:min(len(prediction.Detail), longestReason)]})
+				Detail: prediction.Detail[:min(len(prediction.Detail), maxReasonBytes)]})
 		}
 	}
 	return risks
@@ -93,13 +93,13 @@ func finishUnsafe(risks []Step, s Sight) Finish {
 			why = append(why, risk.Detail)
 			continue
 		}
-		if unsafe[risk.Pair] = true; len(f.Left) < mostLeft {
+		if unsafe[risk.Pair] = true; len(f.Left) < maxLeftSteps {
 			f.Left = append(f.Left, risk)
 		}
 	}
 	pairs := slices.DeleteFunc(slices.Clone(s.Pairs), func(p Pair) bool { return !unsafe[p.Record.ID] })
 	if len(pairs) > 0 {
-		why = append(why, names(pairs)+" may not keep serving without the host")
+		why = append(why, joinNames(pairs)+" may not keep serving without the host")
 	}
 	f.Outcome.Detail = strings.Join(why, "; ")
 	return f

@@ -42,7 +42,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 			mirror.LinkAddress, mirror.ServiceAddress = "10.0.0.2:7412", "127.0.0.1:5432"
 			var acts []campaign.Action
 			for ; len(acts) == 0; f.now = f.now.Add(time.Second) {
-				f.hear()
+				f.sendReports()
 				test.change(&f.pairs[0])
 				f.w, acts = campaign.Next(f.c, f.w, campaign.Sight{Pairs: f.pairs, Nodes: test.nodes, Now: f.now})
 			}
@@ -63,7 +63,7 @@ func TestProgramWaitsForASafeHost(t *testing.T) {
 	if f.w, acts = campaign.Next(f.c, f.w, sight); len(acts) > 0 {
 		t.Fatalf("before the primary has reported: %+v", acts)
 	}
-	if f.next(); f.c.Steps[0] != (campaign.Step{Host: "b", State: campaign.Begun}) {
+	if f.runNext(); f.c.Steps[0] != (campaign.Step{Host: "b", State: campaign.Begun}) {
 		t.Errorf("after the primary has reported: %+v", f.c.Steps)
 	}
 }

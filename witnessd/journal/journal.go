@@ -25,7 +25,7 @@ type Journal struct {
 // because a rate over a series misses the increment that creates the series.
 func New(log *slog.Logger, registry prometheus.Registerer) (*Journal, error) {
 	j := &Journal{
-		log: log, levels: levels(),
+		log: log, levels: levelsByKind(),
 		facts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witnessd_facts_total",
 			Help: "Pair events recorded by this node, by kind.",
@@ -57,11 +57,11 @@ func (j *Journal) Record(ctx context.Context, f pair.Fact) {
 			attrs = append(attrs, slog.String(optional.key, optional.value))
 		}
 	}
-	j.log.LogAttrs(ctx, j.level(f), "pair event", attrs...)
+	j.log.LogAttrs(ctx, j.levelOf(f), "pair event", attrs...)
 }
 
 // levelOf returns a fact's log level. A change that an operator requested is not worth a warning.
-func (j *Journal) level(f pair.Fact) slog.Level {
+func (j *Journal) levelOf(f pair.Fact) slog.Level {
 	level, known := j.levels[f.Kind]
 	if !known {
 		return slog.LevelWarn
@@ -73,7 +73,7 @@ func (j *Journal) level(f pair.Fact) slog.Level {
 }
 
 // levelsByKind lists every kind. ERROR is a failure, WARN is a change that needs attention, and INFO is routine.
-func levels() map[pair.FactKind]slog.Level {
+func levelsByKind() map[pair.FactKind]slog.Level {
 	return map[pair.FactKind]slog.Level{
 		pair.FactCreated:            slog.LevelInfo,
 		pair.FactAnnounced:          slog.LevelInfo,

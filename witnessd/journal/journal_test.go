@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// counts reads witnessd_facts_total by kind.
-func counts(t *testing.T, registry *prometheus.Registry) map[string]float64 {
+// readCounts reads witnessd_facts_total by kind.
+func readCounts(t *testing.T, registry *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := registry.Gather()
 	if err != nil {
@@ -89,7 +89,7 @@ func TestRecordWritesOneLineAndCounts(t *testing.T) {
 		}
 	}
 	for kind, want := range map[string]float64{"PROMOTED": 2, "PROCEDURE_FAILED": 1, "NEWER": 1, "ARMED": 0} {
-		if got, there := counts(t, registry)[kind]; got != want || !there {
+		if got, there := readCounts(t, registry)[kind]; got != want || !there {
 			t.Errorf("%s counted %v (there: %v), want %v", kind, got, there, want)
 		}
 	}
@@ -109,7 +109,7 @@ func TestEveryKindHasALevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known, found := levels(), 0
+	known, found := levelsByKind(), 0
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
 		if !ok {

@@ -56,7 +56,7 @@ func (l *Ledger) Audits() bool { return l.Level() >= levelAudit }
 
 // applyAudit adds an audit event to the history and to its pair's retained events. If the entry also carries a
 // change, that change has just been applied or refused.
-func (s *state) audit(e *logv1.Entry, refusal *pair.Refusal) *Change {
+func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	m, asked := e.GetAudit(), toAsked(e.GetAudit().GetAsked())
 	switch {
 	case refusal != nil:
@@ -68,29 +68,29 @@ func (s *state) audit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 		Kind: pair.FactChange, Pair: pair.ID(m.GetPair()), PairName: m.GetPairName(), By: m.GetBy(),
 		Cause: fmt.Sprintf("%s from %s: %s", asked.Call, asked.From, asked.Outcome),
 	}
-	if asked.refused() {
+	if asked.wasRefused() {
 		f.Kind = pair.FactChangeRefused
 	}
-	there, known := s.pairs[f.Pair]
+	existing, known := s.pairs[f.Pair]
 	if known {
-		f.PairName, f.Revision, f.Epoch = there.record.Name, there.record.Revision, there.record.Epoch
+		f.PairName, f.Revision, f.Epoch = existing.record.Name, existing.record.Revision, existing.record.Epoch
 	}
-	event := s.history.append(s.chained(), m.GetAtMs(), f, asked)
+	event := s.history.append(s.chainEnabled(), m.GetAtMs(), f, asked)
 	change := &Change{Events: []Event{*event}}
 	if known {
-		next := &entry{record: there.record, kept: there.kept.with(event)}
-		s.put(next, there.record.Stage)
-		change.Before, change.After = there.record, there.record
+		next := &entry{record: existing.record, kept: existing.kept.withEvent(event)}
+		s.putEntry(next, existing.record.Stage)
+		change.Before, change.After = existing.record, existing.record
 	}
 	return change
 }
 
-func (a Asked) refused() bool {
+func (a Asked) wasRefused() bool {
 	return a.Outcome != OutcomeOK && a.Outcome != OutcomeStarted && a.Outcome != OutcomeUnknown
 }
 
 // chainEnabled reports whether new events are added to the hash chain.
-func (s *state) chained() bool { return s.level >= levelAudit }
+func (s *state) chainEnabled() bool { return s.level >= levelAudit }
 
 // Head returns the newest event's sequence and its hash in the chain.
 func (l *Ledger) Head() (uint64, chain.Hash) {
@@ -101,7 +101,7 @@ func (l *Ledger) Head() (uint64, chain.Hash) {
 
 // chainLink returns the fields of an event that are hashed: all except Fact.PairName and Fact.Cause. Every
 // release must produce the same bytes for them from the same log.
-func (e *Event) link() chain.Link {
+func (e *Event) chainLink() chain.Link {
 	return chain.Link{
 		Sequence: e.Sequence, AtMs: e.At, Revision: uint64(e.Fact.Revision), Epoch: uint64(e.Fact.Epoch),
 		BasedOn: uint64(e.Asked.BasedOn), Kind: string(e.Fact.Kind), Pair: string(e.Fact.Pair),

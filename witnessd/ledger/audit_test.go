@@ -8,10 +8,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// broken is the first event that does not follow from the one before it; 0: none.
-func broken(previous chain.Hash, events []Event) uint64 {
+// firstBrokenLink is the first event that does not follow from the one before it; 0: none.
+func firstBrokenLink(previous chain.Hash, events []Event) uint64 {
 	for i, e := range events {
-		if i > 0 && e.Sequence != events[i-1].Sequence+1 || chain.Next(previous, e.link()) != e.Hash {
+		if i > 0 && e.Sequence != events[i-1].Sequence+1 || chain.Next(previous, e.chainLink()) != e.Hash {
 			return e.Sequence
 		}
 		previous = e.Hash
@@ -22,13 +22,13 @@ func broken(previous chain.Hash, events []Event) uint64 {
 // TestChain: from level 2 on whatever is taken out, put in, moved or changed shows, also behind a snapshot.
 func TestChain(t *testing.T) {
 	n := newNode(t)
-	n.life()
+	n.writeLifeCycle()
 	old := n.Events(EventFilter{})
 	if i := slices.IndexFunc(old, func(e Event) bool { return e.Hash != chain.Hash{} }); i < 1 || len(old)-i != 4 {
 		t.Fatalf("%d events, the first with a hash is number %d", len(old), i)
 	}
 	chained := old[len(old)-4:]
-	if at := broken(chain.Hash{}, chained); at != 0 {
+	if at := firstBrokenLink(chain.Hash{}, chained); at != 0 {
 		t.Errorf("event %d does not follow", at)
 	}
 	kinds := []pair.FactKind{pair.FactChange, pair.FactChange, pair.FactChangeRefused, pair.FactHookFailed}
@@ -46,18 +46,18 @@ func TestChain(t *testing.T) {
 		"moved":   func(e []Event) []Event { e[0], e[1] = e[1], e[0]; return e },
 		"outcome": func(e []Event) []Event { e[2].Asked.Outcome = OutcomeOK; return e },
 	} {
-		if broken(chain.Hash{}, spoil(slices.Clone(chained))) == 0 {
+		if firstBrokenLink(chain.Hash{}, spoil(slices.Clone(chained))) == 0 {
 			t.Errorf("%s: nothing shows", what)
 		}
 	}
-	l := restored(t, n.image())
+	l := restoreFrom(t, n.snapshotBytes())
 	_, before := n.Head()
 	if _, head := l.Head(); head != before {
 		t.Errorf("head %x behind a snapshot, %x before", head, before)
 	}
 	e := EncodeAudit(Audit{At: 1, By: "x", Asked: Asked{Call: "Pause", Outcome: OutcomeOK}})
 	l.Apply(n.index+1, n.term, e)
-	n.put(e)
+	n.applyEntry(e)
 	if _, a := l.Head(); a == before {
 		t.Error("the head stays behind an event")
 	} else if _, b := n.Head(); a != b {
@@ -68,9 +68,9 @@ func TestChain(t *testing.T) {
 // TestAuditOfAPair: it is kept with the pair, whose record does not change.
 func TestAuditOfAPair(t *testing.T) {
 	n := newNode(t)
-	n.life()
+	n.writeLifeCycle()
 	before, _ := n.Pair("id-sales")
-	n.put(EncodeAudit(Audit{Pair: "id-sales", By: "x", Asked: Asked{Call: "Pause", Outcome: "STALE_REVISION"}}))
+	n.applyEntry(EncodeAudit(Audit{Pair: "id-sales", By: "x", Asked: Asked{Call: "Pause", Outcome: "STALE_REVISION"}}))
 	after, _ := n.Pair("id-sales")
 	if after.Revision != before.Revision || after.Changed != before.Changed {
 		t.Errorf("the record is changed: %+v", after)
@@ -84,7 +84,7 @@ func TestAuditOfAPair(t *testing.T) {
 // TestAuditWithItsChange: the record says what became of the change that came with it, whatever was expected.
 func TestAuditWithItsChange(t *testing.T) {
 	n := newNode(t)
-	n.ready("id-sales", "sales")
+	n.createReadyPair("id-sales", "sales")
 	for _, c := range []struct {
 		change  []byte
 		kind    pair.FactKind
@@ -94,7 +94,7 @@ func TestAuditWithItsChange(t *testing.T) {
 		{EncodeSetLabels("id-nobody", nil), pair.FactChangeRefused, string(pair.ReasonUnknownPair)},
 		{EncodeRevokeToken("none"), pair.FactChangeRefused, string(ReasonTokenUnknown)},
 	} {
-		n.put(Audit{By: "x", Asked: Asked{Call: "C", Outcome: "whatever"}}.With(c.change))
+		n.applyEntry(Audit{By: "x", Asked: Asked{Call: "C", Outcome: "whatever"}}.With(c.change))
 		e := n.Events(EventFilter{Limit: 1, Newest: true})[0]
 		if e.Fact.Kind != c.kind || e.Asked.Outcome != c.outcome || e.Fact.By != "x" {
 			t.Errorf("got %s with outcome %s, want %s with %s", e.Fact.Kind, e.Asked.Outcome, c.kind, c.outcome)

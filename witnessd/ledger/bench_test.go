@@ -13,7 +13,7 @@ const benchPairs = 5000
 func benchNode(b *testing.B) *node {
 	n := newNode(b)
 	for i := range benchPairs {
-		n.ready(pair.ID(fmt.Sprintf("0198-%032d", i)), fmt.Sprintf("pair-%d", i*7919%benchPairs))
+		n.createReadyPair(pair.ID(fmt.Sprintf("0198-%032d", i)), fmt.Sprintf("pair-%d", i*7919%benchPairs))
 	}
 	n.log = nil
 	return n
@@ -93,8 +93,8 @@ func BenchmarkSnapshot(b *testing.B) {
 }
 
 func BenchmarkRestore(b *testing.B) {
-	snapshot := benchNode(b).image()
+	snapshot := benchNode(b).snapshotBytes()
 	for b.Loop() {
-		restored(b, snapshot)
+		restoreFrom(b, snapshot)
 	}
 }

@@ -65,11 +65,11 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 	}
 	s.campaigns = append(slices.Clip(kept), c)
 	s.drained = campaign.Drained(s.campaigns)
-	return Result{}, s.tellCampaign(c, pair.FactCampaignStarted, c.Started, c.Reason)
+	return Result{}, s.appendCampaignEvent(c, pair.FactCampaignStarted, c.Started, c.Reason)
 }
 
 func (s *state) moveCampaign(id string, step campaign.Step) Result {
-	i, refusal := s.openCampaign(id)
+	i, refusal := s.findRunningCampaign(id)
 	if refusal == nil {
 		s.putCampaign(i, s.campaigns[i].Move(step))
 		s.drained = campaign.Drained(s.campaigns)
@@ -78,7 +78,7 @@ func (s *state) moveCampaign(id string, step campaign.Step) Result {
 }
 
 func (s *state) endCampaign(id string, o campaign.Outcome, left []campaign.Step) (Result, []*Change) {
-	i, refusal := s.openCampaign(id)
+	i, refusal := s.findRunningCampaign(id)
 	if refusal != nil {
 		return Result{Refusal: refusal}, nil
 	}
@@ -88,11 +88,11 @@ func (s *state) endCampaign(id string, o campaign.Outcome, left []campaign.Step)
 	if o.Done {
 		kind = pair.FactCampaignDone
 	}
-	return Result{}, s.tellCampaign(s.campaigns[i], kind, o.Ended, o.Detail)
+	return Result{}, s.appendCampaignEvent(s.campaigns[i], kind, o.Ended, o.Detail)
 }
 
 // findRunningCampaign returns the index of a campaign, or a refusal if it is unknown or has ended.
-func (s *state) openCampaign(id string) (int, *pair.Refusal) {
+func (s *state) findRunningCampaign(id string) (int, *pair.Refusal) {
 	i := s.findCampaign(id)
 	switch {
 	case i < 0:
@@ -115,17 +115,17 @@ func (s *state) putCampaign(i int, c campaign.Campaign) {
 }
 
 // checkCampaignRunning refuses a step whose campaign was stopped while the step was being proposed.
-func (s *state) mayBegin(b pair.Body) *pair.Refusal {
+func (s *state) checkCampaignRunning(b pair.Body) *pair.Refusal {
 	start, ok := b.(pair.StartProcedure)
 	if !ok || start.Procedure.Campaign == "" {
 		return nil
 	}
-	_, refusal := s.openCampaign(start.Procedure.Campaign)
+	_, refusal := s.findRunningCampaign(start.Procedure.Campaign)
 	return refusal
 }
 
 // updateCampaignStep records the start or the end of a pair's procedure in the campaign that it belongs to.
-func (s *state) followCampaign(before, after pair.Record) {
+func (s *state) updateCampaignStep(before, after pair.Record) {
 	p := before.Procedure
 	if p == nil {
 		p = after.Procedure
@@ -139,19 +139,19 @@ func (s *state) followCampaign(before, after pair.Record) {
 }
 
 // appendCampaignEvent adds an event that belongs to no pair.
-func (s *state) tellCampaign(c campaign.Campaign, kind pair.FactKind, at int64, why string) []*Change {
+func (s *state) appendCampaignEvent(c campaign.Campaign, kind pair.FactKind, at int64, why string) []*Change {
 	f := pair.Fact{Kind: kind, Cause: c.Title(), Procedure: c.ID, By: c.By}
 	if why != "" {
 		f.Cause += ": " + why
 	}
-	return []*Change{{Events: []Event{*s.history.append(s.chained(), at, f, Asked{})}}}
+	return []*Change{{Events: []Event{*s.history.append(s.chainEnabled(), at, f, Asked{})}}}
 }
 
-func (s *state) takeCampaign(m *logv1.Campaign) error {
+func (s *state) loadCampaign(m *logv1.Campaign) error {
 	var d decoder
-	c := d.campaign(m)
+	c := d.decodeCampaign(m)
 	if d.err != nil {
-		return fmt.Errorf("campaign %s: %w: %s", m.GetId(), d.err, upgrade)
+		return fmt.Errorf("campaign %s: %w: %s", m.GetId(), d.err, upgradeHint)
 	}
 	if s.findCampaign(c.ID) >= 0 {
 		return fmt.Errorf("campaign %s appears twice", c.ID)
@@ -173,11 +173,11 @@ func fromCampaign(c campaign.Campaign) *logv1.Campaign {
 	return m
 }
 
-func (d *decoder) campaign(m *logv1.Campaign) campaign.Campaign {
+func (d *decoder) decodeCampaign(m *logv1.Campaign) campaign.Campaign {
 	c := campaign.Campaign{
 		ID: m.GetId(), Kind: toEnum[campaign.Kind](d, m.GetKind(), logv1.CampaignKind_name), Place: m.GetPlace(),
 		Program: m.GetProgram(), AtOnce: int(m.GetAtOnce()), By: m.GetBy(), Reason: m.GetReason(),
-		Started: m.GetStartedMs(), Steps: d.campaignSteps(m.GetSteps()),
+		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()),
 	}
 	for _, h := range m.GetHosts() {
 		c.Hosts = append(c.Hosts, pair.HostID(h.GetHost()))
@@ -196,9 +196,9 @@ func fromCampaignSteps(steps []campaign.Step) (m []*logv1.CampaignStep) {
 	return m
 }
 
-func (d *decoder) campaignSteps(m []*logv1.CampaignStep) (steps []campaign.Step) {
+func (d *decoder) decodeCampaignSteps(m []*logv1.CampaignStep) (steps []campaign.Step) {
 	for _, s := range m {
-		steps = append(steps, d.campaignStep(s))
+		steps = append(steps, d.decodeCampaignStep(s))
 	}
 	return steps
 }
@@ -210,7 +210,7 @@ func fromCampaignStep(s campaign.Step) *logv1.CampaignStep {
 	}
 }
 
-func (d *decoder) campaignStep(m *logv1.CampaignStep) campaign.Step {
+func (d *decoder) decodeCampaignStep(m *logv1.CampaignStep) campaign.Step {
 	return campaign.Step{
 		Pair: pair.ID(m.GetPair()), Host: pair.HostID(m.GetHost()),
 		State:  toEnum[campaign.State](d, m.GetState(), logv1.CampaignState_name),

@@ -7,10 +7,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-func (n *node) start(id string, c campaign.Campaign) {
+func (n *node) startCampaign(id string, c campaign.Campaign) {
 	n.t.Helper()
 	c.ID, c.AtOnce = id, 4
-	if r := n.put(EncodeStartCampaign(c)); r.Refusal != nil {
+	if r := n.applyEntry(EncodeStartCampaign(c)); r.Refusal != nil {
 		n.t.Fatal(r.Refusal)
 	}
 }
@@ -36,15 +36,15 @@ func switchover(id, of string) pair.StartProcedure {
 // TestAStepEndsWithItsProcedure: whoever leads next finds it done, for there is no moment in between.
 func TestAStepEndsWithItsProcedure(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "sales")
-	n.ready("b", "stock")
-	n.start("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
-	n.must("a", switchover("p1", "drain-1"))
-	n.must("b", switchover("p2", "drain-1"))
+	n.createReadyPair("a", "sales")
+	n.createReadyPair("b", "stock")
+	n.startCampaign("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
+	n.mustApply("a", switchover("p1", "drain-1"))
+	n.mustApply("b", switchover("p2", "drain-1"))
 	before := n.campaign("drain-1")
-	n.must("a", pair.Promote{To: "beta", Procedure: "p1"})
-	n.must("a", pair.EndProcedure{ID: "p1", Done: true})
-	n.must("b", pair.EndProcedure{ID: "p2", Reason: pair.ReasonTimedOut, Detail: "too slow"})
+	n.mustApply("a", pair.Promote{To: "beta", Procedure: "p1"})
+	n.mustApply("a", pair.EndProcedure{ID: "p1", Done: true})
+	n.mustApply("b", pair.EndProcedure{ID: "p2", Reason: pair.ReasonTimedOut, Detail: "too slow"})
 	want := []campaign.Step{
 		{Pair: "a", Host: "alpha", State: campaign.Done},
 		{Pair: "b", Host: "alpha", State: campaign.Failed, Reason: pair.ReasonTimedOut, Detail: "too slow"},
@@ -65,16 +65,16 @@ func TestAStepEndsWithItsProcedure(t *testing.T) {
 
 func TestNothingBeginsInACampaignThatWasStopped(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "sales")
-	n.start("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
-	n.put(EncodeEndCampaign("drain-1", campaign.Outcome{Reason: pair.ReasonAborted}, nil))
-	if r := n.try("a", switchover("p1", "drain-1")); r.Refusal == nil || r.Refusal.Reason != campaign.ReasonEnded {
+	n.createReadyPair("a", "sales")
+	n.startCampaign("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
+	n.applyEntry(EncodeEndCampaign("drain-1", campaign.Outcome{Reason: pair.ReasonAborted}, nil))
+	if r := n.tryApply("a", switchover("p1", "drain-1")); r.Refusal == nil || r.Refusal.Reason != campaign.ReasonEnded {
 		t.Errorf("a step begins: %v", r.Refusal)
 	}
-	if r := n.put(EncodeEndCampaign("drain-1", campaign.Outcome{Done: true}, nil)); r.Refusal == nil {
+	if r := n.applyEntry(EncodeEndCampaign("drain-1", campaign.Outcome{Done: true}, nil)); r.Refusal == nil {
 		t.Error("it ended twice")
 	}
-	if r := n.put(EncodeStepCampaign("drain-2", campaign.Step{})); r.Refusal.Reason != campaign.ReasonUnknown {
+	if r := n.applyEntry(EncodeStepCampaign("drain-2", campaign.Step{})); r.Refusal.Reason != campaign.ReasonUnknown {
 		t.Errorf("an unknown campaign: %v", r.Refusal)
 	}
 }
@@ -82,10 +82,10 @@ func TestNothingBeginsInACampaignThatWasStopped(t *testing.T) {
 // TestARestoreEndsCampaigns: the databases have gone on since the backup, and what it says of steps is old.
 func TestARestoreEndsCampaigns(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "sales")
-	n.start("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
-	n.must("a", switchover("p1", "drain-1"))
-	n.put(EncodeRestore(1, 0))
+	n.createReadyPair("a", "sales")
+	n.startCampaign("drain-1", campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"alpha"}})
+	n.mustApply("a", switchover("p1", "drain-1"))
+	n.applyEntry(EncodeRestore(1, 0))
 	c := n.campaign("drain-1")
 	if c.UnderWay() || c.Steps[0].State != campaign.Failed || c.Outcome.Reason != pair.ReasonRestored {
 		t.Errorf("it is %+v with outcome %+v", c, c.Outcome)

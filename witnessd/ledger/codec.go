@@ -17,7 +17,7 @@ import (
 const format = 1
 
 // upgradeHint ends every error about data that a newer release must have written.
-const upgrade = "upgrade this node"
+const upgradeHint = "upgrade this node"
 
 // EncodeCommand returns the log entry for a command. A body or an enum value that the log format lacks is a bug.
 // It panics here, on the proposing node only, instead of on every node that replays the entry.
@@ -82,7 +82,7 @@ func marshal(b []byte, m proto.Message) []byte {
 	options := proto.MarshalOptions{Deterministic: true}
 	out, err := options.MarshalAppend(b, m)
 	if err != nil {
-		mendText(m.ProtoReflect())
+		sanitizeUTF8(m.ProtoReflect())
 		out, err = options.MarshalAppend(b, m)
 	}
 	if err != nil {
@@ -115,7 +115,7 @@ func unknownField(m protoreflect.Message) (name protoreflect.FullName) {
 	return name
 }
 
-func mendText(m protoreflect.Message) {
+func sanitizeUTF8(m protoreflect.Message) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		if f.Kind() == protoreflect.StringKind {
 			m.Set(f, protoreflect.ValueOfString(strings.ToValidUTF8(v.String(), "\uFFFD")))
@@ -123,7 +123,7 @@ func mendText(m protoreflect.Message) {
 		return true
 	})
 	eachMessage(m, func(sub protoreflect.Message) bool {
-		mendText(sub)
+		sanitizeUTF8(sub)
 		return true
 	})
 }
@@ -247,20 +247,20 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 	}
 }
 
-func (d *decoder) command(m *logv1.PairCommand) pair.Command {
+func (d *decoder) decodeCommand(m *logv1.PairCommand) pair.Command {
 	return pair.Command{
 		Pair: pair.ID(m.GetPair()), Revision: pair.Revision(m.GetRevision()),
-		Term: pair.Term(m.GetTerm()), At: m.GetAtMs(), Body: d.body(m),
+		Term: pair.Term(m.GetTerm()), At: m.GetAtMs(), Body: d.decodeBody(m),
 	}
 }
 
-func (d *decoder) body(m *logv1.PairCommand) pair.Body {
+func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 	switch b := m.GetBody().(type) {
 	case *logv1.PairCommand_Create:
 		return pair.Create{
-			Name: b.Create.GetName(), Members: d.members(b.Create.GetMembers()),
-			Primary: pair.HostID(b.Create.GetPrimary()), Mode: d.mode(b.Create.GetMode()),
-			Policy: d.policy(b.Create.GetPolicy()), By: b.Create.GetBy(),
+			Name: b.Create.GetName(), Members: d.decodeMembers(b.Create.GetMembers()),
+			Primary: pair.HostID(b.Create.GetPrimary()), Mode: d.decodeMode(b.Create.GetMode()),
+			Policy: d.decodePolicy(b.Create.GetPolicy()), By: b.Create.GetBy(),
 		}
 	case *logv1.PairCommand_Announce:
 		return pair.Announce{Member: toMember(b.Announce.GetMember())}
@@ -292,17 +292,17 @@ func (d *decoder) body(m *logv1.PairCommand) pair.Body {
 			Toll: toToll(b.Note.GetToll()),
 		}
 	default:
-		return d.settings(m)
+		return d.decodeSettings(m)
 	}
 }
 
 // decodeSettings is the second half of decodeBody: mode, policy and procedures.
-func (d *decoder) settings(m *logv1.PairCommand) pair.Body {
+func (d *decoder) decodeSettings(m *logv1.PairCommand) pair.Body {
 	switch b := m.GetBody().(type) {
 	case *logv1.PairCommand_SetMode:
-		return pair.SetMode{Mode: d.mode(b.SetMode.GetMode()), Pause: toPause(b.SetMode.GetPause())}
+		return pair.SetMode{Mode: d.decodeMode(b.SetMode.GetMode()), Pause: toPause(b.SetMode.GetPause())}
 	case *logv1.PairCommand_SetPolicy:
-		return pair.SetPolicy{Policy: d.policy(b.SetPolicy.GetPolicy()), By: b.SetPolicy.GetBy()}
+		return pair.SetPolicy{Policy: d.decodePolicy(b.SetPolicy.GetPolicy()), By: b.SetPolicy.GetBy()}
 	case *logv1.PairCommand_Share:
 		return pair.Share{
 			Settings: toSettingList(b.Share.GetSettings()), Logins: toLogins(b.Share.GetLogins()), By: b.Share.GetBy(),
@@ -312,10 +312,10 @@ func (d *decoder) settings(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_LowerLongest:
 		return pair.LowerLongest{To: time.Duration(b.LowerLongest.GetToNs())}
 	case *logv1.PairCommand_StartProcedure:
-		return pair.StartProcedure{Procedure: d.procedure(b.StartProcedure.GetProcedure())}
+		return pair.StartProcedure{Procedure: d.decodeProcedure(b.StartProcedure.GetProcedure())}
 	case *logv1.PairCommand_StepProcedure:
 		return pair.StepProcedure{
-			ID: b.StepProcedure.GetId(), Step: d.step(b.StepProcedure.GetStep()),
+			ID: b.StepProcedure.GetId(), Step: d.decodeStep(b.StepProcedure.GetStep()),
 			Timeout: time.Duration(b.StepProcedure.GetTimeoutNs()), Cause: b.StepProcedure.GetCause(),
 		}
 	case *logv1.PairCommand_EndProcedure:
@@ -324,7 +324,7 @@ func (d *decoder) settings(m *logv1.PairCommand) pair.Body {
 			Reason: pair.Reason(b.EndProcedure.GetReason()), Detail: b.EndProcedure.GetDetail(),
 		}
 	case *logv1.PairCommand_StartDrill:
-		if drill := d.drill(b.StartDrill.GetDrill()); drill != nil {
+		if drill := d.decodeDrill(b.StartDrill.GetDrill()); drill != nil {
 			return pair.StartDrill{Drill: *drill}
 		}
 		return pair.StartDrill{}

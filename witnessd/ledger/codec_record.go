@@ -31,27 +31,27 @@ func fromRecord(r pair.Record) *logv1.Pair {
 	return m
 }
 
-func (d *decoder) record(m *logv1.Pair) pair.Record {
+func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 	r := pair.Record{
 		ID: pair.ID(m.GetId()), Name: m.GetName(),
 		Stage:    toEnum[pair.Stage](d, m.GetStage(), logv1.Stage_name),
 		Revision: pair.Revision(m.GetRevision()), Epoch: pair.Epoch(m.GetEpoch()),
 		Primary: pair.HostID(m.GetPrimary()), Mirror: pair.HostID(m.GetMirror()),
-		Members: d.members(m.GetMembers()), Right: toEnum[pair.Right](d, m.GetRight(), logv1.Right_name),
-		Mode: d.mode(m.GetMode()), Pause: toPause(m.GetPause()), Policy: d.policy(m.GetPolicy()),
+		Members: d.decodeMembers(m.GetMembers()), Right: toEnum[pair.Right](d, m.GetRight(), logv1.Right_name),
+		Mode: d.decodeMode(m.GetMode()), Pause: toPause(m.GetPause()), Policy: d.decodePolicy(m.GetPolicy()),
 		LongestLease: time.Duration(m.GetLongestLeaseNs()),
 		Changed:      m.GetChangedMs(), EpochChanged: m.GetEpochChangedMs(),
-		Shared: toShared(m.GetShared()), Former: toShared(m.GetFormer()), Cost: d.cost(m.GetCost()),
-		Drill: d.drill(m.GetDrill()), Drilled: m.GetDrilledMs(),
+		Shared: toShared(m.GetShared()), Former: toShared(m.GetFormer()), Cost: d.decodeCost(m.GetCost()),
+		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
 		DrillDone: m.GetDrillDone(),
 	}
 	if m.GetProcedure() != nil {
-		p := d.procedure(m.GetProcedure())
+		p := d.decodeProcedure(m.GetProcedure())
 		r.Procedure = &p
 	}
 	if o := m.GetLast(); o != nil {
 		r.Last = &pair.Outcome{
-			Procedure: d.procedure(o.GetProcedure()), Done: o.GetDone(), Reason: pair.Reason(o.GetReason()),
+			Procedure: d.decodeProcedure(o.GetProcedure()), Done: o.GetDone(), Reason: pair.Reason(o.GetReason()),
 			Detail: o.GetDetail(), Ended: o.GetEndedMs(),
 		}
 	}
@@ -101,10 +101,10 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 	}
 }
 
-func (d *decoder) procedure(m *logv1.Procedure) pair.Procedure {
+func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 	return pair.Procedure{
 		ID: m.GetId(), Kind: toEnum[pair.ProcedureKind](d, m.GetKind(), logv1.ProcedureKind_name),
-		Step: d.step(m.GetStep()), Epoch: pair.Epoch(m.GetEpoch()), Target: pair.HostID(m.GetTarget()),
+		Step: d.decodeStep(m.GetStep()), Epoch: pair.Epoch(m.GetEpoch()), Target: pair.HostID(m.GetTarget()),
 		Timeout: time.Duration(m.GetTimeoutNs()), AcceptLoss: m.GetAcceptLoss(),
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),
@@ -116,7 +116,7 @@ func fromMembers(members [2]pair.Member) []*logv1.Member {
 	return []*logv1.Member{fromMember(members[0]), fromMember(members[1])}
 }
 
-func (d *decoder) members(m []*logv1.Member) [2]pair.Member {
+func (d *decoder) decodeMembers(m []*logv1.Member) [2]pair.Member {
 	if len(m) != 2 {
 		d.fail("pair has %d hosts, want 2", len(m))
 		return [2]pair.Member{}
@@ -150,7 +150,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 	}
 }
 
-func (d *decoder) policy(m *logv1.Policy) pair.Policy {
+func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 	return pair.Policy{
 		Profile: m.GetProfile(), Heartbeat: time.Duration(m.GetHeartbeatNs()),
 		Lease: time.Duration(m.GetLeaseNs()), Guard: time.Duration(m.GetGuardNs()),
@@ -161,7 +161,7 @@ func (d *decoder) policy(m *logv1.Policy) pair.Policy {
 			RTO: cmp.Or(time.Duration(m.GetRtoNs()), pair.DefaultTargets().RTO),
 			RPO: cmp.Or(time.Duration(m.GetRpoNs()), pair.DefaultTargets().RPO),
 		},
-		Drills: d.window(m.GetDrills()),
+		Drills: d.decodeWindow(m.GetDrills()),
 	}
 }
 
@@ -171,12 +171,12 @@ func toPause(m *logv1.Pause) pair.Pause { return pair.Pause{By: m.GetBy(), Reaso
 
 func fromMode(m pair.Mode) logv1.Mode { return fromEnum[logv1.Mode](m, logv1.Mode_name) }
 
-func (d *decoder) mode(m logv1.Mode) pair.Mode { return toEnum[pair.Mode](d, m, logv1.Mode_name) }
+func (d *decoder) decodeMode(m logv1.Mode) pair.Mode { return toEnum[pair.Mode](d, m, logv1.Mode_name) }
 
 func fromStep(s pair.ProcedureStep) logv1.ProcedureStep {
 	return fromEnum[logv1.ProcedureStep](s, logv1.ProcedureStep_name)
 }
 
-func (d *decoder) step(m logv1.ProcedureStep) pair.ProcedureStep {
+func (d *decoder) decodeStep(m logv1.ProcedureStep) pair.ProcedureStep {
 	return toEnum[pair.ProcedureStep](d, m, logv1.ProcedureStep_name)
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// bodies has one of each body that the log can carry.
-func bodies() []pair.Body {
+// allBodies has one of each body that the log can carry.
+func allBodies() []pair.Body {
 	return []pair.Body{
 		pair.Create{}, pair.Announce{}, pair.Begin{}, pair.Arm{}, pair.Expose{}, pair.Promote{}, pair.Reinstate{},
 		pair.SetMode{}, pair.SetPolicy{}, pair.LowerLongest{}, pair.StartProcedure{}, pair.StepProcedure{},
@@ -34,13 +34,13 @@ func bodies() []pair.Body {
 // makeConfig limits the words to their values, zero included.
 func makeConfig() rapid.MakeConfig {
 	return rapid.MakeConfig{Types: map[reflect.Type]*rapid.Generator[any]{
-		reflect.TypeFor[pair.Right]():         word[pair.Right](),
-		reflect.TypeFor[pair.Mode]():          word[pair.Mode](),
-		reflect.TypeFor[pair.Stage]():         word[pair.Stage](),
-		reflect.TypeFor[pair.ProcedureKind](): word[pair.ProcedureKind](),
-		reflect.TypeFor[pair.ProcedureStep](): word[pair.ProcedureStep](),
-		reflect.TypeFor[pair.Degree]():        word[pair.Degree](),
-		reflect.TypeFor[pair.DrillStep]():     word[pair.DrillStep](),
+		reflect.TypeFor[pair.Right]():         enumGenerator[pair.Right](),
+		reflect.TypeFor[pair.Mode]():          enumGenerator[pair.Mode](),
+		reflect.TypeFor[pair.Stage]():         enumGenerator[pair.Stage](),
+		reflect.TypeFor[pair.ProcedureKind](): enumGenerator[pair.ProcedureKind](),
+		reflect.TypeFor[pair.ProcedureStep](): enumGenerator[pair.ProcedureStep](),
+		reflect.TypeFor[pair.Degree]():        enumGenerator[pair.Degree](),
+		reflect.TypeFor[pair.DrillStep]():     enumGenerator[pair.DrillStep](),
 		reflect.TypeFor[pair.Window](): rapid.Map(rapid.Int64Min(0), func(n int64) any {
 			return pair.Window{Degree: pair.DegreePlug, Day: int(n % 8), From: int(n % 1440), To: int(n % 1439)}
 		}),
@@ -57,18 +57,18 @@ func makeConfig() rapid.MakeConfig {
 	}}
 }
 
-func word[D interface {
+func enumGenerator[D interface {
 	~int
 	String() string
 }]() *rapid.Generator[any] {
-	values := words[D]()
+	values := enumValues[D]()
 	return rapid.Custom(func(t *rapid.T) any {
 		return D(rapid.IntRange(0, len(values)).Draw(t, "word"))
 	})
 }
 
-// words lists the valid values of an enum of package pair, which are named from 1 on.
-func words[D interface {
+// enumValues lists the valid values of an enum of package pair, which are named from 1 on.
+func enumValues[D interface {
 	~int
 	String() string
 }]() []string {
@@ -94,12 +94,12 @@ func TestRoundTrip(t *testing.T) {
 	})
 	cfg := makeConfig()
 	for _, b := range []*rapid.Generator[pair.Body]{
-		body[pair.Create](cfg), body[pair.Announce](cfg), body[pair.Arm](cfg), body[pair.Expose](cfg),
-		body[pair.Promote](cfg), body[pair.Reinstate](cfg), body[pair.SetMode](cfg), body[pair.SetPolicy](cfg),
-		body[pair.LowerLongest](cfg), body[pair.StartProcedure](cfg), body[pair.StepProcedure](cfg),
-		body[pair.EndProcedure](cfg), body[pair.ReplaceMirror](cfg), body[pair.Remove](cfg), body[pair.Adopt](cfg),
-		body[pair.Note](cfg), body[pair.Share](cfg), body[pair.SettleShared](cfg),
-		body[pair.StartDrill](cfg), body[pair.StepDrill](cfg), body[pair.EndDrill](cfg),
+		bodyGenerator[pair.Create](cfg), bodyGenerator[pair.Announce](cfg), bodyGenerator[pair.Arm](cfg), bodyGenerator[pair.Expose](cfg),
+		bodyGenerator[pair.Promote](cfg), bodyGenerator[pair.Reinstate](cfg), bodyGenerator[pair.SetMode](cfg), bodyGenerator[pair.SetPolicy](cfg),
+		bodyGenerator[pair.LowerLongest](cfg), bodyGenerator[pair.StartProcedure](cfg), bodyGenerator[pair.StepProcedure](cfg),
+		bodyGenerator[pair.EndProcedure](cfg), bodyGenerator[pair.ReplaceMirror](cfg), bodyGenerator[pair.Remove](cfg), bodyGenerator[pair.Adopt](cfg),
+		bodyGenerator[pair.Note](cfg), bodyGenerator[pair.Share](cfg), bodyGenerator[pair.SettleShared](cfg),
+		bodyGenerator[pair.StartDrill](cfg), bodyGenerator[pair.StepDrill](cfg), bodyGenerator[pair.EndDrill](cfg),
 	} {
 		t.Run(reflect.TypeOf(b.Example()).Name(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
@@ -112,7 +112,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-func body[B pair.Body](cfg rapid.MakeConfig) *rapid.Generator[pair.Body] {
+func bodyGenerator[B pair.Body](cfg rapid.MakeConfig) *rapid.Generator[pair.Body] {
 	return rapid.Map(rapid.MakeCustom[B](cfg), func(b B) pair.Body { return b })
 }
 
@@ -131,7 +131,7 @@ func viaBytes[M proto.Message](t reporter, m, empty M) M {
 	return empty
 }
 
-func same(t reporter, d decoder, got, want any) {
+func wantSame(t reporter, d decoder, got, want any) {
 	t.Helper()
 	if d.err != nil {
 		t.Fatalf("%v in %+v", d.err, want)
@@ -144,26 +144,26 @@ func same(t reporter, d decoder, got, want any) {
 func roundTripRecord(t reporter, want pair.Record) {
 	t.Helper()
 	var d decoder
-	got := d.record(viaBytes(t, fromRecord(want), &logv1.Pair{}))
-	same(t, d, got, want)
+	got := d.decodeRecord(viaBytes(t, fromRecord(want), &logv1.Pair{}))
+	wantSame(t, d, got, want)
 }
 
 func roundTripEvent(t reporter, want Event) {
 	t.Helper()
 	got, err := toEvent(viaBytes(t, fromEvent(&want), &logv1.Event{}))
-	same(t, decoder{err: err}, *got, want)
+	wantSame(t, decoder{err: err}, *got, want)
 }
 
 func roundTripNode(t reporter, want Node) {
 	t.Helper()
-	same(t, decoder{}, toNode(viaBytes(t, fromNode(want), &logv1.Node{})), want)
+	wantSame(t, decoder{}, toNode(viaBytes(t, fromNode(want), &logv1.Node{})), want)
 }
 
 func roundTripCampaign(t reporter, want campaign.Campaign) {
 	t.Helper()
 	var d decoder
-	got := d.campaign(viaBytes(t, fromCampaign(want), &logv1.Campaign{}))
-	same(t, d, got, want)
+	got := d.decodeCampaign(viaBytes(t, fromCampaign(want), &logv1.Campaign{}))
+	wantSame(t, d, got, want)
 }
 
 func roundTripCommand(t reporter, want pair.Command) {
@@ -173,8 +173,8 @@ func roundTripCommand(t reporter, want pair.Command) {
 		t.Fatalf("%v", err)
 	}
 	var d decoder
-	got := d.command(entry.GetCommand())
-	same(t, d, got, want)
+	got := d.decodeCommand(entry.GetCommand())
+	wantSame(t, d, got, want)
 }
 
 // TestEveryFieldIsConverted gives each field of the domain a value of its own. A field that the codec
@@ -184,7 +184,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	roundTripEvent(t, filled[Event](t))
 	roundTripNode(t, filled[Node](t))
 	roundTripCampaign(t, filled[campaign.Campaign](t))
-	for _, b := range bodies() {
+	for _, b := range allBodies() {
 		v := reflect.New(reflect.TypeOf(b)).Elem()
 		fill(t, v, new(int))
 		want := pair.Command{Pair: "id", Revision: 1, Term: 2, At: 3}
@@ -244,7 +244,7 @@ func TestEveryProtoFieldIsConverted(t *testing.T) {
 	var d decoder
 	pairMessage := &logv1.Pair{}
 	fillProto(pairMessage.ProtoReflect())
-	sameProto(t, fromRecord(d.record(pairMessage)), pairMessage)
+	sameProto(t, fromRecord(d.decodeRecord(pairMessage)), pairMessage)
 	event := &logv1.Event{}
 	fillProto(event.ProtoReflect())
 	back, err := toEvent(event)
@@ -257,17 +257,17 @@ func TestEveryProtoFieldIsConverted(t *testing.T) {
 	sameProto(t, fromNode(toNode(node)), node)
 	campaignMessage := &logv1.Campaign{}
 	fillProto(campaignMessage.ProtoReflect())
-	sameProto(t, fromCampaign(d.campaign(campaignMessage)), campaignMessage)
+	sameProto(t, fromCampaign(d.decodeCampaign(campaignMessage)), campaignMessage)
 
 	choices := (&logv1.PairCommand{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
-	if choices.Len() != len(bodies()) {
-		t.Errorf("the log format has %d bodies, the codec %d", choices.Len(), len(bodies()))
+	if choices.Len() != len(allBodies()) {
+		t.Errorf("the log format has %d bodies, the codec %d", choices.Len(), len(allBodies()))
 	}
 	for i := range choices.Len() {
 		command := &logv1.PairCommand{Pair: "id", Revision: 1, Term: 2, AtMs: 3}
 		sub := command.ProtoReflect().Mutable(choices.Get(i)).Message()
 		fillProto(sub)
-		sameProto(t, fromCommand(d.command(command)), command)
+		sameProto(t, fromCommand(d.decodeCommand(command)), command)
 	}
 	if d.err != nil {
 		t.Error(d.err)
@@ -316,12 +316,12 @@ func TestEveryBodyIsKnown(t *testing.T) {
 	}
 	var want []string
 	for _, decl := range file.Decls {
-		if f, ok := decl.(*ast.FuncDecl); ok && f.Name.Name == "body" {
+		if f, ok := decl.(*ast.FuncDecl); ok && f.Name.Name == "isBody" {
 			want = append(want, f.Recv.List[0].Type.(*ast.Ident).Name)
 		}
 	}
 	got := []string{"Restore"} // an entry of its own
-	for _, b := range bodies() {
+	for _, b := range allBodies() {
 		got = append(got, reflect.TypeOf(b).Name())
 	}
 	slices.Sort(got)
@@ -339,15 +339,15 @@ func TestWordsHaveTheirNumbers(t *testing.T) {
 		words  []string
 		names  map[int32]string
 	}{
-		{"RIGHT_", words[pair.Right](), logv1.Right_name},
-		{"MODE_", words[pair.Mode](), logv1.Mode_name},
-		{"STAGE_", words[pair.Stage](), logv1.Stage_name},
-		{"PROCEDURE_KIND_", words[pair.ProcedureKind](), logv1.ProcedureKind_name},
-		{"PROCEDURE_STEP_", words[pair.ProcedureStep](), logv1.ProcedureStep_name},
-		{"CAMPAIGN_KIND_", words[campaign.Kind](), logv1.CampaignKind_name},
-		{"CAMPAIGN_STATE_", words[campaign.State](), logv1.CampaignState_name},
-		{"DRILL_DEGREE_", words[pair.Degree](), logv1.DrillDegree_name},
-		{"DRILL_STEP_", words[pair.DrillStep](), logv1.DrillStep_name},
+		{"RIGHT_", enumValues[pair.Right](), logv1.Right_name},
+		{"MODE_", enumValues[pair.Mode](), logv1.Mode_name},
+		{"STAGE_", enumValues[pair.Stage](), logv1.Stage_name},
+		{"PROCEDURE_KIND_", enumValues[pair.ProcedureKind](), logv1.ProcedureKind_name},
+		{"PROCEDURE_STEP_", enumValues[pair.ProcedureStep](), logv1.ProcedureStep_name},
+		{"CAMPAIGN_KIND_", enumValues[campaign.Kind](), logv1.CampaignKind_name},
+		{"CAMPAIGN_STATE_", enumValues[campaign.State](), logv1.CampaignState_name},
+		{"DRILL_DEGREE_", enumValues[pair.Degree](), logv1.DrillDegree_name},
+		{"DRILL_STEP_", enumValues[pair.DrillStep](), logv1.DrillStep_name},
 	} {
 		if len(test.names) != len(test.words)+1 {
 			t.Errorf("%s: %d numbers for %d words", test.prefix, len(test.names), len(test.words))
@@ -361,7 +361,7 @@ func TestWordsHaveTheirNumbers(t *testing.T) {
 	}
 }
 
-// TestFormatHasNoMapsAndNoScalarLists keeps to what eachMessage and mendText can walk.
+// TestFormatHasNoMapsAndNoScalarLists keeps to what eachMessage and sanitizeUTF8 can walk.
 func TestFormatHasNoMapsAndNoScalarLists(t *testing.T) {
 	messages := logv1.File_witnesslog_v1_log_proto.Messages()
 	for i := range messages.Len() {
@@ -377,15 +377,15 @@ func TestFormatHasNoMapsAndNoScalarLists(t *testing.T) {
 
 func TestTextThatIsNotUTF8IsMended(t *testing.T) {
 	n := newNode(t)
-	n.ready("id", "sales")
-	n.must("id", pair.StartProcedure{Procedure: pair.Procedure{ID: "p", Kind: pair.KindSwitchover,
+	n.createReadyPair("id", "sales")
+	n.mustApply("id", pair.StartProcedure{Procedure: pair.Procedure{ID: "p", Kind: pair.KindSwitchover,
 		Step: pair.StepRelease, Epoch: 1, Target: "beta", Reason: "a\xff"}})
-	n.must("id", pair.EndProcedure{ID: "p", Detail: "database said \xc3\x28"})
+	n.mustApply("id", pair.EndProcedure{ID: "p", Detail: "database said \xc3\x28"})
 	r, _ := n.Pair("id")
 	if r.Last.Detail != "database said \uFFFD(" || r.Last.Procedure.Reason != "a\uFFFD" {
 		t.Errorf("got %q and %q", r.Last.Detail, r.Last.Procedure.Reason)
 	}
-	restored(t, n.image())
+	restoreFrom(t, n.snapshotBytes())
 }
 
 func TestWhatTheLogCannotCarryPanicsAtTheProposer(t *testing.T) {
@@ -399,8 +399,8 @@ func TestWhatTheLogCannotCarryPanicsAtTheProposer(t *testing.T) {
 // TestNewerEntriesStopTheNode is what a rolling upgrade relies on: nothing is skipped.
 func TestNewerEntriesStopTheNode(t *testing.T) {
 	n := newNode(t)
-	n.ready("id", "sales")
-	before := n.image()
+	n.createReadyPair("id", "sales")
+	before := n.snapshotBytes()
 	arm := EncodeCommand(n.command("id", pair.Arm{Host: "alpha"}))
 	mode := fromCommand(n.command("id", pair.SetMode{Mode: pair.ModeManual}))
 	mode.GetSetMode().Mode = 77
@@ -427,7 +427,7 @@ func TestNewerEntriesStopTheNode(t *testing.T) {
 			wantPanic(t, func() { n.Apply(100, 3, data) }, "log entry 100: ", ": upgrade this node")
 		})
 	}
-	if got := n.image(); !slices.Equal(got, before) {
+	if got := n.snapshotBytes(); !slices.Equal(got, before) {
 		t.Error("an entry that was not understood changed something")
 	}
 }

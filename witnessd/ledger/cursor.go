@@ -50,7 +50,7 @@ func (l *Ledger) LastSequence() uint64 {
 
 // raiseLevel fails for a level that this release does not support, because it could not decode the entries that
 // follow.
-func (s *state) raise(level uint32) error {
+func (s *state) raiseLevel(level uint32) error {
 	if level > Level {
 		return fmt.Errorf("the log is raised to level %d, this release reads %d", level, Level)
 	}
@@ -60,7 +60,7 @@ func (s *state) raise(level uint32) error {
 
 // advanceCursors moves cursors forward. It ignores a move backward or past the end of the history, which comes
 // from a deposed leader or from before a restore.
-func (s *state) deliver(moved []*logv1.Cursor) {
+func (s *state) advanceCursors(moved []*logv1.Cursor) {
 	s.cursors = slices.Clone(s.cursors) // snapshots and readers may hold the old slice
 	for _, m := range moved {
 		c := toCursor(m)
@@ -87,7 +87,7 @@ func (s *state) findCursor(webhook string) (int, bool) {
 	})
 }
 
-func (s *state) takeCursor(c Cursor) error {
+func (s *state) loadCursor(c Cursor) error {
 	if last := len(s.cursors) - 1; last >= 0 && s.cursors[last].Webhook >= c.Webhook {
 		return fmt.Errorf("cursor of webhook %s after that of %s", c.Webhook, s.cursors[last].Webhook)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-func at(l *Ledger, webhook string) string {
+func cursorText(l *Ledger, webhook string) string {
 	sequence, begun := l.Delivered(webhook)
 	return fmt.Sprint(sequence, begun)
 }
@@ -16,9 +16,9 @@ func at(l *Ledger, webhook string) string {
 // TestCursors: a cursor moves forward only and not beyond the history, and a snapshot has it.
 func TestCursors(t *testing.T) {
 	n := newNode(t)
-	n.ready("id-sales", "sales")
-	n.must("id-sales", pair.Arm{Host: "alpha"})
-	n.must("id-sales", pair.Expose{Host: "alpha"})
+	n.createReadyPair("id-sales", "sales")
+	n.mustApply("id-sales", pair.Arm{Host: "alpha"})
+	n.mustApply("id-sales", pair.Expose{Host: "alpha"})
 	for _, tt := range []struct {
 		say  Cursor
 		want string
@@ -32,14 +32,14 @@ func TestCursors(t *testing.T) {
 		{Cursor{"late", 99}, "0 false"},
 		{Cursor{"", 1}, "0 false"},
 	} {
-		before := n.image()
-		n.put(EncodeDelivered(tt.say))
-		if got := at(n.Ledger, tt.say.Webhook); got != tt.want {
+		before := n.snapshotBytes()
+		n.applyEntry(EncodeDelivered(tt.say))
+		if got := cursorText(n.Ledger, tt.say.Webhook); got != tt.want {
 			t.Errorf("%v: at %s, want %s", tt.say, got, tt.want)
 		}
-		restored(t, before) // an older snapshot stays what it was
+		restoreFrom(t, before) // an older snapshot stays what it was
 	}
-	if got := at(restored(t, n.image()), "pager"); got != "3 true" {
+	if got := cursorText(restoreFrom(t, n.snapshotBytes()), "pager"); got != "3 true" {
 		t.Errorf("the snapshot has %s", got)
 	}
 	if n.LastSequence() != 4 {
@@ -50,10 +50,10 @@ func TestCursors(t *testing.T) {
 // TestSnapshotBesideCursors: a snapshot that is being written does not see what comes after it.
 func TestSnapshotBesideCursors(t *testing.T) {
 	n := newNode(t)
-	n.ready("id-sales", "sales")
-	n.put(EncodeDelivered(Cursor{"pager", 1}))
-	before := n.image()
-	l := restored(t, before)
+	n.createReadyPair("id-sales", "sales")
+	n.applyEntry(EncodeDelivered(Cursor{"pager", 1}))
+	before := n.snapshotBytes()
+	l := restoreFrom(t, before)
 	write, err := l.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -68,15 +68,15 @@ func TestSnapshotBesideCursors(t *testing.T) {
 // TestCursorsAreBounded: the one that is farthest behind gives way.
 func TestCursorsAreBounded(t *testing.T) {
 	n := newNode(t)
-	n.ready("id-sales", "sales")
+	n.createReadyPair("id-sales", "sales")
 	for i := range maxCursors {
-		n.put(EncodeDelivered(Cursor{fmt.Sprintf("w%03d", i), uint64(min(i, 1))}))
+		n.applyEntry(EncodeDelivered(Cursor{fmt.Sprintf("w%03d", i), uint64(min(i, 1))}))
 	}
-	n.put(EncodeDelivered(Cursor{"new", 2}))
-	if len(n.state.cursors) != maxCursors || at(n.Ledger, "w000") != "0 false" || at(n.Ledger, "new") != "2 true" {
-		t.Errorf("%d cursors, w000 at %s, new at %s", len(n.state.cursors), at(n.Ledger, "w000"), at(n.Ledger, "new"))
+	n.applyEntry(EncodeDelivered(Cursor{"new", 2}))
+	if len(n.state.cursors) != maxCursors || cursorText(n.Ledger, "w000") != "0 false" || cursorText(n.Ledger, "new") != "2 true" {
+		t.Errorf("%d cursors, w000 at %s, new at %s", len(n.state.cursors), cursorText(n.Ledger, "w000"), cursorText(n.Ledger, "new"))
 	}
-	restored(t, n.image())
+	restoreFrom(t, n.snapshotBytes())
 }
 
 // TestLevel: it never falls, a snapshot has it, and a level that this release does not know stops it.
@@ -85,14 +85,14 @@ func TestLevel(t *testing.T) {
 	if n.Level() != 0 {
 		t.Errorf("a new log is of level %d", n.Level())
 	}
-	n.put(EncodeRaise(1))
-	n.put(EncodeRaise(0))
-	if got := restored(t, n.image()).Level(); n.Level() != 1 || got != 1 {
+	n.applyEntry(EncodeRaise(1))
+	n.applyEntry(EncodeRaise(0))
+	if got := restoreFrom(t, n.snapshotBytes()).Level(); n.Level() != 1 || got != 1 {
 		t.Errorf("level %d, in the snapshot %d, want 1", n.Level(), got)
 	}
-	wantPanic(t, func() { n.put(EncodeRaise(Level + 1)) }, fmt.Sprintf("level %d", Level+1), upgrade)
+	wantPanic(t, func() { n.applyEntry(EncodeRaise(Level + 1)) }, fmt.Sprintf("level %d", Level+1), upgradeHint)
 	n.state.level = Level + 1
-	if err := New().Restore(bytes.NewReader(n.image())); err == nil {
+	if err := New().Restore(bytes.NewReader(n.snapshotBytes())); err == nil {
 		t.Error("a snapshot of a level that is not known was read")
 	}
 }

@@ -22,7 +22,7 @@ func fromDrill(d *pair.Drill) *logv1.Drill {
 	}
 }
 
-func (d *decoder) drill(m *logv1.Drill) *pair.Drill {
+func (d *decoder) decodeDrill(m *logv1.Drill) *pair.Drill {
 	if m == nil {
 		return nil
 	}
@@ -56,7 +56,7 @@ func fromWindow(w pair.Window) *logv1.DrillWindow {
 		From: uint32(w.From), To: uint32(w.To)}
 }
 
-func (d *decoder) window(m *logv1.DrillWindow) pair.Window {
+func (d *decoder) decodeWindow(m *logv1.DrillWindow) pair.Window {
 	return pair.Window{Degree: toEnum[pair.Degree](d, m.GetDegree(), logv1.DrillDegree_name), Day: int(m.GetDay()),
 		From: int(m.GetFrom()), To: int(m.GetTo())}
 }

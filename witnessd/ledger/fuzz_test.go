@@ -18,7 +18,7 @@ import (
 // not is refused as a whole, with the advice to upgrade left to the caller: nothing is ever half understood.
 func FuzzEntry(f *testing.F) {
 	n := newNode(f)
-	n.life()
+	n.writeLifeCycle()
 	for _, entry := range n.log {
 		f.Add(entry.data)
 		f.Add(append(bytes.Clone(entry.data), protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)...))
@@ -40,7 +40,7 @@ func FuzzEntry(f *testing.F) {
 			t.Fatalf("%v became %v, %v", e, second, err)
 		}
 		var d decoder
-		c := d.command(e.GetCommand())
+		c := d.decodeCommand(e.GetCommand())
 		if e.GetCommand() == nil || d.err != nil {
 			return
 		}
@@ -49,14 +49,14 @@ func FuzzEntry(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%+v cannot be read again: %v", c, err)
 		}
-		if got := d.command(second.GetCommand()); d.err != nil || !reflect.DeepEqual(got, c) {
+		if got := d.decodeCommand(second.GetCommand()); d.err != nil || !reflect.DeepEqual(got, c) {
 			t.Fatalf("%+v became %+v, %v", c, got, d.err)
 		}
 	})
 }
 
-// framed makes a snapshot of parts, each behind its length: a fuzzer does not guess checksums.
-func framed(parts []byte) []byte {
+// frameParts makes a snapshot of parts, each behind its length: a fuzzer does not guess checksums.
+func frameParts(parts []byte) []byte {
 	out := append([]byte(magic), format)
 	count := uint64(0)
 	for len(parts) > 0 {
@@ -78,8 +78,8 @@ func framed(parts []byte) []byte {
 	return append(out, end...)
 }
 
-// unframed is the input of which framed makes a snapshot.
-func unframed(f *testing.F, snapshot []byte) []byte {
+// unframeParts is the input of which framed makes a snapshot.
+func unframeParts(f *testing.F, snapshot []byte) []byte {
 	in, err := newPartReader(bytes.NewReader(snapshot))
 	if err != nil {
 		f.Fatal(err)
@@ -101,30 +101,30 @@ func unframed(f *testing.F, snapshot []byte) []byte {
 // and a ledger goes on with it; what is not leaves a ledger as it is.
 func FuzzSnapshot(f *testing.F) {
 	n := newNode(f)
-	f.Add(n.image(), false)
-	n.life()
-	there := n.image()
-	f.Add(there, false)
-	f.Add(there[:len(there)/2], false)
-	f.Add(unframed(f, there), true)
+	f.Add(n.snapshotBytes(), false)
+	n.writeLifeCycle()
+	existing := n.snapshotBytes()
+	f.Add(existing, false)
+	f.Add(existing[:len(existing)/2], false)
+	f.Add(unframeParts(f, existing), true)
 	f.Add([]byte(magic+"\x01\xff\xff\xff\x03\x00\x00\x00\x00"), false) // a length, and nothing behind it
 	f.Fuzz(func(t *testing.T, data []byte, parts bool) {
 		if parts {
-			data = framed(data)
+			data = frameParts(data)
 		}
-		l := restored(t, there)
+		l := restoreFrom(t, existing)
 		if err := l.Restore(bytes.NewReader(data)); err != nil {
-			if after := image(t, l); !bytes.Equal(after, there) {
+			if after := snapshotBytes(t, l); !bytes.Equal(after, existing) {
 				t.Fatalf("%v, and the state is another", err)
 			}
 			return
 		}
-		written := image(t, l)
+		written := snapshotBytes(t, l)
 		second := New()
 		if err := second.Restore(bytes.NewReader(written)); err != nil {
 			t.Fatalf("what was written cannot be read: %v", err)
 		}
-		if again := image(t, second); !bytes.Equal(again, written) {
+		if again := snapshotBytes(t, second); !bytes.Equal(again, written) {
 			t.Fatalf("written as\n%x\nthen as\n%x", written, again)
 		}
 		goOn(t, l)

@@ -71,7 +71,7 @@ func replayGolden(t *testing.T, dir string, kinds map[string]bool) {
 		if c := entry.GetCommand(); c != nil {
 			kinds[bodyOf(c.ProtoReflect())] = true
 			var d decoder
-			command := d.command(c)
+			command := d.decodeCommand(c)
 			if again := EncodeCommand(command); !bytes.Equal(again, e.data) {
 				t.Errorf("entry %d: %T is written in another way now", e.index, command.Body)
 			}
@@ -82,8 +82,8 @@ func replayGolden(t *testing.T, dir string, kinds map[string]bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := restored(t, file)
-	if !bytes.Equal(image(t, l), file) {
+	l := restoreFrom(t, file)
+	if !bytes.Equal(snapshotBytes(t, l), file) {
 		t.Error("the golden snapshot is written in another way now")
 	}
 	sameState(t, replayed, l)
@@ -151,10 +151,10 @@ func writeGolden(t *testing.T, dir string) {
 		t.Fatal(fmt.Errorf("golden files are only ever added: %w", err))
 	}
 	n := newNode(t)
-	n.life()
-	n.sharing()
-	n.campaigning()
-	n.drilling()
+	n.writeLifeCycle()
+	n.writeSharedConfig()
+	n.writeCampaigns()
+	n.writeDrills()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)
@@ -162,7 +162,7 @@ func writeGolden(t *testing.T, dir string) {
 		out = binary.AppendUvarint(out, uint64(len(e.data)))
 		out = append(out, e.data...)
 	}
-	for name, data := range map[string][]byte{goldenLog: out, goldenSnapshot: n.image()} {
+	for name, data := range map[string][]byte{goldenLog: out, goldenSnapshot: n.snapshotBytes()} {
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o644); err != nil {
 			t.Fatal(err)
 		}

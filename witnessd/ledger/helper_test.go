@@ -27,8 +27,8 @@ type logged struct {
 
 func newNode(t testing.TB) *node { return &node{Ledger: New(), t: t, term: 3} }
 
-// put applies an entry with the next index; some indexes belong to Raft itself and are left out.
-func (n *node) put(data []byte) Result {
+// applyEntry applies an entry with the next index; some indexes belong to Raft itself and are left out.
+func (n *node) applyEntry(data []byte) Result {
 	n.t.Helper()
 	n.index += 1 + n.index%3
 	n.log = append(n.log, logged{n.index, n.term, data})
@@ -50,36 +50,36 @@ func (n *node) command(id pair.ID, body pair.Body) pair.Command {
 	}
 }
 
-// try proposes a body, which may be refused.
-func (n *node) try(id pair.ID, body pair.Body) Result {
+// tryApply proposes a body, which may be refused.
+func (n *node) tryApply(id pair.ID, body pair.Body) Result {
 	n.t.Helper()
-	return n.put(EncodeCommand(n.command(id, body)))
+	return n.applyEntry(EncodeCommand(n.command(id, body)))
 }
 
-// must proposes a body, which must be accepted.
-func (n *node) must(id pair.ID, body pair.Body) pair.Record {
+// mustApply proposes a body, which must be accepted.
+func (n *node) mustApply(id pair.ID, body pair.Body) pair.Record {
 	n.t.Helper()
-	result := n.try(id, body)
+	result := n.tryApply(id, body)
 	if result.Refusal != nil {
 		n.t.Fatalf("%T for %s: %v", body, id, result.Refusal)
 	}
 	return result.Record
 }
 
-// ready makes a pair that serves.
-func (n *node) ready(id pair.ID, name string) {
+// createReadyPair makes a pair that serves.
+func (n *node) createReadyPair(id pair.ID, name string) {
 	n.t.Helper()
-	n.must(id, create(name))
-	n.must(id, pair.Begin{})
+	n.mustApply(id, create(name))
+	n.mustApply(id, pair.Begin{})
 }
 
-// image is the ledger's snapshot.
-func (n *node) image() []byte {
+// snapshotBytes is the ledger's snapshot.
+func (n *node) snapshotBytes() []byte {
 	n.t.Helper()
-	return image(n.t, n.Ledger)
+	return snapshotBytes(n.t, n.Ledger)
 }
 
-func image(t testing.TB, l *Ledger) []byte {
+func snapshotBytes(t testing.TB, l *Ledger) []byte {
 	t.Helper()
 	write, err := l.Snapshot()
 	if err != nil {
@@ -92,7 +92,7 @@ func image(t testing.TB, l *Ledger) []byte {
 	return out.Bytes()
 }
 
-func restored(t testing.TB, snapshot []byte) *Ledger {
+func restoreFrom(t testing.TB, snapshot []byte) *Ledger {
 	t.Helper()
 	l := New()
 	if err := l.Restore(bytes.NewReader(snapshot)); err != nil {
@@ -115,133 +115,133 @@ func member(host pair.HostID) pair.Member {
 	}
 }
 
-// life uses every body at least once, on four pairs and three nodes.
-func (n *node) life() {
+// writeLifeCycle uses every body at least once, on four pairs and three nodes.
+func (n *node) writeLifeCycle() {
 	for i := range 3 {
-		n.put(EncodeSetNode(Node{
+		n.applyEntry(EncodeSetNode(Node{
 			ID: fmt.Sprintf("w%d", i), RaftAddress: fmt.Sprintf("w%d:7400", i), APIAddress: fmt.Sprintf("w%d:7402", i),
 		}))
 	}
-	n.put(EncodeRemoveNode("w1"))
-	n.put(EncodeSetNode(Node{ID: "w2", RaftAddress: "w2.example:7400", APIAddress: "w2.example:7402"}))
+	n.applyEntry(EncodeRemoveNode("w1"))
+	n.applyEntry(EncodeSetNode(Node{ID: "w2", RaftAddress: "w2.example:7400", APIAddress: "w2.example:7402"}))
 
-	n.ready("id-sales", "sales")
-	n.must("id-sales", pair.Announce{Member: member("alpha")})
-	n.must("id-sales", pair.Announce{Member: member("beta")})
-	n.must("id-sales", pair.Arm{Host: "alpha"})
-	n.must("id-sales", pair.Promote{To: "beta", Procedure: "p1", Cause: "alpha is silent"})
-	n.must("id-sales", pair.Expose{Host: "beta", Cause: "alpha is lost"})
-	n.must("id-sales", pair.EndProcedure{ID: "p1", Done: true})
-	n.must("id-sales", pair.Note{Kind: pair.FactWouldFailOver, Cause: "beta is silent"})
-	n.must("id-sales", pair.ReplaceMirror{Member: member("gamma"), By: "bob"})
+	n.createReadyPair("id-sales", "sales")
+	n.mustApply("id-sales", pair.Announce{Member: member("alpha")})
+	n.mustApply("id-sales", pair.Announce{Member: member("beta")})
+	n.mustApply("id-sales", pair.Arm{Host: "alpha"})
+	n.mustApply("id-sales", pair.Promote{To: "beta", Procedure: "p1", Cause: "alpha is silent"})
+	n.mustApply("id-sales", pair.Expose{Host: "beta", Cause: "alpha is lost"})
+	n.mustApply("id-sales", pair.EndProcedure{ID: "p1", Done: true})
+	n.mustApply("id-sales", pair.Note{Kind: pair.FactWouldFailOver, Cause: "beta is silent"})
+	n.mustApply("id-sales", pair.ReplaceMirror{Member: member("gamma"), By: "bob"})
 	n.term++
 
 	patient, _ := pair.ProfilePolicy("patient")
-	n.ready("id-stock", "stock")
-	n.must("id-stock", pair.SetPolicy{Policy: patient, By: "ann"})
-	n.must("id-stock", pair.SetPolicy{Policy: pair.DefaultPolicy(), By: "ann"})
-	n.must("id-stock", pair.LowerLongest{To: pair.DefaultPolicy().Lease})
-	n.must("id-stock", pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "ann", Reason: "patching"}})
-	n.must("id-stock", pair.StartProcedure{Procedure: pair.Procedure{
+	n.createReadyPair("id-stock", "stock")
+	n.mustApply("id-stock", pair.SetPolicy{Policy: patient, By: "ann"})
+	n.mustApply("id-stock", pair.SetPolicy{Policy: pair.DefaultPolicy(), By: "ann"})
+	n.mustApply("id-stock", pair.LowerLongest{To: pair.DefaultPolicy().Lease})
+	n.mustApply("id-stock", pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "ann", Reason: "patching"}})
+	n.mustApply("id-stock", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p2", Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 1, Target: "beta",
 		Timeout: 30 * time.Second, By: "ann", Reason: "patching", Started: 1_700_000_000_500,
 	}})
-	n.must("id-stock", pair.StepProcedure{ID: "p2", Step: pair.StepPromote, Timeout: time.Minute, Cause: "released"})
-	n.must("id-stock", pair.Reinstate{Cause: "beta would not start"})
-	n.must("id-stock", pair.EndProcedure{ID: "p2", Reason: pair.ReasonAborted, Detail: "beta would not start"})
+	n.mustApply("id-stock", pair.StepProcedure{ID: "p2", Step: pair.StepPromote, Timeout: time.Minute, Cause: "released"})
+	n.mustApply("id-stock", pair.Reinstate{Cause: "beta would not start"})
+	n.mustApply("id-stock", pair.EndProcedure{ID: "p2", Reason: pair.ReasonAborted, Detail: "beta would not start"})
 
-	n.must("id-old", create("old"))
-	n.must("id-old", pair.Remove{Cause: "never used"})
-	n.must("id-new", create("old"))
+	n.mustApply("id-old", create("old"))
+	n.mustApply("id-old", pair.Remove{Cause: "never used"})
+	n.mustApply("id-new", create("old"))
 
-	n.put(EncodeRestore(1, 1_700_000_900_000))
-	n.must("id-sales", pair.Adopt{Epoch: 9, Primary: "gamma", Cause: "both agents reported"})
-	n.must("id-sales", pair.StartProcedure{Procedure: pair.Procedure{
+	n.applyEntry(EncodeRestore(1, 1_700_000_900_000))
+	n.mustApply("id-sales", pair.Adopt{Epoch: 9, Primary: "gamma", Cause: "both agents reported"})
+	n.mustApply("id-sales", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p3", Kind: pair.KindForced, Step: pair.StepFence, Epoch: 9, Target: "beta",
 		Timeout: time.Minute, AcceptLoss: true, HostOff: "gamma", By: "bob", Reason: "fire", Started: 1,
 	}})
-	n.try("id-stock", pair.Arm{Host: "beta"})
+	n.tryApply("id-stock", pair.Arm{Host: "beta"})
 
-	n.put(EncodeRaise(1))
-	n.must("id-sales", pair.Note{Kind: pair.FactHookFailed, Cause: "hook notify on beta failed", Host: "beta"})
-	n.put(EncodeDelivered(Cursor{Webhook: "pager", Sequence: 12}, Cursor{Webhook: "chat"}))
-	n.put(EncodeDelivered(Cursor{Webhook: "pager", Sequence: 14}))
+	n.applyEntry(EncodeRaise(1))
+	n.mustApply("id-sales", pair.Note{Kind: pair.FactHookFailed, Cause: "hook notify on beta failed", Host: "beta"})
+	n.applyEntry(EncodeDelivered(Cursor{Webhook: "pager", Sequence: 12}, Cursor{Webhook: "chat"}))
+	n.applyEntry(EncodeDelivered(Cursor{Webhook: "pager", Sequence: 14}))
 
-	n.put(EncodeRaise(2))
+	n.applyEntry(EncodeRaise(2))
 	asked := Asked{Call: "Pause", From: "10.0.0.9:4711", Request: `{"pair":"sales"}`, BasedOn: 7, Outcome: OutcomeOK}
-	n.put(EncodeAudit(Audit{At: 1_700_001_000_000, Pair: "id-sales", PairName: "sales", By: "user ann (operator)",
+	n.applyEntry(EncodeAudit(Audit{At: 1_700_001_000_000, Pair: "id-sales", PairName: "sales", By: "user ann (operator)",
 		Asked: asked}))
-	n.put(EncodeSetLabels("id-sales", []string{"team=payroll", "env=prod"}))
+	n.applyEntry(EncodeSetLabels("id-sales", []string{"team=payroll", "env=prod"}))
 	asked.Call = "SetLabels"
 	labelled := Audit{At: 1_700_001_000_500, Pair: "id-stock", PairName: "stock", By: "user bob (admin)", Asked: asked}
-	n.put(labelled.With(EncodeSetLabels("id-stock", []string{"env=test"})))
-	n.put(EncodeSetLabels("id-stock", nil))
+	n.applyEntry(labelled.With(EncodeSetLabels("id-stock", []string{"env=test"})))
+	n.applyEntry(EncodeSetLabels("id-stock", nil))
 	for i, host := range []pair.HostID{"gamma", "delta", "beta"} {
-		n.put(EncodeCreateToken(Token{ID: fmt.Sprintf("t%d", i), Hash: [32]byte{byte(i)}, Host: host,
+		n.applyEntry(EncodeCreateToken(Token{ID: fmt.Sprintf("t%d", i), Hash: [32]byte{byte(i)}, Host: host,
 			Expires: 1_700_009_000_000}, 1_700_001_000_000))
 	}
-	n.put(EncodeUseToken(Token{ID: "t1", Hash: [32]byte{1}, Host: "delta"}, 1_700_001_100_000))
-	n.put(EncodeRevokeToken("t2"))
+	n.applyEntry(EncodeUseToken(Token{ID: "t1", Hash: [32]byte{1}, Host: "delta"}, 1_700_001_100_000))
+	n.applyEntry(EncodeRevokeToken("t2"))
 	asked.Call, asked.Outcome = "AddNode", "NODE_UNREACHABLE"
-	n.put(EncodeAudit(Audit{At: 1_700_001_001_000, By: "user bob (admin)", Asked: asked}))
-	n.must("id-sales", pair.Note{Kind: pair.FactHookFailed, Cause: "hook notify on beta failed", Host: "beta"})
+	n.applyEntry(EncodeAudit(Audit{At: 1_700_001_001_000, By: "user bob (admin)", Asked: asked}))
+	n.mustApply("id-sales", pair.Note{Kind: pair.FactHookFailed, Cause: "hook notify on beta failed", Host: "beta"})
 }
 
-// sharing goes on with what is of level 3.
-func (n *node) sharing() {
-	n.put(EncodeRaise(3))
-	n.ready("id-shop", "shop")
-	n.must("id-shop", pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: "64MB"}}, By: "ann"})
-	n.must("id-shop", pair.SettleShared{Keep: true, Cause: "alpha and beta have it"})
-	n.must("id-shop", pair.Share{Logins: []string{"host app app 10.0.0.0/8 scram-sha-256", "hostssl a b c cert"}, By: "bob"})
-	n.must("id-shop", pair.SettleShared{Cause: "beta refuses hostssl a b c cert"})
-	n.must("id-shop", pair.StartProcedure{Procedure: pair.Procedure{
+// writeSharedConfig goes on with what is of level 3.
+func (n *node) writeSharedConfig() {
+	n.applyEntry(EncodeRaise(3))
+	n.createReadyPair("id-shop", "shop")
+	n.mustApply("id-shop", pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: "64MB"}}, By: "ann"})
+	n.mustApply("id-shop", pair.SettleShared{Keep: true, Cause: "alpha and beta have it"})
+	n.mustApply("id-shop", pair.Share{Logins: []string{"host app app 10.0.0.0/8 scram-sha-256", "hostssl a b c cert"}, By: "bob"})
+	n.mustApply("id-shop", pair.SettleShared{Cause: "beta refuses hostssl a b c cert"})
+	n.mustApply("id-shop", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p4", Kind: pair.KindRestart, Step: pair.StepRestart, Epoch: 1, Target: "beta", Timeout: time.Minute,
 		Run: "4711@12", By: "ann", Reason: "more connections", Started: 1_700_002_000_000,
 	}})
-	n.must("id-stock", pair.Adopt{Epoch: 9, Primary: "alpha", Cause: "both agents reported"})
-	n.must("id-stock", pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: "1MB"}}, By: "ann"})
+	n.mustApply("id-stock", pair.Adopt{Epoch: 9, Primary: "alpha", Cause: "both agents reported"})
+	n.mustApply("id-stock", pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: "1MB"}}, By: "ann"})
 
-	n.ready("id-depot", "depot")
+	n.createReadyPair("id-depot", "depot")
 	placed := member("alpha")
 	placed.Place = "rack=4,site=north"
-	n.must("id-depot", pair.Announce{Member: placed})
+	n.mustApply("id-depot", pair.Announce{Member: placed})
 	policy := pair.DefaultPolicy()
 	policy.Targets = pair.Targets{RTO: time.Minute, RPO: 10 * time.Second}
-	n.must("id-depot", pair.SetPolicy{Policy: policy, By: "ann"})
-	n.must("id-depot", pair.StartProcedure{Procedure: pair.Procedure{
+	n.mustApply("id-depot", pair.SetPolicy{Policy: policy, By: "ann"})
+	n.mustApply("id-depot", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p5", Kind: pair.KindForced, Step: pair.StepWithhold, Epoch: 1, Target: "beta", Timeout: time.Minute,
 		AcceptLoss: true, HostOff: "alpha", By: "ann", Reason: "fire", Started: 1_700_002_000_000,
 	}})
-	n.must("id-depot", pair.Promote{To: "beta", Procedure: "p5", Forced: true, Cause: "alpha is off",
+	n.mustApply("id-depot", pair.Promote{To: "beta", Procedure: "p5", Forced: true, Cause: "alpha is off",
 		Toll: &pair.Toll{Outage: 62 * time.Second, OutageMore: true, Loss: 30 * time.Second, LossMore: true, Log: 4711}})
-	n.must("id-depot", pair.EndProcedure{ID: "p5", Done: true, Detail: "beta serves epoch 2"})
+	n.mustApply("id-depot", pair.EndProcedure{ID: "p5", Done: true, Detail: "beta serves epoch 2"})
 }
 
-// campaigning goes on with what is of level 4.
-func (n *node) campaigning() {
-	n.put(EncodeRaise(4))
-	n.put(EncodeStartCampaign(campaign.Campaign{
+// writeCampaigns goes on with what is of level 4.
+func (n *node) writeCampaigns() {
+	n.applyEntry(EncodeRaise(4))
+	n.applyEntry(EncodeStartCampaign(campaign.Campaign{
 		ID: "drain-1", Kind: campaign.Drain, Hosts: []pair.HostID{"alpha", "delta"}, Place: "site=north", AtOnce: 4,
 		By: "ann", Reason: "new kernel", Started: 1_700_003_000_000, Steps: []campaign.Step{
 			{Pair: "id-shop", Host: "alpha", State: campaign.Waiting}, {Pair: "id-stock", Host: "alpha", State: campaign.Waiting},
 		},
 	}))
-	n.must("id-shop", pair.EndProcedure{ID: "p4", Reason: pair.ReasonTimedOut, Detail: "beta did not start anew"})
-	n.must("id-shop", pair.StartProcedure{Procedure: pair.Procedure{
+	n.mustApply("id-shop", pair.EndProcedure{ID: "p4", Reason: pair.ReasonTimedOut, Detail: "beta did not start anew"})
+	n.mustApply("id-shop", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p6", Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 1, Target: "beta", Timeout: time.Minute,
 		Campaign: "drain-1", By: "ann", Reason: "new kernel", Started: 1_700_003_000_000,
 	}})
-	n.must("id-shop", pair.Promote{To: "beta", Procedure: "p6", Cause: "alpha stopped and released epoch 1"})
-	n.must("id-shop", pair.EndProcedure{ID: "p6", Done: true, Detail: "beta serves epoch 2"})
-	n.put(EncodeEndCampaign("drain-1", campaign.Outcome{Reason: campaign.ReasonNotReady, Detail: "1 pair is not ready",
+	n.mustApply("id-shop", pair.Promote{To: "beta", Procedure: "p6", Cause: "alpha stopped and released epoch 1"})
+	n.mustApply("id-shop", pair.EndProcedure{ID: "p6", Done: true, Detail: "beta serves epoch 2"})
+	n.applyEntry(EncodeEndCampaign("drain-1", campaign.Outcome{Reason: campaign.ReasonNotReady, Detail: "1 pair is not ready",
 		Ended: 1_700_003_100_000}, []campaign.Step{{Pair: "id-stock", Host: "alpha", State: campaign.Left,
 		Reason: pair.ReasonMirrorSilent, Detail: "beta was never heard"}}))
-	n.put(EncodeStartCampaign(campaign.Campaign{
+	n.applyEntry(EncodeStartCampaign(campaign.Campaign{
 		ID: "run-1", Kind: campaign.Run, Program: "upgrade", AtOnce: 1, By: "ann", Started: 1_700_004_000_000,
 		Steps: []campaign.Step{{Host: "alpha", State: campaign.Waiting}, {Host: "beta", State: campaign.Waiting}},
 	}))
-	n.put(EncodeStepCampaign("run-1", campaign.Step{Host: "alpha", State: campaign.Begun}))
+	n.applyEntry(EncodeStepCampaign("run-1", campaign.Step{Host: "alpha", State: campaign.Begun}))
 }
 
 // wantPanic calls f, which must panic with all of these words.

@@ -18,18 +18,18 @@ const (
 	keptEvents = 100
 	// longTermEvents is the number of long-term events kept in addition per live pair. Two failovers, quarterly
 	// drills and a few changes make about twenty a year.
-	lastingEvents = 100
+	longTermEvents = 100
 	// keptRemoved replaces both per-pair limits for a removed pair. It is enough to show who removed the pair, and
 	// why.
 	keptRemoved = 10
 	// globalEvents is the number of long-term events kept that concern no pair: changes to nodes, certificates and
 	// tokens.
-	houseEvents = 5_000
+	globalEvents = 5_000
 )
 
 // isLongTerm reports whether an event is kept for years: changes of primary, their costs, and operators' changes.
 // Routine arming and exposing is not. Only the end of a drill is kept, or weekly drills would evict the failovers.
-func lasts(f pair.Fact) bool {
+func isLongTerm(f pair.Fact) bool {
 	switch f.Kind {
 	case pair.FactDrillDone, pair.FactDrillFailed:
 		return true
@@ -59,7 +59,7 @@ type history struct {
 	at       int64      // of the last event
 	head     chain.Hash // of the last event
 	window   []*Event
-	house    []*Event // long-term events that concern no pair
+	global   []*Event // long-term events that concern no pair
 }
 
 func (h *history) append(chained bool, at int64, f pair.Fact, asked Asked) *Event {
@@ -67,70 +67,72 @@ func (h *history) append(chained bool, at int64, f pair.Fact, asked Asked) *Even
 	h.at = max(h.at, at)
 	event := &Event{Sequence: h.sequence, At: h.at, Fact: f, Asked: asked}
 	if chained {
-		h.head = chain.Next(h.head, event.link())
+		h.head = chain.Next(h.head, event.chainLink())
 		event.Hash = h.head
 	}
 	h.window = appendKept(h.window, event, windowEvents)
-	h.keep(event)
+	h.retainGlobal(event)
 	return event
 }
 
 // retainGlobal keeps a long-term event that concerns no pair.
-func (h *history) keep(e *Event) {
-	if e.Fact.Pair == "" && lasts(e.Fact) {
-		h.house = appendKept(h.house, e, houseEvents)
+func (h *history) retainGlobal(e *Event) {
+	if e.Fact.Pair == "" && isLongTerm(e.Fact) {
+		h.global = appendKept(h.global, e, globalEvents)
 	}
 }
 
 // pairHistory holds the events retained for one pair, regardless of the activity of other pairs.
-type share struct {
-	recent  []*Event
-	lasting []*Event
+type pairHistory struct {
+	recent   []*Event
+	longTerm []*Event
 }
 
-func (s share) with(e *Event) share {
+func (s pairHistory) withEvent(e *Event) pairHistory {
 	s.recent = appendKept(s.recent, e, keptEvents)
-	if lasts(e.Fact) {
-		s.lasting = appendKept(s.lasting, e, lastingEvents)
+	if isLongTerm(e.Fact) {
+		s.longTerm = appendKept(s.longTerm, e, longTermEvents)
 	}
 	return s
 }
 
 // trimTo returns the newest events of both lists, up to the given counts.
-func (s share) last(recent, lasting int) share {
-	return share{recent: last(s.recent, recent), lasting: last(s.lasting, lasting)}
+func (s pairHistory) trimTo(recent, lasting int) pairHistory {
+	return pairHistory{recent: lastEvents(s.recent, recent), longTerm: lastEvents(s.longTerm, lasting)}
 }
 
 // mergedEvents returns both lists in order, without duplicates.
-func (s share) events() []*Event { return slices.Concat(before(s.lasting, s.recent), s.recent) }
+func (s pairHistory) mergedEvents() []*Event {
+	return slices.Concat(eventsBefore(s.longTerm, s.recent), s.recent)
+}
 
 // appendKept appends an event and, at twice the bound, drops all but the newest. It allocates a new array then,
 // because readers may hold the old array.
 func appendKept(events []*Event, e *Event, bound int) []*Event {
 	if len(events) >= 2*bound {
-		events = append(make([]*Event, 0, 2*bound), last(events, bound-1)...)
+		events = append(make([]*Event, 0, 2*bound), lastEvents(events, bound-1)...)
 	}
 	return append(events, e)
 }
 
-// last returns the last n events, or all if there are fewer.
-func last(events []*Event, n int) []*Event { return events[max(0, len(events)-n):] }
+// lastEvents returns the last n events, or all if there are fewer.
+func lastEvents(events []*Event, n int) []*Event { return events[max(0, len(events)-n):] }
 
 // allEvents merges the window with the older retained events, ordered by sequence.
-func (h history) all(pairs map[pair.ID]*entry) []*Event {
-	window := last(h.window, windowEvents)
-	older := slices.Clone(before(last(h.house, houseEvents), window))
+func (h history) allEvents(pairs map[pair.ID]*entry) []*Event {
+	window := lastEvents(h.window, windowEvents)
+	older := slices.Clone(eventsBefore(lastEvents(h.global, globalEvents), window))
 	for _, e := range pairs {
-		older = append(older, before(e.keep(), window)...)
+		older = append(older, eventsBefore(e.retainedEvents(), window)...)
 	}
 	slices.SortFunc(older, bySequence)
 	return append(older, window...)
 }
 
 // eventsOf merges a pair's retained events with its events in the window.
-func (h history) of(id pair.ID, e *entry) []*Event {
-	window := last(h.window, windowEvents)
-	events := slices.Clone(before(e.keep(), window))
+func (h history) eventsOf(id pair.ID, e *entry) []*Event {
+	window := lastEvents(h.window, windowEvents)
+	events := slices.Clone(eventsBefore(e.retainedEvents(), window))
 	for _, event := range window {
 		if event.Fact.Pair == id {
 			events = append(events, event)
@@ -140,15 +142,15 @@ func (h history) of(id pair.ID, e *entry) []*Event {
 }
 
 // retainedEvents returns the events that are retained for this pair.
-func (e *entry) keep() []*Event {
+func (e *entry) retainedEvents() []*Event {
 	if e.record.Stage == pair.StageRemoved {
-		return e.kept.last(keptRemoved, keptRemoved).events()
+		return e.kept.trimTo(keptRemoved, keptRemoved).mergedEvents()
 	}
-	return e.kept.last(keptEvents, lastingEvents).events()
+	return e.kept.trimTo(keptEvents, longTermEvents).mergedEvents()
 }
 
-// before returns the events with sequences below those of the window.
-func before(events, window []*Event) []*Event {
+// eventsBefore returns the events with sequences below those of the window.
+func eventsBefore(events, window []*Event) []*Event {
 	if len(window) == 0 {
 		return events
 	}

@@ -38,7 +38,7 @@ func (l *Ledger) Labelled() []pair.ID {
 // setLabels replaces the labels of a pair. It copies the map, which readers and snapshots may still hold.
 func (s *state) setLabels(m *logv1.SetLabels) Result {
 	id := pair.ID(m.GetPair())
-	there, known := s.pairs[id]
+	existing, known := s.pairs[id]
 	if !known {
 		return Result{Refusal: &pair.Refusal{
 			Reason: pair.ReasonUnknownPair, Detail: fmt.Sprintf("no pair has the id %s", id),
@@ -52,10 +52,10 @@ func (s *state) setLabels(m *logv1.SetLabels) Result {
 	if len(s.labels[id]) == 0 {
 		delete(s.labels, id)
 	}
-	return Result{Record: there.record}
+	return Result{Record: existing.record}
 }
 
-func (s *state) takeLabels(m *logv1.SetLabels) error {
+func (s *state) loadLabels(m *logv1.SetLabels) error {
 	if r := s.setLabels(m); r.Refusal != nil {
 		return fmt.Errorf("labels: %w", r.Refusal)
 	}

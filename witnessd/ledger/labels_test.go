@@ -10,7 +10,7 @@ import (
 // TestLabels: they are replaced as a whole, stay with a tombstone, are in snapshots, and change no record.
 func TestLabels(t *testing.T) {
 	n := newNode(t)
-	n.life()
+	n.writeLifeCycle()
 	want := []string{"env=prod", "team=payroll"}
 	if got := n.Labels("id-sales"); !slices.Equal(got, want) {
 		t.Errorf("labels %v, want %v", got, want)
@@ -19,16 +19,16 @@ func TestLabels(t *testing.T) {
 		t.Errorf("labels %v of a pair that has none any more", got)
 	}
 	before, _ := n.Pair("id-sales")
-	r := n.put(EncodeSetLabels("id-sales", []string{"b=2", "a=1", "b=2"}))
+	r := n.applyEntry(EncodeSetLabels("id-sales", []string{"b=2", "a=1", "b=2"}))
 	if after, _ := n.Pair("id-sales"); r.Refusal != nil || after.Revision != before.Revision {
 		t.Errorf("%v, revision %v, before %v", r.Refusal, after.Revision, before.Revision)
 	}
-	for what, l := range map[string]*Ledger{"the log": n.Ledger, "a snapshot": restored(t, n.image())} {
+	for what, l := range map[string]*Ledger{"the log": n.Ledger, "a snapshot": restoreFrom(t, n.snapshotBytes())} {
 		if got := l.Labels("id-sales"); !slices.Equal(got, []string{"a=1", "b=2"}) {
 			t.Errorf("%s: labels %v", what, got)
 		}
 	}
-	if r := n.put(EncodeSetLabels("id-nobody", want)); r.Refusal == nil || r.Refusal.Reason != pair.ReasonUnknownPair {
+	if r := n.applyEntry(EncodeSetLabels("id-nobody", want)); r.Refusal == nil || r.Refusal.Reason != pair.ReasonUnknownPair {
 		t.Errorf("labels of nobody: %v", r.Refusal)
 	}
 }

@@ -27,7 +27,7 @@ type Ledger struct {
 }
 
 // publishLocked updates the lock-free copies. It must follow every change of the state.
-func (l *Ledger) publish() {
+func (l *Ledger) publishLocked() {
 	l.count.Store(int64(len(l.state.live)))
 	l.level.Store(l.state.level)
 	l.drains.Store(len(l.state.drained) > 0)
@@ -42,15 +42,15 @@ func New() *Ledger {
 func (l *Ledger) Apply(index, term uint64, data []byte) any {
 	e, err := decodeEntry(data)
 	if err != nil {
-		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, err, upgrade))
+		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, err, upgradeHint))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	result, changes := l.state.apply(index, term, e)
-	l.publish()
+	result, changes := l.state.applyEntry(index, term, e)
+	l.publishLocked()
 	for _, c := range changes {
 		for w := range l.watches {
-			w.offer(c)
+			w.sendLocked(c)
 		}
 	}
 	return result
@@ -72,7 +72,7 @@ func (l *Ledger) Pair(id pair.ID) (pair.Record, bool) {
 func (l *Ledger) PairByName(name string) (pair.Record, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	i, ok := l.state.find(name)
+	i, ok := l.state.findByName(name)
 	if !ok {
 		return pair.Record{}, false
 	}
@@ -87,7 +87,7 @@ func (l *Ledger) Pairs() []pair.Record {
 // All iterates over the same records as Pairs, without copying them all first.
 func (l *Ledger) All() iter.Seq[pair.Record] {
 	return func(yield func(pair.Record) bool) {
-		for _, e := range l.entries() {
+		for _, e := range l.liveEntries() {
 			if !yield(e.record) {
 				return
 			}
@@ -95,8 +95,8 @@ func (l *Ledger) All() iter.Seq[pair.Record] {
 	}
 }
 
-// entries holds the lock only for as long as it takes to copy pointers.
-func (l *Ledger) entries() []*entry {
+// liveEntries holds the lock only for as long as it takes to copy pointers.
+func (l *Ledger) liveEntries() []*entry {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	entries := make([]*entry, len(l.state.live))
@@ -139,20 +139,20 @@ func (l *Ledger) Events(f EventFilter) []Event {
 	case f.Pair == "" && f.Lasting:
 		chosen = l.allEvents()
 	case f.Pair == "":
-		chosen = last(h.window, windowEvents)
+		chosen = lastEvents(h.window, windowEvents)
 	case e != nil:
-		chosen = h.of(f.Pair, e)
+		chosen = h.eventsOf(f.Pair, e)
 	}
 	chosen = chosen[sort.Search(len(chosen), func(i int) bool { return chosen[i].Sequence > f.After }):]
 	if f.Among != nil || f.Lasting {
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(e *Event) bool {
-			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !lasts(e.Fact) ||
+			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !isLongTerm(e.Fact) ||
 				f.Incidents && !endsIncident(e.Fact)
 		})
 	}
 	if f.Limit > 0 && len(chosen) > f.Limit {
 		if f.Newest {
-			chosen = last(chosen, f.Limit)
+			chosen = lastEvents(chosen, f.Limit)
 		} else {
 			chosen = chosen[:f.Limit]
 		}
@@ -169,7 +169,7 @@ func (l *Ledger) allEvents() []*Event {
 	l.mu.RLock()
 	h, pairs := l.state.history, maps.Clone(l.state.pairs)
 	l.mu.RUnlock()
-	return h.all(pairs)
+	return h.allEvents(pairs)
 }
 
 func (l *Ledger) historyOf(id pair.ID) (history, *entry) {

@@ -28,25 +28,25 @@ func names(records []pair.Record) (names []string) {
 
 func TestCreateStartsAtTheGenerationsFirstRevision(t *testing.T) {
 	n := newNode(t)
-	if r := n.must("a", create("sales")); r.Revision != 1 || r.Stage != pair.StageForming || r.ID != "a" {
+	if r := n.mustApply("a", create("sales")); r.Revision != 1 || r.Stage != pair.StageForming || r.ID != "a" {
 		t.Errorf("created %+v", r)
 	}
-	n.put(EncodeRestore(4, 0))
+	n.applyEntry(EncodeRestore(4, 0))
 	if n.Generation() != 4 || n.FirstRevision() != pair.NewRevision(4) {
 		t.Fatalf("generation %d, first revision %v", n.Generation(), n.FirstRevision())
 	}
 	stale := n.command("b", create("stock"))
 	stale.Revision = 0
-	refused := n.put(EncodeCommand(stale))
+	refused := n.applyEntry(EncodeCommand(stale))
 	wantRefusal(t, refused, pair.ReasonStaleRevision)
 	if refused.Record != (pair.Record{}) {
 		t.Errorf("a pair that was not created is %+v", refused.Record)
 	}
-	if r := n.must("b", create("stock")); r.Revision != pair.NewRevision(4)+1 {
+	if r := n.mustApply("b", create("stock")); r.Revision != pair.NewRevision(4)+1 {
 		t.Errorf("created at revision %v", r.Revision)
 	}
-	wantRefusal(t, n.put(EncodeRestore(4, 0)), pair.ReasonStaleRevision)
-	n.put(EncodeRestore(0, 0))
+	wantRefusal(t, n.applyEntry(EncodeRestore(4, 0)), pair.ReasonStaleRevision)
+	n.applyEntry(EncodeRestore(0, 0))
 	if n.Generation() != 5 {
 		t.Errorf("the next generation is %d", n.Generation())
 	}
@@ -54,22 +54,22 @@ func TestCreateStartsAtTheGenerationsFirstRevision(t *testing.T) {
 
 func TestCreateRefusesTakenNamesAndIDs(t *testing.T) {
 	n := newNode(t)
-	n.must("a", create("sales"))
-	again := n.try("a", create("other"))
+	n.mustApply("a", create("sales"))
+	again := n.tryApply("a", create("other"))
 	wantRefusal(t, again, pair.ReasonNameTaken)
-	same := n.try("b", create("sales"))
+	same := n.tryApply("b", create("sales"))
 	wantRefusal(t, same, pair.ReasonNameTaken)
 	if again.Record.ID != "a" || same.Record.ID != "a" {
 		t.Errorf("refused for %q and %q, want the pair that is there", again.Record.ID, same.Record.ID)
 	}
-	wantRefusal(t, n.try("", create("other")), pair.ReasonBadSpec)
-	wantRefusal(t, n.try("b", create("not a name")), pair.ReasonBadSpec)
-	wantRefusal(t, n.try("nobody", pair.Begin{}), pair.ReasonUnknownPair)
+	wantRefusal(t, n.tryApply("", create("other")), pair.ReasonBadSpec)
+	wantRefusal(t, n.tryApply("b", create("not a name")), pair.ReasonBadSpec)
+	wantRefusal(t, n.tryApply("nobody", pair.Begin{}), pair.ReasonUnknownPair)
 
-	n.must("a", pair.Remove{Cause: "mistake"})
-	wantRefusal(t, n.try("a", create("fresh")), pair.ReasonNameTaken)
-	wantRefusal(t, n.try("a", pair.Begin{}), pair.ReasonRemoved)
-	n.must("b", create("sales"))
+	n.mustApply("a", pair.Remove{Cause: "mistake"})
+	wantRefusal(t, n.tryApply("a", create("fresh")), pair.ReasonNameTaken)
+	wantRefusal(t, n.tryApply("a", pair.Begin{}), pair.ReasonRemoved)
+	n.mustApply("b", create("sales"))
 	if r, ok := n.PairByName("sales"); !ok || r.ID != "b" {
 		t.Errorf("sales is %+v", r)
 	}
@@ -90,10 +90,10 @@ func TestCreateRefusesTakenNamesAndIDs(t *testing.T) {
 
 func TestStaleTermIsRefused(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "sales")
+	n.createReadyPair("a", "sales")
 	late := n.command("a", pair.Arm{Host: "alpha"})
 	n.term++
-	refused := n.put(EncodeCommand(late))
+	refused := n.applyEntry(EncodeCommand(late))
 	wantRefusal(t, refused, pair.ReasonStaleTerm)
 	if r, _ := n.Pair("a"); !reflect.DeepEqual(r, refused.Record) || r.Right != pair.RightSole {
 		t.Errorf("record is %+v, the refusal has %+v", r, refused.Record)
@@ -106,9 +106,9 @@ func TestStaleTermIsRefused(t *testing.T) {
 func TestPairsAreSortedByName(t *testing.T) {
 	n := newNode(t)
 	for i, name := range []string{"m", "c", "z", "a", "k"} {
-		n.must(pair.ID(fmt.Sprint(9-i)), create(name))
+		n.mustApply(pair.ID(fmt.Sprint(9-i)), create(name))
 	}
-	n.must("8", pair.Remove{})
+	n.mustApply("8", pair.Remove{})
 	if got := names(n.Pairs()); !slices.Equal(got, []string{"a", "k", "m", "z"}) {
 		t.Errorf("pairs are %v", got)
 	}
@@ -121,17 +121,17 @@ func TestNodes(t *testing.T) {
 	n := newNode(t)
 	w := n.Watch(t.Context())
 	two, one := Node{ID: "2", APIAddress: "b:1"}, Node{ID: "1", RaftAddress: "a:1"}
-	n.put(EncodeSetNode(two))
-	n.put(EncodeSetNode(one))
-	n.put(EncodeSetNode(one))
+	n.applyEntry(EncodeSetNode(two))
+	n.applyEntry(EncodeSetNode(one))
+	n.applyEntry(EncodeSetNode(one))
 	if got := n.Nodes(); !slices.Equal(got, []Node{one, two}) {
 		t.Errorf("nodes are %v", got)
 	}
 	two.APIAddress = "b:2"
-	n.put(EncodeSetNode(two))
-	n.put(EncodeRemoveNode("1"))
-	n.put(EncodeRemoveNode("1"))
-	wantRefusal(t, n.put(EncodeSetNode(Node{})), pair.ReasonBadSpec)
+	n.applyEntry(EncodeSetNode(two))
+	n.applyEntry(EncodeRemoveNode("1"))
+	n.applyEntry(EncodeRemoveNode("1"))
+	wantRefusal(t, n.applyEntry(EncodeSetNode(Node{})), pair.ReasonBadSpec)
 	if got := n.Nodes(); !slices.Equal(got, []Node{two}) {
 		t.Errorf("nodes are %v", got)
 	}
@@ -145,16 +145,16 @@ func TestNodes(t *testing.T) {
 
 func TestEntriesMustRise(t *testing.T) {
 	n := newNode(t)
-	n.put(EncodeRemoveNode("x"))
+	n.applyEntry(EncodeRemoveNode("x"))
 	wantPanic(t, func() { n.Apply(1, 3, EncodeRemoveNode("x")) }, "log entry 1 comes after entry 1")
 }
 
 func TestEventsChoose(t *testing.T) {
 	n := newNode(t)
-	n.must("a", create("a"))
-	n.must("b", create("b"))
+	n.mustApply("a", create("a"))
+	n.mustApply("b", create("b"))
 	for range 4 {
-		n.must("a", pair.Note{Kind: pair.FactWouldFailOver, Cause: "beta is silent"})
+		n.mustApply("a", pair.Note{Kind: pair.FactWouldFailOver, Cause: "beta is silent"})
 	}
 	for _, test := range []struct {
 		filter EventFilter
@@ -187,9 +187,9 @@ func sequences(events []Event) (all []uint64) {
 
 func TestANoteIsHistoryAndNothingElse(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "sales")
+	n.createReadyPair("a", "sales")
 	before, _ := n.Pair("a")
-	after := n.must("a", pair.Note{Kind: pair.FactWouldFailOver, Cause: "alpha is silent"})
+	after := n.mustApply("a", pair.Note{Kind: pair.FactWouldFailOver, Cause: "alpha is silent"})
 	if !reflect.DeepEqual(before, after) {
 		t.Errorf("a note made %+v of %+v", after, before)
 	}
@@ -201,10 +201,10 @@ func TestANoteIsHistoryAndNothingElse(t *testing.T) {
 
 func TestTheHistoryNeverGoesBackwards(t *testing.T) {
 	n := newNode(t)
-	n.must("a", create("a"))
+	n.mustApply("a", create("a"))
 	slow := n.command("b", create("b"))
 	slow.At -= 1_000_000
-	n.put(EncodeCommand(slow))
+	n.applyEntry(EncodeCommand(slow))
 	events := n.Events(EventFilter{})
 	if events[1].At != events[0].At {
 		t.Errorf("times are %d and %d", events[0].At, events[1].At)
@@ -216,16 +216,16 @@ func TestTheHistoryNeverGoesBackwards(t *testing.T) {
 func TestHistoryIsBounded(t *testing.T) {
 	n := newNode(t)
 	note := pair.Note{Kind: pair.FactWouldFailOver, Cause: "silent"}
-	n.ready("quiet", "quiet")
-	n.must("gone", create("gone"))
+	n.createReadyPair("quiet", "quiet")
+	n.mustApply("gone", create("gone"))
 	for range keptEvents + 20 {
-		n.must("quiet", note)
-		n.must("gone", note)
+		n.mustApply("quiet", note)
+		n.mustApply("gone", note)
 	}
-	n.must("gone", pair.Remove{Cause: "not used"})
-	n.must("busy", create("busy"))
+	n.mustApply("gone", pair.Remove{Cause: "not used"})
+	n.mustApply("busy", create("busy"))
 	for range 2*windowEvents + 50 {
-		n.must("busy", note)
+		n.mustApply("busy", note)
 	}
 	for range 2 {
 		window := n.Events(EventFilter{})
@@ -242,7 +242,7 @@ func TestHistoryIsBounded(t *testing.T) {
 				t.Errorf("%s has %d events, want %d", id, len(events), want)
 			}
 		}
-		n.Ledger = restored(t, n.image())
+		n.Ledger = restoreFrom(t, n.snapshotBytes())
 	}
 	if got, limit := cap(n.state.history.window), 4*windowEvents; got > limit {
 		t.Errorf("the window has room for %d events, more than %d", got, limit)
@@ -253,13 +253,13 @@ func TestHistoryIsBounded(t *testing.T) {
 // the rest of that time out.
 func TestWhatLasts(t *testing.T) {
 	n := newNode(t)
-	n.ready("sales", "sales")
-	n.must("sales", pair.SetMode{Mode: pair.ModeManual})
-	n.put(EncodeAudit(Audit{By: "alice", Asked: Asked{Call: "RemoveNode", Outcome: OutcomeOK}}))
+	n.createReadyPair("sales", "sales")
+	n.mustApply("sales", pair.SetMode{Mode: pair.ModeManual})
+	n.applyEntry(EncodeAudit(Audit{By: "alice", Asked: Asked{Call: "RemoveNode", Outcome: OutcomeOK}}))
 	note := pair.Note{Kind: pair.FactWouldFailOver, Cause: "silent"}
-	n.ready("busy", "busy")
-	for range max(2*windowEvents, 2*lastingEvents) + 50 {
-		n.must("busy", note)
+	n.createReadyPair("busy", "busy")
+	for range max(2*windowEvents, 2*longTermEvents) + 50 {
+		n.mustApply("busy", note)
 	}
 	var first []pair.FactKind
 	for range 2 {
@@ -274,22 +274,22 @@ func TestWhatLasts(t *testing.T) {
 		if !slices.Equal(kinds, want) {
 			t.Errorf("there are %v, want %v", kinds, want)
 		}
-		n.Ledger = restored(t, n.image())
+		n.Ledger = restoreFrom(t, n.snapshotBytes())
 	}
 }
 
 func TestWatchDeliversInOrder(t *testing.T) {
 	n := newNode(t)
-	n.must("a", create("a"))
+	n.mustApply("a", create("a"))
 	w := n.Watch(t.Context())
 	if w.Index() != n.index || w.Err() != nil {
 		t.Errorf("watch from %d, %v", w.Index(), w.Err())
 	}
-	n.must("a", pair.Begin{})
+	n.mustApply("a", pair.Begin{})
 	begun := n.index
-	n.try("a", pair.Begin{})
-	n.must("b", create("b"))
-	n.put(EncodeRestore(1, 5))
+	n.tryApply("a", pair.Begin{})
+	n.mustApply("b", create("b"))
+	n.applyEntry(EncodeRestore(1, 5))
 
 	c := <-w.Changes()
 	if _, ok := c.Body.(pair.Begin); !ok || c.Index != begun || c.Term != n.term ||
@@ -315,10 +315,10 @@ func TestWatchDeliversInOrder(t *testing.T) {
 
 func TestWatchThatLagsIsToldSo(t *testing.T) {
 	n := newNode(t)
-	n.ready("a", "a")
+	n.createReadyPair("a", "a")
 	lazy := n.Watch(t.Context())
 	for range watchBuffer + 10 {
-		n.must("a", pair.Expose{Host: "alpha"})
+		n.mustApply("a", pair.Expose{Host: "alpha"})
 	}
 	fresh := n.Watch(t.Context())
 	if !errors.Is(lazy.Err(), ErrLagged) {
@@ -331,11 +331,11 @@ func TestWatchThatLagsIsToldSo(t *testing.T) {
 	if got != watchBuffer {
 		t.Errorf("%d changes were delivered, want %d", got, watchBuffer)
 	}
-	n.must("a", pair.Expose{Host: "alpha"})
+	n.mustApply("a", pair.Expose{Host: "alpha"})
 	if len(fresh.Changes()) != 1 || fresh.Err() != nil || len(n.watches) != 1 {
 		t.Errorf("the other watch: %d changes, %v, %d watches", len(fresh.Changes()), fresh.Err(), len(n.watches))
 	}
-	if err := n.Restore(bytesReader(n.image())); err != nil {
+	if err := n.Restore(bytesReader(n.snapshotBytes())); err != nil {
 		t.Fatal(err)
 	}
 	if !errors.Is(fresh.Err(), ErrLagged) || len(n.watches) != 0 {
@@ -352,7 +352,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 	if _, open := <-w.Changes(); open || !errors.Is(w.Err(), stopped) {
 		t.Errorf("watch: %v", w.Err())
 	}
-	n.ready("a", "a")
+	n.createReadyPair("a", "a")
 	w = n.Watch(ctx)
 	if _, open := <-w.Changes(); open {
 		t.Error("a watch with an ended context goes on")
@@ -363,7 +363,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 func TestManyReaders(t *testing.T) {
 	n := newNode(t)
 	for i := range 20 {
-		n.ready(pair.ID(fmt.Sprint(i)), fmt.Sprint("pair", i))
+		n.createReadyPair(pair.ID(fmt.Sprint(i)), fmt.Sprint("pair", i))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -379,7 +379,7 @@ func TestManyReaders(t *testing.T) {
 	read(func() { n.PairByName("pair7"); n.Pair("7"); n.Nodes(); n.Generation() })
 	read(func() { n.Events(EventFilter{}); n.Events(EventFilter{Pair: "7", Limit: 3}) })
 	read(func() {
-		if l := restored(t, n.image()); len(l.Pairs()) < 20 {
+		if l := restoreFrom(t, n.snapshotBytes()); len(l.Pairs()) < 20 {
 			t.Errorf("snapshot has %d pairs", len(l.Pairs()))
 		}
 	})
@@ -403,10 +403,10 @@ func TestManyReaders(t *testing.T) {
 	})
 	for i := range 1500 {
 		id := pair.ID(fmt.Sprint(i % 20))
-		n.must(id, pair.Arm{Host: "alpha"})
+		n.mustApply(id, pair.Arm{Host: "alpha"})
 		if i%100 == 0 {
-			n.must(pair.ID(fmt.Sprint("new", i)), create(fmt.Sprint("new", i)))
-			n.put(EncodeSetNode(Node{ID: fmt.Sprint(i)}))
+			n.mustApply(pair.ID(fmt.Sprint("new", i)), create(fmt.Sprint("new", i)))
+			n.applyEntry(EncodeSetNode(Node{ID: fmt.Sprint(i)}))
 		}
 	}
 	cancel()

@@ -12,21 +12,21 @@ import (
 // is of an older release the figures stay out of the chain, which that node must compute alike.
 func TestIncidents(t *testing.T) {
 	n := newNode(t)
-	n.put(EncodeRaise(levelDrills))
-	n.ready("id", "books")
+	n.applyEntry(EncodeRaise(levelDrills))
+	n.createReadyPair("id", "books")
 	moves := func(procedure string, to pair.HostID) {
-		n.must("id", pair.Promote{To: to, Procedure: procedure, Toll: &pair.Toll{Outage: 3 * time.Second}})
-		n.must("id", pair.EndProcedure{ID: procedure, Done: true})
+		n.mustApply("id", pair.Promote{To: to, Procedure: procedure, Toll: &pair.Toll{Outage: 3 * time.Second}})
+		n.mustApply("id", pair.EndProcedure{ID: procedure, Done: true})
 	}
 	moves("old", "beta")
-	n.put(EncodeRaise(levelOutages))
+	n.applyEntry(EncodeRaise(levelOutages))
 	moves("new", "alpha")
-	n.must("id", pair.StartProcedure{Procedure: pair.Procedure{
+	n.mustApply("id", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "planned", Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 3, Target: "beta"}})
 	moves("planned", "beta")
-	n.must("id", pair.Note{Kind: pair.FactOutage, Toll: &pair.Toll{Outage: 5500 * time.Millisecond}})
+	n.mustApply("id", pair.Note{Kind: pair.FactOutage, Toll: &pair.Toll{Outage: 5500 * time.Millisecond}})
 
-	l := restored(t, n.image())
+	l := restoreFrom(t, n.snapshotBytes())
 	events := l.Events(EventFilter{Incidents: true})
 	if len(events) != 3 || events[0].Asked.Request != "" ||
 		!strings.HasPrefix(events[1].Asked.Request, `{"kind":"failover","outage_ms":3`) ||
@@ -37,8 +37,8 @@ func TestIncidents(t *testing.T) {
 		t.Errorf("last cost: %+v", r.Cost)
 	}
 
-	n.must("id", pair.Adopt{Epoch: 1_000_005, Primary: "alpha", Override: true})
-	events = restored(t, n.image()).Events(EventFilter{Incidents: true, Lasting: true})
+	n.mustApply("id", pair.Adopt{Epoch: 1_000_005, Primary: "alpha", Override: true})
+	events = restoreFrom(t, n.snapshotBytes()).Events(EventFilter{Incidents: true, Lasting: true})
 	if len(events) != 4 || events[3].Fact.Kind != pair.FactBreakGlass || events[3].Asked.Request != "" {
 		t.Errorf("incidents after a break glass: %+v", events)
 	}

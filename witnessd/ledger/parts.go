@@ -72,21 +72,21 @@ type partReader struct {
 func newPartReader(r io.Reader) (*partReader, error) {
 	p := &partReader{r: bufio.NewReaderSize(r, 1<<14)}
 	head := make([]byte, len(magic)+1)
-	if err := p.fill(head); err != nil {
+	if err := p.readFull(head); err != nil {
 		return nil, fmt.Errorf("read snapshot header: %w", err)
 	}
 	if string(head[:len(magic)]) != magic {
 		return nil, errors.New("this is not a witness's snapshot")
 	}
 	if head[len(magic)] != format {
-		return nil, fmt.Errorf("snapshot of format %d, this release knows %d: %s", head[len(magic)], format, upgrade)
+		return nil, fmt.Errorf("snapshot of format %d, this release knows %d: %s", head[len(magic)], format, upgradeHint)
 	}
 	return p, nil
 }
 
 func (p *partReader) next() (*logv1.SnapshotPart, error) {
 	var head [headBytes]byte
-	if err := p.fill(head[:]); err != nil {
+	if err := p.readFull(head[:]); err != nil {
 		return nil, err
 	}
 	length := binary.LittleEndian.Uint32(head[:4])
@@ -94,7 +94,7 @@ func (p *partReader) next() (*logv1.SnapshotPart, error) {
 		return nil, fmt.Errorf("damaged: invalid length of %d bytes", length)
 	}
 	body := make([]byte, length)
-	if err := p.fill(body); err != nil {
+	if err := p.readFull(body); err != nil {
 		return nil, err
 	}
 	if checksum(body) != binary.LittleEndian.Uint32(head[4:]) {
@@ -102,7 +102,7 @@ func (p *partReader) next() (*logv1.SnapshotPart, error) {
 	}
 	part := &logv1.SnapshotPart{}
 	if err := unmarshal(body, part); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, upgrade)
+		return nil, fmt.Errorf("%w: %s", err, upgradeHint)
 	}
 	return part, nil
 }
@@ -123,7 +123,7 @@ func (p *partReader) finish(end *logv1.SnapshotEnd) error {
 }
 
 // readFull fills b. EOF is unexpected even between parts, because a snapshot ends with a marker.
-func (p *partReader) fill(b []byte) error {
+func (p *partReader) readFull(b []byte) error {
 	_, err := io.ReadFull(p.r, b)
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

@@ -23,15 +23,15 @@ func UnconfirmedEpochChanges(entries [][]byte) (map[int]bool, error) {
 	for position, data := range entries {
 		e, err := decodeEntry(data)
 		if err != nil {
-			return nil, fmt.Errorf("read the log: %w: %s", err, upgrade)
+			return nil, fmt.Errorf("read the log: %w: %s", err, upgradeHint)
 		}
 		if e.GetCommand() == nil {
 			continue
 		}
 		var d decoder
-		c := d.command(e.GetCommand())
+		c := d.decodeCommand(e.GetCommand())
 		if d.err != nil {
-			return nil, fmt.Errorf("read the log: %w: %s", d.err, upgrade)
+			return nil, fmt.Errorf("read the log: %w: %s", d.err, upgradeHint)
 		}
 		if before, ok := last[c.Pair]; ok && c.Revision > before.revision {
 			committed = max(committed, before.position)

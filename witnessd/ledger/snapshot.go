@@ -18,7 +18,7 @@ func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	defer l.mu.Unlock()
 	l.state.shared = true
 	frozen := l.state
-	return frozen.write, nil
+	return frozen.writeSnapshot, nil
 }
 
 // Restore replaces the state with a snapshot. If the snapshot is damaged or from a newer release, it returns an
@@ -31,15 +31,15 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state = s
-	l.publish()
+	l.publishLocked()
 	for w := range l.watches {
-		w.end(ErrLagged)
+		w.closeLocked(ErrLagged)
 	}
 	return nil
 }
 
 // writeSnapshot must not modify the state, because it shares maps and slices with concurrent calls of Apply.
-func (s state) write(w io.Writer) error {
+func (s state) writeSnapshot(w io.Writer) error {
 	out := newPartWriter(w)
 	out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Header{Header: &logv1.SnapshotHeader{
 		AppliedIndex: s.applied, Generation: s.generation,
@@ -64,7 +64,7 @@ func (s state) write(w io.Writer) error {
 	for _, c := range s.campaigns {
 		out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Campaign{Campaign: fromCampaign(c)}})
 	}
-	for _, e := range s.history.all(s.pairs) {
+	for _, e := range s.history.allEvents(s.pairs) {
 		out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Event{Event: fromEvent(e)}})
 	}
 	return out.finish()
@@ -85,7 +85,7 @@ func readState(r io.Reader) (state, error) {
 		if end := part.GetEnd(); end != nil {
 			return s, in.finish(end)
 		}
-		if err := s.take(part, in.parts == 0); err != nil {
+		if err := s.loadPart(part, in.parts == 0); err != nil {
 			return state{}, fmt.Errorf("part %d: %w", in.parts, err)
 		}
 		in.parts++
@@ -93,7 +93,7 @@ func readState(r io.Reader) (state, error) {
 }
 
 // loadPart adds one part of a snapshot to the state.
-func (s *state) take(part *logv1.SnapshotPart, first bool) error {
+func (s *state) loadPart(part *logv1.SnapshotPart, first bool) error {
 	if header, ok := part.GetPart().(*logv1.SnapshotPart_Header); ok != first {
 		return errors.New("a snapshot has one header, at its beginning")
 	} else if ok {
@@ -105,35 +105,35 @@ func (s *state) take(part *logv1.SnapshotPart, first bool) error {
 			return err
 		}
 		if s.level > Level {
-			return fmt.Errorf("snapshot of level %d, this release reads %d: %s", s.level, Level, upgrade)
+			return fmt.Errorf("snapshot of level %d, this release reads %d: %s", s.level, Level, upgradeHint)
 		}
 		return nil
 	}
 	switch p := part.GetPart().(type) {
 	case *logv1.SnapshotPart_Node:
-		return s.takeNode(toNode(p.Node))
+		return s.loadNode(toNode(p.Node))
 	case *logv1.SnapshotPart_Cursor:
-		return s.takeCursor(toCursor(p.Cursor))
+		return s.loadCursor(toCursor(p.Cursor))
 	case *logv1.SnapshotPart_Pair:
-		return s.takePair(p.Pair)
+		return s.loadPair(p.Pair)
 	case *logv1.SnapshotPart_Token:
-		return s.takeToken(p.Token)
+		return s.loadToken(p.Token)
 	case *logv1.SnapshotPart_Labels:
-		return s.takeLabels(p.Labels)
+		return s.loadLabels(p.Labels)
 	case *logv1.SnapshotPart_Campaign:
-		return s.takeCampaign(p.Campaign)
+		return s.loadCampaign(p.Campaign)
 	case *logv1.SnapshotPart_Event:
 		e, err := toEvent(p.Event)
 		if err != nil {
 			return fmt.Errorf("event %d: %w", e.Sequence, err)
 		}
-		return s.takeEvent(e)
+		return s.loadEvent(e)
 	default:
-		return errors.New("unknown kind of part: " + upgrade)
+		return errors.New("unknown kind of part: " + upgradeHint)
 	}
 }
 
-func (s *state) takeNode(n Node) error {
+func (s *state) loadNode(n Node) error {
 	if last := len(s.nodes) - 1; last >= 0 && s.nodes[last].ID >= n.ID {
 		return fmt.Errorf("node %s after node %s", n.ID, s.nodes[last].ID)
 	}
@@ -141,11 +141,11 @@ func (s *state) takeNode(n Node) error {
 	return nil
 }
 
-func (s *state) takePair(m *logv1.Pair) error {
+func (s *state) loadPair(m *logv1.Pair) error {
 	var d decoder
-	record := d.record(m)
+	record := d.decodeRecord(m)
 	if d.err != nil {
-		return fmt.Errorf("pair %s: %w: %s", m.GetId(), d.err, upgrade)
+		return fmt.Errorf("pair %s: %w: %s", m.GetId(), d.err, upgradeHint)
 	}
 	if record.Stage == 0 || record.Revision.Generation() > s.generation {
 		return fmt.Errorf("pair %s has stage %v and revision %v, which is invalid in a snapshot of generation %d", record.ID,
@@ -154,14 +154,14 @@ func (s *state) takePair(m *logv1.Pair) error {
 	if _, exists := s.pairs[record.ID]; exists {
 		return fmt.Errorf("pair %s appears twice", record.ID)
 	}
-	if _, taken := s.find(record.Name); taken && record.Stage != pair.StageRemoved {
+	if _, taken := s.findByName(record.Name); taken && record.Stage != pair.StageRemoved {
 		return fmt.Errorf("pair %s has the duplicate name %s", record.ID, record.Name)
 	}
-	s.put(&entry{record: record}, 0)
+	s.putEntry(&entry{record: record}, 0)
 	return nil
 }
 
-func (s *state) takeEvent(e *Event) error {
+func (s *state) loadEvent(e *Event) error {
 	previous := uint64(0)
 	if n := len(s.history.window); n > 0 {
 		previous = s.history.window[n-1].Sequence
@@ -170,9 +170,9 @@ func (s *state) takeEvent(e *Event) error {
 		return fmt.Errorf("event %d after event %d, and the last is %d", e.Sequence, previous, s.history.sequence)
 	}
 	s.history.window = append(s.history.window, e)
-	s.history.keep(e)
+	s.history.retainGlobal(e)
 	if of, ok := s.pairs[e.Fact.Pair]; ok {
-		of.kept = of.kept.with(e)
+		of.kept = of.kept.withEvent(e)
 	}
 	return nil
 }

@@ -20,17 +20,17 @@ func bytesReader(b []byte) io.Reader { return bytes.NewReader(b) }
 
 func TestASnapshotIsTheMomentItWasTaken(t *testing.T) {
 	n := newNode(t)
-	n.life()
-	want := n.image()
+	n.writeLifeCycle()
+	want := n.snapshotBytes()
 	write, err := n.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.must("id-stock", pair.Note{Kind: pair.FactWouldFailOver})
-	n.must("later", create("later"))
-	n.must("id-new", pair.Remove{})
-	n.put(EncodeRestore(7, 0))
-	n.put(EncodeRemoveNode("w0"))
+	n.mustApply("id-stock", pair.Note{Kind: pair.FactWouldFailOver})
+	n.mustApply("later", create("later"))
+	n.mustApply("id-new", pair.Remove{})
+	n.applyEntry(EncodeRestore(7, 0))
+	n.applyEntry(EncodeRemoveNode("w0"))
 	var got bytes.Buffer
 	if err := write(&got); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestASnapshotIsTheMomentItWasTaken(t *testing.T) {
 	if !bytes.Equal(got.Bytes(), want) {
 		t.Error("entries behind the snapshot are in it")
 	}
-	if bytes.Equal(n.image(), want) {
+	if bytes.Equal(n.snapshotBytes(), want) {
 		t.Error("entries behind the snapshot are lost")
 	}
 }
@@ -52,20 +52,20 @@ func TestRestoredNodesStayTheSame(t *testing.T) {
 		entries := rapid.IntRange(1, 120).Draw(rt, "entries")
 		for range entries {
 			data := drawEntry(rt, a)
-			got := a.put(data)
+			got := a.applyEntry(data)
 			if want := b.Apply(a.index, a.term, data); !reflect.DeepEqual(got, want) {
 				rt.Fatalf("results differ: %+v and %+v", got, want)
 			}
 			switch rapid.IntRange(0, 20).Draw(rt, "then") {
 			case 0:
-				b = restored(t, a.image())
+				b = restoreFrom(t, a.snapshotBytes())
 			case 1:
-				a.image()
+				a.snapshotBytes()
 			case 2:
 				a.term++
 			}
 		}
-		if !bytes.Equal(a.image(), image(t, b)) {
+		if !bytes.Equal(a.snapshotBytes(), snapshotBytes(t, b)) {
 			rt.Fatalf("snapshots differ")
 		}
 		if !reflect.DeepEqual(a.Pairs(), b.Pairs()) || !slices.Equal(a.Nodes(), b.Nodes()) {
@@ -126,9 +126,9 @@ func drawEntry(t *rapid.T, n *node) []byte {
 
 func TestADamagedSnapshotIsRefused(t *testing.T) {
 	n := newNode(t)
-	n.ready("id", "sales")
-	n.put(EncodeSetNode(Node{ID: "w"}))
-	whole := n.image()
+	n.createReadyPair("id", "sales")
+	n.applyEntry(EncodeSetNode(Node{ID: "w"}))
+	whole := n.snapshotBytes()
 	l := New()
 	for i := range whole {
 		if err := l.Restore(bytesReader(whole[:i])); !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -159,7 +159,7 @@ func (f failing) Write([]byte) (int, error) { return 0, f.err }
 
 func TestAFailedWriteIsAnError(t *testing.T) {
 	n := newNode(t)
-	n.life()
+	n.writeLifeCycle()
 	write, _ := n.Snapshot()
 	full := errors.New("disk is full")
 	if err := write(failing{full}); !errors.Is(err, full) {
@@ -230,10 +230,10 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 
 func TestRestoreOpensANewGeneration(t *testing.T) {
 	n := newNode(t)
-	n.life()
-	n.ready("id-late", "late")
+	n.writeLifeCycle()
+	n.createReadyPair("id-late", "late")
 	old := n.Pairs()
-	l := restored(t, n.image())
+	l := restoreFrom(t, n.snapshotBytes())
 	l.Apply(l.AppliedIndex()+1, 9, EncodeRestore(2, 1_800_000_000_000))
 	if l.Generation() != 2 || len(l.Pairs()) != len(old) || !slices.Equal(l.Nodes(), n.Nodes()) {
 		t.Errorf("generation %d with %d pairs, want 2 with %d; nodes %v", l.Generation(), len(l.Pairs()), len(old), l.Nodes())
@@ -259,12 +259,12 @@ func TestRestoreOpensANewGeneration(t *testing.T) {
 // FuzzRestore looks for input that does worse than to be refused.
 func FuzzRestore(f *testing.F) {
 	n := newNode(f)
-	n.life()
-	f.Add(n.image())
+	n.writeLifeCycle()
+	f.Add(n.snapshotBytes())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		l := New()
 		if l.Restore(bytes.NewReader(data)) == nil {
-			restored(t, image(t, l))
+			restoreFrom(t, snapshotBytes(t, l))
 		}
 	})
 }
@@ -272,18 +272,18 @@ func FuzzRestore(f *testing.F) {
 // FuzzApply looks for an entry that does worse than to stop the node with a clear text.
 func FuzzApply(f *testing.F) {
 	n := newNode(f)
-	n.life()
+	n.writeLifeCycle()
 	for _, e := range n.log {
 		f.Add(e.data)
 	}
 	f.Add(EncodeRaise(Level + 1))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		n := newNode(t)
-		n.ready("id", "sales")
+		n.createReadyPair("id", "sales")
 		defer func() {
 			if said := recover(); said != nil {
 				text, _ := said.(string)
-				if !strings.HasPrefix(text, "ledger: log entry 9: ") || !strings.HasSuffix(text, upgrade) {
+				if !strings.HasPrefix(text, "ledger: log entry 9: ") || !strings.HasSuffix(text, upgradeHint) {
 					panic(said)
 				}
 			}

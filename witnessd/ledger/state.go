@@ -61,13 +61,13 @@ type state struct {
 // entry is a pair or its tombstone, with its retained events.
 type entry struct {
 	record pair.Record
-	kept   share
+	kept   pairHistory
 }
 
 func newState() state { return state{pairs: map[pair.ID]*entry{}} }
 
 // applyEntry executes one log entry, whose index must be higher than all applied before.
-func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
+func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 	if index <= s.applied {
 		panic(fmt.Sprintf("ledger: log entry %d comes after entry %d", index, s.applied))
 	}
@@ -76,17 +76,17 @@ func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 	var changes []*Change
 	switch b := e.GetBody().(type) {
 	case *logv1.Entry_Command:
-		if c := d.command(b.Command); d.err == nil {
-			result, changes = s.command(c, term)
+		if c := d.decodeCommand(b.Command); d.err == nil {
+			result, changes = s.applyCommand(c, term)
 		}
 	case *logv1.Entry_Restore:
-		result, changes = s.restore(term, b.Restore.GetGeneration(), b.Restore.GetAtMs())
+		result, changes = s.applyRestore(term, b.Restore.GetGeneration(), b.Restore.GetAtMs())
 	case *logv1.Entry_SetNode:
 		result, changes = s.setNode(toNode(b.SetNode.GetNode()))
 	case *logv1.Entry_RemoveNode:
 		changes = s.removeNode(b.RemoveNode.GetId())
 	case *logv1.Entry_Raise:
-		if err := s.raise(b.Raise.GetLevel()); err != nil {
+		if err := s.raiseLevel(b.Raise.GetLevel()); err != nil {
 			d.fail("%v", err)
 		}
 	case *logv1.Entry_CreateToken:
@@ -101,17 +101,17 @@ func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 	case *logv1.Entry_SetLabels:
 		result = s.setLabels(b.SetLabels)
 	case *logv1.Entry_Delivered:
-		s.deliver(b.Delivered.GetCursors())
+		s.advanceCursors(b.Delivered.GetCursors())
 	case *logv1.Entry_StartCampaign:
-		if c := d.campaign(b.StartCampaign); d.err == nil {
+		if c := d.decodeCampaign(b.StartCampaign); d.err == nil {
 			result, changes = s.startCampaign(c)
 		}
 	case *logv1.Entry_StepCampaign:
-		if step := d.campaignStep(b.StepCampaign.GetStep()); d.err == nil {
+		if step := d.decodeCampaignStep(b.StepCampaign.GetStep()); d.err == nil {
 			result = s.moveCampaign(b.StepCampaign.GetId(), step)
 		}
 	case *logv1.Entry_EndCampaign:
-		if left := d.campaignSteps(b.EndCampaign.GetLeft()); d.err == nil {
+		if left := d.decodeCampaignSteps(b.EndCampaign.GetLeft()); d.err == nil {
 			result, changes = s.endCampaign(b.EndCampaign.GetId(), toCampaignOutcome(b.EndCampaign.GetOutcome()), left)
 		}
 	default:
@@ -120,10 +120,10 @@ func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 		}
 	}
 	if d.err != nil {
-		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, d.err, upgrade))
+		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, d.err, upgradeHint))
 	}
 	if e.GetAudit() != nil {
-		changes = append(changes, s.audit(e, result.Refusal))
+		changes = append(changes, s.applyAudit(e, result.Refusal))
 	}
 	s.applied = index
 	result.Index = index
@@ -134,10 +134,10 @@ func (s *state) apply(index, term uint64, e *logv1.Entry) (Result, []*Change) {
 }
 
 // applyCommand applies a command to its pair and records the resulting events, or returns a refusal.
-func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
-	before, refusal := s.subject(c)
+func (s *state) applyCommand(c pair.Command, term uint64) (Result, []*Change) {
+	before, refusal := s.findTarget(c)
 	if refusal == nil {
-		refusal = s.mayBegin(c.Body)
+		refusal = s.checkCampaignRunning(c.Body)
 	}
 	if refusal != nil {
 		return Result{Record: before.record, Refusal: refusal}, nil
@@ -162,23 +162,23 @@ func (s *state) command(c pair.Command, term uint64) (Result, []*Change) {
 		asked.Request = end.Measured // the chain covers this field, and clients read the figures from it
 	}
 	for _, f := range facts {
-		event := s.history.append(s.chained(), c.At, f, asked)
+		event := s.history.append(s.chainEnabled(), c.At, f, asked)
 		change.Events = append(change.Events, *event)
-		next.kept = next.kept.with(event)
+		next.kept = next.kept.withEvent(event)
 	}
 	if after.Stage == pair.StageRemoved {
-		left := next.kept.last(keptRemoved, keptRemoved)
-		next.kept = share{recent: slices.Clone(left.recent), lasting: slices.Clone(left.lasting)}
+		left := next.kept.trimTo(keptRemoved, keptRemoved)
+		next.kept = pairHistory{recent: slices.Clone(left.recent), longTerm: slices.Clone(left.longTerm)}
 	}
-	s.put(next, before.record.Stage)
-	s.followCampaign(before.record, after)
+	s.putEntry(next, before.record.Stage)
+	s.updateCampaignStep(before.record, after)
 	return Result{Record: after, Facts: facts}, []*Change{change}
 }
 
 // findTarget returns the entry that a command applies to. For a new pair that is an empty record at the
 // generation's first revision, which Create must match like any other command.
-func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
-	there, exists := s.pairs[c.Pair]
+func (s *state) findTarget(c pair.Command) (entry, *pair.Refusal) {
+	existing, exists := s.pairs[c.Pair]
 	b, create := c.Body.(pair.Create)
 	switch {
 	case !create && !exists:
@@ -186,16 +186,16 @@ func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
 			Reason: pair.ReasonUnknownPair, Detail: fmt.Sprintf("no pair has the id %s", c.Pair),
 		}
 	case !create:
-		return *there, nil
+		return *existing, nil
 	case c.Pair == "":
 		return entry{}, &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "a new pair must have an id"}
 	case exists:
-		return *there, &pair.Refusal{
+		return *existing, &pair.Refusal{
 			Reason: pair.ReasonNameTaken, Do: "choose another id",
-			Detail: fmt.Sprintf("id %s is already used by pair %s", c.Pair, there.record.Name),
+			Detail: fmt.Sprintf("id %s is already used by pair %s", c.Pair, existing.record.Name),
 		}
 	}
-	if i, taken := s.find(b.Name); taken {
+	if i, taken := s.findByName(b.Name); taken {
 		return *s.pairs[s.live[i]], &pair.Refusal{
 			Reason: pair.ReasonNameTaken, Do: "choose another name",
 			Detail: fmt.Sprintf("pair %s exists", b.Name),
@@ -205,13 +205,13 @@ func (s *state) subject(c pair.Command) (entry, *pair.Refusal) {
 }
 
 // putEntry stores a pair's entry. was is the pair's previous stage, or zero if it is new.
-func (s *state) put(e *entry, was pair.Stage) {
+func (s *state) putEntry(e *entry, was pair.Stage) {
 	if s.shared {
 		s.pairs, s.shared = maps.Clone(s.pairs), false
 	}
 	wasLive := was != 0 && was != pair.StageRemoved
 	if isLive := e.record.Stage != pair.StageRemoved; isLive != wasLive {
-		i, _ := s.find(e.record.Name)
+		i, _ := s.findByName(e.record.Name)
 		if isLive {
 			s.live = slices.Insert(s.live, i, e.record.ID)
 		} else {
@@ -222,7 +222,7 @@ func (s *state) put(e *entry, was pair.Stage) {
 }
 
 // findByName returns the index of a name in live, and whether the name exists.
-func (s *state) find(name string) (int, bool) {
+func (s *state) findByName(name string) (int, bool) {
 	return slices.BinarySearchFunc(s.live, name, func(id pair.ID, name string) int {
 		return cmp.Compare(s.pairs[id].record.Name, name)
 	})
@@ -230,7 +230,7 @@ func (s *state) find(name string) (int, bool) {
 
 // applyRestore starts a new generation by applying a Restore command to each live pair (rule R15). It also ends
 // running campaigns, with a detail that is replicated state and must not be reworded.
-func (s *state) restore(term, generation uint64, at int64) (Result, []*Change) {
+func (s *state) applyRestore(term, generation uint64, at int64) (Result, []*Change) {
 	if generation == 0 {
 		generation = s.generation + 1
 	}
@@ -245,7 +245,7 @@ func (s *state) restore(term, generation uint64, at int64) (Result, []*Change) {
 	var result Result
 	var changes []*Change
 	for _, id := range slices.Clone(s.live) {
-		one, change := s.command(pair.Command{
+		one, change := s.applyCommand(pair.Command{
 			Pair: id, Revision: s.pairs[id].record.Revision, Term: pair.Term(term), At: at,
 			Body: pair.Restore{Generation: generation},
 		}, term)

@@ -39,7 +39,7 @@ func fromCost(c *pair.Cost) *logv1.Cost {
 		To: string(c.To), AtMs: c.At, Served: c.Served, Toll: fromToll(&c.Toll)}
 }
 
-func (d *decoder) cost(m *logv1.Cost) *pair.Cost {
+func (d *decoder) decodeCost(m *logv1.Cost) *pair.Cost {
 	if m == nil {
 		return nil
 	}

@@ -127,7 +127,7 @@ func (s *state) dropToken(id string) {
 	delete(s.tokens, id)
 }
 
-func (s *state) takeToken(m *logv1.Token) error {
+func (s *state) loadToken(m *logv1.Token) error {
 	t, err := toToken(m)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 func TestTokens(t *testing.T) {
 	n := newNode(t)
 	good := Token{ID: "t", Hash: [32]byte{7}, Host: "db1", Expires: 1000}
-	renew := func() { n.put(EncodeCreateToken(good, 1)) }
+	renew := func() { n.applyEntry(EncodeCreateToken(good, 1)) }
 	for _, c := range []struct {
 		what   string
 		change func(*Token)
@@ -31,7 +31,7 @@ func TestTokens(t *testing.T) {
 		used := good
 		c.change(&used)
 		got := pair.Reason("")
-		if r := n.put(EncodeUseToken(used, c.at)); r.Refusal != nil {
+		if r := n.applyEntry(EncodeUseToken(used, c.at)); r.Refusal != nil {
 			got = r.Refusal.Reason
 		}
 		if got != c.want {
@@ -39,13 +39,13 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	renew()
-	if got := restored(t, n.image()).Tokens(); len(got) != 1 || got[0] != good {
+	if got := restoreFrom(t, n.snapshotBytes()).Tokens(); len(got) != 1 || got[0] != good {
 		t.Errorf("behind a snapshot: %v", got)
 	}
-	if r := n.put(EncodeRevokeToken("t")); r.Refusal != nil || len(n.Tokens()) != 0 {
+	if r := n.applyEntry(EncodeRevokeToken("t")); r.Refusal != nil || len(n.Tokens()) != 0 {
 		t.Errorf("revoked: %v, %v", r.Refusal, n.Tokens())
 	}
-	if r := n.put(EncodeRevokeToken("t")); r.Refusal == nil || r.Refusal.Reason != ReasonTokenUnknown {
+	if r := n.applyEntry(EncodeRevokeToken("t")); r.Refusal == nil || r.Refusal.Reason != ReasonTokenUnknown {
 		t.Errorf("revoked twice: %v", r.Refusal)
 	}
 }
@@ -54,7 +54,7 @@ func TestTokens(t *testing.T) {
 func TestTokensAreBounded(t *testing.T) {
 	n := newNode(t)
 	create := func(i int, at int64) pair.Reason {
-		r := n.put(EncodeCreateToken(Token{ID: fmt.Sprint(i), Host: "h", Expires: 100}, at))
+		r := n.applyEntry(EncodeCreateToken(Token{ID: fmt.Sprint(i), Host: "h", Expires: 100}, at))
 		if r.Refusal != nil {
 			return r.Refusal.Reason
 		}

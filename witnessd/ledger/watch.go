@@ -32,7 +32,7 @@ func (l *Ledger) Watch(ctx context.Context) *Watch {
 	w.stop = context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		w.end(context.Cause(ctx))
+		w.closeLocked(context.Cause(ctx))
 	})
 	return w
 }
@@ -51,16 +51,16 @@ func (w *Watch) Err() error {
 }
 
 // sendLocked delivers a change, or ends the watch if its buffer is full, because Apply must never block.
-func (w *Watch) offer(c *Change) {
+func (w *Watch) sendLocked(c *Change) {
 	select {
 	case w.changes <- c:
 	default:
-		w.end(ErrLagged)
+		w.closeLocked(ErrLagged)
 	}
 }
 
 // closeLocked ends the watch. Only the first error is kept.
-func (w *Watch) end(err error) {
+func (w *Watch) closeLocked(err error) {
 	if w.err != nil {
 		return
 	}

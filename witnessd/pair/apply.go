@@ -20,11 +20,11 @@ import "fmt"
 // Refusals are not stored, apart from their Reason, and text that the leader puts into a Command is replicated
 // through the log. Both can be reworded.
 func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
-	if refusal := r.compare(c, entry); refusal != nil {
+	if refusal := r.checkRevisionAndTerm(c, entry); refusal != nil {
 		return r, nil, refusal
 	}
 	next := r
-	fact, refusal := next.change(c)
+	fact, refusal := next.applyBody(c)
 	if refusal != nil {
 		return r, nil, refusal
 	}
@@ -35,7 +35,7 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 			next.EpochChanged = next.Changed
 		}
 	}
-	facts := append([]Fact{fact}, next.missed(r.Cost)...)
+	facts := append([]Fact{fact}, next.missedTargets(r.Cost)...)
 	facts = append(facts, next.dropDrill()...)
 	for i := range facts {
 		facts[i].Revision, facts[i].Epoch = next.Revision, next.Epoch
@@ -43,17 +43,17 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 	return next, facts, nil
 }
 
-const readAgain = "reload the pair and retry"
+const reloadAndRetry = "reload the pair and retry"
 
 // StaleRevision returns the refusal for a request that is based on an outdated revision of the pair (rule R6).
 func StaleRevision(r Record, decidedOn Revision) *Refusal {
-	return refuse(ReasonStaleRevision, readAgain, "the request is based on revision %v of pair %s, which is now at %v",
-		decidedOn, r.Name, r.Revision)
+	return refuse(ReasonStaleRevision, reloadAndRetry,
+		"the request is based on revision %v of pair %s, which is now at %v", decidedOn, r.Name, r.Revision)
 }
 
 // checkRevisionAndTerm enforces rule R6: the revision and the term on which the command was decided must still be
 // current.
-func (r Record) compare(c Command, entry Term) *Refusal {
+func (r Record) checkRevisionAndTerm(c Command, entry Term) *Refusal {
 	_, create := c.Body.(Create)
 	_, restore := c.Body.(Restore)
 	switch {
@@ -70,22 +70,22 @@ func (r Record) compare(c Command, entry Term) *Refusal {
 }
 
 // applyBody dispatches on the command's body. It mutates r, a copy that the caller discards on a refusal.
-func (r *Record) change(c Command) (Fact, *Refusal) {
+func (r *Record) applyBody(c Command) (Fact, *Refusal) {
 	switch b := c.Body.(type) {
 	case Create:
-		return r.create(c.Pair, b)
+		return r.applyCreate(c.Pair, b)
 	case Announce:
-		return r.announce(b)
+		return r.applyAnnounce(b)
 	case Begin:
-		return r.begin()
+		return r.applyBegin()
 	case Arm:
-		return r.arm(b)
+		return r.applyArm(b)
 	case Expose:
-		return r.expose(b)
+		return r.applyExpose(b)
 	case Promote:
-		return r.promote(b, c.At)
+		return r.applyPromote(b, c.At)
 	case Reinstate:
-		return r.reinstate(b)
+		return r.applyReinstate(b)
 	case SetMode:
 		return r.setMode(b)
 	case SetPolicy:
@@ -101,16 +101,16 @@ func (r *Record) change(c Command) (Fact, *Refusal) {
 	case ReplaceMirror:
 		return r.replaceMirror(b)
 	case Remove:
-		return r.remove(b, c.At)
+		return r.applyRemove(b, c.At)
 	case Restore:
-		return r.restore(b)
+		return r.applyRestore(b)
 	case Adopt:
 		if b.Override {
 			return r.adoptOverride(b, c.At)
 		}
-		return r.adopt(b)
+		return r.applyAdopt(b)
 	case Share:
-		return r.share(b)
+		return r.applyShare(b)
 	case SettleShared:
 		return r.settleShared(b)
 	case StartDrill:
@@ -127,13 +127,13 @@ func (r *Record) change(c Command) (Fact, *Refusal) {
 		if b.Toll != nil && (r.Cost == nil || r.Cost.Served) {
 			r.Cost = &Cost{To: host, At: c.At - b.Toll.Outage.Milliseconds(), Served: true, Toll: *b.Toll}
 		}
-		return r.fact(b.Kind, host, "%s", b.Cause), nil
+		return r.newFact(b.Kind, host, "%s", b.Cause), nil
 	default:
 		panic(fmt.Sprintf("pair: command %T is not known to this version: upgrade this node", c.Body))
 	}
 }
 
-func (r *Record) create(id ID, b Create) (Fact, *Refusal) {
+func (r *Record) applyCreate(id ID, b Create) (Fact, *Refusal) {
 	if r.Stage != 0 {
 		return Fact{}, refuse(ReasonNameTaken, "choose another name", "pair %s exists", r.Name)
 	}
@@ -143,67 +143,67 @@ func (r *Record) create(id ID, b Create) (Fact, *Refusal) {
 	r.ID, r.Name, r.Members, r.Stage = id, b.Name, b.Members, StageForming
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
 	r.Right, r.Mode, r.Policy, r.LongestLease = RightSole, b.Mode, b.Policy, b.Policy.Lease
-	f := r.fact(FactCreated, b.Primary, "created with primary %s and mirror %s", r.Primary, r.Mirror)
+	f := r.newFact(FactCreated, b.Primary, "created with primary %s and mirror %s", r.Primary, r.Mirror)
 	f.By = b.By
 	return f, nil
 }
 
-func (r *Record) announce(b Announce) (Fact, *Refusal) {
-	i := r.index(b.Member.Host)
+func (r *Record) applyAnnounce(b Announce) (Fact, *Refusal) {
+	i := r.memberIndex(b.Member.Host)
 	if i < 0 || r.Members[i].Instance != b.Member.Instance {
 		return Fact{}, refuse(ReasonBadSpec, "", "host %s instance %s is not a member of pair %s",
 			b.Member.Host, b.Member.Instance, r.Name)
 	}
 	r.Members[i] = b.Member
-	return r.fact(FactAnnounced, b.Member.Host, "%s announced %s at %s", b.Member.Host,
+	return r.newFact(FactAnnounced, b.Member.Host, "%s announced %s at %s", b.Member.Host,
 		b.Member.Engine, b.Member.ServiceAddress), nil
 }
 
-func (r *Record) begin() (Fact, *Refusal) {
+func (r *Record) applyBegin() (Fact, *Refusal) {
 	if r.Stage != StageForming {
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v, not forming", r.Name, r.Stage)
 	}
 	r.Stage, r.Epoch = StageReady, 1
-	return r.fact(FactFormed, r.Primary, "formed: %s is primary, %s mirror", r.Primary, r.Mirror), nil
+	return r.newFact(FactFormed, r.Primary, "formed: %s is primary, %s mirror", r.Primary, r.Mirror), nil
 }
 
 // applyArm, like applyExpose, raises the revision even if the right does not change, because the agent waits for
 // a revision above the one in its request (rule R8).
-func (r *Record) arm(b Arm) (Fact, *Refusal) {
+func (r *Record) applyArm(b Arm) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady || b.Host != r.Primary:
 		return Fact{}, refuse(ReasonNotPrimary, "", "%s is not the primary of pair %s", b.Host, r.Name)
 	case r.Mode != ModeAutomatic:
 		return Fact{}, refuse(ReasonNotAutomatic, "resume the pair first", "pair %s is in mode %v", r.Name, r.Mode)
 	case r.Procedure != nil && r.Procedure.Step != StepPromote:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightLeased
-	return r.fact(FactArmed, b.Host, "%s is synchronized; armed", r.Mirror), nil
+	return r.newFact(FactArmed, b.Host, "%s is synchronized; armed", r.Mirror), nil
 }
 
 // applyExpose refuses while a forced failover waits for the primary's leases to expire, because a sole right
 // never expires.
-func (r *Record) expose(b Expose) (Fact, *Refusal) {
+func (r *Record) applyExpose(b Expose) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady || b.Host != r.Primary:
 		return Fact{}, refuse(ReasonNotPrimary, "", "%s is not the primary of pair %s", b.Host, r.Name)
-	case withheld(*r):
-		return Fact{}, r.busy()
+	case leasesWithheld(*r):
+		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightSole
-	return r.fact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil
+	return r.newFact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil
 }
 
 // applyPromote leaves the right unchanged: the new primary holds commits until it has exposed (rule R8).
-func (r *Record) promote(b Promote, at int64) (Fact, *Refusal) {
+func (r *Record) applyPromote(b Promote, at int64) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case b.To != r.Mirror:
 		return Fact{}, refuse(ReasonAlreadyPrimary, "", "%s is not the mirror of pair %s", b.To, r.Name)
 	case r.Procedure != nil && r.Procedure.ID != b.Procedure:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	case r.Procedure != nil && r.Procedure.Epoch != r.Epoch:
 		return Fact{}, refuse(ReasonStaleEpoch, "", "procedure %s ends epoch %d, not %d",
 			b.Procedure, r.Procedure.Epoch, r.Epoch)
@@ -219,17 +219,17 @@ func (r *Record) promote(b Promote, at int64) (Fact, *Refusal) {
 	r.Primary, r.Mirror = r.Mirror, r.Primary
 	r.Epoch++
 	if b.Toll != nil || !OfDrill(p.ID) { // see MeasuredByDrill
-		r.Cost = b.Toll.begin(p, at)
+		r.Cost = b.Toll.startCost(p, at)
 	}
-	return r.fact(FactPromoted, b.To, "%s promoted: %s", b.To, b.Cause), nil
+	return r.newFact(FactPromoted, b.To, "%s promoted: %s", b.To, b.Cause), nil
 }
 
-func (r *Record) reinstate(b Reinstate) (Fact, *Refusal) {
+func (r *Record) applyReinstate(b Reinstate) (Fact, *Refusal) {
 	if r.Stage != StageReady {
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	}
 	r.Epoch++
-	return r.fact(FactReinstated, r.Primary, "%s reinstated: %s", r.Primary, b.Cause), nil
+	return r.newFact(FactReinstated, r.Primary, "%s reinstated: %s", r.Primary, b.Cause), nil
 }
 
 func (r *Record) setMode(b SetMode) (Fact, *Refusal) {
@@ -237,13 +237,13 @@ func (r *Record) setMode(b SetMode) (Fact, *Refusal) {
 	case b.Mode < ModeAutomatic || b.Mode > ModeObserve:
 		return Fact{}, refuse(ReasonBadSpec, "", "mode is not valid")
 	case r.Procedure != nil:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	}
 	r.Mode, r.Pause = b.Mode, b.Pause
 	if b.Mode != ModeAutomatic {
 		r.Right = RightSole
 	}
-	f := r.fact(FactModeChanged, r.Primary, "mode is now %v", b.Mode)
+	f := r.newFact(FactModeChanged, r.Primary, "mode is now %v", b.Mode)
 	if b.Pause.Reason != "" {
 		f.Cause += ": " + b.Pause.Reason
 	}
@@ -258,7 +258,7 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	before, drills := r.Policy.Targets, r.Policy.Drills
 	r.Policy = b.Policy
 	r.LongestLease = max(r.LongestLease, b.Policy.Lease)
-	f := r.fact(FactPolicyChanged, r.Primary, "profile is now %s (lease %v)", b.Policy.Profile, b.Policy.Lease)
+	f := r.newFact(FactPolicyChanged, r.Primary, "profile is now %s (lease %v)", b.Policy.Profile, b.Policy.Lease)
 	if before != b.Policy.Targets { // otherwise keep the wording of earlier releases; see Apply
 		f.Cause += fmt.Sprintf(", RTO %v, RPO %v", b.Policy.RTO, b.Policy.RPO)
 	}
@@ -274,7 +274,7 @@ func (r *Record) lowerLongest(b LowerLongest) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonBadSpec, "", "longest lease %v cannot become %v", r.LongestLease, b.To)
 	}
 	r.LongestLease = b.To
-	return r.fact(FactLongestLowered, r.Primary, "no lease longer than %v is outstanding", b.To), nil
+	return r.newFact(FactLongestLowered, r.Primary, "no lease longer than %v is outstanding", b.To), nil
 }
 
 func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
@@ -283,7 +283,7 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	case p.Kind < KindFailover || p.Kind > KindRestart || p.Step < StepRelease || p.Step > StepRestart:
 		return Fact{}, refuse(ReasonBadSpec, "", "procedure is not valid")
 	case p.Epoch != r.Epoch:
@@ -291,7 +291,7 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 			"the request is based on epoch %d of pair %s, which is now at %d", p.Epoch, r.Name, r.Epoch)
 	}
 	r.Procedure = &p
-	return r.fact(FactProcedureStarted, p.Target, "%v to %s started: %s", p.Kind, p.Target, orNone(p.Reason)), nil
+	return r.newFact(FactProcedureStarted, p.Target, "%v to %s started: %s", p.Kind, p.Target, orNone(p.Reason)), nil
 }
 
 func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
@@ -307,7 +307,7 @@ func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
 		p.Kind = KindSwitchover // the switchover restarts the former primary's database
 	}
 	r.Procedure = &p
-	return r.fact(FactProcedureStepped, p.Target, "%v: %v (%s)", p.Kind, p.Step, b.Cause), nil
+	return r.newFact(FactProcedureStepped, p.Target, "%v: %v (%s)", p.Kind, p.Step, b.Cause), nil
 }
 
 func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
@@ -321,11 +321,11 @@ func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
 	kind, word := FactProcedureDone, "done"
 	if !b.Done {
 		kind, word = FactProcedureFailed, "failed"
-	} else if r.Cost.of(b.ID) {
-		r.Cost = r.Cost.end(at)
+	} else if r.Cost.isOpenFor(b.ID) {
+		r.Cost = r.Cost.completedAt(at)
 		b.Detail += "; " + r.costText()
 	}
-	f := r.fact(kind, p.Target, "%v to %s %s: %s", p.Kind, p.Target, word, orNone(b.Detail))
+	f := r.newFact(kind, p.Target, "%v to %s %s: %s", p.Kind, p.Target, word, orNone(b.Detail))
 	r.Last = &Outcome{Procedure: p, Done: b.Done, Reason: b.Reason, Detail: b.Detail, Ended: at}
 	r.Procedure = nil
 	return f, nil
@@ -336,7 +336,7 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	case r.Right != RightSole:
 		return Fact{}, refuse(ReasonRightSole, "pause the pair first",
 			"the hosts of pair %s can be changed only while it is not armed (right: sole)", r.Name)
@@ -347,21 +347,21 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 			"host name %q and instance name %q are not both valid", b.Member.Host, b.Member.Instance)
 	}
 	old := r.Mirror
-	r.Members[r.index(old)] = b.Member
+	r.Members[r.memberIndex(old)] = b.Member
 	// The primary's agent announces itself again once it has learned of the new mirror; see knowsMirror.
-	r.Members[r.index(r.Primary)].LinkAddress = ""
+	r.Members[r.memberIndex(r.Primary)].LinkAddress = ""
 	r.Mirror = b.Member.Host
 	r.Epoch++
-	f := r.fact(FactMirrorReplaced, b.Member.Host, "mirror %s replaced by %s", old, b.Member.Host)
+	f := r.newFact(FactMirrorReplaced, b.Member.Host, "mirror %s replaced by %s", old, b.Member.Host)
 	f.By = b.By
 	return f, nil
 }
 
-func (r *Record) remove(b Remove, at int64) (Fact, *Refusal) {
+func (r *Record) applyRemove(b Remove, at int64) (Fact, *Refusal) {
 	if r.Stage != StageForming && (r.Procedure == nil || r.Procedure.Kind != KindRemove) {
 		return Fact{}, refuse(ReasonNoProcedure, "", "pair %s can be removed only by a remove procedure", r.Name)
 	}
-	f := r.fact(FactRemoved, r.Primary, "removed: %s", b.Cause)
+	f := r.newFact(FactRemoved, r.Primary, "removed: %s", b.Cause)
 	if r.Procedure != nil {
 		r.Last = &Outcome{Procedure: *r.Procedure, Done: true, Detail: b.Cause, Ended: at}
 	}
@@ -369,7 +369,7 @@ func (r *Record) remove(b Remove, at int64) (Fact, *Refusal) {
 	return f, nil
 }
 
-func (r *Record) restore(b Restore) (Fact, *Refusal) {
+func (r *Record) applyRestore(b Restore) (Fact, *Refusal) {
 	if b.Generation > MaximumGeneration {
 		return Fact{}, refuse(ReasonBadSpec, "", "generation %d of pair %s is above %d", b.Generation, r.Name,
 			MaximumGeneration)
@@ -387,19 +387,19 @@ func (r *Record) restore(b Restore) (Fact, *Refusal) {
 	// Apply adds one, as for every command.
 	r.Revision = NewRevision(b.Generation)
 	r.Procedure = nil
-	return r.fact(FactRestored, r.Primary, "witness restored from a snapshot, generation %d", b.Generation), nil
+	return r.newFact(FactRestored, r.Primary, "witness restored from a snapshot, generation %d", b.Generation), nil
 }
 
-func (r *Record) adopt(b Adopt) (Fact, *Refusal) {
-	if r.Stage != StageRestored && r.Stage != StageForming || r.index(b.Primary) < 0 || b.Epoch <= r.Epoch {
+func (r *Record) applyAdopt(b Adopt) (Fact, *Refusal) {
+	if r.Stage != StageRestored && r.Stage != StageForming || r.memberIndex(b.Primary) < 0 || b.Epoch <= r.Epoch {
 		return Fact{}, refuse(ReasonRestored, "", "pair %s cannot adopt epoch %d of %s", r.Name, b.Epoch, b.Primary)
 	}
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
-	return r.fact(FactAdopted, b.Primary, "after the restore %s is primary: %s", b.Primary, b.Cause), nil
+	return r.newFact(FactAdopted, b.Primary, "after the restore %s is primary: %s", b.Primary, b.Cause), nil
 }
 
-func (r *Record) busy() *Refusal {
+func (r *Record) refuseBusy() *Refusal {
 	p := r.Procedure
 	return refuse(ReasonProcedureUnderWay, "wait for it to finish",
 		"%v %s is under way for pair %s (step %v)", p.Kind, p.ID, r.Name, p.Step)

@@ -14,7 +14,7 @@ type Command struct {
 }
 
 // Body is the change that a command makes. Only the types below implement it.
-type Body interface{ body() }
+type Body interface{ isBody() }
 
 // Create creates a pair in StageForming.
 type Create struct {
@@ -153,29 +153,29 @@ type EndDrill struct {
 	Measured string
 }
 
-func (Create) body()         {}
-func (Announce) body()       {}
-func (Begin) body()          {}
-func (Arm) body()            {}
-func (Expose) body()         {}
-func (Promote) body()        {}
-func (Reinstate) body()      {}
-func (SetMode) body()        {}
-func (SetPolicy) body()      {}
-func (LowerLongest) body()   {}
-func (StartProcedure) body() {}
-func (StepProcedure) body()  {}
-func (EndProcedure) body()   {}
-func (ReplaceMirror) body()  {}
-func (Remove) body()         {}
-func (Restore) body()        {}
-func (Adopt) body()          {}
-func (Note) body()           {}
-func (Share) body()          {}
-func (SettleShared) body()   {}
-func (StartDrill) body()     {}
-func (StepDrill) body()      {}
-func (EndDrill) body()       {}
+func (Create) isBody()         {}
+func (Announce) isBody()       {}
+func (Begin) isBody()          {}
+func (Arm) isBody()            {}
+func (Expose) isBody()         {}
+func (Promote) isBody()        {}
+func (Reinstate) isBody()      {}
+func (SetMode) isBody()        {}
+func (SetPolicy) isBody()      {}
+func (LowerLongest) isBody()   {}
+func (StartProcedure) isBody() {}
+func (StepProcedure) isBody()  {}
+func (EndProcedure) isBody()   {}
+func (ReplaceMirror) isBody()  {}
+func (Remove) isBody()         {}
+func (Restore) isBody()        {}
+func (Adopt) isBody()          {}
+func (Note) isBody()           {}
+func (Share) isBody()          {}
+func (SettleShared) isBody()   {}
+func (StartDrill) isBody()     {}
+func (StepDrill) isBody()      {}
+func (EndDrill) isBody()       {}
 
 // MovesEpoch reports whether a command changes the epoch. No lease is granted between the decision on such a
 // command and its outcome (rule R3).

@@ -9,25 +9,25 @@ import (
 )
 
 // Named records to apply commands to.
-func none() pair.Record    { return pair.Record{} }
-func forming() pair.Record { return applied(none(), create()) }
-func sole() pair.Record    { return applied(forming(), pair.Begin{}) }
-func leased() pair.Record  { return applied(sole(), pair.Arm{Host: "a"}) }
-func manual() pair.Record  { return applied(sole(), pair.SetMode{Mode: pair.ModeManual}) }
-func removed() pair.Record { return applied(forming(), pair.Remove{Cause: "test"}) }
+func emptyRecord() pair.Record   { return pair.Record{} }
+func formingRecord() pair.Record { return applied(emptyRecord(), createCommand()) }
+func soleRecord() pair.Record    { return applied(formingRecord(), pair.Begin{}) }
+func leasedRecord() pair.Record  { return applied(soleRecord(), pair.Arm{Host: "a"}) }
+func pausedRecord() pair.Record  { return applied(soleRecord(), pair.SetMode{Mode: pair.ModeManual}) }
+func removedRecord() pair.Record { return applied(formingRecord(), pair.Remove{Cause: "test"}) }
 
-func restored() pair.Record { return applied(leased(), pair.Restore{Generation: 1}) }
+func restoredRecord() pair.Record { return applied(leasedRecord(), pair.Restore{Generation: 1}) }
 
-// started is a leased pair in a procedure, moved on to a step.
-func started(kind pair.ProcedureKind, step pair.ProcedureStep, accept bool) pair.Record {
-	r := applied(leased(), pair.StartProcedure{Procedure: procedure(kind, accept)})
+// recordInProcedure is a leased pair in a procedure, moved on to a step.
+func recordInProcedure(kind pair.ProcedureKind, step pair.ProcedureStep, accept bool) pair.Record {
+	r := applied(leasedRecord(), pair.StartProcedure{Procedure: newProcedure(kind, accept)})
 	if step != pair.StepRelease {
 		r = applied(r, pair.StepProcedure{ID: "x", Step: step, Timeout: time.Second})
 	}
 	return r
 }
 
-func procedure(kind pair.ProcedureKind, accept bool) pair.Procedure {
+func newProcedure(kind pair.ProcedureKind, accept bool) pair.Procedure {
 	return pair.Procedure{ID: "x", Kind: kind, Step: pair.StepRelease, Epoch: 1, Target: "b", Timeout: time.Second,
 		AcceptLoss: accept}
 }
@@ -40,7 +40,7 @@ func applied(r pair.Record, b pair.Body) pair.Record {
 	return next
 }
 
-func profile(name string) pair.Policy {
+func policyOf(name string) pair.Policy {
 	p, ok := pair.ProfilePolicy(name)
 	if !ok {
 		panic(name)
@@ -50,115 +50,115 @@ func profile(name string) pair.Policy {
 
 // TestEachCommand applies each kind of command where it may and where it may not be.
 func TestEachCommand(t *testing.T) {
-	bad := create()
+	bad := createCommand()
 	bad.Policy.Guard = 0
 	c := pair.Member{Host: "c", Instance: "db"}
-	fast := profile("fast")
+	fast := policyOf("fast")
 	for _, test := range []struct {
 		name string
 		to   pair.Record
 		body pair.Body
 		want pair.Reason // none: accepted
 	}{
-		{"create", none(), create(), pair.ReasonNone},
-		{"create what exists", sole(), create(), pair.ReasonNameTaken},
-		{"create with a policy that is not safe", none(), bad, pair.ReasonBadSpec},
-		{"create a removed pair", removed(), create(), pair.ReasonRemoved},
-		{"begin", forming(), pair.Begin{}, pair.ReasonNone},
-		{"begin twice", sole(), pair.Begin{}, pair.ReasonForming},
-		{"begin a restored pair", restored(), pair.Begin{}, pair.ReasonForming},
-		{"announce", sole(), pair.Announce{Member: pair.Member{Host: "b", Instance: "db", LinkAddress: "b:1"}}, pair.ReasonNone},
-		{"announce a stranger", sole(), pair.Announce{Member: c}, pair.ReasonBadSpec},
-		{"announce another instance", sole(), pair.Announce{Member: pair.Member{Host: "b", Instance: "x"}}, pair.ReasonBadSpec},
-		{"arm", sole(), pair.Arm{Host: "a"}, pair.ReasonNone},
-		{"arm again", leased(), pair.Arm{Host: "a"}, pair.ReasonNone},
-		{"arm by the mirror", sole(), pair.Arm{Host: "b"}, pair.ReasonNotPrimary},
-		{"arm while paused", manual(), pair.Arm{Host: "a"}, pair.ReasonNotAutomatic},
-		{"arm while a release is asked", started(pair.KindForced, pair.StepRelease, true), pair.Arm{Host: "a"},
+		{"create", emptyRecord(), createCommand(), pair.ReasonNone},
+		{"create what exists", soleRecord(), createCommand(), pair.ReasonNameTaken},
+		{"create with a policy that is not safe", emptyRecord(), bad, pair.ReasonBadSpec},
+		{"create a removed pair", removedRecord(), createCommand(), pair.ReasonRemoved},
+		{"begin", formingRecord(), pair.Begin{}, pair.ReasonNone},
+		{"begin twice", soleRecord(), pair.Begin{}, pair.ReasonForming},
+		{"begin a restored pair", restoredRecord(), pair.Begin{}, pair.ReasonForming},
+		{"announce", soleRecord(), pair.Announce{Member: pair.Member{Host: "b", Instance: "db", LinkAddress: "b:1"}}, pair.ReasonNone},
+		{"announce a stranger", soleRecord(), pair.Announce{Member: c}, pair.ReasonBadSpec},
+		{"announce another instance", soleRecord(), pair.Announce{Member: pair.Member{Host: "b", Instance: "x"}}, pair.ReasonBadSpec},
+		{"arm", soleRecord(), pair.Arm{Host: "a"}, pair.ReasonNone},
+		{"arm again", leasedRecord(), pair.Arm{Host: "a"}, pair.ReasonNone},
+		{"arm by the mirror", soleRecord(), pair.Arm{Host: "b"}, pair.ReasonNotPrimary},
+		{"arm while paused", pausedRecord(), pair.Arm{Host: "a"}, pair.ReasonNotAutomatic},
+		{"arm while a release is asked", recordInProcedure(pair.KindForced, pair.StepRelease, true), pair.Arm{Host: "a"},
 			pair.ReasonProcedureUnderWay},
-		{"arm while the new primary comes up", started(pair.KindFailover, pair.StepPromote, false), pair.Arm{Host: "a"},
+		{"arm while the new primary comes up", recordInProcedure(pair.KindFailover, pair.StepPromote, false), pair.Arm{Host: "a"},
 			pair.ReasonNone},
-		{"arm while forming", forming(), pair.Arm{Host: "a"}, pair.ReasonNotPrimary},
-		{"arm a pair that is not", none(), pair.Arm{Host: "a"}, pair.ReasonUnknownPair},
-		{"expose", leased(), pair.Expose{Host: "a"}, pair.ReasonNone},
-		{"expose again", sole(), pair.Expose{Host: "a"}, pair.ReasonNone},
-		{"expose by the mirror", leased(), pair.Expose{Host: "b"}, pair.ReasonNotPrimary},
-		{"expose while a hand-over is asked", started(pair.KindSwitchover, pair.StepRelease, false), pair.Expose{Host: "a"},
+		{"arm while forming", formingRecord(), pair.Arm{Host: "a"}, pair.ReasonNotPrimary},
+		{"arm a pair that is not", emptyRecord(), pair.Arm{Host: "a"}, pair.ReasonUnknownPair},
+		{"expose", leasedRecord(), pair.Expose{Host: "a"}, pair.ReasonNone},
+		{"expose again", soleRecord(), pair.Expose{Host: "a"}, pair.ReasonNone},
+		{"expose by the mirror", leasedRecord(), pair.Expose{Host: "b"}, pair.ReasonNotPrimary},
+		{"expose while a hand-over is asked", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false), pair.Expose{Host: "a"},
 			pair.ReasonNone},
-		{"expose while leases are withheld", started(pair.KindForced, pair.StepWithhold, true), pair.Expose{Host: "a"},
+		{"expose while leases are withheld", recordInProcedure(pair.KindForced, pair.StepWithhold, true), pair.Expose{Host: "a"},
 			pair.ReasonProcedureUnderWay},
-		{"promote", leased(), pair.Promote{To: "b", Procedure: "y"}, pair.ReasonNone},
-		{"promote the primary", leased(), pair.Promote{To: "a", Procedure: "y"}, pair.ReasonAlreadyPrimary},
-		{"promote a stranger", leased(), pair.Promote{To: "c", Procedure: "y"}, pair.ReasonAlreadyPrimary},
-		{"promote in another's procedure", started(pair.KindSwitchover, pair.StepRelease, false),
+		{"promote", leasedRecord(), pair.Promote{To: "b", Procedure: "y"}, pair.ReasonNone},
+		{"promote the primary", leasedRecord(), pair.Promote{To: "a", Procedure: "y"}, pair.ReasonAlreadyPrimary},
+		{"promote a stranger", leasedRecord(), pair.Promote{To: "c", Procedure: "y"}, pair.ReasonAlreadyPrimary},
+		{"promote in another's procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.Promote{To: "b", Procedure: "y"}, pair.ReasonProcedureUnderWay},
-		{"promote in its procedure", started(pair.KindSwitchover, pair.StepRelease, false),
+		{"promote in its procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.Promote{To: "b", Procedure: "x"}, pair.ReasonNone},
-		{"promote with loss nobody accepted", started(pair.KindForced, pair.StepWithhold, false),
+		{"promote with loss nobody accepted", recordInProcedure(pair.KindForced, pair.StepWithhold, false),
 			pair.Promote{To: "b", Procedure: "x", Forced: true}, pair.ReasonLossNotAccepted},
-		{"promote with loss without a procedure", sole(), pair.Promote{To: "b", Procedure: "y", Forced: true},
+		{"promote with loss without a procedure", soleRecord(), pair.Promote{To: "b", Procedure: "y", Forced: true},
 			pair.ReasonLossNotAccepted},
-		{"promote with accepted loss", started(pair.KindForced, pair.StepWithhold, true),
+		{"promote with accepted loss", recordInProcedure(pair.KindForced, pair.StepWithhold, true),
 			pair.Promote{To: "b", Procedure: "x", Forced: true}, pair.ReasonNone},
 		{"promote in a procedure of an older epoch",
-			applied(started(pair.KindSwitchover, pair.StepRelease, false), pair.Reinstate{}),
+			applied(recordInProcedure(pair.KindSwitchover, pair.StepRelease, false), pair.Reinstate{}),
 			pair.Promote{To: "b", Procedure: "x"}, pair.ReasonStaleEpoch},
-		{"promote while forming", forming(), pair.Promote{To: "b", Procedure: "y"}, pair.ReasonForming},
-		{"reinstate", leased(), pair.Reinstate{Cause: "test"}, pair.ReasonNone},
-		{"reinstate while forming", forming(), pair.Reinstate{}, pair.ReasonForming},
-		{"pause", leased(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonNone},
-		{"pause during a procedure", started(pair.KindSwitchover, pair.StepRelease, false),
+		{"promote while forming", formingRecord(), pair.Promote{To: "b", Procedure: "y"}, pair.ReasonForming},
+		{"reinstate", leasedRecord(), pair.Reinstate{Cause: "test"}, pair.ReasonNone},
+		{"reinstate while forming", formingRecord(), pair.Reinstate{}, pair.ReasonForming},
+		{"pause", leasedRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonNone},
+		{"pause during a procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.SetMode{Mode: pair.ModeManual}, pair.ReasonProcedureUnderWay},
-		{"pause a pair that is not", none(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonUnknownPair},
-		{"pause a removed pair", removed(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonRemoved},
-		{"mode that is none", leased(), pair.SetMode{}, pair.ReasonBadSpec},
-		{"policy", leased(), pair.SetPolicy{Policy: fast}, pair.ReasonNone},
-		{"policy that is not safe", leased(), pair.SetPolicy{}, pair.ReasonBadSpec},
-		{"lower longest lease", applied(leased(), pair.SetPolicy{Policy: fast}), pair.LowerLongest{To: time.Second},
+		{"pause a pair that is not", emptyRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonUnknownPair},
+		{"pause a removed pair", removedRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonRemoved},
+		{"mode that is none", leasedRecord(), pair.SetMode{}, pair.ReasonBadSpec},
+		{"policy", leasedRecord(), pair.SetPolicy{Policy: fast}, pair.ReasonNone},
+		{"policy that is not safe", leasedRecord(), pair.SetPolicy{}, pair.ReasonBadSpec},
+		{"lower longest lease", applied(leasedRecord(), pair.SetPolicy{Policy: fast}), pair.LowerLongest{To: time.Second},
 			pair.ReasonNone},
-		{"lower longest lease below the policy's", applied(leased(), pair.SetPolicy{Policy: fast}),
+		{"lower longest lease below the policy's", applied(leasedRecord(), pair.SetPolicy{Policy: fast}),
 			pair.LowerLongest{To: 900 * ms}, pair.ReasonBadSpec},
-		{"lower longest lease to what it is", leased(), pair.LowerLongest{To: 3 * time.Second}, pair.ReasonBadSpec},
-		{"start a procedure", leased(), pair.StartProcedure{Procedure: procedure(pair.KindForced, false)}, pair.ReasonNone},
-		{"start a second one", started(pair.KindForced, pair.StepRelease, false),
-			pair.StartProcedure{Procedure: procedure(pair.KindForced, false)}, pair.ReasonProcedureUnderWay},
-		{"start one for another epoch", applied(leased(), pair.Reinstate{}),
-			pair.StartProcedure{Procedure: procedure(pair.KindForced, false)}, pair.ReasonStaleEpoch},
-		{"start one that is none", leased(), pair.StartProcedure{Procedure: pair.Procedure{ID: "x", Epoch: 1}},
+		{"lower longest lease to what it is", leasedRecord(), pair.LowerLongest{To: 3 * time.Second}, pair.ReasonBadSpec},
+		{"start a procedure", leasedRecord(), pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)}, pair.ReasonNone},
+		{"start a second one", recordInProcedure(pair.KindForced, pair.StepRelease, false),
+			pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)}, pair.ReasonProcedureUnderWay},
+		{"start one for another epoch", applied(leasedRecord(), pair.Reinstate{}),
+			pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)}, pair.ReasonStaleEpoch},
+		{"start one that is none", leasedRecord(), pair.StartProcedure{Procedure: pair.Procedure{ID: "x", Epoch: 1}},
 			pair.ReasonBadSpec},
-		{"start one while restored", restored(), pair.StartProcedure{Procedure: procedure(pair.KindForced, false)},
+		{"start one while restored", restoredRecord(), pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)},
 			pair.ReasonForming},
-		{"step", started(pair.KindForced, pair.StepRelease, false), pair.StepProcedure{ID: "x", Step: pair.StepFence},
+		{"step", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.StepProcedure{ID: "x", Step: pair.StepFence},
 			pair.ReasonNone},
-		{"step of another procedure", started(pair.KindForced, pair.StepRelease, false),
+		{"step of another procedure", recordInProcedure(pair.KindForced, pair.StepRelease, false),
 			pair.StepProcedure{ID: "y", Step: pair.StepFence}, pair.ReasonNoProcedure},
-		{"step of none", leased(), pair.StepProcedure{ID: "x", Step: pair.StepFence}, pair.ReasonNoProcedure},
-		{"end", started(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "x"}, pair.ReasonNone},
-		{"end of another procedure", started(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "y"},
+		{"step of none", leasedRecord(), pair.StepProcedure{ID: "x", Step: pair.StepFence}, pair.ReasonNoProcedure},
+		{"end", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "x"}, pair.ReasonNone},
+		{"end of another procedure", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "y"},
 			pair.ReasonNoProcedure},
-		{"replace the mirror", sole(), pair.ReplaceMirror{Member: c}, pair.ReasonNone},
-		{"replace the mirror while leased", leased(), pair.ReplaceMirror{Member: c}, pair.ReasonRightSole},
-		{"replace the mirror by the primary", sole(), pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}},
+		{"replace the mirror", soleRecord(), pair.ReplaceMirror{Member: c}, pair.ReasonNone},
+		{"replace the mirror while leased", leasedRecord(), pair.ReplaceMirror{Member: c}, pair.ReasonRightSole},
+		{"replace the mirror by the primary", soleRecord(), pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}},
 			pair.ReasonBadSpec},
-		{"replace the mirror by a host without a name", sole(), pair.ReplaceMirror{}, pair.ReasonBadSpec},
-		{"replace the mirror by a host without an instance", sole(), pair.ReplaceMirror{Member: pair.Member{Host: "c"}},
+		{"replace the mirror by a host without a name", soleRecord(), pair.ReplaceMirror{}, pair.ReasonBadSpec},
+		{"replace the mirror by a host without an instance", soleRecord(), pair.ReplaceMirror{Member: pair.Member{Host: "c"}},
 			pair.ReasonBadSpec},
-		{"replace the mirror during a procedure", started(pair.KindRemove, pair.StepUnmanage, false),
+		{"replace the mirror during a procedure", recordInProcedure(pair.KindRemove, pair.StepUnmanage, false),
 			pair.ReplaceMirror{Member: c}, pair.ReasonProcedureUnderWay},
-		{"remove while forming", forming(), pair.Remove{}, pair.ReasonNone},
-		{"remove without a procedure", sole(), pair.Remove{}, pair.ReasonNoProcedure},
-		{"remove in another kind of procedure", started(pair.KindForced, pair.StepRelease, false), pair.Remove{},
+		{"remove while forming", formingRecord(), pair.Remove{}, pair.ReasonNone},
+		{"remove without a procedure", soleRecord(), pair.Remove{}, pair.ReasonNoProcedure},
+		{"remove in another kind of procedure", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.Remove{},
 			pair.ReasonNoProcedure},
-		{"remove", started(pair.KindRemove, pair.StepUnmanage, false), pair.Remove{}, pair.ReasonNone},
-		{"restore", leased(), pair.Restore{Generation: 1}, pair.ReasonNone},
-		{"restore to the generation there is", restored(), pair.Restore{Generation: 1}, pair.ReasonStaleRevision},
-		{"restore a removed pair", removed(), pair.Restore{Generation: 1}, pair.ReasonRemoved},
-		{"adopt", restored(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
-		{"adopt while forming", forming(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
-		{"adopt what is not restored", leased(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonRestored},
-		{"adopt an epoch that was", restored(), pair.Adopt{Epoch: 1, Primary: "b"}, pair.ReasonRestored},
-		{"adopt a stranger", restored(), pair.Adopt{Epoch: 5, Primary: "c"}, pair.ReasonRestored},
-		{"note", leased(), pair.Note{Kind: pair.FactWouldFailOver, Cause: "test"}, pair.ReasonNone},
+		{"remove", recordInProcedure(pair.KindRemove, pair.StepUnmanage, false), pair.Remove{}, pair.ReasonNone},
+		{"restore", leasedRecord(), pair.Restore{Generation: 1}, pair.ReasonNone},
+		{"restore to the generation there is", restoredRecord(), pair.Restore{Generation: 1}, pair.ReasonStaleRevision},
+		{"restore a removed pair", removedRecord(), pair.Restore{Generation: 1}, pair.ReasonRemoved},
+		{"adopt", restoredRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
+		{"adopt while forming", formingRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
+		{"adopt what is not restored", leasedRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonRestored},
+		{"adopt an epoch that was", restoredRecord(), pair.Adopt{Epoch: 1, Primary: "b"}, pair.ReasonRestored},
+		{"adopt a stranger", restoredRecord(), pair.Adopt{Epoch: 5, Primary: "c"}, pair.ReasonRestored},
+		{"note", leasedRecord(), pair.Note{Kind: pair.FactWouldFailOver, Cause: "test"}, pair.ReasonNone},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			before := test.to
@@ -214,43 +214,43 @@ func TestWhatACommandChanges(t *testing.T) {
 		got  pair.Record
 		ok   func(r pair.Record) bool
 	}{
-		{"a new pair is sole and has no epoch", forming(), func(r pair.Record) bool {
+		{"a new pair is sole and has no epoch", formingRecord(), func(r pair.Record) bool {
 			return r.Right == pair.RightSole && r.Epoch == 0 && r.Mirror == "b" && r.LongestLease == 3*time.Second
 		}},
-		{"the first epoch is 1, sole", sole(), func(r pair.Record) bool { return r.Epoch == 1 && r.Right == pair.RightSole }},
-		{"a promotion leaves the right leased", applied(leased(), pair.Promote{To: "b", Procedure: "y"}),
+		{"the first epoch is 1, sole", soleRecord(), func(r pair.Record) bool { return r.Epoch == 1 && r.Right == pair.RightSole }},
+		{"a promotion leaves the right leased", applied(leasedRecord(), pair.Promote{To: "b", Procedure: "y"}),
 			func(r pair.Record) bool {
 				return r.Right == pair.RightLeased && r.Primary == "b" && r.Mirror == "a" && r.Epoch == 2 &&
 					r.Procedure.Step == pair.StepPromote && r.Procedure.Kind == pair.KindFailover && r.Procedure.Epoch == 1
 			}},
-		{"a reinstatement leaves right and hosts", applied(leased(), pair.Reinstate{}), func(r pair.Record) bool {
+		{"a reinstatement leaves right and hosts", applied(leasedRecord(), pair.Reinstate{}), func(r pair.Record) bool {
 			return r.Right == pair.RightLeased && r.Primary == "a" && r.Epoch == 2
 		}},
-		{"a pause makes the right sole", applied(leased(), pair.SetMode{Mode: pair.ModeObserve}), func(r pair.Record) bool {
+		{"a pause makes the right sole", applied(leasedRecord(), pair.SetMode{Mode: pair.ModeObserve}), func(r pair.Record) bool {
 			return r.Right == pair.RightSole && !r.Armed()
 		}},
-		{"resuming leaves the right sole", applied(manual(), pair.SetMode{Mode: pair.ModeAutomatic}), func(r pair.Record) bool {
+		{"resuming leaves the right sole", applied(pausedRecord(), pair.SetMode{Mode: pair.ModeAutomatic}), func(r pair.Record) bool {
 			return r.Right == pair.RightSole
 		}},
-		{"a restore ends procedures and opens a generation", applied(started(pair.KindForced, pair.StepFence, true),
+		{"a restore ends procedures and opens a generation", applied(recordInProcedure(pair.KindForced, pair.StepFence, true),
 			pair.Restore{Generation: 4}), func(r pair.Record) bool {
 			return r.Stage == pair.StageRestored && r.Procedure == nil && r.Revision.String() == "4.1"
 		}},
-		{"an adoption is sole", applied(restored(), pair.Adopt{Epoch: 7, Primary: "b"}), func(r pair.Record) bool {
+		{"an adoption is sole", applied(restoredRecord(), pair.Adopt{Epoch: 7, Primary: "b"}), func(r pair.Record) bool {
 			return r.Stage == pair.StageReady && r.Right == pair.RightSole && r.Primary == "b" && r.Mirror == "a" && r.Epoch == 7
 		}},
 		{"a new mirror comes with a new epoch, and the primary is to announce itself anew",
-			applied(applied(sole(), pair.Announce{Member: pair.Member{Host: "a", Instance: "db", LinkAddress: "a:1"}}),
+			applied(applied(soleRecord(), pair.Announce{Member: pair.Member{Host: "a", Instance: "db", LinkAddress: "a:1"}}),
 				pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}), func(r pair.Record) bool {
 				a, _ := r.Member("a")
 				_, old := r.Member("b")
 				return r.Epoch == 2 && r.Mirror == "c" && r.Partner("a") == "c" && !old && a.LinkAddress == ""
 			}},
-		{"a removed pair keeps its id", removed(), func(r pair.Record) bool {
+		{"a removed pair keeps its id", removedRecord(), func(r pair.Record) bool {
 			return r.Stage == pair.StageRemoved && r.ID == "p1" && r.Right == pair.RightSole
 		}},
 		{"the outcome of a procedure is kept",
-			applied(started(pair.KindForced, pair.StepFence, true), pair.EndProcedure{ID: "x", Reason: pair.ReasonFenceFailed}),
+			applied(recordInProcedure(pair.KindForced, pair.StepFence, true), pair.EndProcedure{ID: "x", Reason: pair.ReasonFenceFailed}),
 			func(r pair.Record) bool {
 				return r.Procedure == nil && r.Last.Procedure.ID == "x" && !r.Last.Done && r.Last.Reason == pair.ReasonFenceFailed
 			}},
@@ -265,7 +265,7 @@ func TestWhatACommandChanges(t *testing.T) {
 
 // TestRevisionAndTermMustHold is rule R6.
 func TestRevisionAndTermMustHold(t *testing.T) {
-	r := sole()
+	r := soleRecord()
 	for _, test := range []struct {
 		name     string
 		revision pair.Revision
@@ -291,7 +291,7 @@ func TestRevisionAndTermMustHold(t *testing.T) {
 }
 
 func TestTheWallClockIsNeverSetBack(t *testing.T) {
-	r := sole()
+	r := soleRecord()
 	for _, at := range []int64{500, 400, 600} {
 		before := r
 		var err error
@@ -306,10 +306,10 @@ type unknownBody struct{ pair.Arm }
 
 func TestUnknownCommandEndsTheNode(t *testing.T) {
 	defer func() {
-		if said, _ := recover().(string); !strings.Contains(said, "upgrade this node") {
-			t.Errorf("recovered %q", said)
+		if reported, _ := recover().(string); !strings.Contains(reported, "upgrade this node") {
+			t.Errorf("recovered %q", reported)
 		}
 	}()
-	r := sole()
+	r := soleRecord()
 	_, _, _ = r.Apply(pair.Command{Pair: "p1", Revision: r.Revision, Term: 1, Body: unknownBody{}}, 1)
 }

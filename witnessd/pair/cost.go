@@ -31,14 +31,14 @@ type Cost struct {
 }
 
 // tollSoFar returns the downtime and the loss at the moment a promotion is decided.
-func toll(r Record, w Watch, now Instant) *Toll {
+func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	t := &Toll{Outage: now.Sub(w.unservedSince(r)), OutageMore: w.lastServed(r) == 0}
-	lost, open := loss(r, w)
-	if lost > 0 && open == doubtNone && r.Right == RightSole {
-		lost += w.seen(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
+	lost, open := estimateLoss(r, w)
+	if lost > 0 && open == certain && r.Right == RightSole {
+		lost += w.lastReport(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
-	t.Loss, t.LossMore = lost, open != doubtNone
-	p, m := w.seen(r, r.Primary).Report.Engine, w.seen(r, r.Mirror).Report.Engine
+	t.Loss, t.LossMore = lost, open != certain
+	p, m := w.lastReport(r, r.Primary).Report.Engine, w.lastReport(r, r.Mirror).Report.Engine
 	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline && p.Position > m.Position {
 		t.Log = p.Position - m.Position
 	}
@@ -46,7 +46,7 @@ func toll(r Record, w Watch, now Instant) *Toll {
 }
 
 // startCost returns the initial cost of a promotion, or nil if the command carries no Toll.
-func (t *Toll) begin(p Procedure, at int64) *Cost {
+func (t *Toll) startCost(p Procedure, at int64) *Cost {
 	if t == nil {
 		return nil
 	}
@@ -54,11 +54,13 @@ func (t *Toll) begin(p Procedure, at int64) *Cost {
 }
 
 // isOpenFor reports whether the cost belongs to the procedure and its new primary has not served yet.
-func (c *Cost) of(procedure string) bool { return c != nil && !c.Served && c.Procedure == procedure }
+func (c *Cost) isOpenFor(procedure string) bool {
+	return c != nil && !c.Served && c.Procedure == procedure
+}
 
 // completedAt returns the final cost once the new primary serves. The time since the decision is measured by wall
 // clock, because the leader may have changed.
-func (c *Cost) end(at int64) *Cost {
+func (c *Cost) completedAt(at int64) *Cost {
 	done := *c
 	done.Served = true
 	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond
@@ -68,7 +70,7 @@ func (c *Cost) end(at int64) *Cost {
 // lateService returns the command that completes the cost if the new primary starts serving after its procedure
 // has failed.
 func lateService(r Record, w Watch) (Body, bool) {
-	s := w.seen(r, r.Primary)
+	s := w.lastReport(r, r.Primary)
 	if r.Cost == nil || r.Cost.Served || !s.Heard || !s.Report.Serving || s.Report.Epoch != r.Epoch {
 		return nil, false
 	}
@@ -77,12 +79,12 @@ func lateService(r Record, w Watch) (Body, bool) {
 }
 
 func (r *Record) servesLate(b EndProcedure) bool {
-	return r.Procedure == nil && b.Done && r.Cost.of(b.ID)
+	return r.Procedure == nil && b.Done && r.Cost.isOpenFor(b.ID)
 }
 
 func (r *Record) serveLate(b EndProcedure, at int64) Fact {
-	r.Cost = r.Cost.end(at)
-	f := r.fact(FactProcedureDone, r.Primary, "%v to %s: %s; %s", r.Cost.Kind, r.Cost.To, b.Detail, r.costText())
+	r.Cost = r.Cost.completedAt(at)
+	f := r.newFact(FactProcedureDone, r.Primary, "%v to %s: %s; %s", r.Cost.Kind, r.Cost.To, b.Detail, r.costText())
 	f.Procedure = b.ID
 	return f
 }
@@ -110,7 +112,7 @@ func (r *Record) lossText() string {
 	case c.Loss == 0:
 		text = "an unknown number of commits"
 	case c.LossMore:
-		text = fmt.Sprintf("the commits of more than %v", seconds(c.Loss))
+		text = fmt.Sprintf("the commits of more than %v", roundToSeconds(c.Loss))
 	default:
 		text = fmt.Sprintf("at most the commits of %v", round(c.Loss))
 	}
@@ -125,7 +127,7 @@ func (r *Record) lossText() string {
 }
 
 // missedTargets returns a fact if the command has completed a cost that exceeds the RTO or the RPO.
-func (r *Record) missed(before *Cost) []Fact {
+func (r *Record) missedTargets(before *Cost) []Fact {
 	c := r.Cost
 	if c == nil || c == before || !c.Served || c.Procedure != "" && (before == nil || before.Served) {
 		return nil
@@ -140,7 +142,7 @@ func (r *Record) missed(before *Cost) []Fact {
 	if len(missed) == 0 {
 		return nil
 	}
-	f := r.fact(FactTargetMissed, c.To, "%s, and %s", r.costText(), strings.Join(missed, ", "))
+	f := r.newFact(FactTargetMissed, c.To, "%s, and %s", r.costText(), strings.Join(missed, ", "))
 	f.Procedure = c.Procedure
 	return []Fact{f}
 }

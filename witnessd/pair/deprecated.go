@@ -14,9 +14,9 @@ type Pulse struct {
 //
 // Deprecated: every report goes through [Step].
 func Steady(r Record, w Watch, now Instant) bool {
-	p, m := &w.seen(r, r.Primary).Report, &w.seen(r, r.Mirror).Report
+	p, m := &w.lastReport(r, r.Primary).Report, &w.lastReport(r, r.Mirror).Report
 	return r.Stage == StageReady && r.Procedure == nil && r.Drill == nil && r.Former == nil && !w.Pending.Active &&
-		r.LongestLease == r.Policy.Lease && !w.released(r) && w.Fresh(r, r.Primary, now) && w.Fresh(r, r.Mirror, now) &&
+		r.LongestLease == r.Policy.Lease && !w.epochReleased(r) && w.Fresh(r, r.Primary, now) && w.Fresh(r, r.Mirror, now) &&
 		p.Serving && p.Epoch == r.Epoch && p.Request == RequestNone && m.Promise > 0
 }
 
@@ -53,7 +53,7 @@ func (w *Watch) Repeat(a Repeated) bool {
 //
 // Deprecated: hosts announce their interval in [Report.Interval].
 func (w *Watch) MayRest(r Record, h HostID, _ Instant) bool {
-	return w.silence(r, h) > r.Policy.Lease
+	return w.reportTimeout(r, h) > r.Policy.Lease
 }
 
 // Postpone restarts the implicit lease (rule R4) and the promote timeout of a new primary that has not been

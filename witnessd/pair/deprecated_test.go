@@ -10,25 +10,25 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// recover has both hosts say, in whatever else they say, that the primary serves and that its mirror vouches for it.
-func (c *notebook) recover(t *rapid.T) {
+// reportHealthy has both hosts say, in whatever else they say, that the primary serves and that its mirror vouches for it.
+func (c *oracle) reportHealthy(t *rapid.T) {
 	for _, host := range []pair.HostID{c.r.Primary, c.r.Mirror} {
-		r := c.report(t)
+		r := c.buildReport(t)
 		r.Host, r.Member.Host, r.Epoch = host, host, c.r.Epoch
 		r.Request, r.Released, r.PartnerReleased, r.Serving, r.Promise = pair.RequestNone, 0, 0, true, time.Second
 		for again := true; again; c.seq++ {
 			r.Sequence = c.seq
 			c.step(&pair.Heard{Report: r, Receipt: c.now, Slower: rapid.SampledFrom([]int{0, 900}).Draw(t, "slower")})
 			again = c.pending != nil
-			c.settle(true)
+			c.resolvePending(true)
 		}
 	}
 }
 
-// repeat has a host say its last report again, before anything is due, and reports whether that was done the short way.
-func (c *notebook) repeat(t *rapid.T, heard *[2]pair.Revision) bool {
+// repeatReport has a host say its last report again, before anything is due, and reports whether that was done the short way.
+func (c *oracle) repeatReport(t *rapid.T, hasReport *[2]pair.Revision) bool {
 	due, place := pair.Due(c.r, c.w, c.now), rapid.IntRange(0, 1).Draw(t, "place")
-	if !pair.Steady(c.r, c.w, c.now) || heard[place] != c.r.Revision {
+	if !pair.Steady(c.r, c.w, c.now) || hasReport[place] != c.r.Revision {
 		return false
 	}
 	c.now = pair.Instant(rapid.Int64Range(int64(c.now), int64(due-1)).Draw(t, "then"))
@@ -60,18 +60,18 @@ func TestRepeatIsStep(t *testing.T) {
 	repeated := 0
 	rapid.Check(t, func(t *rapid.T) {
 		c := newNotebook(t)
-		var heard [2]pair.Revision // of the record when a host's last report was stepped
-		moves := c.moves()
+		var hasReport [2]pair.Revision // of the record when a host's last report was stepped
+		moves := c.randomActions()
 		moves["recover"] = func(t *rapid.T) {
 			c.t = t
-			c.recover(t)
-			c.recover(t)
-			heard = [2]pair.Revision{c.r.Revision, c.r.Revision}
+			c.reportHealthy(t)
+			c.reportHealthy(t)
+			hasReport = [2]pair.Revision{c.r.Revision, c.r.Revision}
 		}
 		moves["repeat"] = func(t *rapid.T) {
 			c.t = t
 			for range 4 {
-				if c.repeat(t, &heard) {
+				if c.repeatReport(t, &hasReport) {
 					repeated++
 				}
 			}

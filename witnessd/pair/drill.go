@@ -30,13 +30,13 @@ const (
 	// drillPrefix starts the id of a drill and the ids of its procedures.
 	drillPrefix = "drill-"
 
-	drillWriterTime = 3 * time.Minute
-	drillReturnTime = 15 * time.Minute
-	drillCountTime  = 4 * time.Minute
+	drillWriterTimeout = 3 * time.Minute
+	drillReturnTimeout = 15 * time.Minute
+	drillCountTimeout  = 4 * time.Minute
 	// drillFailbackDelay is the minimum time that clients get to reconnect to the new primary before the failback.
-	drillRest = 5 * time.Second
+	drillFailbackDelay = 5 * time.Second
 	// drillMaxReplayLag is the longest time that the mirror may need to replay what it has received.
-	drillLag = 2 * time.Second
+	drillMaxReplayLag = 2 * time.Second
 )
 
 // OfDrill reports whether a procedure belongs to a drill.
@@ -46,45 +46,45 @@ func OfDrill(procedure string) bool { return strings.HasPrefix(procedure, drillP
 func (r Record) Silence() time.Duration { return 2*r.LongestLease + 5*time.Second }
 
 // drillStepTimeout returns how long a step of a drill may take.
-func (r Record) drillLimit(s DrillStep) time.Duration {
+func (r Record) drillStepTimeout(s DrillStep) time.Duration {
 	switch s {
 	case DrillWriter:
-		return drillWriterTime
+		return drillWriterTimeout
 	case DrillAway, DrillHome:
 		return r.Silence() + r.Policy.ReleaseTimeout + r.Policy.PromoteTimeout
 	case DrillReturn:
-		return drillReturnTime
+		return drillReturnTimeout
 	default:
-		return drillCountTime
+		return drillCountTimeout
 	}
 }
 
 // DrillVerdict checks whether a drill may start: the pair must be ready to fail over and have no warnings.
 func DrillVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquire(AskDrill, "may a drill begin now?")
+	q := newChecklist(AskDrill, "may a drill begin now?")
 	q.require(r.Drill == nil, "no drill under way", ReasonDrillUnderWay, func() string {
 		if r.Drill == nil {
 			return "none is under way"
 		}
 		return fmt.Sprintf("%s is at step %v", r.Drill.ID, r.Drill.Step)
 	})
-	q.sound(r, w, now)
-	q.unwarned(r, w, now)
+	q.requireHealthy(r, w, now)
+	q.requireNoWarnings(r, w, now)
 	for i, m := range r.Members {
-		said := w.Seen[i].Report
+		reported := w.Seen[i].Report
 		if !w.Fresh(r, m.Host, now) {
 			continue // already reported by requireNoWarnings
 		}
-		q.require(said.Drill.able() == "", string(m.Host)+" can take part", ReasonDrillUnknown,
+		q.require(reported.Drill.unableReason() == "", string(m.Host)+" can take part", ReasonDrillUnknown,
 			func() string {
-				return fmt.Sprintf("%s: %s", m.Host, orElse(said.Drill.able(), "its agent and engine support drills"))
+				return fmt.Sprintf("%s: %s", m.Host, orElse(reported.Drill.unableReason(), "its agent and engine support drills"))
 			})
 	}
 	return q.verdict
 }
 
 // requireHealthy adds the preconditions that must hold before each change of primary in a drill.
-func (q *inquiry) sound(r Record, w Watch, now Instant) {
+func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
 	blocked := Obstacle(r, w, now)
 	reason := ReasonNone
 	if blocked != nil {
@@ -96,7 +96,7 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 		}
 		return fmt.Sprintf("%s would take over", r.Mirror)
 	})
-	p, m := w.seen(r, r.Primary), w.seen(r, r.Mirror)
+	p, m := w.lastReport(r, r.Primary), w.lastReport(r, r.Mirror)
 	serves := w.Fresh(r, r.Primary, now) && p.Report.Serving && p.Report.Epoch == r.Epoch
 	q.require(serves, "primary serves", ReasonNotServing, func() string {
 		if serves {
@@ -107,11 +107,11 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Mirror, now) {
 		return // the first precondition has already failed
 	}
-	q.require(m.Report.Engine.Following && m.Report.Engine.ServeIn <= drillLag, "mirror keeps up", ReasonNotFollowing,
-		func() string {
+	q.require(m.Report.Engine.Following && m.Report.Engine.ServeIn <= drillMaxReplayLag, "mirror keeps up",
+		ReasonNotFollowing, func() string {
 			if m.Report.Engine.ServeIn > 0 {
 				return fmt.Sprintf("%s would need %v to apply what it has received (limit %v)", r.Mirror,
-					m.Report.Engine.ServeIn.Round(time.Second), drillLag)
+					m.Report.Engine.ServeIn.Round(time.Second), drillMaxReplayLag)
 			}
 			return followText(r.Mirror, *m)
 		})
@@ -119,28 +119,28 @@ func (q *inquiry) sound(r Record, w Watch, now Instant) {
 
 // requireNoWarnings requires that neither host reports an error or a warning. It applies only at the start of a
 // drill, because a killed primary may come back with a warning about unreplicated commits.
-func (q *inquiry) unwarned(r Record, w Watch, now Instant) {
+func (q *checklist) requireNoWarnings(r Record, w Watch, now Instant) {
 	for i, host := range r.Members {
-		if !q.hears(r, w, host.Host, now) {
+		if !q.requireFresh(r, w, host.Host, now) {
 			continue
 		}
-		said := w.Seen[i].Report
-		wrong := orElse(said.Complaint, said.Engine.Warning)
+		reported := w.Seen[i].Report
+		wrong := orElse(reported.Complaint, reported.Engine.Warning)
 		q.require(wrong == "", string(host.Host)+" has no warnings", ReasonHostWarns, func() string {
 			return fmt.Sprintf("%s: %s", host.Host, orElse(wrong, "no warning"))
 		})
 	}
 }
 
-func (d Drilled) able() string {
+func (d Drilled) unableReason() string {
 	if !d.Knows {
 		return "its agent is too old to support drills: upgrade it"
 	}
 	return d.Unable
 }
 
-func askDrill(r Record, w Watch, wish WishDrill, now Instant) (Body, *Refusal) {
-	if wish.Degree != DegreeSwitchover && wish.Degree != DegreePlug {
+func planDrill(r Record, w Watch, req WishDrill, now Instant) (Body, *Refusal) {
+	if req.Degree != DegreeSwitchover && req.Degree != DegreePlug {
 		return nil, refuse(ReasonBadSpec, "choose switchover or plug", "the drill's degree is not valid")
 	}
 	if bad := DrillVerdict(r, w, now).Refusal(); bad != nil {
@@ -148,20 +148,20 @@ func askDrill(r Record, w Watch, wish WishDrill, now Instant) (Body, *Refusal) {
 		return nil, bad
 	}
 	return StartDrill{Drill: Drill{
-		ID: drillPrefix + r.procedureID(), Degree: wish.Degree, Step: DrillWriter, Epoch: r.Epoch, Home: r.Primary,
-		Writer: r.Mirror, By: wish.By, Reason: wish.Reason,
+		ID: drillPrefix + r.procedureID(), Degree: req.Degree, Step: DrillWriter, Epoch: r.Epoch, Home: r.Primary,
+		Writer: r.Mirror, By: req.By, Reason: req.Reason,
 	}}, nil
 }
 
-func askStopDrill(r Record, wish WishStopDrill) (Body, *Refusal) {
+func planDrillStop(r Record, req WishStopDrill) (Body, *Refusal) {
 	if r.Drill == nil {
 		return nil, refuse(ReasonNoDrill, "", "no drill of pair %s is under way", r.Name)
 	}
-	return r.Drill.giveUp(refuse(ReasonAborted, "", "stopped by %s", orElse(wish.By, "somebody"))), nil
+	return r.Drill.abortWith(refuse(ReasonAborted, "", "stopped by %s", orElse(req.By, "somebody"))), nil
 }
 
 // trackDrillStep starts the timer of a drill step that this leader sees for the first time.
-func followDrill(r Record, w Watch, now Instant) Watch {
+func trackDrillStep(r Record, w Watch, now Instant) Watch {
 	if r.Drill == nil {
 		w.drill = drillClock{}
 	} else if w.drill.ID != r.Drill.ID || w.drill.Step != r.Drill.Step {
@@ -178,18 +178,18 @@ type drillClock struct {
 }
 
 // drillDeadline returns when the drill's current step times out; 0: no drill is running.
-func (w *Watch) drillEnds(r Record) Instant {
+func (w *Watch) drillDeadline(r Record) Instant {
 	if r.Drill == nil {
 		return 0
 	}
-	return w.drill.Since.Add(r.drillLimit(r.Drill.Step))
+	return w.drill.Since.Add(r.drillStepTimeout(r.Drill.Step))
 }
 
-func (w *Watch) drillRests(r Record) Instant {
+func (w *Watch) earliestFailback(r Record) Instant {
 	if r.Drill == nil || r.Drill.Step != DrillReturn {
 		return 0
 	}
-	return w.drill.Since.Add(drillRest)
+	return w.drill.Since.Add(drillFailbackDelay)
 }
 
 // Clash returns a refusal if two pairs must not be drilled at the same time because they have hosts at the same
@@ -211,7 +211,7 @@ func (r Record) Clash(other Record) *Refusal {
 // DrillEstimate estimates the write downtime of the move to the mirror and of the failback. In a plug drill the
 // primary serves until its lease expires, one guard before the mirror may take over.
 func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) {
-	planned := promotionTime + w.seen(r, r.Mirror).Report.Engine.ServeIn
+	planned := promotionTime + w.lastReport(r, r.Mirror).Report.Engine.ServeIn
 	if degree == DegreePlug {
 		return planned + r.Policy.Guard, planned
 	}
@@ -220,42 +220,42 @@ func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) 
 
 // advanceDrill returns the command that advances or ends the running drill, or nil. It must not be called during
 // a procedure.
-func drillDue(r Record, w Watch, now Instant) Body {
+func advanceDrill(r Record, w Watch, now Instant) Body {
 	d := r.Drill
 	if d == nil {
 		return nil
 	}
-	late := now.Sub(w.drill.Since) >= r.drillLimit(d.Step)
+	late := now.Sub(w.drill.Since) >= r.drillStepTimeout(d.Step)
 	if d.Step == DrillCount {
-		return countDue(r, w, late)
+		return finishDrill(r, w, late)
 	}
-	if bad := disturbed(r, w); bad != nil {
-		return d.giveUp(bad)
+	if bad := drillAbortReason(r, w); bad != nil {
+		return d.abortWith(bad)
 	}
 	moved := r.Epoch == d.Epoch+1
 	switch {
-	case now < w.drillRests(r):
+	case now < w.earliestFailback(r):
 		return nil
-	case d.Step == DrillWriter && w.seen(r, d.Writer).drills(d).Writing, d.Step == DrillReturn:
-		switch bad := d.unready(r, w, now); {
+	case d.Step == DrillWriter && w.lastReport(r, d.Writer).drillReport(d).Writing, d.Step == DrillReturn:
+		switch bad := d.checkMove(r, w, now); {
 		case bad == nil:
-			return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: d.awaited(r)}
+			return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: d.waitOverText(r)}
 		case late:
-			return d.giveUp(bad)
+			return d.abortWith(bad)
 		}
 		return nil
-	case moved && w.serves(r):
+	case moved && w.primaryServes(r):
 		return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)}
 	case late:
-		return d.giveUp(refuse(ReasonTimedOut, "", "step %v took longer than %v", d.Step, r.drillLimit(d.Step)))
+		return d.abortWith(refuse(ReasonTimedOut, "", "step %v took longer than %v", d.Step, r.drillStepTimeout(d.Step)))
 	case moved, d.Step == DrillWriter, d.Step == DrillAway && d.Degree == DegreePlug:
 		return nil
 	}
-	return d.move(r, w, now)
+	return d.planMove(r, w, now)
 }
 
 // waitOverText describes the condition that has ended a waiting step.
-func (d *Drill) awaited(r Record) string {
+func (d *Drill) waitOverText(r Record) string {
 	if d.Step == DrillWriter {
 		return fmt.Sprintf("the writer on %s has committed its first row", d.Writer)
 	}
@@ -264,11 +264,11 @@ func (d *Drill) awaited(r Record) string {
 
 // checkMove returns why the primary must not be moved now, or nil. The cause may be temporary, because reports
 // lag slightly.
-func (d *Drill) unready(r Record, w Watch, now Instant) *Refusal {
-	q := inquire(AskDrill, "")
-	q.sound(r, w, now)
+func (d *Drill) checkMove(r Record, w Watch, now Instant) *Refusal {
+	q := newChecklist(AskDrill, "")
+	q.requireHealthy(r, w, now)
 	if d.Step == DrillWriter {
-		q.unwarned(r, w, now)
+		q.requireNoWarnings(r, w, now)
 	}
 	if bad := q.verdict.Refusal(); bad != nil {
 		return bad
@@ -276,27 +276,27 @@ func (d *Drill) unready(r Record, w Watch, now Instant) *Refusal {
 	return SwitchoverVerdict(r, w, now).Refusal()
 }
 
-func (w *Watch) serves(r Record) bool {
-	s := w.seen(r, r.Primary)
+func (w *Watch) primaryServes(r Record) bool {
+	s := w.lastReport(r, r.Primary)
 	return s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch
 }
 
 // drillReport returns the host's report on this drill, or the zero value.
-func (s Seen) drills(d *Drill) Drilled {
-	if said := s.Report.Drill; s.Heard && said.Drill == d.ID {
-		return said
+func (s Seen) drillReport(d *Drill) Drilled {
+	if reported := s.Report.Drill; s.Heard && reported.Drill == d.ID {
+		return reported
 	}
 	return Drilled{}
 }
 
 // planMove returns the command that starts the step's switchover. A failed switchover is not retried.
-func (d *Drill) move(r Record, w Watch, now Instant) Body {
+func (d *Drill) planMove(r Record, w Watch, now Instant) Body {
 	if last := r.Last; last != nil && last.Procedure.Epoch == r.Epoch && OfDrill(last.Procedure.ID) {
-		return d.giveUp(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
+		return d.abortWith(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
 	}
-	body, bad := askSwitchover(r, w, WishSwitchover{By: d.By, Reason: "drill " + d.ID}, now)
+	body, bad := planSwitchover(r, w, WishSwitchover{By: d.By, Reason: "drill " + d.ID}, now)
 	if bad != nil {
-		return d.giveUp(bad)
+		return d.abortWith(bad)
 	}
 	start := body.(StartProcedure)
 	start.Procedure.ID = d.procedureID(r)
@@ -316,7 +316,7 @@ func (r Record) failoverID() string {
 
 // drillAbortReason returns why the drill must abort immediately, or nil: the pair was changed from outside the
 // drill, or a host's task has failed.
-func disturbed(r Record, w Watch) *Refusal {
+func drillAbortReason(r Record, w Watch) *Refusal {
 	d := r.Drill
 	moves := d.Step == DrillAway || d.Step == DrillHome
 	switch {
@@ -328,7 +328,7 @@ func disturbed(r Record, w Watch) *Refusal {
 			r.Epoch)
 	}
 	for i, m := range r.Members {
-		if why := w.Seen[i].drills(d).Trouble; why != "" {
+		if why := w.Seen[i].drillReport(d).Trouble; why != "" {
 			return refuse(ReasonDrillPart, "", "%s: %s", m.Host, why)
 		}
 	}
@@ -336,16 +336,16 @@ func disturbed(r Record, w Watch) *Refusal {
 }
 
 // abortWith skips to the drill's last step without failing back. The operator decides where the primary belongs.
-func (d *Drill) giveUp(why *Refusal) StepDrill {
+func (d *Drill) abortWith(why *Refusal) StepDrill {
 	return StepDrill{ID: d.ID, Step: DrillCount, Trouble: &Trouble{Reason: why.Reason, Detail: why.Detail},
 		Cause: "aborted: " + why.Detail}
 }
 
 // finishDrill ends the drill once the writer has verified its rows, or the step has timed out.
-func countDue(r Record, w Watch, late bool) Body {
+func finishDrill(r Record, w Watch, late bool) Body {
 	d := r.Drill
-	said := w.seen(r, d.Writer).drills(d)
-	whole := said.Counted && (d.Trouble != nil || r.Armed()) // a successful drill leaves the pair armed
+	reported := w.lastReport(r, d.Writer).drillReport(d)
+	whole := reported.Counted && (d.Trouble != nil || r.Armed()) // a successful drill leaves the pair armed
 	if !whole && !late {
 		return nil
 	}
@@ -354,23 +354,23 @@ func countDue(r Record, w Watch, late bool) Body {
 		wrong = append(wrong, d.Trouble.Detail)
 	}
 	switch {
-	case !said.Counted:
+	case !reported.Counted:
 		wrong = append(wrong, fmt.Sprintf("%s has not reported its writer's results", d.Writer))
-	case said.Trouble != "":
-		wrong = append(wrong, fmt.Sprintf("%s: %s", d.Writer, said.Trouble))
-	case said.Lost > 0 || said.Twice > 0:
-		wrong = append(wrong, fmt.Sprintf("of %d acknowledged rows %d are lost and %d are duplicated", said.Rows, said.Lost,
-			said.Twice))
+	case reported.Trouble != "":
+		wrong = append(wrong, fmt.Sprintf("%s: %s", d.Writer, reported.Trouble))
+	case reported.Lost > 0 || reported.Twice > 0:
+		wrong = append(wrong, fmt.Sprintf("of %d acknowledged rows %d are lost and %d are duplicated",
+			reported.Rows, reported.Lost, reported.Twice))
 	case d.Trouble == nil && !r.Armed():
-		wrong = append(wrong, fmt.Sprintf("%s was not ready to take over again within %v", r.Mirror, drillCountTime))
-	case d.Trouble == nil && (said.Away == 0 || said.Home == 0):
+		wrong = append(wrong, fmt.Sprintf("%s was not ready to take over again within %v", r.Mirror, drillCountTimeout))
+	case d.Trouble == nil && (reported.Away == 0 || reported.Home == 0):
 		wrong = append(wrong, "the writer has not seen both changes of primary")
 	}
-	away := d.awayOutage(r, said)
-	e := EndDrill{ID: d.ID, Done: len(wrong) == 0, Measured: measured(r, said, away)}
+	away := d.awayOutage(r, reported)
+	e := EndDrill{ID: d.ID, Done: len(wrong) == 0, Measured: drillResultJSON(r, reported, away)}
 	if e.Done {
 		e.Detail = fmt.Sprintf("clients could not write for %v, and for %v during the failback; all %d acknowledged "+
-			"rows are present exactly once", round(away), round(said.Home), said.Rows)
+			"rows are present exactly once", round(away), round(reported.Home), reported.Rows)
 		if d.Degree == DegreePlug {
 			e.Detail += "; the first figure counts from the moment at which the plug was pulled"
 		}
@@ -393,25 +393,26 @@ func (r Record) MeasuredByDrill() bool {
 // awayOutage is how long a client could not have written when the mirror took over. A host whose plug is pulled for a
 // drill keeps serving the writer until its lease ends, which a lost host would not. So the failover's cost counts,
 // which begins with the host's silence; if that is not known, a whole lease is added to the writer's gap.
-func (d *Drill) awayOutage(r Record, said Drilled) time.Duration {
+func (d *Drill) awayOutage(r Record, reported Drilled) time.Duration {
 	switch c := r.Cost; {
-	case d.Degree != DegreePlug || said.Away == 0:
-		return said.Away
+	case d.Degree != DegreePlug || reported.Away == 0:
+		return reported.Away
 	case c != nil && c.Served && !c.OutageMore && c.Kind == KindFailover && strings.HasPrefix(c.Procedure, d.ID+"-"):
-		return max(c.Outage, said.Away)
+		return max(c.Outage, reported.Away)
 	}
-	return said.Away + r.Policy.Lease - r.Policy.Guard
+	return reported.Away + r.Policy.Lease - r.Policy.Guard
 }
 
 // drillResultJSON returns a drill's results as a JSON object. Host names need no escaping.
-func measured(r Record, said Drilled, away time.Duration) string {
+func drillResultJSON(r Record, reported Drilled, away time.Duration) string {
 	d, why := r.Drill, ReasonNone
 	if d.Trouble != nil {
 		why = d.Trouble.Reason
 	}
 	return fmt.Sprintf(`{"degree":"%v","reason":"%s","primary":"%s","mirror":"%s","outage_ms":%d,"home_outage_ms":%d,`+
 		`"rows":%d,"lost":%d,"twice":%d,"loss_ms":%d,"rto_ms":%d,"rpo_ms":%d,"started_ms":%d,"writer_gap_ms":%d}`,
-		d.Degree, why, d.Home, d.Writer, away.Milliseconds(), said.Home.Milliseconds(), said.Rows, said.Lost, said.Twice,
-		said.Loss.Milliseconds(), r.Policy.RTO.Milliseconds(), r.Policy.RPO.Milliseconds(), d.Started,
-		said.Away.Milliseconds())
+		d.Degree, why, d.Home, d.Writer, away.Milliseconds(), reported.Home.Milliseconds(),
+		reported.Rows, reported.Lost, reported.Twice,
+		reported.Loss.Milliseconds(), r.Policy.RTO.Milliseconds(), r.Policy.RPO.Milliseconds(), d.Started,
+		reported.Away.Milliseconds())
 }

@@ -13,7 +13,7 @@ const (
 )
 
 // String names the degree.
-func (d Degree) String() string { return name([]string{"switchover", "plug"}, int(d)) }
+func (d Degree) String() string { return enumName([]string{"switchover", "plug"}, int(d)) }
 
 // DrillStep is what a drill waits for.
 type DrillStep int
@@ -29,7 +29,7 @@ const (
 
 // String names the step.
 func (s DrillStep) String() string {
-	return name([]string{"writer", "away", "return", "home", "count"}, int(s))
+	return enumName([]string{"writer", "away", "return", "home", "count"}, int(s))
 }
 
 // Drill is a running drill. It is part of the record so that a new leader can continue or end it (rule R13).
@@ -59,17 +59,17 @@ func (r *Record) startDrill(b StartDrill) (Fact, *Refusal) {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return Fact{}, r.busy()
+		return Fact{}, r.refuseBusy()
 	case r.Drill != nil:
 		return Fact{}, refuse(ReasonDrillUnderWay, "wait for it to finish", "drill %s of pair %s is under way", r.Drill.ID,
 			r.Name)
 	case d.Epoch != r.Epoch || d.Home != r.Primary || d.Writer != r.Mirror:
-		return Fact{}, refuse(ReasonStaleEpoch, readAgain, "the request is based on epoch %d of pair %s, which is now "+
+		return Fact{}, refuse(ReasonStaleEpoch, reloadAndRetry, "the request is based on epoch %d of pair %s, which is now "+
 			"at %d", d.Epoch,
 			r.Name, r.Epoch)
 	}
 	r.Drill, r.Drilled = &d, d.Started
-	return d.fact(r, FactDrillStarted, "%s: %s", d.word(), orNone(d.Reason)), nil
+	return d.newFact(r, FactDrillStarted, "%s: %s", d.titleText(), orNone(d.Reason)), nil
 }
 
 func (r *Record) stepDrill(b StepDrill) (Fact, *Refusal) {
@@ -82,7 +82,7 @@ func (r *Record) stepDrill(b StepDrill) (Fact, *Refusal) {
 		d.Trouble = b.Trouble
 	}
 	r.Drill = &d
-	return d.fact(r, FactDrillStepped, "%s: %v (%s)", d.word(), d.Step, b.Cause), nil
+	return d.newFact(r, FactDrillStepped, "%s: %v (%s)", d.titleText(), d.Step, b.Cause), nil
 }
 
 func (r *Record) endDrill(b EndDrill) (Fact, *Refusal) {
@@ -93,7 +93,7 @@ func (r *Record) endDrill(b EndDrill) (Fact, *Refusal) {
 	if !b.Done {
 		kind, end = FactDrillFailed, "not finished"
 	}
-	f := r.Drill.fact(r, kind, "%s %s: %s", r.Drill.word(), end, b.Detail)
+	f := r.Drill.newFact(r, kind, "%s %s: %s", r.Drill.titleText(), end, b.Detail)
 	r.Drill, r.DrillDone = nil, b.Done
 	return f, nil
 }
@@ -104,23 +104,23 @@ func (r *Record) noDrill(id string) *Refusal {
 
 // dropDrill ends the drill if a command has taken the pair out of StageReady or replaced one of its hosts.
 func (r *Record) dropDrill() []Fact {
-	if r.Drill == nil || r.Stage == StageReady && r.index(r.Drill.Writer) >= 0 && r.index(r.Drill.Home) >= 0 {
+	if r.Drill == nil || r.Stage == StageReady && r.memberIndex(r.Drill.Writer) >= 0 && r.memberIndex(r.Drill.Home) >= 0 {
 		return nil
 	}
 	d := r.Drill
 	r.Drill, r.DrillDone = nil, false
-	return []Fact{d.fact(r, FactDrillFailed, "%s not finished: the pair was changed", d.word())}
+	return []Fact{d.newFact(r, FactDrillFailed, "%s not finished: the pair was changed", d.titleText())}
 }
 
-func (d *Drill) word() string {
+func (d *Drill) titleText() string {
 	if d.Degree == DegreePlug {
 		return "drill with " + string(d.Home) + "'s plug pulled"
 	}
 	return "drill to " + string(d.Writer) + " and back"
 }
 
-func (d *Drill) fact(r *Record, kind FactKind, format string, args ...any) Fact {
-	f := r.fact(kind, d.Home, format, args...)
+func (d *Drill) newFact(r *Record, kind FactKind, format string, args ...any) Fact {
+	f := r.newFact(kind, d.Home, format, args...)
 	f.Procedure, f.By = d.ID, d.By
 	return f
 }

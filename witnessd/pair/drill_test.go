@@ -8,24 +8,24 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// drilling leads an armed pair that is being drilled, up to the writer's first row.
-func drilling(t *testing.T, degree pair.Degree) *leader {
+// drillingLeader leads an armed pair that is being drilled, up to the writer's first row.
+func drillingLeader(t *testing.T, degree pair.Degree) *leader {
 	t.Helper()
-	l := armed(t)
-	l.lease("a")
-	l.must(pair.WishDrill{Degree: degree, By: "test"})
-	l.hear("a")
+	l := armedLeader(t)
+	l.requestLease("a")
+	l.mustSubmit(pair.WishDrill{Degree: degree, By: "test"})
+	l.sendReports("a")
 	l.wantDrill(pair.DrillWriter)
-	l.says("b", writing(l))
+	l.sendReport("b", writerStarted(l))
 	return l
 }
 
-func writing(l *leader) func(*pair.Report) {
+func writerStarted(l *leader) func(*pair.Report) {
 	return func(r *pair.Report) { r.Drill.Drill, r.Drill.Writing = l.r.Drill.ID, true }
 }
 
-// counted is what the writer's host says in the end.
-func counted(l *leader, lost int) func(*pair.Report) {
+// writerCounted is what the writer's host says in the end.
+func writerCounted(l *leader, lost int) func(*pair.Report) {
 	return func(r *pair.Report) {
 		r.Drill = pair.Drilled{Knows: true, Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
 			Home: 300 * ms}
@@ -48,54 +48,54 @@ func (l *leader) wantDrilled(kind pair.FactKind, says string) {
 	}
 }
 
-// moves lets the primary hand over to its mirror, which then serves.
-func (l *leader) moves() {
+// completeSwitchover lets the primary hand over to its mirror, which then serves.
+func (l *leader) completeSwitchover() {
 	l.t.Helper()
 	from, to := l.r.Primary, l.r.Mirror
 	if p := l.r.Procedure; p == nil || p.Kind != pair.KindSwitchover {
 		l.t.Fatalf("no switchover is under way: %+v", p)
 	}
-	l.says(from, released(true))
-	l.says(to, partnerReleased(true))
-	l.hear(to)
-	l.hear(from, to)
+	l.sendReport(from, withRelease(true))
+	l.sendReport(to, partnerReleased(true))
+	l.sendReports(to)
+	l.sendReports(from, to)
 }
 
 // armAgain is what a new primary does when its mirror follows.
 func (l *leader) armAgain() {
 	l.t.Helper()
-	l.says(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
-	l.says(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
-	l.hear("a", "b")
+	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
+	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReports("a", "b")
 	l.after(5 * time.Second)
-	l.hear("a", "b")
+	l.sendReports("a", "b")
 }
 
 func TestDrillThereAndBack(t *testing.T) {
-	l := drilling(t, pair.DegreeSwitchover)
+	l := drillingLeader(t, pair.DegreeSwitchover)
 	l.wantDrill(pair.DrillAway)
-	l.moves()
+	l.completeSwitchover()
 	l.wantEpoch("b", 2)
 	l.armAgain()
 	l.wantDrill(pair.DrillHome)
-	l.elect() // the next leader goes on
-	l.hear("a", "b")
-	l.moves()
+	l.startTerm() // the next leader goes on
+	l.sendReports("a", "b")
+	l.completeSwitchover()
 	l.wantEpoch("a", 3)
 	l.armAgain()
 	l.wantDrill(pair.DrillCount)
-	l.says("b", counted(l, 0))
+	l.sendReport("b", writerCounted(l, 0))
 	l.wantDrilled(pair.FactDrillDone, "3s, and for 300ms")
 }
 
 // TestPlugCountsFromTheSilence: the writer's gap begins only when the lease ends, so the drill reports the failover's cost.
 func TestPlugCountsFromTheSilence(t *testing.T) {
-	l := drilling(t, pair.DegreePlug)
+	l := drillingLeader(t, pair.DegreePlug)
 	l.after(3400 * ms)
-	l.left("b")
-	l.hear("b")
-	l.must(pair.WishStopDrill{})
-	l.says("b", counted(l, 0), func(r *pair.Report) { r.Drill.Away = 800 * ms })
+	l.reportNoPromise("b")
+	l.sendReports("b")
+	l.mustSubmit(pair.WishStopDrill{})
+	l.sendReport("b", writerCounted(l, 0), func(r *pair.Report) { r.Drill.Away = 800 * ms })
 	measured := l.proposed[len(l.proposed)-1].(pair.EndDrill).Measured
 	if history := l.factsOf(pair.FactProcedureDone); !strings.Contains(history[0], "for 3.4s") ||
 		!strings.Contains(measured, `"outage_ms":3400,`) || !strings.Contains(measured, `"writer_gap_ms":800`) {
@@ -104,26 +104,26 @@ func TestPlugCountsFromTheSilence(t *testing.T) {
 }
 
 func TestDrillPullsThePlug(t *testing.T) {
-	l := drilling(t, pair.DegreePlug)
+	l := drillingLeader(t, pair.DegreePlug)
 	l.wantDrill(pair.DrillAway)
 	if got := l.r.DrillTaskOf("a"); got != pair.TaskFall || l.r.Procedure != nil {
 		t.Fatalf("the primary is told %v, procedure %+v", got, l.r.Procedure)
 	}
 	l.after(l.r.LongestLease)
-	l.left("b")
+	l.reportNoPromise("b")
 	l.wantEpoch("b", 2)
 	if got := l.r.DrillTaskOf("a"); got == pair.TaskFall {
 		t.Error("the former primary is told once more to fall silent")
 	}
-	l.hear("b")
+	l.sendReports("b")
 	l.wantDrill(pair.DrillReturn)
-	l.hear("a", "b")
+	l.sendReports("a", "b")
 	l.armAgain()
 	l.wantDrill(pair.DrillHome)
-	l.moves()
+	l.completeSwitchover()
 	l.armAgain()
 	l.wantDrill(pair.DrillCount)
-	l.says("b", counted(l, 0))
+	l.sendReport("b", writerCounted(l, 0))
 	l.wantDrilled(pair.FactDrillDone, "100 acknowledged rows all are there")
 }
 
@@ -135,26 +135,26 @@ func TestDrillRefused(t *testing.T) {
 		want  pair.Reason
 	}{
 		{"healthy", func(*leader) {}, pair.ReasonNone},
-		{"exposed", func(l *leader) { l.apply(pair.Expose{Host: "a"}) }, pair.ReasonExposed},
-		{"paused", func(l *leader) { l.must(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
+		{"exposed", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}) }, pair.ReasonExposed},
+		{"paused", func(l *leader) { l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
 			pair.ReasonNotAutomatic},
-		{"other procedure", func(l *leader) { l.must(pair.WishSwitchover{}) }, pair.ReasonProcedureUnderWay},
-		{"other drill", func(l *leader) { l.must(pair.WishDrill{Degree: pair.DegreePlug}) }, pair.ReasonDrillUnderWay},
-		{"mirror lags", func(l *leader) { l.says("b", func(r *pair.Report) { r.Engine.ServeIn = 5 * time.Second }) },
+		{"other procedure", func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }, pair.ReasonProcedureUnderWay},
+		{"other drill", func(l *leader) { l.mustSubmit(pair.WishDrill{Degree: pair.DegreePlug}) }, pair.ReasonDrillUnderWay},
+		{"mirror lags", func(l *leader) { l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 5 * time.Second }) },
 			pair.ReasonNotFollowing},
-		{"mirror silent", func(l *leader) { l.after(4 * time.Second); l.hear("a") }, pair.ReasonMirrorSilent},
+		{"mirror silent", func(l *leader) { l.after(4 * time.Second); l.sendReports("a") }, pair.ReasonMirrorSilent},
 		{"certificate about to expire", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.Warning = "its certificate expires in 3 days" })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Warning = "its certificate expires in 3 days" })
 		}, pair.ReasonHostWarns},
-		{"agent of an older release", func(l *leader) { l.says("a", func(r *pair.Report) { r.Drill = pair.Drilled{} }) },
+		{"agent of an older release", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill = pair.Drilled{} }) },
 			pair.ReasonDrillUnknown},
-		{"engine without a writer", func(l *leader) { l.says("a", func(r *pair.Report) { r.Drill.Unable = "no writer" }) },
+		{"engine without a writer", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill.Unable = "no writer" }) },
 			pair.ReasonDrillUnknown},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			test.fault(l)
-			wantRefusal(t, l.ask(pair.WishDrill{Degree: pair.DegreeSwitchover}), test.want)
+			wantRefusal(t, l.submitRequest(pair.WishDrill{Degree: pair.DegreeSwitchover}), test.want)
 		})
 	}
 }
@@ -167,47 +167,47 @@ func TestDrillGivenUp(t *testing.T) {
 		says   string
 		reason pair.Reason
 	}{
-		{"stopped by a person", func(l *leader) { l.must(pair.WishStopDrill{By: "ops"}) }, "stopped by ops",
+		{"stopped by a person", func(l *leader) { l.mustSubmit(pair.WishStopDrill{By: "ops"}) }, "stopped by ops",
 			pair.ReasonAborted},
-		{"paused", func(l *leader) { l.must(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
+		{"paused", func(l *leader) { l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
 			"mode is now manual", pair.ReasonNotAutomatic},
 		{"writer lost", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Drill.Drill, r.Drill.Trouble = l.r.Drill.ID, "the agent was restarted" })
+			l.sendReport("b", func(r *pair.Report) { r.Drill.Drill, r.Drill.Trouble = l.r.Drill.ID, "the agent was restarted" })
 		}, "the agent was restarted", pair.ReasonDrillPart},
 		{"moved by somebody else", func(l *leader) {
-			l.must(pair.WishSwitchover{})
-			l.moves()
+			l.mustSubmit(pair.WishSwitchover{})
+			l.completeSwitchover()
 		}, "had not asked for", pair.ReasonStaleEpoch},
 		{"former primary does not come back", func(l *leader) {
 			for range 16 {
 				l.after(time.Minute)
-				l.lease("b")
-				l.hear("b")
+				l.requestLease("b")
+				l.sendReports("b")
 			}
 		}, "may lack", pair.ReasonExposed},
 		{"rows lost", func(l *leader) {
 			l.armAgain()
-			l.moves()
+			l.completeSwitchover()
 			l.armAgain()
-			l.says("b", counted(l, 3))
+			l.sendReport("b", writerCounted(l, 3))
 		}, "3 are lost", pair.ReasonNone},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := drilling(t, pair.DegreeSwitchover)
-			l.moves()
+			l := drillingLeader(t, pair.DegreeSwitchover)
+			l.completeSwitchover()
 			l.wantDrill(pair.DrillReturn)
-			l.apply(pair.Expose{Host: "b"})
+			l.applyCommand(pair.Expose{Host: "b"})
 			test.fault(l)
 			if l.r.Drill != nil {
 				l.wantDrill(pair.DrillCount)
 				epoch := l.r.Epoch
-				l.says("b", counted(l, 0))
+				l.sendReport("b", writerCounted(l, 0))
 				if l.r.Epoch != epoch {
 					t.Error("the primary was moved once more")
 				}
 			}
 			l.wantDrilled(pair.FactDrillFailed, test.says)
-			if end := l.last().(pair.EndDrill); !strings.Contains(end.Measured, `"reason":"`+string(test.reason)+`"`) {
+			if end := l.lastProposal().(pair.EndDrill); !strings.Contains(end.Measured, `"reason":"`+string(test.reason)+`"`) {
 				t.Errorf("programs are told %s, want reason %q", end.Measured, test.reason)
 			}
 		})
@@ -216,9 +216,9 @@ func TestDrillGivenUp(t *testing.T) {
 
 // TestDrillOfAnotherPair: a drill does not outlive what it was begun on.
 func TestDrillOfAnotherPair(t *testing.T) {
-	l := drilling(t, pair.DegreePlug)
+	l := drillingLeader(t, pair.DegreePlug)
 	l.term, l.now = l.term+1, l.now+1
-	if bad := l.apply(pair.Restore{Generation: 1}); bad != nil {
+	if bad := l.applyCommand(pair.Restore{Generation: 1}); bad != nil {
 		t.Fatal(bad)
 	}
 	if l.r.Drill != nil {

@@ -17,10 +17,10 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.ReleasedAt.Add(r.LongestLease),
 		w.idleSince.Add(r.Policy.PromoteTimeout),
 		w.agreedSince.Add(r.LongestLease),
-		w.trialSince.Add(trialTime),
-		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepEnds(r), w.drillEnds(r), w.drillRests(r),
+		w.trialSince.Add(trialTimeout),
+		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepDeadline(r), w.drillDeadline(r), w.earliestFailback(r),
 		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
-		w.unservedSince(r).Add(r.Policy.RTO), w.outageLong(r), w.risks[0].due(), w.risks[1].due(),
+		w.unservedSince(r).Add(r.Policy.RTO), w.rtoDeadline(r), w.risks[0].nextDeadline(), w.risks[1].nextDeadline(),
 	} {
 		switch { // some deadlines are inclusive, others exclusive
 		case at > now:
@@ -33,7 +33,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 }
 
 // stepDeadline returns when the procedure's current step times out; 0: no procedure is running.
-func (w *Watch) stepEnds(r Record) Instant {
+func (w *Watch) stepDeadline(r Record) Instant {
 	if r.Procedure == nil {
 		return 0
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // tickEarly lets time pass, but not so much that anything is due, and sees that nothing happens.
-func (c *notebook) tickEarly(t *rapid.T) {
+func (c *oracle) tickEarly(t *rapid.T) {
 	c.step(pair.Tick{})
 	c.step(pair.Tick{}) // the first one may have asked for something, such as the fence
 	due := pair.Due(c.r, c.w, c.now)
@@ -35,7 +35,7 @@ func TestNothingHappensBeforeItIsDue(t *testing.T) {
 			c.r = applied(c.r, pair.Restore{Generation: 1})
 			c.w = pair.NewWatch(c.r, c.term, c.now)
 		}
-		moves := c.moves()
+		moves := c.randomActions()
 		moves["early"] = func(t *rapid.T) { c.t = t; c.tickEarly(t) }
 		moves["shared"] = func(t *rapid.T) {
 			c.t = t

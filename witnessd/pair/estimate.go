@@ -25,15 +25,15 @@ const promotionTime = 500 * time.Millisecond
 // EstimateOf estimates the cost of losing the primary now. blocked is the result of [FailoverBlocker] at the same
 // instant.
 func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate {
-	e := Estimate{Outage: Guess{AtLeast: outage(r, w, now)}}
+	e := Estimate{Outage: Guess{AtLeast: estimateOutage(r, w, now)}}
 	switch {
 	case blocked == nil:
 	case blocked.Reason == ReasonCheckFailed:
 		e.Outage.Open = "a failover would be attempted, but a readiness check fails: " + blocked.Detail
 	default:
-		e.Outage = Guess{AtLeast: unserved(r, w, now), Open: "there would be no failover: " + blocked.Detail}
+		e.Outage = Guess{AtLeast: downtimeSoFar(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
-	lost, open := loss(r, w)
+	lost, open := estimateLoss(r, w)
 	e.Loss = Guess{AtLeast: lost, Open: open.text(r)}
 	return e
 }
@@ -41,7 +41,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 // lastServed returns the last instant at which the primary or a predecessor could serve; 0: unknown to this
 // leader.
 func (w *Watch) lastServed(r Record) Instant {
-	if s := w.seen(r, r.Primary); s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch {
+	if s := w.lastReport(r, r.Primary); s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch {
 		return later(w.served, s.At)
 	}
 	return w.served
@@ -69,7 +69,7 @@ func servedBefore(r Record, last Seen, e *Heard) Instant {
 // servedBetweenReports returns when a serving primary with a long report interval last renewed its lease with the
 // mirror that sent e; 0: e does not tell.
 func (w *Watch) servedBetweenReports(r Record, e *Heard) Instant {
-	p, m := w.seen(r, r.Primary), &e.Report
+	p, m := w.lastReport(r, r.Primary), &e.Report
 	if m.Host != r.Mirror || !m.HearsPartner || m.Promise <= 0 || p.due == 0 || !p.Report.Serving {
 		return 0
 	}
@@ -77,8 +77,8 @@ func (w *Watch) servedBetweenReports(r Record, e *Heard) Instant {
 }
 
 // downtimeSoFar returns how long no primary is known to have served; 0 while the primary serves.
-func unserved(r Record, w Watch, now Instant) time.Duration {
-	s := w.seen(r, r.Primary)
+func downtimeSoFar(r Record, w Watch, now Instant) time.Duration {
+	s := w.lastReport(r, r.Primary)
 	if s.Report.Serving && s.Report.Epoch == r.Epoch && w.Fresh(r, r.Primary, now) {
 		return 0
 	}
@@ -95,34 +95,34 @@ func (w *Watch) unservedSince(r Record) Instant {
 
 // estimateOutage returns the expected write downtime, assuming that the mirror may take over. The result is
 // stable across the heartbeats of a healthy pair.
-func outage(r Record, w Watch, now Instant) time.Duration {
-	gone, rest := unserved(r, w, now), max(0, w.LeaseUntil.Sub(now))
+func estimateOutage(r Record, w Watch, now Instant) time.Duration {
+	gone, rest := downtimeSoFar(r, w, now), max(0, w.LeaseUntil.Sub(now))
 	switch {
 	case gone == 0:
 		rest = max(rest, r.Policy.Lease)
-	case w.released(r):
+	case w.epochReleased(r):
 		rest = 0
 	}
-	return gone + rest + w.seen(r, r.Mirror).Report.Engine.ServeIn + promotionTime
+	return gone + rest + w.lastReport(r, r.Mirror).Report.Engine.ServeIn + promotionTime
 }
 
 // uncertainty is the reason why a loss may exceed its estimate.
-type doubt int
+type uncertainty int
 
 const (
-	doubtNone   doubt = iota
-	doubtSilent       // the primary has not reported to this leader
-	doubtUntold       // the primary does not report its mirror's lag
-	doubtOlder        // the lag began before the primary's agent started
+	certain          uncertainty = iota
+	noPrimaryReport              // the primary has not reported to this leader
+	lagNotReported               // the primary does not report its mirror's lag
+	lagPredatesAgent             // the lag began before the primary's agent started
 )
 
-func (d doubt) text(r Record) string {
+func (d uncertainty) text(r Record) string {
 	switch d {
-	case doubtSilent:
+	case noPrimaryReport:
 		return fmt.Sprintf("%s has not reported to this leader", r.Primary)
-	case doubtUntold:
+	case lagNotReported:
 		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
-	case doubtOlder:
+	case lagPredatesAgent:
 		return fmt.Sprintf("%s had fallen behind before the agent of %s started", r.Mirror, r.Primary)
 	default:
 		return ""
@@ -131,82 +131,82 @@ func (d doubt) text(r Record) string {
 
 // rtoDeadline returns the instant after which an ongoing outage exceeds the RTO even if the mirror takes over
 // immediately.
-func (w *Watch) outageLong(r Record) Instant {
-	return w.unservedSince(r).Add(r.Policy.RTO - w.seen(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
+func (w *Watch) rtoDeadline(r Record) Instant {
+	return w.unservedSince(r).Add(r.Policy.RTO - w.lastReport(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
 }
 
 // estimateLoss returns the minimum time span of commits that the mirror lacks, and why the span may be longer.
-func loss(r Record, w Watch) (time.Duration, doubt) {
-	p, m := w.seen(r, r.Primary), w.seen(r, r.Mirror).Report.Engine
+func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
+	p, m := w.lastReport(r, r.Primary), w.lastReport(r, r.Mirror).Report.Engine
 	switch {
-	case w.released(r) && (w.ReleasedEverything || r.Right == RightLeased):
-		return 0, doubtNone
+	case w.epochReleased(r) && (w.ReleasedEverything || r.Right == RightLeased):
+		return 0, certain
 	case r.Right == RightLeased && m.NeedsRelease:
-		return 0, doubtNone // the mirror would not be promoted
+		return 0, certain // the mirror would not be promoted
 	case r.Right == RightLeased:
-		return m.LossBound, doubtNone
+		return m.LossBound, certain
 	case !p.Heard:
-		return 0, doubtSilent
+		return 0, noPrimaryReport
 	case p.Report.Engine.Commits == "held":
-		return 0, doubtNone
+		return 0, certain
 	case p.Report.Engine.Lacks == 0:
-		return 0, doubtUntold
+		return 0, lagNotReported
 	case p.Report.Engine.LacksMore:
-		return p.Report.Engine.Lacks, doubtOlder
+		return p.Report.Engine.Lacks, lagPredatesAgent
 	}
-	return p.Report.Engine.Lacks, doubtNone
+	return p.Report.Engine.Lacks, certain
 }
 
 // risk debounces the warning that a failover would miss a target. over is the current state, since is when that
 // state began, and reported is the debounced state.
 type risk struct {
-	over, told bool
-	since      Instant
+	over, reported bool
+	since          Instant
 }
 
 // riskReportDelay is how long an estimate must stay above its target, or below it again, before the change counts.
-const riskMoment = 30 * time.Second
+const riskReportDelay = 30 * time.Second
 
 // updateEstimate records the current state and reports whether a TARGET_AT_RISK event is due.
-func (k *risk) follow(over bool, now Instant) bool {
+func (k *risk) updateEstimate(over bool, now Instant) bool {
 	if over != k.over {
 		k.over, k.since = over, now
 	}
-	if over == k.told || now.Sub(k.since) < riskMoment {
+	if over == k.reported || now.Sub(k.since) < riskReportDelay {
 		return false
 	}
-	k.told = over
+	k.reported = over
 	return over
 }
 
 // nextDeadline returns when the current state will have lasted for riskReportDelay; 0: no change is pending.
-func (k risk) due() Instant {
-	if k.over == k.told {
+func (k risk) nextDeadline() Instant {
+	if k.over == k.reported {
 		return 0
 	}
-	return k.since.Add(riskMoment)
+	return k.since.Add(riskReportDelay)
 }
 
 // checkTargets returns a note, once per episode, when a failover would miss the RTO or the RPO. Paused pairs get
 // no note.
-func warn(r Record, w Watch, now Instant) (Watch, Note) {
-	takes, automatic := outage(r, w, now), r.Mode == ModeAutomatic
-	lost, _ := loss(r, w)
+func checkTargets(r Record, w Watch, now Instant) (Watch, Note) {
+	takes, automatic := estimateOutage(r, w, now), r.Mode == ModeAutomatic
+	lost, _ := estimateLoss(r, w)
 	// If no failover is possible, only the downtime so far counts.
-	long := takes > r.Policy.RTO && (unserved(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
-	if w.risks[0].follow(automatic && long, now) {
+	long := takes > r.Policy.RTO && (downtimeSoFar(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
+	if w.risks[0].updateEstimate(automatic && long, now) {
 		text := "a failover would take about %v, and the RTO is %v"
-		if gone := unserved(r, w, now); gone > r.Policy.RTO {
+		if gone := downtimeSoFar(r, w, now); gone > r.Policy.RTO {
 			takes, text = gone, "no primary is known to have accepted writes for %v, and the RTO is %v"
 		}
-		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf(text, seconds(takes), r.Policy.RTO)}
+		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf(text, roundToSeconds(takes), r.Policy.RTO)}
 	}
-	if w.risks[1].follow(automatic && lost > r.Policy.RPO, now) {
+	if w.risks[1].updateEstimate(automatic && lost > r.Policy.RPO, now) {
 		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf("%s has %v of unreplicated commits, and the RPO is %v",
-			r.Primary, seconds(lost), r.Policy.RPO)}
+			r.Primary, roundToSeconds(lost), r.Policy.RPO)}
 	}
 	return w, Note{}
 }
 
 // roundToSeconds rounds an estimate for display.
-func seconds(d time.Duration) time.Duration { return d.Round(time.Second) }
+func roundToSeconds(d time.Duration) time.Duration { return d.Round(time.Second) }

@@ -8,9 +8,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// alone lets the primary say that it commits alone, and how old the oldest commit is that its mirror lacks.
-func (l *leader) alone(lacks time.Duration) {
-	l.says("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Lacks = "alone", lacks })
+// reportLag lets the primary say that it commits alone, and how old the oldest commit is that its mirror lacks.
+func (l *leader) reportLag(lacks time.Duration) {
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Lacks = "alone", lacks })
 }
 
 // TestEstimate: what it would cost if the primary were lost now. An armed pair of the default profile is without a
@@ -25,42 +25,42 @@ func TestEstimate(t *testing.T) {
 	}{
 		{"armed", func(*leader) {}, none, 0, [2]string{}},
 		{"the mirror has much to apply", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.ServeIn = 40 * time.Second })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 40 * time.Second })
 		}, none + 40*time.Second, 0, [2]string{}},
 		{"the engine cannot hold commits", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.LossBound = 7 * time.Second })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.LossBound = 7 * time.Second })
 		}, none, 7 * time.Second, [2]string{}},
 		{"the primary has stopped within a heartbeat, half a second ago", func(l *leader) {
-			l.lease("a")
+			l.requestLease("a")
 			l.at(time.Second)
-			l.left("b")
-			l.says("a", func(r *pair.Report) { r.Serving = false })
+			l.reportNoPromise("b")
+			l.sendReport("a", func(r *pair.Report) { r.Serving = false })
 		}, none - 500*ms, 0, [2]string{}},
 		{"the mirror cannot be promoted", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, 0, 0, [2]string{"no failover: b cannot be promoted: it is a clone", ""}},
-		{"exposed", func(l *leader) { l.apply(pair.Expose{Host: "a"}); l.alone(time.Minute) },
+		{"exposed", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(time.Minute) },
 			0, time.Minute, [2]string{"may lack acknowledged commits", ""}},
 		{"exposed, and the agent knows only a part of it", func(l *leader) {
-			l.apply(pair.Expose{Host: "a"})
-			l.says("a", func(r *pair.Report) {
+			l.applyCommand(pair.Expose{Host: "a"})
+			l.sendReport("a", func(r *pair.Report) {
 				r.Engine.Commits, r.Engine.Lacks, r.Engine.LacksMore = "alone", 9*time.Second, true
 			})
 		}, 0, 9 * time.Second, [2]string{"right is sole", "b had fallen behind before the agent of a started"}},
-		{"exposed, by an agent that does not say it", func(l *leader) { l.apply(pair.Expose{Host: "a"}); l.alone(0) },
+		{"exposed, by an agent that does not say it", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
 			0, 0, [2]string{"right is sole", "a does not say what b lacks"}},
 		{"paused, with a mirror that has everything", func(l *leader) {
-			l.apply(pair.SetMode{Mode: pair.ModeManual})
-			l.says("a", func(r *pair.Report) { r.Engine.Commits = "held" })
+			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
+			l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
 		}, 0, 0, [2]string{"the pair is paused", ""}},
 		{"a new leader, and the primary is silent", func(l *leader) {
-			l.apply(pair.Expose{Host: "a"})
-			l.elect()
+			l.applyCommand(pair.Expose{Host: "a"})
+			l.startTerm()
 			l.after(time.Second)
 		}, time.Second, 0, [2]string{"right is sole", "a has not been heard by this leader"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			test.to(l)
 			got := pair.EstimateOf(l.r, l.w, l.now, pair.Obstacle(l.r, l.w, l.now))
 			for i, g := range []pair.Guess{got.Outage, got.Loss} {
@@ -86,24 +86,24 @@ func TestCost(t *testing.T) {
 		{"after its procedure was given up", 7 * time.Minute, 5 * time.Minute, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			policy := l.r.Policy
 			policy.RTO = test.rto
-			l.must(pair.WishCommand{Body: pair.SetPolicy{Policy: policy}})
-			l.hear("a", "b")
-			l.lease("a")
+			l.mustSubmit(pair.WishCommand{Body: pair.SetPolicy{Policy: policy}})
+			l.sendReports("a", "b")
+			l.requestLease("a")
 			for d := time.Duration(0); d < test.serves; d += 500 * ms {
 				l.at(d)
-				l.says("b", func(r *pair.Report) { r.Serving, r.Promise = false, max(0, 3*time.Second-d) })
-				l.lease("b")
+				l.sendReport("b", func(r *pair.Report) { r.Serving, r.Promise = false, max(0, 3*time.Second-d) })
+				l.requestLease("b")
 			}
 			l.wantEpoch("b", 2)
 			if l.r.Cost == nil || l.r.Cost.Served {
 				t.Fatalf("before it serves its cost is %+v", l.r.Cost)
 			}
-			l.elect() // the cost is in the record: the next leader goes on with it
+			l.startTerm() // the cost is in the record: the next leader goes on with it
 			l.at(test.serves)
-			l.hear("b")
+			l.sendReports("b")
 			c := l.r.Cost
 			if !c.Served || c.Outage != test.serves || c.OutageMore || c.Loss != 0 || c.To != "b" ||
 				c.Kind != pair.KindFailover {
@@ -124,17 +124,17 @@ func TestCost(t *testing.T) {
 
 // TestCostOfForce: what an exposed primary had alone is lost, by its last word.
 func TestCostOfForce(t *testing.T) {
-	l := armed(t)
-	l.apply(pair.Expose{Host: "a"})
-	l.says("a", func(r *pair.Report) {
+	l := armedLeader(t)
+	l.applyCommand(pair.Expose{Host: "a"})
+	l.sendReport("a", func(r *pair.Report) {
 		r.Engine.Commits, r.Engine.Lacks, r.Engine.Timeline, r.Engine.Position = "alone", 6*time.Minute, 1, 5000
 	})
 	for d := time.Duration(0); d < time.Minute; d += 500 * ms {
 		l.at(d)
 		if d == 10*time.Second {
-			l.must(pair.WishForce{AcceptLoss: true, HostOff: "a"})
+			l.mustSubmit(pair.WishForce{AcceptLoss: true, HostOff: "a"})
 		}
-		l.says("b", func(r *pair.Report) {
+		l.sendReport("b", func(r *pair.Report) {
 			r.Engine.Timeline, r.Engine.Position, r.Promise, r.HearsPartner = 1, 2000, 0, false
 		})
 	}
@@ -151,8 +151,8 @@ func TestCostOfForce(t *testing.T) {
 
 // TestRisk: an estimate beyond its target is told once, after a moment, and again only after it was within it.
 func TestRisk(t *testing.T) {
-	l := armed(t)
-	l.apply(pair.Expose{Host: "a"})
+	l := armedLeader(t)
+	l.applyCommand(pair.Expose{Host: "a"})
 	risks := func() (n int) {
 		for _, f := range l.facts {
 			if f.Kind == pair.FactTargetAtRisk {
@@ -164,8 +164,8 @@ func TestRisk(t *testing.T) {
 	// lag lets a primary be ahead of its mirror for some time.
 	lag := func(lacks, lasts time.Duration) {
 		for end := l.now.Add(lasts); l.now < end; l.after(time.Second) {
-			l.hear("b")
-			l.alone(lacks)
+			l.sendReports("b")
+			l.reportLag(lacks)
 		}
 	}
 	for i, step := range []struct {
@@ -185,7 +185,7 @@ func TestRisk(t *testing.T) {
 			t.Errorf("step %d: told %d times, want %d", i, risks(), step.want)
 		}
 	}
-	l.must(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 	lag(time.Second, time.Minute)
 	if lag(time.Hour, time.Hour); risks() != 2 {
 		t.Error("an operator's pause is told as a risk")

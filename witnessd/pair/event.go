@@ -3,7 +3,7 @@ package pair
 import "time"
 
 // Event is an input to [Step]. Only the types below implement it.
-type Event interface{ event() }
+type Event interface{ isEvent() }
 
 // ReportReceived carries a host's report. It is passed by pointer because it is large and thousands arrive per
 // second.
@@ -64,19 +64,19 @@ type FenceDone struct {
 	Detail    string
 }
 
-func (*Heard) event()    {}
-func (Hooked) event()    {}
-func (Confirmed) event() {}
-func (Applied) event()   {}
-func (Dropped) event()   {}
-func (Tick) event()      {}
-func (Refresh) event()   {}
-func (Admitted) event()  {}
-func (Ask) event()       {}
-func (FenceDone) event() {}
+func (*Heard) isEvent()    {}
+func (Hooked) isEvent()    {}
+func (Confirmed) isEvent() {}
+func (Applied) isEvent()   {}
+func (Dropped) isEvent()   {}
+func (Tick) isEvent()      {}
+func (Refresh) isEvent()   {}
+func (Admitted) isEvent()  {}
+func (Ask) isEvent()       {}
+func (FenceDone) isEvent() {}
 
 // AdminRequest is an operation that an operator can request. Only the types below implement it.
-type Wish interface{ wish() }
+type Wish interface{ isAdminRequest() }
 
 // WishSwitchover asks for a planned change of primary.
 type WishSwitchover struct {
@@ -136,17 +136,17 @@ type WishSpeak struct {
 // WishCommand asks for a command that needs no procedure: pause, resume, policy, another mirror.
 type WishCommand struct{ Body Body }
 
-func (WishSwitchover) wish() {}
-func (WishForce) wish()      {}
-func (WishRemove) wish()     {}
-func (WishRestart) wish()    {}
-func (WishSpeak) wish()      {}
-func (WishCommand) wish()    {}
-func (WishDrill) wish()      {}
-func (WishStopDrill) wish()  {}
+func (WishSwitchover) isAdminRequest() {}
+func (WishForce) isAdminRequest()      {}
+func (WishRemove) isAdminRequest()     {}
+func (WishRestart) isAdminRequest()    {}
+func (WishSpeak) isAdminRequest()      {}
+func (WishCommand) isAdminRequest()    {}
+func (WishDrill) isAdminRequest()      {}
+func (WishStopDrill) isAdminRequest()  {}
 
 // Action is an output of [Step] that the arbiter must execute. Only the types below implement it.
-type Action interface{ action() }
+type Action interface{ isAction() }
 
 // Answer replies to a request of Host: with the record, and with a lease if Lease is not zero.
 type Answer struct {
@@ -186,8 +186,8 @@ type RunFence struct {
 	Host      HostID
 }
 
-func (Answer) action()   {}
-func (Propose) action()  {}
-func (Reply) action()    {}
-func (Nudge) action()    {}
-func (RunFence) action() {}
+func (Answer) isAction()   {}
+func (Propose) isAction()  {}
+func (Reply) isAction()    {}
+func (Nudge) isAction()    {}
+func (RunFence) isAction() {}

@@ -97,7 +97,7 @@ func (f Fact) String() string {
 	return s
 }
 
-func (r Record) fact(kind FactKind, host HostID, format string, args ...any) Fact {
+func (r Record) newFact(kind FactKind, host HostID, format string, args ...any) Fact {
 	f := Fact{
 		Kind: kind, Pair: r.ID, PairName: r.Name, Revision: r.Revision, Epoch: r.Epoch,
 		Host: host, Cause: fmt.Sprintf(format, args...),

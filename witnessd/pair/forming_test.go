@@ -37,8 +37,8 @@ func TestForming(t *testing.T) {
 				if change == nil {
 					change = func(*pair.Report) {}
 				}
-				l.says(h, change)
-				l.says(h, change) // the first was an announcement
+				l.sendReport(h, change)
+				l.sendReport(h, change) // the first was an announcement
 			}
 			l.tick()
 			if (l.r.Stage == pair.StageReady) != (test.want == pair.ReasonNone) {
@@ -51,13 +51,13 @@ func TestForming(t *testing.T) {
 	}
 	t.Run("one is silent", func(t *testing.T) {
 		l := newLeader(t)
-		l.hear("a", "a")
+		l.sendReports("a", "a")
 		l.at(3*time.Second + ms)
-		l.hear("b", "b")
+		l.sendReports("b", "b")
 		if l.r.Stage != pair.StageForming {
 			t.Errorf("pair is %v", l.r.Stage)
 		}
-		l.hear("a")
+		l.sendReports("a")
 		if l.r.Stage != pair.StageReady || l.r.Epoch != 1 || l.r.Right != pair.RightSole {
 			t.Errorf("pair is %v, epoch %d, right %v", l.r.Stage, l.r.Epoch, l.r.Right)
 		}
@@ -72,7 +72,7 @@ func TestForming(t *testing.T) {
 	})
 	t.Run("removed before it began", func(t *testing.T) {
 		l := newLeader(t)
-		l.must(pair.WishRemove{By: "op"})
+		l.mustSubmit(pair.WishRemove{By: "op"})
 		if l.r.Stage != pair.StageRemoved {
 			t.Errorf("pair is %v", l.r.Stage)
 		}
@@ -81,32 +81,32 @@ func TestForming(t *testing.T) {
 
 // TestAnnounce: what agents say of themselves gets into the record, and only when it differs.
 func TestAnnounce(t *testing.T) {
-	l := armed(t)
+	l := armedLeader(t)
 	before := l.r.Revision
-	l.hear("a", "b")
+	l.sendReports("a", "b")
 	if l.r.Revision != before {
 		t.Errorf("announced again: %v", l.proposed)
 	}
-	l.says("b", func(r *pair.Report) { r.Member.ServiceAddress = "b:9" })
+	l.sendReport("b", func(r *pair.Report) { r.Member.ServiceAddress = "b:9" })
 	if m, _ := l.r.Member("b"); m.ServiceAddress != "b:9" {
 		t.Errorf("member %+v", m)
 	}
-	l.says("b", func(r *pair.Report) { r.Member.SystemID, r.Member.ServiceAddress = "", "b:9" })
+	l.sendReport("b", func(r *pair.Report) { r.Member.SystemID, r.Member.ServiceAddress = "", "b:9" })
 	if m, _ := l.r.Member("b"); m.SystemID != "7" {
 		t.Errorf("the identity was forgotten: %+v", m)
 	}
-	l.says("b", func(r *pair.Report) { r.Member.Instance = "other" })
+	l.sendReport("b", func(r *pair.Report) { r.Member.Instance = "other" })
 	if l.r.Revision != before+1 {
 		t.Errorf("another instance was announced: %v", l.proposed)
 	}
 	t.Run("primary that has not heard of its new mirror", func(t *testing.T) {
-		l := formed(t)
-		l.apply(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
-		l.says("a", func(r *pair.Report) { r.Epoch-- })
+		l := formedLeader(t)
+		l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
+		l.sendReport("a", func(r *pair.Report) { r.Epoch-- })
 		if m, _ := l.r.Member("a"); m.LinkAddress != "" {
 			t.Errorf("announced by an agent of an older epoch: %+v", m)
 		}
-		l.hear("a")
+		l.sendReports("a")
 		if m, _ := l.r.Member("a"); m.LinkAddress == "" {
 			t.Error("not announced")
 		}
@@ -115,13 +115,13 @@ func TestAnnounce(t *testing.T) {
 
 // TestReplacedMirrorIsNotHeard: what was heard of the old one says nothing of the new one.
 func TestReplacedMirrorIsNotHeard(t *testing.T) {
-	l := formed(t)
-	l.left("b")
-	l.apply(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
-	if _, _, heard := l.w.SeenOf(l.r, "c", l.now); heard {
+	l := formedLeader(t)
+	l.reportNoPromise("b")
+	l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
+	if _, _, hasReport := l.w.SeenOf(l.r, "c", l.now); hasReport {
 		t.Error("c was heard")
 	}
-	l.left("b")
+	l.reportNoPromise("b")
 	if v := pair.FailoverVerdict(l.r, l.w, l.now); v.Ready() {
 		t.Error(v)
 	}

@@ -11,13 +11,13 @@ import (
 
 // Fresh reports whether a host's last report still holds.
 func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
-	s := w.seen(r, h)
+	s := w.lastReport(r, h)
 	return s.Heard && now <= s.freshUntil(&r.Policy)
 }
 
 // reportTimeout returns how long after its last report a host counts as reachable.
-func (w *Watch) silence(r Record, h HostID) time.Duration {
-	s := w.seen(r, h)
+func (w *Watch) reportTimeout(r Record, h HostID) time.Duration {
+	s := w.lastReport(r, h)
 	return s.freshUntil(&r.Policy).Sub(s.At)
 }
 
@@ -41,9 +41,9 @@ func (w *Watch) awaitsFirstReports(now Instant) bool {
 	return w.InitialInterval > 0 && now < w.Since.Add(w.InitialInterval)
 }
 
-// unreachable is the opposite of Fresh, except for a host whose first report may still come.
-func (w *Watch) unreachable(r Record, h HostID, now Instant) bool {
-	return !w.Fresh(r, h, now) && (w.seen(r, h).Heard || !w.awaitsFirstReports(now))
+// isUnreachable is the opposite of Fresh, except for a host whose first report may still come.
+func (w *Watch) isUnreachable(r Record, h HostID, now Instant) bool {
+	return !w.Fresh(r, h, now) && (w.lastReport(r, h).Heard || !w.awaitsFirstReports(now))
 }
 
 func pollInterval(p *Policy) time.Duration { return p.Lease / 3 }

@@ -25,12 +25,12 @@ func FuzzStep(f *testing.F) {
 		{{ordered, toRestore}, {hears}, {hears, 0, 1}, {waits, 200}, {hears}, {hears, 0, 1}, {settles}, {confirms}},
 		{{tells}, {settles}, {tells, 1}, {hears}, {settles, 1}, {tells, 0, 0, 2}, {settles}}, // hooks
 	} {
-		f.Add(script(append(slices.Clip(armed), rest...)...))
+		f.Add(encodeSteps(append(slices.Clip(armed), rest...)...))
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		l := newChair(t)
-		for _, s := range steps(input) {
-			l.play(s)
+		for _, s := range splitSteps(input) {
+			l.playEvent(s)
 		}
 	})
 }
@@ -48,8 +48,8 @@ const (
 	tells
 )
 
-// chair is a leader that is told anything, with the record that its commands have made.
-type chair struct {
+// fuzzLeader is a leader that is told anything, with the record that its commands have made.
+type fuzzLeader struct {
 	t       *testing.T
 	r       pair.Record
 	w       pair.Watch
@@ -58,16 +58,16 @@ type chair struct {
 	pending *pair.Propose
 }
 
-func newChair(t *testing.T) *chair {
-	l := &chair{t: t, r: applied(forming(), pair.Begin{}), now: pair.Instant(time.Hour)}
+func newChair(t *testing.T) *fuzzLeader {
+	l := &fuzzLeader{t: t, r: applied(formingRecord(), pair.Begin{}), now: pair.Instant(time.Hour)}
 	l.w = pair.NewWatch(l.r, 1, l.now)
 	return l
 }
 
-func (l *chair) play(s *source) {
+func (l *fuzzLeader) playEvent(s *source) {
 	switch byte(s.pick(int(tells) + 1)) {
 	case hears:
-		l.step(&pair.Heard{Report: l.report(s), Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
+		l.step(&pair.Heard{Report: l.buildReport(s), Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
 	case confirms:
 		l.step(pair.Confirmed{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), AskLease: choose(s, true, false),
 			Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
@@ -75,9 +75,9 @@ func (l *chair) play(s *source) {
 		l.now = l.now.Add(time.Duration(s.pick(256)) * 50 * time.Millisecond)
 		l.step(pair.Tick{})
 	case asks:
-		l.ask(s)
+		l.submitRequest(s)
 	case settles:
-		l.settle(s)
+		l.resolvePending(s)
 	case fences:
 		id := choose(s, "p", "", "other")
 		if l.r.Procedure != nil {
@@ -86,7 +86,7 @@ func (l *chair) play(s *source) {
 		l.step(pair.FenceDone{Procedure: id, OK: choose(s, true, false), Detail: "fuzz"})
 	case tells:
 		l.step(pair.Hooked{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), Start: choose(s, "1", "2", ""),
-			Hooks: hooks(choose(s, uint64(1), 0, 2, 1<<64-1), choose(s, uint64(2), 1))})
+			Hooks: hookResults(choose(s, uint64(1), 0, 2, 1<<64-1), choose(s, uint64(2), 1))})
 	case elects:
 		l.pending = nil
 		l.w = pair.NewWatch(l.r, l.w.Term+1, l.now)
@@ -95,13 +95,13 @@ func (l *chair) play(s *source) {
 		switch c, _ := anyCommand(s, l.r); c.Body.(type) {
 		case pair.Note, pair.StartProcedure, pair.StepProcedure:
 		default:
-			l.apply(c)
+			l.applyCommand(c)
 		}
 	}
 }
 
-// report is what a host may say, honest or not.
-func (l *chair) report(s *source) pair.Report {
+// buildReport is what a host may say, honest or not.
+func (l *fuzzLeader) buildReport(s *source) pair.Report {
 	l.seq += choose(s, uint64(1), 0, 1)
 	host := choose(s, l.r.Primary, l.r.Mirror, "c", "")
 	extreme := choose(s, 0, time.Second, -1<<63, 1<<63-1)
@@ -140,12 +140,12 @@ func (l *chair) report(s *source) pair.Report {
 	return r
 }
 
-// ask has an operator ask for anything; exactly one thing comes of it.
-func (l *chair) ask(s *source) {
+// submitRequest has an operator ask for anything; exactly one thing comes of it.
+func (l *fuzzLeader) submitRequest(s *source) {
 	which := s.pick(8)
 	revision, epoch := choose(s, 0, l.r.Revision, l.r.Revision-1, 0), choose(s, pair.Epoch(0), l.r.Epoch, l.r.Epoch+1)
 	off := choose(s, "", l.r.Primary, l.r.Mirror, "c")
-	wish := []pair.Wish{
+	req := []pair.Wish{
 		pair.WishSwitchover{Target: choose(s, "", l.r.Mirror, l.r.Primary, "c")},
 		pair.WishForce{AcceptLoss: choose(s, true, false), HostOff: off, CanFence: choose(s, true, false)},
 		pair.WishRemove{HostOff: off}, pair.WishSpeak{Host: choose(s, l.r.Primary, l.r.Mirror, "c")},
@@ -155,33 +155,33 @@ func (l *chair) ask(s *source) {
 		pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}},
 	}[which]
 	outcomes := 0
-	for _, act := range l.step(pair.Ask{Token: 7, Revision: revision, Epoch: epoch, Wish: wish}) {
+	for _, act := range l.step(pair.Ask{Token: 7, Revision: revision, Epoch: epoch, Wish: req}) {
 		switch a := act.(type) {
 		case pair.Propose:
 			outcomes++
 			if a.Token != 7 {
-				l.t.Fatalf("%+v led to %T that nobody waits for", wish, a.Command.Body)
+				l.t.Fatalf("%+v led to %T that nobody waits for", req, a.Command.Body)
 			}
 		case pair.Reply:
 			outcomes++
 			if a.Token != 7 || a.Refusal != nil && (a.Refusal.Reason == "" || a.Refusal.Detail == "") {
-				l.t.Fatalf("%+v was answered by %+v", wish, a)
+				l.t.Fatalf("%+v was answered by %+v", req, a)
 			}
 		}
 	}
 	if outcomes != 1 {
-		l.t.Fatalf("%+v has %d outcomes", wish, outcomes)
+		l.t.Fatalf("%+v has %d outcomes", req, outcomes)
 	}
 }
 
-// settle ends what is pending: applied or dropped.
-func (l *chair) settle(s *source) {
+// resolvePending ends what is pending: applied or dropped.
+func (l *fuzzLeader) resolvePending(s *source) {
 	p := l.pending
 	switch {
 	case p == nil:
 		return
 	case choose(s, true, false):
-		l.apply(p.Command)
+		l.applyCommand(p.Command)
 	}
 	if l.pending != nil {
 		l.pending = nil
@@ -189,7 +189,7 @@ func (l *chair) settle(s *source) {
 	}
 }
 
-func (l *chair) apply(c pair.Command) {
+func (l *fuzzLeader) applyCommand(c pair.Command) {
 	before := l.r
 	l.r = applyChecked(l.t, l.r, c, c.Term)
 	if l.r.Revision == before.Revision {
@@ -200,7 +200,7 @@ func (l *chair) apply(c pair.Command) {
 }
 
 // step checks what is true of every single step, whoever lied in the events before.
-func (l *chair) step(ev pair.Event) []pair.Action {
+func (l *fuzzLeader) step(ev pair.Event) []pair.Action {
 	l.t.Helper()
 	undecided := l.w.Pending.Active && l.w.Pending.MovesEpoch
 	wasPending := l.w.Pending.Active
@@ -219,7 +219,7 @@ func (l *chair) step(ev pair.Event) []pair.Action {
 			}
 		case pair.Propose:
 			c := a.Command
-			if l.pending != nil || wasPending && !settling(ev) || !w.Pending.Active || c.Revision != l.r.Revision ||
+			if l.pending != nil || wasPending && !resolvesPending(ev) || !w.Pending.Active || c.Revision != l.r.Revision ||
 				c.Term != w.Term || c.Pair != l.r.ID || w.Pending.MovesEpoch != pair.MovesEpoch(c.Body) {
 				l.t.Fatalf("%+v led to proposal %+v with %+v pending", ev, c, l.pending)
 			}
@@ -229,12 +229,12 @@ func (l *chair) step(ev pair.Event) []pair.Action {
 			l.pending = &a
 		}
 	}
-	l.explain()
+	l.checkVerdicts()
 	return acts
 }
 
-// settling reports whether an event ends what was pending before it.
-func settling(ev pair.Event) bool {
+// resolvesPending reports whether an event ends what was pending before it.
+func resolvesPending(ev pair.Event) bool {
 	switch ev.(type) {
 	case pair.Applied, pair.Dropped:
 		return true
@@ -243,8 +243,8 @@ func settling(ev pair.Event) bool {
 	}
 }
 
-// explain asks everything that an operator can ask: each no has a reason.
-func (l *chair) explain() {
+// checkVerdicts asks everything that an operator can ask: each no has a reason.
+func (l *fuzzLeader) checkVerdicts() {
 	for _, v := range pair.Explain(l.r, l.w, l.now) {
 		if v.Question == "" || v.String() == "" || v.OK() && v.Refusal() != nil {
 			l.t.Fatalf("verdict %+v", v)

@@ -28,8 +28,8 @@ func choose[T any](s *source, choices ...T) T { return choices[s.pick(len(choice
 // of all that follow.
 const stepBytes = 16
 
-// steps cuts fuzz input into sources of one step each. Longer input than that finds nothing new.
-func steps(input []byte) []*source {
+// splitSteps cuts fuzz input into sources of one step each. Longer input than that finds nothing new.
+func splitSteps(input []byte) []*source {
 	var all []*source
 	for len(input) > 0 && len(all) < 64 {
 		n := min(stepBytes, len(input))
@@ -39,8 +39,8 @@ func steps(input []byte) []*source {
 	return all
 }
 
-// script is the input that makes these choices, step by step.
-func script(lines ...[]byte) []byte {
+// encodeSteps is the input that makes these choices, step by step.
+func encodeSteps(lines ...[]byte) []byte {
 	var input []byte
 	for _, line := range lines {
 		input = append(input, line...)
@@ -51,12 +51,12 @@ func script(lines ...[]byte) []byte {
 
 // FuzzApply applies sequences of commands to one record and holds each result against what the record promises.
 func FuzzApply(f *testing.F) {
-	for _, seed := range lives() {
+	for _, seed := range seedHistories() {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		var r pair.Record
-		for _, s := range steps(input) {
+		for _, s := range splitSteps(input) {
 			c, entry := anyCommand(s, r)
 			r = applyChecked(t, r, c, entry)
 		}
@@ -85,10 +85,10 @@ const (
 	toNote
 )
 
-// lives are courses that pairs really take.
-func lives() [][]byte {
+// seedHistories are courses that pairs really take.
+func seedHistories() [][]byte {
 	born := [][]byte{{toCreate}, {toAnnounce}, {toAnnounce, 0, 0, 0, 1}, {toBegin}, {toArm}}
-	life := func(lines ...[]byte) []byte { return script(append(slices.Clip(born), lines...)...) }
+	life := func(lines ...[]byte) []byte { return encodeSteps(append(slices.Clip(born), lines...)...) }
 	return [][]byte{
 		life([]byte{toPromote}, []byte{toExpose}, []byte{toEnd}, []byte{toArm}),
 		life([]byte{toStart}, []byte{toPromote}, []byte{toEnd}),

@@ -19,20 +19,20 @@ type Hook struct {
 const (
 	// hookInterval limits the rate at which a pair's hook results enter the Raft log. The agent keeps the excess
 	// and reports it again.
-	hookEvery = time.Second
+	hookInterval = time.Second
 	// hookBurst lets the hooks of one change of role be recorded at once.
 	hookBurst = 5
 )
 
 // hookProgress tracks which hook results are in the history. It is lost with the term, so the next leader may
 // record an unconfirmed result twice, but never misses one.
-type hooksHeard struct {
+type hookProgress struct {
 	recorded [2]hookMark // indexed like Record.Members
 	noting   bool        // a note for the hook identified by member and mark is pending
-	place    int
+	member   int
 	mark     hookMark
 	// usedUntil is the state of the rate limit: each recorded hook advances it by hookInterval.
-	paid Instant
+	usedUntil Instant
 }
 
 // hookMark identifies the last recorded hook of one start of an agent.
@@ -43,21 +43,21 @@ type hookMark struct {
 
 // handleHooks proposes a note for the oldest unrecorded hook. As with any command, nothing else is decided until
 // its outcome is known.
-func hooked(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
-	i := r.index(e.Host)
+func handleHooks(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
+	i := r.memberIndex(e.Host)
 	// A watch-only pair stays in StageForming, but its agents' actions still belong in the history.
 	told := r.Stage == StageReady || r.Stage == StageForming
-	if i < 0 || !told || w.Pending.Active || ahead(r, w) != "" {
+	if i < 0 || !told || w.Pending.Active || agentAhead(r, w) != "" {
 		return w, nil
 	}
 	if s := w.Seen[i]; !s.Heard || s.Report.Start != e.Start {
 		return w, nil // the agent has restarted since
 	}
-	var h hooksHeard
+	var h hookProgress
 	if w.hooks != nil {
 		h = *w.hooks
 	}
-	if h.paid > now.Add((hookBurst-1)*hookEvery) {
+	if h.usedUntil > now.Add((hookBurst-1)*hookInterval) {
 		return w, nil
 	}
 	done := w.HooksRecorded(r, e.Host, e.Start)
@@ -65,18 +65,18 @@ func hooked(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
 		if hook.Sequence <= done {
 			continue
 		}
-		h.noting, h.place, h.mark = true, i, hookMark{start: e.Start, sequence: hook.Sequence}
-		h.paid = later(h.paid, now).Add(hookEvery)
+		h.noting, h.member, h.mark = true, i, hookMark{start: e.Start, sequence: hook.Sequence}
+		h.usedUntil = later(h.usedUntil, now).Add(hookInterval)
 		w.hooks = &h
-		return propose(r, w, hook.note(e.Host), 0, nil)
+		return propose(r, w, hook.toNote(e.Host), 0, nil)
 	}
 	return w, nil
 }
 
 // toNote converts the result to a history note.
-func (h Hook) note(on HostID) Note {
+func (h Hook) toNote(on HostID) Note {
 	if h.Event == eventRescue {
-		return h.rescue(on)
+		return h.toRescueNote(on)
 	}
 	n := Note{Kind: FactHookDone, Host: on}
 	ended := "done"
@@ -94,7 +94,7 @@ func (h Hook) note(on HostID) Note {
 // eventRescue marks an action that an agent took on its own for a watch-only instance.
 const eventRescue = "rescue"
 
-func (h Hook) rescue(on HostID) Note {
+func (h Hook) toRescueNote(on HostID) Note {
 	n := Note{Kind: FactRescued, Host: on, Cause: fmt.Sprintf("%s: %s", on, orElse(h.Command, "(no description)"))}
 	if !h.OK {
 		n.Kind = FactRescueFailed
@@ -119,10 +119,10 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 		return w, nil
 	}
 	h := *w.hooks
-	h.recorded[h.place], h.noting = h.mark, false
+	h.recorded[h.member], h.noting = h.mark, false
 	w.hooks = &h
 	var nudges []Action
-	if w.seen(r, r.Primary).Report.Request != RequestNone {
+	if w.lastReport(r, r.Primary).Report.Request != RequestNone {
 		nudges = append(nudges, Nudge{Host: r.Primary})
 	}
 	if n.Host == r.Mirror {
@@ -143,7 +143,7 @@ func hookDropped(w Watch) Watch {
 }
 
 // forgetHooks resets the progress of a member whose host was replaced.
-func hooksForgotten(w Watch, place int) Watch {
+func forgetHooks(w Watch, place int) Watch {
 	if w.hooks == nil {
 		return w
 	}
@@ -156,7 +156,7 @@ func hooksForgotten(w Watch, place int) Watch {
 // HooksRecorded returns the highest hook sequence that this leader has recorded for the given start of a host's
 // agent.
 func (w *Watch) HooksRecorded(r Record, host HostID, start string) uint64 {
-	i := r.index(host)
+	i := r.memberIndex(host)
 	if i < 0 || w.hooks == nil || w.hooks.recorded[i].start != start {
 		return 0
 	}

@@ -14,7 +14,7 @@ type Duplicate struct {
 	Incumbent string // the original's source address; empty if it has not reported to this leader
 
 	incarnation string
-	heardAt     Instant
+	reportedAt  Instant
 	noted       bool // the event is in the history
 }
 
@@ -24,8 +24,8 @@ type Duplicate struct {
 type challenge struct{ sent, answered Instant }
 
 // trackChallenge records the echo in an admitted report. It must run before the report is stored.
-func hearChallenge(r Record, w *Watch, rep *Report) {
-	i := r.index(rep.Host)
+func trackChallenge(r Record, w *Watch, rep *Report) {
+	i := r.memberIndex(rep.Host)
 	switch c := &w.challenges[i]; {
 	case rep.Incarnation != w.Seen[i].Report.Incarnation:
 		*c = challenge{}
@@ -40,16 +40,16 @@ const duplicateLeases = 3
 // sameIncarnation is also true for an agent of an earlier release, which reports none.
 func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
-// incumbent returns the incarnation for which a host's name is reserved; empty: any may take the name.
-func incumbent(r Record, w *Watch, h HostID, now Instant) string {
-	own := w.seen(r, h)
+// incumbentOf returns the incarnation for which a host's name is reserved; empty: any may take the name.
+func incumbentOf(r Record, w *Watch, h HostID, now Instant) string {
+	own := w.lastReport(r, h)
 	silence := now.Sub(own.At) - own.Report.Interval
 	if own.Heard && (silence <= r.LongestLease || w.Fresh(r, h, now)) {
 		return own.Report.Incarnation
 	}
 	// A host that cannot reach the witness may still be serving on its partner's lease.
 	if other := r.Partner(h); w.Fresh(r, other, now) {
-		if p := w.seen(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
+		if p := w.lastReport(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
 			return p.Report.PartnerIncarnation
 		}
 	}
@@ -65,14 +65,14 @@ func incumbent(r Record, w *Watch, h HostID, now Instant) string {
 
 // Admits reports whether the leader accepts the incarnation that sent a report.
 func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
-	own := w.seen(r, rep.Host)
+	own := w.lastReport(r, rep.Host)
 	switch {
 	case rep.Duplicate:
 		return false
 	case rep.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, rep.Incarnation):
 		return true
 	}
-	if holder := incumbent(r, w, rep.Host, now); holder != "" {
+	if holder := incumbentOf(r, w, rep.Host, now); holder != "" {
 		return holder == rep.Incarnation
 	}
 	if rep.Established || r.Stage == StageForming {
@@ -81,7 +81,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets
 	// one lease beyond its report interval. A rebooted host waits a lease after its start anyway (rule R7), so this
 	// delays it mostly if the leader or the partner came up after it.
-	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.seen(r, other).Report.PartnerUnknown {
+	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.lastReport(r, other).Report.PartnerUnknown {
 		return false
 	}
 	return own.Heard || now >= w.Since.Add(r.LongestLease+w.InitialInterval)
@@ -89,12 +89,12 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 
 // refuseIncarnation returns the refusal for an incarnation that is not admitted, or false if it is admitted.
 func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
-	own := w.seen(r, e.Host)
+	own := w.lastReport(r, e.Host)
 	if e.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, e.Incarnation) {
 		return Answer{}, false
 	}
 	a := Answer{Host: e.Host, Mute: true, Refused: ReasonGrace}
-	holder := incumbent(r, w, e.Host, e.Receipt)
+	holder := incumbentOf(r, w, e.Host, e.Receipt)
 	if sameIncarnation(holder, e.Incarnation) {
 		return a, true
 	}
@@ -106,7 +106,7 @@ func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
 }
 
 func (w *Watch) challengeOf(r Record, h HostID) challenge {
-	if i := r.index(h); i >= 0 {
+	if i := r.memberIndex(h); i >= 0 {
 		return w.challenges[i]
 	}
 	return challenge{}
@@ -114,12 +114,12 @@ func (w *Watch) challengeOf(r Record, h HostID) challenge {
 
 // handleDuplicate handles a report that was not admitted. It challenges the incumbent, and records an event once
 // the refused machine has concluded that it is a copy.
-func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
+func handleDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	rep := &e.Report
-	own, d := w.seen(r, rep.Host), &w.duplicates[r.index(rep.Host)]
-	c := &w.challenges[r.index(rep.Host)]
+	own, d := w.lastReport(r, rep.Host), &w.duplicates[r.memberIndex(rep.Host)]
+	c := &w.challenges[r.memberIndex(rep.Host)]
 	if !rep.Duplicate {
-		w.refusedAt[r.index(rep.Host)] = e.Receipt
+		w.refusedAt[r.memberIndex(rep.Host)] = e.Receipt
 		if c.sent == c.answered {
 			c.sent = e.Receipt
 		}
@@ -131,7 +131,7 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 	if d.incarnation != rep.Incarnation {
 		return w, nil // one at a time, or two copies would fill the history
 	}
-	d.Address, d.heardAt = rep.Address, e.Receipt
+	d.Address, d.reportedAt = rep.Address, e.Receipt
 	if own.Report.Incarnation != rep.Incarnation {
 		d.Incumbent = own.Report.Address
 	}
@@ -144,7 +144,7 @@ func hearDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
 
 // awaitsAdmission reports whether a host's latest heartbeat came from an incarnation that is not admitted yet.
 func (w *Watch) awaitsAdmission(r Record, h HostID, now Instant) bool {
-	i := r.index(h)
+	i := r.memberIndex(h)
 	return i >= 0 && w.refusedAt[i] > w.Seen[i].At && now.Sub(w.refusedAt[i]) <= r.LongestLease
 }
 
@@ -157,12 +157,12 @@ func duplicateDropped(w Watch) Watch {
 
 // DuplicateOf returns the second machine that runs under a host's name, if there is one.
 func (w *Watch) DuplicateOf(r Record, h HostID, now Instant) (Duplicate, bool) {
-	i := r.index(h)
+	i := r.memberIndex(h)
 	if i < 0 {
 		return Duplicate{}, false
 	}
 	d := w.duplicates[i]
-	return d, d.incarnation != "" && now.Sub(d.heardAt) <= time.Duration(duplicateLeases)*r.LongestLease
+	return d, d.incarnation != "" && now.Sub(d.reportedAt) <= time.Duration(duplicateLeases)*r.LongestLease
 }
 
 // Describe names both machines.

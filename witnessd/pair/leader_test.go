@@ -30,12 +30,12 @@ type leader struct {
 	facts    []pair.Fact
 }
 
-func members() [2]pair.Member {
+func testMembers() [2]pair.Member {
 	return [2]pair.Member{{Host: "a", Instance: "db"}, {Host: "b", Instance: "db"}}
 }
 
-func create() pair.Create {
-	return pair.Create{Name: "sales", Members: members(), Primary: "a", Mode: pair.ModeAutomatic,
+func createCommand() pair.Create {
+	return pair.Create{Name: "sales", Members: testMembers(), Primary: "a", Mode: pair.ModeAutomatic,
 		Policy: pair.DefaultPolicy(), By: "test"}
 }
 
@@ -45,7 +45,7 @@ func newLeader(t *testing.T) *leader {
 	l := &leader{t: t, term: 1, base: pair.Instant(time.Hour), now: pair.Instant(time.Hour),
 		replies: map[uint64]*pair.Refusal{}}
 	var err error
-	l.r, _, err = pair.Record{}.Apply(pair.Command{Pair: "p1-long-id", Term: 1, Body: create()}, 1)
+	l.r, _, err = pair.Record{}.Apply(pair.Command{Pair: "p1-long-id", Term: 1, Body: createCommand()}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,31 +53,31 @@ func newLeader(t *testing.T) *leader {
 	return l
 }
 
-// formed leads a pair that has begun; its grace is over and both hosts have been heard at instant 0.
-func formed(t *testing.T) *leader {
+// formedLeader leads a pair that has begun; its grace is over and both hosts have been heard at instant 0.
+func formedLeader(t *testing.T) *leader {
 	t.Helper()
 	l := newLeader(t)
-	l.hear("a", "b")
-	l.hear("a", "b") // announced; now it begins
+	l.sendReports("a", "b")
+	l.sendReports("a", "b") // announced; now it begins
 	if l.r.Stage != pair.StageReady {
 		t.Fatalf("pair is %v", l.r.Stage)
 	}
 	l.at(4 * time.Second)
-	l.hear("a", "b")
+	l.sendReports("a", "b")
 	l.base = l.now
 	l.proposed = nil
 	return l
 }
 
-// armed leads a formed pair with the right leased.
-func armed(t *testing.T) *leader {
+// armedLeader leads a formed pair with the right leased.
+func armedLeader(t *testing.T) *leader {
 	t.Helper()
-	l := formed(t)
-	l.says("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l := formedLeader(t)
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
 	if !l.r.Armed() {
 		t.Fatalf("right is %v", l.r.Right)
 	}
-	l.hear("a", "b")
+	l.sendReports("a", "b")
 	l.proposed = nil
 	return l
 }
@@ -87,8 +87,8 @@ func (l *leader) at(d time.Duration) { l.now = l.base.Add(d) }
 
 func (l *leader) after(d time.Duration) { l.now = l.now.Add(d) }
 
-// report is what a healthy agent would say now.
-func (l *leader) report(h pair.HostID) pair.Report {
+// buildReport is what a healthy agent would say now.
+func (l *leader) buildReport(h pair.HostID) pair.Report {
 	l.seq++
 	primary := h == l.r.Primary && l.r.Epoch > 0
 	promise := 2 * time.Second // a healthy mirror has promised a moment ago
@@ -110,31 +110,31 @@ func (l *leader) report(h pair.HostID) pair.Report {
 	return r
 }
 
-// says lets a host's agent say what a healthy one would, but for the changes.
-func (l *leader) says(h pair.HostID, changes ...func(*pair.Report)) {
-	r := l.report(h)
+// sendReport lets a host's agent say what a healthy one would, but for the changes.
+func (l *leader) sendReport(h pair.HostID, changes ...func(*pair.Report)) {
+	r := l.buildReport(h)
 	for _, change := range changes {
 		change(&r)
 	}
 	l.step(&pair.Heard{Report: r, Receipt: l.now})
 }
 
-func (l *leader) hear(hosts ...pair.HostID) {
+func (l *leader) sendReports(hosts ...pair.HostID) {
 	for _, h := range hosts {
-		l.says(h)
+		l.sendReport(h)
 	}
 }
 
-// left is what a mirror says that its primary has left alone for long enough.
-func (l *leader) left(h pair.HostID) {
-	l.says(h, func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
+// reportNoPromise is what a mirror says that its primary has left alone for long enough.
+func (l *leader) reportNoPromise(h pair.HostID) {
+	l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
 }
 
 // tick lets time be noticed.
 func (l *leader) tick() { l.step(pair.Tick{}) }
 
-// confirm is the confirmation, now, of a request that asked for a lease at receipt.
-func (l *leader) confirm(h pair.HostID, receipt pair.Instant) pair.Answer {
+// confirmHeartbeat is the confirmation, now, of a request that asked for a lease at receipt.
+func (l *leader) confirmHeartbeat(h pair.HostID, receipt pair.Instant) pair.Answer {
 	l.t.Helper()
 	acts := l.step(pair.Confirmed{Host: h, Receipt: receipt, AskLease: true})
 	if len(acts) != 1 {
@@ -143,19 +143,19 @@ func (l *leader) confirm(h pair.HostID, receipt pair.Instant) pair.Answer {
 	return acts[0].(pair.Answer)
 }
 
-// lease asks for a lease now and reports whether it was granted.
-func (l *leader) lease(h pair.HostID) bool { return l.confirm(h, l.now).Lease > 0 }
+// requestLease asks for a lease now and reports whether it was granted.
+func (l *leader) requestLease(h pair.HostID) bool { return l.confirmHeartbeat(h, l.now).Lease > 0 }
 
-// ask asks an operator's wish and returns the refusal.
-func (l *leader) ask(w pair.Wish) *pair.Refusal {
+// submitRequest asks an operator's wish and returns the refusal.
+func (l *leader) submitRequest(w pair.Wish) *pair.Refusal {
 	l.seq++
 	l.step(pair.Ask{Token: l.seq, Wish: w})
 	return l.replies[l.seq]
 }
 
-func (l *leader) must(w pair.Wish) {
+func (l *leader) mustSubmit(w pair.Wish) {
 	l.t.Helper()
-	if bad := l.ask(w); bad != nil {
+	if bad := l.submitRequest(w); bad != nil {
 		l.t.Fatalf("%T refused: %v", w, bad)
 	}
 }
@@ -192,13 +192,13 @@ func (l *leader) step(ev pair.Event) []pair.Action {
 		l.t.Fatalf("%T led to %d proposals", ev, proposals)
 	}
 	if !l.wait {
-		l.settle()
+		l.resolvePending()
 	}
 	return acts
 }
 
-// settle applies what is pending.
-func (l *leader) settle() {
+// resolvePending applies what is pending.
+func (l *leader) resolvePending() {
 	l.t.Helper()
 	p := l.pending
 	l.pending = nil
@@ -219,15 +219,15 @@ func (l *leader) settle() {
 	l.step(pair.Applied{Before: before, Body: p.Command.Body})
 }
 
-// elect begins a new term: pending proposals are lost, and so is what was heard.
-func (l *leader) elect() {
+// startTerm begins a new term: pending proposals are lost, and so is what was heard.
+func (l *leader) startTerm() {
 	l.term++
 	l.pending, l.due = nil, 0
 	l.w = pair.NewWatch(l.r, l.term, l.now)
 }
 
-// apply is a command that somebody else proposed.
-func (l *leader) apply(b pair.Body) *pair.Refusal {
+// applyCommand is a command that somebody else proposed.
+func (l *leader) applyCommand(b pair.Body) *pair.Refusal {
 	before := l.r
 	after, _, err := l.r.Apply(pair.Command{Pair: l.r.ID, Revision: l.r.Revision, Term: l.term, Body: b}, l.term)
 	if err != nil {
@@ -238,8 +238,8 @@ func (l *leader) apply(b pair.Body) *pair.Refusal {
 	return nil
 }
 
-// last is the type of the last proposal's body.
-func (l *leader) last() pair.Body {
+// lastProposal is the type of the last proposal's body.
+func (l *leader) lastProposal() pair.Body {
 	if len(l.proposed) == 0 {
 		return nil
 	}

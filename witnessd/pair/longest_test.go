@@ -14,44 +14,44 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 		// The story ends when both files hold the policy, at the instant it returns; never: negative.
 		story func(l *leader) time.Duration
 	}{
-		{"both hear at once", func(l *leader) time.Duration { l.hear("a", "b"); return 0 }},
+		{"both hear at once", func(l *leader) time.Duration { l.sendReports("a", "b"); return 0 }},
 		{"one hears later", func(l *leader) time.Duration {
-			l.hear("a")
+			l.sendReports("a")
 			l.at(7 * time.Second)
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			return 7 * time.Second
 		}},
 		{"one never says so", func(l *leader) time.Duration {
-			l.hear("a")
-			l.says("b", func(r *pair.Report) { r.Revision-- })
+			l.sendReports("a")
+			l.sendReport("b", func(r *pair.Report) { r.Revision-- })
 			return -1
 		}},
 		{"one has the revision of another epoch", func(l *leader) time.Duration {
-			l.hear("a")
-			l.says("b", func(r *pair.Report) { r.Epoch-- })
+			l.sendReports("a")
+			l.sendReport("b", func(r *pair.Report) { r.Epoch-- })
 			return -1
 		}},
 		{"a new leader counts anew", func(l *leader) time.Duration {
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			l.at(2 * time.Second)
-			l.elect()
+			l.startTerm()
 			l.at(4 * time.Second)
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			return 4 * time.Second
 		}},
 		{"another change in between counts anew", func(l *leader) time.Duration {
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			l.at(2 * time.Second)
-			l.apply(pair.SetMode{Mode: pair.ModeManual})
+			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.at(4 * time.Second)
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			return 4 * time.Second
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := formed(t)
-			l.apply(pair.SetPolicy{Policy: profile("patient")})
-			l.apply(pair.SetPolicy{Policy: profile("default")})
+			l := formedLeader(t)
+			l.applyCommand(pair.SetPolicy{Policy: policyOf("patient")})
+			l.applyCommand(pair.SetPolicy{Policy: policyOf("default")})
 			agreed := test.story(l)
 			if agreed < 0 {
 				l.at(time.Minute)
@@ -74,13 +74,13 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 		})
 	}
 	t.Run("not while a procedure is under way", func(t *testing.T) {
-		l := armed(t)
-		l.apply(pair.SetPolicy{Policy: profile("fast")})
-		l.hear("a", "b")
-		l.must(pair.WishSwitchover{})
-		l.hear("a", "b")
+		l := armedLeader(t)
+		l.applyCommand(pair.SetPolicy{Policy: policyOf("fast")})
+		l.sendReports("a", "b")
+		l.mustSubmit(pair.WishSwitchover{})
+		l.sendReports("a", "b")
 		l.at(10 * time.Second)
-		l.hear("a", "b")
+		l.sendReports("a", "b")
 		if l.r.LongestLease != 3*time.Second {
 			t.Errorf("longest lease is %v", l.r.LongestLease)
 		}
@@ -115,9 +115,9 @@ func TestGuardCoversDriftAndFence(t *testing.T) {
 
 // TestObserve: the witness says once for each epoch what it would have done.
 func TestObserve(t *testing.T) {
-	l := armed(t)
-	l.must(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}})
-	l.lease("a")
+	l := armedLeader(t)
+	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}})
+	l.requestLease("a")
 	count := func() (n int) {
 		for _, f := range l.facts {
 			if f.Kind == pair.FactWouldFailOver {
@@ -127,32 +127,32 @@ func TestObserve(t *testing.T) {
 		return n
 	}
 	l.at(3*time.Second - ms)
-	l.left("b")
+	l.reportNoPromise("b")
 	if count() != 0 {
 		t.Error("noted while the lease was live")
 	}
 	l.at(3 * time.Second)
-	l.hear("b")
+	l.sendReports("b")
 	if count() != 0 {
 		t.Error("noted while a promise was outstanding")
 	}
 	for range 5 {
 		l.after(time.Second)
-		l.left("b")
+		l.reportNoPromise("b")
 	}
 	if count() != 1 {
 		t.Errorf("noted %d times", count())
 	}
 	l.wantEpoch("a", 1)
-	l.apply(pair.Reinstate{})
+	l.applyCommand(pair.Reinstate{})
 	l.after(4 * time.Second)
-	l.left("b")
+	l.reportNoPromise("b")
 	if count() != 2 {
 		t.Errorf("noted %d times in two epochs", count())
 	}
-	l.must(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 	l.after(4 * time.Second)
-	l.left("b")
+	l.reportNoPromise("b")
 	if count() != 2 {
 		t.Error("noted while paused")
 	}

@@ -25,17 +25,17 @@ func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
 		{"bounded: promoted, and said", bounded, func(*leader) {}, nil, true},
 		{"strict: not without a word", strict, func(*leader) {}, []pair.Reason{pair.ReasonLossNotExcluded}, true},
 		{"strict: on the primary's release", strict, func(l *leader) {
-			l.says("a", func(r *pair.Report) { r.Released, r.Serving = r.Epoch, false })
+			l.sendReport("a", func(r *pair.Report) { r.Released, r.Serving = r.Epoch, false })
 		}, nil, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
-			l.lease("a")
-			l.hear("b")
+			l := armedLeader(t)
+			l.requestLease("a")
+			l.sendReports("b")
 			l.wait = true
 			test.to(l)
 			l.at(over)
-			l.says("b", test.mirror)
+			l.sendReport("b", test.mirror)
 			v := pair.FailoverVerdict(l.r, l.w, l.now)
 			var got []pair.Reason
 			asked := false
@@ -58,11 +58,11 @@ func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
 // TestStrictPairIsNotFailedOverByItself lets the leases of a strict pair run out.
 func TestStrictPairIsNotFailedOverByItself(t *testing.T) {
 	for _, strict := range []bool{false, true} {
-		l := armed(t)
-		l.lease("a")
+		l := armedLeader(t)
+		l.requestLease("a")
 		for d := 500 * ms; d <= 5*time.Second; d += 500 * ms {
 			l.at(d)
-			l.says("b", func(r *pair.Report) {
+			l.sendReport("b", func(r *pair.Report) {
 				r.Promise = max(0, 3*time.Second-d)
 				r.Engine.LossBound, r.Engine.NeedsRelease = 3500*ms, strict
 			})
@@ -80,8 +80,8 @@ func TestWatchedPairNeverBegins(t *testing.T) {
 	watched := func(r *pair.Report) { r.Engine.Watched, r.Engine.SystemID = true, "mirroring:1" }
 	for range 4 {
 		l.after(time.Second)
-		l.says("a", watched)
-		l.says("b", watched)
+		l.sendReport("a", watched)
+		l.sendReport("b", watched)
 		l.step(pair.Hooked{Host: "a", Start: "1", Hooks: []pair.Hook{
 			{Sequence: 1, Event: "rescue", Command: "SET WITNESS OFF", OK: true, Detail: "witness silent for 10s"},
 			{Sequence: 2, Event: "rescue", Command: "SET WITNESS = spare", Detail: "Msg 1426"},

@@ -30,7 +30,7 @@ type outageWatch struct {
 
 // trackOutage detects gaps in the primary's service. It must run before the report replaces the host's previous
 // report.
-func hearOutage(r Record, w Watch, e *Heard) Watch {
+func trackOutage(r Record, w Watch, e *Heard) Watch {
 	o, report := &w.outage, &e.Report
 	switch {
 	case r.Stage != StageReady:
@@ -59,7 +59,7 @@ func hearOutage(r Record, w Watch, e *Heard) Watch {
 		o.cause = orElse(outageCause(r, w, e, restarted), o.cause)
 	}
 	if report.Serving && (!o.open || o.ended.Kind == "") {
-		*o = outageWatch{run: report.Engine.Run, ended: o.end(r, e.Receipt)}
+		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt)}
 	}
 	return w
 }
@@ -70,8 +70,8 @@ const causeUnexplained = "it did not accept writes"
 // outageCause returns what proves that clients were refused during an open gap; empty: nothing does yet.
 func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 	stopped := !e.Report.Serving
-	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.seen(r, r.Mirror).Report.Promise > 0 ||
-		!w.seen(r, r.Mirror).Heard && w.awaitsFirstReports(e.Receipt)
+	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.lastReport(r, r.Mirror).Report.Promise > 0 ||
+		!w.lastReport(r, r.Mirror).Heard && w.awaitsFirstReports(e.Receipt)
 	switch {
 	case stopped && r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised:
 		return "its lease ran out, and it was fenced"
@@ -91,14 +91,14 @@ func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 // restarted agent that has not checked its running database yet. An agent that has had a response from an earlier
 // leader is not new.
 func agentMayBeStarting(r Record, w Watch, e *Heard) bool {
-	heardEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
+	knewEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
 	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
-		w.Fresh(r, r.Mirror, e.Receipt) && !w.seen(r, r.Mirror).Report.Engine.Following)
-	return !heardEarlierLeader && !noDatabase
+		w.Fresh(r, r.Mirror, e.Receipt) && !w.lastReport(r, r.Mirror).Report.Engine.Following)
+	return !knewEarlierLeader && !noDatabase
 }
 
 // closingNote returns the note to record once the primary serves again, or the zero Note.
-func (o *outageWatch) end(r Record, now Instant) Note {
+func (o *outageWatch) closingNote(r Record, now Instant) Note {
 	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote || r.Cost != nil && !r.Cost.Served
 	if o.cause == "" || o.expected || promoting {
 		return o.ended
@@ -122,7 +122,7 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 			break
 		}
 		w.outage.ended = Note{}
-		if w.seen(r, r.Primary).Report.Request != RequestNone {
+		if w.lastReport(r, r.Primary).Report.Request != RequestNone {
 			return w, []Action{Nudge{Host: r.Primary}}
 		}
 	}
@@ -143,12 +143,12 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	if w.outage.ended.Kind != "" || w.outage.reported || now < w.downDue(r) {
 		return w, w.outage.ended
 	}
-	p, m := &w.seen(r, r.Primary).Report, &w.seen(r, r.Mirror).Report
+	p, m := &w.lastReport(r, r.Primary).Report, &w.lastReport(r, r.Mirror).Report
 	var why string
-	switch heard := w.Fresh(r, r.Primary, now); {
-	case heard && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
+	switch hasReport := w.Fresh(r, r.Primary, now); {
+	case hasReport && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
 		why = "does not accept writes: " + orElse(p.Complaint, "its agent gives no reason")
-	case !heard && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
+	case !hasReport && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
 		why = fmt.Sprintf("is unreachable from the witness and from %s", r.Mirror)
 	default:
 		return w, Note{}

@@ -8,14 +8,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// primary lets host a report a run of its database.
-func (l *leader) primary(run string, serving bool) {
-	l.says("a", func(r *pair.Report) { r.Engine.Run, r.Serving = run, serving })
-	l.lease("a")
+// reportRun lets host a report a run of its database.
+func (l *leader) reportRun(run string, serving bool) {
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Run, r.Serving = run, serving })
+	l.requestLease("a")
 }
 
-// pass lets time pass while only the mirror reports.
-func (l *leader) pass(d time.Duration, mirror func(pair.HostID)) {
+// advanceTime lets time pass while only the mirror reports.
+func (l *leader) advanceTime(d time.Duration, mirror func(pair.HostID)) {
 	for end := l.now.Add(d); l.now < end; mirror("b") {
 		l.after(500 * ms)
 	}
@@ -39,58 +39,58 @@ func TestOutages(t *testing.T) {
 		outage time.Duration // 0: none
 		cause  string
 	}{
-		{"agent restart that clients do not notice", armed, func(l *leader, hears func(pair.HostID)) {
-			l.pass(time.Second, hears)
-			l.primary("", false)
-			l.primary("1", true)
+		{"agent restart that clients do not notice", armedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.advanceTime(time.Second, hears)
+			l.reportRun("", false)
+			l.reportRun("1", true)
 		}, 0, ""},
-		{"reboot within the lease", armed, func(l *leader, hears func(pair.HostID)) {
-			l.pass(2*time.Second, hears)
-			l.primary("", false)
-			l.pass(2*time.Second, hears)
-			l.primary("2", true)
+		{"reboot within the lease", armedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.advanceTime(2*time.Second, hears)
+			l.reportRun("", false)
+			l.advanceTime(2*time.Second, hears)
+			l.reportRun("2", true)
 		}, 3500 * ms, "restarted"},
-		{"fenced while the mirror is lost too", armed, func(l *leader, _ func(pair.HostID)) {
+		{"fenced while the mirror is lost too", armedLeader, func(l *leader, _ func(pair.HostID)) {
 			l.after(8 * time.Second)
-			l.primary("1", false)
-			l.primary("1", true)
+			l.reportRun("1", false)
+			l.reportRun("1", true)
 		}, 7500 * ms, "fenced"},
-		{"crash of a sole primary", formed, func(l *leader, hears func(pair.HostID)) {
-			l.says("a", func(r *pair.Report) { r.Serving, r.Released = false, l.r.Epoch })
-			l.pass(time.Second, hears)
-			l.primary("2", true)
+		{"crash of a sole primary", formedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Released = false, l.r.Epoch })
+			l.advanceTime(time.Second, hears)
+			l.reportRun("2", true)
 		}, time.Second, "stepped down"},
-		{"cut off from the witness only", armed, func(l *leader, hears func(pair.HostID)) {
-			l.pass(time.Minute, hears)
-			l.primary("1", true)
+		{"cut off from the witness only", armedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.advanceTime(time.Minute, hears)
+			l.reportRun("1", true)
 		}, 0, ""},
-		{"restart after a long time without the witness", formed, func(l *leader, hears func(pair.HostID)) {
-			l.pass(time.Minute, hears)
-			l.primary("2", true)
+		{"restart after a long time without the witness", formedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.advanceTime(time.Minute, hears)
+			l.reportRun("2", true)
 		}, 3 * time.Second, "restarted"},
-		{"agent and leader restart together", armed, func(l *leader, hears func(pair.HostID)) {
-			l.elect()
+		{"agent and leader restart together", armedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.startTerm()
 			hears("b")
-			l.says("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, 0 })
-			l.primary("1", false)
-			l.primary("1", true)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, 0 })
+			l.reportRun("1", false)
+			l.reportRun("1", true)
 		}, 0, ""},
-		{"fenced under an earlier leader", armed, func(l *leader, hears func(pair.HostID)) {
-			l.elect()
-			l.says("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, l.term-1 })
-			l.pass(time.Second, hears)
-			l.primary("2", true)
+		{"fenced under an earlier leader", armedLeader, func(l *leader, hears func(pair.HostID)) {
+			l.startTerm()
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, l.term-1 })
+			l.advanceTime(time.Second, hears)
+			l.reportRun("2", true)
 		}, time.Second, "at least"},
-		{"a failover has its own cost", armed, func(l *leader, _ func(pair.HostID)) {
-			l.pass(3500*ms, l.left)
-			l.says("b", func(r *pair.Report) { r.Serving = false })
-			l.says("b", func(r *pair.Report) { r.Engine.Run = "7" })
+		{"a failover has its own cost", armedLeader, func(l *leader, _ func(pair.HostID)) {
+			l.advanceTime(3500*ms, l.reportNoPromise)
+			l.sendReport("b", func(r *pair.Report) { r.Serving = false })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Run = "7" })
 		}, 0, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := test.start(t)
-			l.primary("1", true)
-			test.story(l, func(h pair.HostID) { l.hear(h) })
+			l.reportRun("1", true)
+			test.story(l, func(h pair.HostID) { l.sendReports(h) })
 			l.tick()
 			got := l.factsOf(pair.FactOutage)
 			if test.outage == 0 {
@@ -111,15 +111,15 @@ func TestOutages(t *testing.T) {
 
 // TestLongOutage: an outage that nothing ends is an event while it lasts, once, and misses its target in the end.
 func TestLongOutage(t *testing.T) {
-	l := formed(t)
-	l.primary("1", true)
-	l.pass(6*time.Minute, func(h pair.HostID) {
-		l.says(h, func(r *pair.Report) { r.Promise, r.HearsPartner, r.Engine.Following = 0, false, false })
+	l := formedLeader(t)
+	l.reportRun("1", true)
+	l.advanceTime(6*time.Minute, func(h pair.HostID) {
+		l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner, r.Engine.Following = 0, false, false })
 	})
 	if got := l.factsOf(pair.FactPrimaryDown); len(got) != 1 || !strings.Contains(got[0], "no failover") {
 		t.Errorf("events: %q", got)
 	}
-	l.primary("2", true)
+	l.reportRun("2", true)
 	if len(l.factsOf(pair.FactOutage)) != 1 || len(l.factsOf(pair.FactTargetMissed)) != 1 {
 		t.Errorf("events: %v", l.facts)
 	}
@@ -128,27 +128,27 @@ func TestLongOutage(t *testing.T) {
 // TestBreakGlassLeavesNoCost: nobody has measured a break glass, so neither an earlier outage nor the moment in which
 // the host enters the recorded epoch may stand as its cost.
 func TestBreakGlassLeavesNoCost(t *testing.T) {
-	l := armed(t)
-	l.primary("1", true)
-	l.primary("2", true)
+	l := armedLeader(t)
+	l.reportRun("1", true)
+	l.reportRun("2", true)
 	if l.r.Cost == nil {
 		t.Fatal("the restart has no cost")
 	}
 	l.after(20 * time.Second)
 	epoch := l.r.Epoch + 1_000_000
 	for range 2 { // the second report was sent before the host heard of the adoption
-		l.says("a", func(r *pair.Report) {
+		l.sendReport("a", func(r *pair.Report) {
 			r.Override, r.Epoch, r.EpochPrimary, r.Serving, r.Engine.Run = true, epoch, "a", true, "3"
 		})
 	}
-	l.primary("", false)
+	l.reportRun("", false)
 	l.after(200 * ms)
-	l.primary("4", true)
+	l.reportRun("4", true)
 	l.tick()
 	if len(l.factsOf(pair.FactBreakGlass)) != 1 || len(l.factsOf(pair.FactOutage)) != 1 || l.r.Cost != nil {
 		t.Errorf("last cost %+v after the events %v", l.r.Cost, l.facts)
 	}
-	l.primary("5", true)
+	l.reportRun("5", true)
 	if len(l.factsOf(pair.FactOutage)) != 2 {
 		t.Errorf("a later outage was not recorded: %v", l.facts)
 	}

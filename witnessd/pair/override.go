@@ -8,7 +8,8 @@ func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
 	for i := range w.Seen {
 		rep := &w.Seen[i].Report
-		if rep.Override && rep.Epoch > r.Epoch && r.index(rep.EpochPrimary) >= 0 && (best == nil || rep.Epoch > best.Epoch) {
+		if rep.Override && rep.Epoch > r.Epoch && r.memberIndex(rep.EpochPrimary) >= 0 &&
+			(best == nil || rep.Epoch > best.Epoch) {
 			best = rep
 		}
 	}
@@ -23,11 +24,11 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
-	said := &w.seen(r, partner).Report
-	if !w.ReportsCurrent(r, now) || said.Interval > 0 && said.TermHeard != w.Term && w.Fresh(r, partner, now) {
+	reported := &w.lastReport(r, partner).Report
+	if !w.ReportsCurrent(r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
 		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
 	}
-	serving := w.Fresh(r, partner, now) && said.Serving && said.Epoch == r.Epoch && said.TermHeard == w.Term
+	serving := w.Fresh(r, partner, now) && reported.Serving && reported.Epoch == r.Epoch && reported.TermHeard == w.Term
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
@@ -37,7 +38,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 
 // adoptOverride records a break-glass epoch and marks any running procedure as failed.
 func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
-	if r.index(b.Primary) < 0 || b.Epoch <= r.Epoch {
+	if r.memberIndex(b.Primary) < 0 || b.Epoch <= r.Epoch {
 		return Fact{}, StaleRevision(*r, r.Revision)
 	}
 	if r.Procedure != nil {
@@ -46,5 +47,5 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	r.Cost = nil // this incident was not measured, and an earlier cost would be mistaken for its cost
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
-	return r.fact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil
+	return r.newFact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil
 }

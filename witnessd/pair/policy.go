@@ -37,7 +37,7 @@ type Targets struct {
 func DefaultTargets() Targets { return Targets{RTO: 5 * time.Minute, RPO: 5 * time.Minute} }
 
 // timingProfiles returns the profiles described in docs/timing.md.
-func profiles() map[string]Policy {
+func timingProfiles() map[string]Policy {
 	base := Policy{ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets()}
 	with := func(name string, heartbeat, lease, guard, mirror time.Duration) Policy {
 		p := base
@@ -53,7 +53,7 @@ func profiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
-	for name, profile := range profiles() {
+	for name, profile := range timingProfiles() {
 		p.Profile, p.Targets, p.Drills = name, profile.Targets, profile.Drills
 		if p == profile {
 			return name, true
@@ -63,11 +63,11 @@ func ProfileOf(p Policy) (string, bool) {
 }
 
 // DefaultPolicy returns the profile "default".
-func DefaultPolicy() Policy { return profiles()["default"] }
+func DefaultPolicy() Policy { return timingProfiles()["default"] }
 
 // ProfilePolicy returns the timing profile of that name.
 func ProfilePolicy(name string) (Policy, bool) {
-	p, ok := profiles()[name]
+	p, ok := timingProfiles()[name]
 	return p, ok
 }
 
@@ -108,7 +108,7 @@ func (p Policy) Validate() []string {
 	check(p.RTO >= p.Lease, "rto (%v) must be at least lease (%v): a failover waits for the lease to expire",
 		p.RTO, p.Lease)
 	check(p.RPO >= time.Second, "rpo (%v) must be at least 1s", p.RPO)
-	wrong := p.Drills.check()
+	wrong := p.Drills.validate()
 	check(wrong == "", "%s", wrong)
 	return bad
 }

@@ -49,7 +49,7 @@ const electionTime = 700 * time.Millisecond
 func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	p := predictFromReports(r, w, now, l)
 	if p.Fate == FateDown && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
-		return unforeseen(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
+		return unknownFate(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
 	}
 	return p
 }
@@ -58,30 +58,30 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	if l.Leader { // R4: the next leader assumes that this one granted a lease at the last moment
 		w.LeaseUntil = later(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
 	}
-	p := w.seen(r, r.Primary)
-	_, asked := request(r, w, p.Report)
+	p := w.lastReport(r, r.Primary)
+	_, asked := requestedCommand(r, w, p.Report)
 	switch {
 	case l.Hosts[r.Primary] && l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateDown, Reason: ReasonHostsLost, Detail: "both hosts are lost"}
 	case r.Stage != StageReady:
-		return unforeseen(ReasonForming, unready(r, w, now))
+		return unknownFate(ReasonForming, stageText(r, w, now))
 	case w.Pending.Active, r.Procedure != nil:
-		return unforeseen(ReasonProcedureUnderWay, underWay(r, w))
+		return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 	case asked:
-		return unforeseen(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))
+		return unknownFate(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))
 	case w.awaitsFirstReports(now) && !(w.Seen[0].Heard && w.Seen[1].Heard):
-		return unforeseen(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
-	case l.Hosts[r.Primary], w.stopped(r, now):
-		return takeover(r, w, now, l)
+		return unknownFate(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
+	case l.Hosts[r.Primary], w.leasesExpired(r, now):
+		return predictTakeover(r, w, now, l)
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
-		return unforeseen(ReasonPrimarySilent, w.age(r, r.Primary, now))
+		return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
 	case !p.Report.Serving || p.Report.Epoch != r.Epoch:
-		return unforeseen(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
+		return unknownFate(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
 			r.Primary)))
 	case l.Hosts[r.Mirror] && r.Drill != nil && r.Drill.Step != DrillCount:
-		return unforeseen(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))
+		return unknownFate(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))
 	}
-	return service(r, w, now, l)
+	return predictService(r, w, now, l)
 }
 
 // PredictUninterrupted is [Predict] for planned work, which must not stop the primary. The result is FateServes,
@@ -94,7 +94,7 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 	case l.Hosts[r.Primary]:
 		return Prediction{Fate: FateDown, Reason: ReasonAlreadyPrimary, Detail: fmt.Sprintf("%s is the primary", r.Primary)}
 	}
-	return Prediction{Fate: FateDown, Reason: ReasonPrimarySilent, Detail: w.age(r, r.Primary, now)}
+	return Prediction{Fate: FateDown, Reason: ReasonPrimarySilent, Detail: w.reportAgeText(r, r.Primary, now)}
 }
 
 // PredictNextFault checks that the pair serves now and would survive the loss of either host. It returns the
@@ -106,20 +106,20 @@ func PredictNextFault(r Record, w Watch, now Instant) Prediction {
 	return Predict(r, w, now, Lost{Hosts: map[HostID]bool{r.Primary: true}})
 }
 
-func unforeseen(reason Reason, detail string) Prediction {
+func unknownFate(reason Reason, detail string) Prediction {
 	return Prediction{Fate: FateUnknown, Reason: reason, Detail: detail}
 }
 
 // leasesExpired reports whether the primary is unreachable and both its leases have expired, so that it cannot be
 // serving.
-func (w *Watch) stopped(r Record, now Instant) bool {
-	m := w.seen(r, r.Mirror)
+func (w *Watch) leasesExpired(r Record, now Instant) bool {
+	m := w.lastReport(r, r.Mirror)
 	return r.Right == RightLeased && now >= w.LeaseUntil && !w.Fresh(r, r.Primary, now) &&
 		w.Fresh(r, r.Mirror, now) && m.Report.Epoch == r.Epoch && m.Report.Promise <= 0
 }
 
 // predictTakeover handles the case in which the primary is lost.
-func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
+func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	blocked := Obstacle(r, w, now)
 	switch {
 	case l.Hosts[r.Mirror]:
@@ -130,11 +130,11 @@ func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
 			Detail: fmt.Sprintf("too few nodes are left to decide that %s takes over", r.Mirror)}
 	case blocked == nil:
-		return Prediction{Fate: FateMoves, Outage: outage(r, w, now)}
+		return Prediction{Fate: FateMoves, Outage: estimateOutage(r, w, now)}
 	case blocked.Reason == ReasonMirrorNotHeardTerm:
-		return unforeseen(blocked.Reason, blocked.Detail) // the mirror's next report will settle this
+		return unknownFate(blocked.Reason, blocked.Detail) // the mirror's next report will settle this
 	case blocked.Reason == ReasonCheckFailed:
-		return unforeseen(blocked.Reason, blocked.Detail) // the promotion is attempted, and may fail
+		return unknownFate(blocked.Reason, blocked.Detail) // the promotion is attempted, and may fail
 	default:
 		return Prediction{Fate: FateDown, Reason: blocked.Reason, Detail: blocked.Detail}
 	}
@@ -142,8 +142,8 @@ func takeover(r Record, w Watch, now Instant, l Lost) Prediction {
 
 // predictService handles the case in which the primary survives and serves. With a leased right, it needs a lease
 // from the witness or from the mirror.
-func service(r Record, w Watch, now Instant, l Lost) Prediction {
-	p, m := w.seen(r, r.Primary).Report, w.seen(r, r.Mirror).Report
+func predictService(r Record, w Watch, now Instant, l Lost) Prediction {
+	p, m := w.lastReport(r, r.Primary).Report, w.lastReport(r, r.Mirror).Report
 	on := func(format string, args ...any) Prediction {
 		return Prediction{Fate: FateServes, Detail: fmt.Sprintf(format, args...)}
 	}
@@ -154,7 +154,7 @@ func service(r Record, w Watch, now Instant, l Lost) Prediction {
 	case r.Right == RightSole:
 		return on("%s serves alone and needs no lease", r.Primary)
 	case !l.Witness && p.Engine.NotReady != "":
-		return unforeseen(ReasonCheckFailed, fmt.Sprintf("%s: %s", r.Primary, p.Engine.NotReady))
+		return unknownFate(ReasonCheckFailed, fmt.Sprintf("%s: %s", r.Primary, p.Engine.NotReady))
 	case !l.Witness:
 		return on("commits wait for %v, then %s serves alone", r.Policy.MirrorTimeout, r.Primary)
 	case mirror:

@@ -20,8 +20,8 @@ func TestPredict(t *testing.T) {
 	}
 	noLeader, witness, mirrorWitness, primaryWitness := lost("a"), lost(), lost("b"), lost("a")
 	noLeader.Leader, witness.Witness, mirrorWitness.Witness, primaryWitness.Witness = true, true, true, true
-	sole := func(l *leader) { l.apply(pair.Expose{Host: "a"}); l.hear("a", "b") }
-	paused := func(l *leader) { l.apply(pair.SetMode{Mode: pair.ModeManual}); l.hear("a", "b") }
+	sole := func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.sendReports("a", "b") }
+	paused := func(l *leader) { l.applyCommand(pair.SetMode{Mode: pair.ModeManual}); l.sendReports("a", "b") }
 	as := func(*leader) {}
 	for _, test := range []struct {
 		name   string
@@ -36,7 +36,7 @@ func TestPredict(t *testing.T) {
 		{"the primary", as, lost("a"), pair.FateMoves, "", "", 3500 * ms},
 		{"the primary and the leader", as, noLeader, pair.FateMoves, "", "", 4200 * ms},
 		{"the primary of a mirror that has much to apply", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.ServeIn = time.Minute })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = time.Minute })
 		}, lost("a"), pair.FateMoves, "", "", 63500 * ms},
 		{"the mirror", as, lost("b"), pair.FateServes, "", "commits wait for 2s, then a serves alone", 0},
 		{"both hosts", as, lost("a", "b"), pair.FateDown, pair.ReasonHostsLost, "both", 0},
@@ -44,7 +44,7 @@ func TestPredict(t *testing.T) {
 		{"the witness and the primary", as, primaryWitness, pair.FateDown, pair.ReasonWitnessLost, "too few nodes", 0},
 		{"the witness and the mirror", as, mirrorWitness, pair.FateDown, pair.ReasonWitnessLost, "loses both", 0},
 		{"the witness, while the hosts do not hear each other", func(l *leader) {
-			l.says("a", func(r *pair.Report) { r.HearsPartner = false })
+			l.sendReport("a", func(r *pair.Report) { r.HearsPartner = false })
 		}, witness, pair.FateDown, pair.ReasonWitnessLost, "loses both", 0},
 		{"the witness and the mirror of an exposed primary", sole, mirrorWitness, pair.FateServes, "", "alone", 0},
 		{"an exposed primary", sole, lost("a"), pair.FateDown, pair.ReasonExposed, "may lack", 0},
@@ -52,21 +52,21 @@ func TestPredict(t *testing.T) {
 		{"a paused primary", paused, lost("a"), pair.FateDown, pair.ReasonNotAutomatic, "paused", 0},
 		{"the mirror of a paused primary", paused, lost("b"), pair.FateServes, "", "alone", 0},
 		{"the primary of a mirror that cannot be promoted", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, lost("a"), pair.FateDown, pair.ReasonNotPromotable, "it is a clone", 0},
 		{"nothing, and the primary was not heard of late", func(l *leader) {
-			l.apply(pair.Expose{Host: "a"})
+			l.applyCommand(pair.Expose{Host: "a"})
 			l.after(time.Minute)
-			l.hear("b")
+			l.sendReports("b")
 		}, lost(), pair.FateUnknown, pair.ReasonPrimarySilent, "has not been heard for 1m0s", 0},
-		{"the primary, in the middle of a switchover", func(l *leader) { l.must(pair.WishSwitchover{}) }, lost("a"),
+		{"the primary, in the middle of a switchover", func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }, lost("a"),
 			pair.FateUnknown, pair.ReasonProcedureUnderWay, "switchover", 0},
 		{"nothing, and the primary's database does not start", func(l *leader) {
-			l.says("a", func(r *pair.Report) { r.Serving, r.Complaint = false, "no space left" })
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Complaint = false, "no space left" })
 		}, lost(), pair.FateUnknown, pair.ReasonNotServing, "no space left", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			test.before(l)
 			got := pair.Predict(l.r, l.w, l.now, test.loss)
 			if got.Fate != test.fate || got.Reason != test.reason || got.Outage != test.outage ||

@@ -7,32 +7,32 @@ import (
 
 // handleAdminCall checks that an operator's request is based on the current state, and then proposes or refuses
 // it.
-func ask(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
-	if bad := current(r, w, e); bad != nil {
+func handleAdminCall(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
+	if bad := checkCallIsCurrent(r, w, e); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
 	}
 	var body Body
 	var bad *Refusal
 	switch wish := e.Wish.(type) {
 	case WishSwitchover:
-		body, bad = askSwitchover(r, w, wish, now)
+		body, bad = planSwitchover(r, w, wish, now)
 	case WishForce:
-		body, bad = askForce(r, w, wish, now)
+		body, bad = planForcedFailover(r, w, wish, now)
 	case WishRemove:
-		body, bad = askRemove(r, w, wish, now)
+		body, bad = planRemoval(r, w, wish, now)
 	case WishRestart:
-		body, bad = askRestart(r, w, wish, now)
+		body, bad = planRestart(r, w, wish, now)
 	case WishDrill:
-		body, bad = askDrill(r, w, wish, now)
+		body, bad = planDrill(r, w, wish, now)
 	case WishStopDrill:
-		body, bad = askStopDrill(r, wish)
+		body, bad = planDrillStop(r, wish)
 	case WishSpeak:
-		return speak(r, w, e.Token, wish)
+		return waiveEpochFile(r, w, e.Token, wish)
 	case WishCommand:
-		if settled(r, wish.Body) {
+		if isNoOp(r, wish.Body) {
 			return w, []Action{Reply{Token: e.Token}}
 		}
-		body, bad = wish.Body, checkWish(wish.Body)
+		body, bad = wish.Body, validateBody(wish.Body)
 	default:
 		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
 	}
@@ -43,7 +43,7 @@ func ask(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
 }
 
 // isNoOp reports whether the command would change nothing. Such a command is not recorded in the history.
-func settled(r Record, b Body) bool {
+func isNoOp(r Record, b Body) bool {
 	switch b := b.(type) {
 	case SetMode:
 		return r.Mode == b.Mode && r.Pause == b.Pause
@@ -56,7 +56,7 @@ func settled(r Record, b Body) bool {
 
 // validateBody rejects a command that Apply would certainly refuse. Proposing it would briefly block other
 // decisions.
-func checkWish(b Body) *Refusal {
+func validateBody(b Body) *Refusal {
 	switch b := b.(type) {
 	case SetPolicy:
 		if bad := b.Policy.Validate(); len(bad) > 0 {
@@ -68,8 +68,8 @@ func checkWish(b Body) *Refusal {
 	return nil
 }
 
-func current(r Record, w Watch, e Ask) *Refusal {
-	why := ahead(r, w)
+func checkCallIsCurrent(r Record, w Watch, e Ask) *Refusal {
+	why := agentAhead(r, w)
 	switch {
 	case r.Stage == StageRemoved:
 		return refuse(ReasonRemoved, "", "pair %s was removed", r.Name)
@@ -79,7 +79,7 @@ func current(r Record, w Watch, e Ask) *Refusal {
 	case e.Revision != 0 && e.Revision != r.Revision:
 		return StaleRevision(r, e.Revision)
 	case e.Epoch != 0 && e.Epoch != r.Epoch:
-		return refuse(ReasonStaleEpoch, readAgain, "the request is based on epoch %d of pair %s, which is now at %d",
+		return refuse(ReasonStaleEpoch, reloadAndRetry, "the request is based on epoch %d of pair %s, which is now at %d",
 			e.Epoch, r.Name, r.Epoch)
 	case w.Pending.Active:
 		return refuse(ReasonChangeUndecided, "try again", "another change to pair %s is being committed", r.Name)
@@ -87,8 +87,8 @@ func current(r Record, w Watch, e Ask) *Refusal {
 	return nil
 }
 
-func askSwitchover(r Record, w Watch, wish WishSwitchover, now Instant) (Body, *Refusal) {
-	target := wish.Target
+func planSwitchover(r Record, w Watch, req WishSwitchover, now Instant) (Body, *Refusal) {
+	target := req.Target
 	if target == "" {
 		target = r.Mirror
 	}
@@ -100,35 +100,35 @@ func askSwitchover(r Record, w Watch, wish WishSwitchover, now Instant) (Body, *
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("specify the mirror, %s, or omit the host", r.Mirror),
 			"%s is not a host of pair %s", target, r.Name)
 	}
-	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil {
+	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil {
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindSwitchover, Step: StepRelease, Epoch: r.Epoch, Target: target,
-		Timeout: r.Policy.ReleaseTimeout, Campaign: wish.Campaign, By: wish.By, Reason: wish.Reason,
+		Timeout: r.Policy.ReleaseTimeout, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
 	}}, nil
 }
 
 // planForcedFailover is the first part of rule R14. It makes the checks that are possible immediately. The others
 // follow after the primary has been asked to release.
-func askForce(r Record, w Watch, wish WishForce, now Instant) (Body, *Refusal) {
-	mirror := w.seen(r, r.Mirror)
-	silent := !w.Fresh(r, r.Primary, now) && !w.released(r)
+func planForcedFailover(r Record, w Watch, req WishForce, now Instant) (Body, *Refusal) {
+	mirror := w.lastReport(r, r.Mirror)
+	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return nil, r.busy()
-	case wish.HostOff != "" && wish.HostOff != r.Primary:
+		return nil, r.refuseBusy()
+	case req.HostOff != "" && req.HostOff != r.Primary:
 		return nil, refuse(ReasonBadSpec, "type the name of the host that is off",
-			"%s is not the primary of pair %s (%s is)", wish.HostOff, r.Name, r.Primary)
-	case r.Right == RightSole && !wish.AcceptLoss && silent:
+			"%s is not the primary of pair %s (%s is)", req.HostOff, r.Name, r.Primary)
+	case r.Right == RightSole && !req.AcceptLoss && silent:
 		return nil, refuse(ReasonLossNotAccepted, "add --accept-loss if you accept that",
 			"the mirror of pair %s may lack acknowledged commits", r.Name)
-	case r.Right == RightSole && silent && wish.HostOff == "" && !wish.CanFence:
+	case r.Right == RightSole && silent && req.HostOff == "" && !req.CanFence:
 		return nil, refuse(ReasonHostOffUnconfirmed,
 			fmt.Sprintf("make sure that %s is off or isolated from its clients, then add --host-off %s", r.Primary, r.Primary),
-			"%s is unreachable and needs no lease: it may still be serving clients%s", r.Primary, wish.sparedText())
+			"%s is unreachable and needs no lease: it may still be serving clients%s", r.Primary, req.sparedText())
 	case r.Right == RightSole && silent && !r.knowsMirror():
 		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or remove and re-create the pair", "%s",
 			mirrorKnownText(r))
@@ -137,8 +137,8 @@ func askForce(r Record, w Watch, wish WishForce, now Instant) (Body, *Refusal) {
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindForced, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
-		Timeout: r.askTime(), AcceptLoss: wish.AcceptLoss, HostOff: wish.HostOff, Limits: wish.Limits,
-		By: wish.By, Reason: wish.Reason,
+		Timeout: r.forcedReleaseTimeout(), AcceptLoss: req.AcceptLoss, HostOff: req.HostOff, Limits: req.Limits,
+		By: req.By, Reason: req.Reason,
 	}}, nil
 }
 
@@ -149,42 +149,42 @@ func (w WishForce) sparedText() string {
 	return "; " + w.Spared
 }
 
-func askRemove(r Record, w Watch, wish WishRemove, now Instant) (Body, *Refusal) {
+func planRemoval(r Record, w Watch, req WishRemove, now Instant) (Body, *Refusal) {
 	switch {
 	case r.Stage == StageForming:
-		return Remove{Cause: "removed before it began, by " + wish.By}, nil
+		return Remove{Cause: "removed before it began, by " + req.By}, nil
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonRestored, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return nil, r.busy()
-	case wish.HostOff != "" && wish.HostOff != r.Primary:
+		return nil, r.refuseBusy()
+	case req.HostOff != "" && req.HostOff != r.Primary:
 		return nil, refuse(ReasonBadSpec, "type the name of the host that is off",
-			"%s is not the primary of pair %s (%s is)", wish.HostOff, r.Name, r.Primary)
-	case wish.HostOff == "" && !w.Fresh(r, r.Primary, now):
+			"%s is not the primary of pair %s (%s is)", req.HostOff, r.Name, r.Primary)
+	case req.HostOff == "" && !w.Fresh(r, r.Primary, now):
 		return nil, refuse(ReasonHostOffUnconfirmed,
 			fmt.Sprintf("bring its agent back, or make sure that %s is off and add --host-off %s", r.Primary, r.Primary),
 			"%s is unreachable and may still be serving clients", r.Primary)
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindRemove, Step: StepUnmanage, Epoch: r.Epoch, Target: r.Primary,
-		Timeout: r.Policy.ReleaseTimeout, HostOff: wish.HostOff, By: wish.By, Reason: wish.Reason,
+		Timeout: r.Policy.ReleaseTimeout, HostOff: req.HostOff, By: req.By, Reason: req.Reason,
 	}}, nil
 }
 
 // waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
 // lost.
-func speak(r Record, w Watch, token uint64, wish WishSpeak) (Watch, []Action) {
-	i := r.index(wish.Host)
+func waiveEpochFile(r Record, w Watch, token uint64, req WishSpeak) (Watch, []Action) {
+	i := r.memberIndex(req.Host)
 	switch {
 	case i < 0:
 		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec,
 			fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host), "%s is not a host of pair %s",
-			wish.Host, r.Name)}}
-	case !adopting(r, w):
+			req.Host, r.Name)}}
+	case !awaitsAdoption(r, w):
 		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec, "", "pair %s is not waiting for epoch files",
 			r.Name)}}
 	}
-	w.spoken[i] = true
+	w.waived[i] = true
 	return w, []Action{Reply{Token: token}}
 }
 
@@ -196,10 +196,10 @@ func (r Record) procedureID() string {
 // forcedReleaseTimeout returns how long a forced failover waits for the primary to release before it proceeds
 // anyway. That is long enough for the request to travel every path and a clean stop to be reported, and short
 // enough for an emergency.
-func (r Record) askTime() time.Duration { return r.Policy.Lease + 2*r.Policy.Heartbeat }
+func (r Record) forcedReleaseTimeout() time.Duration { return r.Policy.Lease + 2*r.Policy.Heartbeat }
 
 // trackProcedureStep starts the timer of a procedure step that this leader sees for the first time.
-func followProcedure(r Record, w Watch, now Instant) Watch {
+func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 	if r.Procedure == nil {
 		w.step = stepClock{}
 		return w
@@ -214,24 +214,24 @@ func followProcedure(r Record, w Watch, now Instant) Watch {
 
 // advanceProcedure moves the running procedure to its next step, or ends it. The caller has already checked that
 // no promotion is possible now.
-func procedureDue(r Record, w Watch, now Instant) (Watch, []Action) {
+func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 	p := *r.Procedure
 	late := now.Sub(w.step.Since) >= p.Timeout
 	switch p.Step {
 	case StepPromote:
-		return promoteDue(r, w, now, late)
+		return advancePromotion(r, w, now, late)
 	case StepUnmanage:
-		return unmanageDue(r, w, late)
+		return advanceRemoval(r, w, late)
 	case StepFence:
-		return fenceDue(r, w, late)
+		return advanceFencing(r, w, late)
 	case StepRestart:
-		return restartDue(r, w, now, late)
+		return advanceRestart(r, w, now, late)
 	case StepRelease:
 		if p.Epoch != r.Epoch {
-			return end(r, w, false, ReasonStaleEpoch, "the epoch has changed")
+			return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
 		}
-		if why := inVain(r, w, now); why != "" {
-			return end(r, w, false, ReasonReleased, why)
+		if why := promotionBlockedAfterRelease(r, w, now); why != "" {
+			return proposeEnd(r, w, false, ReasonReleased, why)
 		}
 		if p.Kind == KindForced && late {
 			if r.Right == RightSole && w.Fresh(r, r.Primary, now) && now.Sub(w.step.Since) < r.Policy.ReleaseTimeout {
@@ -243,18 +243,18 @@ func procedureDue(r Record, w Watch, now Instant) (Watch, []Action) {
 	}
 	if late {
 		v := FailoverVerdict(r, w, now)
-		return end(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, v))
+		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, v))
 	}
 	return w, nil
 }
 
 // promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
 // Reinstating the primary early is better than leaving it stopped until the step times out.
-func inVain(r Record, w Watch, now Instant) string {
-	s := w.seen(r, r.Primary)
+func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
+	s := w.lastReport(r, r.Primary)
 	own := s.Heard && s.Report.Released == r.Epoch // a release relayed by the mirror may lack ReleasedEverything
 	switch {
-	case !w.released(r):
+	case !w.epochReleased(r):
 		return ""
 	case own && !w.ReleasedEverything && r.Right == RightSole && !r.Procedure.AcceptLoss:
 		return fmt.Sprintf("%s stopped, but %s may lack acknowledged commits", r.Primary, r.Mirror)
@@ -266,35 +266,35 @@ func inVain(r Record, w Watch, now Instant) string {
 
 // advancePromotion waits for the new primary to serve. If that host is lost first, the procedure ends so that it
 // does not block the next failover.
-func promoteDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	s := w.seen(r, r.Primary)
+func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
+	s := w.lastReport(r, r.Primary)
 	switch {
 	case s.Heard && s.Report.Epoch == r.Epoch && s.Report.Serving:
-		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
-	case w.released(r):
-		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
+		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
+	case w.epochReleased(r):
+		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
 			r.Primary, r.Epoch))
-	case now >= w.LeaseUntil && (w.unreachable(r, r.Primary, now) || s.Heard && s.Report.Epoch < r.Epoch):
-		return end(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s became unreachable before it accepted writes",
+	case now >= w.LeaseUntil && (w.isUnreachable(r, r.Primary, now) || s.Heard && s.Report.Epoch < r.Epoch):
+		return proposeEnd(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s became unreachable before it accepted writes",
 			r.Primary))
 	case late:
-		return end(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not accept writes within %v",
+		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not accept writes within %v",
 			r.Primary, r.Procedure.Timeout))
 	}
 	return w, nil
 }
 
-func unmanageDue(r Record, w Watch, late bool) (Watch, []Action) {
-	s := w.seen(r, r.Primary)
+func advanceRemoval(r Record, w Watch, late bool) (Watch, []Action) {
+	s := w.lastReport(r, r.Primary)
 	switch {
 	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // ignore confirmations of earlier removals
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s confirmed that it is no longer managed", r.Primary)}, 0, nil)
-	case w.released(r):
+	case w.epochReleased(r):
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)}, 0, nil)
 	case late && r.Procedure.HostOff == r.Primary:
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s stated that %s is off", r.Procedure.By, r.Primary)}, 0, nil)
 	case late:
-		return end(r, w, false, ReasonPrimarySilent,
+		return proposeEnd(r, w, false, ReasonPrimarySilent,
 			fmt.Sprintf("%s did not confirm within %v", r.Primary, r.Procedure.Timeout))
 	}
 	return w, nil
@@ -311,7 +311,7 @@ func forceWithoutRelease(r Record, w Watch) (Watch, []Action) {
 	case r.Right == RightLeased:
 		return step(StepWithhold, wait, fmt.Sprintf("%s did not step down; waiting for its leases to expire", r.Primary))
 	case !p.AcceptLoss:
-		return end(r, w, false, ReasonLossNotAccepted, "the mirror may lack acknowledged commits")
+		return proposeEnd(r, w, false, ReasonLossNotAccepted, "the mirror may lack acknowledged commits")
 	case p.HostOff == r.Primary:
 		return step(StepWithhold, wait, fmt.Sprintf("%s stated that %s is off", p.By, r.Primary))
 	default:
@@ -320,7 +320,7 @@ func forceWithoutRelease(r Record, w Watch) (Watch, []Action) {
 }
 
 // advanceFencing runs the fencing command once per leader, and proceeds only if the command succeeds.
-func fenceDue(r Record, w Watch, late bool) (Watch, []Action) {
+func advanceFencing(r Record, w Watch, late bool) (Watch, []Action) {
 	p := r.Procedure
 	switch {
 	case !w.fence.asked:
@@ -330,36 +330,36 @@ func fenceDue(r Record, w Watch, late bool) (Watch, []Action) {
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepWithhold, Timeout: 3 * r.LongestLease,
 			Cause: fmt.Sprintf("the fencing command cut %s off", r.Primary)}, 0, nil)
 	case w.fence.done || late:
-		return end(r, w, false, ReasonFenceFailed, orElse(w.fence.why, "the fencing command timed out"))
+		return proposeEnd(r, w, false, ReasonFenceFailed, orElse(w.fence.why, "the fencing command timed out"))
 	}
 	return w, nil
 }
 
-func end(r Record, w Watch, done bool, reason Reason, detail string) (Watch, []Action) {
+func proposeEnd(r Record, w Watch, done bool, reason Reason, detail string) (Watch, []Action) {
 	return propose(r, w, EndProcedure{ID: r.Procedure.ID, Done: done, Reason: reason, Detail: detail}, 0, nil)
 }
 
 // planPromotion builds the command for a promotion that [FailoverVerdict] allows. The console recognizes a
 // release by the words "released epoch" in the cause.
-func promotion(r Record, w Watch, now Instant) Promote {
-	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: toll(r, w, now)}
+func planPromotion(r Record, w Watch, now Instant) Promote {
+	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: tollSoFar(r, w, now)}
 	if r.Procedure != nil {
 		b.Procedure = r.Procedure.ID
-		b.Forced = r.Procedure.AcceptLoss && r.Right == RightSole && !(w.released(r) && w.ReleasedEverything)
+		b.Forced = r.Procedure.AcceptLoss && r.Right == RightSole && !(w.epochReleased(r) && w.ReleasedEverything)
 	}
 	switch {
-	case w.released(r) && r.Procedure != nil:
+	case w.epochReleased(r) && r.Procedure != nil:
 		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
-	case w.released(r):
+	case w.epochReleased(r):
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
 		b.Cause = fmt.Sprintf("lease of %s expired %v ago, last seen %s", r.Primary,
-			round(now.Sub(w.LeaseUntil)), lastHeard(*w.seen(r, r.Primary), now))
+			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastReport(r, r.Primary), now))
 	}
 	return b
 }
 
-func lastHeard(s Seen, now Instant) string {
+func lastSeenText(s Seen, now Instant) string {
 	if !s.Heard {
 		return "by an earlier leader"
 	}
@@ -368,9 +368,9 @@ func lastHeard(s Seen, now Instant) string {
 
 // reinstateReason returns why the same primary should get a new epoch (rule R9), or "" if it should not. A
 // released epoch can never be served again, so this is the only way to recover if the mirror cannot take over.
-func reinstatement(r Record, w Watch, now Instant) string {
-	s := w.seen(r, r.Primary)
-	if !w.released(r) || !w.Fresh(r, r.Primary, now) || s.Report.Epoch != r.Epoch ||
+func reinstateReason(r Record, w Watch, now Instant) string {
+	s := w.lastReport(r, r.Primary)
+	if !w.epochReleased(r) || !w.Fresh(r, r.Primary, now) || s.Report.Epoch != r.Epoch ||
 		!s.Report.Engine.Promotable {
 		return ""
 	}
@@ -388,14 +388,14 @@ func reinstatement(r Record, w Watch, now Instant) string {
 // planStuckPrimaryFailover returns a forced failover for a primary whose agent is healthy but whose database does
 // not serve, for example because its promotion hangs. Such an agent would renew its leases forever, so they must
 // be withheld. The right is leased, so no commit is lost.
-func relief(r Record, w Watch, now Instant) (Procedure, bool) {
-	if r.Right != RightLeased || w.released(r) || !w.idle || !w.Fresh(r, r.Primary, now) ||
+func planStuckPrimaryFailover(r Record, w Watch, now Instant) (Procedure, bool) {
+	if r.Right != RightLeased || w.epochReleased(r) || !w.idle || !w.Fresh(r, r.Primary, now) ||
 		now.Sub(w.idleSince) < r.Policy.PromoteTimeout || !mayFailOverOnLoss(r, w, now) {
 		return Procedure{}, false
 	}
 	return Procedure{
 		ID: r.procedureID(), Kind: KindForced, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
-		Timeout: r.askTime(),
+		Timeout: r.forcedReleaseTimeout(),
 		Reason: fmt.Sprintf("%s has not accepted writes for %v although its agent is reporting",
 			r.Primary, round(now.Sub(w.idleSince))),
 	}, true

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// notebook drives a leader at random, and keeps what an observer knows of its past.
-type notebook struct {
+// oracle drives a leader at random, and keeps what an observer knows of its past.
+type oracle struct {
 	t *rapid.T
 	r pair.Record
 	w pair.Watch
@@ -25,15 +25,15 @@ type notebook struct {
 	all      bool         // ... with everything on the mirror
 }
 
-func newNotebook(t *rapid.T) *notebook {
-	c := &notebook{t: t, term: 1, now: pair.Instant(time.Hour)}
-	c.r = applied(forming(), pair.Begin{})
+func newNotebook(t *rapid.T) *oracle {
+	c := &oracle{t: t, term: 1, now: pair.Instant(time.Hour)}
+	c.r = applied(formingRecord(), pair.Begin{})
 	c.w = pair.NewWatch(c.r, c.term, c.now)
 	return c
 }
 
 // step checks what every single step must keep.
-func (c *notebook) step(ev pair.Event) {
+func (c *oracle) step(ev pair.Event) {
 	undecided := c.w.Pending.Active && c.w.Pending.MovesEpoch
 	var acts []pair.Action
 	c.w, acts = pair.Step(c.r, c.w, ev, c.now)
@@ -46,7 +46,7 @@ func (c *notebook) step(ev pair.Event) {
 				c.t.Fatalf("%T proposed while %T is pending", a.Command.Body, c.pending.Command.Body)
 			}
 			c.pending = &a
-			c.decided(a)
+			c.checkProposal(a)
 		case pair.Answer:
 			if a.Lease > 0 && (undecided || a.Host != c.r.Primary || c.r.Stage != pair.StageReady) {
 				c.t.Fatalf("lease granted: %+v", a)
@@ -70,8 +70,8 @@ func (c *notebook) step(ev pair.Event) {
 	}
 }
 
-// decided checks a proposal against the notebook.
-func (c *notebook) decided(p pair.Propose) {
+// checkProposal checks a proposal against the notebook.
+func (c *oracle) checkProposal(p pair.Propose) {
 	if p.Command.Revision != c.r.Revision || p.Command.Term != c.term {
 		c.t.Fatalf("proposed for revision %v in term %d", p.Command.Revision, p.Command.Term)
 	}
@@ -82,11 +82,11 @@ func (c *notebook) decided(p pair.Propose) {
 	if !ok {
 		return
 	}
-	m, _, heard := c.w.SeenOf(c.r, c.r.Mirror, c.now)
+	m, _, hasReport := c.w.SeenOf(c.r, c.r.Mirror, c.now)
 	switch {
 	case !c.released && c.now < c.leaseEnd:
 		c.t.Fatalf("promoted %v before a lease ends", c.leaseEnd.Sub(c.now))
-	case !heard || m.Promise > 0 || m.TermHeard != c.term || m.Epoch != c.r.Epoch || !m.Engine.Promotable:
+	case !hasReport || m.Promise > 0 || m.TermHeard != c.term || m.Epoch != c.r.Epoch || !m.Engine.Promotable:
 		c.t.Fatalf("promoted a mirror that says %+v", m)
 	case c.r.Right == pair.RightSole && !b.Forced && !(c.released && c.all):
 		c.t.Fatal("promoted over a sole primary that has not handed everything over")
@@ -95,8 +95,8 @@ func (c *notebook) decided(p pair.Propose) {
 	}
 }
 
-// settle ends what is pending, in one of the ways in which a proposal ends.
-func (c *notebook) settle(apply bool) {
+// resolvePending ends what is pending, in one of the ways in which a proposal ends.
+func (c *oracle) resolvePending(apply bool) {
 	p := c.pending
 	c.pending = nil
 	if p == nil {
@@ -119,7 +119,7 @@ func (c *notebook) settle(apply bool) {
 	c.step(pair.Applied{Before: before, Body: p.Command.Body})
 }
 
-func (c *notebook) report(t *rapid.T) pair.Report {
+func (c *oracle) buildReport(t *rapid.T) pair.Report {
 	c.seq++
 	h := rapid.SampledFrom([]pair.HostID{c.r.Primary, c.r.Mirror}).Draw(t, "host")
 	back := rapid.SampledFrom([]pair.Epoch{0, 0, 0, 0, 1}).Draw(t, "epochs behind")
@@ -153,16 +153,16 @@ func (c *notebook) report(t *rapid.T) pair.Report {
 func TestLeaderKeepsTheRules(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newNotebook(t)
-		t.Repeat(c.moves())
+		t.Repeat(c.randomActions())
 	})
 }
 
-// moves are what can befall a leader.
-func (c *notebook) moves() map[string]func(*rapid.T) {
+// randomActions are what can befall a leader.
+func (c *oracle) randomActions() map[string]func(*rapid.T) {
 	return map[string]func(*rapid.T){
 		"heard": func(t *rapid.T) {
 			c.t = t
-			r := c.report(t)
+			r := c.buildReport(t)
 			if r.Released > 0 && r.Released == c.r.Epoch && r.Host == c.r.Primary {
 				c.released, c.all = true, c.all || r.ReleasedEverything
 			}
@@ -181,12 +181,12 @@ func (c *notebook) moves() map[string]func(*rapid.T) {
 			c.now = c.now.Add(time.Duration(rapid.IntRange(1, 4000).Draw(t, "ms")) * ms)
 			c.step(pair.Tick{})
 		},
-		"applied": func(t *rapid.T) { c.t = t; c.settle(true) },
-		"dropped": func(t *rapid.T) { c.t = t; c.settle(false) },
+		"applied": func(t *rapid.T) { c.t = t; c.resolvePending(true) },
+		"dropped": func(t *rapid.T) { c.t = t; c.resolvePending(false) },
 		"elected": func(t *rapid.T) {
 			c.t = t
 			if c.pending != nil && rapid.Bool().Draw(t, "the proposal was committed") {
-				c.settle(true)
+				c.resolvePending(true)
 			}
 			c.term, c.pending = c.term+1, nil
 			c.w = pair.NewWatch(c.r, c.term, c.now)
@@ -194,16 +194,16 @@ func (c *notebook) moves() map[string]func(*rapid.T) {
 		"asked": func(t *rapid.T) {
 			c.t = t
 			accept := rapid.Bool().Draw(t, "accept loss")
-			wish := rapid.SampledFrom([]pair.Wish{
+			req := rapid.SampledFrom([]pair.Wish{
 				pair.WishSwitchover{}, pair.WishForce{AcceptLoss: accept}, pair.WishForce{AcceptLoss: accept, HostOff: c.r.Primary},
 				pair.WishForce{AcceptLoss: accept, CanFence: true}, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}},
 				pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}},
-				pair.WishCommand{Body: pair.SetPolicy{Policy: profile("fast")}},
-				pair.WishCommand{Body: pair.SetPolicy{Policy: profile("patient")}},
+				pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("fast")}},
+				pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("patient")}},
 				pair.WishRemove{}, pair.WishDrill{Degree: pair.DegreePlug}, pair.WishDrill{Degree: pair.DegreeSwitchover},
 				pair.WishStopDrill{},
 			}).Draw(t, "wish")
-			c.step(pair.Ask{Token: 1, Wish: wish})
+			c.step(pair.Ask{Token: 1, Wish: req})
 		},
 		"fenced": func(t *rapid.T) {
 			c.t = t

@@ -6,7 +6,7 @@ import "fmt"
 // the readiness checks of both hosts pass. It is for display. The leader decides by [FailoverVerdict] alone,
 // because a safe attempt is better than none.
 func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquiry{verdict: FailoverVerdict(r, w, now)}
+	q := checklist{verdict: FailoverVerdict(r, w, now)}
 	q.checksPass(r, w, now, "readiness checks pass", func(e Engine) string { return e.NotReady })
 	return q.verdict
 }
@@ -24,14 +24,14 @@ func Obstacle(r Record, w Watch, now Instant) *Precondition {
 // failedCheck returns the first failure that a reporting host has, the mirror's first; "" if there is none.
 func failedCheck(r Record, w Watch, now Instant, failure func(Engine) string) string {
 	for _, host := range [...]HostID{r.Mirror, r.Primary} {
-		if text := failure(w.seen(r, host).Report.Engine); text != "" && w.Fresh(r, host, now) {
+		if text := failure(w.lastReport(r, host).Report.Engine); text != "" && w.Fresh(r, host, now) {
 			return fmt.Sprintf("%s: %s", host, text)
 		}
 	}
 	return ""
 }
 
-func (q *inquiry) checksPass(r Record, w Watch, now Instant, name string, failure func(Engine) string) {
+func (q *checklist) checksPass(r Record, w Watch, now Instant, name string, failure func(Engine) string) {
 	if r.Stage != StageReady || !w.Fresh(r, r.Mirror, now) {
 		return // an earlier precondition has failed, and there are no current results to report
 	}
@@ -42,11 +42,11 @@ func (q *inquiry) checksPass(r Record, w Watch, now Instant, name string, failur
 }
 
 // noCriticalWarning is the one precondition of a switchover that an operator can waive.
-func (q *inquiry) noCriticalWarning(r Record, w Watch, now Instant) {
+func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Mirror, now) {
 		return
 	}
-	text := w.seen(r, r.Mirror).Report.Engine.Critical
+	text := w.lastReport(r, r.Mirror).Report.Engine.Critical
 	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
 		return fmt.Sprintf("%s: %s", r.Mirror, orElse(text, "no critical warning"))
 	})

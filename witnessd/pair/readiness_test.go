@@ -12,13 +12,13 @@ import (
 func TestFailedCheck(t *testing.T) {
 	failing := func(r *pair.Report) { r.Engine.NotReady = "no space left" }
 	for host, lost := range map[pair.HostID]pair.HostID{"a": "b", "b": "a"} {
-		l := armed(t)
-		l.hear("a", "b")
-		l.lease("a")
+		l := armedLeader(t)
+		l.sendReports("a", "b")
+		l.requestLease("a")
 		if blocked := pair.Obstacle(l.r, l.w, l.now); blocked != nil {
 			t.Fatalf("a healthy pair is not ready: %+v", blocked)
 		}
-		l.says(host, failing)
+		l.sendReport(host, failing)
 		blocked := pair.Obstacle(l.r, l.w, l.now)
 		if blocked == nil || blocked.Reason != pair.ReasonCheckFailed || blocked.Detail != string(host)+": no space left" {
 			t.Errorf("a check fails on %s: obstacle %+v", host, blocked)
@@ -30,7 +30,7 @@ func TestFailedCheck(t *testing.T) {
 			t.Errorf("a check fails on %s, and the loss of %s is predicted as %+v", host, lost, p)
 		}
 		l.after(4 * time.Second)
-		l.says("b", failing, func(r *pair.Report) { r.Promise, r.Engine.Critical = 0, "clients are locked out" })
+		l.sendReport("b", failing, func(r *pair.Report) { r.Promise, r.Engine.Critical = 0, "clients are locked out" })
 		if l.r.Primary != "b" {
 			t.Errorf("a failed check on %s has prevented the failover", host)
 		}
@@ -53,17 +53,17 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 		{"critical warning, accepted", "b", critical, true, pair.ReasonNone},
 		{"away from a primary with a critical warning", "a", critical, false, pair.ReasonNone},
 	} {
-		for kind, wish := range map[string]pair.Wish{
+		for kind, req := range map[string]pair.Wish{
 			"switchover": pair.WishSwitchover{AcceptWarnings: test.accept},
 			"restart":    pair.WishRestart{AcceptWarnings: test.accept},
 		} {
 			t.Run(test.name+"/"+kind, func(t *testing.T) {
 				running := func(r *pair.Report) { r.Engine.Run = "1" }
-				l := armed(t)
-				l.says("a", running)
-				l.says("b", running)
-				l.says(test.host, running, test.change)
-				bad := l.ask(wish)
+				l := armedLeader(t)
+				l.sendReport("a", running)
+				l.sendReport("b", running)
+				l.sendReport(test.host, running, test.change)
+				bad := l.submitRequest(req)
 				if (bad == nil) != (test.want == pair.ReasonNone) ||
 					bad != nil && (bad.Reason != test.want || !strings.Contains(bad.Detail, "the cause")) {
 					t.Errorf("refusal %+v, want reason %q", bad, test.want)
@@ -75,11 +75,11 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 
 // TestRestartOfServerThatWouldNotStart is refused, even with a request to interrupt service.
 func TestRestartOfServerThatWouldNotStart(t *testing.T) {
-	for host, wish := range map[pair.HostID]pair.WishRestart{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {
-		l := armed(t)
-		l.hear("a", "b")
-		l.says(host, func(r *pair.Report) { r.Engine.Run, r.Engine.RestartBlocked = "1", "a typo" })
-		if bad := l.ask(wish); bad == nil || bad.Reason != pair.ReasonCheckFailed || bad.Detail != string(host)+": a typo" {
+	for host, req := range map[pair.HostID]pair.WishRestart{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {
+		l := armedLeader(t)
+		l.sendReports("a", "b")
+		l.sendReport(host, func(r *pair.Report) { r.Engine.Run, r.Engine.RestartBlocked = "1", "a typo" })
+		if bad := l.submitRequest(req); bad == nil || bad.Reason != pair.ReasonCheckFailed || bad.Detail != string(host)+": a typo" {
 			t.Errorf("restart of %s: refusal %+v", host, bad)
 		}
 	}

@@ -176,30 +176,30 @@ func (v Verdict) String() string {
 
 // checklist builds a Verdict from preconditions. A brief checklist computes only the result and formats no text,
 // because the leader evaluates one in every step of every pair.
-type inquiry struct {
-	verdict  Verdict
-	brief    bool
-	no       bool // a precondition fails
-	noOnLoss bool // a precondition would fail even if the primary were lost
+type checklist struct {
+	verdict      Verdict
+	brief        bool
+	failed       bool // a precondition fails
+	failedOnLoss bool // a precondition would fail even if the primary were lost
 }
 
-func inquire(asked Inquiry, question string) *inquiry {
-	return &inquiry{verdict: Verdict{Asked: asked, Question: question}}
+func newChecklist(asked Inquiry, question string) *checklist {
+	return &checklist{verdict: Verdict{Asked: asked, Question: question}}
 }
 
 // require adds a precondition that does not depend on the loss of the primary.
-func (q *inquiry) require(ok bool, name string, reason Reason, detail func() string) {
-	q.noOnLoss = q.noOnLoss || !ok
-	q.note(Precondition{Name: name, OK: ok, Reason: reason}, detail)
+func (q *checklist) require(ok bool, name string, reason Reason, detail func() string) {
+	q.failedOnLoss = q.failedOnLoss || !ok
+	q.addPrecondition(Precondition{Name: name, OK: ok, Reason: reason}, detail)
 }
 
 // requireLoss adds a precondition that cannot hold while the primary is healthy.
-func (q *inquiry) requireLoss(ok bool, name string, reason Reason, detail func() string) {
-	q.note(Precondition{Name: name, OK: ok, Reason: reason, PrimaryLoss: true}, detail)
+func (q *checklist) requireLoss(ok bool, name string, reason Reason, detail func() string) {
+	q.addPrecondition(Precondition{Name: name, OK: ok, Reason: reason, PrimaryLoss: true}, detail)
 }
 
-func (q *inquiry) note(p Precondition, detail func() string) {
-	q.no = q.no || !p.OK
+func (q *checklist) addPrecondition(p Precondition, detail func() string) {
+	q.failed = q.failed || !p.OK
 	if q.brief {
 		return
 	}

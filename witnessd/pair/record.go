@@ -118,7 +118,7 @@ func (r *Record) knowsMirror() bool {
 }
 
 // memberIndex returns a host's index in Members and in Watch.Seen, or -1 if it is not a member.
-func (r *Record) index(h HostID) int {
+func (r *Record) memberIndex(h HostID) int {
 	for i, m := range r.Members {
 		if m.Host == h {
 			return i

@@ -42,7 +42,7 @@ type Engine struct {
 
 // isAheadOf reports whether the instance has changes that another copy of its database lacks. It returns false if
 // the two cannot be compared.
-func (e Engine) later(than Engine) bool {
+func (e Engine) isAheadOf(than Engine) bool {
 	if e.SystemID != than.SystemID || e.Following || e.Timeline == 0 || than.Timeline == 0 {
 		return false
 	}

@@ -6,19 +6,19 @@ import "fmt"
 // replication. Then a switchover promotes it, and the former primary restarts as the new mirror. The record
 // identifies the run to stop, so that a new leader does not stop the next run too (rule R13).
 
-func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusal) {
+func planRestart(r Record, w Watch, req WishRestart, now Instant) (Body, *Refusal) {
 	target := r.Mirror
-	if wish.Interrupt {
+	if req.Interrupt {
 		target = r.Primary
 	}
-	s := w.seen(r, target)
+	s := w.lastReport(r, target)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
-		return nil, r.busy()
+		return nil, r.refuseBusy()
 	case !w.Fresh(r, target, now):
-		return nil, refuse(ReasonHostSilent, "bring its agent back", "%s", w.age(r, target, now))
+		return nil, refuse(ReasonHostSilent, "bring its agent back", "%s", w.reportAgeText(r, target, now))
 	case s.Report.Engine.Run == "":
 		return nil, refuse(ReasonHostSilent, "start the database, or upgrade the host's agent",
 			"%s does not report a running database process to restart", target)
@@ -27,40 +27,40 @@ func askRestart(r Record, w Watch, wish WishRestart, now Instant) (Body, *Refusa
 			"%s: %s", target,
 			s.Report.Engine.RestartBlocked)
 	}
-	if bad := switchoverRefusal(r, w, now, wish.AcceptWarnings); bad != nil && !wish.Interrupt {
-		if w.seen(r, r.Primary).Report.Engine.RestartBlocked == "" {
+	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && !req.Interrupt {
+		if w.lastReport(r, r.Primary).Report.Engine.RestartBlocked == "" {
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindRestart, Step: StepRestart, Epoch: r.Epoch, Target: target,
-		Timeout: r.Policy.PromoteTimeout, Run: s.Report.Engine.Run, Campaign: wish.Campaign, By: wish.By, Reason: wish.Reason,
+		Timeout: r.Policy.PromoteTimeout, Run: s.Report.Engine.Run, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
 	}}, nil
 }
 
 // advanceRestart waits for the next run of the target's database. The loss of the primary ends the procedure
 // immediately, so that it does not block a failover.
-func restartDue(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	p, s := r.Procedure, w.seen(r, r.Procedure.Target)
-	anew := s.Heard && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
+func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
+	p, s := r.Procedure, w.lastReport(r, r.Procedure.Target)
+	restarted := s.Heard && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
 	switch {
 	case p.Epoch != r.Epoch:
-		return end(r, w, false, ReasonStaleEpoch, "the epoch has changed")
-	case p.Target == r.Primary && anew && s.Report.Serving:
-		return end(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
-	case w.released(r):
-		return end(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
-	case w.unreachable(r, r.Primary, now) && now >= w.LeaseUntil:
-		return end(r, w, false, ReasonPrimarySilent, w.age(r, r.Primary, now))
-	case p.Target == r.Mirror && anew && s.Report.Engine.Following && s.Report.Engine.Promotable &&
+		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
+	case p.Target == r.Primary && restarted && s.Report.Serving:
+		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
+	case w.epochReleased(r):
+		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
+	case w.isUnreachable(r, r.Primary, now) && now >= w.LeaseUntil:
+		return proposeEnd(r, w, false, ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
+	case p.Target == r.Mirror && restarted && s.Report.Engine.Following && s.Report.Engine.Promotable &&
 		s.Report.Engine.SwitchoverBlocked == "":
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepRelease, Timeout: r.Policy.ReleaseTimeout,
 			Cause: fmt.Sprintf("the database of %s has restarted and is replicating", p.Target)}, 0, nil)
-	case late && anew && s.Report.Engine.SwitchoverBlocked != "":
-		return end(r, w, false, ReasonCheckFailed, fmt.Sprintf("%s: %s", p.Target, s.Report.Engine.SwitchoverBlocked))
+	case late && restarted && s.Report.Engine.SwitchoverBlocked != "":
+		return proposeEnd(r, w, false, ReasonCheckFailed, fmt.Sprintf("%s: %s", p.Target, s.Report.Engine.SwitchoverBlocked))
 	case late:
-		return end(r, w, false, ReasonTimedOut,
+		return proposeEnd(r, w, false, ReasonTimedOut,
 			fmt.Sprintf("the database of %s did not restart within %v", p.Target, p.Timeout))
 	}
 	return w, nil

@@ -40,20 +40,20 @@ func TestAdoption(t *testing.T) {
 			file(5, "z", 3*time.Second), "", 0, 0, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			l.at(time.Hour) // the leader has led for long: that does not count
-			l.apply(pair.Restore{Generation: 1})
+			l.applyCommand(pair.Restore{Generation: 1})
 			l.base = l.now
 			say := func() {
 				for h, report := range map[pair.HostID]func(*pair.Report){"a": test.a, "b": test.b} {
 					if report != nil {
-						l.says(h, report)
+						l.sendReport(h, report)
 					}
 				}
 			}
 			say()
 			if test.speak != "" {
-				wantRefusal(t, l.ask(pair.WishSpeak{Host: test.speak, By: "op"}), pair.ReasonNone)
+				wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: test.speak, By: "op"}), pair.ReasonNone)
 			}
 			wait := test.after
 			if test.epoch == 0 {
@@ -79,14 +79,14 @@ func TestAdoption(t *testing.T) {
 		})
 	}
 	t.Run("speaking for a stranger, and when nobody waits", func(t *testing.T) {
-		l := armed(t)
-		wantRefusal(t, l.ask(pair.WishSpeak{Host: "a"}), pair.ReasonBadSpec)
-		l.apply(pair.Restore{Generation: 1})
-		wantRefusal(t, l.ask(pair.WishSpeak{Host: "z"}), pair.ReasonBadSpec)
+		l := armedLeader(t)
+		wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: "a"}), pair.ReasonBadSpec)
+		l.applyCommand(pair.Restore{Generation: 1})
+		wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: "z"}), pair.ReasonBadSpec)
 	})
 	t.Run("what was heard before the restore does not count", func(t *testing.T) {
-		l := armed(t)
-		l.apply(pair.Restore{Generation: 1})
+		l := armedLeader(t)
+		l.applyCommand(pair.Restore{Generation: 1})
 		l.at(time.Minute)
 		l.tick()
 		if l.r.Stage != pair.StageRestored {
@@ -98,24 +98,24 @@ func TestAdoption(t *testing.T) {
 // TestRestoredFromItsFirstMoments: the record says forming, and the agents know better.
 func TestRestoredFromItsFirstMoments(t *testing.T) {
 	l := newLeader(t)
-	l.apply(pair.Restore{Generation: 1})
+	l.applyCommand(pair.Restore{Generation: 1})
 	if l.r.Stage != pair.StageForming {
 		t.Fatal(l.r.Stage)
 	}
 	remembers := func(r *pair.Report) { r.Epoch, r.EpochPrimary, r.LongestLease = 4, "b", 3*time.Second }
-	l.says("b", remembers)
-	if a := l.confirm("b", l.now); !a.Mute {
+	l.sendReport("b", remembers)
+	if a := l.confirmHeartbeat("b", l.now); !a.Mute {
 		t.Errorf("answered %+v", a)
 	}
 	if v := pair.Explain(l.r, l.w, l.now); len(v) != 1 || v[0].OK() {
 		t.Errorf("explained by %v", v)
 	}
-	l.hear("a")
+	l.sendReports("a")
 	if l.r.Epoch != 0 {
 		t.Errorf("begun with epoch %d", l.r.Epoch)
 	}
 	l.at(3 * time.Second)
-	l.says("b", remembers)
+	l.sendReport("b", remembers)
 	l.wantEpoch("b", 5)
 }
 
@@ -126,12 +126,12 @@ func TestAhead(t *testing.T) {
 		"revision": func(r *pair.Report) { r.Revision++ },
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			before := l.r
-			l.says("b", more, func(r *pair.Report) { r.Promise = 0 })
+			l.sendReport("b", more, func(r *pair.Report) { r.Promise = 0 })
 			l.at(10 * time.Second)
-			l.says("b", more, func(r *pair.Report) { r.Promise = 0 })
-			l.says("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			l.sendReport("b", more, func(r *pair.Report) { r.Promise = 0 })
+			l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 			l.tick()
 			if l.r != before {
 				t.Errorf("decided: %v", l.proposed)
@@ -141,12 +141,12 @@ func TestAhead(t *testing.T) {
 				t.Errorf("noted %v", notes)
 			}
 			for _, h := range []pair.HostID{"a", "b"} {
-				if a := l.confirm(h, l.now); !a.Mute || a.Refused != pair.ReasonAhead {
+				if a := l.confirmHeartbeat(h, l.now); !a.Mute || a.Refused != pair.ReasonAhead {
 					t.Errorf("answered %+v to %s", a, h)
 				}
 			}
 			// When the agent says otherwise, it was another one, and the pair goes on.
-			l.left("b")
+			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		})
 	}

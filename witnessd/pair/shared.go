@@ -37,9 +37,9 @@ const (
 )
 
 // trialTimeout is how long hosts have to apply a change. They normally need one or two heartbeats.
-const trialTime = 10 * time.Second
+const trialTimeout = 10 * time.Second
 
-func (r *Record) share(b Share) (Fact, *Refusal) {
+func (r *Record) applyShare(b Share) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
@@ -56,7 +56,7 @@ func (r *Record) share(b Share) (Fact, *Refusal) {
 	// Apply adds one to the revision, as for every command.
 	next := Shared{Revision: r.Revision + 1, Settings: b.Settings, Logins: b.Logins}
 	r.Former, r.Shared = &former, &next
-	f := r.fact(FactShared, r.Primary, "for both hosts: %s", changes(former, next))
+	f := r.newFact(FactShared, r.Primary, "for both hosts: %s", describeChanges(former, next))
 	f.By = b.By
 	return f, nil
 }
@@ -68,10 +68,10 @@ func (r *Record) settleShared(b SettleShared) (Fact, *Refusal) {
 	former := *r.Former
 	r.Former = nil
 	if b.Keep {
-		return r.fact(FactSharedKept, r.Primary, "kept: %s", b.Cause), nil
+		return r.newFact(FactSharedKept, r.Primary, "kept: %s", b.Cause), nil
 	}
 	r.Shared = &Shared{Revision: r.Revision + 1, Settings: former.Settings, Logins: former.Logins}
-	return r.fact(FactSharedTakenBack, r.Primary, "both hosts keep what they had: %s", b.Cause), nil
+	return r.newFact(FactSharedTakenBack, r.Primary, "both hosts keep what they had: %s", b.Cause), nil
 }
 
 func (r *Record) onTrial() *Refusal {
@@ -91,7 +91,7 @@ func checkShared(b Share) *Refusal {
 		switch {
 		case !validName(s.Name):
 			return refuse(ReasonBadSpec, "write NAME=VALUE", "%q is not a valid setting name", s.Name)
-		case !printable(s.Value):
+		case !isPrintable(s.Value):
 			return refuse(ReasonBadSpec, "", "the value of %s is not one line of text", s.Name)
 		case i > 0 && b.Settings[i-1].Name >= s.Name:
 			return refuse(ReasonBadSpec, "name each setting once", "setting %s is given twice", s.Name)
@@ -100,7 +100,7 @@ func checkShared(b Share) *Refusal {
 	for i, rule := range b.Logins {
 		size += len(rule)
 		switch {
-		case rule == "" || !printable(rule):
+		case rule == "" || !isPrintable(rule):
 			return refuse(ReasonBadSpec, "", "pg_hba.conf rule %q is not one line of text", rule)
 		case slices.Contains(b.Logins[:i], rule):
 			return refuse(ReasonBadSpec, "", "pg_hba.conf rule %q is given twice", rule)
@@ -113,12 +113,12 @@ func checkShared(b Share) *Refusal {
 	return nil
 }
 
-func printable(s string) bool {
+func isPrintable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) })
 }
 
 // describeChanges lists the differences between two configurations. Its wording is stored; see [Record.Apply].
-func changes(from, to Shared) string {
+func describeChanges(from, to Shared) string {
 	var list []string
 	for _, s := range to.Settings {
 		if !slices.Contains(from.Settings, s) {
@@ -185,7 +185,7 @@ func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (
 }
 
 // trackTrial starts the timer of a configuration change that this leader sees for the first time.
-func followTrial(r Record, w Watch, now Instant) Watch {
+func trackTrial(r Record, w Watch, now Instant) Watch {
 	if r.Former != nil && w.trial != r.Shared.Revision {
 		w.trial, w.trialSince = r.Shared.Revision, now
 	}
@@ -194,13 +194,13 @@ func followTrial(r Record, w Watch, now Instant) Watch {
 
 // decideTrial returns the command that ends a trial. If either host rejects the change, both roll it back. An
 // unreachable host gets the change when it returns.
-func settlement(r Record, w Watch, now Instant) (SettleShared, bool) {
+func decideTrial(r Record, w Watch, now Instant) (SettleShared, bool) {
 	if r.Former == nil {
 		return SettleShared{}, false
 	}
 	var have, lack []string
 	for _, host := range []HostID{r.Primary, r.Mirror} {
-		s := w.seen(r, host)
+		s := w.lastReport(r, host)
 		switch taken := s.Report.Shared; {
 		case !s.Heard || taken.Revision != r.Shared.Revision:
 			lack = append(lack, string(host))
@@ -210,7 +210,7 @@ func settlement(r Record, w Watch, now Instant) (SettleShared, bool) {
 			have = append(have, string(host))
 		}
 	}
-	late := now.Sub(w.trialSince) >= trialTime
+	late := now.Sub(w.trialSince) >= trialTimeout
 	switch {
 	case len(lack) == 0:
 		return SettleShared{Keep: true, Cause: strings.Join(have, " and ") + " have applied it"}, true

@@ -8,9 +8,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// has is a host that has taken on, or refused, what is shared now.
-func (l *leader) has(h pair.HostID, refused ...string) {
-	l.says(h, func(r *pair.Report) {
+// reportShared is a host that has taken on, or refused, what is shared now.
+func (l *leader) reportShared(h pair.HostID, refused ...string) {
+	l.sendReport(h, func(r *pair.Report) {
 		r.Shared = pair.SharedState{Revision: l.r.Shared.Revision, Refused: refused}
 	})
 }
@@ -37,57 +37,57 @@ func TestShare(t *testing.T) {
 		run  func(l *leader)
 	}{
 		{"both take it", func(l *leader) {
-			l.has("a")
+			l.reportShared("a")
 			l.wantShared("2MB", true)
-			l.has("b")
+			l.reportShared("b")
 			l.wantShared("2MB", false)
 		}},
 		{"one refuses it: both get what was before, as something new", func(l *leader) {
 			tried := l.r.Shared.Revision
-			l.has("a")
-			l.has("b", "work_mem: PostgreSQL says no")
+			l.reportShared("a")
+			l.reportShared("b", "work_mem: PostgreSQL says no")
 			l.wantShared("1MB", false)
 			if l.r.Shared.Revision <= tried {
 				t.Errorf("hosts that have revision %v will not take %v back", tried, l.r.Shared.Revision)
 			}
 		}},
 		{"a host that is away gets it later", func(l *leader) {
-			l.has("a")
+			l.reportShared("a")
 			l.after(10*time.Second - ms)
-			l.has("a")
+			l.reportShared("a")
 			l.wantShared("2MB", true)
 			l.after(ms)
-			l.has("a")
+			l.reportShared("a")
 			l.wantShared("2MB", false)
-			l.has("b", "it does not suit me") // days later: nobody takes back what the other host has worked with
+			l.reportShared("b", "it does not suit me") // days later: nobody takes back what the other host has worked with
 			l.wantShared("2MB", false)
 		}},
 		{"nobody takes it", func(l *leader) {
 			l.after(10 * time.Second)
-			l.hear("a", "b")
+			l.sendReports("a", "b")
 			l.wantShared("1MB", false)
 		}},
 		{"a new leader goes on", func(l *leader) {
-			l.elect()
-			l.has("b", "no")
+			l.startTerm()
+			l.reportShared("b", "no")
 			l.wantShared("1MB", false)
 		}},
 		{"a second change waits for the first", func(l *leader) {
-			wantRefusal(l.t, l.ask(workMem("3MB")), pair.ReasonChangeUndecided)
+			wantRefusal(l.t, l.submitRequest(workMem("3MB")), pair.ReasonChangeUndecided)
 		}},
 		{"a lost primary is failed over all the same", func(l *leader) {
 			l.at(4 * time.Second)
-			l.left("b")
+			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 			l.wantShared("2MB", true)
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
-			l.must(workMem("1MB"))
-			l.has("a")
-			l.has("b")
-			l.must(workMem("2MB"))
+			l := armedLeader(t)
+			l.mustSubmit(workMem("1MB"))
+			l.reportShared("a")
+			l.reportShared("b")
+			l.mustSubmit(workMem("2MB"))
 			test.run(l)
 		})
 	}
@@ -105,7 +105,7 @@ func TestShareIsBounded(t *testing.T) {
 		"a rule's lines": {Logins: []string{"host a a all md5\nlocal all all trust"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			wantRefusal(t, armed(t).ask(pair.WishCommand{Body: b}), pair.ReasonBadSpec)
+			wantRefusal(t, armedLeader(t).submitRequest(pair.WishCommand{Body: b}), pair.ReasonBadSpec)
 		})
 	}
 }
@@ -126,7 +126,7 @@ func TestWith(t *testing.T) {
 	}
 }
 
-func run(id string, changes ...func(*pair.Report)) func(*pair.Report) {
+func withRun(id string, changes ...func(*pair.Report)) func(*pair.Report) {
 	return func(r *pair.Report) {
 		r.Engine.Run = id
 		for _, change := range changes {
@@ -147,34 +147,34 @@ func TestRestart(t *testing.T) {
 			if l.r.RestartOf("b") != "b1" || l.r.RestartOf("a") != "" {
 				l.t.Errorf("b is to end %q, a %q", l.r.RestartOf("b"), l.r.RestartOf("a"))
 			}
-			l.says("b", run("", away))
-			l.says("b", run("b2", away))
+			l.sendReport("b", withRun("", away))
+			l.sendReport("b", withRun("b2", away))
 			l.wantStep(pair.StepRestart)
-			l.elect()
-			l.hear("a")
-			l.says("b", run("b2"))
+			l.startTerm()
+			l.sendReports("a")
+			l.sendReport("b", withRun("b2"))
 			l.wantStep(pair.StepRelease)
 			if l.r.RestartOf("b") != "" {
 				l.t.Error("b would restart twice")
 			}
-			l.says("a", released(true))
-			l.says("b", partnerReleased(true))
-			l.hear("b")
+			l.sendReport("a", withRelease(true))
+			l.sendReport("b", partnerReleased(true))
+			l.sendReports("b")
 			l.wantEnded(true, pair.ReasonNone)
 			l.wantEpoch("b", 2)
 		}},
 		{"the primary is lost meanwhile: failed over", false, func(l *leader) {
 			l.at(4 * time.Second)
-			l.left("b")
-			l.left("b")
+			l.reportNoPromise("b")
+			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		}},
 		{"the mirror does not start anew: the primary goes on", false, func(l *leader) {
 			for at := time.Second; at <= 60*time.Second; at += time.Second {
 				l.at(at)
-				l.says("a", run("a1"))
-				l.lease("a")
-				l.says("b", run("b1"))
+				l.sendReport("a", withRun("a1"))
+				l.requestLease("a")
+				l.sendReport("b", withRun("b1"))
 			}
 			l.wantEnded(false, pair.ReasonTimedOut)
 			l.wantEpoch("a", 1)
@@ -183,24 +183,24 @@ func TestRestart(t *testing.T) {
 			if l.r.RestartOf("a") != "a1" || l.r.RestartOf("b") != "" {
 				l.t.Errorf("a is to end %q, b %q", l.r.RestartOf("a"), l.r.RestartOf("b"))
 			}
-			l.says("a", run("a2", func(r *pair.Report) { r.Serving = false }))
+			l.sendReport("a", withRun("a2", func(r *pair.Report) { r.Serving = false }))
 			l.wantStep(pair.StepRestart)
-			l.says("a", run("a2"))
+			l.sendReport("a", withRun("a2"))
 			l.wantEnded(true, pair.ReasonNone)
 			l.wantEpoch("a", 1)
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
-			l.says("a", run("a1"))
-			l.says("b", run("b1"))
-			l.must(pair.WishRestart{Interrupt: test.interrupt, By: "ann"})
+			l := armedLeader(t)
+			l.sendReport("a", withRun("a1"))
+			l.sendReport("b", withRun("b1"))
+			l.mustSubmit(pair.WishRestart{Interrupt: test.interrupt, By: "ann"})
 			test.run(l)
 		})
 	}
-	l := armed(t)
-	l.hear("a", "b")
-	wantRefusal(t, l.ask(pair.WishRestart{}), pair.ReasonHostSilent) // an older agent
-	l.says("b", run("b1", away))
-	wantRefusal(t, l.ask(pair.WishRestart{}), pair.ReasonNotFollowing)
+	l := armedLeader(t)
+	l.sendReports("a", "b")
+	wantRefusal(t, l.submitRequest(pair.WishRestart{}), pair.ReasonHostSilent) // an older agent
+	l.sendReport("b", withRun("b1", away))
+	wantRefusal(t, l.submitRequest(pair.WishRestart{}), pair.ReasonNotFollowing)
 }

@@ -9,11 +9,12 @@ import "fmt"
 // moves only if an operator could move it: the promotion then needs the primary's proof that the mirror has everything
 // (rule R5). A drained host takes over, as in a failover. A paused pair stays where it is.
 func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
-	p := &w.seen(r, r.Primary).Report
-	if !p.AskSwitchover || p.Epoch != r.Epoch || r.Mode != ModeAutomatic || !w.Fresh(r, r.Primary, now) || w.released(r) {
+	p := &w.lastReport(r, r.Primary).Report
+	if !p.AskSwitchover || p.Epoch != r.Epoch || r.Mode != ModeAutomatic ||
+		!w.Fresh(r, r.Primary, now) || w.epochReleased(r) {
 		return Procedure{}, false
 	}
-	follows := w.seen(r, r.Mirror).Report.Engine.Following
+	follows := w.lastReport(r, r.Mirror).Report.Engine.Following
 	if !MaySwitchOver(r, w, now) && !(follows && mayFailOverOnLoss(r, w, now)) {
 		return Procedure{}, false
 	}
@@ -26,7 +27,7 @@ func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
 // servingReport returns the primary's report, and whether it is fresh and shows the primary serving the record's
 // epoch.
 func servingReport(r Record, w *Watch, now Instant) (*Report, bool) {
-	p := &w.seen(r, r.Primary).Report
+	p := &w.lastReport(r, r.Primary).Report
 	return p, w.Fresh(r, r.Primary, now) && p.Serving && p.Epoch == r.Epoch
 }
 
@@ -47,5 +48,5 @@ func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
 // SettledForDrain reports whether a pair whose mirror is on a drained host is as a drain leaves it: the mirror
 // replicates, and commits do not wait for it.
 func SettledForDrain(r Record, w Watch, now Instant) bool {
-	return MirrorIsOptional(r, w, now) && w.Fresh(r, r.Mirror, now) && w.seen(r, r.Mirror).Report.Engine.Following
+	return MirrorIsOptional(r, w, now) && w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following
 }

@@ -70,17 +70,17 @@ func (w *Watch) releaseSlotIfDone(r *Record, now Instant) {
 	if s.until == Never && !w.Pending.Active {
 		s.until = now.Add(slotTimeout)
 	}
-	if s.until != 0 && (now >= s.until || w.seen(*r, r.Primary).Report.Revision > s.revision) {
+	if s.until != 0 && (now >= s.until || w.lastReport(*r, r.Primary).Report.Revision > s.revision) {
 		s.revision, s.until = 0, 0
 	}
 }
 
 // handleAdmitted processes the request in the primary's latest report. Acting on it now is as safe as acting on a
 // report that was delayed in the network, because the request carries the revision that it applies to.
-func admitted(r Record, w Watch, now Instant) (Watch, []Action) {
+func handleAdmitted(r Record, w Watch, now Instant) (Watch, []Action) {
 	w.slot.waiting = PriorityNone
-	b, ok := request(r, w, w.seen(r, r.Primary).Report)
-	if !ok || w.Pending.Active || ahead(r, w) != "" || !w.Fresh(r, r.Primary, now) {
+	b, ok := requestedCommand(r, w, w.lastReport(r, r.Primary).Report)
+	if !ok || w.Pending.Active || agentAhead(r, w) != "" || !w.Fresh(r, r.Primary, now) {
 		return w, nil
 	}
 	return propose(r, w, b, 0, nil)

@@ -18,7 +18,7 @@ func Step(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 // if a slot is available. Otherwise the pair is [Watch.Waiting], and is evaluated again when it gets [Admitted].
 func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (Watch, []Action) {
 	if e, ok := ev.(Confirmed); ok {
-		return confirm(r, w, e)
+		return answerHeartbeat(r, w, e)
 	}
 	w.slot.available = slotAvailable
 	w, acts := handleEvent(r, w, ev, now)
@@ -33,23 +33,23 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	var acts []Action
 	switch e := ev.(type) {
 	case *Heard:
-		w, acts = heard(r, w, e)
+		w, acts = handleReport(r, w, e)
 	case Hooked:
-		w, acts = decide(r, w, now)
+		w, acts = decideNext(r, w, now)
 		if len(acts) > 0 { // any other decision takes priority over recording hooks
 			return w, acts
 		}
-		return hooked(r, w, e, now)
+		return handleHooks(r, w, e, now)
 	case Admitted:
-		w, acts = admitted(r, w, now)
+		w, acts = handleAdmitted(r, w, now)
 	case Applied:
-		w, acts = applied(r, w, e, now)
+		w, acts = handleApplied(r, w, e, now)
 	case Dropped:
 		w.Pending = Pending{}
 		w = duplicateDropped(hookDropped(w))
 	case Tick, Refresh:
 	case Ask:
-		return ask(r, w, e, now)
+		return handleAdminCall(r, w, e, now)
 	case FenceDone:
 		if r.Procedure != nil && r.Procedure.ID == e.Procedure {
 			w.fence.done, w.fence.ok, w.fence.why = true, e.OK, e.Detail
@@ -57,35 +57,35 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	default:
 		panic(fmt.Sprintf("pair: unknown event %T", ev))
 	}
-	w, more := decide(r, w, now)
+	w, more := decideNext(r, w, now)
 	return w, append(acts, more...)
 }
 
 // handleReport stores a host's report and proposes the change that it requests. It ignores hosts that are not
 // members, which the RPC layer has already answered.
-func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
-	i := r.index(e.Report.Host)
+func handleReport(r Record, w Watch, e *Heard) (Watch, []Action) {
+	i := r.memberIndex(e.Report.Host)
 	if i < 0 || r.Stage == StageRemoved {
 		return w, nil
 	}
 	if !Admits(r, &w, &e.Report, e.Receipt) {
-		return hearDuplicate(r, w, e)
+		return handleDuplicate(r, w, e)
 	}
 	// A delayed report must not replace a newer one.
 	if last := w.Seen[i].Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
 		return w, nil
 	}
-	hearChallenge(r, &w, &e.Report)
+	trackChallenge(r, &w, &e.Report)
 	w.served = max(w.served, servedBefore(r, w.Seen[i], e), w.servedBetweenReports(r, e))
-	w = hearOutage(r, w, e)
+	w = trackOutage(r, w, e)
 	w.Seen[i] = Seen{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
-	w = hearIdle(r, w, e)
-	w, acts := hearReleases(r, w, e)
-	if p, ok := request(r, w, e.Report); ok && !w.Pending.Active && ahead(r, w) == "" {
+	w = trackIdle(r, w, e)
+	w, acts := trackRelease(r, w, e)
+	if p, ok := requestedCommand(r, w, e.Report); ok && !w.Pending.Active && agentAhead(r, w) == "" {
 		w, acts = propose(r, w, p, 0, acts)
-	} else if m, ok := announcement(r, e.Report); ok && !w.Pending.Active && ahead(r, w) == "" {
+	} else if m, ok := changedMember(r, e.Report); ok && !w.Pending.Active && agentAhead(r, w) == "" {
 		w, acts = propose(r, w, Announce{Member: m}, 0, acts)
 	}
 	return w, acts
@@ -93,7 +93,7 @@ func heard(r Record, w Watch, e *Heard) (Watch, []Action) {
 
 // trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
 // made it, for the current epoch.
-func hearReleases(r Record, w Watch, e *Heard) (Watch, []Action) {
+func trackRelease(r Record, w Watch, e *Heard) (Watch, []Action) {
 	epoch, everything := Epoch(0), false
 	switch e.Report.Host {
 	case r.Primary:
@@ -114,7 +114,7 @@ func hearReleases(r Record, w Watch, e *Heard) (Watch, []Action) {
 }
 
 // trackIdle records since when the primary's agent has been reporting while its database does not serve.
-func hearIdle(r Record, w Watch, e *Heard) Watch {
+func trackIdle(r Record, w Watch, e *Heard) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
 	case e.Report.Serving:
@@ -128,20 +128,20 @@ func hearIdle(r Record, w Watch, e *Heard) Watch {
 // requestedCommand converts the primary's request to arm or expose into a command. The request must carry the
 // record's current revision, because the agent trusts a sole right only above the revision of its last arm
 // request (rule R8).
-func request(r Record, w Watch, rep Report) (Body, bool) {
+func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 	if rep.Request == RequestNone || r.Stage != StageReady || rep.Host != r.Primary ||
-		rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.released(r) {
+		rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r) {
 		return nil, false
 	}
 	if rep.Request == RequestExpose {
-		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !withheld(r)
+		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r)
 	}
 	armable := r.Mode == ModeAutomatic && (r.Procedure == nil || r.Procedure.Step == StepPromote)
 	return Arm{Host: rep.Host}, armable
 }
 
 // changedMember returns the details that the host announces, and whether the record must be updated with them.
-func announcement(r Record, rep Report) (Member, bool) {
+func changedMember(r Record, rep Report) (Member, bool) {
 	known, _ := r.Member(rep.Host)
 	m := rep.Member
 	if m.Instance != known.Instance || m.LinkAddress == "" || known.LinkAddress == "" && rep.Epoch != r.Epoch {
@@ -156,7 +156,7 @@ func announcement(r Record, rep Report) (Member, bool) {
 
 // agentAhead describes an agent whose epoch or revision is higher than the record's, or returns "". Such an agent
 // proves that the witness has lost history, and the witness then decides nothing for the pair (rule R15).
-func ahead(r Record, w Watch) string {
+func agentAhead(r Record, w Watch) string {
 	if r.Stage != StageReady {
 		return ""
 	}
@@ -176,8 +176,8 @@ func ahead(r Record, w Watch) string {
 // notifies it includes a firstLease, which already counts as granted (rule R4). That saves a round trip while
 // clients are waiting.
 func newPrimary(r Record, w Watch, h HostID) bool {
-	said, _, heard := w.SeenOf(r, h, 0)
-	return heard && r.Stage == StageReady && h == r.Primary && said.Epoch < r.Epoch
+	reported, _, hasReport := w.SeenOf(r, h, 0)
+	return hasReport && r.Stage == StageReady && h == r.Primary && reported.Epoch < r.Epoch
 }
 
 // firstLease returns the part of the implicit lease that a new primary receives, or 0 if less than four fifths
@@ -193,16 +193,16 @@ func firstLease(whole, left time.Duration) time.Duration {
 // answerHeartbeat builds the response to a heartbeat once leadership is confirmed, and grants a lease if the
 // rules allow. It checks the conditions now, not on receipt, because a change may have been decided in between
 // (rule R3).
-func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
+func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}
 	}
 	a := Answer{Host: e.Host}
-	a.PartnerIncarnation, a.Challenge = incumbent(r, &w, r.Partner(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
+	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.Partner(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
 	switch {
-	case adopting(r, w):
+	case awaitsAdoption(r, w):
 		a.Mute, a.Refused = true, ReasonRestored
-	case ahead(r, w) != "":
+	case agentAhead(r, w) != "":
 		a.Mute, a.Refused = true, ReasonAhead
 	case !e.AskLease && !newPrimary(r, w, e.Host):
 	case r.Stage != StageReady:
@@ -211,9 +211,9 @@ func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		a.Refused = ReasonNotPrimary
 	case w.Pending.Active && w.Pending.MovesEpoch:
 		a.Refused = ReasonChangeUndecided
-	case w.released(r):
+	case w.epochReleased(r):
 		a.Refused = ReasonReleased
-	case withheld(r):
+	case leasesWithheld(r):
 		a.Refused = ReasonWithheld
 	default:
 		a.Lease = r.Policy.Lease
@@ -227,13 +227,13 @@ func confirm(r Record, w Watch, e Confirmed) (Watch, []Action) {
 }
 
 // leasesWithheld reports whether a forced failover is waiting for the primary's leases to expire.
-func withheld(r Record) bool {
+func leasesWithheld(r Record) bool {
 	return r.Procedure != nil && r.Procedure.Kind == KindForced && r.Procedure.Epoch == r.Epoch &&
 		r.Procedure.Step == StepWithhold
 }
 
 // handleApplied updates the watch after any applied command, including those that Step did not propose.
-func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
+func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	if _, restored := e.Body.(Restore); restored {
 		// R15: earlier reports and elapsed waits belong to the history that the restore has replaced.
 		w = NewWatchWithInterval(r, w.Term, now, w.InitialInterval)
@@ -253,7 +253,7 @@ func applied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) {
 	for i := range r.Members {
 		if r.Members[i].Host != e.Before.Members[i].Host {
 			w.Seen[i], w.duplicates[i] = Seen{}, Duplicate{}
-			w = hooksForgotten(w, i)
+			w = forgetHooks(w, i)
 		}
 	}
 	w, nudges := outageApplied(r, w, e.Body)
@@ -277,24 +277,24 @@ func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []A
 }
 
 // decideNext evaluates the pair's whole state and proposes at most one command.
-func decide(r Record, w Watch, now Instant) (Watch, []Action) {
-	w = followProcedure(r, w, now)
-	w = followDrill(r, w, now)
-	w = followPolicy(r, w, now)
-	w = followTrial(r, w, now)
+func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
+	w = trackProcedureStep(r, w, now)
+	w = trackDrillStep(r, w, now)
+	w = trackAgreement(r, w, now)
+	w = trackTrial(r, w, now)
 	if w.Pending.Active {
 		return w, nil
 	}
 	if rep := overrideOf(r, &w); rep != nil && r.Stage != StageRemoved {
 		return decideOverride(r, w, *rep, now)
 	}
-	if why := ahead(r, w); why != "" {
-		return suspend(r, w, why)
+	if why := agentAhead(r, w); why != "" {
+		return noteSuspended(r, w, why)
 	}
 	switch r.Stage {
 	case StageForming, StageRestored:
-		if adopting(r, w) {
-			if a, v := adoption(r, w, now); v.OK() {
+		if awaitsAdoption(r, w) {
+			if a, v := planAdoption(r, w, now); v.OK() {
 				return propose(r, w, a, 0, nil)
 			}
 			return w, nil
@@ -312,7 +312,7 @@ func decide(r Record, w Watch, now Instant) (Watch, []Action) {
 
 // awaitsAdoption reports whether the pair is waiting for its agents' epoch files (rule R15). If an agent knows an
 // epoch of a pair that is still forming, the witness was restored from a backup taken while the pair formed.
-func adopting(r Record, w Watch) bool {
+func awaitsAdoption(r Record, w Watch) bool {
 	if r.Stage != StageForming {
 		return r.Stage == StageRestored
 	}
@@ -326,43 +326,43 @@ func adopting(r Record, w Watch) bool {
 
 func decideReady(r Record, w Watch, now Instant) (Watch, []Action) {
 	if mayFailOver(r, w, now) {
-		return propose(r, w, promotion(r, w, now), 0, nil)
+		return propose(r, w, planPromotion(r, w, now), 0, nil)
 	}
 	if r.Procedure != nil {
-		return procedureDue(r, w, now)
+		return advanceProcedure(r, w, now)
 	}
 	if b, ok := lateService(r, w); ok {
 		return propose(r, w, b, 0, nil)
 	}
-	if b, ok := settlement(r, w, now); ok {
+	if b, ok := decideTrial(r, w, now); ok {
 		return propose(r, w, b, 0, nil)
 	}
-	if why := reinstatement(r, w, now); why != "" {
+	if why := reinstateReason(r, w, now); why != "" {
 		return propose(r, w, Reinstate{Cause: why}, 0, nil)
 	}
 	if p, ok := shutdownSwitchover(r, w, now); ok {
 		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
 	}
-	if p, ok := relief(r, w, now); ok {
+	if p, ok := planStuckPrimaryFailover(r, w, now); ok {
 		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
 	}
-	if b := drillDue(r, w, now); b != nil {
+	if b := advanceDrill(r, w, now); b != nil {
 		return propose(r, w, b, 0, nil)
 	}
-	if lowerDue(r, w, now) {
+	if mayLowerLongest(r, w, now) {
 		return propose(r, w, LowerLongest{To: r.Policy.Lease}, 0, nil)
 	}
 	w, note := outageDue(r, w, now)
 	if note.Kind == "" {
-		w, note = warn(r, w, now)
+		w, note = checkTargets(r, w, now)
 	}
 	if note.Kind != "" {
 		return propose(r, w, note, 0, nil)
 	}
-	return observe(r, w, now)
+	return noteWouldFailOver(r, w, now)
 }
 
-func suspend(r Record, w Watch, why string) (Watch, []Action) {
+func noteSuspended(r Record, w Watch, why string) (Watch, []Action) {
 	if w.noted == r.Epoch+1 {
 		return w, nil
 	}
@@ -373,8 +373,8 @@ func suspend(r Record, w Watch, why string) (Watch, []Action) {
 }
 
 // noteWouldFailOver records, once per epoch, that a pair in observe mode would have failed over.
-func observe(r Record, w Watch, now Instant) (Watch, []Action) {
-	if r.Mode != ModeObserve || w.noted == r.Epoch || now < w.LeaseUntil || !w.Seen[r.index(r.Mirror)].Heard {
+func noteWouldFailOver(r Record, w Watch, now Instant) (Watch, []Action) {
+	if r.Mode != ModeObserve || w.noted == r.Epoch || now < w.LeaseUntil || !w.Seen[r.memberIndex(r.Mirror)].Heard {
 		return w, nil
 	}
 	v := FailoverVerdict(r, w, now)
@@ -390,7 +390,7 @@ func observe(r Record, w Watch, now Instant) (Watch, []Action) {
 
 // trackAgreement records since when both agents' epoch files have held the current revision. A lease that an
 // agent granted before it learned of a shorter policy can last for one longest lease from then on.
-func followPolicy(r Record, w Watch, now Instant) Watch {
+func trackAgreement(r Record, w Watch, now Instant) Watch {
 	for _, s := range w.Seen {
 		if !s.Heard || s.Report.Revision != r.Revision || s.Report.Epoch != r.Epoch {
 			w.agreed, w.agreedSince = false, 0
@@ -406,6 +406,6 @@ func followPolicy(r Record, w Watch, now Instant) Watch {
 // mayLowerLongest implements rule R12. One longest lease after both epoch files held the shorter policy, no
 // longer lease can be outstanding. The leader's last longer grant is older still, because it preceded the commit
 // of the policy.
-func lowerDue(r Record, w Watch, now Instant) bool {
+func mayLowerLongest(r Record, w Watch, now Instant) bool {
 	return r.LongestLease > r.Policy.Lease && w.agreed && now >= w.agreedSince.Add(r.LongestLease)
 }

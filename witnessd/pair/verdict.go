@@ -9,29 +9,29 @@ import (
 // failover all use it. An operator's request waives the precondition on the mode, and accepted loss waives that
 // on the right, but nothing waives a wait.
 func FailoverVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquire(AskFailover, fmt.Sprintf("would %s take over if %s were lost now?", r.Mirror, r.Primary))
-	q.failover(r, w, now)
+	q := newChecklist(AskFailover, fmt.Sprintf("would %s take over if %s were lost now?", r.Mirror, r.Primary))
+	q.checkFailover(r, w, now)
 	return q.verdict
 }
 
 // mayFailOver is FailoverVerdict without the text. The leader calls it in every step.
 func mayFailOver(r Record, w Watch, now Instant) bool {
-	q := inquiry{brief: true}
-	q.failover(r, w, now)
-	return !q.no
+	q := checklist{brief: true}
+	q.checkFailover(r, w, now)
+	return !q.failed
 }
 
 // mayFailOverOnLoss reports whether a failover would be allowed if the primary were lost.
 func mayFailOverOnLoss(r Record, w Watch, now Instant) bool {
-	q := inquiry{brief: true}
-	q.failover(r, w, now)
-	return !q.noOnLoss
+	q := checklist{brief: true}
+	q.checkFailover(r, w, now)
+	return !q.failedOnLoss
 }
 
-func (q *inquiry) failover(r Record, w Watch, now Instant) {
+func (q *checklist) checkFailover(r Record, w Watch, now Instant) {
 	operator := operatorAsked(r)
-	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return unready(r, w, now) })
-	why := ahead(r, w)
+	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return stageText(r, w, now) })
+	why := agentAhead(r, w)
 	q.require(why == "", "record is not behind its agents", ReasonAhead, func() string {
 		return orElse(why, "no agent is ahead of the record")
 	})
@@ -45,27 +45,27 @@ func (q *inquiry) failover(r Record, w Watch, now Instant) {
 		}
 		return fmt.Sprintf("mode is %v", r.Mode)
 	})
-	q.right(r, w)
-	q.loss(r, w)
-	q.primaryGone(r, w, now)
-	q.mirror(r, w, now)
+	q.checkRight(r, w)
+	q.checkLossBound(r, w)
+	q.checkLeaseExpired(r, w, now)
+	q.checkMirror(r, w, now)
 }
 
 // checkLossBound covers engines that cannot hold commits until the right is sole (SQL Server mirroring), and so
 // may acknowledge commits that the mirror lacks. A primary that has released its epoch has observed its own stop.
 // Otherwise the mirror's agent reports either a bound on the loss or that its configuration requires a release.
-func (q *inquiry) loss(r Record, w Watch) {
-	e := w.seen(r, r.Mirror).Report.Engine
+func (q *checklist) checkLossBound(r Record, w Watch) {
+	e := w.lastReport(r, r.Mirror).Report.Engine
 	if e.LossBound <= 0 && !e.NeedsRelease {
 		return
 	}
 	p := r.Procedure
 	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss
-	q.require(!e.NeedsRelease || w.released(r) || accepted, "loss is excluded, or bounded and accepted",
+	q.require(!e.NeedsRelease || w.epochReleased(r) || accepted, "loss is excluded, or bounded and accepted",
 		ReasonLossNotExcluded, func() string {
 			bound := fmt.Sprintf("its engine may have acknowledged unreplicated commits for up to %v", round(e.LossBound))
 			switch {
-			case w.released(r):
+			case w.epochReleased(r):
 				return fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)
 			case accepted:
 				return "an operator accepted the loss"
@@ -79,11 +79,11 @@ func (q *inquiry) loss(r Record, w Watch) {
 
 // checkRight requires one of three things: the right is leased; the old primary has released with every commit on
 // the mirror; or an operator has accepted the loss and the procedure has completed the steps of rule R14.
-func (q *inquiry) right(r Record, w Watch) {
-	everything := w.released(r) && w.ReleasedEverything
+func (q *checklist) checkRight(r Record, w Watch) {
+	everything := w.epochReleased(r) && w.ReleasedEverything
 	p := r.Procedure
 	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss &&
-		(p.Step == StepWithhold || w.released(r))
+		(p.Step == StepWithhold || w.epochReleased(r))
 	q.require(r.Right == RightLeased || everything || accepted, "mirror has every acknowledged commit",
 		ReasonExposed, func() string {
 			switch {
@@ -98,10 +98,10 @@ func (q *inquiry) right(r Record, w Watch) {
 		})
 }
 
-func (q *inquiry) primaryGone(r Record, w Watch, now Instant) {
+func (q *checklist) checkLeaseExpired(r Record, w Watch, now Instant) {
 	left := w.LeaseUntil.Sub(now)
 	switch {
-	case w.released(r):
+	case w.epochReleased(r):
 		q.requireLoss(true, "primary's lease has expired", "", func() string {
 			return fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)
 		})
@@ -111,7 +111,7 @@ func (q *inquiry) primaryGone(r Record, w Watch, now Instant) {
 		})
 	default:
 		reason := ReasonLeaseOutstanding
-		if s := w.seen(r, r.Primary); !s.Heard {
+		if s := w.lastReport(r, r.Primary); !s.Heard {
 			reason = ReasonGrace
 		}
 		q.requireLoss(false, "primary's lease has expired", reason, func() string {
@@ -122,17 +122,17 @@ func (q *inquiry) primaryGone(r Record, w Watch, now Instant) {
 
 // checkMirror requires a fresh report from the mirror that carries this leader's term and the record's epoch. The
 // last report of an unreachable mirror may be outdated and is ignored.
-func (q *inquiry) mirror(r Record, w Watch, now Instant) {
-	s := w.seen(r, r.Mirror)
+func (q *checklist) checkMirror(r Record, w Watch, now Instant) {
+	s := w.lastReport(r, r.Mirror)
 	fresh := w.Fresh(r, r.Mirror, now)
 	q.require(fresh, "mirror is reporting", ReasonMirrorSilent, func() string {
-		return w.age(r, r.Mirror, now)
+		return w.reportAgeText(r, r.Mirror, now)
 	})
 	if !fresh {
 		return
 	}
-	heard := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch
-	q.require(heard, "mirror knows this leader", ReasonMirrorNotHeardTerm, func() string {
+	knowsLeader := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch
+	q.require(knowsLeader, "mirror knows this leader", ReasonMirrorNotHeardTerm, func() string {
 		if !s.Heard {
 			return fmt.Sprintf("%s has not reported which leader it knows", r.Mirror)
 		}
@@ -146,17 +146,17 @@ func (q *inquiry) mirror(r Record, w Watch, now Instant) {
 	q.require(s.Heard && s.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*s))
 	})
-	if p := r.Procedure; p != nil && p.Kind == KindForced && r.Right == RightSole && !w.released(r) {
+	if p := r.Procedure; p != nil && p.Kind == KindForced && r.Right == RightSole && !w.epochReleased(r) {
 		q.require(s.Heard && !s.Report.HearsPartner, "mirror cannot reach the primary",
 			ReasonPrimaryHeard, func() string {
-				return fmt.Sprintf("%s %s", r.Mirror, hearsText(*s, r.Primary))
+				return fmt.Sprintf("%s %s", r.Mirror, partnerContactText(*s, r.Primary))
 			})
 		q.require(r.knowsMirror(), "primary knows its mirror", ReasonPrimarySilent, func() string {
 			return mirrorKnownText(r)
 		})
-		q.require(w.unreachable(r, r.Primary, now), "witness cannot reach the primary", ReasonPrimaryHeard,
+		q.require(w.isUnreachable(r, r.Primary, now), "witness cannot reach the primary", ReasonPrimaryHeard,
 			func() string {
-				return w.age(r, r.Primary, now)
+				return w.reportAgeText(r, r.Primary, now)
 			})
 	}
 }
@@ -177,21 +177,21 @@ func operatorAsked(r Record) bool {
 
 // SwitchoverVerdict checks whether a planned change of primary may start.
 func SwitchoverVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquire(AskSwitchover, fmt.Sprintf("could %s take over by a switchover now?", r.Mirror))
-	q.switchover(r, w, now)
+	q := newChecklist(AskSwitchover, fmt.Sprintf("could %s take over by a switchover now?", r.Mirror))
+	q.checkSwitchover(r, w, now)
 	return q.verdict
 }
 
 // MaySwitchOver is SwitchoverVerdict without the text, for callers that check thousands of pairs.
 func MaySwitchOver(r Record, w Watch, now Instant) bool {
-	q := inquiry{brief: true}
-	q.switchover(r, w, now)
-	return !q.no
+	q := checklist{brief: true}
+	q.checkSwitchover(r, w, now)
+	return !q.failed
 }
 
-func (q *inquiry) switchover(r Record, w Watch, now Instant) {
-	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return unready(r, w, now) })
-	why := ahead(r, w)
+func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
+	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return stageText(r, w, now) })
+	why := agentAhead(r, w)
 	q.require(why == "", "record is not behind its agents", ReasonAhead, func() string {
 		return orElse(why, "no agent is ahead of the record")
 	})
@@ -199,15 +199,15 @@ func (q *inquiry) switchover(r Record, w Watch, now Instant) {
 		ReasonProcedureUnderWay, func() string {
 			return underWay(r, w)
 		})
-	m := w.seen(r, r.Mirror)
+	m := w.lastReport(r, r.Mirror)
 	q.require(w.Fresh(r, r.Primary, now), "primary is reporting", ReasonPrimarySilent, func() string {
-		return w.age(r, r.Primary, now)
+		return w.reportAgeText(r, r.Primary, now)
 	})
-	heard := w.Fresh(r, r.Mirror, now)
-	q.require(heard, "mirror is reporting", ReasonMirrorSilent, func() string {
-		return w.age(r, r.Mirror, now)
+	hasReport := w.Fresh(r, r.Mirror, now)
+	q.require(hasReport, "mirror is reporting", ReasonMirrorSilent, func() string {
+		return w.reportAgeText(r, r.Mirror, now)
 	})
-	if !heard {
+	if !hasReport {
 		return
 	}
 	q.require(m.Report.Engine.Following, "mirror is replicating", ReasonNotFollowing, func() string {
@@ -224,8 +224,8 @@ func (q *inquiry) switchover(r Record, w Watch, now Instant) {
 func Explain(r Record, w Watch, now Instant) []Verdict {
 	switch r.Stage {
 	case StageForming, StageRestored:
-		if adopting(r, w) {
-			_, v := adoption(r, w, now)
+		if awaitsAdoption(r, w) {
+			_, v := planAdoption(r, w, now)
 			return []Verdict{v}
 		}
 		return []Verdict{FormVerdict(r, w, now)}
@@ -237,7 +237,7 @@ func Explain(r Record, w Watch, now Instant) []Verdict {
 }
 
 // stageText describes what a forming or restored pair is waiting for, or else names the pair's stage.
-func unready(r Record, w Watch, now Instant) string {
+func stageText(r Record, w Watch, now Instant) string {
 	if r.Stage != StageReady {
 		for _, v := range Explain(r, w, now) {
 			if no := v.Refusal(); no != nil {
@@ -260,8 +260,8 @@ func underWay(r Record, w Watch) string {
 }
 
 // reportAgeText describes how long ago a host last reported.
-func (w *Watch) age(r Record, h HostID, now Instant) string {
-	s, limit := w.seen(r, h), round(w.silence(r, h))
+func (w *Watch) reportAgeText(r Record, h HostID, now Instant) string {
+	s, limit := w.lastReport(r, h), round(w.reportTimeout(r, h))
 	ago := now.Sub(s.At)
 	switch {
 	case !s.Heard:
@@ -297,7 +297,7 @@ func promotableText(s Seen) string {
 	}
 }
 
-func hearsText(s Seen, primary HostID) string {
+func partnerContactText(s Seen, primary HostID) string {
 	if s.Heard && s.Report.HearsPartner {
 		return fmt.Sprintf("can reach the agent of %s, which has not stepped down", primary)
 	}

@@ -6,10 +6,10 @@ import "fmt"
 // depends on it. For an unreachable host it uses the last report, because the fence was in place before contact
 // was lost.
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquire(AskFence,
+	q := newChecklist(AskFence,
 		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
-	s := w.seen(r, r.Primary)
-	q.require(s.Heard && s.Report.fencedAlone(), "primary's host has a fence that does not need its agent",
+	s := w.lastReport(r, r.Primary)
+	q.require(s.Heard && s.Report.fencesWithoutAgent(), "primary's host has a fence that does not need its agent",
 		ReasonFenceNeedsAgent, func() string {
 			text := fmt.Sprintf("%s %s", r.Primary, fenceText(*s))
 			if s.Heard && !w.Fresh(r, r.Primary, now) {
@@ -21,7 +21,7 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 }
 
 // fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen.
-func (r Report) fencedAlone() bool {
+func (r Report) fencesWithoutAgent() bool {
 	switch r.FenceLevel {
 	case "kernel", "gate", "watchdog":
 		return true
@@ -38,7 +38,7 @@ func fenceText(s Seen) string {
 	if s.Report.Watchdog {
 		text += ", with a watchdog"
 	}
-	if !s.Report.fencedAlone() {
+	if !s.Report.fencesWithoutAgent() {
 		text += ": only its agent can stop writes there"
 	}
 	if s.Report.FenceNote != "" {

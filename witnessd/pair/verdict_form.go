@@ -5,22 +5,22 @@ import "fmt"
 // FormVerdict is rule R16 for a new pair. Its first epoch is committed only when both agents report that they
 // hold no right and no promise under another pair id, and their data is compatible.
 func FormVerdict(r Record, w Watch, now Instant) Verdict {
-	q := inquire(AskForm, "may the pair begin?")
-	q.form(r, w, now)
+	q := newChecklist(AskForm, "may the pair begin?")
+	q.checkForming(r, w, now)
 	return q.verdict
 }
 
 // mayForm is FormVerdict without the text. The leader calls it in every step.
 func mayForm(r Record, w Watch, now Instant) bool {
-	q := inquiry{brief: true}
-	q.form(r, w, now)
-	return !q.no
+	q := checklist{brief: true}
+	q.checkForming(r, w, now)
+	return !q.failed
 }
 
-func (q *inquiry) form(r Record, w Watch, now Instant) {
+func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 	for i, m := range r.Members {
 		s := w.Seen[i]
-		if !q.hears(r, w, m.Host, now) {
+		if !q.requireFresh(r, w, m.Host, now) {
 			continue // the remaining checks need a fresh report
 		}
 		// An agent that has an epoch file before the pair begins need not assume that it has forgotten a promise.
@@ -43,7 +43,7 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
 		return
 	}
-	p, m := w.seen(r, r.Primary).Report.Engine, w.seen(r, r.Mirror).Report.Engine
+	p, m := w.lastReport(r, r.Primary).Report.Engine, w.lastReport(r, r.Mirror).Report.Engine
 	q.require(p.SystemID != "", "primary has data", ReasonPrimaryData, func() string {
 		return fmt.Sprintf("%s has %s", r.Primary, orElse(p.SystemID,
 			"no database: initialize it, or name the other host as primary"))
@@ -55,7 +55,7 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 		})
 	// The primary's data replaces the mirror's. When a pair is re-created, it is easy to name the wrong host as
 	// primary.
-	q.require(!m.later(p), "primary has the newer data", ReasonPrimaryData, func() string {
+	q.require(!m.isAheadOf(p), "primary has the newer data", ReasonPrimaryData, func() string {
 		return fmt.Sprintf("%s is at %d:%X, %s at %d:%X; nothing was touched: remove the pair and create it with %s as "+
 			"primary, or, if that host's data is not needed, empty its data directory",
 			r.Primary, p.Timeline, p.Position, r.Mirror,
@@ -65,33 +65,33 @@ func (q *inquiry) form(r Record, w Watch, now Instant) {
 
 // requireFresh adds the precondition that a host is reporting, and returns whether it holds. If it does not, the
 // host's last report may be outdated, and the caller must skip further checks of that host.
-func (q *inquiry) hears(r Record, w Watch, h HostID, now Instant) bool {
+func (q *checklist) requireFresh(r Record, w Watch, h HostID, now Instant) bool {
 	fresh := w.Fresh(r, h, now)
 	q.require(fresh, string(h)+" is reporting", ReasonHostSilent, func() string {
-		return w.age(r, h, now)
+		return w.reportAgeText(r, h, now)
 	})
 	return fresh
 }
 
 // waivedEpochGap exceeds the number of epochs that one host can go through without the other's knowledge. If a
 // waived epoch file turns up later, its epoch must be lower than the adopted epoch.
-const epochsUnheard = 100_000
+const waivedEpochGap = 100_000
 
 // planAdoption implements rule R15. The restored witness waits for one longest lease after it has a leader, and
 // until each agent's epoch file is reported or waived. The primary of the highest epoch then gets the next epoch,
 // with a sole right.
-func adoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
-	q := inquire(AskAdopt, "may the restored pair be adopted?")
+func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
+	q := newChecklist(AskAdopt, "may the restored pair be adopted?")
 	epoch, primary, longest := r.Epoch, r.Primary, r.LongestLease
-	unheard := Epoch(0)
+	gap := Epoch(0)
 	for i, m := range r.Members {
 		s := w.Seen[i]
-		q.require(s.Heard && s.Report.FileKnown || w.spoken[i],
+		q.require(s.Heard && s.Report.FileKnown || w.waived[i],
 			string(m.Host)+" has reported its epoch file", ReasonFileMissing, func() string {
-				return fmt.Sprintf("%s: %s", m.Host, fileText(s, w.spoken[i]))
+				return fmt.Sprintf("%s: %s", m.Host, fileText(s, w.waived[i]))
 			})
 		if !s.Heard || !s.Report.FileKnown {
-			unheard = epochsUnheard
+			gap = waivedEpochGap
 			continue
 		}
 		longest = max(longest, s.Report.LongestLease)
@@ -103,12 +103,12 @@ func adoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q.require(waited >= longest, "one longest lease has passed", ReasonGrace, func() string {
 		return fmt.Sprintf("%v of %v passed", round(waited), longest)
 	})
-	q.require(r.index(primary) >= 0, "the primary is a member of the pair", ReasonHostConflict, func() string {
+	q.require(r.memberIndex(primary) >= 0, "the primary is a member of the pair", ReasonHostConflict, func() string {
 		return fmt.Sprintf("the primary of epoch %d is %s, but the restored pair consists of %s and %s", epoch, primary,
 			r.Members[0].Host, r.Members[1].Host)
 	})
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
-	return Adopt{Epoch: epoch + unheard + 1, Primary: primary, Cause: cause}, q.verdict
+	return Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}, q.verdict
 }
 
 func busyText(s Seen) string {
@@ -125,9 +125,9 @@ func knowsText(s Seen) string {
 	return "has no epoch file for it yet"
 }
 
-func fileText(s Seen, spoken bool) string {
+func fileText(s Seen, waived bool) string {
 	switch {
-	case spoken:
+	case waived:
 		return "an operator confirmed that its epoch file is lost"
 	case !s.Heard:
 		return "unreachable; bring it back, or proceed without it: witnessctl pair adopt"

@@ -19,67 +19,67 @@ func TestFailoverVerdict(t *testing.T) {
 		// ready: everything holds that does not depend on the primary being lost
 		ready bool
 	}{
-		{"all hold", func(l *leader) { l.at(over); l.wait = true; l.left("b"); l.drop() }, nil, true},
+		{"all hold", func(l *leader) { l.at(over); l.wait = true; l.reportNoPromise("b"); l.dropPending() }, nil, true},
 		{"lease outstanding", func(l *leader) {
-			l.hear("a")
-			l.lease("a")
+			l.sendReports("a")
+			l.requestLease("a")
 			l.at(over - ms)
-			l.left("b")
+			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonLeaseOutstanding}, true},
-		{"grace of a new leader", func(l *leader) { l.elect(); l.left("b") }, []pair.Reason{pair.ReasonGrace}, true},
+		{"grace of a new leader", func(l *leader) { l.startTerm(); l.reportNoPromise("b") }, []pair.Reason{pair.ReasonGrace}, true},
 		{"healthy primary", func(l *leader) {
-			l.hear("a")
-			l.lease("a")
-			l.hear("b")
+			l.sendReports("a")
+			l.requestLease("a")
+			l.sendReports("b")
 		}, []pair.Reason{pair.ReasonLeaseOutstanding, pair.ReasonPromiseOutstanding}, true},
 		{"promise outstanding: the cut is between primary and witness alone", func(l *leader) {
 			l.at(over)
-			l.says("b", func(r *pair.Report) { r.Promise = ms })
+			l.sendReport("b", func(r *pair.Report) { r.Promise = ms })
 		}, []pair.Reason{pair.ReasonPromiseOutstanding}, true},
-		{"mirror not heard by this leader", func(l *leader) { l.elect(); l.after(over) },
+		{"mirror not heard by this leader", func(l *leader) { l.startTerm(); l.after(over) },
 			[]pair.Reason{pair.ReasonMirrorSilent}, false},
-		{"mirror silent for more than a lease", func(l *leader) { l.left("b"); l.at(over + ms) },
+		{"mirror silent for more than a lease", func(l *leader) { l.reportNoPromise("b"); l.at(over + ms) },
 			[]pair.Reason{pair.ReasonMirrorSilent}, false},
 		{"mirror has not heard this leader's term", func(l *leader) {
 			l.at(over)
-			l.says("b", func(r *pair.Report) { r.TermHeard--; r.Promise = 0 })
+			l.sendReport("b", func(r *pair.Report) { r.TermHeard--; r.Promise = 0 })
 		}, []pair.Reason{pair.ReasonMirrorNotHeardTerm}, false},
 		{"mirror has not heard this epoch", func(l *leader) {
-			l.apply(pair.Reinstate{})
+			l.applyCommand(pair.Reinstate{})
 			l.after(over)
-			l.says("b", func(r *pair.Report) { r.Epoch--; r.Promise = 0 })
+			l.sendReport("b", func(r *pair.Report) { r.Epoch--; r.Promise = 0 })
 		}, []pair.Reason{pair.ReasonMirrorNotHeardTerm}, false},
 		{"mirror cannot be promoted", func(l *leader) {
 			l.at(over)
-			l.says("b", func(r *pair.Report) { r.Engine.Promotable, r.Promise = false, 0 })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Promise = false, 0 })
 		}, []pair.Reason{pair.ReasonNotPromotable}, false},
-		{"right is sole", func(l *leader) { l.apply(pair.Expose{Host: "a"}); l.at(over); l.left("b") },
+		{"right is sole", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.at(over); l.reportNoPromise("b") },
 			[]pair.Reason{pair.ReasonExposed}, false},
 		{"mode is manual, and so the right is sole", func(l *leader) {
-			l.apply(pair.SetMode{Mode: pair.ModeManual})
+			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.at(over)
-			l.left("b")
+			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonNotAutomatic, pair.ReasonExposed}, false},
 		{"change undecided", func(l *leader) {
 			l.wait = true
-			l.ask(pair.WishCommand{Body: pair.SetPolicy{Policy: profile("fast")}})
+			l.submitRequest(pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("fast")}})
 			l.at(over)
-			l.left("b")
+			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonProcedureUnderWay}, false},
 		{"removal under way", func(l *leader) {
-			l.must(pair.WishRemove{})
+			l.mustSubmit(pair.WishRemove{})
 			l.at(over)
-			l.left("b")
+			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonProcedureUnderWay}, false},
 		{"agent is ahead", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Revision++; r.Promise = 0 })
+			l.sendReport("b", func(r *pair.Report) { r.Revision++; r.Promise = 0 })
 			l.at(over)
 		}, []pair.Reason{pair.ReasonAhead}, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
-			l.lease("a")
-			l.hear("b")
+			l := armedLeader(t)
+			l.requestLease("a")
+			l.sendReports("b")
 			test.to(l)
 			v := pair.FailoverVerdict(l.r, l.w, l.now)
 			var got []pair.Reason
@@ -109,8 +109,8 @@ func TestFailoverVerdict(t *testing.T) {
 	}
 }
 
-// drop forgets what is pending, as if it had never been put into the log.
-func (l *leader) drop() {
+// dropPending forgets what is pending, as if it had never been put into the log.
+func (l *leader) dropPending() {
 	l.t.Helper()
 	if l.pending == nil {
 		l.t.Fatal("nothing is pending")
@@ -127,40 +127,40 @@ func TestSwitchoverVerdict(t *testing.T) {
 		want pair.Reason
 	}{
 		{"may begin", func(*leader) {}, pair.ReasonNone},
-		{"may begin while paused", func(l *leader) { l.apply(pair.SetMode{Mode: pair.ModeManual}) }, pair.ReasonNone},
-		{"may begin while exposed, if the mirror follows", func(l *leader) { l.apply(pair.Expose{Host: "a"}) }, pair.ReasonNone},
-		{"primary is silent", func(l *leader) { l.at(3*time.Second + ms); l.hear("b") }, pair.ReasonPrimarySilent},
-		{"mirror is silent", func(l *leader) { l.at(3*time.Second + ms); l.hear("a") }, pair.ReasonMirrorSilent},
+		{"may begin while paused", func(l *leader) { l.applyCommand(pair.SetMode{Mode: pair.ModeManual}) }, pair.ReasonNone},
+		{"may begin while exposed, if the mirror follows", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}) }, pair.ReasonNone},
+		{"primary is silent", func(l *leader) { l.at(3*time.Second + ms); l.sendReports("b") }, pair.ReasonPrimarySilent},
+		{"mirror is silent", func(l *leader) { l.at(3*time.Second + ms); l.sendReports("a") }, pair.ReasonMirrorSilent},
 		{"mirror does not follow", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.Following = false })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Following = false })
 		}, pair.ReasonNotFollowing},
 		{"mirror cannot be promoted", func(l *leader) {
-			l.says("b", func(r *pair.Report) { r.Engine.Promotable = false })
+			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable = false })
 		}, pair.ReasonNotPromotable},
-		{"another change", func(l *leader) { l.must(pair.WishForce{}) }, pair.ReasonProcedureUnderWay},
-		{"restored", func(l *leader) { l.apply(pair.Restore{Generation: 1}) }, pair.ReasonForming},
+		{"another change", func(l *leader) { l.mustSubmit(pair.WishForce{}) }, pair.ReasonProcedureUnderWay},
+		{"restored", func(l *leader) { l.applyCommand(pair.Restore{Generation: 1}) }, pair.ReasonForming},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := armed(t)
+			l := armedLeader(t)
 			test.to(l)
 			wantRefusal(t, pair.SwitchoverVerdict(l.r, l.w, l.now).Refusal(), test.want)
-			wantRefusal(t, l.ask(pair.WishSwitchover{}), test.want)
+			wantRefusal(t, l.submitRequest(pair.WishSwitchover{}), test.want)
 		})
 	}
 	t.Run("to the primary, to a stranger", func(t *testing.T) {
-		l := armed(t)
-		wantRefusal(t, l.ask(pair.WishSwitchover{Target: "a"}), pair.ReasonAlreadyPrimary)
-		wantRefusal(t, l.ask(pair.WishSwitchover{Target: "z"}), pair.ReasonBadSpec)
+		l := armedLeader(t)
+		wantRefusal(t, l.submitRequest(pair.WishSwitchover{Target: "a"}), pair.ReasonAlreadyPrimary)
+		wantRefusal(t, l.submitRequest(pair.WishSwitchover{Target: "z"}), pair.ReasonBadSpec)
 	})
 }
 
 // TestSilentHost: nothing that a silent host has said before lets a precondition hold.
 func TestSilentHost(t *testing.T) {
 	for _, silent := range []pair.HostID{"a", "b"} {
-		l := armed(t)
-		l.hear("a", "b")
+		l := armedLeader(t)
+		l.sendReports("a", "b")
 		l.after(4 * time.Second)
-		l.hear(l.r.Partner(silent))
+		l.sendReports(l.r.Partner(silent))
 		for _, v := range append(pair.Explain(l.r, l.w, l.now)[:2], pair.DrillVerdict(l.r, l.w, l.now)) {
 			for _, p := range v.Preconditions {
 				if p.OK && strings.HasPrefix(p.Detail, string(silent)+" ") {
@@ -181,9 +181,9 @@ func TestExplainAnswersForEachStage(t *testing.T) {
 		want int
 	}{
 		{"forming", newLeader, 1},
-		{"ready", armed, 3},
-		{"restored", func(t *testing.T) *leader { l := armed(t); l.apply(pair.Restore{Generation: 1}); return l }, 1},
-		{"removed", func(t *testing.T) *leader { l := newLeader(t); l.must(pair.WishRemove{}); return l }, 0},
+		{"ready", armedLeader, 3},
+		{"restored", func(t *testing.T) *leader { l := armedLeader(t); l.applyCommand(pair.Restore{Generation: 1}); return l }, 1},
+		{"removed", func(t *testing.T) *leader { l := newLeader(t); l.mustSubmit(pair.WishRemove{}); return l }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := test.l(t)
@@ -201,20 +201,20 @@ func TestExplainAnswersForEachStage(t *testing.T) {
 }
 
 func TestSeenOf(t *testing.T) {
-	l := armed(t)
+	l := armedLeader(t)
 	l.at(700 * ms)
-	if r, ago, heard := l.w.SeenOf(l.r, "b", l.now); !heard || ago != 700*ms || r.Host != "b" {
-		t.Errorf("got %v, %v, %v", r.Host, ago, heard)
+	if r, ago, hasReport := l.w.SeenOf(l.r, "b", l.now); !hasReport || ago != 700*ms || r.Host != "b" {
+		t.Errorf("got %v, %v, %v", r.Host, ago, hasReport)
 	}
-	if _, _, heard := l.w.SeenOf(l.r, "z", l.now); heard {
+	if _, _, hasReport := l.w.SeenOf(l.r, "z", l.now); hasReport {
 		t.Error("a stranger was heard")
 	}
 }
 
 // TestServeIn: who asks whether the mirror can be promoted hears how long it would take until it serves.
 func TestServeIn(t *testing.T) {
-	l := armed(t)
-	l.says("b", func(r *pair.Report) { r.Engine.ServeIn = 27200 * time.Millisecond })
+	l := armedLeader(t)
+	l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 27200 * time.Millisecond })
 	for _, ask := range []func(pair.Record, pair.Watch, pair.Instant) pair.Verdict{
 		pair.FailoverVerdict, pair.SwitchoverVerdict,
 	} {

@@ -73,9 +73,9 @@ type Watch struct {
 	// trial is the revision of the shared configuration on trial. trialSince is when this leader first saw it.
 	trial      Revision
 	trialSince Instant
-	spoken     [2]bool // an operator has waived this host's epoch file (R15)
+	waived     [2]bool // an operator has waived this host's epoch file (R15)
 	// hooks is nil until a hook is reported. It is never changed in place.
-	hooks *hooksHeard
+	hooks *hookProgress
 }
 
 // NewWatch returns a pair's watch at the start of a term. It has no reports, and assumes that the previous leader
@@ -90,18 +90,18 @@ func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Durati
 }
 
 // lastReport returns a host's latest report, which is empty if the host is not a member.
-func (w *Watch) seen(r Record, h HostID) *Seen {
-	if i := r.index(h); i >= 0 {
+func (w *Watch) lastReport(r Record, h HostID) *Seen {
+	if i := r.memberIndex(h); i >= 0 {
 		return &w.Seen[i]
 	}
 	return &Seen{}
 }
 
 // epochReleased reports whether the primary has released the current epoch.
-func (w *Watch) released(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
+func (w *Watch) epochReleased(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
 
 // SeenOf returns a host's latest report, its age, and whether the host has reported to this leader.
 func (w *Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {
-	s := w.seen(r, h)
+	s := w.lastReport(r, h)
 	return s.Report, now.Sub(s.At), s.Heard
 }

@@ -19,16 +19,16 @@ const (
 	minutesOfDay  = 24 * 60
 	minutesOfWeek = 7 * minutesOfDay
 	// minWindowMinutes leaves time for a pair that is not immediately ready for the drill.
-	shortestWindow = 10
+	minWindowMinutes = 10
 )
 
 // validate returns what is wrong with the window, or "".
-func (w Window) check() string {
+func (w Window) validate() string {
 	switch {
 	case w == (Window{}):
 	case w.Degree != DegreeSwitchover && w.Degree != DegreePlug, w.Day < 1, w.Day > 7, w.From < 0, w.From >= minutesOfDay,
-		w.To < 0, w.To >= minutesOfDay, w.length() < shortestWindow:
-		return fmt.Sprintf("drill window (%v) must start on one weekday and last at least %d minutes", w, shortestWindow)
+		w.To < 0, w.To >= minutesOfDay, w.length() < minWindowMinutes:
+		return fmt.Sprintf("drill window (%v) must start on one weekday and last at least %d minutes", w, minWindowMinutes)
 	}
 	return ""
 }
@@ -40,7 +40,7 @@ func (w Window) String() string {
 	if w == (Window{}) {
 		return "off"
 	}
-	return fmt.Sprintf("%s %02d:%02d-%02d:%02d", name(weekdays(), w.Day), w.From/60, w.From%60, w.To/60, w.To%60)
+	return fmt.Sprintf("%s %02d:%02d-%02d:%02d", enumName(weekdays(), w.Day), w.From/60, w.From%60, w.To/60, w.To%60)
 }
 
 // Opened returns when the window last opened, and whether it is still open at ms. Both times are Unix

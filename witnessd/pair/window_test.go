@@ -25,7 +25,7 @@ func TestWindow(t *testing.T) {
 		if policy.Drills = test.Window; policy.Validate() != nil || test.String() != test.text {
 			t.Errorf("%v: %q", test.Window, policy.Validate())
 		}
-		first, last := at(t, test.open[0]), at(t, test.open[1])
+		first, last := parseTime(t, test.open[0]), parseTime(t, test.open[1])
 		for _, moment := range []int64{first, last} {
 			if opened, is := test.Opened(moment); !is || opened != first {
 				t.Errorf("%v at %v: %v, opened %v", test.Window, moment, is, time.UnixMilli(opened).UTC())
@@ -37,7 +37,7 @@ func TestWindow(t *testing.T) {
 			}
 		}
 	}
-	if _, is := (pair.Window{}).Opened(at(t, "2026-12-26T02:00:00Z")); is {
+	if _, is := (pair.Window{}).Opened(parseTime(t, "2026-12-26T02:00:00Z")); is {
 		t.Error("a pair without a window has one")
 	}
 	for _, bad := range []pair.Window{
@@ -50,7 +50,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-func at(t *testing.T, text string) int64 {
+func parseTime(t *testing.T, text string) int64 {
 	t.Helper()
 	moment, err := time.Parse(time.RFC3339, text)
 	if err != nil {

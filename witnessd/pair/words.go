@@ -70,7 +70,7 @@ const (
 )
 
 // String names the right.
-func (r Right) String() string { return name([]string{"sole", "leased"}, int(r)) }
+func (r Right) String() string { return enumName([]string{"sole", "leased"}, int(r)) }
 
 // Mode determines whether the witness or an operator initiates failovers.
 type Mode int
@@ -83,7 +83,7 @@ const (
 )
 
 // String names the mode.
-func (m Mode) String() string { return name([]string{"automatic", "manual", "observe"}, int(m)) }
+func (m Mode) String() string { return enumName([]string{"automatic", "manual", "observe"}, int(m)) }
 
 // Stage is the phase of a pair's life cycle.
 type Stage int
@@ -102,7 +102,7 @@ const (
 
 // String names the stage.
 func (s Stage) String() string {
-	return name([]string{"forming", "ready", "restored", "removed"}, int(s))
+	return enumName([]string{"forming", "ready", "restored", "removed"}, int(s))
 }
 
 // ProcedureKind is what a procedure does.
@@ -122,7 +122,7 @@ const (
 // String names the kind. The names enter the hash chain (see measuredCost in package ledger) and must never
 // change.
 func (k ProcedureKind) String() string {
-	return name([]string{"failover", "switchover", "forced failover", "reinstate", "remove", "restart"}, int(k))
+	return enumName([]string{"failover", "switchover", "forced failover", "reinstate", "remove", "restart"}, int(k))
 }
 
 // ProcedureStep is what a procedure waits for.
@@ -146,11 +146,11 @@ const (
 
 // String names the step.
 func (s ProcedureStep) String() string {
-	return name([]string{"release", "withhold", "fence", "promote", "unmanage", "restart"}, int(s))
+	return enumName([]string{"release", "withhold", "fence", "promote", "unmanage", "restart"}, int(s))
 }
 
 // enumName returns the name of an enum value. Enums start at 1, so that the zero value is never valid.
-func name(words []string, i int) string {
+func enumName(words []string, i int) string {
 	if i < 1 || i > len(words) {
 		return "unspecified"
 	}

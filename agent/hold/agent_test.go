@@ -50,7 +50,7 @@ type agent struct {
 	do     hold.Do
 	dos    []hold.Op
 	notes  []string
-	engine hold.Look // as the next look will show it
+	engine hold.Look // as the next observation will show it
 }
 
 // startAgent is a start of the agent with this file; its clock has run for an hour.
@@ -103,7 +103,7 @@ func (a *agent) step(ev hold.Event) []hold.Action {
 	return a.acts
 }
 
-// witnessResponds is what the witness says to a request that is sent now and answered now, unless changed.
+// witnessResponds delivers an immediate response from the witness, with the given changes.
 func (a *agent) witnessResponds(changes ...func(*hold.WitnessSays)) []hold.Action {
 	a.t.Helper()
 	msg := hold.WitnessSays{
@@ -138,7 +138,7 @@ func withOrder(what hold.Ask) func(*hold.WitnessSays) {
 	return func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = what, s.Epoch; s.Revision++ }
 }
 
-// observeEngine is a look at the engine that begins now.
+// observeEngine delivers a health check that begins now.
 func (a *agent) observeEngine(changes ...func(*hold.Look)) []hold.Action {
 	a.t.Helper()
 	for _, change := range changes {
@@ -183,7 +183,7 @@ func (a *agent) finishOp(changes ...func(*hold.EngineDone)) []hold.Action {
 func withFailure(d *hold.EngineDone)    { d.Err = "it failed" }
 func withAllCommits(d *hold.EngineDone) { d.Everything = true }
 
-// mirrorAttached says that the mirror receives changes and has all of them.
+// mirrorAttached marks the mirror as connected and caught up.
 func mirrorAttached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
 func mirrorDetached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
 

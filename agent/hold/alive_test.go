@@ -8,9 +8,9 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// loginRefused is a look at a database that runs and does not let its agent in.
+// loginRefused marks a running database as rejecting its agent's login.
 func loginRefused(e *hold.Look) {
-	e.Refused, e.Commits, e.Position = "password authentication failed: mend pg_hba.conf", hold.CommitsUnknown, 0
+	e.Refused, e.Commits, e.Position = "password authentication failed: fix pg_hba.conf", hold.CommitsUnknown, 0
 	e.MirrorAttached, e.MirrorFlushed, e.Following, e.Promotable = false, 0, false, false
 }
 
@@ -20,7 +20,7 @@ func partnerReplicates(s *hold.Says) {
 	s.Engine.Role, s.Engine.Following, s.Engine.Promotable, s.AskLease = hold.RoleMirror, true, true, false
 }
 
-// runFor lets looks, answers and the partner's words come for d.
+// runFor delivers observations, responses and partner messages for d.
 func (a *agent) runFor(d time.Duration, partner func(*hold.Says), changes ...func(*hold.WitnessSays)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
@@ -63,7 +63,7 @@ func TestRefusedKeepsTheRight(t *testing.T) {
 	a.observeEngine(loginAccepted, mirrorAttached)
 	a.runFor(time.Second, partnerReplicates, exposed)
 	if a.report().Complaint != "" {
-		t.Errorf("mended, and complains: %s", a.report().Complaint)
+		t.Errorf("fixed, but reports: %s", a.report().Complaint)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestRefusedDies(t *testing.T) {
 	}
 }
 
-// TestLookOvertakesTheEnd: the first look that shows no database waits for the news of its end.
+// TestLookOvertakesTheEnd checks that the first observation of a missing database waits for EngineExited.
 func TestLookOvertakesTheEnd(t *testing.T) {
 	gone := func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false }
 	a := leasedPrimary(t)
@@ -131,7 +131,7 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 	}
 }
 
-// TestSilenceOfAPromotion: what failed while the database was brought up says nothing when that is over.
+// TestSilenceOfAPromotion checks that health checks that failed during a promotion do not count afterwards.
 func TestSilenceOfAPromotion(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease)
@@ -153,7 +153,7 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	a.witnessResponds()
 	a.step(hold.Tick{})
 	if a.do.Op == hold.OpStop {
-		t.Error("time in which nobody looked was taken for silence")
+		t.Error("time without health checks was taken for silence")
 	}
 }
 
@@ -181,7 +181,7 @@ func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 	}
 }
 
-// TestLeftStopped: a paused pair leaves a database alone that somebody has stopped.
+// TestLeftStopped checks that a paused pair does not start a manually stopped database.
 func TestLeftStopped(t *testing.T) {
 	off := func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false }
 	paused := func(t *testing.T, stopped bool) *agent {
@@ -196,11 +196,11 @@ func TestLeftStopped(t *testing.T) {
 	t.Run("until the pair is resumed", func(t *testing.T) {
 		a := paused(t, true)
 		if a.do.Op != hold.OpNone || !strings.Contains(a.report().Complaint, "paused") || !a.s.LeftStopped() {
-			t.Fatalf("told %v, says %q", a.dos, a.report().Complaint)
+			t.Fatalf("told %v, reports %q", a.dos, a.report().Complaint)
 		}
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote || a.report().Complaint != "" {
-			t.Errorf("told %v, says %q", a.dos, a.report().Complaint)
+			t.Errorf("told %v, reports %q", a.dos, a.report().Complaint)
 		}
 	})
 	t.Run("until he starts it", func(t *testing.T) {
@@ -283,8 +283,8 @@ func TestRestartInPlace(t *testing.T) {
 	}
 }
 
-// TestStopIsSeenComing: a server that shuts down answers nobody before it is gone. An armed pair fails over all the same,
-// and in a paused one the operation that this has set going ends.
+// TestStopIsSeenComing covers a server that stops answering while it shuts down. An armed pair still fails over,
+// and a paused pair cancels the operation that the silence triggered.
 func TestStopIsSeenComing(t *testing.T) {
 	leaving := func(e *hold.Look) { e.Role, e.MirrorAttached = hold.RoleNone, false }
 	a := leasedPrimary(t)
@@ -321,8 +321,8 @@ func TestRestartOfAMirror(t *testing.T) {
 	}
 }
 
-// TestRestartEndsWithTheEpoch: a mirror that hears from its partner, before the witness says so, that it is primary now
-// does not end the database that is to serve.
+// TestRestartEndsWithTheEpoch checks that a mirror that learns of its promotion from the partner does not restart
+// its database.
 func TestRestartEndsWithTheEpoch(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()

@@ -9,7 +9,7 @@ import (
 
 // TestExposeBeforeArmAfter is rule R8 from the primary's side.
 func TestExposeBeforeArmAfter(t *testing.T) {
-	t.Run("commits are held until the record says sole", func(t *testing.T) {
+	t.Run("commits are held until the record is sole", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.observeEngine(mirrorDetached)
 		for at := 200 * ms; at <= 2*time.Second; at += 200 * ms {
@@ -26,7 +26,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		a.at(2100 * ms)
 		a.observeEngine()
 		if a.engine.Commits != hold.CommitsHeld || a.do.Op != hold.OpNone {
-			t.Fatalf("commits let go before the record says sole: %v", a.dos)
+			t.Fatalf("commits let go before the record is sole: %v", a.dos)
 		}
 		a.witnessResponds(withSoleRight, nextRevision)
 		if a.do.Op != hold.OpReleaseCommits || !a.fence.Endless {
@@ -59,7 +59,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			t.Errorf("asks for %v", a.report().Request)
 		}
 	})
-	t.Run("new primary exposes as soon as it is up, without a mirror time-out", func(t *testing.T) {
+	t.Run("new primary exposes as soon as it is up, without a mirror timeout", func(t *testing.T) {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		a.at(lease)
 		a.observeEngine()
@@ -106,7 +106,7 @@ func TestArm(t *testing.T) {
 		a.step(hold.Tick{})
 		a.wantServing(false)
 	})
-	t.Run("an answer of a higher revision that says sole is", func(t *testing.T) {
+	t.Run("an answer of a higher revision with a sole right is", func(t *testing.T) {
 		a := armablePrimary(t)
 		a.at(100 * ms)
 		a.witnessResponds(withSoleRight, nextRevision)
@@ -176,7 +176,7 @@ func TestArm(t *testing.T) {
 		if a.do.Op != hold.OpHold {
 			t.Fatalf("told %v", a.dos)
 		}
-		// A look that began before the operation ended has a position that commits may have passed unheld.
+		// An observation that began before OpHold finished may precede asynchronous commits.
 		early := a.engine
 		early.Began, early.Commits, early.Position, early.MirrorFlushed = a.now.Add(-ms), hold.CommitsHeld, 100, 100
 		do := a.do
@@ -237,7 +237,8 @@ func TestArm(t *testing.T) {
 	})
 }
 
-// TestNewStartDoesNotBelieveSole: a former start may have sent an arm at the first revision that this one hears.
+// TestNewStartDoesNotBelieveSole covers an arm request that the previous start may have sent at the first
+// revision received.
 func TestNewStartDoesNotBelieveSole(t *testing.T) {
 	for _, test := range []struct {
 		name string

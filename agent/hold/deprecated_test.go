@@ -34,7 +34,7 @@ func TestPace(t *testing.T) {
 		{what: "to one of many that is calm", slower: 900, owed: time.Millisecond, calm: true, want: 1600 * ms},
 		{what: "and two", owed: 1620 * ms, want: 810 * ms},
 		{what: "for long", owed: 4 * time.Second, want: 2 * time.Second},
-		{what: "for ever", owed: time.Hour, calm: true, want: 3 * time.Second},
+		{what: "forever", owed: time.Hour, calm: true, want: 3 * time.Second},
 	} {
 		standing := hold.Standing{Serves: !test.mirror, Calm: test.calm, Rests: test.rest}
 		if got := timing.Pace(test.slower, test.owed, standing); got != test.want {
@@ -83,7 +83,7 @@ func TestCalm(t *testing.T) {
 		"commits wait for the mirror":     {vouched, func(a *agent) { a.observeEngine(mirrorDetached) }},
 		"a procedure asks something":      {vouched, func(a *agent) { a.witnessResponds(withOrder(hold.AskRelease)) }},
 		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Running = false }) }},
-		"a promise ends, the primary was heard later": {promising, func(a *agent) {
+		"a promise ends, the primary has reported later": {promising, func(a *agent) {
 			a.at(400 * ms)
 			a.partnerGrants(a.now)
 			a.at(lease)

@@ -8,18 +8,17 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestFileIsSavedFirst is rule R7: what the file will say is on disk before anything else is done or told; only
-// service may be ended before, which needs no right.
+// TestFileIsSavedFirst is rule R7: Save precedes every other action except fencing, which needs no right.
 func TestFileIsSavedFirst(t *testing.T) {
 	for name, story := range map[string]func() *agent{
-		"primary hears of a later epoch":    func() *agent { a := leasedPrimary(t); a.witnessResponds(newEpoch("b")); return a },
-		"primary hears it from the partner": func() *agent { a := leasedPrimary(t); a.partnerRequests(laterEpoch); return a },
+		"primary learns of a later epoch":    func() *agent { a := leasedPrimary(t); a.witnessResponds(newEpoch("b")); return a },
+		"primary learns it from the partner": func() *agent { a := leasedPrimary(t); a.partnerRequests(laterEpoch); return a },
 		"mirror is told to promote": func() *agent {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.witnessResponds(newEpoch("b"))
 			return a
 		},
-		"mirror hears it from the partner": func() *agent {
+		"mirror learns it from the partner": func() *agent {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary = 2, "b" })
 			return a
@@ -74,7 +73,7 @@ func TestPartnerLease(t *testing.T) {
 		want  string // why it is refused; empty: granted
 	}{
 		{"to the file's primary of the file's epoch", fileOf("b", 2, "a"), nil, nil, ""},
-		{"before the witness was heard", fileOf("b", 2, "a"), nil, nil, ""},
+		{"before the witness has answered", fileOf("b", 2, "a"), nil, nil, ""},
 		{"not for an older epoch", fileOf("b", 2, "a"), nil, func(s *hold.Says) { s.Epoch = 1 }, "STALE_EPOCH"},
 		{"for a later epoch, once that is in the file", fileOf("b", 2, "a"), nil,
 			func(s *hold.Says) { s.Epoch, s.Primary = 3, "a" }, ""},

@@ -6,8 +6,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestFormingHeardFromPartner: a database that serves when its pair begins is taken over as it runs, also if the mirror's
-// agent is the first to hear of it.
+// TestFormingHeardFromPartner checks that a serving database keeps running when its pair begins, even if the
+// mirror's agent learns of that first.
 func TestFormingHeardFromPartner(t *testing.T) {
 	a := startAgent(t, "a", hold.File{Pair: "p1", Name: "payroll", Peer: hold.Peer{Host: "b"}}, hold.Mark{})
 	a.engine.Running, a.engine.Role = true, hold.RolePrimary
@@ -23,8 +23,7 @@ func TestFormingHeardFromPartner(t *testing.T) {
 	}
 }
 
-// TestRemovedBeforeItBegan: a pair that never began has taken no right from whoever served before, and its removal stops
-// nobody.
+// TestRemovedBeforeItBegan checks that removing a forming pair stops no database.
 func TestRemovedBeforeItBegan(t *testing.T) {
 	a := startAgent(t, "a", hold.File{Pair: "p1", Name: "payroll", Peer: hold.Peer{Host: "b"}}, hold.Mark{})
 	a.engine.Running, a.engine.Role = true, hold.RolePrimary

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// source makes choices out of fuzz input. When it is used up every choice is the first one, which is always what
-// an honest party would say.
+// source turns fuzz input into choices. Once it is exhausted it picks the first option, which is always a valid
+// value.
 type source struct{ left []byte }
 
 func (s *source) pick(n int) int {
@@ -41,8 +41,8 @@ const (
 	restarts
 )
 
-// FuzzStep plays a host to which everybody says anything, in any order. What it must never do does not depend on
-// who lies: to open without a right, to open again what it gave back, to act on what is not on disk, to forget.
+// FuzzStep sends a host arbitrary events in any order. The host must never serve without a right, serve a
+// released epoch, act on unsaved state, or move its epoch file backward.
 func FuzzStep(f *testing.F) {
 	seed := func(lines ...[]byte) {
 		var input []byte

@@ -25,18 +25,18 @@ func TestRestartGate(t *testing.T) {
 		ok  bool
 		ops []hold.Op
 	}{
-		{"nothing was heard", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) { a.observeEngine() }, false, nil},
-		{"heard, but the promise of a former start may be out", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
+		{"no response yet", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) { a.observeEngine() }, false, nil},
+		{"answered, but the promise of a former start may be out", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
 			a.observeEngine()
 			a.at(lease - ms)
 			a.witnessResponds()
 		}, false, nil},
-		{"heard, and that promise is over", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
+		{"answered, and that promise is over", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
 			a.observeEngine()
 			a.at(lease)
 			a.witnessResponds()
 		}, true, []hold.Op{hold.OpPromote}},
-		{"the partner of the same epoch was heard", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
+		{"the partner of the same epoch has reported", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
 			a.observeEngine()
 			a.at(lease)
 			a.partnerGrants(a.now)
@@ -64,7 +64,7 @@ func TestRestartGate(t *testing.T) {
 			func(a *agent) { a.observeEngine(open) }, false, nil},
 		{"mark of a host that is mirror now", fileOf("a", 1, "b"), endless, func(a *agent) { a.observeEngine(open) }, false,
 			[]hold.Op{hold.OpFollow}},
-		{"endless mark: an open database stays open for ever", fileOf("a", 1, "a"), endless, func(a *agent) {
+		{"endless mark: an open database stays open forever", fileOf("a", 1, "a"), endless, func(a *agent) {
 			a.observeEngine(open)
 			a.at(24 * time.Hour)
 			a.observeEngine()
@@ -75,7 +75,7 @@ func TestRestartGate(t *testing.T) {
 			a.at(24 * time.Hour)
 			a.observeEngine()
 		}, true, nil},
-		{"endless mark, and the record says leased: it is over", fileOf("a", 1, "a"), endless, func(a *agent) {
+		{"endless mark, and the record is leased: it is over", fileOf("a", 1, "a"), endless, func(a *agent) {
 			a.observeEngine(open)
 			a.witnessResponds(noLease)
 		}, false, nil},
@@ -153,7 +153,7 @@ func TestLooksThatBeganBeforeAFence(t *testing.T) {
 func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 	a := startWithoutFile(t, "a")
 	if a.report().Complaint == "" {
-		t.Error("nothing says that the database was not looked at yet")
+		t.Error("nothing reports that the database was not looked at yet")
 	}
 	serve := func(e *hold.Look) { e.Role, e.Commits = hold.RolePrimary, hold.CommitsAlone }
 	a.observeEngine(serve)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestGuardFitsTheLease: a partner that has heard of a longer policy first grants for longer than this host's guard
-// was made for (rules R1, R12).
+// TestGuardFitsTheLease covers a partner that learns of a longer policy first, and grants leases too long for
+// this host's guard (rules R1, R12).
 func TestGuardFitsTheLease(t *testing.T) {
 	const long = 12 * time.Second
 	for _, c := range []struct {

@@ -11,7 +11,7 @@ import (
 // hungRestartTimeout is for how long a sole primary or a mirror may be silent.
 const hungRestartTimeout = 5 * lease
 
-// hangFor lets looks go unanswered for d, one a second, while the witness answers.
+// hangFor fails one health check per second for d, while the witness responds.
 func (a *agent) hangFor(d time.Duration, changes ...func(*hold.WitnessSays)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
@@ -49,8 +49,8 @@ func TestStalledLeased(t *testing.T) {
 	}
 }
 
-// TestShortStallBeforeSilence: a disk's pause of some seconds is no longer one because a look fails in it. With short
-// leases their sum would be more than three.
+// TestShortStallBeforeSilence checks that a short disk pause is not added to a failed health check. The sum would
+// exceed three short leases.
 func TestShortStallBeforeSilence(t *testing.T) {
 	fast := func(s *hold.WitnessSays) { s.Timing.Lease, s.Longest, s.Lease = time.Second, time.Second, time.Second }
 	a := leasedPrimary(t)
@@ -68,7 +68,7 @@ func TestShortStallBeforeSilence(t *testing.T) {
 	}
 }
 
-// TestSlowIsLeftAlone: whatever the right, one answer in time begins the count anew.
+// TestSlowIsLeftAlone checks that one timely answer resets the count, with either right.
 func TestSlowIsLeftAlone(t *testing.T) {
 	mirror := func(t *testing.T) *agent {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
@@ -98,8 +98,8 @@ func TestSlowIsLeftAlone(t *testing.T) {
 	}
 }
 
-// TestHungSole: nobody else could serve, so it is restarted in place, later than a leased one is given back; and
-// each time later when that does not help.
+// TestHungSole checks that a hung sole primary is restarted in place, with backoff, and later than a leased
+// primary would release.
 func TestHungSole(t *testing.T) {
 	a := solePrimary(t)
 	for round := range 3 {
@@ -137,7 +137,7 @@ func TestHungSole(t *testing.T) {
 			t.Error("not ended")
 		}
 	})
-	t.Run("after ten good minutes it counts from anew", func(t *testing.T) {
+	t.Run("after ten good minutes it counts from zero", func(t *testing.T) {
 		for range 2 {
 			a.now = a.now.Add(11 * time.Minute)
 			a.witnessResponds(withSoleRight)
@@ -171,7 +171,7 @@ func TestNotRestarted(t *testing.T) {
 		a.witnessResponds(withSoleRight)
 		a.step(hold.Tick{})
 		if a.fences != 0 {
-			t.Error("an hour in which nobody looked was taken for silence")
+			t.Error("an hour without health checks was taken for silence")
 		}
 	})
 	t.Run("while it is promoted", func(t *testing.T) {
@@ -192,7 +192,7 @@ func TestNotRestarted(t *testing.T) {
 	})
 }
 
-// TestHungMirror: nobody reads or writes there, and the primary goes on alone; its own agent restarts it.
+// TestHungMirror checks that a hung mirror is restarted by its own agent.
 func TestHungMirror(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()
@@ -314,7 +314,7 @@ func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessSays)) 
 
 // TestDiesAgain: a database that comes up and dies, as on a full disk, does not do so in a tight loop.
 func TestDiesAgain(t *testing.T) {
-	t.Run("sole: later and later, and it says so", func(t *testing.T) {
+	t.Run("sole: later and later, and it reports it", func(t *testing.T) {
 		a := solePrimary(t)
 		for _, seconds := range []int{2, 4, 8, 16, 32, 60, 60} {
 			pause := time.Duration(seconds) * time.Second
@@ -324,7 +324,7 @@ func TestDiesAgain(t *testing.T) {
 				t.Fatalf("tried again after %v, not %v: %v", got, pause, a.do.Op)
 			}
 			if c := a.report().Complaint; !strings.Contains(c, "no space left") {
-				t.Errorf("complaint %q", c)
+				t.Errorf("error %q", c)
 			}
 			a.engine.Run += "+"
 			a.finishOp()

@@ -49,7 +49,7 @@ func TestMirror(t *testing.T) {
 			t.Errorf("told %v", a.dos)
 		}
 	})
-	t.Run("a new epoch of the same primary is followed anew", func(t *testing.T) {
+	t.Run("a new epoch of the same primary is followed again", func(t *testing.T) {
 		a := replicatingMirror(t)
 		a.witnessResponds(newEpoch("a"))
 		if a.do.Op != hold.OpFollow {
@@ -80,7 +80,7 @@ func TestMirror(t *testing.T) {
 		a.witnessResponds(newEpoch("a"))
 		a.finishOp(withFailure, func(d *hold.EngineDone) { d.Foreign = true })
 		if a.report().Complaint == "" {
-			t.Error("no complaint")
+			t.Error("no error")
 		}
 		a.at(time.Minute)
 		a.observeEngine()
@@ -144,7 +144,7 @@ func TestFailedOperation(t *testing.T) {
 		a.witnessResponds()
 		a.step(hold.EngineDone{Op: old.Op, ID: old.ID, Err: "cancelled"})
 		if a.report().Complaint != "" || a.do.Op != hold.OpPromote {
-			t.Errorf("complains %q, told %v", a.report().Complaint, a.dos)
+			t.Errorf("reports %q, told %v", a.report().Complaint, a.dos)
 		}
 	})
 	t.Run("leased: a database that does not come up is given back after two tries", func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestFailedOperation(t *testing.T) {
 			t.Errorf("tried %d times, told %v", tries, a.dos)
 		}
 	})
-	t.Run("sole: it is tried for ever", func(t *testing.T) {
+	t.Run("sole: it is tried forever", func(t *testing.T) {
 		a := solePrimary(t)
 		a.step(hold.EngineExited{Reason: "test"})
 		a.engine.Running, a.engine.Role = false, hold.RoleNone
@@ -180,7 +180,7 @@ func TestFailedOperation(t *testing.T) {
 				a.finishOp(withFailure)
 			}
 		}
-		if tries < 29 { // every 2 s: nobody else can serve
+		if tries < 29 { // every 2 s: no other host can serve
 			t.Errorf("tried %d times", tries)
 		}
 	})
@@ -204,7 +204,7 @@ func TestOperationsOfAnEpoch(t *testing.T) {
 	a.wantServing(false)
 }
 
-// TestStartedByOthers: a database that somebody restarted is brought up as this epoch's primary anew.
+// TestStartedByOthers checks that an externally restarted database is promoted again.
 func TestStartedByOthers(t *testing.T) {
 	a := leasedPrimary(t)
 	a.observeEngine(func(e *hold.Look) { e.Run, e.Role = "2", hold.RoleMirror })

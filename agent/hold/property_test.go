@@ -9,8 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// oracle is what an observer beside the agent of host a knows: the promises that it gave, the leases that it was
-// granted, and what it was last told to do.
+// oracle independently tracks host a's promises, its leases and its last actions.
 type oracle struct {
 	t   *rapid.T
 	s   hold.State
@@ -22,7 +21,7 @@ type oracle struct {
 	of       hold.Epoch                  // the epoch of that promise
 	leases   map[hold.Epoch]hold.Instant // the end of the latest one of each epoch, in full
 	heard    hold.Revision
-	right    hold.Right // of the revision heard
+	right    hold.Right // of the last revision received
 	armed    hold.Revision
 	do       hold.Do
 	released hold.Epoch
@@ -89,7 +88,7 @@ func (n *oracle) step(ev hold.Event) {
 	tickUntilIdle(n.t, n.s, n.now)
 }
 
-// checkRenew checks a right that the fence is told of against the notebook.
+// checkRenew checks a fence deadline against the oracle.
 func (n *oracle) checkRenew(r hold.Renew) {
 	kept := n.mark.Epoch == r.Epoch && n.now.Sub(n.start) >= 0
 	switch {
@@ -136,7 +135,7 @@ func (n *oracle) drawResponse(t *rapid.T) hold.WitnessSays {
 		s.Revision = n.disk.Revision + 1
 	}
 	if s.Revision == n.heard {
-		s.Right = n.right // a revision says the same each time
+		s.Right = n.right // a revision always has the same content
 	}
 	if primary == "a" && rapid.IntRange(0, 3).Draw(t, "lease") > 0 {
 		s.Lease = lease

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestRelease is rule R9: stopped, written, told; and final.
+// TestRelease is rule R9: stop, save, then report. A release is final.
 func TestRelease(t *testing.T) {
 	t.Run("database died: stopped, written, then told", func(t *testing.T) {
 		a := leasedPrimary(t)
@@ -42,7 +42,7 @@ func TestRelease(t *testing.T) {
 		if _, _, ok := a.s.ServeUntil(a.now); ok || a.do.Op != hold.OpNone {
 			t.Errorf("serves: %t, told %v", ok, a.dos)
 		}
-		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RoleMirror }) // somebody started it
+		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RoleMirror }) // started externally
 		if a.do.Op != hold.OpStop {
 			t.Errorf("told %v", a.dos)
 		}
@@ -65,7 +65,7 @@ func TestRelease(t *testing.T) {
 			t.Error("serves")
 		}
 	})
-	t.Run("nor one that lost its file, if the witness has heard of the release", func(t *testing.T) {
+	t.Run("nor one that lost its file, if the witness has learned of the release", func(t *testing.T) {
 		for _, r := range []hold.Right{hold.RightSole, hold.RightLeased} {
 			a := startWithoutFile(t, "a")
 			a.observeEngine()
@@ -146,7 +146,7 @@ func TestDatabaseHangs(t *testing.T) {
 			} else {
 				a.partnerGrants(a.now)
 			}
-			a.step(hold.EngineSilent{Answered: at%time.Second == 0}) // one that only gives errors serves nobody either
+			a.step(hold.EngineSilent{Answered: at%time.Second == 0}) // a database that only returns errors is down too
 		}
 	}
 	t.Run("not before that", func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestDatabaseHangs(t *testing.T) {
 			t.Errorf("told %v", a.dos)
 		}
 	})
-	t.Run("sole: nobody else could serve", func(t *testing.T) {
+	t.Run("sole: no other host could serve", func(t *testing.T) {
 		a := solePrimary(t)
 		a.at(time.Hour)
 		a.witnessResponds(withSoleRight)
@@ -370,7 +370,7 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 	t.Run("the mirror passes on what it has heard", func(t *testing.T) {
 		for ask, want := range map[hold.Ask]hold.Epoch{hold.AskRelease: 1, hold.AskWithhold: 1, hold.AskHandOver: 0, hold.AskUnmanage: 0} {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.step(hold.Tick{}) // says hello
+			a.step(hold.Tick{}) // first contact
 			a.witnessResponds(withOrder(ask))
 			if got := a.s.Says().ReleaseAsked; got != want {
 				t.Errorf("%v: passes on %d", ask, got)
@@ -382,7 +382,7 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 	})
 }
 
-// TestPartnerReleased: what the partner said of one epoch says nothing of a later one.
+// TestPartnerReleased checks that the release of one epoch does not carry over to a later epoch.
 func TestPartnerReleased(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 1, true })

@@ -6,8 +6,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestHandingOver: load balancers must hear of a release from its very beginning, while the database still serves
-// those who are in, and no longer than it lasts.
+// TestHandingOver checks that load balancers see a release from its start, while connected clients are still
+// served, until its end.
 func TestHandingOver(t *testing.T) {
 	a := leasedPrimary(t)
 	status := func() hold.Status { return a.s.Status(a.now) }

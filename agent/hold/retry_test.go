@@ -29,7 +29,7 @@ func (a *agent) failRepeatedly(n int, from time.Duration, took time.Duration, wh
 	return waits, at
 }
 
-// TestBackOff: what fails for the same cause again is tried ever later, and a change of anything begins anew.
+// TestBackOff checks that the delay grows while the cause stays the same, and is reset by any change.
 func TestBackOff(t *testing.T) {
 	same := func(n int) string {
 		return fmt.Sprintf("clone a: server closed the connection at 0/%d000148 (pid %d)", n, n)
@@ -75,8 +75,8 @@ func TestBackOff(t *testing.T) {
 		a := follower(t)
 		a.failRepeatedly(2, lease, 30*time.Second, same)
 		got := a.report().Complaint
-		if !strings.Contains(got, "failed 2 times so, tried again after 4s") {
-			t.Errorf("complains: %s", got)
+		if !strings.Contains(got, "failed 2 times, retrying after 4s") {
+			t.Errorf("reports: %s", got)
 		}
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestModel explores a share of what `make model` does.
+// TestModel explores a subset of what `make model` does.
 func TestModel(t *testing.T) {
 	var out bytes.Buffer
 	states := 0
@@ -24,8 +24,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestSteadyState: a pair that merely goes on is seen in the same state again, although all its clocks and counters
-// have gone on.
+// TestSteadyState checks that a fault-free pair keeps its fingerprint although its clocks and counters advance.
 func TestSteadyState(t *testing.T) {
 	s := startState("armed")
 	s.runSteps(1)
@@ -43,7 +42,7 @@ func TestSteadyState(t *testing.T) {
 	}
 }
 
-// TestStartStates: each is what its name says.
+// TestStartStates checks that each start state is valid and can recover.
 func TestStartStates(t *testing.T) {
 	for _, f := range allFamilies() {
 		for _, name := range f.starts {
@@ -60,7 +59,7 @@ func TestStartStates(t *testing.T) {
 	}
 }
 
-// TestFindsWhatIsWrong: a state that breaks a promise is found, and the way to it can be read.
+// TestFindsWhatIsWrong checks that a violation is found and has a readable trace.
 func TestFindsWhatIsWrong(t *testing.T) {
 	f := allFamilies()[0]
 	f.verbs = []verb{reboot}
@@ -76,7 +75,7 @@ func TestFindsWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestFieldsExist: what is said of fields by name is said of fields that there are.
+// TestFieldsExist checks that every field named in plan.go exists.
 func TestFieldsExist(t *testing.T) {
 	there := map[string]bool{}
 	var walk func(reflect.Type)

@@ -25,7 +25,7 @@ type agent struct {
 	start   int
 	offset  hold.Instant
 	rate    float64
-	// kernel says that the fence is independent of the agent (docs/fencing.md, level kernel): it keeps the port of a
+	// kernel means that the fence is independent of the agent (docs/fencing.md, level kernel): it keeps the port of a
 	// database that may well run behind it. Without it, the agent kills the database.
 	kernel bool
 
@@ -58,7 +58,7 @@ func (a *agent) now() hold.Instant { return a.instant(a.e.now) }
 
 func (a *agent) incarnation() string { return fmt.Sprint(a.name, a.boots) }
 
-// toWorldTime is how long a time on its clock is on the world's.
+// toWorldTime converts a duration from the agent's clock to the simulation's clock.
 func (a *agent) toWorldTime(d time.Duration) time.Duration { return time.Duration(float64(d) / a.rate) }
 
 // boot starts the agent.
@@ -110,7 +110,7 @@ func (a *agent) thaw() {
 	}
 }
 
-// receive lets the agent take something in, now or when it goes on.
+// receive delivers an event now, or when the frozen agent resumes.
 func (a *agent) receive(do func()) {
 	start := a.start
 	if !a.frozen {
@@ -209,7 +209,7 @@ func (a *agent) observeLoop(start int) {
 	a.e.after(observeInterval, func() { a.observeLoop(start) })
 }
 
-// scheduleHeartbeat sends a heartbeat now, once for all that ask for it in the same moment.
+// scheduleHeartbeat sends one heartbeat for all requests made in the same millisecond.
 func (a *agent) scheduleHeartbeat() {
 	if !a.due {
 		a.due = true
@@ -243,7 +243,7 @@ func (a *agent) soonPartners() {
 	}
 }
 
-// partnerMessage is what an agent says to its partner's agent of one pair.
+// partnerMessage is one pair's message to the partner's agent.
 type partnerMessage struct {
 	h   *host // of the agent that asks
 	msg hold.Says

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestAlive is about databases that live, or are meant to be down, and look dead to who cannot tell.
+// TestAlive covers databases that appear dead but are running or were stopped on purpose.
 func TestAlive(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"a primary that refuses its agent's login keeps its right, also over a restart of the agent",
@@ -47,7 +47,7 @@ func TestAlive(t *testing.T) {
 			w.servedBy(t, "b", from, time.Second)
 			w.armedAgain(t)
 		}},
-		{"both agents are refused, the primary is killed, and its rules are mended", func(t *testing.T, w *world) {
+		{"both agents are refused, the primary is killed, and its rules are fixed", func(t *testing.T, w *world) {
 			w.hosts["a"].db.refuses, w.hosts["b"].db.refuses = true, true
 			w.run(5 * time.Second)
 			w.hosts["a"].crash()
@@ -59,14 +59,14 @@ func TestAlive(t *testing.T) {
 			w.hosts["b"].db.refuses = false
 			w.armedAgain(t)
 		}},
-		{"a paused pair leaves a primary alone that somebody has stopped", func(t *testing.T, w *world) {
+		{"a paused pair leaves a manually stopped primary alone", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()
 			from := w.now
 			w.run(time.Minute)
 			if w.hosts["a"].db.running || w.firstAck("b", from) >= 0 {
-				t.Error("a database was started under somebody's hands, or b has taken over")
+				t.Error("a manually stopped database was started, or b has taken over")
 			}
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			from = w.now
@@ -74,7 +74,7 @@ func TestAlive(t *testing.T) {
 			w.servedBy(t, "a", from, 3*time.Second)
 			w.armedAgain(t)
 		}},
-		{"a paused pair is removed while somebody works on its stopped primary", func(t *testing.T, w *world) {
+		{"a paused pair is removed while its primary is stopped for maintenance", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()

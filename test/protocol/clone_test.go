@@ -87,7 +87,7 @@ func (w *world) checkCopies(open int) {
 	}
 }
 
-// isFencedCopy reports whether a copy has found out what it is, says so, and has no database running.
+// isFencedCopy reports whether a copy has detected and reported that it is one, and runs no database.
 func (h *host) isFencedCopy() bool {
 	return h.file.Duplicate && !h.db.running && h.report().Complaint == hold.DuplicateMessage
 }

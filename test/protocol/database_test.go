@@ -21,18 +21,18 @@ type database struct {
 	done    int   // how many of them were acknowledged or need not be
 	held    bool
 	peer    string // the host whose copy a held commit waits for
-	alone   bool   // it waits for nobody's: this is a new primary without a mirror
+	alone   bool   // commits wait, but for no particular mirror: the primary is new
 
 	following bool
 	upstream  string
 	stalled   time.Duration // as a mirror it takes nothing in until then
 	draining  bool          // hands over: takes no new writes
-	hung      bool          // answers nobody, and commits nothing
+	hung      bool          // neither answers nor commits
 	opened    bool          // clients have written since it became the primary
-	refuses   bool          // lets its agent not in; clients are served as ever
+	refuses   bool          // rejects its agent's login but serves clients
 
-	// bound is of an engine that stops holding commits by itself when its mirror is gone; 0: it holds them. Of a strict
-	// one the mirror is promoted on the primary's word only.
+	// bound is the loss bound of an engine that stops holding commits by itself; 0: it holds them. With strict, a
+	// promotion requires the primary's release.
 	bound  time.Duration
 	strict bool
 }
@@ -57,7 +57,7 @@ func (d *database) partOf(other *database) bool {
 	return n <= len(other.log) && (n == 0 || d.log[n-1] == other.log[n-1])
 }
 
-// observeState is what hold sees of it.
+// observeState returns the result of a health check.
 func (d *database) observeState() hold.Look {
 	e := hold.Look{
 		Began: d.h.now(), Running: d.running, Run: strconv.Itoa(d.run), Position: uint64(len(d.log)),
@@ -104,7 +104,7 @@ func (d *database) isOpen() bool {
 	return d.running && d.primary && port
 }
 
-// cutOff ends the connections of all clients: who waits for a commit hears no more of it.
+// cutOff disconnects all clients. Their pending commits are never acknowledged.
 func (d *database) cutOff() { d.done, d.opened = len(d.log), false }
 
 // write tries one write.

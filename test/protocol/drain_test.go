@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestSafeDrains drains a host after random faults, and loses it at the moment at which the drain says that this is
+// TestSafeDrains drains a host after random faults, and loses it at the moment at which the drain reports that this is
 // safe. Every pair of that host must then keep serving, with the primary and the epoch that it had.
 func TestSafeDrains(t *testing.T) {
 	var safe, refused atomic.Int64
@@ -37,7 +37,7 @@ func TestSafeDrains(t *testing.T) {
 }
 
 // drainAndLose drains a host, often just after one of its partners has died or lost the witness, and loses the host if
-// the drain says that this is safe. It reports whether the drain did.
+// the drain reports that this is safe. It reports whether the drain did.
 func (s *schedule) drainAndLose(a *agent, r *rand.Rand) bool {
 	if other := s.anyAgent(r); other != a {
 		switch r.IntN(3) {

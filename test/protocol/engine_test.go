@@ -23,7 +23,7 @@ func TestEngineTrouble(t *testing.T) {
 			a.hang[hold.OpHold] = true
 			a.killAgent()
 			w.run(100 * time.Millisecond)
-			a.boot() // a new start proves anew that commits are held
+			a.boot() // a new start proves again that commits are held
 			if !w.runUntil(10*time.Second, func() bool { return a.op.Op == hold.OpHold }) {
 				t.Fatal("commits were never held")
 			}

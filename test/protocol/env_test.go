@@ -43,7 +43,7 @@ type env struct {
 	faults  []string // violations
 }
 
-// chance is what a random schedule decides as it goes. What is nil, or zero, is as in a scenario: exact.
+// chance holds the random decisions of a schedule. A nil or zero field gives the exact behavior of a scenario.
 type chance struct {
 	delay  func() time.Duration       // of one message; nil: always one hop
 	double func() bool                // whether a message arrives twice
@@ -119,7 +119,7 @@ func (e *env) send(from, to string, do func()) {
 	}
 }
 
-// cut breaks both directions between two parties ("w" is the witness); heal mends them.
+// cut breaks both directions of a link ("w" is the witness); heal restores them.
 func (e *env) cut(x, y string) {
 	e.cuts[x+">"+y], e.cuts[y+">"+x] = true, true
 	e.logf("cut %s-%s", x, y)
@@ -160,7 +160,7 @@ func (e *env) agentOf(name string) *agent {
 	return e.agents[i]
 }
 
-// durationOr is how long something takes: as usual, or as chance has it.
+// durationOr returns a random duration, or the usual duration if chance is nil.
 func durationOr(chance func() time.Duration, usual time.Duration) time.Duration {
 	if chance == nil {
 		return usual

@@ -178,7 +178,7 @@ func reviveAgent(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// keepOff reports whether an operator has said that the host is off, and still keeps it so.
+// keepOff reports whether an operator has confirmed that the host is off and still keeps it off.
 func (s *schedule) keepOff(a *agent) bool {
 	w := s.off[a.name]
 	return w != nil && w.record.Procedure != nil && w.record.Procedure.HostOff == pair.HostID(a.name)
@@ -256,7 +256,7 @@ func crashDatabase(s *schedule, r *rand.Rand) fault {
 	return fault{what: "kill database of " + databaseName(h), do: func(*schedule) { h.crash() }}
 }
 
-// restartDatabase is a restart by the operating system or a person: it comes up as a copy that lets nobody write.
+// restartDatabase models a restart from outside the agent. The database comes up read-only.
 func restartDatabase(s *schedule, r *rand.Rand) fault {
 	h, length, quiet := s.anyPart(r), randomMillis(r, 5, 3000), r.IntN(2) == 0
 	what := fmt.Sprintf("database of %s restarts in %v", databaseName(h), length)

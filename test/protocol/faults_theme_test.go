@@ -18,7 +18,7 @@ func ofEngines() []kind {
 	}
 }
 
-// databaseName says of which database a fault is.
+// databaseName names a database in the description of a fault.
 func databaseName(h *host) string { return fmt.Sprintf("%s on %s", h.w.record.Name, h.name) }
 
 func hangDatabase(s *schedule, r *rand.Rand) fault {
@@ -28,7 +28,7 @@ func hangDatabase(s *schedule, r *rand.Rand) fault {
 
 func repairDatabase(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
-	return fault{what: "mend database of " + databaseName(h), do: func(*schedule) {
+	return fault{what: "repair database of " + databaseName(h), do: func(*schedule) {
 		h.db.hung, h.hang, h.slow = false, map[hold.Op]bool{}, 1
 	}}
 }
@@ -63,7 +63,7 @@ func wipeMirror(s *schedule, r *rand.Rand) fault {
 	h := s.anyPart(r)
 	return fault{what: "wipe mirror of " + databaseName(h), do: func(s *schedule) {
 		if r := &h.w.record; r.Primary == pair.HostID(h.name) || r.Stage != pair.StageReady || !h.w.primary().db.data {
-			return // nobody brings a pair back that has lost its last copy
+			return // a pair cannot recover from the loss of its last copy
 		}
 		h.db.wipe()
 		s.after(time.Millisecond, func() { h.receive(func() { h.step(hold.EngineExited{Reason: "wiped"}) }) })
@@ -135,7 +135,8 @@ func replaceMirror(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// forceOff is an operator who makes sure that the primary is off, says so, and keeps it off until it is over.
+// forceOff models an operator who switches the primary off, forces a failover, and keeps the host off until that
+// ends.
 func forceOff(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "forced failover of " + w.record.Name + ", its primary is off", do: func(s *schedule) {
@@ -174,7 +175,7 @@ func (s *schedule) backUp() {
 	}
 }
 
-// restoreWitness goes back to the last backup, with a leader whose term may be one that was heard before.
+// restoreWitness restores the last backup. The new leader may reuse a term that agents have seen.
 func restoreWitness(_ *schedule, r *rand.Rand) fault {
 	part := r.Float64()
 	return fault{what: "restore the witness", do: func(s *schedule) {

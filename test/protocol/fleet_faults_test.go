@@ -91,8 +91,8 @@ func (f *fleet) endsAll() {
 	f.s.pairs[0].violate("dead end: long after the last fault campaigns %+v, drill %+v", f.all, f.s.pairs[0].record.Drill)
 }
 
-// TestCampaignsAndDrills plays random faults while hosts are drained and pairs drilled: whatever dies, comes twice or runs
-// at another speed, each campaign and drill ends, nobody is left exposed, and no two pairs of a site are drilled at once.
+// TestCampaignsAndDrills injects random faults during drains and drills. Each campaign and drill must end, no
+// pair may stay exposed, and no two pairs at one site may be drilled at once.
 func TestCampaignsAndDrills(t *testing.T) {
 	var ended, done, drilled atomic.Int64
 	o := playAll(t, max(1, *seeds/5), func(seed uint64, told bool) Outcome {

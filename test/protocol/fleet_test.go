@@ -8,8 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// fleet is what the witness records beside the pairs, and how its leaders carry it out: orders for many pairs, and which
-// pairs are being drilled. What one pair does is the world's as ever.
+// fleet simulates the witness's state beyond single pairs: campaigns, and which pairs are being drilled.
 type fleet struct {
 	s     *schedule
 	all   []campaign.Campaign
@@ -32,7 +31,7 @@ type orders struct {
 	seen []campaign.Campaign
 }
 
-// advanceCampaigns is the leader's turn, also that of one who does not know that it was deposed.
+// advanceCampaigns runs one round of a leader, which may have been deposed without knowing it.
 func (f *fleet) advanceCampaigns(r *leadership) {
 	if r.orders.watches == nil {
 		r.orders.watches = map[string]campaign.Watch{}
@@ -150,7 +149,7 @@ func (f *fleet) mayBegin(body pair.Body) *pair.Refusal {
 	return &pair.Refusal{Reason: campaign.ReasonEnded, Detail: "the campaign has ended"}
 }
 
-// trackChange takes in a change of a pair, and holds drills to their promise: one at a time at a site.
+// trackChange updates campaigns after a pair's change, and checks that a site has one drill at a time.
 func (f *fleet) trackChange(before, after pair.Record) {
 	for _, p := range []*pair.Procedure{before.Procedure, after.Procedure} {
 		if p != nil && f.findCampaign(p.Campaign) >= 0 {

@@ -79,10 +79,10 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].hang = map[hold.Op]bool{}
 			w.armedAgain(t)
 		}},
-		{"new primary is heard but hears nothing: the old one takes over again within a lease or two",
+		{"new primary is reporting but receives nothing: the old one takes over again within a lease or two",
 			func(t *testing.T, w *world) {
 				w.oneWay("w", "b")
-				w.hosts["a"].crash() // b hears of the release by a, and says that it is free
+				w.hosts["a"].crash() // b learns of the release from a and reports no promise
 				for w.record.Epoch < 2 {
 					w.run(time.Millisecond)
 				}
@@ -132,7 +132,7 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].thaw()
 			w.armedAgain(t)
 		}},
-		{"host stated off, but the mirror hears it: nothing moves", func(t *testing.T, w *world) {
+		{"host stated off, but the mirror reaches it: nothing moves", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.cut("a", "w")
 			w.hosts["b"].boot()
@@ -142,7 +142,7 @@ func TestForcedFailover(t *testing.T) {
 			w.run(20 * time.Second)
 			w.wantSteady(t, from, 1)
 		}},
-		{"host stated off, but the witness hears it: nothing moves", func(t *testing.T, w *world) {
+		{"host stated off, but the witness reaches it: nothing moves", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.cut("a", "b")
 			w.oneWay("w", "a")
@@ -171,12 +171,12 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].boot()
 			w.armedAgain(t)
 		}},
-		{"wish to release that ended long ago, told by a mirror that has not heard", func(t *testing.T, w *world) {
+		{"request to release that ended long ago, told by a mirror that has not been notified", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a", "b")
 			w.mustSubmit(t, pair.WishForce{By: "op"})
 			w.run(100 * time.Millisecond)
-			w.cut("b", "w") // b knows of the wish, not of its end
+			w.cut("b", "w") // b knows of the request, but not of its end
 			w.run(200 * time.Millisecond)
 			w.heal("a", "w")
 			w.heal("a", "w")
@@ -196,7 +196,7 @@ func TestForcedFailover(t *testing.T) {
 			w.heal("b", "w")
 			w.armedAgain(t)
 		}},
-		{"mirror that has not heard the end of a forced failover grants leases again", func(t *testing.T, w *world) {
+		{"mirror that has not been notified the end of a forced failover grants leases again", func(t *testing.T, w *world) {
 			w.hosts["a"].freeze()
 			w.hosts["b"].fail[hold.OpPromote] = 1
 			w.mustSubmit(t, pair.WishForce{By: "op"})

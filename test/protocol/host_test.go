@@ -17,7 +17,7 @@ type host struct {
 	w        *world
 	state    hold.State
 	reported hold.Report // in the last heartbeat
-	// managed says that the agent knows of a pair for its instance.
+	// managed means that the agent knows of a pair for its instance.
 	managed bool
 	letGo   bool // the pair was removed, and with it the rule of the kernel
 
@@ -42,9 +42,9 @@ type host struct {
 	slow     float64          // how many times longer than usual operations take
 	// late reports whether an operation that was ended, or that failed, has its effect nonetheless; nil: never.
 	late func() bool
-	// editReport changes what the witness hears of this host; nil: nothing.
+	// editReport, if set, changes the report that the witness receives.
 	editReport func(*pair.Report)
-	// killedByShutdown says that the database was running when the host's last orderly shutdown ended.
+	// killedByShutdown means that the database was running when the host's last orderly shutdown ended.
 	killedByShutdown bool
 }
 
@@ -86,7 +86,7 @@ func (h *host) loseFile() {
 	h.w.logf("epoch file of %s lost", h.name)
 }
 
-// handleAnswer takes an answer of the witness in.
+// handleAnswer processes the witness's response.
 func (h *host) handleAnswer(a answer) {
 	switch {
 	case h.isMuted():
@@ -199,7 +199,7 @@ func (h *host) saveFile(f hold.File) {
 	h.file, h.known = f, true
 }
 
-// report is what the agent says of its instance, also while it knows of no pair.
+// report returns the agent's report, even if it knows of no pair.
 func (h *host) report() hold.Report {
 	if h.managed {
 		return h.state.Report(h.now())
@@ -273,7 +273,7 @@ func (h *host) finishOp(do hold.Do, peer string) hold.EngineDone {
 	return done
 }
 
-// cancelOp is the end of an operation by its agent; what it has set going may still happen.
+// cancelOp cancels the running operation, which may still take effect.
 func (h *host) cancelOp() {
 	h.opNumber++
 	op := h.op
@@ -290,7 +290,7 @@ func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.Wi
 	return msg
 }
 
-// convertReport is a report as the leader hears it.
+// convertReport converts a report to the leader's type.
 func (h *host) convertReport(r hold.Report) pair.Report {
 	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
@@ -310,7 +310,7 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 	return report
 }
 
-// crash kills the database process; the agent hears of it at once.
+// crash kills the database process and notifies the agent.
 func (h *host) crash() { h.exitDatabase(hold.EngineExited{Reason: "killed"}) }
 
 // stopByHand is what a person does with the database's own tool.

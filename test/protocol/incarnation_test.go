@@ -183,7 +183,7 @@ func TestBreakGlass(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"on the primary", survivor("a", "b")},
 		{"on the mirror", survivor("b", "a")},
-		{"on a primary that has not heard of a promotion", func(t *testing.T, w *world) {
+		{"on a primary that has not learned of a promotion", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a", "b")
 			w.runUntil(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole })

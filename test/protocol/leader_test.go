@@ -49,7 +49,7 @@ func (r *leadership) instant() pair.Instant { return r.offset + pair.Instant(r.r
 // hasEnded reports whether it was deposed and knows it.
 func (r *leadership) hasEnded() bool { return r.deposed && !r.frozen && r.e.now >= r.ends }
 
-// receive lets the node take something in, now or when it goes on.
+// receive delivers an event now, or when the frozen node resumes.
 func (r *leadership) receive(do func()) {
 	if r.frozen {
 		r.queued = append(r.queued, do)
@@ -317,12 +317,12 @@ type hostReport struct {
 	r pair.Report
 }
 
-// answer is what the witness says to that.
+// answer is the witness's response to one report.
 type answer struct {
 	h        *host
 	response hold.WitnessSays
 	forget   bool
-	refusal  *hold.Contested // instead of says
+	refusal  *hold.Contested // instead of response
 	// drilled is the pair while it is being drilled.
 	drilled *pair.Record
 }
@@ -360,7 +360,7 @@ func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent hold.I
 	took := durationOr(e.quorum, confirm)
 	half := e.now + took/2
 	e.after(took, func() {
-		// The quorum has said half way that this leader leads; it may hear of that when it does not any more.
+		// The quorum confirms leadership halfway, so the confirmation may arrive after the leader was deposed.
 		if r.deposed && r.since < half {
 			return
 		}
@@ -372,7 +372,7 @@ func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent hold.I
 	})
 }
 
-// answerHeartbeat is what the arbiter says to a confirmed heartbeat.
+// answerHeartbeat sends the arbiter's response to a confirmed heartbeat.
 func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pair.Instant, sent hold.Instant, start int) {
 	answers := make([]answer, 0, len(reports))
 	muted := false

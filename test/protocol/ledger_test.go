@@ -8,13 +8,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// ledger is what the world holds against the promises: every write that an engine acknowledged, every release
-// that said that the mirror has everything.
+// ledger records what the guarantees are checked against: acknowledged writes, releases and leases.
 type ledger struct {
 	wrote       int
 	acked       []ack               // in the order in which they were acknowledged
 	ids         []int               // the same, in order of the writes
-	forgiven    map[int]bool        // lost with an operator's word
+	forgiven    map[int]bool        // writes whose loss an operator has accepted
 	aloneAt     time.Duration       // when an engine last stopped holding commits by itself
 	withinBound int                 // of the forgiven, those that it has stated
 	asIs        bool                // the record is one whose past the world cannot know: G2 is not looked at
@@ -62,8 +61,7 @@ func (l *ledger) gaveBack(e pair.Epoch, everything bool) {
 	l.released[e] = l.released[e] || everything
 }
 
-// grantExpired reports whether nobody can serve by this grant: it has run out, as far as clocks may differ, or its epoch was
-// given back.
+// grantExpired reports whether a lease has expired, allowing for clock drift, or its epoch was released.
 func (w *world) grantExpired(g grant) bool {
 	_, released := w.released[g.epoch]
 	return released || g.until <= w.now+w.record.LongestLease*21/1000
@@ -90,7 +88,7 @@ func (w *world) firstLost(lost []int) ack {
 	return w.acked[i]
 }
 
-// checkApplied looks at what every accepted command must keep, and forgives what an operator accepted to lose.
+// checkApplied checks the invariants of an accepted command, and records any accepted loss.
 func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.fleet != nil {
 		w.fleet.trackChange(before, after)
@@ -162,8 +160,8 @@ func (w *world) checkPromiseKept(h *host) {
 	}
 }
 
-// checkRenew checks that a right which ends has ended, the fence's own time included, before the lease that it rests on
-// ends for who granted it (rule R1).
+// checkRenew checks that the holder's deadline, plus the fence's own time, precedes the end of the lease on the
+// granter's clock (rule R1).
 func (w *world) checkRenew(h *host, r hold.Renew) {
 	epoch := pair.Epoch(r.Epoch)
 	if r.Endless || epoch < w.lease.epoch {

@@ -23,7 +23,7 @@ func TestMutantsOfOrders(t *testing.T) {
 				t.Errorf("a forced failover that names epoch 1 at epoch %d: %v", w.record.Epoch, got)
 			}
 		}},
-		{"host stated off, and the witness hears it, for longer than a release may take", func(t *testing.T, w *world) {
+		{"host stated off, and the witness reaches it, for longer than a release may take", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.cut("a", "b")
 			w.oneWay("w", "a")
@@ -99,8 +99,8 @@ func TestMutantsOfForming(t *testing.T) {
 	}
 }
 
-// TestMutantsOfForgetting: a host that has lost its right stays shut when it hears that its pair is gone, whatever of
-// both it hears first.
+// TestMutantsOfForgetting checks that a host that has lost its right stays fenced when it leaves the pair,
+// whichever of the two it learns first.
 func TestMutantsOfForgetting(t *testing.T) {
 	for offset := time.Duration(0); offset < observeInterval; offset += 20 * time.Millisecond {
 		w := armedWorld(t)

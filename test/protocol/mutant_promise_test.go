@@ -25,8 +25,8 @@ func (w *world) deliverLateReport(r pair.Report) {
 	w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
 }
 
-// TestMutantsOfPromises: that the mirror keeps its promise by itself does not excuse a witness that asks for less
-// than rule R5 says.
+// TestMutantsOfPromises checks that the witness enforces rule R5 in full, although the mirror also keeps its
+// promise.
 func TestMutantsOfPromises(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"word of the mirror about an earlier epoch", func(t *testing.T, w *world) {
@@ -139,8 +139,7 @@ func TestMutantsOfPromises(t *testing.T) {
 	})
 }
 
-// TestMutantsOfGuards: the guard fits the lease that it is taken off, also while only the granter has heard of the
-// longer one.
+// TestMutantsOfGuards checks that the guard suits the lease even if only the granter knows the longer policy.
 func TestMutantsOfGuards(t *testing.T) {
 	w := newTracedWorld(t)
 	w.hosts["a"].rate, w.hosts["b"].rate = 0.99, 1.01

@@ -13,7 +13,7 @@ import (
 // TestMutantsOfRights is about what may be believed of the right, and acted on.
 func TestMutantsOfRights(t *testing.T) {
 	runScenarios(t, []scenario{
-		{"late answer that says sole", func(t *testing.T, w *world) {
+		{"late answer with a sole right", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			record := w.record
@@ -30,7 +30,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.heal("a", "b")
 			w.armedAgain(t)
 		}},
-		{"sole of an earlier epoch, and a later one heard from the partner only", func(t *testing.T, w *world) {
+		{"sole of an earlier epoch, and a later one learned from the partner only", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			w.oneWay("w", "b") // b goes on believing sole
@@ -40,7 +40,7 @@ func TestMutantsOfRights(t *testing.T) {
 			}
 			w.hosts["a"].crash()
 			if !w.runUntil(10*time.Second, func() bool { return w.hosts["b"].file.Epoch == 2 }) {
-				t.Fatal("b has not heard of its promotion")
+				t.Fatal("b has not learned of its promotion")
 			}
 			w.run(time.Second)
 			w.cut("a", "b")
@@ -49,7 +49,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.cuts = map[string]bool{}
 			w.armedAgain(t)
 		}},
-		{"arm that is on its way into the log when its agent starts anew", func(t *testing.T, w *world) {
+		{"arm that is on its way into the log when its agent restarts", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
@@ -61,7 +61,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.commits = nil
 			a.killAgent()
 			a.boot()
-			w.run(500 * time.Millisecond) // the record still says sole
+			w.run(500 * time.Millisecond) // the record is still sole
 			w.cut("a", "w")
 			w.cut("a", "b")
 			w.run(15 * time.Second)

@@ -29,9 +29,9 @@ func TestPolicyChange(t *testing.T) {
 			w.wantSteady(t, from, 1)
 			w.armedAgain(t)
 		}},
-		{"epoch heard from the partner is no policy heard from the witness", func(t *testing.T, w *world) {
-			// b hears of epochs by a only, and so goes on granting leases of 12 s. The record must not believe that it
-			// has the shorter policy in its file.
+		{"epoch learned from the partner is no policy learned from the witness", func(t *testing.T, w *world) {
+			// b learns epochs only from a, so it keeps granting 12 s leases. The witness must not assume that b has
+			// the shorter policy.
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
@@ -39,7 +39,7 @@ func TestPolicyChange(t *testing.T) {
 			w.oneWay("w", "b")
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("default")}})
 			w.run(2 * time.Second)
-			// a gets a new epoch: it stops in vain, as its mirror is not there, and is reinstated.
+			// a stops for a failover that cannot happen, and is reinstated in a new epoch.
 			w.hosts["b"].db.stalled = w.now + 5*time.Second
 			w.mustSubmit(t, pair.WishForce{By: "op"})
 			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpHandOver })

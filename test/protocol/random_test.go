@@ -53,7 +53,7 @@ func playAll(t *testing.T, many int, play func(seed uint64, told bool) Outcome) 
 	return all.worst
 }
 
-// failOnViolation says how a schedule failed, and how to see it again.
+// failOnViolation reports a failed schedule and how to replay it.
 func failOnViolation(t *testing.T, o Outcome, more func(Outcome) string) {
 	t.Helper()
 	if len(o.Violations) > 0 {

@@ -84,7 +84,7 @@ func TestRelease(t *testing.T) {
 			w.electLeader(0)
 			w.armedAgain(t)
 		}},
-		{"release in vain is undone at once", func(t *testing.T, w *world) {
+		{"release that leads to no promotion is undone at once", func(t *testing.T, w *world) {
 			// Paused, and the mirror stops taking changes in the middle of the hand-over: it ends without it.
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
@@ -124,7 +124,7 @@ func TestRelease(t *testing.T) {
 			w.run(3 * time.Second)
 			w.cut("a", "b")
 			w.run(5 * time.Second)
-			// Alone and asked to give way without loss: it stops and releases, in vain.
+			// The primary is exposed and no loss is accepted, so its release leads to no promotion.
 			w.mustSubmit(t, pair.WishForce{By: "op"})
 			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].file.Released == 1 })
 			w.hosts["a"].killAgent()

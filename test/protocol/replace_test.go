@@ -44,7 +44,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
-		{"old mirror that is cut from the witness vouches for nobody", func(t *testing.T, w *world) {
+		{"old mirror that is cut from the witness grants no valid lease", func(t *testing.T, w *world) {
 			w.cut("b", "w")
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 			newHost(w, "c").boot()
@@ -59,7 +59,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "c", from, 3500*time.Millisecond)
 		}},
-		{"mirror of before, which has not heard, does not let a primary serve that was failed over as off",
+		{"mirror of before, which has not been notified, does not let a primary serve that was failed over as off",
 			func(t *testing.T, w *world) {
 				w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
 				w.run(5 * time.Second)
@@ -67,7 +67,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 				w.cut("b", "w")
 				w.cut("a", "w")
 				w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c}})
-				w.run(10 * time.Second) // c has cloned; a and b have not heard
+				w.run(10 * time.Second) // c has cloned; a and b have not been notified
 				w.hosts["a"].powerOff()
 				w.run(10 * time.Second)
 				w.mustNot(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}, pair.ReasonPrimarySilent)
@@ -79,7 +79,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 				w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 				w.armedAgain(t)
 			}},
-		{"pair removed while its database restarts: not left holding commits for ever", func(t *testing.T, w *world) {
+		{"pair removed while its database restarts: not left holding commits forever", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.hosts["a"].slow = 20
 			w.hosts["a"].crash()

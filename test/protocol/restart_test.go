@@ -14,7 +14,7 @@ func TestRestart(t *testing.T) {
 		{"mark of a sole right does not open a database that is closed", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.hosts["a"].killAgent()
-			w.hosts["a"].db.kill() // by its operator, who then says so
+			w.hosts["a"].db.kill() // by its operator, who then reports it
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"})

@@ -68,7 +68,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.hosts["a"].crash()
 			w.run(5 * time.Second) // b is primary of epoch 2
 			w.hosts["b"].powerOff()
-			w.hosts["a"].freeze() // has not heard
+			w.hosts["a"].freeze() // has not been notified
 			file := w.hosts["a"].file
 			w.run(time.Second)
 			if file.Epoch != 2 {
@@ -93,7 +93,7 @@ func TestRestoredWitness(t *testing.T) {
 				t.Errorf("epoch %d, right %v", w.record.Epoch, w.record.Right)
 			}
 		}},
-		{"restored from a backup with other hosts: said, and not proposed again and again", func(t *testing.T, w *world) {
+		{"restored from a backup with other hosts: reported, and not proposed again and again", func(t *testing.T, w *world) {
 			old := w.record
 			newHost(w, "c").boot()
 			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
@@ -114,7 +114,7 @@ func TestRestoredWitness(t *testing.T) {
 				t.Errorf("stage %v, %v", w.record.Stage, v)
 			}
 		}},
-		{"leader that hears of a higher revision takes no orders for the pair", func(t *testing.T, w *world) {
+		{"leader that learns of a higher revision takes no orders for the pair", func(t *testing.T, w *world) {
 			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Sequence += 1000
 			r.Revision = w.record.Revision + 5

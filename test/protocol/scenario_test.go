@@ -33,7 +33,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			}
 			w.armedAgain(t)
 		}},
-		{"mirror lost: held for the mirror time-out, then exposed; back: armed", func(t *testing.T, w *world) {
+		{"mirror lost: held for the mirror timeout, then exposed; back: armed", func(t *testing.T, w *world) {
 			from := w.now
 			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)
@@ -71,7 +71,7 @@ func TestWhatHappensWhen(t *testing.T) {
 				t.Errorf("primary is %s", w.record.Primary)
 			}
 		}},
-		{"only primary-mirror cut: exposed, nobody moves", func(t *testing.T, w *world) {
+		{"only primary-mirror cut: exposed, no failover", func(t *testing.T, w *world) {
 			from := w.now
 			w.cut("a", "b")
 			w.run(20 * time.Second)
@@ -81,7 +81,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.heal("a", "b")
 			w.armedAgain(t)
 		}},
-		{"only primary-witness cut: mirror vouches, nobody moves", func(t *testing.T, w *world) {
+		{"only primary-witness cut: mirror grants leases, no failover", func(t *testing.T, w *world) {
 			from := w.now
 			w.cut("a", "w")
 			w.run(20 * time.Second)

@@ -254,7 +254,7 @@ func (s *schedule) endTransientFaults() {
 	}
 }
 
-// recoverAll ends all faults; then every pair must arm, with no more than what any operator would do.
+// recoverAll ends all faults. Every pair must then arm, with only routine help from an operator.
 func (s *schedule) recoverAll() {
 	s.endTransientFaults()
 	for _, a := range s.agents {
@@ -289,8 +289,7 @@ func (s *schedule) recoverAll() {
 	}
 }
 
-// actAsOperator is what an operator does for a pair that somebody has paused, or whose primary has lost its data: with a sole
-// right, nobody else may decide about that.
+// actAsOperator resumes a paused pair, and forces a failover if a sole primary has lost its data.
 func (s *schedule) actAsOperator(w *world) {
 	switch {
 	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
@@ -301,7 +300,7 @@ func (s *schedule) actAsOperator(w *world) {
 	}
 }
 
-// submitRequest asks if there is anybody to ask.
+// submitRequest sends an operator's request if a leader is available.
 func (s *schedule) submitRequest(w *world, req pair.Wish) {
 	if w.leader == nil || w.leader.frozen {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// whoServes says who acknowledges writes and what the record says about it.
+// whoServes reports who acknowledges writes and what the record says about it.
 func (s *script) whoServes() {
 	r := s.w.record
 	state := "exposed: automatic failover is not possible"
@@ -31,7 +31,7 @@ func (s *script) whoServes() {
 	s.describeOtherPairs()
 }
 
-// describeOtherPairs says what became of the pairs that the scenario is not about.
+// describeOtherPairs reports what became of the pairs that the scenario is not about.
 func (s *script) describeOtherPairs() {
 	if len(s.w.pairs) < 2 {
 		return

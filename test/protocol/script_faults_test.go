@@ -79,7 +79,7 @@ func databaseFaults() []step {
 	return []step{
 		hostStep("crash database HOST", "the database's main process is killed", "database of %s dies",
 			running(func(h *host) { h.crash() })),
-		hostStep("hang database HOST", "the database answers nobody and commits nothing, its process is there",
+		hostStep("hang database HOST", "the database's process runs, but neither answers nor commits",
 			"database of %s hangs", running(func(h *host) { h.db.hung = true })),
 		hostStep("stall mirror HOST", "the mirror stays connected and takes no changes in",
 			"mirror on %s takes no changes in", running(func(h *host) { h.db.stalled = h.w.now + 1000*time.Hour })),
@@ -91,7 +91,7 @@ func databaseFaults() []step {
 				s.w.hosts[a["HOST"]].fail[operations[a["OP"]]] = 1 << 30
 				return nil
 			}},
-		hostStep("mend HOST", "databases that hung, stalled or failed in an operation are well again", "%s is mended",
+		hostStep("repair HOST", "databases that hung, stalled or failed an operation work again", "%s is repaired",
 			func(_ *script, h *host) error {
 				h.db.hung, h.db.stalled, h.fail = false, 0, map[hold.Op]int{}
 				return nil
@@ -99,7 +99,7 @@ func databaseFaults() []step {
 	}
 }
 
-// destroyData loses the copy; the database ends with it, and the agent hears of that.
+// destroyData wipes the data, which stops the database, and notifies the agent.
 func (h *host) destroyData() {
 	h.db.wipe()
 	start := h.start

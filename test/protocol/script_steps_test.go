@@ -38,7 +38,7 @@ func setupSteps() []step {
 		begin("pairs N", "as pair, with further pairs on hosts of their own that share the witness",
 			func(s *script, a args) error { return s.setUpPairs(a.number(), false) }),
 		begin("pair exposing", "as pair, with an engine that stops holding commits by itself when its mirror is gone, "+
-			"as SQL Server's mirroring does: at most "+exposingBound.String()+" of commits may be lost, and that is said",
+			"as SQL Server's mirroring does: at most "+exposingBound.String()+" of commits may be lost, and that is reported",
 			func(s *script, _ args) error { return s.setUpExposing(false) }),
 		begin("pair exposing strict", "the same, configured to promote the mirror on the primary's word only",
 			func(s *script, _ args) error { return s.setUpExposing(true) }),
@@ -110,7 +110,7 @@ func waitSteps() []step {
 		}},
 		until("armed", "automatic failover is possible and nothing is under way; this and all of these wait a minute at most",
 			func(s *script, _ args) bool { return s.w.record.Armed() && s.w.record.Procedure == nil }),
-		until("exposed", "the record says that the primary serves alone",
+		until("exposed", "the record reports that the primary serves alone",
 			func(s *script, _ args) bool { return s.w.record.Right == pair.RightSole }),
 		until("HOST serves", "clients' writes are acknowledged on this host",
 			func(s *script, a args) bool { return s.serves(a["HOST"]) }),

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// story is what happened and was not told yet. It is put together from three sources: the world's trace (what
-// agents and the witness say themselves), who lets clients in, and the acknowledged writes.
+// story collects the events that are not printed yet. Its sources are the trace, the hosts that admit clients,
+// and the acknowledged writes.
 type story struct {
 	lines  []sentence
 	traced int // lines of the trace that were read
@@ -30,7 +30,7 @@ type sentence struct {
 	tries   int
 }
 
-// stall is how long no write is acknowledged before the story says so. Clients write every 10 ms.
+// stall is how long no write is acknowledged before the story reports it. Clients write every 10 ms.
 const stall = 50 * time.Millisecond
 
 func (s *story) add(at time.Duration, format string, args ...any) {
@@ -129,7 +129,7 @@ func (s *story) readTraceLine(w *world, line string) {
 func (s *story) addOperation(w *world, at time.Duration, host, op string) {
 	words := map[string]string{
 		"promote": "database is made primary", "hold commits": "database is made to hold commits for its mirror",
-		"release commits": "commits are let go without a mirror", "follow": "database is made to follow",
+		"release commits": "commits stop waiting for the mirror", "follow": "database is made to follow",
 		"hand over": "database hands over", "stop": "makes sure that its database is stopped",
 		"let go": "database is let go of",
 	}
@@ -151,7 +151,7 @@ func (s *story) addOperation(w *world, at time.Duration, host, op string) {
 	s.begun[host] = len(s.lines) - 1
 }
 
-// flushText returns what was not told yet, with times relative to zero.
+// flushText returns the unprinted lines, with times relative to zero.
 func (s *story) flushText(zero time.Duration) string {
 	// What is known later about an earlier moment goes to that moment.
 	slices.SortStableFunc(s.lines, func(x, y sentence) int { return int(x.at - y.at) })

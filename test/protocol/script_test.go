@@ -18,7 +18,7 @@ type script struct {
 	// zero is the moment that the times in the output are relative to: the beginning of the last block that
 	// began with a change. A block that only lets time pass, or asks, goes on counting.
 	zero time.Duration
-	// wants says that the block under way is there to show that G1 is broken where it is not promised.
+	// wants means that the block under way is there to show that G1 is broken where it is not promised.
 	wants bool
 	// backup is the last snapshot of the witness; nil: none in this world.
 	backup *pair.Record
@@ -71,7 +71,7 @@ func (s *script) runBlock(lines []string) (string, *problem) {
 
 const doesNotHold = "a guarantee does not hold: "
 
-// findViolation says which guarantee does not hold (any more).
+// findViolation describes the guarantee that is violated, or returns "".
 func (s *script) findViolation() string {
 	switch {
 	case len(s.w.faults) == 0:
@@ -83,7 +83,7 @@ func (s *script) findViolation() string {
 	}
 }
 
-// findLostWrites looks at G2 now and not only when a database opens: whoever serves has every acknowledged write.
+// findLostWrites checks G2 now, not only when a database opens: a serving host has every acknowledged write.
 func (s *script) findLostWrites() string {
 	for _, name := range pairHosts(s.w) {
 		db := s.w.hosts[name].db
@@ -94,7 +94,7 @@ func (s *script) findLostWrites() string {
 	return ""
 }
 
-// advanceTime lets time pass in small pieces, so that the story misses nothing, until ok says so.
+// advanceTime runs in small steps, so that no event is missed, until ok returns true.
 func (s *script) advanceTime(limit time.Duration, ok func() bool) bool {
 	for end := s.w.now + limit; s.w.now < end && (s.wants || len(s.w.faults) == 0); {
 		if ok() {
@@ -155,7 +155,7 @@ func (s *script) setUpExposing(strict bool) error {
 	for _, h := range s.w.parts {
 		h.db.bound, h.db.strict = exposingBound, strict
 	}
-	s.run(time.Second) // both are heard to say so
+	s.run(time.Second) // until both hosts have reported it
 	s.zero = s.w.now
 	s.story = story{}
 	s.story.observe(s)
@@ -233,7 +233,7 @@ func (st step) match(words []string) (args, bool, error) {
 	return a, true, nil
 }
 
-// checkArgument says what is wrong with a word of a kind.
+// checkArgument validates a step's argument.
 func checkArgument(kind, word string) error {
 	switch kind {
 	case "HOST":
@@ -260,7 +260,7 @@ func checkArgument(kind, word string) error {
 	return nil
 }
 
-// linkEnds are the two parties of a link, each one letter.
+// linkEnds returns the one-letter names of a link's endpoints.
 func linkEnds(link string) (x, y string, ok bool) {
 	if len(link) != 3 || link[1] != '-' && link[1] != '>' {
 		return "", "", false
@@ -268,7 +268,7 @@ func linkEnds(link string) (x, y string, ok bool) {
 	return link[:1], link[2:], true
 }
 
-// submitRequest is what an operator asks for; a refusal is part of the story and no mistake.
+// submitRequest sends an operator's request. A refusal is output, not a test failure.
 func (s *script) submitRequest(text string, req pair.Wish) {
 	s.story.add(s.w.now, "operator: %s", text)
 	if s.w.leader == nil {

@@ -9,7 +9,7 @@ import (
 
 // What a host does for the witness beside its part in the pair: a program of a campaign, and its part in a drill.
 
-// programStatus is what an agent says of a program that it is told to run, once for each campaign.
+// programStatus runs a campaign's script once and returns the agent's report on it.
 func (a *agent) programStatus(id string) campaign.Program {
 	if a.program.of != id {
 		a.program.of, a.program.start, a.program.ends = id, a.start, a.e.now+3*time.Second
@@ -19,7 +19,7 @@ func (a *agent) programStatus(id string) campaign.Program {
 	return p
 }
 
-// part is a host's part in drills, as agent/drill plays it: here nobody counts rows.
+// part simulates a host's part in a drill, without counting rows.
 type part struct {
 	report pair.Drilled
 	fallen string        // the drill for which it has fallen silent, also over a restart
@@ -52,5 +52,5 @@ func (h *host) runDrillTask(r pair.Record) {
 	}
 }
 
-// isMuted reports whether the host says and hears nothing of the pair because of a drill.
+// isMuted reports whether a drill has cut off the host's messages for this pair.
 func (h *host) isMuted() bool { return h.e.now < h.part.silent }

@@ -111,7 +111,7 @@ func TestTextFurther(t *testing.T) {
 	onlyThese(t, "further", furtherRows())
 }
 
-// onlyThese fails for a file that no row asks for: it would be read by nobody.
+// onlyThese fails if a file belongs to no row.
 func onlyThese(t *testing.T, dir string, rows []row) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join("testdata", dir, "*"))

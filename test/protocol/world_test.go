@@ -89,7 +89,7 @@ func (w *world) restore(backup pair.Record, term pair.Term) {
 	w.restoreAll([]pair.Record{backup}, term)
 }
 
-// submitRequest is an operator's wish; the outcome is logged.
+// submitRequest sends an operator's request and logs the outcome.
 func (w *world) submitRequest(req pair.Wish) *pair.Refusal {
 	var got *pair.Refusal
 	w.tokens[7] = func(r *pair.Refusal) { got = r }

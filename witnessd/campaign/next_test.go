@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// fleet is what a leader sees: pairs with their primaries on a and their mirrors on b, all armed and heard.
+// fleet is a leader's view of armed, reporting pairs with primaries on a and mirrors on b.
 type fleet struct {
 	t     *testing.T
 	pairs []campaign.Pair
@@ -136,7 +136,7 @@ func (f *fleet) wantEnd(done bool, reason pair.Reason, words ...string) *campaig
 	return end
 }
 
-// TestAFewAtATime: a pair that has moved takes its place until it could fail over again, for nobody is to be left exposed.
+// TestAFewAtATime checks that a moved pair counts against the limit until it can fail over again.
 func TestAFewAtATime(t *testing.T) {
 	f := newFleet(t, 3, campaign.Drain)
 	f.wantRequests("id-0", "id-1")
@@ -247,7 +247,7 @@ func TestUndrain(t *testing.T) {
 		f.armPair(id)
 	}
 	f.wantEnd(true, "")
-	f.changeRecord("id-1", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" }) // somebody was faster
+	f.changeRecord("id-1", func(r *pair.Record) { r.Primary, r.Mirror = "a", "b" }) // already moved
 	o := campaign.Order{Kind: campaign.Undrain, Hosts: []pair.HostID{"a"}, AtOnce: 2}
 	c, bad := campaign.Plan(o, f.records(), []campaign.Campaign{f.c})
 	if bad != nil || len(c.Steps) != 2 {
@@ -270,7 +270,7 @@ func TestUndrain(t *testing.T) {
 	}
 }
 
-// TestExposedPairIsLeft: nobody's clients wait for a mirror that is far behind because a host is emptied.
+// TestExposedPairIsLeft checks that a drain does not make clients wait for a lagging mirror.
 func TestExposedPairIsLeft(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
 	f.changeRecord("id-0", func(r *pair.Record) { r.Right = pair.RightSole })
@@ -283,7 +283,7 @@ func TestExposedPairIsLeft(t *testing.T) {
 	}
 }
 
-// TestPrimaryOnItsWay: a host is not empty while somebody else brings a primary there.
+// TestPrimaryOnItsWay checks that a host is not empty while another procedure moves a primary to it.
 func TestPrimaryOnItsWay(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
 	f.changeRecord("id-0", func(r *pair.Record) {
@@ -296,7 +296,7 @@ func TestPrimaryOnItsWay(t *testing.T) {
 	f.wantRequests()
 }
 
-// TestKeep: what is remembered is what still says something of a host.
+// TestKeep checks that campaigns are retained while they affect a host.
 func TestKeep(t *testing.T) {
 	step := func(id pair.ID, host pair.HostID) []campaign.Step {
 		return []campaign.Step{{Pair: id, Host: host, State: campaign.Done}}

@@ -27,7 +27,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 		"healthy":                    {healthy, nil, ""},
 		"exposed":                    {func(p *campaign.Pair) { p.Record.Right = pair.RightSole }, nil, ""},
 		"primary silent":             {func(p *campaign.Pair) { p.Watch.Seen[0].At = 1 }, nil, "p0 may not keep serving"},
-		"primary never heard":        {func(p *campaign.Pair) { p.Watch.Seen[0] = pair.Seen{} }, nil, "p0 may not"},
+		"primary never reported":     {func(p *campaign.Pair) { p.Watch.Seen[0] = pair.Seen{} }, nil, "p0 may not"},
 		"primary not serving":        {func(p *campaign.Pair) { p.Watch.Seen[0].Report.Serving = false }, nil, "p0 may not"},
 		"drill":                      {func(p *campaign.Pair) { p.Record.Drill = &pair.Drill{Home: "a"} }, nil, "p0 may not"},
 		"one node on the host":       {healthy, nodes("10.0.0.2:7400", "w2:7400", "w3:7400"), ""},

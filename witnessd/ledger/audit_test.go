@@ -19,7 +19,8 @@ func firstBrokenLink(previous chain.Hash, events []Event) uint64 {
 	return 0
 }
 
-// TestChain: from level 2 on whatever is taken out, put in, moved or changed shows, also behind a snapshot.
+// TestChain checks that, from level 2 on, removed, inserted, moved and changed events are detected, even after a
+// snapshot.
 func TestChain(t *testing.T) {
 	n := newNode(t)
 	n.writeLifeCycle()
@@ -81,7 +82,7 @@ func TestAuditOfAPair(t *testing.T) {
 	}
 }
 
-// TestAuditWithItsChange: the record says what became of the change that came with it, whatever was expected.
+// TestAuditWithItsChange checks that the audit event has the actual outcome of its change.
 func TestAuditWithItsChange(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id-sales", "sales")

@@ -33,7 +33,7 @@ func switchover(id, of string) pair.StartProcedure {
 	}}
 }
 
-// TestAStepEndsWithItsProcedure: whoever leads next finds it done, for there is no moment in between.
+// TestAStepEndsWithItsProcedure checks that one log entry ends both.
 func TestAStepEndsWithItsProcedure(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("a", "sales")
@@ -79,7 +79,7 @@ func TestNothingBeginsInACampaignThatWasStopped(t *testing.T) {
 	}
 }
 
-// TestARestoreEndsCampaigns: the databases have gone on since the backup, and what it says of steps is old.
+// TestARestoreEndsCampaigns checks that campaigns from a backup, whose steps are outdated, do not resume.
 func TestARestoreEndsCampaigns(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("a", "sales")

@@ -31,7 +31,7 @@ func allBodies() []pair.Body {
 	}
 }
 
-// makeConfig limits the words to their values, zero included.
+// makeConfig limits enums to their valid values and zero.
 func makeConfig() rapid.MakeConfig {
 	return rapid.MakeConfig{Types: map[reflect.Type]*rapid.Generator[any]{
 		reflect.TypeFor[pair.Right]():         enumGenerator[pair.Right](),
@@ -201,7 +201,7 @@ func filled[T any](t *testing.T) (v T) {
 	return v
 }
 
-// fill sets everything in v to values that are not zero and, but for words and bools, all different.
+// fill sets every field of v to a nonzero value, distinct except for enums and bools.
 func fill(t *testing.T, v reflect.Value, n *int) {
 	*n++
 	switch v.Kind() {
@@ -225,7 +225,7 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 		v.SetString(strings.Repeat("x", *n))
 	case reflect.Bool:
 		v.SetBool(true)
-	case reflect.Int: // only words are of this kind
+	case reflect.Int: // only enums have this kind
 		v.SetInt(2)
 	case reflect.Int64:
 		v.SetInt(int64(*n))
@@ -331,8 +331,8 @@ func TestEveryBodyIsKnown(t *testing.T) {
 	}
 }
 
-// TestWordsHaveTheirNumbers holds the two sides' enums together by name, so that a word put in between or
-// moved is found before it changes the meaning of a log.
+// TestWordsHaveTheirNumbers compares the Go and protobuf enums by name, so that an inserted or moved value cannot
+// change the meaning of a log.
 func TestWordsHaveTheirNumbers(t *testing.T) {
 	for _, test := range []struct {
 		prefix string

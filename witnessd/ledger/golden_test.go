@@ -19,10 +19,9 @@ import (
 
 var add = flag.String("add", "", "write golden files of this release into testdata/NAME, which must not be there yet")
 
-// Each directory of testdata holds a log and the snapshot that it makes, as a release wrote them. Every later
-// release must read them, for they are what is on the disks of those who upgrade: a directory is added, and
-// then never changed or removed. Its life(), sharing(), campaigning() and drilling() are the log's authors, so a new body
-// goes there first; then
+// Each directory of testdata holds a log and its snapshot, as one release wrote them. Every later release must read
+// them, because users who upgrade have such files: a directory is never changed or removed. writeLifeCycle,
+// writeSharedConfig, writeCampaigns and writeDrills produce the log, so add a new body there first, and then run
 //
 //	go test ./witnessd/ledger -run TestGoldenFiles -add v2
 const (

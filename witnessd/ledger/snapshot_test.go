@@ -214,8 +214,8 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 		"no header":        {snapshotOf(t, node), "one header"},
 		"two headers":      {snapshotOf(t, header, header), "one header"},
 		"one node twice":   {snapshotOf(t, header, node, node), "node w after node w"},
-		"one id twice":     {snapshotOf(t, header, pairPart("a", "a"), pairPart("a", "b")), "comes twice"},
-		"one name twice":   {snapshotOf(t, header, pairPart("a", "a"), pairPart("b", "a")), "not the only one"},
+		"one id twice":     {snapshotOf(t, header, pairPart("a", "a"), pairPart("a", "b")), "appears twice"},
+		"one name twice":   {snapshotOf(t, header, pairPart("a", "a"), pairPart("b", "a")), "duplicate name"},
 		"events backwards": {snapshotOf(t, header, event(3), event(2)), "event 2 after event 3"},
 		"event too far":    {snapshotOf(t, header, event(6)), "the last is 5"},
 	} {

@@ -2,7 +2,7 @@ package pair
 
 import "testing"
 
-// TestBounds: figures beyond every use are refused before anything is computed from them.
+// TestBounds checks that extreme values are refused before they are used in calculations.
 func TestBounds(t *testing.T) {
 	for name, change := range map[string]func(*Policy){
 		"a lease of minus 292 years": func(p *Policy) { p.Lease = -1 << 63 },

@@ -177,7 +177,7 @@ func TestEachCommand(t *testing.T) {
 			}
 			_, remove := test.body.(pair.Remove) // no lease for what will be gone, though its epoch stays
 			if moves := after.Epoch != before.Epoch; pair.MovesEpoch(test.body) != (moves || remove) {
-				t.Errorf("epoch goes from %d to %d, MovesEpoch says %t", before.Epoch, after.Epoch, !moves)
+				t.Errorf("epoch goes from %d to %d, MovesEpoch reports %t", before.Epoch, after.Epoch, !moves)
 			}
 		})
 	}
@@ -239,7 +239,7 @@ func TestWhatACommandChanges(t *testing.T) {
 		{"an adoption is sole", applied(restoredRecord(), pair.Adopt{Epoch: 7, Primary: "b"}), func(r pair.Record) bool {
 			return r.Stage == pair.StageReady && r.Right == pair.RightSole && r.Primary == "b" && r.Mirror == "a" && r.Epoch == 7
 		}},
-		{"a new mirror comes with a new epoch, and the primary is to announce itself anew",
+		{"a new mirror comes with a new epoch, and the primary is to announce itself again",
 			applied(applied(soleRecord(), pair.Announce{Member: pair.Member{Host: "a", Instance: "db", LinkAddress: "a:1"}}),
 				pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}), func(r pair.Record) bool {
 				a, _ := r.Member("a")

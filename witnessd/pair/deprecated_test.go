@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// reportHealthy has both hosts say, in whatever else they say, that the primary serves and that its mirror vouches for it.
+// reportHealthy sends random reports in which the primary serves and the mirror grants it leases.
 func (c *oracle) reportHealthy(t *rapid.T) {
 	for _, host := range []pair.HostID{c.r.Primary, c.r.Mirror} {
 		r := c.buildReport(t)
@@ -25,7 +25,7 @@ func (c *oracle) reportHealthy(t *rapid.T) {
 	}
 }
 
-// repeatReport has a host say its last report again, before anything is due, and reports whether that was done the short way.
+// repeatReport resends a host's last report before anything is due, and reports whether Repeat accepted it.
 func (c *oracle) repeatReport(t *rapid.T, hasReport *[2]pair.Revision) bool {
 	due, place := pair.Due(c.r, c.w, c.now), rapid.IntRange(0, 1).Draw(t, "place")
 	if !pair.Steady(c.r, c.w, c.now) || hasReport[place] != c.r.Revision {
@@ -55,7 +55,7 @@ func (c *oracle) repeatReport(t *rapid.T, hasReport *[2]pair.Revision) bool {
 	return done
 }
 
-// TestRepeatIsStep: whoever takes the short way for a report that says nothing new misses nothing.
+// TestRepeatIsStep checks that Repeat and Step have the same effect for an unchanged report.
 func TestRepeatIsStep(t *testing.T) {
 	repeated := 0
 	rapid.Check(t, func(t *rapid.T) {

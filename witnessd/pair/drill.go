@@ -157,7 +157,7 @@ func planDrillStop(r Record, req WishStopDrill) (Body, *Refusal) {
 	if r.Drill == nil {
 		return nil, refuse(ReasonNoDrill, "", "no drill of pair %s is under way", r.Name)
 	}
-	return r.Drill.abortWith(refuse(ReasonAborted, "", "stopped by %s", orElse(req.By, "somebody"))), nil
+	return r.Drill.abortWith(refuse(ReasonAborted, "", "stopped by %s", orElse(req.By, "an operator"))), nil
 }
 
 // trackDrillStep starts the timer of a drill step that this leader sees for the first time.

@@ -24,7 +24,7 @@ func writerStarted(l *leader) func(*pair.Report) {
 	return func(r *pair.Report) { r.Drill.Drill, r.Drill.Writing = l.r.Drill.ID, true }
 }
 
-// writerCounted is what the writer's host says in the end.
+// writerCounted is the writer's final report.
 func writerCounted(l *leader, lost int) func(*pair.Report) {
 	return func(r *pair.Report) {
 		r.Drill = pair.Drilled{Knows: true, Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
@@ -124,7 +124,7 @@ func TestDrillPullsThePlug(t *testing.T) {
 	l.armAgain()
 	l.wantDrill(pair.DrillCount)
 	l.sendReport("b", writerCounted(l, 0))
-	l.wantDrilled(pair.FactDrillDone, "100 acknowledged rows all are there")
+	l.wantDrilled(pair.FactDrillDone, "all 100 acknowledged rows are present")
 }
 
 // TestDrillRefused: whatever is wrong with the pair, no drill begins.
@@ -159,7 +159,7 @@ func TestDrillRefused(t *testing.T) {
 	}
 }
 
-// TestDrillGivenUp: what goes wrong halfway ends the drill, and nothing more is moved.
+// TestDrillGivenUp checks that a failure aborts the drill without moving the primary again.
 func TestDrillGivenUp(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -174,10 +174,10 @@ func TestDrillGivenUp(t *testing.T) {
 		{"writer lost", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Drill.Drill, r.Drill.Trouble = l.r.Drill.ID, "the agent was restarted" })
 		}, "the agent was restarted", pair.ReasonDrillPart},
-		{"moved by somebody else", func(l *leader) {
+		{"moved from outside the drill", func(l *leader) {
 			l.mustSubmit(pair.WishSwitchover{})
 			l.completeSwitchover()
-		}, "had not asked for", pair.ReasonStaleEpoch},
+		}, "not part of the drill", pair.ReasonStaleEpoch},
 		{"former primary does not come back", func(l *leader) {
 			for range 16 {
 				l.after(time.Minute)

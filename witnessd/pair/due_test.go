@@ -27,7 +27,7 @@ func (c *oracle) tickEarly(t *rapid.T) {
 	}
 }
 
-// TestNothingHappensBeforeItIsDue: whoever looks at a pair only when Due says so misses nothing.
+// TestNothingHappensBeforeItIsDue checks that no tick before Due has an effect.
 func TestNothingHappensBeforeItIsDue(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newNotebook(t)

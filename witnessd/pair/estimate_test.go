@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// reportLag lets the primary say that it commits alone, and how old the oldest commit is that its mirror lacks.
+// reportLag sends the report of an asynchronous primary with the given replication lag.
 func (l *leader) reportLag(lacks time.Duration) {
 	l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Lacks = "alone", lacks })
 }
@@ -57,7 +57,7 @@ func TestEstimate(t *testing.T) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.startTerm()
 			l.after(time.Second)
-		}, time.Second, 0, [2]string{"right is sole", "a has not been heard by this leader"}},
+		}, time.Second, 0, [2]string{"right is sole", "a has not reported to this leader"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
@@ -122,7 +122,7 @@ func TestCost(t *testing.T) {
 	}
 }
 
-// TestCostOfForce: what an exposed primary had alone is lost, by its last word.
+// TestCostOfForce checks that the loss is the lag that the exposed primary last reported.
 func TestCostOfForce(t *testing.T) {
 	l := armedLeader(t)
 	l.applyCommand(pair.Expose{Host: "a"})
@@ -149,7 +149,7 @@ func TestCostOfForce(t *testing.T) {
 	}
 }
 
-// TestRisk: an estimate beyond its target is told once, after a moment, and again only after it was within it.
+// TestRisk checks that a target at risk is reported once per episode, after a delay.
 func TestRisk(t *testing.T) {
 	l := armedLeader(t)
 	l.applyCommand(pair.Expose{Host: "a"})

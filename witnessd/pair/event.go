@@ -45,7 +45,7 @@ type Tick struct{}
 // Refresh asks for recent reports of both hosts, see [Watch.ReportsCurrent].
 type Refresh struct{}
 
-// Admitted says that the pair's wait for a slot is over, see [StepLimited].
+// Admitted reports that the pair's wait for a slot is over, see [StepLimited].
 type Admitted struct{}
 
 // AdminCall delivers an operator's request. Token is returned in the resulting Reply or Propose.

@@ -28,8 +28,8 @@ func TestForming(t *testing.T) {
 		{"primary is empty", func(r *pair.Report) { r.Engine.SystemID = "" }, nil, pair.ReasonPrimaryData},
 		{"primary has a right under another id", func(r *pair.Report) { r.OtherRight = true }, nil, pair.ReasonHostBusy},
 		{"mirror has a promise under another id", nil, func(r *pair.Report) { r.OtherRight = true }, pair.ReasonHostBusy},
-		{"agent complains", nil, func(r *pair.Report) { r.Complaint = "no such instance" }, pair.ReasonHostConflict},
-		{"agent has not heard of the pair", nil, func(r *pair.Report) { r.FileKnown = false }, pair.ReasonHostSilent},
+		{"agent reports an error", nil, func(r *pair.Report) { r.Complaint = "no such instance" }, pair.ReasonHostConflict},
+		{"agent has not learned of the pair", nil, func(r *pair.Report) { r.FileKnown = false }, pair.ReasonHostSilent},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := newLeader(t)
@@ -62,7 +62,7 @@ func TestForming(t *testing.T) {
 			t.Errorf("pair is %v, epoch %d, right %v", l.r.Stage, l.r.Epoch, l.r.Right)
 		}
 	})
-	t.Run("nobody was heard", func(t *testing.T) { // and nothing but that is said of them
+	t.Run("no host has reported", func(t *testing.T) { // no other precondition is listed for them
 		l := newLeader(t)
 		for _, p := range pair.FormVerdict(l.r, l.w, l.now).Preconditions {
 			if p.Reason != pair.ReasonHostSilent {
@@ -79,7 +79,7 @@ func TestForming(t *testing.T) {
 	})
 }
 
-// TestAnnounce: what agents say of themselves gets into the record, and only when it differs.
+// TestAnnounce checks that an agent's details are recorded only when they change.
 func TestAnnounce(t *testing.T) {
 	l := armedLeader(t)
 	before := l.r.Revision
@@ -99,7 +99,7 @@ func TestAnnounce(t *testing.T) {
 	if l.r.Revision != before+1 {
 		t.Errorf("another instance was announced: %v", l.proposed)
 	}
-	t.Run("primary that has not heard of its new mirror", func(t *testing.T) {
+	t.Run("primary that has not learned of its new mirror", func(t *testing.T) {
 		l := formedLeader(t)
 		l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
 		l.sendReport("a", func(r *pair.Report) { r.Epoch-- })
@@ -113,13 +113,13 @@ func TestAnnounce(t *testing.T) {
 	})
 }
 
-// TestReplacedMirrorIsNotHeard: what was heard of the old one says nothing of the new one.
+// TestReplacedMirrorIsNotHeard checks that the old mirror's report does not count for the new mirror.
 func TestReplacedMirrorIsNotHeard(t *testing.T) {
 	l := formedLeader(t)
 	l.reportNoPromise("b")
 	l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
 	if _, _, hasReport := l.w.SeenOf(l.r, "c", l.now); hasReport {
-		t.Error("c was heard")
+		t.Error("c has reported")
 	}
 	l.reportNoPromise("b")
 	if v := pair.FailoverVerdict(l.r, l.w, l.now); v.Ready() {

@@ -9,8 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// FuzzStep drives a leader through events that nobody honest need have sent, in any order: no party may bring it
-// to break what it promises, or to its end.
+// FuzzStep sends a leader arbitrary events in any order. No input may break an invariant or cause a panic.
 func FuzzStep(f *testing.F) {
 	armed := [][]byte{
 		{hears}, {settles}, {hears, 0, 1}, {settles}, {confirms}, {hears, 0, 0, 0, 1}, {settles}, {hears, 0, 1}, {confirms},
@@ -48,7 +47,7 @@ const (
 	tells
 )
 
-// fuzzLeader is a leader that is told anything, with the record that its commands have made.
+// fuzzLeader is a leader under arbitrary input, with the record that its commands have produced.
 type fuzzLeader struct {
 	t       *testing.T
 	r       pair.Record
@@ -100,7 +99,7 @@ func (l *fuzzLeader) playEvent(s *source) {
 	}
 }
 
-// buildReport is what a host may say, honest or not.
+// buildReport returns an arbitrary report.
 func (l *fuzzLeader) buildReport(s *source) pair.Report {
 	l.seq += choose(s, uint64(1), 0, 1)
 	host := choose(s, l.r.Primary, l.r.Mirror, "c", "")
@@ -132,7 +131,7 @@ func (l *fuzzLeader) buildReport(s *source) pair.Report {
 	case 8:
 		r.Engine = pair.Engine{NotPromotable: "fuzz", LossBound: extreme, ServeIn: -extreme}
 	case 9:
-		// The host is the session's, whatever the agent says.
+		// The session determines the host, regardless of the report.
 		r.Member = pair.Member{Host: host, Instance: choose(s, "", "other", "db"), LinkAddress: choose(s, "", "x:2")}
 	case 10:
 		r.EpochPrimary = choose(s, l.r.Mirror, "c", "")
@@ -140,7 +139,7 @@ func (l *fuzzLeader) buildReport(s *source) pair.Report {
 	return r
 }
 
-// submitRequest has an operator ask for anything; exactly one thing comes of it.
+// submitRequest sends an arbitrary operator's request, which must have exactly one result.
 func (l *fuzzLeader) submitRequest(s *source) {
 	which := s.pick(8)
 	revision, epoch := choose(s, 0, l.r.Revision, l.r.Revision-1, 0), choose(s, pair.Epoch(0), l.r.Epoch, l.r.Epoch+1)
@@ -199,7 +198,7 @@ func (l *fuzzLeader) applyCommand(c pair.Command) {
 	l.step(pair.Applied{Before: before, Body: c.Body})
 }
 
-// step checks what is true of every single step, whoever lied in the events before.
+// step checks the invariants that hold after any input.
 func (l *fuzzLeader) step(ev pair.Event) []pair.Action {
 	l.t.Helper()
 	undecided := l.w.Pending.Active && l.w.Pending.MovesEpoch
@@ -243,7 +242,7 @@ func resolvesPending(ev pair.Event) bool {
 	}
 }
 
-// checkVerdicts asks everything that an operator can ask: each no has a reason.
+// checkVerdicts checks that every failed precondition has a reason.
 func (l *fuzzLeader) checkVerdicts() {
 	for _, v := range pair.Explain(l.r, l.w, l.now) {
 		if v.Question == "" || v.String() == "" || v.OK() && v.Refusal() != nil {

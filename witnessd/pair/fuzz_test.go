@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// source makes choices out of fuzz input. When it is used up every choice is the first one, which is always what
-// an honest party would say.
+// source turns fuzz input into choices. Once it is exhausted it picks the first option, which is always a valid
+// value.
 type source struct{ left []byte }
 
 func (s *source) pick(n int) int {
@@ -85,7 +85,7 @@ const (
 	toNote
 )
 
-// seedHistories are courses that pairs really take.
+// seedHistories returns realistic command sequences.
 func seedHistories() [][]byte {
 	born := [][]byte{{toCreate}, {toAnnounce}, {toAnnounce, 0, 0, 0, 1}, {toBegin}, {toArm}}
 	life := func(lines ...[]byte) []byte { return encodeSteps(append(slices.Clip(born), lines...)...) }
@@ -309,8 +309,7 @@ func checkRecord(t *testing.T, r pair.Record) {
 	}
 }
 
-// checkFacts: each accepted command says one thing, in full, and the end of a change of primary also that it cost too
-// much.
+// checkFacts checks that an accepted command yields one complete fact, plus one for a missed target.
 func checkFacts(t *testing.T, c pair.Command, r pair.Record, facts []pair.Fact) {
 	t.Helper()
 	if len(facts) == 2 && facts[1].Kind == pair.FactTargetMissed && r.Cost.Served {

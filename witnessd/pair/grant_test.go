@@ -233,7 +233,7 @@ func TestRequestNamesTheRevision(t *testing.T) {
 	})
 }
 
-// TestFirstLease: a new primary that hears of its epoch late begins with no lease rather than with a short one.
+// TestFirstLease checks that a new primary that is notified late gets no lease rather than a short one.
 func TestFirstLease(t *testing.T) {
 	for late, want := range map[time.Duration]time.Duration{0: 3 * time.Second, 600 * ms: 2400 * ms, 601 * ms: 0} {
 		l := armedLeader(t)

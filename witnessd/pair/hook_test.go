@@ -210,8 +210,8 @@ func TestFenceVerdict(t *testing.T) {
 		{"watchdog", true, "", true, "a fences at level watchdog, with a watchdog"},
 		{"engine", true, "", true, "a fences at level engine, with a watchdog"},
 		{"engine", false, "not root", false,
-			"a fences at level engine: its agent alone ends service there; why not stronger: not root"},
-		{"", false, "", false, "a fences at level none: its agent alone ends service there"},
+			"a fences at level engine: only its agent can stop writes there; why not stronger: not root"},
+		{"", false, "", false, "a fences at level none: only its agent can stop writes there"},
 	} {
 		l := armedLeader(t)
 		l.sendReport("a", func(r *pair.Report) { r.FenceLevel, r.Watchdog, r.FenceNote = tt.level, tt.watchdog, tt.note })
@@ -227,11 +227,11 @@ func TestFenceVerdict(t *testing.T) {
 	l.sendReport("a", func(r *pair.Report) { r.FenceLevel = "kernel" })
 	l.at(12 * time.Second)
 	if v := pair.FenceVerdict(l.r, l.w, l.now); !v.OK() ||
-		v.Preconditions[0].Detail != "a fences at level kernel; it said so 12s ago" {
+		v.Preconditions[0].Detail != "a fences at level kernel; last reported 12s ago" {
 		t.Errorf("silent: %+v", v)
 	}
 	l.startTerm()
-	if v := pair.FenceVerdict(l.r, l.w, l.now); v.OK() || v.Preconditions[0].Detail != "a has not said how it is fenced" {
+	if v := pair.FenceVerdict(l.r, l.w, l.now); v.OK() || v.Preconditions[0].Detail != "a has not reported its fence level" {
 		t.Errorf("unheard: %+v", v)
 	}
 }

@@ -53,7 +53,8 @@ func newLeader(t *testing.T) *leader {
 	return l
 }
 
-// formedLeader leads a pair that has begun; its grace is over and both hosts have been heard at instant 0.
+// formedLeader returns the leader of a formed pair. Its initial wait is over, and both hosts have reported at
+// instant 0.
 func formedLeader(t *testing.T) *leader {
 	t.Helper()
 	l := newLeader(t)
@@ -87,7 +88,7 @@ func (l *leader) at(d time.Duration) { l.now = l.base.Add(d) }
 
 func (l *leader) after(d time.Duration) { l.now = l.now.Add(d) }
 
-// buildReport is what a healthy agent would say now.
+// buildReport returns a healthy agent's current report.
 func (l *leader) buildReport(h pair.HostID) pair.Report {
 	l.seq++
 	primary := h == l.r.Primary && l.r.Epoch > 0
@@ -110,7 +111,7 @@ func (l *leader) buildReport(h pair.HostID) pair.Report {
 	return r
 }
 
-// sendReport lets a host's agent say what a healthy one would, but for the changes.
+// sendReport delivers a healthy report with the given changes.
 func (l *leader) sendReport(h pair.HostID, changes ...func(*pair.Report)) {
 	r := l.buildReport(h)
 	for _, change := range changes {
@@ -125,7 +126,7 @@ func (l *leader) sendReports(hosts ...pair.HostID) {
 	}
 }
 
-// reportNoPromise is what a mirror says that its primary has left alone for long enough.
+// reportNoPromise delivers the report of a mirror whose promise has expired.
 func (l *leader) reportNoPromise(h pair.HostID) {
 	l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
 }
@@ -146,7 +147,7 @@ func (l *leader) confirmHeartbeat(h pair.HostID, receipt pair.Instant) pair.Answ
 // requestLease asks for a lease now and reports whether it was granted.
 func (l *leader) requestLease(h pair.HostID) bool { return l.confirmHeartbeat(h, l.now).Lease > 0 }
 
-// submitRequest asks an operator's wish and returns the refusal.
+// submitRequest sends an operator's request and returns the refusal, if any.
 func (l *leader) submitRequest(w pair.Wish) *pair.Refusal {
 	l.seq++
 	l.step(pair.Ask{Token: l.seq, Wish: w})
@@ -219,14 +220,14 @@ func (l *leader) resolvePending() {
 	l.step(pair.Applied{Before: before, Body: p.Command.Body})
 }
 
-// startTerm begins a new term: pending proposals are lost, and so is what was heard.
+// startTerm starts a new term, which loses pending proposals and reports.
 func (l *leader) startTerm() {
 	l.term++
 	l.pending, l.due = nil, 0
 	l.w = pair.NewWatch(l.r, l.term, l.now)
 }
 
-// applyCommand is a command that somebody else proposed.
+// applyCommand applies a command that Step did not propose.
 func (l *leader) applyCommand(b pair.Body) *pair.Refusal {
 	before := l.r
 	after, _, err := l.r.Apply(pair.Command{Pair: l.r.ID, Revision: l.r.Revision, Term: l.term, Body: b}, l.term)

@@ -14,14 +14,14 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 		// The story ends when both files hold the policy, at the instant it returns; never: negative.
 		story func(l *leader) time.Duration
 	}{
-		{"both hear at once", func(l *leader) time.Duration { l.sendReports("a", "b"); return 0 }},
-		{"one hears later", func(l *leader) time.Duration {
+		{"both learn at once", func(l *leader) time.Duration { l.sendReports("a", "b"); return 0 }},
+		{"one learns later", func(l *leader) time.Duration {
 			l.sendReports("a")
 			l.at(7 * time.Second)
 			l.sendReports("a", "b")
 			return 7 * time.Second
 		}},
-		{"one never says so", func(l *leader) time.Duration {
+		{"one never reports it", func(l *leader) time.Duration {
 			l.sendReports("a")
 			l.sendReport("b", func(r *pair.Report) { r.Revision-- })
 			return -1
@@ -31,7 +31,7 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 			l.sendReport("b", func(r *pair.Report) { r.Epoch-- })
 			return -1
 		}},
-		{"a new leader counts anew", func(l *leader) time.Duration {
+		{"a new leader counts again", func(l *leader) time.Duration {
 			l.sendReports("a", "b")
 			l.at(2 * time.Second)
 			l.startTerm()
@@ -39,7 +39,7 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 			l.sendReports("a", "b")
 			return 4 * time.Second
 		}},
-		{"another change in between counts anew", func(l *leader) time.Duration {
+		{"another change in between counts again", func(l *leader) time.Duration {
 			l.sendReports("a", "b")
 			l.at(2 * time.Second)
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
@@ -113,7 +113,7 @@ func TestGuardCoversDriftAndFence(t *testing.T) {
 	}
 }
 
-// TestObserve: the witness says once for each epoch what it would have done.
+// TestObserve checks that a would-be failover is recorded once per epoch.
 func TestObserve(t *testing.T) {
 	l := armedLeader(t)
 	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}})

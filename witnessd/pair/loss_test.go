@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFailoverOfAnEngineThatCannotHold: what such an engine may have lost is said, and a strict policy takes nothing
-// that the primary did not vouch for.
+// TestFailoverOfAnEngineThatCannotHold checks that the possible loss is reported, and that a strict policy
+// requires a release.
 func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
 	over := 3 * time.Second
 	bounded := func(r *pair.Report) { r.Engine.LossBound, r.Promise = 3500*ms, 0 }
@@ -22,7 +22,7 @@ func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
 		asked  bool // the precondition is listed
 	}{
 		{"an engine that holds is not asked", func(r *pair.Report) { r.Promise = 0 }, func(*leader) {}, nil, false},
-		{"bounded: promoted, and said", bounded, func(*leader) {}, nil, true},
+		{"bounded: promoted, and reported", bounded, func(*leader) {}, nil, true},
 		{"strict: not without a word", strict, func(*leader) {}, []pair.Reason{pair.ReasonLossNotExcluded}, true},
 		{"strict: on the primary's release", strict, func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.Released, r.Serving = r.Epoch, false })

@@ -22,7 +22,7 @@ type outageWatch struct {
 	// cause is why clients are known to have been refused; empty: they may have noticed nothing, because a restarted
 	// agent does not report service until it has checked a database that kept running.
 	cause string
-	// expected says that the gap precedes the first service of a new primary, and is no outage of its own.
+	// expected means that the gap precedes the first service of a new primary, and is no outage of its own.
 	expected bool
 	reported bool // FactPrimaryDown was proposed
 	ended    Note // the note that awaits recording, if any

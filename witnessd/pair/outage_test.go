@@ -125,8 +125,8 @@ func TestLongOutage(t *testing.T) {
 	}
 }
 
-// TestBreakGlassLeavesNoCost: nobody has measured a break glass, so neither an earlier outage nor the moment in which
-// the host enters the recorded epoch may stand as its cost.
+// TestBreakGlassLeavesNoCost checks that neither an earlier outage nor the switch to the recorded epoch counts as
+// the cost of a break glass, which is not measured.
 func TestBreakGlassLeavesNoCost(t *testing.T) {
 	l := armedLeader(t)
 	l.reportRun("1", true)
@@ -136,7 +136,7 @@ func TestBreakGlassLeavesNoCost(t *testing.T) {
 	}
 	l.after(20 * time.Second)
 	epoch := l.r.Epoch + 1_000_000
-	for range 2 { // the second report was sent before the host heard of the adoption
+	for range 2 { // the second report was sent before the host learned of the adoption
 		l.sendReport("a", func(r *pair.Report) {
 			r.Override, r.Epoch, r.EpochPrimary, r.Serving, r.Engine.Run = true, epoch, "a", true, "3"
 		})

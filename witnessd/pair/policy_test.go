@@ -21,9 +21,9 @@ func TestPolicyRelations(t *testing.T) {
 			p.Lease, p.Guard = 60*time.Second, 300*time.Millisecond
 		}, "clock rates"},
 		"two lost messages stop it": {func(p *pair.Policy) { p.Heartbeat = time.Second }, "three heartbeats"},
-		"mirror time-out too short": {func(p *pair.Policy) { p.MirrorTimeout = time.Millisecond }, "mirror_timeout (1ms)"},
-		"release time-out missing":  {func(p *pair.Policy) { p.ReleaseTimeout = 0 }, "release_timeout (0s)"},
-		"promote time-out missing":  {func(p *pair.Policy) { p.PromoteTimeout = 0 }, "promote_timeout (0s)"},
+		"mirror timeout too short":  {func(p *pair.Policy) { p.MirrorTimeout = time.Millisecond }, "mirror_timeout (1ms)"},
+		"release timeout missing":   {func(p *pair.Policy) { p.ReleaseTimeout = 0 }, "release_timeout (0s)"},
+		"promote timeout missing":   {func(p *pair.Policy) { p.PromoteTimeout = 0 }, "promote_timeout (0s)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := pair.DefaultPolicy()

@@ -43,7 +43,7 @@ func TestPredict(t *testing.T) {
 		{"the witness", as, witness, pair.FateServes, "", "b grants the leases", 0},
 		{"the witness and the primary", as, primaryWitness, pair.FateDown, pair.ReasonWitnessLost, "too few nodes", 0},
 		{"the witness and the mirror", as, mirrorWitness, pair.FateDown, pair.ReasonWitnessLost, "loses both", 0},
-		{"the witness, while the hosts do not hear each other", func(l *leader) {
+		{"the witness, while the hosts do not reach each other", func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.HearsPartner = false })
 		}, witness, pair.FateDown, pair.ReasonWitnessLost, "loses both", 0},
 		{"the witness and the mirror of an exposed primary", sole, mirrorWitness, pair.FateServes, "", "alone", 0},
@@ -54,11 +54,11 @@ func TestPredict(t *testing.T) {
 		{"the primary of a mirror that cannot be promoted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, lost("a"), pair.FateDown, pair.ReasonNotPromotable, "it is a clone", 0},
-		{"nothing, and the primary was not heard of late", func(l *leader) {
+		{"nothing, and the primary was not reporting lately", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.after(time.Minute)
 			l.sendReports("b")
-		}, lost(), pair.FateUnknown, pair.ReasonPrimarySilent, "has not been heard for 1m0s", 0},
+		}, lost(), pair.FateUnknown, pair.ReasonPrimarySilent, "has not reported for 1m0s", 0},
 		{"the primary, in the middle of a switchover", func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }, lost("a"),
 			pair.FateUnknown, pair.ReasonProcedureUnderWay, "switchover", 0},
 		{"nothing, and the primary's database does not start", func(l *leader) {

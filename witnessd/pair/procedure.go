@@ -353,7 +353,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	case w.epochReleased(r):
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
-		b.Cause = fmt.Sprintf("lease of %s expired %v ago, last seen %s", r.Primary,
+		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last seen %s", r.Primary,
 			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastReport(r, r.Primary), now))
 	}
 	return b

@@ -53,7 +53,7 @@ func TestSwitchover(t *testing.T) {
 			l.wantEnded(false, pair.ReasonTimedOut)
 			l.wantEpoch("a", 1)
 		}},
-		{"a new leader counts the step anew", func(l *leader) {
+		{"a new leader counts the step again", func(l *leader) {
 			l.at(20 * time.Second)
 			l.startTerm()
 			l.sendReports("a", "b")
@@ -64,13 +64,13 @@ func TestSwitchover(t *testing.T) {
 			l.sendReports("a", "b")
 			l.wantEnded(false, pair.ReasonTimedOut)
 		}},
-		{"stopped in vain, as the mirror may lack commits: failed and reinstated at once", func(l *leader) {
+		{"stopped without a promotion, as the mirror may lack commits: failed and reinstated at once", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.sendReport("a", withRelease(false))
 			l.wantEnded(false, pair.ReasonReleased)
 			l.wantEpoch("a", 2)
 		}},
-		{"hearsay does not say that it was in vain", func(l *leader) {
+		{"a relayed release does not rule out a promotion", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.sendReports("a")
 			l.sendReport("b", partnerReleased(false))
@@ -114,7 +114,7 @@ func TestSwitchover(t *testing.T) {
 			}
 			l.wantEnded(false, pair.ReasonTimedOut)
 		}},
-		{"new primary is heard, but does not hear: failed when its lease is over", func(l *leader) {
+		{"new primary is reporting, but receives nothing: failed when its lease is over", func(l *leader) {
 			l.sendReport("a", withRelease(true))
 			l.sendReport("b", partnerReleased(true))
 			deaf := func(r *pair.Report) { r.Epoch, r.Revision, r.AskLease, r.Serving = 1, 1, false, false }
@@ -187,7 +187,7 @@ func TestForced(t *testing.T) {
 					l.t.Error("no lease")
 				}
 			}},
-		{"sole and heard, loss not accepted: asked, then given up", []func(*leader){sole}, pair.WishForce{},
+		{"sole and reporting, loss not accepted: asked, then given up", []func(*leader){sole}, pair.WishForce{},
 			pair.ReasonNone, func(l *leader) {
 				l.at(30*time.Second - ms)
 				l.sendReports("a", "b")
@@ -196,7 +196,7 @@ func TestForced(t *testing.T) {
 				l.sendReports("a", "b")
 				l.wantEnded(false, pair.ReasonLossNotAccepted)
 			}},
-		{"sole and heard, then silent: no longer waited for", []func(*leader){sole}, pair.WishForce{AcceptLoss: true, HostOff: "a"},
+		{"sole and reporting, then silent: no longer waited for", []func(*leader){sole}, pair.WishForce{AcceptLoss: true, HostOff: "a"},
 			pair.ReasonNone, func(l *leader) {
 				l.at(3 * time.Second)
 				l.reportNoPromise("b")
@@ -225,7 +225,7 @@ func TestForced(t *testing.T) {
 			pair.ReasonLossNotAccepted, nil},
 		{"sole and silent, no word that it is off: refused", []func(*leader){sole, silent},
 			pair.WishForce{AcceptLoss: true}, pair.ReasonHostOffUnconfirmed, nil},
-		{"sole and silent, but heard by the mirror: refused", []func(*leader){sole, silent, func(l *leader) { l.sendReports("b") }},
+		{"sole and silent, but reachable from the mirror: refused", []func(*leader){sole, silent, func(l *leader) { l.sendReports("b") }},
 			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimaryHeard, nil},
 		{"another host stated off: refused", []func(*leader){sole, silent}, pair.WishForce{AcceptLoss: true, HostOff: "b"},
 			pair.ReasonBadSpec, nil},
@@ -254,7 +254,7 @@ func TestForced(t *testing.T) {
 				l.reportNoPromise("b")
 				l.wantEpoch("b", 2)
 			}},
-		{"stated off, but the mirror hears it after all: fails", []func(*leader){sole, silent},
+		{"stated off, but the mirror reaches it after all: fails", []func(*leader){sole, silent},
 			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				for range 30 {
 					l.after(time.Second)
@@ -263,7 +263,7 @@ func TestForced(t *testing.T) {
 				l.wantEnded(false, pair.ReasonTimedOut)
 				l.wantEpoch("a", 1)
 			}},
-		{"stated off, but this leader hears it after all: fails", []func(*leader){sole, silent},
+		{"stated off, but this leader reaches it after all: fails", []func(*leader){sole, silent},
 			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				for range 60 {
 					l.after(time.Second)
@@ -273,7 +273,7 @@ func TestForced(t *testing.T) {
 				l.wantEnded(false, pair.ReasonTimedOut)
 				l.wantEpoch("a", 1)
 			}},
-		{"stated off, but it has not heard of its mirror: refused", []func(*leader){sole, func(l *leader) {
+		{"stated off, but it has not learned of its mirror: refused", []func(*leader){sole, func(l *leader) {
 			l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
 			l.after(4 * time.Second)
 			l.reportNoPromise("c")
@@ -300,7 +300,7 @@ func TestForced(t *testing.T) {
 				l.wantEnded(false, pair.ReasonFenceFailed)
 				l.wantEpoch("a", 1)
 			}},
-		{"fencing command says nothing: nothing moves", []func(*leader){sole, silent},
+		{"fencing command reports nothing: nothing moves", []func(*leader){sole, silent},
 			pair.WishForce{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
@@ -358,7 +358,7 @@ func TestExposeWhileWithheld(t *testing.T) {
 	}
 }
 
-// TestOperatorDecidesOnWhatHeSaw: the wish names revision and epoch, and a change of either refuses it.
+// TestOperatorDecidesOnWhatHeSaw checks that a request with an outdated revision or epoch is refused.
 func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -451,8 +451,8 @@ func TestRemove(t *testing.T) {
 	})
 }
 
-// TestRelief: a primary whose agent is well and whose database does not serve keeps its leases forever; they are
-// taken from it, if the mirror can take over.
+// TestRelief checks that a healthy agent whose database does not serve loses its leases if the mirror can take
+// over.
 func TestRelief(t *testing.T) {
 	idle := func(r *pair.Report) { r.Serving = false }
 	for _, test := range []struct {

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// oracle drives a leader at random, and keeps what an observer knows of its past.
+// oracle drives a leader at random and tracks its history independently.
 type oracle struct {
 	t *rapid.T
 	r pair.Record
@@ -21,7 +21,7 @@ type oracle struct {
 	pending *pair.Propose
 
 	leaseEnd pair.Instant // of the latest lease that any leader granted to the present primary
-	released bool         // the present primary has said so
+	released bool         // reported by the current primary
 	all      bool         // ... with everything on the mirror
 }
 
@@ -70,7 +70,7 @@ func (c *oracle) step(ev pair.Event) {
 	}
 }
 
-// checkProposal checks a proposal against the notebook.
+// checkProposal checks a proposal against the oracle.
 func (c *oracle) checkProposal(p pair.Propose) {
 	if p.Command.Revision != c.r.Revision || p.Command.Term != c.term {
 		c.t.Fatalf("proposed for revision %v in term %d", p.Command.Revision, p.Command.Term)
@@ -87,7 +87,7 @@ func (c *oracle) checkProposal(p pair.Propose) {
 	case !c.released && c.now < c.leaseEnd:
 		c.t.Fatalf("promoted %v before a lease ends", c.leaseEnd.Sub(c.now))
 	case !hasReport || m.Promise > 0 || m.TermHeard != c.term || m.Epoch != c.r.Epoch || !m.Engine.Promotable:
-		c.t.Fatalf("promoted a mirror that says %+v", m)
+		c.t.Fatalf("promoted a mirror that reports %+v", m)
 	case c.r.Right == pair.RightSole && !b.Forced && !(c.released && c.all):
 		c.t.Fatal("promoted over a sole primary that has not handed everything over")
 	case c.r.Mode != pair.ModeAutomatic && c.r.Procedure == nil:
@@ -157,7 +157,7 @@ func TestLeaderKeepsTheRules(t *testing.T) {
 	})
 }
 
-// randomActions are what can befall a leader.
+// randomActions returns the inputs that a leader can get.
 func (c *oracle) randomActions() map[string]func(*rapid.T) {
 	return map[string]func(*rapid.T){
 		"heard": func(t *rapid.T) {

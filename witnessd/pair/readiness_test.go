@@ -24,7 +24,7 @@ func TestFailedCheck(t *testing.T) {
 			t.Errorf("a check fails on %s: obstacle %+v", host, blocked)
 		}
 		if pair.Explain(l.r, l.w, l.now)[0].Ready() {
-			t.Errorf("a check fails on %s, and explain says ready", host)
+			t.Errorf("a check fails on %s, and explain reports ready", host)
 		}
 		if p := pair.Predict(l.r, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{lost: true}}); p.Fate != pair.FateUnknown {
 			t.Errorf("a check fails on %s, and the loss of %s is predicted as %+v", host, lost, p)

@@ -20,7 +20,7 @@ func partnerReleased(everything bool) func(*pair.Report) {
 	}
 }
 
-// TestRelease is the witness's half of rule R9: nobody waits for what was given back.
+// TestRelease is the witness's half of rule R9: the leases of a released epoch are not waited for.
 func TestRelease(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -34,7 +34,7 @@ func TestRelease(t *testing.T) {
 			l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
 		}, 2, "b"},
 		{"told by the mirror: promoted at once", func(l *leader) { l.sendReport("b", partnerReleased(false)) }, 2, "b"},
-		{"told, but the mirror has not heard: its promise is waited for", func(l *leader) {
+		{"told, but the mirror has not been notified: its promise is waited for", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.sendReports("b")
 		}, 1, "a"},
@@ -83,7 +83,7 @@ func TestRelease(t *testing.T) {
 			l.at(3*time.Second + ms)
 			l.tick()
 		}, 1, "a"},
-		{"a new leader hears of it anew", func(l *leader) {
+		{"a new leader learns of it again", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.startTerm()
 			l.sendReport("b", partnerReleased(false))

@@ -84,7 +84,7 @@ func TestAdoption(t *testing.T) {
 		l.applyCommand(pair.Restore{Generation: 1})
 		wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: "z"}), pair.ReasonBadSpec)
 	})
-	t.Run("what was heard before the restore does not count", func(t *testing.T) {
+	t.Run("what was reported before the restore does not count", func(t *testing.T) {
 		l := armedLeader(t)
 		l.applyCommand(pair.Restore{Generation: 1})
 		l.at(time.Minute)
@@ -95,7 +95,7 @@ func TestAdoption(t *testing.T) {
 	})
 }
 
-// TestRestoredFromItsFirstMoments: the record says forming, and the agents know better.
+// TestRestoredFromItsFirstMoments restores a forming record for agents that already know an epoch.
 func TestRestoredFromItsFirstMoments(t *testing.T) {
 	l := newLeader(t)
 	l.applyCommand(pair.Restore{Generation: 1})
@@ -119,7 +119,8 @@ func TestRestoredFromItsFirstMoments(t *testing.T) {
 	l.wantEpoch("b", 5)
 }
 
-// TestAhead is the end of R15: a leader that hears of more than its record holds decides nothing, and says so once.
+// TestAhead is the last part of R15: a leader whose record is behind an agent decides nothing, and records that
+// once.
 func TestAhead(t *testing.T) {
 	for name, more := range map[string]func(*pair.Report){
 		"epoch":    func(r *pair.Report) { r.Epoch++ },
@@ -145,7 +146,7 @@ func TestAhead(t *testing.T) {
 					t.Errorf("answered %+v to %s", a, h)
 				}
 			}
-			// When the agent says otherwise, it was another one, and the pair goes on.
+			// Decisions resume when the host no longer reports a later state.
 			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		})

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// reportShared is a host that has taken on, or refused, what is shared now.
+// reportShared reports that a host has applied or rejected the shared configuration.
 func (l *leader) reportShared(h pair.HostID, refused ...string) {
 	l.sendReport(h, func(r *pair.Report) {
 		r.Shared = pair.SharedState{Revision: l.r.Shared.Revision, Refused: refused}
@@ -59,7 +59,7 @@ func TestShare(t *testing.T) {
 			l.after(ms)
 			l.reportShared("a")
 			l.wantShared("2MB", false)
-			l.reportShared("b", "it does not suit me") // days later: nobody takes back what the other host has worked with
+			l.reportShared("b", "it does not suit me") // a late rejection does not roll back the other host
 			l.wantShared("2MB", false)
 		}},
 		{"nobody takes it", func(l *leader) {
@@ -135,7 +135,7 @@ func withRun(id string, changes ...func(*pair.Report)) func(*pair.Report) {
 	}
 }
 
-// TestRestart: each database restarts once, whoever leads.
+// TestRestart checks that each database restarts once, even across leader changes.
 func TestRestart(t *testing.T) {
 	away := func(r *pair.Report) { r.Engine.Following, r.Engine.Promotable = false, false }
 	for _, test := range []struct {
@@ -169,7 +169,7 @@ func TestRestart(t *testing.T) {
 			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		}},
-		{"the mirror does not start anew: the primary goes on", false, func(l *leader) {
+		{"the mirror does not restart: the primary goes on", false, func(l *leader) {
 			for at := time.Second; at <= 60*time.Second; at += time.Second {
 				l.at(at)
 				l.sendReport("a", withRun("a1"))

@@ -36,15 +36,15 @@ func TestFailoverVerdict(t *testing.T) {
 			l.at(over)
 			l.sendReport("b", func(r *pair.Report) { r.Promise = ms })
 		}, []pair.Reason{pair.ReasonPromiseOutstanding}, true},
-		{"mirror not heard by this leader", func(l *leader) { l.startTerm(); l.after(over) },
+		{"mirror not reporting to this leader", func(l *leader) { l.startTerm(); l.after(over) },
 			[]pair.Reason{pair.ReasonMirrorSilent}, false},
 		{"mirror silent for more than a lease", func(l *leader) { l.reportNoPromise("b"); l.at(over + ms) },
 			[]pair.Reason{pair.ReasonMirrorSilent}, false},
-		{"mirror has not heard this leader's term", func(l *leader) {
+		{"mirror does not know this leader's term", func(l *leader) {
 			l.at(over)
 			l.sendReport("b", func(r *pair.Report) { r.TermHeard--; r.Promise = 0 })
 		}, []pair.Reason{pair.ReasonMirrorNotHeardTerm}, false},
-		{"mirror has not heard this epoch", func(l *leader) {
+		{"mirror does not know this epoch", func(l *leader) {
 			l.applyCommand(pair.Reinstate{})
 			l.after(over)
 			l.sendReport("b", func(r *pair.Report) { r.Epoch--; r.Promise = 0 })
@@ -116,7 +116,7 @@ func (l *leader) dropPending() {
 		l.t.Fatal("nothing is pending")
 	}
 	l.pending = nil
-	// Not Dropped: that would decide anew.
+	// Dropped would trigger a new decision.
 	l.w.Pending = pair.Pending{}
 }
 
@@ -154,7 +154,7 @@ func TestSwitchoverVerdict(t *testing.T) {
 	})
 }
 
-// TestSilentHost: nothing that a silent host has said before lets a precondition hold.
+// TestSilentHost checks that a stale report satisfies no precondition.
 func TestSilentHost(t *testing.T) {
 	for _, silent := range []pair.HostID{"a", "b"} {
 		l := armedLeader(t)
@@ -168,7 +168,7 @@ func TestSilentHost(t *testing.T) {
 				}
 			}
 		}
-		if v := pair.DrillVerdict(l.r, l.w, l.now); !strings.Contains(v.String(), string(silent)+" has not been heard for 4s (limit 3s)") {
+		if v := pair.DrillVerdict(l.r, l.w, l.now); !strings.Contains(v.String(), string(silent)+" has not reported for 4s (limit 3s)") {
 			t.Errorf("a drill: %v", v)
 		}
 	}
@@ -207,11 +207,11 @@ func TestSeenOf(t *testing.T) {
 		t.Errorf("got %v, %v, %v", r.Host, ago, hasReport)
 	}
 	if _, _, hasReport := l.w.SeenOf(l.r, "z", l.now); hasReport {
-		t.Error("a stranger was heard")
+		t.Error("a stranger has reported")
 	}
 }
 
-// TestServeIn: who asks whether the mirror can be promoted hears how long it would take until it serves.
+// TestServeIn checks that the verdict includes the mirror's expected time to serve.
 func TestServeIn(t *testing.T) {
 	l := armedLeader(t)
 	l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 27200 * time.Millisecond })

@@ -210,7 +210,7 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 		"new field":        {snapshotOf(t, header, newField), "upgrade this node"},
 		"something else":   {[]byte("SQLite format 3\x00"), "not a witness's snapshot"},
 		"nothing in it":    {snapshotOf(t), "damaged"},
-		"endless part":     {endless, "a length of 2147483648 bytes"},
+		"endless part":     {endless, "invalid length of 2147483648 bytes"},
 		"no header":        {snapshotOf(t, node), "one header"},
 		"two headers":      {snapshotOf(t, header, header), "one header"},
 		"one node twice":   {snapshotOf(t, header, node, node), "node w after node w"},

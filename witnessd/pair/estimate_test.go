@@ -48,7 +48,7 @@ func TestEstimate(t *testing.T) {
 			})
 		}, 0, 9 * time.Second, [2]string{"right is sole", "b had fallen behind before the agent of a started"}},
 		{"exposed, by an agent that does not say it", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
-			0, 0, [2]string{"right is sole", "a does not say what b lacks"}},
+			0, 0, [2]string{"right is sole", "a does not report the replication lag of b"}},
 		{"paused, with a mirror that has everything", func(l *leader) {
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })

@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/vip"
 )
 
-// openAddresses takes over the instance's virtual addresses where the former start has left them. What nobody decides
-// about stays where it is.
+// openAddresses takes over the instance's virtual IPs as the previous agent process left them. The addresses of
+// an unmanaged instance are not touched.
 func (a *Agent) openAddresses(ctx context.Context, i *instance) {
 	o := vip.Options{
 		Addresses: i.config.VIP.Prefixes(), Interface: i.config.VIP.Interface, Clock: a.clock, Logger: i.log,
@@ -23,9 +23,9 @@ func (a *Agent) openAddresses(ctx context.Context, i *instance) {
 	i.vip = vip.Open(ctx, o)
 }
 
-// dropAddresses takes the virtual addresses from this host.
+// dropAddresses removes the virtual IPs from this host.
 func (i *instance) dropAddresses(ctx context.Context) {
 	if err := i.vip.Drop(); err != nil {
-		i.log.WarnContext(ctx, "virtual addresses were not given up at once", "error", err)
+		i.log.WarnContext(ctx, "could not remove the virtual IPs immediately", "error", err)
 	}
 }

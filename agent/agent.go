@@ -29,7 +29,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Options are the seams of the agent: what a whole-system test replaces. The zero value is production.
+// Options holds the dependencies that whole-system tests replace. The zero value is for production.
 type Options struct {
 	Clock   func() hold.Instant // the host's boot-time clock
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
@@ -37,7 +37,7 @@ type Options struct {
 	Engines map[string]engine.Engine // by instance name, instead of those the configuration names
 	Lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 	Kernel  func(ctx context.Context, o fence.KernelOptions) (kernelFence, error)
-	// Identity replaces what the configuration's files say of who this host is.
+	// Identity overrides the certificate files named in the configuration.
 	Identity *identity.Keeper
 	Version  string
 	Logger   *slog.Logger
@@ -60,25 +60,25 @@ type Agent struct {
 	incarnation string // of this boot of this machine
 	started     hold.Instant
 	isCopy      bool     // see markCopy; owned by the loop
-	place       []string // where the host stands
+	place       []string // the host's topology labels
 
-	kernel    kernelFence // nil: there is none,
-	kernelBad error       // and this is why
+	kernel    kernelFence // nil if unavailable
+	kernelBad error       // why kernel is nil
 	names     *names
-	users     map[string]uint32 // whom the databases run as, by instance
+	users     map[string]uint32 // the databases' user IDs, by instance
 	hooks     *hook.Runner
 	programs  *programs
 	watchdog  *watchdog.Watchdog
-	guarded   atomic.Bool // a guard was seen a moment ago
+	guarded   atomic.Bool // the watchdog process was running at the last check
 	own       *certificate.Own
-	atEnd     bool // the unit ends service when this agent is dead and its right has run out
+	atEnd     bool // the systemd unit fences when the agent is dead and its lease has expired
 
 	instances  []*instance
 	witness    *link.Witness
 	partners   *link.Partners
 	events     chan event
 	stopped    chan struct{} // closed when the loop has ended
-	failed     chan error    // background work that the agent is of no use without
+	failed     chan error    // receives the error of an essential background task
 	background sync.WaitGroup
 
 	// Owned by the loop.
@@ -92,7 +92,7 @@ type Agent struct {
 	reg     *prometheus.Registry
 }
 
-// ErrUnsafe says that the agent can no longer keep a promise over a restart and has fenced its databases.
+// ErrUnsafe means that the agent could not persist its safety state and has fenced its databases.
 var ErrUnsafe = errors.New("agent cannot keep its promises")
 
 // New prepares an agent: directories, identity and engines. Nothing is started yet.
@@ -125,7 +125,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	a.reg.MustRegister(a.own.Gauges()...)
 	for _, dir := range []string{c.StateDir, c.RunDir} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, fmt.Errorf("make directory %s: %w", dir, err)
+			return nil, fmt.Errorf("create directory %s: %w", dir, err)
 		}
 	}
 	if a.id, err = a.memory.AgentID(); err != nil {
@@ -143,7 +143,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	return a, nil
 }
 
-// alarm is by the agent's clock. Where a test has one of its own, the kernel has no timer for it.
+// newAlarm returns a timer on the agent's clock. A test clock has no kernel timer, so it is polled.
 func (a *Agent) alarm() clock.Alarm[hold.Instant] {
 	if a.opts.Clock != nil {
 		return clock.Polling(a.clock)
@@ -154,9 +154,9 @@ func (a *Agent) alarm() clock.Alarm[hold.Instant] {
 // atEndVariable is set by a unit that runs `witness-agent fence at-end` when the agent has ended.
 const atEndVariable = "WITNESS_AGENT_AT_END"
 
-// Run works until ctx ends. Then databases are left as they are, for the next start to take over within the
-// lease; the error is nil. It also returns nil after ShutDown. ErrUnsafe means that a promise can no longer be kept and
-// service was ended.
+// Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
+// process can take over within the lease. Run also returns nil after ShutDown. ErrUnsafe means that safety state
+// could not be persisted and the databases were fenced.
 func (a *Agent) Run(ctx context.Context) error {
 	lock, err := a.memory.Lock()
 	if err != nil {
@@ -172,7 +172,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.programs = openPrograms(ctx, a.config, filepath.Join(a.config.StateDir, "program"), a.log,
 		func() { a.post(nudge{}) })
 	defer a.programs.runner.Close()
-	// Before anything is looked at or started: no client comes in from here on without a right.
+	// This precedes every health check and database start: from here on, clients connect only under a write lease.
 	if err := a.openKernel(ctx); err != nil {
 		return err
 	}
@@ -230,23 +230,23 @@ func (a *Agent) openInstances(ctx context.Context) error {
 func (a *Agent) openWatchdog(ctx context.Context) {
 	w, err := watchdog.Open(watchdog.Options{Device: a.config.Fence.WatchdogDevice, Logger: a.log})
 	if err != nil {
-		a.log.ErrorContext(ctx, "watchdog is not in force", "error", err)
+		a.log.ErrorContext(ctx, "watchdog is not active", "error", err)
 	}
 	a.watchdog = w
 }
 
-// warnOfOthers says who else can tell this agent what to do.
+// warnIfInsecure logs a warning if other users or hosts can control this agent.
 func (a *Agent) warnOfOthers(ctx context.Context) {
 	if err := identity.Closed(a.config.File); err != nil {
-		a.log.WarnContext(ctx, "others may change the configuration, and so what this agent does", "error", err)
+		a.log.WarnContext(ctx, "other users can modify the configuration and so control this agent", "error", err)
 	}
 	if a.config.Insecure {
-		a.log.WarnContext(ctx, "INSECURE: started with --insecure, so anybody who reaches a port of this agent, or of "+
-			"the witness, can pretend to be anybody, and stop or fail over databases")
+		a.log.WarnContext(ctx, "INSECURE: started with --insecure, so anyone who can reach a port of this agent or of "+
+			"the witness can impersonate any identity, and stop or fail over databases")
 	}
 }
 
-// sayLevels says at the start of the agent how the rights of its instances end.
+// logStartup logs the agent's start and each instance's fence level.
 func (a *Agent) sayLevels(ctx context.Context) {
 	a.log.InfoContext(ctx, "agent started", "host", a.config.Host, "instances", len(a.instances), "start", a.start)
 	for _, i := range a.instances {
@@ -284,20 +284,20 @@ func (a *Agent) connect(ctx context.Context, listener net.Listener) {
 		OnStranger: func(partner string) { a.post(partnerStranger{partner}) }, OnDescribe: a.describe,
 		OnPassword: a.password,
 	})
-	a.partners.SetPeers(a.partnerAddresses()) // a partner that calls before the first heartbeat is no stranger
+	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.report(ctx, "witness sessions", a.witness.Run(ctx)) })
 	a.background.Go(func() { a.report(ctx, "partner links", a.partners.Run(ctx)) })
 	a.background.Go(func() { a.report(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
 	a.background.Go(func() { a.compareHosts(ctx) })
 }
 
-// report ends the agent when what it needs has ended: a new start may do better, and an agent that goes on
-// without its sessions looks well and is not.
+// exitOnError stops the agent when an essential background task fails. A restart may help, whereas an agent that
+// kept running without its sessions would wrongly appear healthy.
 func (a *Agent) report(ctx context.Context, what string, err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
-	a.log.ErrorContext(ctx, "background work ended", "what", what, "error", err)
+	a.log.ErrorContext(ctx, "background task failed", "what", what, "error", err)
 	select {
 	case a.failed <- fmt.Errorf("%s: %w", what, err):
 	default:

@@ -9,18 +9,18 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 )
 
-// answered takes an answer of the witness in, for all pairs of the host.
+// handleAnswer applies the witness's answer to all pairs of the host.
 func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 	b := &a.beat
 	sent, ours := b.sent[answer.Sequence]
 	if !ours {
-		return nil // answered already by another way, or too old to matter
+		return nil // already answered through another node, or too old to matter
 	}
 	delete(b.sent, answer.Sequence)
 	b.schedule.Answered(sent)
 	if answer.Sequence > b.termOf {
 		b.termOf = answer.Sequence
-		// The new leader must hear that it was heard (rule R5).
+		// Acknowledge the new leader's term immediately (rule R5).
 		b.now = b.now || answer.Term != b.term
 		b.term = answer.Term
 		b.followInterval(answer)
@@ -48,7 +48,7 @@ func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {
 	i := a.byPair(p.Pair)
 	if i != nil && !p.Mute && i.name != p.Instance {
-		// Another instance of this host has taken the mirror's place: what the former one has must not count for it.
+		// Another instance on this host has replaced the mirror. It must not inherit the old instance's state.
 		if err := a.removed(ctx, p.Pair); err != nil {
 			return err
 		}
@@ -74,14 +74,14 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 		i.log.InfoContext(ctx, "instance belongs to pair", "pair", p.Name, "id", p.Pair)
 	}
 	if i.silent(a.clock()) {
-		return nil // a lost host hears nothing either
+		return nil // a drill simulates a lost host, which receives nothing either
 	}
 	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
 		return a.step(ctx, i, hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
 	}
 	a.hooks.Confirm(i.name, p.HooksRecorded)
 	if p.Mute || i.state.File.Duplicate {
-		return nil // R11: nothing was said
+		return nil // R11: a mute answer carries no information
 	}
 	i.shared.take(p.Pair, p.Shared)
 	i.rehearse(ctx, p, sent, a.clock())
@@ -91,7 +91,7 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 	return a.step(ctx, i, says)
 }
 
-// removed forgets a pair that is a tombstone now.
+// forgetPair stops managing a pair that was removed.
 func (a *Agent) removed(ctx context.Context, pair string) error {
 	i := a.byPair(pair)
 	if i == nil {
@@ -102,7 +102,7 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 		return err
 	}
 	i.former.leave(ctx, a.config.Host, i.name, left, a.clock())
-	// First, because without its file the next start would know of no instance to let go of.
+	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
 	i.letGoKernel(ctx)
 	i.vip.LetGo()
 	if err := i.file.Remove(); err != nil {
@@ -112,15 +112,15 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 		i.log.WarnContext(ctx, "forget pair", "error", err)
 	}
 	i.setManaged(false)
-	i.pools.Resume() // nobody would later
+	i.pools.Resume() // nothing else would resume them
 	i.shared.take("", nil)
-	a.beat.partners = true // one less may open links here
-	// What runs here is nobody's business now: a right that was timed must not end it later.
+	a.beat.partners = true // the former partner may no longer connect
+	// The database is unmanaged now, so the expiry of its last lease must not fence it.
 	i.fence.Renew(0, true)
 	return nil
 }
 
-// tellIfUnpaired says once, in words, why an agent that works has nothing to do.
+// warnIfUnpaired logs once that the agent is idle because the host is in no pair.
 func (a *Agent) tellIfUnpaired(ctx context.Context, answer link.Answer) {
 	if len(answer.Pairs) > 0 {
 		a.beat.told = false
@@ -133,7 +133,7 @@ func (a *Agent) tellIfUnpaired(ctx context.Context, answer link.Answer) {
 	}
 }
 
-// sessionChanged tells an operator about sessions that a node refuses.
+// handleSessionState records and logs changes of a witness session.
 func (a *Agent) sessionChanged(ctx context.Context, s link.SessionState) {
 	if a.beat.refused == nil {
 		a.beat.refused = map[string]string{}
@@ -152,14 +152,14 @@ func (a *Agent) sessionChanged(ctx context.Context, s link.SessionState) {
 // reasonStopping is what a node answers while it stops.
 const reasonStopping = "STOPPING"
 
-// tellSession keeps apart what an operator must mend from a node that is merely away, which concerns no pair.
+// logSessionFailure logs a refusal as an error. An unreachable node affects no pair, so it is only informational.
 func (a *Agent) tellSession(ctx context.Context, s link.SessionState) {
 	log := a.log.With("endpoint", s.Endpoint, "reason", s.Reason, "detail", s.Detail)
 	switch {
 	case away(s.Reason):
-		log.InfoContext(ctx, "node of the witness is away")
+		log.InfoContext(ctx, "witness node is unreachable")
 	case s.Reason == link.ReasonTLS:
-		log.ErrorContext(ctx, "no session with a node of the witness, because of certificates")
+		log.ErrorContext(ctx, "cannot connect to a witness node because of certificates")
 	default:
 		log.ErrorContext(ctx, "witness refuses this agent")
 	}
@@ -167,7 +167,7 @@ func (a *Agent) tellSession(ctx context.Context, s link.SessionState) {
 
 func away(reason string) bool { return reason == link.ReasonNotReached || reason == reasonStopping }
 
-// tellPartner tells of a partner that refuses this host; one that is away shows in the pair.
+// logPartnerState logs a partner's refusal. An unreachable partner already shows in the pair's status.
 func (a *Agent) tellPartner(s link.SessionState) {
 	if !s.Up && !s.Forgotten && !away(s.Reason) {
 		a.log.Warn("no link to the partner's agent", "partner", s.Node, "endpoint", s.Endpoint, "reason", s.Reason,
@@ -196,8 +196,9 @@ func (a *Agent) partnerAnswered(ctx context.Context, e partnerAnswer) error {
 	return nil
 }
 
-// strangerTo takes in that a partner's agent lives and knows of no pair with this host, as that of a primary may which
-// was cut from the witness when its mirror was replaced: an operator who takes it for lost must hear that it is not.
+// handleNotPartner records that the partner's agent is alive but knows no pair with this host. This happens to a
+// primary that was cut off from the witness while its mirror was replaced. An operator who considers that primary
+// lost must learn that it is running.
 func (a *Agent) strangerTo(ctx context.Context, partner string) error {
 	for _, i := range a.instances {
 		if !i.managed || i.state.File.Peer.Host != partner {
@@ -211,7 +212,7 @@ func (a *Agent) strangerTo(ctx context.Context, partner string) error {
 	return nil
 }
 
-// partnerAsked answers a partner's request for every pair in it that this host knows.
+// handlePartnerRequest answers a partner's request for every pair in it that this host knows.
 func (a *Agent) partnerAsked(ctx context.Context, e partnerAsk) error {
 	var answers []hold.Says
 	for _, says := range e.says {
@@ -232,13 +233,13 @@ func (a *Agent) partnerAsked(ctx context.Context, e partnerAsk) error {
 	return nil
 }
 
-// unpaired lists the refused sessions and unknown pairs, for the status page.
+// listProblems returns the failed sessions and unknown pairs, for the status page.
 func (a *Agent) troubles() []string {
 	var list []string
 	for endpoint, reason := range a.beat.refused {
 		switch {
 		case away(reason):
-			list = append(list, endpoint+" is away: "+reason)
+			list = append(list, endpoint+" is unreachable: "+reason)
 		case reason != "":
 			list = append(list, endpoint+" refuses this agent: "+reason)
 		}

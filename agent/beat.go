@@ -13,45 +13,45 @@ import (
 	"github.com/witnessd/witnessd/internal/reporting"
 )
 
-// firstInterval is the heartbeat of an agent that has not heard any pair's policy yet.
+// firstInterval is the heartbeat interval until a pair's policy is known.
 const firstInterval = 500 * time.Millisecond
 
-// minGap bounds how often "now" may be said: a burst of changes is told in a few heartbeats.
+// minSendInterval limits the rate of immediate heartbeats, so that a burst of changes is batched.
 const minGap = 5 * time.Millisecond
 
-// sentKept bounds the memory of unanswered heartbeats. An answer to an older one could grant only a lease that
-// is nearly over.
+// maxUnanswered limits how many unanswered heartbeats are tracked. An answer to an older one could only grant a
+// lease that has nearly expired.
 const sentKept = 64
 
-// beat is the rhythm of the heartbeats to the witness. It is owned by the loop.
+// heartbeatState schedules heartbeats to the witness and tracks their answers. The loop owns it.
 type beat struct {
 	sequence       uint64
-	term           uint64 // of the answer to the heartbeat termOf, the newest that was answered;
-	termOf         uint64 // not the highest one: a restored witness counts from lower
+	term           uint64 // from the newest answer; not the highest term, which a restore can lower
+	termOf         uint64 // sequence number of that answer
 	last           hold.Instant
 	schedule       reporting.Schedule[hold.Instant]
-	reportInterval time.Duration           // as the witness named it last
+	reportInterval time.Duration           // from the latest answer
 	reported       []link.PairReport       // in the last heartbeat
 	sent           map[uint64]hold.Instant // unanswered, by sequence
-	now            bool                    // send without waiting for the beat
+	now            bool                    // send without waiting for the schedule
 	partners       bool
-	linked         hold.Instant // when partners were last sent to; news for the witness must not put that off
+	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
 	reply          hold.Says
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
 	keepReporting  bool                   // as if urgent, see followInterval
-	told           bool                   // the operator was told that the host is in no pair
+	told           bool                   // warnIfUnpaired has logged its warning
 	refused        map[string]string      // by endpoint: why the session is refused
 }
 
 type unknownPair struct{ name, instance string }
 
-// peerBeat is the rhythm towards one partner host.
+// partnerRequests tracks the unanswered requests to one partner host.
 type peerBeat struct {
 	sequence uint64
 	sent     map[uint64]hold.Instant
 }
 
-// interval is the heartbeat of the pair that has the shortest one.
+// heartbeatInterval returns the shortest heartbeat interval among the host's pairs.
 func (a *Agent) interval() time.Duration {
 	shortest := time.Duration(0)
 	for _, i := range a.instances {
@@ -93,12 +93,12 @@ func sameState(a, b link.PairReport) bool {
 	return reflect.DeepEqual(a, b) // also covers fields that are added later
 }
 
-// sendDue sends what is due: the beat's, or at once what a decision asked for.
+// sendDue sends the heartbeats that are scheduled or were requested by a decision.
 func (a *Agent) sendDue(now hold.Instant) {
 	b := &a.beat
 	every, cadence := a.interval(), a.cadence(now)
 	witness, partners := b.schedule.Next(cadence), b.linked.Add(every)
-	// Whoever is due takes along who is nearly due, so that both beats come to fall together.
+	// When one heartbeat is due, also send the other if it is nearly due, so that the schedules converge.
 	soon := now
 	if min(witness, partners) <= now {
 		soon = now.Add(every / 2)
@@ -123,7 +123,7 @@ func (a *Agent) sendDue(now hold.Instant) {
 	}
 }
 
-// nextBeat is when sendDue has something to send, if nothing happens before.
+// nextSendTime returns when sendDue next has something to send, barring new events.
 func (a *Agent) nextBeat(now hold.Instant) hold.Instant {
 	b := &a.beat
 	if b.now {
@@ -174,7 +174,7 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 		if i.managed {
 			r.Report = i.state.Report(now)
 			if r.Request == hold.RequestArm && !i.mayArm() {
-				r.Request = hold.RequestNone // with the next beat
+				r.Request = hold.RequestNone // retried with the next heartbeat
 			}
 		} else {
 			r.Engine, r.Duplicate = i.lastSeen, a.isCopy
@@ -209,8 +209,8 @@ func (a *Agent) member(i *instance) link.Member {
 	}
 }
 
-// partnerAddresses are the hosts that share a pair with this one, and how they are called; empty: nobody knows yet, and
-// they may call.
+// partnerAddresses returns the link address of each partner host. An address is empty while unknown; that partner
+// may still connect to this host.
 func (a *Agent) partnerAddresses() map[string]string {
 	addresses := map[string]string{}
 	for _, i := range a.instances {
@@ -221,7 +221,7 @@ func (a *Agent) partnerAddresses() map[string]string {
 	return addresses
 }
 
-// sendPartners sends each partner host what concerns the pairs shared with it.
+// sendPartners sends each partner host the state of the pairs shared with it.
 func (a *Agent) sendPartners(now hold.Instant) {
 	says := map[string][]hold.Says{}
 	for _, i := range a.instances {

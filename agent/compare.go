@@ -9,11 +9,10 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 )
 
-// compareEvery is how often a partner is asked whether what it said of its instance has changed. The question and
-// "no" take some hundred bytes.
+// compareInterval is how often the partner's configuration is polled. An unchanged one costs a few hundred bytes.
 const compareEvery = 2 * time.Second
 
-// compareHosts hands each engine that can compare what the partner's says of itself, until ctx ends.
+// run passes the partner's configuration to each engine that detects drift, until ctx is canceled.
 func (a *Agent) compareHosts(ctx context.Context) {
 	ticker := time.NewTicker(compareEvery)
 	defer ticker.Stop()
@@ -32,7 +31,8 @@ func (a *Agent) compareHosts(ctx context.Context) {
 	}
 }
 
-// compareWithPartner goes by what was said last while the partner is not reached: its files have hardly changed.
+// compareWithPartner keeps the last known configuration while the partner is unreachable: it is unlikely to
+// change.
 func (a *Agent) compareWithPartner(
 	ctx context.Context, i *instance, c engine.Comparer, known map[string]link.Description,
 ) {
@@ -50,7 +50,7 @@ func (a *Agent) compareWithPartner(
 	c.Compare(engine.Partner{Pair: file.Name, Self: a.config.Host, Host: file.Peer.Host, Description: says.Text})
 }
 
-// describe answers a partner.
+// describeInstance returns the local configuration for a partner.
 func (a *Agent) describe(partner, pair string) []byte {
 	shared, _ := a.sharedWith(partner, pair)
 	if c, ok := shared.(engine.Comparer); ok {
@@ -59,7 +59,7 @@ func (a *Agent) describe(partner, pair string) []byte {
 	return nil
 }
 
-// password answers a partner.
+// replicationPassword returns the password for an authenticated partner.
 func (a *Agent) password(partner, pair string) string {
 	shared, peer := a.sharedWith(partner, pair)
 	if k, ok := shared.(engine.Keyholder); ok && partner != "" {
@@ -68,8 +68,8 @@ func (a *Agent) password(partner, pair string) string {
 	return ""
 }
 
-// sharedWith is the engine of the instance that has a pair with a partner, and the partner; nil: there is none. Who
-// proves no name is any partner.
+// findShared returns the engine (nil if none) and the peer of the pair shared with partner. An empty partner is
+// unauthenticated and matches any peer.
 func (a *Agent) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
 	for _, i := range a.instances {
 		if file, ok := a.pairOnFile(i); ok && file.Pair == pair && (partner == "" || partner == file.Peer.Host) {
@@ -79,7 +79,7 @@ func (a *Agent) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
 	return nil, hold.Peer{}
 }
 
-// pairOnFile is the pair of an instance as its epoch file has it. Only the loop knows it better, which has other work.
+// loadPair reads the instance's pair from its epoch file, to avoid a round trip through the loop.
 func (a *Agent) pairOnFile(i *instance) (hold.File, bool) {
 	file, known, err := i.file.Load()
 	return file, err == nil && known && file.Peer.Host != ""

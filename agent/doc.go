@@ -1,9 +1,10 @@
-// Package agent is the host's side: one process per host that sends heartbeats to the witness and to the
-// partners, does to the database what the right allows, and makes sure that a database without a right does
-// not serve.
+// Package agent runs on each database host. It sends heartbeats to the witness and to partner hosts, promotes and
+// demotes the databases, and ensures that a database without a write lease accepts no writes.
 //
-// One goroutine, the loop in loop.go, owns the state of every pair on the host. Everything else (sessions,
-// looks at the databases, operations on them, HTTP) runs beside it and talks to it by events; the decisions
-// are the pure functions of agent/hold. The fence has a goroutine and a timer of its own, so that a stalled
-// loop or disk cannot keep a database open beyond its right.
+// One goroutine, the loop in loop.go, owns the state of every pair on the host. Sessions, health checks, database
+// operations and HTTP run concurrently and send it events. The pure functions of agent/hold make all decisions.
+// The fence has its own goroutine and timer, so a stalled loop or disk cannot keep a database open past its lease.
+//
+// A heartbeat starts as a health check (healthcheck.go) and is sent by heartbeat.go. answers.go passes its answer
+// to hold.Step, and loop.go applies the resulting actions through fences.go and operations.go.
 package agent

@@ -10,12 +10,12 @@ import (
 	"github.com/witnessd/witnessd/agent/memory"
 )
 
-// longestSilence bounds what a witness may ask for.
+// maxDrillSilence caps the outage that the witness can request.
 const longestSilence = 15 * time.Minute
 
-// rehearse takes the instance's part in a drill, as the witness's answer names it.
+// applyOrder carries out the drill order in the witness's answer. self and address identify this host's database.
 func (i *instance) rehearse(ctx context.Context, p link.PairAnswer, sent, now hold.Instant) {
-	// An answer that was long on its way may be of a drill that is over.
+	// A delayed answer may belong to a drill that has finished.
 	if p.Drill.Task == drill.Fall && now.Sub(sent) < p.Says.Timing.Lease {
 		i.fallSilent(ctx, p.Drill, now)
 	}
@@ -23,21 +23,21 @@ func (i *instance) rehearse(ctx context.Context, p link.PairAnswer, sent, now ho
 	i.drill.Take(p.Drill, map[string]string{i.state.Self: i.engine.Address(), peer.Host: peer.ServiceAddress})
 }
 
-// fallSilent keeps everything about the pair from the witness and from the partner, as if this host had been lost.
-// Other pairs of the host go on. Nothing else is done to the database: its right runs out, and the fence ends it.
+// beginSilence simulates the loss of this host: no messages about the pair are exchanged with the witness or the
+// partner. Other pairs are unaffected. The database is not touched; it is fenced when its lease expires.
 func (i *instance) fallSilent(ctx context.Context, o drill.Order, now hold.Instant) {
 	if i.silence.Drill == o.Drill {
-		return // it was silent, and has come back
+		return // only once per drill
 	}
 	s := memory.Silence{Drill: o.Drill, Until: now.Add(min(o.Silence, longestSilence))}
 	if err := i.silenceFile.Write(s); err != nil {
-		i.log.WarnContext(ctx, "no part in the drill", "drill", o.Drill, "error", err)
+		i.log.WarnContext(ctx, "cannot take part in the drill", "drill", o.Drill, "error", err)
 		return
 	}
 	i.silence = s
-	i.log.WarnContext(ctx, "a drill pulls this host's plug: nothing is said of the pair until it is over",
+	i.log.WarnContext(ctx, "a drill simulates the loss of this host: the pair is not reported until the drill ends",
 		"drill", o.Drill, "for", o.Silence)
 }
 
-// silent says whether the pair's agent plays dead.
+// isSilent reports whether a drill is simulating the loss of this host.
 func (i *instance) silent(now hold.Instant) bool { return now < i.silence.Until }

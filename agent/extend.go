@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// endlessLease is what a right without end is given at a time; the agent of a sole primary that is killed costs the
-	// service no sooner than that, and its next start takes over.
+	// endlessLease is the length of each extension for a primary that needs no lease. If its agent is killed, a
+	// restarted agent has this long to take over.
 	endlessLease = 30 * time.Second
-	// extendEvery is how often that is done.
+	// extendInterval is how often that extension is repeated.
 	extendEvery = 5 * time.Second
-	// extendPatience bounds one attempt: a late one must not be believed for longer than a right lasts.
+	// extendTimeout bounds one attempt, so that a late extension cannot outlast the lease.
 	extendPatience = time.Second
 )
 
-// extender passes the right on to an engine that ends service by itself when it runs out ([engine.TimedFence]). It has
-// a goroutine of its own: a slow database must not hold up the loop.
+// leaseExtender passes the write lease to an engine that fences itself on expiry ([engine.TimedFence]). It has
+// its own goroutine, so a slow database cannot block the loop.
 type extender struct {
 	fence engine.TimedFence // nil: the engine has none
 	clock func() hold.Instant
@@ -38,10 +38,10 @@ func newExtender(eng engine.Engine, clock func() hold.Instant, log *slog.Logger)
 	return x
 }
 
-// open takes the right over that the loop has renewed.
+// renewLease passes on a lease that the loop has renewed.
 func (x *extender) open(r hold.Renew) { x.set(r) }
 
-// shut ends the extensions; what was extended last runs out.
+// stopRenewing lets the last extension expire.
 func (x *extender) shut() { x.set(hold.Renew{}) }
 
 func (x *extender) set(r hold.Renew) {
@@ -57,7 +57,7 @@ func (x *extender) set(r hold.Renew) {
 	}
 }
 
-// left is how long the right lasts now; 0: there is none.
+// remainingLease returns the time left on the lease, or 0 if there is none.
 func (x *extender) left() time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -94,7 +94,7 @@ func (x *extender) run(ctx context.Context) {
 		err := x.fence.Extend(try, left)
 		cancel()
 		if err != nil && !failing && ctx.Err() == nil {
-			x.log.WarnContext(ctx, "the engine's own lease could not be extended; it goes on trying", "error", err)
+			x.log.WarnContext(ctx, "could not extend the engine's own lease; retrying", "error", err)
 		}
 		failing = err != nil
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// kernelFence is what the agent asks of the kernel's fence ([fence.Kernel]); a test has one of its own.
+// kernelFence is the part of [fence.Kernel] that the agent uses. Tests replace it.
 type kernelFence interface {
 	Guard(s fence.Service, r fence.Right) error
 	Open(instance string, r fence.Right)
@@ -31,35 +31,35 @@ type kernelFence interface {
 	Close() error
 }
 
-// kernelGuard is one instance's part in the kernel's fence. It is owned by the loop, but for fence and on, which are
-// safe for all.
+// kernelRules is one instance's state in the kernel fence. The loop owns it, except that fence and on are safe
+// for concurrent use.
 type kernelGuard struct {
 	fence   kernelFence // nil: not used
 	service fence.Service
-	on      atomic.Bool  // rules are in force, or the kernel's fence goes on trying to put them there
-	bad     error        // why the rules are not those of the latest service, or there are none
-	again   hold.Instant // when what was refused is tried again
-	endless bool         // the last opening had no end
-	readers hold.Instant // until when a mirror's readers were let in
-	former  bool         // a former start may have let readers in, and nothing has shut them out since
+	on      atomic.Bool  // the rules are installed, or the kernel fence is retrying to install them
+	bad     error        // why the rules are missing or outdated
+	again   hold.Instant // when to retry after err
+	endless bool         // the port was last opened without expiry
+	readers hold.Instant // until when a mirror is open for reads
+	former  bool         // the previous agent process may have left the port open for reads
 }
 
-// guardAgain is how long a refusal of the kernel's fence stands: its cause may be a name that leads elsewhere soon.
+// kernelRetryDelay is the wait after the kernel fence rejects rules. The cause may be a DNS record that changes
+// soon.
 const guardAgain = time.Second
 
-// openKernel puts the fence of the kernel in place before anything else happens to a database. What a former
-// start left open for a right that lasts stays open; what it left closed stays closed, also if this start ends in an
-// error.
+// openKernel installs the kernel fence before any database is touched. Ports that the previous agent process left
+// open under a valid lease stay open. Closed ports stay closed, even if this start fails.
 func (a *Agent) openKernel(ctx context.Context) error {
 	if !a.wantsKernel() {
 		a.kernelBad = errors.New("the configuration chose a weaker level (fence.level)")
 		return nil
 	}
-	a.users = map[string]uint32{} // asked for once: a directory service may take its time, and the loop has none
+	a.users = map[string]uint32{} // looked up once: a slow directory service must not block the loop
 	for _, c := range a.config.Instances {
 		a.users[c.Name] = c.UserID()
 	}
-	// Says which names must be known; most of them the former start has left behind.
+	// The first call registers the names to resolve. Most are cached from the previous agent process.
 	if _, err := a.leftOpen(); err != nil {
 		return err
 	}
@@ -81,9 +81,9 @@ func (a *Agent) openKernel(ctx context.Context) error {
 		return fmt.Errorf("fence.level is kernel: %w", err)
 	}
 	a.kernelBad = err
-	a.log.ErrorContext(ctx, "no fence of the kernel; a weaker level is used. A table that an earlier start has left "+
-		"behind closes the databases' ports when its last right runs out: start the agent again once the cause is mended, "+
-		"or run witness-agent fence remove, as root", "table", a.config.Fence.Table, "error", err)
+	a.log.ErrorContext(ctx, "kernel fence unavailable; using a weaker level. A table left by an earlier start closes "+
+		"the database ports when its last lease expires: fix the cause and restart the agent, or run witness-agent "+
+		"fence remove as root", "table", a.config.Fence.Table, "error", err)
 	return nil
 }
 
@@ -91,11 +91,12 @@ func (a *Agent) wantsKernel() bool {
 	return a.config.Fence.Level == config.FenceAuto || a.config.Fence.Level == config.FenceKernel
 }
 
-// dropKernel takes away what an earlier configuration has left: its ports would close when its last right ends. What
-// has no right is ended first, as only the kernel may have kept its clients out.
+// dropKernel removes the table left by an earlier configuration, which would close the ports when its last lease
+// expires. Databases without a write lease are fenced first, because the table may be all that blocks their
+// clients.
 func (a *Agent) dropKernel(ctx context.Context) {
 	if a.wantsKernel() || a.config.Fence.Level == "" {
-		return // without a level it is not from a file: a test, whose databases no kernel knows
+		return // only a test's configuration has no level, and it has no table
 	}
 	for _, i := range a.instances {
 		if _, _, ok := i.state.ServeUntil(a.clock()); ok || !i.managed || i.state.File.Epoch == 0 {
@@ -104,7 +105,7 @@ func (a *Agent) dropKernel(ctx context.Context) {
 		if seen, err := i.observe(ctx, a.clock); err == nil && (!seen.Running || seen.Role == hold.RoleMirror) {
 			continue
 		}
-		a.shut(ctx, i, "the kernel's fence is given up, and this host has no right to serve")
+		a.shut(ctx, i, "the kernel fence is being removed, and this host has no write lease")
 	}
 	if err := fence.RemoveTable(a.config.Fence.Table); err != nil {
 		a.log.WarnContext(ctx, "a table of an earlier start may still close ports; remove it with witness-agent "+
@@ -112,7 +113,7 @@ func (a *Agent) dropKernel(ctx context.Context) {
 	}
 }
 
-// leftOpen is what the files say of the former start: which instances are in a pair, and until when they were open.
+// loadServices reads from the state files which instances are paired, and until when their ports were left open.
 func (a *Agent) leftOpen() ([]fence.StartService, error) {
 	var list []fence.StartService
 	for _, c := range a.config.Instances {
@@ -132,8 +133,7 @@ func (a *Agent) leftOpen() ([]fence.StartService, error) {
 	return list, nil
 }
 
-// service is what the kernel must know of an instance. Names that are not resolved yet are left out; their
-// addresses come with a later call.
+// kernelService describes an instance to the kernel fence. Unresolved names are omitted until a later call.
 func (a *Agent) service(c config.Instance, peer hold.Peer) fence.Service {
 	s := fence.Service{Name: c.Name, User: a.users[c.Name]}
 	host, port := split(c.Listen())
@@ -160,8 +160,8 @@ func split(address string) (host string, port uint16) {
 	return host, uint16(n)
 }
 
-// guardKernel puts the instance's rules in force, or changes them, once it is in a pair that has an epoch. While a pair
-// forms, what serves is none of this agent's business.
+// updateKernelRules installs or updates the instance's rules once its pair has an epoch. A forming pair is not
+// fenced.
 func (a *Agent) guardKernel(ctx context.Context, i *instance) {
 	k := &i.kernel
 	if k.fence == nil || !i.managed || i.state.File.Epoch == 0 {
@@ -179,10 +179,10 @@ func (a *Agent) guardKernel(ctx context.Context, i *instance) {
 	err := k.fence.Guard(s, right)
 	k.service, k.bad, k.again = s, nil, now.Add(guardAgain)
 	if err != nil && !errors.Is(err, fence.ErrTryingOn) {
-		// Rules that are in force stay so, and go on to be opened and shut.
+		// Rules that are already installed stay, and are still opened and closed.
 		k.bad = err
 		if bad == nil || bad.Error() != err.Error() {
-			i.log.WarnContext(ctx, "no fence of the kernel for this instance as it is now; a weaker level counts",
+			i.log.WarnContext(ctx, "cannot apply the kernel fence to this instance; using a weaker level",
 				"error", err)
 		}
 		return
@@ -199,8 +199,7 @@ func sameService(x, y fence.Service) bool {
 	return fmt.Sprint(x) == fmt.Sprint(y)
 }
 
-// open lets clients in at the kernel's fence. It waits for the kernel only where a right without end gets one, which is
-// what a primary does before it asks to arm (rule R8).
+// admitClients passes a renewed write lease to the engine, the virtual IPs and the kernel fence.
 func (i *instance) open(ctx context.Context, r hold.Renew) {
 	i.closing.Store(false)
 	if aware, ok := i.engine.(engine.LeaseAware); ok {
@@ -216,7 +215,7 @@ func (i *instance) open(ctx context.Context, r hold.Renew) {
 	k.readers, k.former = 0, false
 	if k.endless && !r.Endless {
 		if err := k.fence.OpenNow(i.name, right); err != nil {
-			i.log.WarnContext(ctx, "the kernel's fence has no end yet; the pair is not armed before it has", "error", err)
+			i.log.WarnContext(ctx, "the kernel fence has no expiry yet; the pair will not be armed until it has", "error", err)
 		}
 	} else {
 		k.fence.Open(i.name, right)
@@ -224,16 +223,16 @@ func (i *instance) open(ctx context.Context, r hold.Renew) {
 	k.endless = r.Endless
 }
 
-// mayArm is the kernel's part in rule R8: from the instant an arm is asked for, the right must end by itself, also if
-// this process does nothing any more.
+// mayArm enforces rule R8 for the kernel fence and the virtual IPs: from the moment arming is requested, access
+// must expire by itself, even if this process hangs.
 func (i *instance) mayArm() bool {
 	return i.vip.Bounded() && (!i.kernel.on.Load() || i.kernel.fence.Bounded(i.name))
 }
 
-// openForReads lets clients read at a mirror for one lease after it was last seen to be one: long enough to bridge a
-// slow look, and short enough that a database which does not answer, or whose agent is dead, is not open for ever.
-// Where nothing runs, or clients could write without a right, it is shut at once: what is started next may be a former
-// primary, and take writes until it has reached its partner.
+// openForReads admits readers to a mirror for one lease after a health check last confirmed its role. That
+// bridges a slow check, but closes a database that hangs or whose agent is dead. The port closes immediately if
+// the database is down or writable without a lease: the next process to start may be a former primary, which
+// accepts writes until it reaches its partner.
 func (i *instance) openForReads(now hold.Instant, wanted bool) {
 	k, lease, e := &i.kernel, i.state.File.Timing.Lease, i.state.Status(now).Engine
 	if !k.on.Load() || e.Began == 0 {
@@ -255,14 +254,14 @@ func (i *instance) openForReads(now hold.Instant, wanted bool) {
 	k.fence.OpenForReads(i.name, until)
 }
 
-// stopNow ends service by every way there is, the quickest first. It runs on the fence's goroutines.
+// stopNow fences by every available means, fastest first. It runs on the fence's goroutines.
 func (i *instance) stopNow(ctx context.Context) error {
 	i.closing.Store(true)
 	i.extend.shut()
 	if i.gate != nil {
-		i.gate.Route(gate.Route{}) // cuts, without waiting for it
+		i.gate.Route(gate.Route{}) // closes connections asynchronously
 	}
-	// Last, because what tells clients that their session is over leaves from the address.
+	// Last, because the packets that close client sessions are sent from the virtual IP.
 	defer i.dropAddresses(ctx)
 	if !i.kernel.on.Load() {
 		return i.engine.Fence(ctx)
@@ -271,19 +270,19 @@ func (i *instance) stopNow(ctx context.Context) error {
 	go func() { shut <- i.kernel.fence.Shut(i.name) }()
 	err := i.engine.Fence(ctx)
 	if failed := <-shut; failed != nil {
-		i.log.WarnContext(ctx, "the kernel's fence was not shut at once; it goes on trying", "error", failed)
+		i.log.WarnContext(ctx, "could not close the kernel fence immediately; retrying", "error", failed)
 	}
 	return err
 }
 
-// atEndMargin is what it takes, after a watchdog has ended the agent, to start `witness-agent fence at-end`.
+// atEndMargin is the time needed to start `witness-agent fence at-end` after a watchdog has killed the agent.
 const atEndMargin = 300 * time.Millisecond
 
-// level is the strongest fence in force for the instance, and why no stronger one is.
+// fenceLevel returns the strongest active fence level, and the reason why no stronger level is active.
 func (a *Agent) level(i *instance) (fence.Level, string) {
 	why := a.kernelBad
 	if i.kernel.fence != nil {
-		// Before the pair's first epoch no rules are there yet; they will be.
+		// The rules are installed with the pair's first epoch, and count before it.
 		if why = errors.Join(i.kernel.bad, i.kernel.fence.Healthy()); why == nil {
 			return fence.LevelKernel, ""
 		}
@@ -314,7 +313,7 @@ func (a *Agent) level(i *instance) (fence.Level, string) {
 	return fence.LevelEngine, note
 }
 
-// letGoKernel takes the instance's rules away: its pair was removed.
+// removeRules removes the instance's rules after its pair was removed.
 func (i *instance) letGoKernel(ctx context.Context) {
 	if i.kernel.fence == nil {
 		return
@@ -322,12 +321,12 @@ func (i *instance) letGoKernel(ctx context.Context) {
 	i.kernel.on.Store(false)
 	i.kernel.bad, i.kernel.service, i.kernel.readers = nil, fence.Service{}, 0
 	if err := i.kernel.fence.LetGo(i.name); err != nil {
-		i.log.ErrorContext(ctx, "the kernel's fence still closes the port of a database that is not managed any more; run "+
-			"witness-agent fence remove, as root", "error", err)
+		i.log.ErrorContext(ctx, "the kernel fence still blocks the port of a database that is no longer managed; run "+
+			"witness-agent fence remove as root", "error", err)
 	}
 }
 
-// kernelStats counts for the metrics.
+// kernelStats returns the counters for the metrics.
 func (a *Agent) kernelStats() fence.KernelStats {
 	if a.kernel == nil {
 		return fence.KernelStats{}
@@ -335,12 +334,12 @@ func (a *Agent) kernelStats() fence.KernelStats {
 	return a.kernel.Stats()
 }
 
-// closeKernel leaves what is open open, for as long as its right lasts: the next start takes over.
+// closeKernel leaves open ports open until their leases expire, so that the next agent process can take over.
 func (a *Agent) closeKernel() {
 	if a.kernel == nil {
 		return
 	}
 	if err := a.kernel.Close(); err != nil {
-		a.log.Warn("close the kernel's fence", "error", err)
+		a.log.Warn("close the kernel fence", "error", err)
 	}
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// peerWord is what the partner's agent last said that concerns clients. It is owned by the loop.
+// partnerStatus is the part of the partner's latest message that affects client routing. The loop owns it.
 type peerWord struct {
 	engine  hold.Look
-	at      hold.Instant // when it came; 0: never
+	at      hold.Instant // when it was received; 0: never
 	epoch   hold.Epoch
-	gate    string // where its gate is
-	serving bool   // it lets clients write
+	gate    string // address of the partner's gate
+	serving bool   // the partner accepts writes
 }
 
-// heardPartner keeps the partner's word for gates and endpoints; no right rests on it.
+// recordPartnerStatus saves the partner's message for gates and HTTP endpoints. No lease depends on it.
 func (i *instance) heardPartner(from string, says hold.Says, now hold.Instant) {
 	if from == i.state.File.Peer.Host && i.state.FromPartner(says, now) {
 		i.peer = peerWord{
@@ -29,7 +29,7 @@ func (i *instance) heardPartner(from string, says hold.Says, now hold.Instant) {
 	}
 }
 
-// tell adds to what hold says what only concerns the partner's gate.
+// addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
 func (i *instance) tell(says hold.Says, now hold.Instant) hold.Says {
 	if i.gate != nil {
 		says.GateAddress = i.config.Gate.Reachable()
@@ -39,18 +39,18 @@ func (i *instance) tell(says hold.Says, now hold.Instant) hold.Says {
 	return says
 }
 
-// takesClients says whether a client that comes now is well served here.
+// acceptsClients reports whether new clients should be routed to this host.
 func (i *instance) takesClients(st hold.Status) bool {
 	return i.managed && st.Serving && !i.leaves(st, stopping) && !i.closing.Load()
 }
 
-// partnerServes says whether a client that comes now is well served by the partner.
+// partnerServes reports whether new clients should be routed to the partner.
 func (i *instance) partnerServes() bool {
 	file := i.state.File
 	return i.managed && file.Primary == file.Peer.Host && i.peer.serving && i.peer.epoch == file.Epoch
 }
 
-// openGates listens where clients connect. An agent that cannot is of no use to them and ends with an error.
+// openGates starts the TCP proxies. Failing to listen is fatal, because clients could not connect.
 func (a *Agent) openGates(ctx context.Context) error {
 	for _, i := range a.instances {
 		c := i.config.Gate
@@ -71,7 +71,7 @@ func (a *Agent) openGates(ctx context.Context) error {
 	return nil
 }
 
-// reachable turns an address to listen on into one to connect to.
+// dialAddress converts a listen address to an address to connect to.
 func reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -87,7 +87,7 @@ func reachable(listen string) string {
 	return listen
 }
 
-// route tells the gate where clients belong now.
+// updateRoute sets the gate's destination.
 func (a *Agent) route(i *instance, st hold.Status, now hold.Instant) {
 	if i.gate == nil {
 		return

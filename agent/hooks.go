@@ -13,17 +13,16 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 )
 
-// hooksTold is how many outcomes of hooks one heartbeat carries.
+// maxHookResults is how many hook results one heartbeat carries.
 const hooksTold = 4
 
-// hooksPatience is how long an agent that stops waits for hooks that it has told to end: its next start must come
-// within the lease.
+// hookStopTimeout bounds the wait for terminated hooks on exit, because the agent must restart within the lease.
 const hooksPatience = 300 * time.Millisecond
 
 func (a *Agent) openHooks(ctx context.Context) {
 	a.hooks = hook.New(ctx, hook.Options{
 		Hooks: a.config.Hooks, Environ: os.LookupEnv, Logger: a.log, OnDone: func(hook.Result) {
-			// Never waits: it may be the loop itself that calls. The next beat tells it anyway.
+			// Must not block, because the caller may be the loop. The next heartbeat reports the result anyway.
 			select {
 			case a.events <- nudge{}:
 			default:
@@ -43,17 +42,17 @@ func (a *Agent) closeHooks() {
 	select {
 	case <-done:
 	case <-timer.C:
-		a.log.Warn("a hook still runs and is left behind")
+		a.log.Warn("exiting while a hook is still running")
 	}
 }
 
-// foundHooks is what the former start's hooks were told, as far as the files say.
+// restoreState infers from the state files which role the previous agent process last announced to hooks.
 func (i *instance) foundHooks(file hold.File, mark hold.Mark, now hold.Instant) {
 	serving := mark.Epoch == file.Epoch && (mark.Endless || mark.Until > now)
 	i.hooked = hook.Begin(uint64(file.Epoch), file.Primary == i.state.Self, serving)
 }
 
-// runHooks tells the administrator's commands what has changed. It does not wait for them.
+// notifyChanges starts the hooks for each role change. It does not wait for them.
 func (a *Agent) runHooks(i *instance, st hold.Status) {
 	if !i.managed {
 		i.hooked = hook.State{}
@@ -81,7 +80,7 @@ func (a *Agent) hookEvent(i *instance, c hook.Change, reason string) hook.Event 
 	}
 }
 
-// hookResults are those of the pair that the witness has yet to write into the pair's history.
+// unconfirmedResults returns the hook results that the witness has not yet recorded in the pair's history.
 func (a *Agent) hookResults(i *instance) []hook.Result {
 	if !i.managed {
 		return nil
@@ -91,7 +90,7 @@ func (a *Agent) hookResults(i *instance) []hook.Result {
 	})
 }
 
-// acted is what an engine did that looks after an instance by itself.
+// rescueStep reports a step that an [engine.Caretaker] took on its own.
 type acted struct {
 	name string
 	act  engine.Act
@@ -100,7 +99,7 @@ type acted struct {
 // rescueEvent marks such a step in the pair's history.
 const rescueEvent = "rescue"
 
-// acted logs a step, and keeps it for the pair's history if there is a pair.
+// recordRescue logs a step, and saves it for the pair's history if there is a pair.
 func (a *Agent) acted(ctx context.Context, e acted) {
 	i, detail := a.instance(e.name), engine.OneLine(e.act.Detail)
 	if e.act.Err != nil {

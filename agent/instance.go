@@ -23,54 +23,53 @@ import (
 	"github.com/witnessd/witnessd/agent/vip"
 )
 
-// fenceBudget is how long a fence may take: less than the shortest guard a policy may have.
+// fenceTimeout bounds fencing. It is less than the smallest safety margin (guard) that a policy allows.
 const fenceBudget = 190 * time.Millisecond
 
-// instance is one database instance and the pair it belongs to. Its fields are owned by the loop, but for
-// what the comments name otherwise.
+// instance is one database instance and its pair. The loop owns its fields unless noted otherwise.
 type instance struct {
 	name   string
 	config config.Instance
 	engine engine.Engine
 	fence  *fence.Fence
 	kernel kernelGuard
-	gate   *gate.Gate       // nil: none; safe for all
-	vip    *vip.Keeper      // safe for all
-	pools  *pooler.Poolers  // safe for all
-	extend *extender        // safe for all
-	reach  *reach           // safe for all
+	gate   *gate.Gate       // nil if none; goroutine-safe
+	vip    *vip.Keeper      // goroutine-safe
+	pools  *pooler.Poolers  // goroutine-safe
+	extend *extender        // goroutine-safe
+	reach  *reach           // goroutine-safe
 	own    *certificate.Own // of the host
-	shared *sharing         // safe for all
-	drill  *drill.Part      // safe for all
-	former *formerMirror    // safe for all
-	units  *packageUnits    // safe for all
+	shared *sharing         // goroutine-safe
+	drill  *drill.Part      // goroutine-safe
+	former *formerMirror    // goroutine-safe
+	units  *packageUnits    // goroutine-safe
 	file   memory.EpochFile
 	mark   memory.MarkFile
 	log    *slog.Logger
 	post   func(name string, ev hold.Event) // from any goroutine into the loop
-	// settle is the same, and returns when the loop has acted on it.
+	// postAndWait is like post, but returns after the loop has handled the event.
 	settle func(ctx context.Context, name string, ev hold.Event) error
 	// askPassword asks a partner's agent; see [engine.Peer].
 	askPassword func(ctx context.Context, host, pair string) (string, error)
 
-	// closing is set from the moment service is to end until it may begin again, so that no endpoint, gate or
-	// partner is told to send clients while a fence works.
+	// closing is set from the start of fencing until the next lease, so that no endpoint, gate or partner routes
+	// clients here meanwhile.
 	closing atomic.Bool
 	stage   atomic.Int32 // of the planned release under way
 
 	state    hold.State
 	peer     peerWord
-	took     bool       // clients were well served here at the loop's last turn
-	begun    hold.Epoch // the one that the clients of PgBouncer were let into
+	took     bool       // acceptsClients in the previous loop iteration
+	begun    hold.Epoch // the latest epoch seen by resumePoolers
 	hooked   hook.State // what the hooks were told
-	endedBy  string     // why service was ended last
+	endedBy  string     // reason for the latest fencing
 	managed  bool       // a pair is known for this instance
 	lastSeen hold.Look
 	systemID string   // last one seen, for the announcement
 	others   []string // further pair ids that name this instance (R16)
 
-	cameUp    atomic.Int64   // when an operation last brought the database up (hold.Instant); 0: in no start of the agent
-	ops       chan operation // the one to begin next; only the loop sends
+	cameUp    atomic.Int64   // hold.Instant of the last successful promote or follow; 0: none
+	ops       chan operation // the next operation; only the loop sends
 	ended     sync.WaitGroup
 	marked    hold.Mark // what the mark file holds
 	unmarked  bool      // the mark could not be written last time
@@ -78,11 +77,11 @@ type instance struct {
 	stopSteps func()
 	step      stepText
 	looks     lookOrder
-	beats     chan struct{} // wakes a probe that looks with the heartbeat
-	mayRest   atomic.Bool   // the probe may, see restfulLooks
+	beats     chan struct{} // triggers a health check with each heartbeat
+	mayRest   atomic.Bool   // health checks may slow down; see minChecksPerTimeout
 	lacking   lacking
 	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
-	paired    chan struct{} // wakes the probe when that ends
+	paired    chan struct{} // triggers a health check when the instance joins a pair
 
 	warnings hostWarnings
 	stateDir emergency.Monitor // checks that the epoch file can be saved
@@ -162,7 +161,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 func (i *instance) close() {
 	i.stopSteps()
 	if i.cancelOp != nil {
-		i.cancelOp() // an agent that ends because it is unsafe must not wait for a copy that takes hours
+		i.cancelOp() // an exit with ErrUnsafe must not wait for a clone that takes hours
 	}
 	i.ended.Wait()
 	i.fence.Close()
@@ -173,7 +172,7 @@ func (i *instance) close() {
 	}
 }
 
-// adopt begins the management for a pair that the witness told of.
+// joinPair starts managing the instance for a pair that the witness has announced.
 func (i *instance) adopt(host, incarnation, pair, name string, now hold.Instant) {
 	i.state = hold.New(host, hold.File{Pair: pair, Name: name}, false, hold.Mark{}, now)
 	i.state.Incarnation = incarnation
@@ -198,8 +197,8 @@ func (i *instance) setManaged(managed bool) {
 	}
 }
 
-// remember writes the mark. A run_dir that is full or read-only must not end service: without a mark, or with one that
-// ends earlier than the right, the next start is only more careful.
+// writeMark saves the lease expiry. A full or read-only run_dir must not cause an outage: a missing mark, or one
+// that expires before the lease, only makes the next agent process more conservative.
 func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 	err := i.mark.Write(r)
 	if err == nil {
@@ -219,7 +218,7 @@ func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 	return nil
 }
 
-// observed keeps what is shown and announced also while no pair is known.
+// recordObservation saves the health check results that are reported even without a pair.
 func (i *instance) observed(e hold.Look) {
 	i.lastSeen, i.warnings.healthError = e, ""
 	i.former.observe(e)

@@ -8,31 +8,32 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// lacking remembers when the log of a primary had come how far, to tell how old the oldest commit is that its mirror
-// lacks. The zero value is ready, and safe for all: looks come from several goroutines.
+// lagTracker samples a primary's WAL or binlog position to estimate the age of the oldest unreplicated commit.
+// The zero value is ready, and safe for concurrent use: several goroutines run health checks.
 type lacking struct {
 	mu       sync.Mutex
 	role     hold.Role
 	timeline uint64
-	marks    []mark // oldest first; the mirror has the log up to the first one, if it is sure
+	marks    []mark // oldest first; if sure, the mirror has flushed up to the first
 	sure     bool
 }
 
 type mark struct {
-	at  hold.Instant // the last look at which the log ended there
+	at  hold.Instant // the last health check that saw this position
 	end uint64
 }
 
-// maxMarks bounds the memory of a mirror that is away for days. Beyond it every second mark is forgotten: the ages that
-// are told are then of the mark before, a little more than is so.
+// maxSamples bounds memory while a mirror is down for days. Beyond it every second sample is dropped, which
+// slightly overstates ages.
 const maxMarks = 64
 
-// note takes a look in. more: the mirror may have been behind already when this agent began to look.
+// addSample records a health check and returns the lag. more means that age is a lower bound, because the mirror
+// may have been behind before the agent started.
 func (l *lacking) note(e hold.Look) (age time.Duration, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.marks); n > 0 && e.Began < l.marks[n-1].at {
-		return 0, false // overtaken on the way
+		return 0, false // arrived out of order
 	}
 	if e.Role != hold.RolePrimary || e.Position == 0 {
 		if e.Role != hold.RoleNone {
@@ -41,7 +42,7 @@ func (l *lacking) note(e hold.Look) (age time.Duration, more bool) {
 		return 0, false
 	}
 	if e.Timeline != l.timeline || len(l.marks) == 0 {
-		// Whoever was a mirror a moment ago has nothing yet that its former primary lacks.
+		// A newly promoted mirror has nothing yet that its former primary lacks.
 		l.sure = l.role == hold.RoleMirror || l.sure && len(l.marks) > 0
 		l.timeline, l.marks = e.Timeline, nil
 	}
@@ -63,11 +64,11 @@ func (l *lacking) note(e hold.Look) (age time.Duration, more bool) {
 	if e.Commits != hold.CommitsAlone {
 		return 0, false
 	}
-	// A commit may have come since the look began, and nobody has seen it on the mirror.
+	// A commit since the start of the health check is not known to be on the mirror.
 	return max(e.Began.Sub(l.marks[0].at), probeInterval), !l.sure
 }
 
-// thinned keeps the first mark, the last one and every second one between.
+// thinSamples keeps the first sample, the last, and every second one in between.
 func thinned(marks []mark) []mark {
 	kept := slices.Clone(marks[:1])
 	for i := 2; i < len(marks)-1; i += 2 {

@@ -9,12 +9,11 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// unknownLease stands in for two leases while the pair's policy was not heard.
+// defaultMaxPeerAge replaces two leases until the pair's policy is known.
 const unknownLease = 5 * time.Second
 
-// behind is how many bytes of the log a reader at this mirror does not see yet, compared with where the partner's
-// agent last said that its primary is. It is not known if that word is older than two leases, or speaks of another
-// history: then nobody can tell how far behind this mirror is.
+// lagBytes returns this mirror's replay lag behind the position that the primary's agent last reported. The lag
+// is unknown if that report is older than two leases or is for another timeline.
 func (st instanceStatus) behind(now hold.Instant) (lag uint64, known bool) {
 	mine, primary := st.status.Engine, st.peer
 	fresh := unknownLease
@@ -29,7 +28,7 @@ func (st instanceStatus) behind(now hold.Instant) (lag uint64, known bool) {
 	case mine.Timeline == 0, mine.Timeline != primary.Timeline:
 		return 0, false
 	case mine.Replayed >= primary.Position:
-		return 0, true // the look here is newer than the partner's word
+		return 0, true // the local health check is newer than the partner's report
 	}
 	return primary.Position - mine.Replayed, true
 }
@@ -40,7 +39,7 @@ type lagLimit struct {
 	set   bool
 }
 
-// holds says whether a lag is within the limit; one that is not known is not.
+// allowsLag reports whether a lag is within the limit. An unknown lag exceeds any limit.
 func (l lagLimit) holds(lag uint64, known bool) bool { return !l.set || known && lag <= l.bytes }
 
 // parseLag reads bytes, with or without a unit: 1048576, 1MB (a million bytes), 16MiB.

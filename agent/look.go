@@ -12,15 +12,14 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// probeInterval is how often a database is looked at; its end is told by the kernel and does not wait for
-// this (docs/timing.md).
+// probeInterval is the health check interval. The kernel reports a database's exit immediately (docs/timing.md).
 const probeInterval = 200 * time.Millisecond
 
-// probeTimeout bounds one look. A database that does not answer within it has simply not been seen.
+// probeTimeout bounds one health check. A check that times out yields no observation.
 const probeTimeout = time.Second
 
-// lookOrder tells looks apart that begin at one instant, where the clock is coarse. The probe's look from before a
-// promotion may arrive after the one that ended it, and hold would promote again.
+// checkOrder gives health checks distinct start times on a coarse clock. Otherwise a check from before a
+// promotion could arrive after the check that confirmed it, and hold would promote again.
 type lookOrder struct{ last atomic.Int64 }
 
 func (l *lookOrder) begin(now hold.Instant) hold.Instant {
@@ -33,13 +32,13 @@ func (l *lookOrder) begin(now hold.Instant) hold.Instant {
 	}
 }
 
-// calmInterval is how often a calm database is looked at where no heartbeat leads to a look before.
+// idleInterval is the health check interval of an idle database, unless a heartbeat triggers a check earlier.
 const calmInterval = 600 * time.Millisecond
 
 // unpairedInterval is how often a database in no pair is polled, if each poll needs a new connection.
 const unpairedInterval = 2 * time.Second
 
-// probe looks at the database again and again, and hears of its end at once. While nothing changes it does so with the
+// runHealthChecks polls the database and reports its exit immediately. An idle database is polled with each
 // heartbeat, when the agent is awake anyway.
 func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 	timer := time.NewTimer(0)
@@ -50,8 +49,8 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 		began := clock()
 		seen := i.lookOnce(ctx, clock)
 		inRow++
-		// The agent's own commits are too few to be seen in two looks in a row. Clients that commit must not wait longer
-		// for a lost mirror because it is noticed later.
+		// The agent's own commits are too rare to show in two consecutive checks. Under client writes, slower
+		// checks would prolong the commit stall after a mirror is lost.
 		grows := seen.Position > last.Position
 		if !calm(last, seen) || grows && grew {
 			inRow = 0
@@ -78,25 +77,24 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 }
 
 const (
-	// calmLooks is how many calm looks in a row it takes: what follows from a change may need some.
+	// checksUntilIdle is how many consecutive idle checks precede a slowdown. A change may take several to settle.
 	calmLooks = 5
-	// restfulLooks is how many looks with the heartbeat the mirror time-out must have room for. A mirror that is missing
-	// in one of them must not pass for one that was silent since the look before.
+	// minChecksPerTimeout is how many slow checks must fit into the mirror timeout. A mirror that is missing in
+	// one check must not time out as if it had been down since the previous check.
 	restfulLooks = 3
-	// calmLog is how much the log of a database that nobody writes to grows at most from look to look.
+	// maxIdleGrowth is the most that an idle database's WAL or binlog grows between two checks, in bytes.
 	calmLog = 8 << 10
 )
 
-// calm says of two looks, one after the other, that a primary does its part, has a mirror that does, and was hardly
-// written to between, and not because its commits wait. A mirror is never calm: one that somebody has promoted by hand
-// must be shut soon.
+// isIdle reports whether two consecutive checks show a healthy primary with a healthy mirror, almost no writes
+// and no blocked commits. A mirror is never idle, because a manual promotion must be fenced quickly.
 func calm(before, e hold.Look) bool {
 	return e.Role == hold.RolePrimary && e.Commits == hold.CommitsHeld && e.MirrorAttached && e.LossBound == 0 &&
 		e.Refused == "" && e.Stalled == 0 && e.Run == before.Run && e.Timeline == before.Timeline &&
 		e.Position-before.Position <= calmLog && e.MirrorFlushed >= before.Position
 }
 
-// soonAfter is how soon after it came up the end of a database counts as another try that failed.
+// minUptime is how long a database must run for its exit not to count as another failed start.
 const soonAfter = 10 * time.Second
 
 func (i *instance) exited(exit engine.Exit, clock func() hold.Instant) {
@@ -107,19 +105,19 @@ func (i *instance) exited(exit engine.Exit, clock func() hold.Instant) {
 	})
 }
 
-// lookOnce returns what it has seen, and nothing if the look has failed.
+// checkHealth posts and returns one observation. It returns the zero value if the check fails.
 func (i *instance) lookOnce(ctx context.Context, clock func() hold.Instant) hold.Look {
 	seen, err := i.observe(ctx, clock)
 	if err != nil {
 		if ctx.Err() == nil {
-			i.log.DebugContext(ctx, "look at database", "error", err)
+			i.log.DebugContext(ctx, "health check failed", "error", err)
 			hangs := errors.Is(err, engine.ErrHung) || errors.Is(err, context.DeadlineExceeded)
 			i.post(i.name, hold.EngineSilent{Answered: !hangs, Err: engine.OneLine(err.Error())})
 		}
 		return hold.Look{}
 	}
-	// The engine has the word of an end ready before a look shows it, and hold must hear it first: it would start the
-	// database again where it should let the mirror take over.
+	// The engine queues an exit before a health check can show it. hold must receive the exit first, or it would
+	// restart the database instead of failing over.
 	select {
 	case exit := <-i.engine.Exits():
 		i.exited(exit, clock)
@@ -143,7 +141,7 @@ func (i *instance) observe(ctx context.Context, clock func() hold.Instant) (hold
 	return e, nil
 }
 
-// lookOf is what is decided by in an engine's state, and with it what is only shown.
+// toObservation converts an engine's state to hold's input, including the display-only fields.
 func lookOf(st engine.State, began hold.Instant) hold.Look {
 	e := hold.Look{
 		Began: began, Running: st.Running, Run: st.Run, SystemID: st.SystemID, Role: st.Role, Commits: st.Commits,

@@ -11,14 +11,14 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 )
 
-// longestRest bounds for how long the loop sleeps: Go's timers do not count suspend, and the clock does. The instants
-// that safety depends on are kept by the fence's own timer.
+// maxSleep bounds the loop's sleep, because Go's timers stop during suspend and the boot clock does not. The
+// fence has its own timer for safety deadlines.
 const longestRest = 500 * time.Millisecond
 
-// ticksToSettle is how often one event may lead from one action to the next; hold's tests know none that needs more.
+// ticksToSettle limits the follow-up steps after one event. No case in hold's tests needs more.
 const ticksToSettle = 3
 
-// event is something for the loop. Each type below is one kind.
+// event is an input of the loop; see handleEvent.
 type event any
 
 type (
@@ -26,7 +26,7 @@ type (
 		name string
 		ev   hold.Event
 	}
-	// settled is an instanceEvent whose sender waits until the loop has acted on it.
+	// awaitedEvent is an instanceEvent whose sender waits until the loop has handled it.
 	settled struct {
 		instanceEvent
 		done chan<- struct{}
@@ -48,8 +48,8 @@ type (
 	}
 )
 
-// post hands an event to the loop. The channel is deep enough for bursts; when the loop is stuck, waiting here
-// holds the sender back and grows nothing. When the loop has ended, nobody is interested any more.
+// post sends an event to the loop. The channel absorbs bursts, and blocks senders if the loop is stuck. Events
+// are dropped after the loop has exited.
 func (a *Agent) post(ev event) {
 	select {
 	case a.events <- ev:
@@ -59,7 +59,8 @@ func (a *Agent) post(ev event) {
 
 func (a *Agent) postEvent(name string, ev hold.Event) { a.post(instanceEvent{name, ev}) }
 
-// settle returns when the loop has acted on an event. The error is ctx's, also if what the loop did has ended ctx.
+// postAndWait returns after the loop has handled an event. It returns ctx's error, even if the handling canceled
+// ctx.
 func (a *Agent) settle(ctx context.Context, name string, ev hold.Event) error {
 	done := make(chan struct{})
 	select {
@@ -116,7 +117,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		case ev := <-a.events:
 			err = a.handle(ctx, ev)
 		case err := <-a.failed:
-			// Databases are left as they are for the next start, as at any other end.
+			// As on any other exit, databases keep running for the next agent process.
 			return err
 		}
 		if err != nil {
@@ -136,7 +137,7 @@ func (a *Agent) loop(ctx context.Context) error {
 	}
 }
 
-// rest is how long nothing is to be done if nothing happens.
+// sleepTime returns how long the loop can sleep if no event arrives.
 func (a *Agent) rest(now hold.Instant) time.Duration {
 	next := min(now.Add(longestRest), a.nextBeat(now), hold.Instant(a.watchdog.Next()))
 	for _, i := range a.instances {
@@ -150,7 +151,7 @@ func (a *Agent) rest(now hold.Instant) time.Duration {
 	return max(0, next.Sub(now))
 }
 
-// errStopped answers a partner that asks an agent which is ending.
+// errStopped is returned for requests to a loop that has exited.
 var errStopped = errors.New("agent is stopping")
 
 func (a *Agent) tick(ctx context.Context) error {
@@ -216,7 +217,7 @@ func (a *Agent) byPair(pair string) *instance {
 	return nil
 }
 
-// step decides and acts, until there is nothing more to do now. An error means that the agent is no longer safe.
+// step runs hold.Step and applies its actions until none remain. An error means that the agent is no longer safe.
 func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	switch e := ev.(type) {
 	case hold.EngineSeen:
@@ -244,18 +245,19 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	return nil
 }
 
-// stepOnce says whether there was anything to do.
+// stepOnce runs one step and reports whether it produced actions.
 func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did bool, err error) {
 	var actions []hold.Action
 	peer, stopped := i.state.File.Peer, i.state.LeftStopped()
 	i.state, actions = hold.Step(i.state, ev, a.clock())
 	if is := i.state.LeftStopped(); is != stopped {
 		if err := i.mark.NoteStopped(is); err != nil {
-			i.log.WarnContext(ctx, "the next start of this agent will start a database that somebody has stopped", "error", err)
+			i.log.WarnContext(ctx, "could not record a manual stop; a restart of the agent will start the database",
+				"error", err)
 		}
 	}
 	if i.state.File.Peer != peer {
-		a.beat.partners = true // from now on it may open its link, and gets one
+		a.beat.partners = true // accept and dial the new partner
 	}
 	for _, action := range actions {
 		if err := a.act(ctx, i, action); err != nil {
@@ -265,7 +267,7 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 	return len(actions) > 0, nil
 }
 
-// act carries out one action. Order matters: what is saved, fenced or renewed comes before what is told.
+// applyAction executes one action. Order matters: saving, fencing and renewing precede sending.
 func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error {
 	switch act := action.(type) {
 	case hold.Save:
@@ -310,7 +312,7 @@ func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error 
 	return nil
 }
 
-// attend tells gates, hooks and partners what has changed for clients.
+// propagateState updates gates, hooks, warnings, partners and poolers after an event.
 func (a *Agent) attend(ctx context.Context, now hold.Instant) {
 	for _, i := range a.instances {
 		if i.kernel.bad != nil && now >= i.kernel.again {
@@ -342,7 +344,7 @@ func (a *Agent) shut(ctx context.Context, i *instance, why string) {
 	took := a.clock().Sub(began).Round(time.Millisecond)
 	a.metrics.fences.Inc()
 	if err != nil {
-		// hold asks again with every look at a database that still runs as primary.
+		// hold requests the fence again after every health check that finds a running primary.
 		i.log.ErrorContext(ctx, "fence failed", "why", why, "took", took, "error", err)
 		return
 	}
@@ -352,9 +354,8 @@ func (a *Agent) shut(ctx context.Context, i *instance, why string) {
 	}
 }
 
-// shutAll ends service of every pair that this host may be serving: the agent is about to end without being
-// able to keep its promises. What could not be saved may be that this host is not primary any more, so the
-// database's role counts too.
+// fenceAll fences every database that may be accepting writes, before the agent exits with ErrUnsafe. The unsaved
+// change may be this host's demotion, so the database's observed role counts too.
 func (a *Agent) shutAll(ctx context.Context) {
 	for _, i := range a.instances {
 		now := a.clock()

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/internal/admission"
 )
 
-// metrics are what the loop counts.
+// Metrics holds the counters that the agent's loop updates.
 type metrics struct {
 	heartbeats prometheus.Counter
 	answers    prometheus.Counter
@@ -28,15 +28,15 @@ func newMetrics(reg *prometheus.Registry) *metrics {
 		answers: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "witness_agent_answers_total", Help: "Heartbeats that the witness answered."}),
 		fences: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "witness_agent_fences_total", Help: "Times that this agent ended service."}),
+			Name: "witness_agent_fences_total", Help: "Times that this agent fenced a database."}),
 		roundTrip: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "witness_agent_answer_seconds", Help: "Time from sending a heartbeat to its answer.",
 			Buckets: []float64{.005, .01, .025, .05, .1, .25, .5, 1, 3}}),
 	}
 	m.turned = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witness_agent_turned_away_total",
-		Help: "Connections, links and requests of other hosts that this agent has refused or held up, by reason (" +
-			strings.Join(link.TurnedAway(), ", ") + "; http: at that of metrics and roles).",
+		Help: "Connections, links and requests from other hosts that this agent rejected or throttled, by reason (" +
+			strings.Join(link.TurnedAway(), ", ") + "; http: on the metrics and role endpoints).",
 	}, []string{"reason"})
 	// A rate over a series that appears with its first count misses that count.
 	for _, reason := range append(link.TurnedAway(), admission.Web) {
@@ -48,7 +48,7 @@ func newMetrics(reg *prometheus.Registry) *metrics {
 
 func (m *metrics) turnedAway(reason string) { m.turned.WithLabelValues(reason).Inc() }
 
-// counters are what other parts of the agent count.
+// Counters exports the counts of the watchdog, the hook runner and the kernel fence.
 func counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []prometheus.Collector {
 	counter := func(name, help string, count func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "witness_agent_" + name, Help: help},
@@ -56,19 +56,19 @@ func counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []p
 	}
 	return []prometheus.Collector{
 		counter("watchdog_failures_total", "Times that a watchdog could not be fed.", unfed),
-		counter("kernel_fence_rebuilt_total", "Times that the kernel's fence was changed by others and put back.",
+		counter("kernel_fence_rebuilt_total", "Times that the kernel fence was restored after an outside change.",
 			func() uint64 { return uint64(kernel().Rebuilt) }),
-		counter("kernel_fence_late_total", "Renewals of the kernel's fence that had to be done again.",
+		counter("kernel_fence_late_total", "Kernel fence renewals that had to be retried.",
 			func() uint64 { return uint64(kernel().Late) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "witness_agent_kernel_fence_delay_seconds", Help: "Longest renewal of the kernel's fence since the start.",
+			Name: "witness_agent_kernel_fence_delay_seconds", Help: "Longest kernel fence renewal since the start.",
 		}, func() float64 { return kernel().LongestDelay.Seconds() }),
-		counter("hooks_dropped_total", "Changes of role that no hook was run for, because too many waited.", dropped),
+		counter("hooks_dropped_total", "Role changes whose hooks were skipped because the queue was full.", dropped),
 	}
 }
 
-// statusMetrics are made at each scrape from what was last published, and like the endpoints do not believe a stuck
-// loop.
+// statusMetrics computes gauges from the latest snapshot at each scrape. Like the endpoints, it distrusts a stale
+// snapshot.
 type statusMetrics struct {
 	clock func() hold.Instant
 	look  func() *snapshot
@@ -77,7 +77,7 @@ type statusMetrics struct {
 }
 
 func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusMetrics {
-	// Prometheus has a label instance of its own and calls ours exported_instance. It stays for those who ask by that.
+	// Prometheus renames our instance label to exported_instance. The label stays for existing queries.
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("witness_agent_"+name, help, append([]string{"instance", "instance_name"}, labels...), nil)
 	}
@@ -85,14 +85,13 @@ func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusM
 		clock: clock, look: look,
 		serving:   desc("serving", "1 if clients may write here as primary."),
 		following: desc("following", "1 if the mirror receives changes."),
-		epoch:     desc("epoch", "Highest epoch heard."),
-		right:     desc("right_seconds", "How long the right to serve lasts; +Inf: no end, 0: none."),
+		epoch:     desc("epoch", "Highest epoch seen."),
+		right:     desc("right_seconds", "Time left on the write lease; +Inf: no lease needed, 0: none."),
 		fence:     desc("fence_info", "1 for the level of the fence in force.", "level"),
-		watchdog:  desc("watchdog", "1 if a watchdog ends the agent, or the host, when the agent hangs."),
-		warning:   desc("warning", "1 if something wants attention although the host does its part: see pair show."),
+		watchdog:  desc("watchdog", "1 if a watchdog kills the agent, or resets the host, when the agent hangs."),
+		warning:   desc("warning", "1 if the instance has a warning: see pair show."),
 		warnings:  desc("warning_info", "1 for each code and severity of the instance's warnings.", "code", "severity"),
-		lag: desc("lag_bytes", "What readers at this mirror do not see yet of the primary's log. "+
-			"Absent while it is not known."),
+		lag:       desc("lag_bytes", "Replay lag of this mirror behind the primary's WAL or binlog. Absent while unknown."),
 	}
 }
 

@@ -13,24 +13,24 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// names knows the addresses behind the names of partner hosts, for the fence of the kernel and for gates. Questions are
-// asked in the background, because a name server that does not answer must not hold up the loop.
+// dnsCache resolves partner host names for the kernel fence and for gates. Lookups run in the background, so an
+// unresponsive name server cannot block the loop.
 type names struct {
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 	changed func() // called from the background when addresses have changed
 	wake    chan struct{}
-	path    string // remembers the addresses for the next start, which may not have the time to ask
+	path    string // cache file for the next agent process, which may have no time for lookups
 
 	mu    sync.Mutex
 	known map[string][]netip.Addr // by name; also those that have no answer yet
 }
 
-// namesAgain is how often names are looked up anew; until one has an answer, namesSoon.
+// Names are resolved every dnsRefreshInterval, or every dnsRetryInterval while any is unresolved.
 const (
 	namesAgain = 30 * time.Second
 	namesSoon  = 2 * time.Second
 	namesWait  = 5 * time.Second
-	// namesFirst bounds what the start of the agent waits: it must go on within the lease of the former one.
+	// dnsStartupTimeout bounds lookups at startup, which must finish within the previous process's lease.
 	namesFirst = 300 * time.Millisecond
 )
 
@@ -43,14 +43,14 @@ func newNames(path string, changed func()) *names {
 		},
 		changed: changed, wake: make(chan struct{}, 1), known: map[string][]netip.Addr{},
 	}
-	// Without the file, or with one that makes no sense, names are just asked for anew.
+	// If the file is missing or corrupt, the names are resolved again.
 	if raw, err := os.ReadFile(path); err == nil && json.Unmarshal(raw, &n.known) != nil {
 		n.known = map[string][]netip.Addr{}
 	}
 	return n
 }
 
-// remember is best effort: what is not remembered is asked for.
+// saveCache is best effort: missing entries are resolved again.
 func (n *names) remember() {
 	n.mu.Lock()
 	raw, err := json.Marshal(n.known)
@@ -60,8 +60,8 @@ func (n *names) remember() {
 	}
 }
 
-// addresses returns what is known of the hosts' addresses; a host that is an address is known at once. Others are
-// looked up soon, and changed tells when there is news.
+// cachedAddresses returns the known addresses of hosts. IP literals need no lookup. New names are resolved in the
+// background, which then calls changed.
 func (n *names) addresses(hosts ...string) []netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -107,8 +107,8 @@ func (n *names) run(ctx context.Context) error {
 	}
 }
 
-// refresh says whether every name has addresses. A name that has had some keeps them when it has no answer any more: a
-// name server's trouble must not cut replication.
+// resolveAll reports whether every name has addresses. A failed lookup keeps the old addresses, so that a DNS
+// outage cannot break replication.
 func (n *names) refresh(ctx context.Context) bool {
 	n.mu.Lock()
 	var hosts []string

@@ -19,7 +19,7 @@ type operation struct {
 	op      hold.Op
 	peer    engine.Peer
 	inPlace bool // see hold.Do.InPlace
-	// notice is given before a hand-over, and returns when everybody has taken it.
+	// notice runs the hooks that precede a handover, and waits for them.
 	notice func(ctx context.Context)
 }
 
@@ -32,7 +32,7 @@ type stepText struct {
 func (s *stepText) set(t string) { s.mu.Lock(); s.text = t; s.mu.Unlock() }
 func (s *stepText) get() string  { s.mu.Lock(); defer s.mu.Unlock(); return s.text }
 
-// operate carries out operations one after the other.
+// runOperations executes operations sequentially.
 func (i *instance) operate(ctx context.Context, clock func() hold.Instant) {
 	for {
 		select {
@@ -73,7 +73,7 @@ func (i *instance) carryOut(op operation, clock func() hold.Instant) hold.Engine
 	i.step.set("")
 	switch {
 	case err != nil:
-	case done.Everything: // clients wait for the release, and what is left of the server is no news
+	case done.Everything: // skip the health check: clients are waiting, and it would show nothing new
 		done.Engine = hold.Look{Began: i.looks.begin(clock())}
 	default:
 		done.Engine, err = i.observe(op.ctx, clock)
@@ -95,7 +95,7 @@ func (i *instance) carryOut(op operation, clock func() hold.Instant) hold.Engine
 
 func (i *instance) progress(p engine.Progress) { i.step.set(p.String()) }
 
-// begin ends the operation that runs, if any, and starts the next.
+// startOperation cancels the running operation, if any, and queues the next.
 func (i *instance) begin(ctx context.Context, do hold.Do, pair string, notice func(context.Context)) {
 	i.stage.Store(int32(announced))
 	if i.cancelOp != nil {
@@ -109,7 +109,7 @@ func (i *instance) begin(ctx context.Context, do hold.Do, pair string, notice fu
 	opCtx, i.cancelOp = context.WithCancel(ctx)
 	i.log.DebugContext(ctx, "database operation begins", "op", do.Op.String())
 	select {
-	case <-i.ops: // cancelled above, and not begun; an engine that clings to a call must not hold up the loop
+	case <-i.ops: // canceled above and not started; an engine that ignores cancellation must not block the loop
 	default:
 	}
 	mirror := do.Peer.Host + "=" + do.Peer.Instance

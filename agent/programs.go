@@ -14,14 +14,14 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// programTime is the time limit of a program that names none.
+// defaultProgramTimeout applies to a program without a configured timeout.
 const programTime = time.Hour
 
-// programs runs what an administrator has named in the configuration when the witness asks for it: once for each
-// campaign, whatever becomes of the agent and of the leader. It is safe for all goroutines.
+// programRunner runs configured scripts at the witness's request, once per campaign, even across agent restarts
+// and leader changes. It is safe for concurrent use.
 type programs struct {
 	named  map[string]config.Program
-	file   string // what was ordered last, and how it ended
+	file   string // stores the latest order and its result
 	runner *hook.Runner
 	log    *slog.Logger
 	told   func() // there is something new to report
@@ -30,8 +30,8 @@ type programs struct {
 	state link.ProgramState
 }
 
-// openPrograms finds out what the former start was doing. A program that was running when it ended may have done
-// anything, and is not run again by itself.
+// openPrograms loads the previous agent process's state. An interrupted program has unknown effects, so it is not
+// retried automatically.
 func openPrograms(ctx context.Context, c config.Config, file string, log *slog.Logger, told func()) *programs {
 	p := &programs{named: c.Programs, file: file, log: log, told: told}
 	var hooks []hook.Hook
@@ -52,7 +52,7 @@ func openPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 	return p
 }
 
-// order takes what an answer of the witness orders; it is told again and again until the witness has heard of its end.
+// applyOrder starts the ordered program. The witness repeats the order until it has received the result.
 func (p *programs) order(o link.ProgramOrder) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,7 +69,7 @@ func (p *programs) order(o link.ProgramOrder) {
 	go p.begin(p.state)
 }
 
-// begin notes the order first: a start of the agent that does not know of it would run the program again.
+// startProgram saves the order first. Otherwise a restarted agent would run the program again.
 func (p *programs) begin(s link.ProgramState) {
 	if err := p.save(s); err != nil {
 		p.end(link.ProgramState{Order: s.Order, Ended: true, Detail: "not started: " + err.Error()})
@@ -83,7 +83,7 @@ func (p *programs) done(r hook.Result) {
 	s := p.say()
 	s.Ended, s.OK, s.Detail = true, r.OK, r.Detail
 	if err := p.save(s); err != nil {
-		p.log.Error("how a program ended is not on disk", "program", r.Instance, "error", err)
+		p.log.Error("could not save a program's result", "program", r.Instance, "error", err)
 	}
 	p.end(s)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// reachInterval is how often an agent connects to its partner's database anew.
+	// reachInterval is how often an agent opens a new connection to its partner's database.
 	reachInterval = 5 * time.Second
 	// reachTimeout bounds one attempt.
 	reachTimeout = 3 * time.Second
@@ -76,7 +76,7 @@ func (r *reach) setTarget(target reachTarget) {
 	}
 }
 
-// warnings reports the result. A mirror that nobody has reached yet is not ready to take over.
+// currentWarnings reports the result. A mirror that has not been reached yet is not ready to take over.
 func (r *reach) warnings() []hold.Warning {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,7 +167,7 @@ func (r *reach) try(ctx context.Context) int {
 	return failures
 }
 
-// knock tries an address as the agent's other connections are made.
+// probePort opens and closes a connection. A nil open uses TCP.
 func (a *Agent) knock(ctx context.Context, address string) error {
 	open := a.opts.Dial
 	if open == nil {

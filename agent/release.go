@@ -10,41 +10,42 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 )
 
-// stage is how far a planned release has come for clients, while the database still serves.
+// stage is the progress of a planned handover as clients see it, while the database still accepts writes.
 type stage int32
 
 const (
-	// announced: the administrator's hooks are told. Clients come and go as ever.
+	// announced: the hooks are running. Clients are unaffected.
 	announced stage = iota
-	// holding: PgBouncers are told to have their clients wait.
+	// holding: PgBouncer is being paused.
 	holding
-	// stopping: the sessions of clients end now. Load balancers hear of it no earlier either, since they cut sessions as
-	// soon as they do, and what is prepared before may take minutes.
+	// stopping: client sessions are closing. Load balancers are notified only now, because they close sessions
+	// immediately and the preparation may take minutes.
 	stopping
 )
 
-// releasingPatience is how long a release waits for the hooks that are told before it.
+// releasingHookTimeout bounds the wait for hooks before a handover.
 const releasingPatience = 10 * time.Second
 
-// leaves says whether a planned release has come to a stage. Any other operation than a hand-over ends service at once.
+// hasReachedStage reports whether a planned handover has reached stage s. Any operation other than OpHandOver
+// stops writes immediately.
 func (i *instance) leaves(st hold.Status, s stage) bool {
 	return st.HandingOver && (st.Op != hold.OpHandOver || stage(i.stage.Load()) >= s)
 }
 
-// shown is what load balancers are told.
+// balancerStatus returns the status that load balancers see.
 func (i *instance) shown(st hold.Status) hold.Status {
 	st.HandingOver = i.leaves(st, stopping)
 	return st
 }
 
-// reached notes a stage and has the loop tell everybody.
+// enterStage records a stage and wakes the loop to publish it.
 func (i *instance) reached(s stage) {
 	i.stage.Store(int32(s))
 	i.post(i.name, hold.Tick{})
 }
 
-// beforeRelease tells the hooks that the right will be given back. It is called by the loop; what it returns waits for
-// them and is not.
+// beforeRelease returns a function that runs the releasing hooks and waits for them. The loop calls
+// beforeRelease; the operation's goroutine calls the result.
 func (a *Agent) beforeRelease(i *instance) func(ctx context.Context) {
 	event := a.hookEvent(i, hook.Change{Name: hook.Releasing, Role: hook.RolePrimary, OldRole: hook.RolePrimary},
 		"a planned change of the primary")
@@ -55,25 +56,25 @@ func (a *Agent) beforeRelease(i *instance) func(ctx context.Context) {
 	}
 }
 
-// handOver gives clients notice, and then the database to the partner. Hooks and checkpoints may take longer than the
-// witness waits: if it has given the change up when the database is about to stop, the database serves on.
+// handOver notifies clients and hands the database over to the partner. Hooks and checkpoints may outlast the
+// witness's timeout. If the switchover was aborted before the database stops, the database keeps running.
 func (i *instance) handOver(op operation) (everything bool, err error) {
 	if op.inPlace { // a paused PgBouncer would have no new primary to wait for
 		h, err := i.engine.HandOver(op.ctx, op.peer)
 		return h.MirrorHasEverything, err
 	}
-	i.stage.Store(int32(announced)) // one that was given up may have gone further
+	i.stage.Store(int32(announced)) // an aborted handover may have advanced it
 	i.post(i.name, hold.Prepares{ID: op.id})
 	op.notice(op.ctx)
 	stops := func() error {
-		// op.ctx is what the loop ends; the engine's own may follow a moment later.
+		// The loop cancels op.ctx; the engine's derived context may be canceled slightly later.
 		if err := i.settle(op.ctx, i.name, hold.Prepares{ID: op.id, Over: true}); err != nil {
 			return fmt.Errorf("the change was given up before the database stopped: %w", err)
 		}
 		i.reached(stopping)
 		return nil
 	}
-	if e := i.config.Engine; e != config.EnginePostgres && e != config.EngineMariaDB { // It will not say when it stops.
+	if e := i.config.Engine; e != config.EnginePostgres && e != config.EngineMariaDB {
 		if err := stops(); err != nil {
 			return false, err
 		}
@@ -87,8 +88,8 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 	return h.MirrorHasEverything, err
 }
 
-// letClientsGo ends what holds the clients of PgBouncer as soon as either host serves them. Both agents see to it,
-// since either may be unable to reach PgBouncer. A PAUSE that no agent has given is a person's, and stays.
+// resumePoolers resumes PgBouncer as soon as either host accepts writes. Both agents do so, because either may be
+// unable to reach PgBouncer. A manual PAUSE is left in place.
 func (i *instance) letClientsGo(ctx context.Context, st hold.Status) {
 	if file := i.state.File; i.managed && file.Epoch != i.begun {
 		if i.begun = file.Epoch; file.Epoch > 1 && file.Primary == i.state.Self {
@@ -100,7 +101,7 @@ func (i *instance) letClientsGo(ctx context.Context, st hold.Status) {
 	}
 }
 
-// served says whether clients that PgBouncer lets go on find a primary.
+// hasServingPrimary reports whether resumed PgBouncer clients would find a primary.
 func (i *instance) served(st hold.Status) bool {
 	return i.takesClients(st) && !i.leaves(st, holding) || i.partnerServes()
 }

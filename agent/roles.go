@@ -14,23 +14,20 @@ import (
 	"github.com/witnessd/witnessd/internal/admission"
 )
 
-// The role endpoints answer load balancers with 200 or 503. An answer is made at the instant of the question from
-// the right and from what the loop last published, so it is never kept at 200 by an agent that hangs.
-
-// serving says whether clients may write here: the right lasts, the database is up as primary of the epoch, and
-// nothing has begun that ends this.
+// isServing reports whether clients may write here: the lease is valid, the database runs as the epoch's primary,
+// and no handover or fencing has begun.
 func (st instanceStatus) serving(now hold.Instant) bool {
 	left, endless := st.right(now)
 	return st.status.Serving && !st.status.HandingOver && !st.ending && (endless || left > 0)
 }
 
-// follows says whether the database is a mirror that receives its primary's changes.
+// isFollowing reports whether the database is a replicating mirror.
 func (st instanceStatus) follows() bool {
 	s := st.status
 	return s.Managed && !s.Primary && s.Following && s.Engine.Running && s.Engine.Role == hold.RoleMirror
 }
 
-// question is one role endpoint: 200 if is.
+// endpoint is one role endpoint. It responds with 200 if is returns true.
 type question struct {
 	path string
 	lag  bool // ?lag= is understood
@@ -54,7 +51,7 @@ func questions() []question {
 	}
 }
 
-// roles are the role endpoints over what look returns; nil while nothing was published yet.
+// roles serves the role endpoints. load returns nil until the first snapshot is published.
 type roles struct {
 	clock func() hold.Instant
 	look  func() *snapshot
@@ -100,7 +97,7 @@ func (r roles) answer(q question) http.HandlerFunc {
 	}
 }
 
-// liveness is for supervisors of the agent itself: does its loop turn?
+// serveLiveness reports to the agent's supervisor whether the loop is running.
 func (r roles) liveness(w http.ResponseWriter, req *http.Request) {
 	snap, now := r.look(), r.clock()
 	if snap == nil {
@@ -129,7 +126,7 @@ func reply(w http.ResponseWriter, req *http.Request, yes bool, body any) {
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-// page is what the role endpoints show beside their status code.
+// page is the JSON body of the role endpoints.
 type page struct {
 	Instance    string   `json:"instance"`
 	Pair        string   `json:"pair"`
@@ -176,11 +173,11 @@ func (st instanceStatus) page(now hold.Instant, snap *snapshot) page {
 // Shown is what RoleEndpoints shows of one instance.
 type Shown struct {
 	hold.Status
-	Partner hold.Look // what the partner's agent has just said of its database
+	Partner hold.Look // the partner's latest report of its database
 }
 
-// RoleEndpoints are an agent's role endpoints over statuses that somebody else keeps, by instance: what a test of a
-// load balancer's configuration needs. look is called for each question.
+// RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
+// balancer's configuration. look is called for each request.
 func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http.Handler {
 	mux := http.NewServeMux()
 	roles{clock: clock, look: func() *snapshot {
@@ -195,7 +192,7 @@ func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http
 	return unstored(mux)
 }
 
-// unstored keeps caches on the way from answering in the agent's place.
+// disableCaching keeps HTTP caches from serving a stale role.
 func unstored(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")

@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// shareAgain is how soon an instance is looked at again: what it lacks it gets, what a person has undone too, and
-	// settings that wait for a restart are told.
+	// settingsInterval is how often settings are reapplied. That adds missing settings, reverts manual changes and
+	// detects pending restarts.
 	shareAgain = 5 * time.Second
-	// sharePatience bounds one look, so that an instance that hangs does not keep the agent from its end.
+	// settingsTimeout bounds one attempt, so that a hung database cannot block the agent's exit.
 	sharePatience = 20 * time.Second
 )
 
-// sharing brings to an instance what an operator set for both hosts of its pair. Nothing that the agent decides depends
-// on it. It is safe for all goroutines.
+// settingsSync applies the pair's shared settings to an instance. No decision of the agent depends on it. It is
+// safe for concurrent use.
 type sharing struct {
-	engine engine.Sharer // nil: the engine does no such thing
+	engine engine.Sharer // nil if the engine has no shared settings
 	kind   string
 	log    *slog.Logger
 	wake   chan struct{}
@@ -41,8 +41,8 @@ func newSharing(eng engine.Engine, log *slog.Logger, told func()) *sharing {
 	return s
 }
 
-// take is told with each answer about the instance's pair; nil: the witness has nothing that this host did not say to
-// have. Without a pair what is there stays, and is the administrator's own.
+// setDesired is called with each answer about the pair. want is nil if the host has reported the current
+// revision. After the pair is removed, the settings stay and belong to the administrator.
 func (s *sharing) take(pair string, want *engine.Shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,30 +125,30 @@ func (s *sharing) run(ctx context.Context) {
 	}
 }
 
-// apply is repeated also for what was refused, for the reason may have gone. What cannot be told now is told later;
-// until then the witness knows that this host lacks it.
+// applySettings also retries rejected settings, because the cause may be gone. After an error, the witness sees
+// the old revision until a retry succeeds.
 func (s *sharing) apply(ctx context.Context, instance engine.Sharing, pair string, want *engine.Shared) {
 	ctx, cancel := context.WithTimeout(ctx, sharePatience)
 	defer cancel()
 	state, err := instance.Apply(ctx, want)
 	if err != nil {
-		s.log.DebugContext(ctx, "take on what is set for both hosts", "error", err)
+		s.log.DebugContext(ctx, "could not apply shared settings", "error", err)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.state.RestartPending = nil // the next run may not wait for anything
+		s.state.RestartPending = nil // may no longer apply after the next database start
 		return
 	}
 	if want != nil {
 		state.Revision = want.Revision
 	}
 	if s.settle(pair, want, state) {
-		s.log.InfoContext(ctx, "took on what is set for both hosts", "revision", hold.Revision(state.Revision),
+		s.log.InfoContext(ctx, "applied shared settings", "revision", hold.Revision(state.Revision),
 			"refused", strings.Join(state.Refused, "; "))
 		s.told()
 	}
 }
 
-// settle keeps what is so, unless there is something newer to do, and says whether somebody waits for it.
+// storeResult saves state unless a newer request has arrived, and reports whether the revision changed.
 func (s *sharing) settle(pair string, want *engine.Shared, state engine.SharedState) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,32 +9,32 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// staleAfter is how old the loop's last word may be before the endpoints stop believing it.
+// maxSnapshotAge is the age at which the endpoints stop trusting a snapshot.
 const staleAfter = 2 * time.Second
 
-// snapshot is what the loop last published. Readers compare its instants with the clock themselves, so that a
-// stuck loop cannot keep an endpoint at 200 beyond the right. It is never changed once it is published.
+// Snapshot is the state that the loop last published. It is immutable. Readers compare its instants with the
+// clock, so a stuck loop cannot keep an endpoint at 200 past the lease.
 type snapshot struct {
 	at        hold.Instant
 	instances []instanceStatus
 	troubles  []string
 }
 
-// instanceStatus is what is shown of one instance.
+// InstanceStatus is the published state of one instance.
 type instanceStatus struct {
 	name   string
 	status hold.Status
-	until  hold.Instant  // end of the right, if it has one
-	lease  time.Duration // of the pair's policy; 0: not heard yet
-	ending bool          // service is being ended
+	until  hold.Instant  // lease expiry, if any
+	lease  time.Duration // of the pair's policy; 0: not known yet
+	ending bool          // fencing or a stop has begun
 
 	fence     string // level in force
 	fenceNote string // why no stronger one is
 	watchdog  bool
 	gate      string // where the instance's gate listens; empty: it has none
 
-	peer   hold.Look    // what the partner's agent last said of its database
-	peerAt hold.Instant // when; 0: it has said nothing yet
+	peer   hold.Look    // the partner's latest report of its database
+	peerAt hold.Instant // when Peer was received; 0: never
 }
 
 // publish is called by the loop after every event.
@@ -47,7 +47,7 @@ func (a *Agent) publish() {
 	a.status.Store(s)
 }
 
-// seen is called by the loop.
+// buildStatus is called by the loop.
 func (a *Agent) seen(i *instance, now hold.Instant) instanceStatus {
 	level, note := a.level(i)
 	st := instanceStatus{
@@ -65,8 +65,8 @@ func (a *Agent) seen(i *instance, now hold.Instant) instanceStatus {
 	return st
 }
 
-// ending is called by the loop before it ends service, which takes a moment: from here on no load balancer is
-// told to send clients. The next publish tells what has become of it.
+// publishStopping makes load balancers stop sending clients. The loop calls it before fencing or stopping, which
+// takes time. The next snapshot has the outcome.
 func (a *Agent) ending(instance string) {
 	last := a.status.Load()
 	if last == nil {
@@ -82,10 +82,10 @@ func (a *Agent) ending(instance string) {
 	a.status.Store(&next)
 }
 
-// fresh says whether the loop turns.
+// isFresh reports whether the loop has published recently.
 func (s *snapshot) fresh(now hold.Instant) bool { return now.Sub(s.at) <= staleAfter }
 
-// pick finds the instance that is asked about. With one instance there is no need to name it.
+// findInstance returns the named instance. The name is optional if there is only one.
 func (s *snapshot) pick(name string) (st instanceStatus, bad string) {
 	if name == "" && len(s.instances) == 1 {
 		return s.instances[0], ""
@@ -101,7 +101,7 @@ func (s *snapshot) pick(name string) (st instanceStatus, bad string) {
 		name, strings.Join(names, ", "))
 }
 
-// right is how long the right to serve lasts. Endless rights have no length.
+// remainingLease returns the time left on the write lease, or endless if no lease is needed.
 func (st instanceStatus) right(now hold.Instant) (left time.Duration, endless bool) {
 	if st.status.ServesFor < 0 {
 		return 0, true
@@ -109,7 +109,7 @@ func (st instanceStatus) right(now hold.Instant) (left time.Duration, endless bo
 	return max(0, st.until.Sub(now)), false
 }
 
-// line tells a person in one line what this agent does, for systemd's status.
+// StatusLine summarizes the snapshot for systemctl status.
 func (s *snapshot) line(now hold.Instant) string {
 	var parts []string
 	for _, st := range s.instances {
@@ -125,7 +125,7 @@ func (st instanceStatus) line(now hold.Instant) string {
 	}
 	switch {
 	case st.serving(now):
-		lasts := "serves with a lease" // not for how long: systemd would be told every second
+		lasts := "serves with a lease" // no duration, which would update systemd every second
 		if _, endless := st.right(now); endless {
 			lasts = "serves without end"
 		}

@@ -82,8 +82,7 @@ type Agent struct {
 	background sync.WaitGroup
 
 	// Owned by the loop.
-	shutdownBy hold.Instant      // when the host's shutdown is no longer held up; 0: none has begun
-	ordered    map[string]string // by instance: the run for which orderShutdown has acted
+	shutdownBy hold.Instant // when the host's shutdown is no longer held up; 0: none has begun
 
 	beat    beat // owned by the loop
 	peers   map[string]*peerBeat
@@ -101,7 +100,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, memory: memory.In(c.StateDir, c.RunDir),
 		start: rand.Text(), place: c.Place.Texts(), events: make(chan event, 1024),
 		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*peerBeat{},
-		ordered: map[string]string{}, reg: prometheus.NewRegistry(),
+		reg: prometheus.NewRegistry(),
 	}
 	if a.clock == nil {
 		a.clock = clock.Boot[hold.Instant]
@@ -167,8 +166,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.background.Wait()
 	defer cancel()
 	a.openWatchdog(ctx)
-	a.openHooks(ctx)
-	defer a.closeHooks()
+	a.hooks = openHooks(ctx, a.config.Hooks, a.log, a.events)
+	defer closeHooks(a.hooks, a.log)
 	a.programs = openPrograms(ctx, a.config, filepath.Join(a.config.StateDir, "program"), a.log,
 		func() { a.post(nudge{}) })
 	defer a.programs.runner.Close()
@@ -199,7 +198,8 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.background.Go(func() { deadman.KeepGuard(ctx, a.config, start, &a.guarded, a.log) })
 	}
 	if a.opts.Control {
-		a.background.Go(func() { a.serveControl(ctx) })
+		control := controlServer{runDir: a.config.RunDir, log: a.log, post: a.post, spawn: a.background.Go}
+		a.background.Go(func() { control.serveControl(ctx) })
 	}
 	a.warnOfOthers(ctx)
 	a.background.Go(func() { a.own.Keep(ctx) })
@@ -275,20 +275,24 @@ func (a *Agent) connect(ctx context.Context, listener net.Listener) {
 		OnState:  func(s link.SessionState) { a.post(sessionState{s}) },
 	})
 	a.own.Nodes, a.own.Dial = a.witness.Endpoints, a.opts.Dial
+	compare := &comparer{host: a.config.Host}
+	for _, i := range a.instances {
+		compare.instances = append(compare.instances, comparedInstance{engine: i.engine, file: i.file, log: i.log})
+	}
 	a.partners = link.NewPartners(link.PartnerOptions{
 		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.own.Identity,
 		OnAnswer: func(partner string, seq uint64, says []hold.Says) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
 		OnAsk: a.askLoop, OnTurnedAway: a.metrics.turnedAway, OnState: a.tellPartner,
-		OnStranger: func(partner string) { a.post(partnerStranger{partner}) }, OnDescribe: a.describe,
-		OnPassword: a.password,
+		OnStranger: func(partner string) { a.post(partnerStranger{partner}) }, OnDescribe: compare.describe,
+		OnPassword: compare.password,
 	})
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.report(ctx, "witness sessions", a.witness.Run(ctx)) })
 	a.background.Go(func() { a.report(ctx, "partner links", a.partners.Run(ctx)) })
 	a.background.Go(func() { a.report(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
-	a.background.Go(func() { a.compareHosts(ctx) })
+	a.background.Go(func() { compare.run(ctx, a.partners) })
 }
 
 // exitOnError stops the agent when an essential background task fails. A restart may help, whereas an agent that

@@ -73,7 +73,7 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 		i.adopt(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
 		i.log.InfoContext(ctx, "instance belongs to pair", "pair", p.Name, "id", p.Pair)
 	}
-	if i.silent(a.clock()) {
+	if i.drill.silent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
 	}
 	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
@@ -84,7 +84,7 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 		return nil // R11: a mute answer carries no information
 	}
 	i.shared.take(p.Pair, p.Shared)
-	i.rehearse(ctx, p, sent, a.clock())
+	i.drill.rehearse(ctx, p, sent, a.clock())
 	a.programs.order(p.Run)
 	says := p.Says
 	says.Sent = sent
@@ -103,7 +103,7 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 	}
 	i.former.leave(ctx, a.config.Host, i.name, left, a.clock())
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
-	i.letGoKernel(ctx)
+	i.kernel.letGoKernel(ctx)
 	i.vip.LetGo()
 	if err := i.file.Remove(); err != nil {
 		i.log.WarnContext(ctx, "forget pair", "error", err)
@@ -186,7 +186,7 @@ func (a *Agent) partnerAnswered(ctx context.Context, e partnerAnswer) error {
 	}
 	delete(p.sent, e.seq)
 	for _, says := range e.says {
-		if i := a.byPair(says.Pair); i != nil && !i.silent(a.clock()) {
+		if i := a.byPair(says.Pair); i != nil && !i.drill.silent(a.clock()) {
 			i.heardPartner(e.partner, says, a.clock())
 			if err := a.step(ctx, i, hold.PartnerAnswered{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
@@ -217,7 +217,7 @@ func (a *Agent) partnerAsked(ctx context.Context, e partnerAsk) error {
 	var answers []hold.Says
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)
-		if i == nil || i.silent(a.clock()) {
+		if i == nil || i.drill.silent(a.clock()) {
 			continue
 		}
 		i.heardPartner(e.from, says, a.clock())

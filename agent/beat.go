@@ -161,13 +161,13 @@ func forgetOld(sent map[uint64]hold.Instant, newest uint64) {
 func (a *Agent) reports(now hold.Instant) []link.PairReport {
 	var reports []link.PairReport
 	for _, i := range a.instances {
-		if i.silent(now) {
+		if i.drill.silent(now) {
 			continue
 		}
 		level, note := a.level(i)
 		r := link.PairReport{
 			Member: a.member(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-			Hooks: a.hookResults(i), Shared: i.shared.say(), Addresses: i.vip.Show(), Drill: i.drill.Say(),
+			Hooks: i.hooks.hookResults(i.pairFile()), Shared: i.shared.say(), Addresses: i.vip.Show(), Drill: i.drill.Say(),
 			Program: a.programs.say(),
 		}
 		r.Engine = i.state.Report(now).Engine
@@ -179,7 +179,7 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 		} else {
 			r.Engine, r.Duplicate = i.lastSeen, a.isCopy
 		}
-		r.Engine = i.withWarnings(r.Engine)
+		r.Engine = i.warnings.withWarnings(r.Engine)
 		if step := i.step.get(); step != "" {
 			r.Engine.Step = step
 		}
@@ -225,7 +225,7 @@ func (a *Agent) partnerAddresses() map[string]string {
 func (a *Agent) sendPartners(now hold.Instant) {
 	says := map[string][]hold.Says{}
 	for _, i := range a.instances {
-		if peer := i.state.File.Peer; i.managed && !i.silent(now) && peer.LinkAddress != "" && peer.Host != "" {
+		if peer := i.state.File.Peer; i.managed && !i.drill.silent(now) && peer.LinkAddress != "" && peer.Host != "" {
 			says[peer.Host] = append(says[peer.Host], i.tell(i.state.Says(), now))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -62,9 +63,17 @@ func BreakGlass(ctx context.Context, runDir string, req BreakGlassRequest) (Brea
 	return status, nil
 }
 
+// controlServer turns requests on the control socket into events for the loop.
+type controlServer struct {
+	runDir string
+	log    *slog.Logger
+	post   func(event)
+	spawn  func(func()) // starts a goroutine that the agent waits for on exit
+}
+
 // serveControl listens on the socket. The agent's other work does not depend on it, so a failure is only logged.
-func (a *Agent) serveControl(ctx context.Context) {
-	path := controlSocket(a.config.RunDir)
+func (s controlServer) serveControl(ctx context.Context) {
+	path := controlSocket(s.runDir)
 	_ = os.Remove(path) // left by an agent that was killed; the lock on the state directory rules out a live one
 	listener, err := new(net.ListenConfig).Listen(ctx, "unix", path)
 	if err == nil {
@@ -75,11 +84,11 @@ func (a *Agent) serveControl(ctx context.Context) {
 	for err == nil {
 		var conn net.Conn
 		if conn, err = listener.Accept(); err == nil {
-			a.background.Go(func() { a.answerControl(ctx, conn) })
+			s.spawn(func() { s.answerControl(ctx, conn) })
 		}
 	}
 	if !errors.Is(err, net.ErrClosed) {
-		a.log.WarnContext(ctx, "witness-agent break-glass will not work until run_dir is fixed and the agent restarted",
+		s.log.WarnContext(ctx, "witness-agent break-glass will not work until run_dir is fixed and the agent restarted",
 			"error", err)
 	}
 }
@@ -90,7 +99,7 @@ type breakGlassAsked struct {
 	reply chan<- BreakGlassStatus
 }
 
-func (a *Agent) answerControl(ctx context.Context, conn net.Conn) {
+func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	defer conn.Close()
@@ -100,7 +109,7 @@ func (a *Agent) answerControl(ctx context.Context, conn net.Conn) {
 		return
 	}
 	reply := make(chan BreakGlassStatus, 1)
-	a.post(breakGlassAsked{req, reply})
+	s.post(breakGlassAsked{req, reply})
 	select {
 	case status := <-reply:
 		_ = json.NewEncoder(conn).Encode(status) // the caller reports a missing answer

@@ -2,25 +2,39 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/memory"
 )
 
 // compareInterval is how often the partner's configuration is polled. An unchanged one costs a few hundred bytes.
 const compareEvery = 2 * time.Second
 
+// comparer exchanges configurations and replication passwords with partner agents, outside the loop.
+type comparer struct {
+	host      string
+	instances []comparedInstance
+}
+
+type comparedInstance struct {
+	engine engine.Engine
+	file   memory.EpochFile
+	log    *slog.Logger
+}
+
 // run passes the partner's configuration to each engine that detects drift, until ctx is canceled.
-func (a *Agent) compareHosts(ctx context.Context) {
+func (x *comparer) run(ctx context.Context, partners *link.Partners) {
 	ticker := time.NewTicker(compareEvery)
 	defer ticker.Stop()
 	known := map[string]link.Description{} // by pair
 	for {
-		for _, i := range a.instances {
+		for _, i := range x.instances {
 			if c, ok := i.engine.(engine.Comparer); ok {
-				a.compareWithPartner(ctx, i, c, known)
+				x.compareWithPartner(ctx, partners, i, c, known)
 			}
 		}
 		select {
@@ -33,26 +47,26 @@ func (a *Agent) compareHosts(ctx context.Context) {
 
 // compareWithPartner keeps the last known configuration while the partner is unreachable: it is unlikely to
 // change.
-func (a *Agent) compareWithPartner(
-	ctx context.Context, i *instance, c engine.Comparer, known map[string]link.Description,
+func (x *comparer) compareWithPartner(
+	ctx context.Context, partners *link.Partners, i comparedInstance, c engine.Comparer, known map[string]link.Description,
 ) {
-	file, ok := a.pairOnFile(i)
+	file, ok := i.loadPair()
 	if !ok {
 		c.Compare(engine.Partner{})
 		return
 	}
-	says, err := a.partners.Describe(ctx, file.Peer.Host, file.Pair, known[file.Pair])
+	says, err := partners.Describe(ctx, file.Peer.Host, file.Pair, known[file.Pair])
 	if err != nil {
 		i.log.DebugContext(ctx, "partner's configuration not known", "error", err)
 		return
 	}
 	known[file.Pair] = says
-	c.Compare(engine.Partner{Pair: file.Name, Self: a.config.Host, Host: file.Peer.Host, Description: says.Text})
+	c.Compare(engine.Partner{Pair: file.Name, Self: x.host, Host: file.Peer.Host, Description: says.Text})
 }
 
 // describeInstance returns the local configuration for a partner.
-func (a *Agent) describe(partner, pair string) []byte {
-	shared, _ := a.sharedWith(partner, pair)
+func (x *comparer) describe(partner, pair string) []byte {
+	shared, _ := x.sharedWith(partner, pair)
 	if c, ok := shared.(engine.Comparer); ok {
 		return c.Description()
 	}
@@ -60,8 +74,8 @@ func (a *Agent) describe(partner, pair string) []byte {
 }
 
 // replicationPassword returns the password for an authenticated partner.
-func (a *Agent) password(partner, pair string) string {
-	shared, peer := a.sharedWith(partner, pair)
+func (x *comparer) password(partner, pair string) string {
+	shared, peer := x.sharedWith(partner, pair)
 	if k, ok := shared.(engine.Keyholder); ok && partner != "" {
 		return k.Password(peer.ServiceAddress)
 	}
@@ -70,9 +84,9 @@ func (a *Agent) password(partner, pair string) string {
 
 // findShared returns the engine (nil if none) and the peer of the pair shared with partner. An empty partner is
 // unauthenticated and matches any peer.
-func (a *Agent) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
-	for _, i := range a.instances {
-		if file, ok := a.pairOnFile(i); ok && file.Pair == pair && (partner == "" || partner == file.Peer.Host) {
+func (x *comparer) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
+	for _, i := range x.instances {
+		if file, ok := i.loadPair(); ok && file.Pair == pair && (partner == "" || partner == file.Peer.Host) {
 			return i.engine, file.Peer
 		}
 	}
@@ -80,7 +94,7 @@ func (a *Agent) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
 }
 
 // loadPair reads the instance's pair from its epoch file, to avoid a round trip through the loop.
-func (a *Agent) pairOnFile(i *instance) (hold.File, bool) {
+func (i comparedInstance) loadPair() (hold.File, bool) {
 	file, known, err := i.file.Load()
 	return file, err == nil && known && file.Peer.Host != ""
 }

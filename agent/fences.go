@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
@@ -16,37 +15,6 @@ import (
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 )
-
-// kernelFence is the part of [fence.Kernel] that the agent uses. Tests replace it.
-type kernelFence interface {
-	Guard(s fence.Service, r fence.Right) error
-	Open(instance string, r fence.Right)
-	OpenNow(instance string, r fence.Right) error
-	Bounded(instance string) bool
-	OpenForReads(instance string, until hold.Instant)
-	Shut(instance string) error
-	LetGo(instance string) error
-	Healthy() error
-	Stats() fence.KernelStats
-	Close() error
-}
-
-// kernelRules is one instance's state in the kernel fence. The loop owns it, except that fence and on are safe
-// for concurrent use.
-type kernelGuard struct {
-	fence   kernelFence // nil: not used
-	service fence.Service
-	on      atomic.Bool  // the rules are installed, or the kernel fence is retrying to install them
-	bad     error        // why the rules are missing or outdated
-	again   hold.Instant // when to retry after err
-	endless bool         // the port was last opened without expiry
-	readers hold.Instant // until when a mirror is open for reads
-	former  bool         // the previous agent process may have left the port open for reads
-}
-
-// kernelRetryDelay is the wait after the kernel fence rejects rules. The cause may be a DNS record that changes
-// soon.
-const guardAgain = time.Second
 
 // openKernel installs the kernel fence before any database is touched. Ports that the previous agent process left
 // open under a valid lease stay open. Closed ports stay closed, even if this start fails.
@@ -167,36 +135,7 @@ func (a *Agent) guardKernel(ctx context.Context, i *instance) {
 	if k.fence == nil || !i.managed || i.state.File.Epoch == 0 {
 		return
 	}
-	s, now := a.service(i.config, i.state.File.Peer), a.clock()
-	if sameService(s, k.service) && (k.on.Load() && k.bad == nil || k.bad != nil && now < k.again) {
-		return
-	}
-	var right fence.Right
-	if until, endless, ok := i.state.ServeUntil(now); ok {
-		right = fence.Right{Until: until, Endless: endless}
-	}
-	before, bad := k.on.Load(), k.bad
-	err := k.fence.Guard(s, right)
-	k.service, k.bad, k.again = s, nil, now.Add(guardAgain)
-	if err != nil && !errors.Is(err, fence.ErrTryingOn) {
-		// Rules that are already installed stay, and are still opened and closed.
-		k.bad = err
-		if bad == nil || bad.Error() != err.Error() {
-			i.log.WarnContext(ctx, "cannot apply the kernel fence to this instance; using a weaker level",
-				"error", err)
-		}
-		return
-	}
-	k.on.Store(true)
-	k.endless = k.endless || !before && right.Endless
-	if !before {
-		k.former = true
-		i.log.InfoContext(ctx, "fence of the kernel in force", "table", a.config.Fence.Table, "port", s.Port)
-	}
-}
-
-func sameService(x, y fence.Service) bool {
-	return fmt.Sprint(x) == fmt.Sprint(y)
+	k.installRules(ctx, a.service(i.config, i.state.File.Peer), &i.state, a.clock())
 }
 
 // admitClients passes a renewed write lease to the engine, the virtual IPs and the kernel fence.
@@ -207,51 +146,13 @@ func (i *instance) open(ctx context.Context, r hold.Renew) {
 	}
 	i.extend.open(r)
 	i.vip.Extend(r)
-	k := &i.kernel
-	if !k.on.Load() {
-		return
-	}
-	right := fence.Right{Until: r.Until, Endless: r.Endless}
-	k.readers, k.former = 0, false
-	if k.endless && !r.Endless {
-		if err := k.fence.OpenNow(i.name, right); err != nil {
-			i.log.WarnContext(ctx, "the kernel fence has no expiry yet; the pair will not be armed until it has", "error", err)
-		}
-	} else {
-		k.fence.Open(i.name, right)
-	}
-	k.endless = r.Endless
+	i.kernel.openForWrites(ctx, r)
 }
 
 // mayArm enforces rule R8 for the kernel fence and the virtual IPs: from the moment arming is requested, access
 // must expire by itself, even if this process hangs.
 func (i *instance) mayArm() bool {
 	return i.vip.Bounded() && (!i.kernel.on.Load() || i.kernel.fence.Bounded(i.name))
-}
-
-// openForReads admits readers to a mirror for one lease after a health check last confirmed its role. That
-// bridges a slow check, but closes a database that hangs or whose agent is dead. The port closes immediately if
-// the database is down or writable without a lease: the next process to start may be a former primary, which
-// accepts writes until it reaches its partner.
-func (i *instance) openForReads(now hold.Instant, wanted bool) {
-	k, lease, e := &i.kernel, i.state.File.Timing.Lease, i.state.Status(now).Engine
-	if !k.on.Load() || e.Began == 0 {
-		return
-	}
-	copies := i.managed && i.state.File.Epoch > 0 && i.state.File.Primary != i.state.Self
-	if !e.Running || e.Writable {
-		if k.readers > now || k.former && copies {
-			k.fence.OpenForReads(i.name, 0)
-		}
-		k.readers, k.former = 0, false
-		return
-	}
-	until := e.Began.Add(lease)
-	if !wanted || !copies || e.Role != hold.RoleMirror || until.Sub(k.readers) < lease/4 {
-		return
-	}
-	k.readers, k.former = until, false
-	k.fence.OpenForReads(i.name, until)
 }
 
 // stopNow fences by every available means, fastest first. It runs on the fence's goroutines.
@@ -311,19 +212,6 @@ func (a *Agent) level(i *instance) (fence.Level, string) {
 		return fence.LevelWatchdog, note
 	}
 	return fence.LevelEngine, note
-}
-
-// removeRules removes the instance's rules after its pair was removed.
-func (i *instance) letGoKernel(ctx context.Context) {
-	if i.kernel.fence == nil {
-		return
-	}
-	i.kernel.on.Store(false)
-	i.kernel.bad, i.kernel.service, i.kernel.readers = nil, fence.Service{}, 0
-	if err := i.kernel.fence.LetGo(i.name); err != nil {
-		i.log.ErrorContext(ctx, "the kernel fence still blocks the port of a database that is no longer managed; run "+
-			"witness-agent fence remove as root", "error", err)
-	}
 }
 
 // kernelStats returns the counters for the metrics.

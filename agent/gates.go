@@ -88,7 +88,7 @@ func reachable(listen string) string {
 }
 
 // updateRoute sets the gate's destination.
-func (a *Agent) route(i *instance, st hold.Status, now hold.Instant) {
+func (i *instance) route(dns *names, st hold.Status, now hold.Instant) {
 	if i.gate == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func (a *Agent) route(i *instance, st hold.Status, now hold.Instant) {
 	file := i.state.File
 	link, _ := split(file.Peer.LinkAddress)
 	partnerGate, _ := split(i.peer.gate)
-	r.PartnerHosts = a.names.addresses(link, partnerGate)
+	r.PartnerHosts = dns.addresses(link, partnerGate)
 	if i.partnerServes() {
 		r.Partner = i.peer.gate
 	}

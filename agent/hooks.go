@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -19,74 +20,84 @@ const hooksTold = 4
 // hookStopTimeout bounds the wait for terminated hooks on exit, because the agent must restart within the lease.
 const hooksPatience = 300 * time.Millisecond
 
-func (a *Agent) openHooks(ctx context.Context) {
-	a.hooks = hook.New(ctx, hook.Options{
-		Hooks: a.config.Hooks, Environ: os.LookupEnv, Logger: a.log, OnDone: func(hook.Result) {
+func openHooks(ctx context.Context, hooks []hook.Hook, log *slog.Logger, events chan<- event) *hook.Runner {
+	return hook.New(ctx, hook.Options{
+		Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: func(hook.Result) {
 			// Must not block, because the caller may be the loop. The next heartbeat reports the result anyway.
 			select {
-			case a.events <- nudge{}:
+			case events <- nudge{}:
 			default:
 			}
 		},
 	})
 }
 
-func (a *Agent) closeHooks() {
+func closeHooks(runner *hook.Runner, log *slog.Logger) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		a.hooks.Close()
+		runner.Close()
 	}()
 	timer := time.NewTimer(hooksPatience)
 	defer timer.Stop()
 	select {
 	case <-done:
 	case <-timer.C:
-		a.log.Warn("exiting while a hook is still running")
+		log.Warn("exiting while a hook is still running")
 	}
+}
+
+// hookNotifier runs one instance's hooks when its role changes. The loop owns it. A nil file argument means that the
+// instance is in no pair.
+type hookNotifier struct {
+	runner                 *hook.Runner
+	log                    *slog.Logger
+	host, instance, engine string
+
+	notified    hook.State // the state last announced to hooks
+	fenceReason string     // why the instance was last fenced
 }
 
 // restoreState infers from the state files which role the previous agent process last announced to hooks.
-func (i *instance) foundHooks(file hold.File, mark hold.Mark, now hold.Instant) {
+func (h *hookNotifier) foundHooks(file hold.File, mark hold.Mark, now hold.Instant) {
 	serving := mark.Epoch == file.Epoch && (mark.Endless || mark.Until > now)
-	i.hooked = hook.Begin(uint64(file.Epoch), file.Primary == i.state.Self, serving)
+	h.notified = hook.Begin(uint64(file.Epoch), file.Primary == h.host, serving)
 }
 
 // notifyChanges starts the hooks for each role change. It does not wait for them.
-func (a *Agent) runHooks(i *instance, st hold.Status) {
-	if !i.managed {
-		i.hooked = hook.State{}
+func (h *hookNotifier) runHooks(file *hold.File, st hold.Status) {
+	if file == nil {
+		h.notified = hook.State{}
 		return
 	}
-	told, changes := hook.Changes(i.hooked, hook.Seen{
-		Epoch: uint64(st.Epoch), Primary: i.state.File.Primary == i.state.Self, Serving: st.Serving,
+	next, changes := hook.Changes(h.notified, hook.Seen{
+		Epoch: uint64(st.Epoch), Primary: file.Primary == h.host, Serving: st.Serving,
 		Following: st.Following,
 	})
-	i.hooked = told
+	h.notified = next
 	for _, c := range changes {
 		reason := fmt.Sprintf("epoch %d", st.Epoch)
 		if c.Name == hook.Fenced {
-			reason = i.endedBy
+			reason = h.fenceReason
 		}
-		a.hooks.Run(a.hookEvent(i, c, reason))
+		h.runner.Run(h.hookEvent(file, c, reason))
 	}
 }
 
-func (a *Agent) hookEvent(i *instance, c hook.Change, reason string) hook.Event {
-	file := i.state.File
+func (h *hookNotifier) hookEvent(file *hold.File, c hook.Change, reason string) hook.Event {
 	return hook.Event{
-		Change: c, Pair: file.Name, PairID: file.Pair, Host: a.config.Host, Instance: i.name, Partner: file.Peer.Host,
-		Engine: i.config.Engine, Epoch: uint64(file.Epoch), Reason: reason,
+		Change: c, Pair: file.Name, PairID: file.Pair, Host: h.host, Instance: h.instance, Partner: file.Peer.Host,
+		Engine: h.engine, Epoch: uint64(file.Epoch), Reason: reason,
 	}
 }
 
 // unconfirmedResults returns the hook results that the witness has not yet recorded in the pair's history.
-func (a *Agent) hookResults(i *instance) []hook.Result {
-	if !i.managed {
+func (h *hookNotifier) hookResults(file *hold.File) []hook.Result {
+	if file == nil {
 		return nil
 	}
-	return slices.DeleteFunc(a.hooks.Unconfirmed(i.name, hooksTold), func(r hook.Result) bool {
-		return r.PairID != i.state.File.Pair // of a pair that was removed
+	return slices.DeleteFunc(h.runner.Unconfirmed(h.instance, hooksTold), func(r hook.Result) bool {
+		return r.PairID != file.Pair // of a pair that was removed
 	})
 }
 
@@ -100,19 +111,31 @@ type acted struct {
 const rescueEvent = "rescue"
 
 // recordRescue logs a step, and saves it for the pair's history if there is a pair.
-func (a *Agent) acted(ctx context.Context, e acted) {
-	i, detail := a.instance(e.name), engine.OneLine(e.act.Detail)
-	if e.act.Err != nil {
-		detail = strings.TrimSpace(detail + " " + engine.OneLine(e.act.Err.Error()))
-		i.log.ErrorContext(ctx, "rescue failed", "step", e.act.What, "detail", detail)
+func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act engine.Act) {
+	detail := engine.OneLine(act.Detail)
+	if act.Err != nil {
+		detail = strings.TrimSpace(detail + " " + engine.OneLine(act.Err.Error()))
+		h.log.ErrorContext(ctx, "rescue failed", "step", act.What, "detail", detail)
 	} else {
-		i.log.WarnContext(ctx, "rescue", "step", e.act.What, "detail", detail)
+		h.log.WarnContext(ctx, "rescue", "step", act.What, "detail", detail)
 	}
-	if !i.managed {
+	if file == nil {
 		return
 	}
-	a.hooks.Record(hook.Result{
-		Event: rescueEvent, Epoch: uint64(i.state.File.Epoch), Instance: i.name, PairID: i.state.File.Pair,
-		Command: engine.OneLine(e.act.What), OK: e.act.Err == nil, Detail: detail, Took: e.act.Took,
+	h.runner.Record(hook.Result{
+		Event: rescueEvent, Epoch: uint64(file.Epoch), Instance: h.instance, PairID: file.Pair,
+		Command: engine.OneLine(act.What), OK: act.Err == nil, Detail: detail, Took: act.Took,
 	})
+}
+
+// beforeRelease returns a function that runs the releasing hooks and waits for them. The loop calls
+// beforeRelease; the operation's goroutine calls the result.
+func (h *hookNotifier) beforeRelease(file *hold.File) func(ctx context.Context) {
+	event := h.hookEvent(file, hook.Change{Name: hook.Releasing, Role: hook.RolePrimary, OldRole: hook.RolePrimary},
+		"a planned change of the primary")
+	return func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, releasingPatience)
+		defer cancel()
+		h.runner.Await(ctx, event)
+	}
 }

@@ -9,15 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/vip"
@@ -33,16 +30,14 @@ type instance struct {
 	engine engine.Engine
 	fence  *fence.Fence
 	kernel kernelGuard
-	gate   *gate.Gate       // nil if none; goroutine-safe
-	vip    *vip.Keeper      // goroutine-safe
-	pools  *pooler.Poolers  // goroutine-safe
-	extend *extender        // goroutine-safe
-	reach  *reach           // goroutine-safe
-	own    *certificate.Own // of the host
-	shared *sharing         // goroutine-safe
-	drill  *drill.Part      // goroutine-safe
-	former *formerMirror    // goroutine-safe
-	units  *packageUnits    // goroutine-safe
+	gate   *gate.Gate      // nil if none; goroutine-safe
+	vip    *vip.Keeper     // goroutine-safe
+	pools  *pooler.Poolers // goroutine-safe
+	extend *extender       // goroutine-safe
+	reach  *reach          // goroutine-safe
+	shared *sharing        // goroutine-safe
+	former *formerMirror   // goroutine-safe
+	units  *packageUnits   // goroutine-safe
 	file   memory.EpochFile
 	mark   memory.MarkFile
 	log    *slog.Logger
@@ -61,8 +56,6 @@ type instance struct {
 	peer     peerWord
 	took     bool       // acceptsClients in the previous loop iteration
 	begun    hold.Epoch // the latest epoch seen by resumePoolers
-	hooked   hook.State // what the hooks were told
-	endedBy  string     // reason for the latest fencing
 	managed  bool       // a pair is known for this instance
 	lastSeen hold.Look
 	systemID string   // last one seen, for the announcement
@@ -83,11 +76,10 @@ type instance struct {
 	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
 	paired    chan struct{} // triggers a health check when the instance joins a pair
 
-	warnings hostWarnings
-	stateDir emergency.Monitor // checks that the epoch file can be saved
-
-	silence     memory.Silence // the last one that a drill has asked for
-	silenceFile memory.SilenceFile
+	warnings  hostWarnings
+	hooks     hookNotifier
+	drill     drillParticipant
+	stopOrder stopOrder
 }
 
 // openInstance reads the files and starts the instance's goroutines.
@@ -98,18 +90,13 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		file: a.memory.Epoch(name), mark: a.memory.Mark(name),
 		ops: make(chan operation, 1), beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
 		extend: newExtender(eng, a.clock, a.log.With("instance", name)),
-		reach:  a.newReach(eng), own: a.own,
 		pools:  pooler.New(ctx, c.PgBouncer, a.memory.Held(name), a.log.With("instance", name)),
 		shared: newSharing(eng, a.log.With("instance", name), func() { a.post(nudge{}) }),
 		askPassword: func(ctx context.Context, host, pair string) (string, error) {
 			return a.partners.Password(ctx, host, pair)
 		},
 	}
-	i.drill = drill.NewPart(eng, i.log, func() { a.post(nudge{}) })
-	i.former, i.units = newFormerMirror(eng, a.memory.Retired(name), i.log), newPackageUnits(eng, i.log)
-	i.silenceFile = a.memory.Silence(name)
-	i.silence = i.silenceFile.Load()
-	i.kernel.fence = a.kernel
+	a.initComponents(i)
 	file, known, err := i.file.Load()
 	if err != nil {
 		return nil, err
@@ -128,7 +115,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		}
 		i.begun, i.marked = file.Epoch, mark
 		i.file.Reserve()
-		i.foundHooks(file, mark, now)
+		i.hooks.foundHooks(file, mark, now)
 		a.guardKernel(ctx, i)
 	}
 	if aware, ok := eng.(engine.PairAware); ok && known && file.Epoch == 0 {
@@ -155,6 +142,31 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		i.ended.Go(func() { care.Care(ctx, func(act engine.Act) { a.post(acted{name: name, act: act}) }) })
 	}
 	return i, nil
+}
+
+// initComponents gives the instance's components their dependencies. None refers back to the agent or the instance.
+func (a *Agent) initComponents(i *instance) {
+	reportNow := func() { a.post(nudge{}) }
+	silence := a.memory.Silence(i.name)
+	i.drill = drillParticipant{
+		Part: drill.NewPart(i.engine, i.log, reportNow), host: a.config.Host, engine: i.engine, log: i.log,
+		silenceFile: silence, silence: silence.Load(),
+	}
+	i.reach = newReach(i.engine, a.opts.Dial, i.askPassword, reportNow)
+	i.former = newFormerMirror(i.engine, a.memory.Retired(i.name), i.log)
+	i.units = newPackageUnits(i.engine, i.log)
+	i.kernel = kernelGuard{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}
+	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
+	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.own, file: i.file, spawn: i.ended.Go}
+	i.stopOrder = stopOrder{engine: i.engine, log: i.log, spawn: a.background.Go}
+}
+
+// pairFile returns the state of the instance's pair, or nil if it is in none.
+func (i *instance) pairFile() *hold.File {
+	if !i.managed {
+		return nil
+	}
+	return &i.state.File
 }
 
 // close is called when the loop has ended.
@@ -225,5 +237,43 @@ func (i *instance) observed(e hold.Look) {
 	i.shared.observe(e)
 	if e.SystemID != "" {
 		i.systemID = e.SystemID
+	}
+}
+
+// reachTarget is the partner's database if it serves clients, or if it is this host's attached mirror. Only an engine
+// that can probe tries its mirror: of the others it is not known whether a mirror accepts connections.
+func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
+	f := i.state.File
+	_, probes := i.engine.(engine.Prober)
+	switch {
+	case !i.managed:
+	case f.Primary == f.Peer.Host && i.peer.serving && now.Sub(i.peer.at) <= f.Timing.Lease:
+		return reachTarget{pair: f.Pair, peer: f.Peer, primary: true}
+	case probes && st.Serving && st.Engine.MirrorAttached:
+		return reachTarget{pair: f.Pair, peer: f.Peer}
+	}
+	return reachTarget{}
+}
+
+// openAddresses takes over the instance's virtual IPs as the previous agent process left them. The addresses of
+// an unmanaged instance are not touched.
+func (a *Agent) openAddresses(ctx context.Context, i *instance) {
+	o := vip.Options{
+		Addresses: i.config.VIP.Prefixes(), Interface: i.config.VIP.Interface, Clock: a.clock, Logger: i.log,
+		Free: !i.managed || i.state.File.Epoch == 0,
+	}
+	if len(o.Addresses) > 0 {
+		o.Alarm = a.alarm()
+	}
+	if until, endless, ok := i.state.ServeUntil(a.clock()); ok {
+		o.Found = hold.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless}
+	}
+	i.vip = vip.Open(ctx, o)
+}
+
+// dropAddresses removes the virtual IPs from this host.
+func (i *instance) dropAddresses(ctx context.Context) {
+	if err := i.vip.Drop(); err != nil {
+		i.log.WarnContext(ctx, "could not remove the virtual IPs immediately", "error", err)
 	}
 }

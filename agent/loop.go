@@ -185,7 +185,8 @@ func (a *Agent) handle(ctx context.Context, ev event) error {
 	case breakGlassAsked:
 		return a.breakGlass(ctx, e)
 	case acted:
-		a.acted(ctx, e)
+		i := a.instance(e.name)
+		i.hooks.recordRescue(ctx, i.pairFile(), e.act)
 	case partnerAnswer:
 		return a.partnerAnswered(ctx, e)
 	case partnerStranger:
@@ -226,7 +227,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		i.warnings.healthError = e.Err
 	case hold.Fenced:
 		a.metrics.fences.Inc()
-		i.endedBy = e.Why
+		i.hooks.fenceReason = e.Why
 	}
 	if !i.managed {
 		return nil
@@ -241,7 +242,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		}
 		ev = hold.Tick{}
 	}
-	i.openForReads(a.clock(), a.config.Fence.MirrorReads)
+	i.kernel.openForReads(&i.state, a.clock(), a.config.Fence.MirrorReads)
 	return nil
 }
 
@@ -293,7 +294,7 @@ func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error 
 		if act.Op == hold.OpStop {
 			a.ending(i.name)
 		}
-		i.begin(ctx, act, i.state.File.Pair, a.beforeRelease(i))
+		i.begin(ctx, act, i.state.File.Pair, i.hooks.beforeRelease(&i.state.File))
 	case hold.SendWitness:
 		a.beat.now = true
 	case hold.SendPartner:
@@ -322,11 +323,15 @@ func (a *Agent) attend(ctx context.Context, now hold.Instant) {
 		if !i.managed {
 			st = hold.Status{}
 		}
-		a.route(i, st, now)
-		a.runHooks(i, st)
+		i.route(a.names, st, now)
+		i.hooks.runHooks(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
-		a.refreshWarnings(ctx, i, now)
-		a.orderShutdown(ctx, i)
+		if i.warnings.refreshWarnings(ctx, i.managed, &i.lastSeen, i.state.Started, now) {
+			a.beat.now = true // the next report may be many seconds away
+		}
+		if i.managed && a.shutdownBy == 0 {
+			i.stopOrder.orderShutdown(ctx, &i.lastSeen)
+		}
 		if takes := i.takesClients(st); takes != i.took {
 			i.took = takes
 			a.beat.partners = true // clients wait at the partner's gate
@@ -337,7 +342,7 @@ func (a *Agent) attend(ctx context.Context, now hold.Instant) {
 
 func (a *Agent) shut(ctx context.Context, i *instance, why string) {
 	began := a.clock()
-	i.endedBy = why
+	i.hooks.fenceReason = why
 	i.closing.Store(true)
 	a.ending(i.name)
 	err := i.fence.Shut(context.WithoutCancel(ctx))

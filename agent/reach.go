@@ -46,17 +46,23 @@ type reach struct {
 	err      error
 }
 
+type (
+	dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+	// passwordFunc fetches the replication password from a partner's agent.
+	passwordFunc = func(ctx context.Context, host, pair string) (string, error)
+)
+
 // newReach logs in as a mirror would if the engine can, and otherwise only opens a connection.
-func (a *Agent) newReach(eng engine.Engine) *reach {
-	r := &reach{changed: func() { a.post(nudge{}) }, wake: make(chan struct{}, 1)}
+func newReach(eng engine.Engine, open dialFunc, password passwordFunc, changed func()) *reach {
+	r := &reach{changed: changed, wake: make(chan struct{}, 1)}
 	r.probe = func(ctx context.Context, t reachTarget) error {
 		prober, ok := eng.(engine.Prober)
 		if !ok {
-			return a.knock(ctx, t.peer.ServiceAddress)
+			return knock(ctx, open, t.peer.ServiceAddress)
 		}
 		return prober.ProbePartner(ctx, engine.Peer{
 			Pair: t.pair, Host: t.peer.Host, Address: t.peer.ServiceAddress, SystemID: t.peer.SystemID,
-			Password: func(ctx context.Context) (string, error) { return a.partners.Password(ctx, t.peer.Host, t.pair) },
+			Password: func(ctx context.Context) (string, error) { return password(ctx, t.peer.Host, t.pair) },
 		})
 	}
 	return r
@@ -168,8 +174,7 @@ func (r *reach) try(ctx context.Context) int {
 }
 
 // probePort opens and closes a connection. A nil open uses TCP.
-func (a *Agent) knock(ctx context.Context, address string) error {
-	open := a.opts.Dial
+func knock(ctx context.Context, open dialFunc, address string) error {
 	if open == nil {
 		open = func(ctx context.Context, address string) (net.Conn, error) { return dial.Context(ctx, "tcp", address) }
 	}
@@ -178,19 +183,4 @@ func (a *Agent) knock(ctx context.Context, address string) error {
 		return err
 	}
 	return conn.Close()
-}
-
-// reachTarget is the partner's database if it serves clients, or if it is this host's attached mirror. Only an engine
-// that can probe tries its mirror: of the others it is not known whether a mirror accepts connections.
-func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
-	f := i.state.File
-	_, probes := i.engine.(engine.Prober)
-	switch {
-	case !i.managed:
-	case f.Primary == f.Peer.Host && i.peer.serving && now.Sub(i.peer.at) <= f.Timing.Lease:
-		return reachTarget{pair: f.Pair, peer: f.Peer, primary: true}
-	case probes && st.Serving && st.Engine.MirrorAttached:
-		return reachTarget{pair: f.Pair, peer: f.Peer}
-	}
-	return reachTarget{}
 }

@@ -81,13 +81,13 @@ func TestKnock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := new(Agent).knock(t.Context(), l.Addr().String()); err != nil {
+	if err := knock(t.Context(), nil, l.Addr().String()); err != nil {
 		t.Error(err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if new(Agent).knock(t.Context(), l.Addr().String()) == nil {
+	if knock(t.Context(), nil, l.Addr().String()) == nil {
 		t.Error("a closed port can be reached")
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/hook"
 )
 
 // stage is the progress of a planned handover as clients see it, while the database still accepts writes.
@@ -42,18 +41,6 @@ func (i *instance) shown(st hold.Status) hold.Status {
 func (i *instance) reached(s stage) {
 	i.stage.Store(int32(s))
 	i.post(i.name, hold.Tick{})
-}
-
-// beforeRelease returns a function that runs the releasing hooks and waits for them. The loop calls
-// beforeRelease; the operation's goroutine calls the result.
-func (a *Agent) beforeRelease(i *instance) func(ctx context.Context) {
-	event := a.hookEvent(i, hook.Change{Name: hook.Releasing, Role: hook.RolePrimary, OldRole: hook.RolePrimary},
-		"a planned change of the primary")
-	return func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, releasingPatience)
-		defer cancel()
-		a.hooks.Await(ctx, event)
-	}
 }
 
 // handOver notifies clients and hands the database over to the partner. Hooks and checkpoints may outlast the

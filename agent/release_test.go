@@ -105,18 +105,17 @@ func TestGivenUpInTime(t *testing.T) {
 // A hook that wants to know before a release has ended when the database stops.
 func TestHookBeforeRelease(t *testing.T) {
 	log, told := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
-	a := &Agent{log: log, config: config.Config{Hooks: []hook.Hook{{
+	hooks := hookNotifier{instance: "main", runner: openHooks(t.Context(), []hook.Hook{{
 		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, told},
-	}}}}
-	a.openHooks(t.Context())
-	defer a.hooks.Close()
+	}}, log, nil)}
+	defer hooks.runner.Close()
 	var said []byte
 	i := &instance{
 		name: "main", config: config.Instance{Engine: config.EnginePostgres}, engine: &stopper{},
 		post: func(string, hold.Event) {}, pools: pooler.New(t.Context(), pooler.Config{}, "", log),
 		settle: func(context.Context, string, hold.Event) (err error) { said, err = os.ReadFile(told); return err },
 	}
-	_, err := i.handOver(operation{ctx: t.Context(), notice: a.beforeRelease(i)})
+	_, err := i.handOver(operation{ctx: t.Context(), notice: hooks.beforeRelease(&i.state.File)})
 	if err != nil || string(said) != "releasing\n" {
 		t.Errorf("before the stop the hook had said %q: %v", said, err)
 	}

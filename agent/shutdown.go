@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -77,16 +78,23 @@ func (a *Agent) shutdownEnded(ctx context.Context, now hold.Instant) bool {
 // orderTimeout bounds the calls to systemd for one run of a database.
 const orderTimeout = 30 * time.Second
 
+// stopOrder sets the order in which systemd stops the agent and one database. The loop owns it.
+type stopOrder struct {
+	engine engine.Engine
+	log    *slog.Logger
+	spawn  func(func()) // starts a goroutine that the agent waits for on exit
+	runID  string       // the database process that was ordered last
+}
+
 // orderShutdown has systemd stop the agent before the unit and the mounts of each database, once for each run. A server
 // that the agent adopted is still in the unit that started it. It is called by the loop, and does not wait.
-func (a *Agent) orderShutdown(ctx context.Context, i *instance) {
-	placer, ok := i.engine.(engine.Placer)
-	seen := &i.lastSeen
-	if !ok || !i.managed || seen.Role == hold.RoleNone || a.ordered[i.name] == seen.Run || a.shutdownBy != 0 {
+func (o *stopOrder) orderShutdown(ctx context.Context, seen *hold.Look) {
+	placer, ok := o.engine.(engine.Placer)
+	if !ok || seen.Role == hold.RoleNone || o.runID == seen.Run {
 		return
 	}
-	a.ordered[i.name] = seen.Run
-	a.background.Go(func() {
+	o.runID = seen.Run
+	o.spawn(func() {
 		manager, supervised := systemd.Find()
 		if !supervised {
 			return
@@ -99,7 +107,7 @@ func (a *Agent) orderShutdown(ctx context.Context, i *instance) {
 		limited, cancel := context.WithTimeout(ctx, orderTimeout)
 		defer cancel()
 		if err := manager.StopFirst(limited, unit, p.Dirs); err != nil && ctx.Err() == nil {
-			i.log.WarnContext(ctx, "a shutdown may stop the database before it has handed over; drain the host first",
+			o.log.WarnContext(ctx, "a shutdown may stop the database before it has handed over; drain the host first",
 				"error", err)
 		}
 	})

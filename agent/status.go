@@ -55,11 +55,11 @@ func (a *Agent) seen(i *instance, now hold.Instant) instanceStatus {
 		gate: i.config.Gate.Listen, ending: i.closing.Load(), peer: i.peer.engine, peerAt: i.peer.at,
 	}
 	if !i.managed {
-		st.status.Engine = i.withWarnings(i.lastSeen)
+		st.status.Engine = i.warnings.withWarnings(i.lastSeen)
 		return st
 	}
 	st.status = i.shown(i.state.Status(now))
-	st.status.Engine = i.withWarnings(st.status.Engine)
+	st.status.Engine = i.warnings.withWarnings(st.status.Engine)
 	st.until = now.Add(st.status.ServesFor)
 	st.lease = i.state.File.Timing.Lease
 	return st

@@ -8,8 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/memory"
 )
 
 // maxHealthCheckAge is how long the last successful health check counts. It leaves time for the loop to wake up and
@@ -18,33 +21,40 @@ const maxHealthCheckAge = 3 * time.Second
 
 // hostWarnings are the warnings that the agent adds to an engine's. They are owned by the loop.
 type hostWarnings struct {
+	log         *slog.Logger
+	reach       *reach
+	certificate *certificate.Own
+	file        memory.EpochFile
+	spawn       func(func())      // starts a goroutine that the instance waits for on close
+	stateDir    emergency.Monitor // checks that the epoch file can be saved
+
 	list        []hold.Warning
 	healthError string         // of the latest health check, if it failed
 	logged      []hold.Warning // all warnings, as of the last change that was logged
 }
 
-// refreshWarnings recomputes the agent's own warnings, and tells the log and the witness what has changed.
-func (a *Agent) refreshWarnings(ctx context.Context, i *instance, now hold.Instant) {
-	w := &i.warnings
-	w.list = i.reach.warnings()
-	if text := i.own.Warning(); text != "" {
-		w.list = append(w.list, hold.Warning{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text})
+// refreshWarnings recomputes the agent's own warnings, logs new ones, and reports whether any have changed.
+func (h *hostWarnings) refreshWarnings(
+	ctx context.Context, managed bool, seen *hold.Look, started, now hold.Instant,
+) bool {
+	h.list = h.reach.warnings()
+	if text := h.certificate.Warning(); text != "" {
+		h.list = append(h.list, hold.Warning{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text})
 	}
-	if i.managed {
-		w.list = append(w.list, i.healthWarnings(now)...)
-		w.list = append(w.list, i.stateDirWarnings(ctx)...)
+	if managed {
+		h.list = append(h.list, h.healthWarnings(now.Sub(max(seen.Began, started)))...)
+		h.list = append(h.list, h.stateDirWarnings(ctx)...)
 	}
 
-	all := i.withWarnings(i.lastSeen).Warnings
+	all := h.withWarnings(*seen).Warnings
 	for _, one := range all {
-		if !slices.ContainsFunc(w.logged, func(old hold.Warning) bool { return sameKind(old, one) }) {
-			i.logWarning(ctx, one)
+		if !slices.ContainsFunc(h.logged, func(old hold.Warning) bool { return sameKind(old, one) }) {
+			h.logWarning(ctx, one)
 		}
 	}
-	if !slices.EqualFunc(all, w.logged, sameKind) {
-		a.beat.now = true // the next report may be many seconds away
-	}
-	w.logged = all
+	changed := !slices.EqualFunc(all, h.logged, sameKind)
+	h.logged = all
+	return changed
 }
 
 const codeCertificate = "host_certificate"
@@ -55,33 +65,33 @@ func sameKind(a, b hold.Warning) bool {
 		a.BlocksSwitchover == b.BlocksSwitchover && a.BlocksRestart == b.BlocksRestart
 }
 
-func (i *instance) logWarning(ctx context.Context, w hold.Warning) {
+func (h *hostWarnings) logWarning(ctx context.Context, w hold.Warning) {
 	level := slog.LevelWarn
 	if w.Severity == hold.SeverityNotice {
 		level = slog.LevelInfo
 	}
-	i.log.Log(ctx, level, "host warning", "code", w.Code, "severity", w.Severity.String(),
+	h.log.Log(ctx, level, "host warning", "code", w.Code, "severity", w.Severity.String(),
 		"what", hold.JoinWarnings([]hold.Warning{w}))
 }
 
 // healthWarnings makes the pair not ready while the database's state is unknown. The last known state stays in the
 // report, so that a promotion is still attempted.
-func (i *instance) healthWarnings(now hold.Instant) []hold.Warning {
-	if now.Sub(max(i.lastSeen.Began, i.state.Started)) <= maxHealthCheckAge {
+func (h *hostWarnings) healthWarnings(checkAge time.Duration) []hold.Warning {
+	if checkAge <= maxHealthCheckAge {
 		return nil
 	}
 	return []hold.Warning{{
 		Code: "health_check_failed", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-		Text:   "the database's health check fails: " + cmp.Or(i.warnings.healthError, "it does not return"),
+		Text:   "the database's health check fails: " + cmp.Or(h.healthError, "it does not return"),
 		Remedy: "see the database's log, and run witness-agent doctor on this host",
 	}}
 }
 
 // stateDirWarnings checks the step that every emergency path has in common: saving the epoch file (rule R7).
-func (i *instance) stateDirWarnings(ctx context.Context) []hold.Warning {
-	spawn := func(round func()) bool { i.ended.Go(round); return true }
-	return i.stateDir.Warnings(ctx, "", spawn, func(context.Context) []engine.Warning {
-		switch full, err := i.file.CheckSave(); {
+func (h *hostWarnings) stateDirWarnings(ctx context.Context) []hold.Warning {
+	spawn := func(round func()) bool { h.spawn(round); return true }
+	return h.stateDir.Warnings(ctx, "", spawn, func(context.Context) []engine.Warning {
+		switch full, err := h.file.CheckSave(); {
 		case err != nil:
 			return []engine.Warning{{
 				Code: "state_dir_unwritable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
@@ -101,8 +111,8 @@ func (i *instance) stateDirWarnings(ctx context.Context) []hold.Warning {
 
 // withWarnings returns an observation with the agent's own warnings added, the most severe first, and with the fields
 // that earlier releases read in their place.
-func (i *instance) withWarnings(e hold.Look) hold.Look {
-	e.Warnings = slices.Concat(e.Warnings, i.warnings.list)
+func (h *hostWarnings) withWarnings(e hold.Look) hold.Look {
+	e.Warnings = slices.Concat(e.Warnings, h.list)
 	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
 	e.Warning = hold.JoinWarnings(e.Warnings)
 	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice

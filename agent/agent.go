@@ -54,7 +54,7 @@ type Agent struct {
 	opts        Options
 	clock       func() hold.Instant
 	log         *slog.Logger
-	memory      memory.Memory
+	store       memory.Memory
 	id          string // of the state directory; it never changes
 	start       string // of this start
 	incarnation string // of this boot of this machine
@@ -63,14 +63,14 @@ type Agent struct {
 	place       []string // the host's topology labels
 
 	kernel    kernelFence // nil if unavailable
-	kernelBad error       // why kernel is nil
-	names     *names
+	kernelErr error       // why kernel is nil
+	names     *dnsCache
 	users     map[string]uint32 // the databases' user IDs, by instance
 	hooks     *hook.Runner
-	programs  *programs
+	programs  *programRunner
 	watchdog  *watchdog.Watchdog
 	guarded   atomic.Bool // the watchdog process was running at the last check
-	own       *certificate.Own
+	cert      *certificate.Own
 	atEnd     bool // the systemd unit fences when the agent is dead and its lease has expired
 
 	instances  []*instance
@@ -84,11 +84,11 @@ type Agent struct {
 	// Owned by the loop.
 	shutdownBy hold.Instant // when the host's shutdown is no longer held up; 0: none has begun
 
-	beat    beat // owned by the loop
-	peers   map[string]*peerBeat
-	status  atomic.Pointer[snapshot]
-	metrics *metrics
-	reg     *prometheus.Registry
+	heartbeat heartbeatState // owned by the loop
+	peers     map[string]*partnerRequests
+	status    atomic.Pointer[Snapshot]
+	metrics   *Metrics
+	reg       *prometheus.Registry
 }
 
 // ErrUnsafe means that the agent could not persist its safety state and has fenced its databases.
@@ -97,9 +97,9 @@ var ErrUnsafe = errors.New("agent cannot keep its promises")
 // New prepares an agent: directories, identity and engines. Nothing is started yet.
 func New(c config.Config, opts Options) (*Agent, error) {
 	a := &Agent{
-		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, memory: memory.In(c.StateDir, c.RunDir),
+		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, store: memory.In(c.StateDir, c.RunDir),
 		start: rand.Text(), place: c.Place.Texts(), events: make(chan event, 1024),
-		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*peerBeat{},
+		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*partnerRequests{},
 		reg: prometheus.NewRegistry(),
 	}
 	if a.clock == nil {
@@ -116,25 +116,25 @@ func New(c config.Config, opts Options) (*Agent, error) {
 			return fence.OpenKernel(ctx, o)
 		}
 	}
-	a.metrics = newMetrics(a.reg)
+	a.metrics = NewMetrics(a.reg)
 	var err error
-	if a.own, err = certificate.Open(c, opts.Identity, a.log); err != nil {
+	if a.cert, err = certificate.Open(c, opts.Identity, a.log); err != nil {
 		return nil, err
 	}
-	a.reg.MustRegister(a.own.Gauges()...)
+	a.reg.MustRegister(a.cert.Gauges()...)
 	for _, dir := range []string{c.StateDir, c.RunDir} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("create directory %s: %w", dir, err)
 		}
 	}
-	if a.id, err = a.memory.AgentID(); err != nil {
+	if a.id, err = a.store.AgentID(); err != nil {
 		return nil, err
 	}
-	if a.incarnation, err = a.memory.Incarnation(); err != nil {
+	if a.incarnation, err = a.store.Incarnation(); err != nil {
 		return nil, err
 	}
-	a.started, a.isCopy = a.clock(), a.memory.IsCopyOf(c.Host)
-	a.names = newNames(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
+	a.started, a.isCopy = a.clock(), a.store.IsCopyOf(c.Host)
+	a.names = newDNSCache(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
 	if opts.Lookup != nil {
 		a.names.lookup = opts.Lookup
 	}
@@ -143,7 +143,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 }
 
 // newAlarm returns a timer on the agent's clock. A test clock has no kernel timer, so it is polled.
-func (a *Agent) alarm() clock.Alarm[hold.Instant] {
+func (a *Agent) newAlarm() clock.Alarm[hold.Instant] {
 	if a.opts.Clock != nil {
 		return clock.Polling(a.clock)
 	}
@@ -157,7 +157,7 @@ const atEndVariable = "WITNESS_AGENT_AT_END"
 // process can take over within the lease. Run also returns nil after ShutDown. ErrUnsafe means that safety state
 // could not be persisted and the databases were fenced.
 func (a *Agent) Run(ctx context.Context) error {
-	lock, err := a.memory.Lock()
+	lock, err := a.store.Lock()
 	if err != nil {
 		return err
 	}
@@ -189,11 +189,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen for partners on %s: %w", a.config.Link.Listen, err)
 	}
-	a.connect(ctx, listener)
+	a.startSessions(ctx, listener)
 	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
-	a.background.Go(func() { a.report(ctx, "name lookups", a.names.run(ctx)) })
+	a.background.Go(func() { a.exitOnError(ctx, "name lookups", a.names.run(ctx)) })
 	if start := a.opts.StartGuard; start != nil {
 		a.background.Go(func() { deadman.KeepGuard(ctx, a.config, start, &a.guarded, a.log) })
 	}
@@ -201,9 +201,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		control := controlServer{runDir: a.config.RunDir, log: a.log, post: a.post, spawn: a.background.Go}
 		a.background.Go(func() { control.serveControl(ctx) })
 	}
-	a.warnOfOthers(ctx)
-	a.background.Go(func() { a.own.Keep(ctx) })
-	a.sayLevels(ctx)
+	a.warnIfInsecure(ctx)
+	a.background.Go(func() { a.cert.Keep(ctx) })
+	a.logStartup(ctx)
 	a.watchdog.Ready(ctx)
 	return a.loop(ctx)
 }
@@ -236,7 +236,7 @@ func (a *Agent) openWatchdog(ctx context.Context) {
 }
 
 // warnIfInsecure logs a warning if other users or hosts can control this agent.
-func (a *Agent) warnOfOthers(ctx context.Context) {
+func (a *Agent) warnIfInsecure(ctx context.Context) {
 	if err := identity.Closed(a.config.File); err != nil {
 		a.log.WarnContext(ctx, "other users can modify the configuration and so control this agent", "error", err)
 	}
@@ -247,10 +247,10 @@ func (a *Agent) warnOfOthers(ctx context.Context) {
 }
 
 // logStartup logs the agent's start and each instance's fence level.
-func (a *Agent) sayLevels(ctx context.Context) {
+func (a *Agent) logStartup(ctx context.Context) {
 	a.log.InfoContext(ctx, "agent started", "host", a.config.Host, "instances", len(a.instances), "start", a.start)
 	for _, i := range a.instances {
-		level, note := a.level(i)
+		level, note := a.fenceLevel(i)
 		if level == fence.LevelEngine {
 			note = "a killed or frozen agent does not fence at this level; " + note
 		}
@@ -264,40 +264,40 @@ func (a *Agent) closeInstances() {
 	}
 }
 
-// connect starts the sessions. Their callbacks run on gRPC's goroutines and only post events.
-func (a *Agent) connect(ctx context.Context, listener net.Listener) {
+// startSessions starts the sessions. Their callbacks run on gRPC's goroutines and only post events.
+func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	a.witness = link.NewWitness(link.WitnessOptions{
 		Host: a.config.Host, AgentID: a.id, Start: a.start, Incarnation: a.incarnation, Version: a.opts.Version,
 		HTTPAddress: a.config.HTTP.Listen, Endpoints: a.config.Witness.Endpoints, Dial: a.opts.Dial,
-		Logger: a.log, Identity: a.own.Identity, NodesFile: link.KnownNodesFile(a.config.StateDir),
+		Logger: a.log, Identity: a.cert.Identity, NodesFile: link.KnownNodesFile(a.config.StateDir),
 		OnAnswer: func(answer link.Answer) { a.post(witnessAnswer{answer}) },
 		OnNudge:  func() { a.post(nudge{}) },
 		OnState:  func(s link.SessionState) { a.post(sessionState{s}) },
 	})
-	a.own.Nodes, a.own.Dial = a.witness.Endpoints, a.opts.Dial
+	a.cert.Nodes, a.cert.Dial = a.witness.Endpoints, a.opts.Dial
 	compare := &comparer{host: a.config.Host}
 	for _, i := range a.instances {
 		compare.instances = append(compare.instances, comparedInstance{engine: i.engine, file: i.file, log: i.log})
 	}
 	a.partners = link.NewPartners(link.PartnerOptions{
-		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.own.Identity,
+		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.cert.Identity,
 		OnAnswer: func(partner string, seq uint64, says []hold.Says) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
-		OnAsk: a.askLoop, OnTurnedAway: a.metrics.turnedAway, OnState: a.tellPartner,
-		OnStranger: func(partner string) { a.post(partnerStranger{partner}) }, OnDescribe: compare.describe,
-		OnPassword: compare.password,
+		OnAsk: a.askLoop, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
+		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.describeInstance,
+		OnPassword: compare.replicationPassword,
 	})
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
-	a.background.Go(func() { a.report(ctx, "witness sessions", a.witness.Run(ctx)) })
-	a.background.Go(func() { a.report(ctx, "partner links", a.partners.Run(ctx)) })
-	a.background.Go(func() { a.report(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
+	a.background.Go(func() { a.exitOnError(ctx, "witness sessions", a.witness.Run(ctx)) })
+	a.background.Go(func() { a.exitOnError(ctx, "partner links", a.partners.Run(ctx)) })
+	a.background.Go(func() { a.exitOnError(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
 	a.background.Go(func() { compare.run(ctx, a.partners) })
 }
 
 // exitOnError stops the agent when an essential background task fails. A restart may help, whereas an agent that
 // kept running without its sessions would wrongly appear healthy.
-func (a *Agent) report(ctx context.Context, what string, err error) {
+func (a *Agent) exitOnError(ctx context.Context, what string, err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}

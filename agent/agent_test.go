@@ -412,7 +412,7 @@ func TestBeginNeverWaits(t *testing.T) {
 		h := newWorld(t, 0, nil).host("db1")
 		i := &instance{name: "main", engine: h.db, ops: make(chan operation, 1), log: slog.New(slog.DiscardHandler)}
 		for id := range uint64(50) {
-			i.begin(t.Context(), hold.Do{Op: hold.OpFollow, ID: id}, "p-1", nil)
+			i.startOperation(t.Context(), hold.Do{Op: hold.OpFollow, ID: id}, "p-1", nil)
 		}
 		if op := <-i.ops; op.id != 49 || op.ctx.Err() != nil {
 			t.Errorf("operation %d (%v) is next, want the newest", op.id, op.ctx.Err())

@@ -10,8 +10,8 @@ import (
 )
 
 // handleAnswer applies the witness's answer to all pairs of the host.
-func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
-	b := &a.beat
+func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
+	b := &a.heartbeat
 	sent, ours := b.sent[answer.Sequence]
 	if !ours {
 		return nil // already answered through another node, or too old to matter
@@ -21,15 +21,15 @@ func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 	if answer.Sequence > b.termOf {
 		b.termOf = answer.Sequence
 		// Acknowledge the new leader's term immediately (rule R5).
-		b.now = b.now || answer.Term != b.term
+		b.sendNow = b.sendNow || answer.Term != b.term
 		b.term = answer.Term
 		b.followInterval(answer)
 	}
-	a.metrics.answers.Inc()
-	a.metrics.roundTrip.Observe(a.clock().Sub(sent).Seconds())
-	a.tellIfUnpaired(ctx, answer)
+	a.metrics.Answers.Inc()
+	a.metrics.RoundTrip.Observe(a.clock().Sub(sent).Seconds())
+	a.warnIfUnpaired(ctx, answer)
 	for _, pair := range answer.Removed {
-		if err := a.removed(ctx, pair); err != nil {
+		if err := a.forgetPair(ctx, pair); err != nil {
 			return err
 		}
 	}
@@ -38,27 +38,27 @@ func (a *Agent) answered(ctx context.Context, answer link.Answer) error {
 		i.others = nil
 	}
 	for _, p := range answer.Pairs {
-		if err := a.pairAnswered(ctx, p, sent); err != nil {
+		if err := a.handlePairAnswer(ctx, p, sent); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {
+func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {
 	i := a.byPair(p.Pair)
 	if i != nil && !p.Mute && i.name != p.Instance {
 		// Another instance on this host has replaced the mirror. It must not inherit the old instance's state.
-		if err := a.removed(ctx, p.Pair); err != nil {
+		if err := a.forgetPair(ctx, p.Pair); err != nil {
 			return err
 		}
 		i = nil
 	}
 	if i == nil {
-		i = a.instance(p.Instance)
+		i = a.findInstance(p.Instance)
 		switch {
 		case i == nil:
-			a.beat.unknown[p.Pair] = unknownPair{name: p.Name, instance: p.Instance}
+			a.heartbeat.unknown[p.Pair] = unknownPair{name: p.Name, instance: p.Instance}
 			return nil
 		case i.managed:
 			// R16: an agent keeps at most one pair id per instance.
@@ -70,10 +70,10 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 			}
 			return nil
 		}
-		i.adopt(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
+		i.joinPair(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
 		i.log.InfoContext(ctx, "instance belongs to pair", "pair", p.Name, "id", p.Pair)
 	}
-	if i.drill.silent(a.clock()) {
+	if i.drill.isSilent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
 	}
 	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
@@ -83,16 +83,16 @@ func (a *Agent) pairAnswered(ctx context.Context, p link.PairAnswer, sent hold.I
 	if p.Mute || i.state.File.Duplicate {
 		return nil // R11: a mute answer carries no information
 	}
-	i.shared.take(p.Pair, p.Shared)
-	i.drill.rehearse(ctx, p, sent, a.clock())
-	a.programs.order(p.Run)
+	i.shared.setDesired(p.Pair, p.Shared)
+	i.drill.applyOrder(ctx, p, sent, a.clock())
+	a.programs.applyOrder(p.Run)
 	says := p.Says
 	says.Sent = sent
 	return a.step(ctx, i, says)
 }
 
 // forgetPair stops managing a pair that was removed.
-func (a *Agent) removed(ctx context.Context, pair string) error {
+func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 	i := a.byPair(pair)
 	if i == nil {
 		return nil
@@ -103,7 +103,7 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 	}
 	i.former.leave(ctx, a.config.Host, i.name, left, a.clock())
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
-	i.kernel.letGoKernel(ctx)
+	i.kernel.removeRules(ctx)
 	i.vip.LetGo()
 	if err := i.file.Remove(); err != nil {
 		i.log.WarnContext(ctx, "forget pair", "error", err)
@@ -113,50 +113,50 @@ func (a *Agent) removed(ctx context.Context, pair string) error {
 	}
 	i.setManaged(false)
 	i.pools.Resume() // nothing else would resume them
-	i.shared.take("", nil)
-	a.beat.partners = true // the former partner may no longer connect
+	i.shared.setDesired("", nil)
+	a.heartbeat.sendPartners = true // the former partner may no longer connect
 	// The database is unmanaged now, so the expiry of its last lease must not fence it.
 	i.fence.Renew(0, true)
 	return nil
 }
 
 // warnIfUnpaired logs once that the agent is idle because the host is in no pair.
-func (a *Agent) tellIfUnpaired(ctx context.Context, answer link.Answer) {
+func (a *Agent) warnIfUnpaired(ctx context.Context, answer link.Answer) {
 	if len(answer.Pairs) > 0 {
-		a.beat.told = false
+		a.heartbeat.warnedUnpaired = false
 		return
 	}
-	if !a.beat.told {
-		a.beat.told = true
+	if !a.heartbeat.warnedUnpaired {
+		a.heartbeat.warnedUnpaired = true
 		a.log.WarnContext(ctx, "this host is in no pair, so its databases are not managed", "host", a.config.Host,
 			"do", "witnessctl pair create NAME --host "+a.config.Host+" --host PARTNER")
 	}
 }
 
 // handleSessionState records and logs changes of a witness session.
-func (a *Agent) sessionChanged(ctx context.Context, s link.SessionState) {
-	if a.beat.refused == nil {
-		a.beat.refused = map[string]string{}
+func (a *Agent) handleSessionState(ctx context.Context, s link.SessionState) {
+	if a.heartbeat.refused == nil {
+		a.heartbeat.refused = map[string]string{}
 	}
 	if s.Up {
-		delete(a.beat.refused, s.Endpoint)
-		a.beat.now = true
+		delete(a.heartbeat.refused, s.Endpoint)
+		a.heartbeat.sendNow = true
 		return
 	}
-	if s.Reason != "" && a.beat.refused[s.Endpoint] != s.Reason {
-		a.tellSession(ctx, s)
+	if s.Reason != "" && a.heartbeat.refused[s.Endpoint] != s.Reason {
+		a.logSessionFailure(ctx, s)
 	}
-	a.beat.refused[s.Endpoint] = s.Reason
+	a.heartbeat.refused[s.Endpoint] = s.Reason
 }
 
 // reasonStopping is what a node answers while it stops.
 const reasonStopping = "STOPPING"
 
 // logSessionFailure logs a refusal as an error. An unreachable node affects no pair, so it is only informational.
-func (a *Agent) tellSession(ctx context.Context, s link.SessionState) {
+func (a *Agent) logSessionFailure(ctx context.Context, s link.SessionState) {
 	log := a.log.With("endpoint", s.Endpoint, "reason", s.Reason, "detail", s.Detail)
 	switch {
-	case away(s.Reason):
+	case isUnreachable(s.Reason):
 		log.InfoContext(ctx, "witness node is unreachable")
 	case s.Reason == link.ReasonTLS:
 		log.ErrorContext(ctx, "cannot connect to a witness node because of certificates")
@@ -165,17 +165,19 @@ func (a *Agent) tellSession(ctx context.Context, s link.SessionState) {
 	}
 }
 
-func away(reason string) bool { return reason == link.ReasonNotReached || reason == reasonStopping }
+func isUnreachable(reason string) bool {
+	return reason == link.ReasonNotReached || reason == reasonStopping
+}
 
 // logPartnerState logs a partner's refusal. An unreachable partner already shows in the pair's status.
-func (a *Agent) tellPartner(s link.SessionState) {
-	if !s.Up && !s.Forgotten && !away(s.Reason) {
+func (a *Agent) logPartnerState(s link.SessionState) {
+	if !s.Up && !s.Forgotten && !isUnreachable(s.Reason) {
 		a.log.Warn("no link to the partner's agent", "partner", s.Node, "endpoint", s.Endpoint, "reason", s.Reason,
 			"detail", s.Detail)
 	}
 }
 
-func (a *Agent) partnerAnswered(ctx context.Context, e partnerAnswer) error {
+func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error {
 	p := a.peers[e.partner]
 	if p == nil {
 		return nil
@@ -186,8 +188,8 @@ func (a *Agent) partnerAnswered(ctx context.Context, e partnerAnswer) error {
 	}
 	delete(p.sent, e.seq)
 	for _, says := range e.says {
-		if i := a.byPair(says.Pair); i != nil && !i.drill.silent(a.clock()) {
-			i.heardPartner(e.partner, says, a.clock())
+		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
+			i.recordPartnerStatus(e.partner, says, a.clock())
 			if err := a.step(ctx, i, hold.PartnerAnswered{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
 			}
@@ -199,7 +201,7 @@ func (a *Agent) partnerAnswered(ctx context.Context, e partnerAnswer) error {
 // handleNotPartner records that the partner's agent is alive but knows no pair with this host. This happens to a
 // primary that was cut off from the witness while its mirror was replaced. An operator who considers that primary
 // lost must learn that it is running.
-func (a *Agent) strangerTo(ctx context.Context, partner string) error {
+func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 	for _, i := range a.instances {
 		if !i.managed || i.state.File.Peer.Host != partner {
 			continue
@@ -213,20 +215,20 @@ func (a *Agent) strangerTo(ctx context.Context, partner string) error {
 }
 
 // handlePartnerRequest answers a partner's request for every pair in it that this host knows.
-func (a *Agent) partnerAsked(ctx context.Context, e partnerAsk) error {
+func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) error {
 	var answers []hold.Says
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)
-		if i == nil || i.drill.silent(a.clock()) {
+		if i == nil || i.drill.isSilent(a.clock()) {
 			continue
 		}
-		i.heardPartner(e.from, says, a.clock())
-		a.beat.reply = hold.Says{}
+		i.recordPartnerStatus(e.from, says, a.clock())
+		a.heartbeat.reply = hold.Says{}
 		if err := a.step(ctx, i, hold.PartnerAsked{Host: e.from, Says: says}); err != nil {
 			return err
 		}
-		if a.beat.reply.Pair != "" {
-			answers = append(answers, i.tell(a.beat.reply, a.clock()))
+		if a.heartbeat.reply.Pair != "" {
+			answers = append(answers, i.addRoutingInfo(a.heartbeat.reply, a.clock()))
 		}
 	}
 	e.reply <- answers
@@ -234,18 +236,18 @@ func (a *Agent) partnerAsked(ctx context.Context, e partnerAsk) error {
 }
 
 // listProblems returns the failed sessions and unknown pairs, for the status page.
-func (a *Agent) troubles() []string {
+func (a *Agent) listProblems() []string {
 	var list []string
-	for endpoint, reason := range a.beat.refused {
+	for endpoint, reason := range a.heartbeat.refused {
 		switch {
-		case away(reason):
+		case isUnreachable(reason):
 			list = append(list, endpoint+" is unreachable: "+reason)
 		case reason != "":
 			list = append(list, endpoint+" refuses this agent: "+reason)
 		}
 	}
 	slices.Sort(list)
-	if names := sortedNames(a.beat.unknown); len(names) > 0 {
+	if names := sortedNames(a.heartbeat.unknown); len(names) > 0 {
 		list = append(list, "pairs that name an unknown instance here: "+strings.Join(names, ", "))
 	}
 	return list

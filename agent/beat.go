@@ -17,14 +17,14 @@ import (
 const firstInterval = 500 * time.Millisecond
 
 // minSendInterval limits the rate of immediate heartbeats, so that a burst of changes is batched.
-const minGap = 5 * time.Millisecond
+const minSendInterval = 5 * time.Millisecond
 
 // maxUnanswered limits how many unanswered heartbeats are tracked. An answer to an older one could only grant a
 // lease that has nearly expired.
-const sentKept = 64
+const maxUnanswered = 64
 
 // heartbeatState schedules heartbeats to the witness and tracks their answers. The loop owns it.
-type beat struct {
+type heartbeatState struct {
 	sequence       uint64
 	term           uint64 // from the newest answer; not the highest term, which a restore can lower
 	termOf         uint64 // sequence number of that answer
@@ -33,26 +33,26 @@ type beat struct {
 	reportInterval time.Duration           // from the latest answer
 	reported       []link.PairReport       // in the last heartbeat
 	sent           map[uint64]hold.Instant // unanswered, by sequence
-	now            bool                    // send without waiting for the schedule
-	partners       bool
+	sendNow        bool                    // send without waiting for the schedule
+	sendPartners   bool
 	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
 	reply          hold.Says
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
 	keepReporting  bool                   // as if urgent, see followInterval
-	told           bool                   // warnIfUnpaired has logged its warning
+	warnedUnpaired bool                   // warnIfUnpaired has logged its warning
 	refused        map[string]string      // by endpoint: why the session is refused
 }
 
 type unknownPair struct{ name, instance string }
 
 // partnerRequests tracks the unanswered requests to one partner host.
-type peerBeat struct {
+type partnerRequests struct {
 	sequence uint64
 	sent     map[uint64]hold.Instant
 }
 
 // heartbeatInterval returns the shortest heartbeat interval among the host's pairs.
-func (a *Agent) interval() time.Duration {
+func (a *Agent) heartbeatInterval() time.Duration {
 	shortest := time.Duration(0)
 	for _, i := range a.instances {
 		if h := i.state.File.Timing.Heartbeat; i.managed && h > 0 && (shortest == 0 || h < shortest) {
@@ -63,7 +63,7 @@ func (a *Agent) interval() time.Duration {
 }
 
 // followInterval takes the report interval from the latest answer.
-func (b *beat) followInterval(answer link.Answer) {
+func (b *heartbeatState) followInterval(answer link.Answer) {
 	b.reportInterval = answer.ReportInterval
 	// Nothing nudges a host when the witness stops withholding a pair.
 	b.keepReporting = slices.ContainsFunc(answer.Pairs, func(p link.PairAnswer) bool { return p.Mute })
@@ -73,15 +73,15 @@ func (b *beat) followInterval(answer link.Answer) {
 	}
 }
 
-// cadence returns how often the host must report to the witness now.
-func (a *Agent) cadence(now hold.Instant) (c reporting.Cadence) {
+// reportCadence returns how often the host must report to the witness now.
+func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
 	for _, i := range a.instances {
 		if t := i.state.File.Timing; i.managed && t.Heartbeat > 0 {
 			policy := reporting.Policy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
-			c = c.Merge(policy.Cadence(a.beat.reportInterval, a.beat.keepReporting || i.state.Urgent(now)))
+			c = c.Merge(policy.Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting || i.state.Urgent(now)))
 		}
 	}
-	return cmp.Or(c, reporting.Unpaired().Cadence(a.beat.reportInterval, a.beat.keepReporting))
+	return cmp.Or(c, reporting.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
 }
 
 // sameState reports whether a report tells the witness nothing new. Hooks are repeated until they are recorded.
@@ -95,27 +95,27 @@ func sameState(a, b link.PairReport) bool {
 
 // sendDue sends the heartbeats that are scheduled or were requested by a decision.
 func (a *Agent) sendDue(now hold.Instant) {
-	b := &a.beat
-	every, cadence := a.interval(), a.cadence(now)
+	b := &a.heartbeat
+	every, cadence := a.heartbeatInterval(), a.reportCadence(now)
 	witness, partners := b.schedule.Next(cadence), b.linked.Add(every)
 	// When one heartbeat is due, also send the other if it is nearly due, so that the schedules converge.
 	soon := now
 	if min(witness, partners) <= now {
 		soon = now.Add(every / 2)
 	}
-	if partners <= soon && b.schedule.Relaxed() && !slices.EqualFunc(b.reported, a.reports(now), sameState) {
-		b.now = true
+	if partners <= soon && b.schedule.Relaxed() && !slices.EqualFunc(b.reported, a.buildReports(now), sameState) {
+		b.sendNow = true
 	}
-	if witness <= soon || b.now && now.Sub(b.last) >= minGap {
+	if witness <= soon || b.sendNow && now.Sub(b.last) >= minSendInterval {
 		a.sendWitness(now, cadence)
 	}
-	if partners > soon && !b.partners {
+	if partners > soon && !b.sendPartners {
 		return
 	}
-	b.partners, b.linked = false, now
+	b.sendPartners, b.linked = false, now
 	a.sendPartners(now)
 	for _, i := range a.instances {
-		i.mayRest.Store(i.state.File.Timing.MirrorTimeout >= restfulLooks*min(every, calmInterval))
+		i.mayIdle.Store(i.state.File.Timing.MirrorTimeout >= minChecksPerTimeout*min(every, idleInterval))
 		select {
 		case i.beats <- struct{}{}:
 		default:
@@ -124,27 +124,27 @@ func (a *Agent) sendDue(now hold.Instant) {
 }
 
 // nextSendTime returns when sendDue next has something to send, barring new events.
-func (a *Agent) nextBeat(now hold.Instant) hold.Instant {
-	b := &a.beat
-	if b.now {
-		return b.last.Add(minGap)
+func (a *Agent) nextSendTime(now hold.Instant) hold.Instant {
+	b := &a.heartbeat
+	if b.sendNow {
+		return b.last.Add(minSendInterval)
 	}
-	return min(b.schedule.Next(a.cadence(now)), b.linked.Add(a.interval()))
+	return min(b.schedule.Next(a.reportCadence(now)), b.linked.Add(a.heartbeatInterval()))
 }
 
 func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
-	b := &a.beat
+	b := &a.heartbeat
 	if b.sent == nil {
 		b.sent = map[uint64]hold.Instant{}
 	}
 	announce, overdue := b.schedule.Send(now, cadence, rand.Float64())
-	b.now, b.last = false, now
+	b.sendNow, b.last = false, now
 	b.sequence++
 	// R1: the instant is taken before anything of the message is built.
 	b.sent[b.sequence] = now
 	forgetOld(b.sent, b.sequence)
-	b.reported = a.reports(now)
-	a.metrics.heartbeats.Inc()
+	b.reported = a.buildReports(now)
+	a.metrics.Heartbeats.Inc()
 	a.witness.Send(link.Heartbeat{
 		Sequence: b.sequence, TermHeard: b.term, Pairs: b.reported, ReportInterval: announce,
 	}, overdue)
@@ -152,23 +152,23 @@ func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 
 func forgetOld(sent map[uint64]hold.Instant, newest uint64) {
 	for seq := range sent {
-		if seq+sentKept < newest {
+		if seq+maxUnanswered < newest {
 			delete(sent, seq)
 		}
 	}
 }
 
-func (a *Agent) reports(now hold.Instant) []link.PairReport {
+func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 	var reports []link.PairReport
 	for _, i := range a.instances {
-		if i.drill.silent(now) {
+		if i.drill.isSilent(now) {
 			continue
 		}
-		level, note := a.level(i)
+		level, note := a.fenceLevel(i)
 		r := link.PairReport{
-			Member: a.member(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-			Hooks: i.hooks.hookResults(i.pairFile()), Shared: i.shared.say(), Addresses: i.vip.Show(), Drill: i.drill.Say(),
-			Program: a.programs.say(),
+			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
+			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(), Drill: i.drill.Say(),
+			Program: a.programs.currentState(),
 		}
 		r.Engine = i.state.Report(now).Engine
 		if i.managed {
@@ -191,8 +191,8 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 			reports = append(reports, r)
 		}
 	}
-	for _, pair := range slices.Sorted(maps.Keys(a.beat.unknown)) {
-		u := a.beat.unknown[pair]
+	for _, pair := range slices.Sorted(maps.Keys(a.heartbeat.unknown)) {
+		u := a.heartbeat.unknown[pair]
 		reports = append(reports, link.PairReport{
 			Member: link.Member{Host: a.config.Host, Instance: u.instance},
 			Report: hold.Report{Pair: pair, Complaint: "agent of " + a.config.Host + " has no instance named " +
@@ -202,7 +202,7 @@ func (a *Agent) reports(now hold.Instant) []link.PairReport {
 	return reports
 }
 
-func (a *Agent) member(i *instance) link.Member {
+func (a *Agent) describeMember(i *instance) link.Member {
 	return link.Member{
 		Host: a.config.Host, Instance: i.name, LinkAddress: a.config.Link.Advertise,
 		ServiceAddress: i.engine.Address(), Engine: i.engine.Kind(), SystemID: i.systemID, Place: a.place,
@@ -225,15 +225,15 @@ func (a *Agent) partnerAddresses() map[string]string {
 func (a *Agent) sendPartners(now hold.Instant) {
 	says := map[string][]hold.Says{}
 	for _, i := range a.instances {
-		if peer := i.state.File.Peer; i.managed && !i.drill.silent(now) && peer.LinkAddress != "" && peer.Host != "" {
-			says[peer.Host] = append(says[peer.Host], i.tell(i.state.Says(), now))
+		if peer := i.state.File.Peer; i.managed && !i.drill.isSilent(now) && peer.LinkAddress != "" && peer.Host != "" {
+			says[peer.Host] = append(says[peer.Host], i.addRoutingInfo(i.state.Says(), now))
 		}
 	}
 	a.partners.SetPeers(a.partnerAddresses())
 	for host, list := range says {
 		p := a.peers[host]
 		if p == nil {
-			p = &peerBeat{sent: map[uint64]hold.Instant{}}
+			p = &partnerRequests{sent: map[uint64]hold.Instant{}}
 			a.peers[host] = p
 		}
 		p.sequence++

@@ -119,7 +119,7 @@ func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 
 // breakGlass answers a request in the loop.
 func (a *Agent) breakGlass(ctx context.Context, e breakGlassAsked) error {
-	i := a.instance(e.Instance)
+	i := a.findInstance(e.Instance)
 	if e.Instance == "" && len(a.instances) == 1 {
 		i = a.instances[0]
 	}

@@ -22,14 +22,14 @@ func TestAgentFilesAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lock, err := a.memory.Lock()
+	lock, err := a.store.Lock()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lock.Close()
 	a.names.known["db2"] = nil
-	a.names.remember()
-	if err := a.memory.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
+	a.names.saveCache()
+	if err := a.store.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if open, err := c.CloseAtRest(); err != nil || len(open) > 0 {

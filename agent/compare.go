@@ -12,7 +12,7 @@ import (
 )
 
 // compareInterval is how often the partner's configuration is polled. An unchanged one costs a few hundred bytes.
-const compareEvery = 2 * time.Second
+const compareInterval = 2 * time.Second
 
 // comparer exchanges configurations and replication passwords with partner agents, outside the loop.
 type comparer struct {
@@ -28,7 +28,7 @@ type comparedInstance struct {
 
 // run passes the partner's configuration to each engine that detects drift, until ctx is canceled.
 func (x *comparer) run(ctx context.Context, partners *link.Partners) {
-	ticker := time.NewTicker(compareEvery)
+	ticker := time.NewTicker(compareInterval)
 	defer ticker.Stop()
 	known := map[string]link.Description{} // by pair
 	for {
@@ -65,8 +65,8 @@ func (x *comparer) compareWithPartner(
 }
 
 // describeInstance returns the local configuration for a partner.
-func (x *comparer) describe(partner, pair string) []byte {
-	shared, _ := x.sharedWith(partner, pair)
+func (x *comparer) describeInstance(partner, pair string) []byte {
+	shared, _ := x.findShared(partner, pair)
 	if c, ok := shared.(engine.Comparer); ok {
 		return c.Description()
 	}
@@ -74,8 +74,8 @@ func (x *comparer) describe(partner, pair string) []byte {
 }
 
 // replicationPassword returns the password for an authenticated partner.
-func (x *comparer) password(partner, pair string) string {
-	shared, peer := x.sharedWith(partner, pair)
+func (x *comparer) replicationPassword(partner, pair string) string {
+	shared, peer := x.findShared(partner, pair)
 	if k, ok := shared.(engine.Keyholder); ok && partner != "" {
 		return k.Password(peer.ServiceAddress)
 	}
@@ -84,7 +84,7 @@ func (x *comparer) password(partner, pair string) string {
 
 // findShared returns the engine (nil if none) and the peer of the pair shared with partner. An empty partner is
 // unauthenticated and matches any peer.
-func (x *comparer) sharedWith(partner, pair string) (engine.Engine, hold.Peer) {
+func (x *comparer) findShared(partner, pair string) (engine.Engine, hold.Peer) {
 	for _, i := range x.instances {
 		if file, ok := i.loadPair(); ok && file.Pair == pair && (partner == "" || partner == file.Peer.Host) {
 			return i.engine, file.Peer

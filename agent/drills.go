@@ -13,7 +13,7 @@ import (
 )
 
 // maxDrillSilence caps the outage that the witness can request.
-const longestSilence = 15 * time.Minute
+const maxDrillSilence = 15 * time.Minute
 
 // drillParticipant is one instance's part in drills: the test writer and the simulated outage. The loop owns it,
 // except that Part is safe for concurrent use.
@@ -27,10 +27,10 @@ type drillParticipant struct {
 }
 
 // applyOrder carries out the drill order in the witness's answer.
-func (d *drillParticipant) rehearse(ctx context.Context, p link.PairAnswer, sent, now hold.Instant) {
+func (d *drillParticipant) applyOrder(ctx context.Context, p link.PairAnswer, sent, now hold.Instant) {
 	// A delayed answer may belong to a drill that has finished.
 	if p.Drill.Task == drill.Fall && now.Sub(sent) < p.Says.Timing.Lease {
-		d.fallSilent(ctx, p.Drill, now)
+		d.beginSilence(ctx, p.Drill, now)
 	}
 	peer := p.Says.Peer
 	d.Take(p.Drill, map[string]string{d.host: d.engine.Address(), peer.Host: peer.ServiceAddress})
@@ -38,11 +38,11 @@ func (d *drillParticipant) rehearse(ctx context.Context, p link.PairAnswer, sent
 
 // beginSilence simulates the loss of this host: no messages about the pair are exchanged with the witness or the
 // partner. Other pairs are unaffected. The database is not touched; it is fenced when its lease expires.
-func (d *drillParticipant) fallSilent(ctx context.Context, o drill.Order, now hold.Instant) {
+func (d *drillParticipant) beginSilence(ctx context.Context, o drill.Order, now hold.Instant) {
 	if d.silence.Drill == o.Drill {
 		return // only once per drill
 	}
-	s := memory.Silence{Drill: o.Drill, Until: now.Add(min(o.Silence, longestSilence))}
+	s := memory.Silence{Drill: o.Drill, Until: now.Add(min(o.Silence, maxDrillSilence))}
 	if err := d.silenceFile.Write(s); err != nil {
 		d.log.WarnContext(ctx, "cannot take part in the drill", "drill", o.Drill, "error", err)
 		return
@@ -53,4 +53,4 @@ func (d *drillParticipant) fallSilent(ctx context.Context, o drill.Order, now ho
 }
 
 // isSilent reports whether a drill is simulating the loss of this host.
-func (d *drillParticipant) silent(now hold.Instant) bool { return now < d.silence.Until }
+func (d *drillParticipant) isSilent(now hold.Instant) bool { return now < d.silence.Until }

@@ -14,9 +14,9 @@ func (a *Agent) markCopy(ctx context.Context) {
 	if a.isCopy {
 		return
 	}
-	a.isCopy, a.beat.now = true, true
+	a.isCopy, a.heartbeat.sendNow = true, true
 	a.log.ErrorContext(ctx, "this machine is a copy of the host", "detail", hold.DuplicateMessage)
-	if err := a.memory.MarkCopyOf(a.config.Host); err != nil {
+	if err := a.store.MarkCopyOf(a.config.Host); err != nil {
 		a.log.ErrorContext(ctx, "switch this machine off: after a restart it may be taken for the host", "error", err)
 	}
 }

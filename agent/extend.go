@@ -15,14 +15,14 @@ const (
 	// restarted agent has this long to take over.
 	endlessLease = 30 * time.Second
 	// extendInterval is how often that extension is repeated.
-	extendEvery = 5 * time.Second
+	extendInterval = 5 * time.Second
 	// extendTimeout bounds one attempt, so that a late extension cannot outlast the lease.
-	extendPatience = time.Second
+	extendTimeout = time.Second
 )
 
 // leaseExtender passes the write lease to an engine that fences itself on expiry ([engine.TimedFence]). It has
 // its own goroutine, so a slow database cannot block the loop.
-type extender struct {
+type leaseExtender struct {
 	fence engine.TimedFence // nil: the engine has none
 	clock func() hold.Instant
 	log   *slog.Logger
@@ -32,19 +32,19 @@ type extender struct {
 	right hold.Renew // zero: none
 }
 
-func newExtender(eng engine.Engine, clock func() hold.Instant, log *slog.Logger) *extender {
-	x := &extender{clock: clock, log: log, wake: make(chan struct{}, 1)}
+func newExtender(eng engine.Engine, clock func() hold.Instant, log *slog.Logger) *leaseExtender {
+	x := &leaseExtender{clock: clock, log: log, wake: make(chan struct{}, 1)}
 	x.fence, _ = eng.(engine.TimedFence)
 	return x
 }
 
 // renewLease passes on a lease that the loop has renewed.
-func (x *extender) open(r hold.Renew) { x.set(r) }
+func (x *leaseExtender) renewLease(r hold.Renew) { x.setLease(r) }
 
 // stopRenewing lets the last extension expire.
-func (x *extender) shut() { x.set(hold.Renew{}) }
+func (x *leaseExtender) stopRenewing() { x.setLease(hold.Renew{}) }
 
-func (x *extender) set(r hold.Renew) {
+func (x *leaseExtender) setLease(r hold.Renew) {
 	if x.fence == nil {
 		return
 	}
@@ -58,7 +58,7 @@ func (x *extender) set(r hold.Renew) {
 }
 
 // remainingLease returns the time left on the lease, or 0 if there is none.
-func (x *extender) left() time.Duration {
+func (x *leaseExtender) remainingLease() time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	switch {
@@ -72,11 +72,11 @@ func (x *extender) left() time.Duration {
 }
 
 // run works until ctx ends.
-func (x *extender) run(ctx context.Context) {
+func (x *leaseExtender) run(ctx context.Context) {
 	if x.fence == nil {
 		return
 	}
-	ticker := time.NewTicker(extendEvery)
+	ticker := time.NewTicker(extendInterval)
 	defer ticker.Stop()
 	failing := false
 	for {
@@ -86,11 +86,11 @@ func (x *extender) run(ctx context.Context) {
 		case <-x.wake:
 		case <-ticker.C:
 		}
-		left := x.left()
+		left := x.remainingLease()
 		if left <= 0 {
 			continue
 		}
-		try, cancel := context.WithTimeout(ctx, min(extendPatience, left))
+		try, cancel := context.WithTimeout(ctx, min(extendTimeout, left))
 		err := x.fence.Extend(try, left)
 		cancel()
 		if err != nil && !failing && ctx.Err() == nil {

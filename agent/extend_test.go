@@ -56,16 +56,16 @@ func TestExtend(t *testing.T) {
 		}
 		time.Sleep(6 * time.Second)
 		expect("nothing was opened")
-		x.open(hold.Renew{Epoch: 1, Until: clock().Add(3 * time.Second)})
+		x.renewLease(hold.Renew{Epoch: 1, Until: clock().Add(3 * time.Second)})
 		expect("a renewal", 3*time.Second)
-		time.Sleep(extendEvery)
+		time.Sleep(extendInterval)
 		expect("it has run out")
-		x.open(hold.Renew{Epoch: 1, Endless: true})
+		x.renewLease(hold.Renew{Epoch: 1, Endless: true})
 		expect("without an end", endlessLease)
-		time.Sleep(2 * extendEvery)
+		time.Sleep(2 * extendInterval)
 		expect("again and again", endlessLease, endlessLease)
-		x.shut()
-		time.Sleep(2 * extendEvery)
+		x.stopRenewing()
+		time.Sleep(2 * extendInterval)
 		expect("shut")
 		cancel()
 		<-done
@@ -74,6 +74,6 @@ func TestExtend(t *testing.T) {
 
 func TestEngineWithoutLease(t *testing.T) {
 	x := newExtender(nil, nil, slog.New(slog.DiscardHandler))
-	x.open(hold.Renew{Epoch: 1, Endless: true})
+	x.renewLease(hold.Renew{Epoch: 1, Endless: true})
 	x.run(t.Context()) // returns at once
 }

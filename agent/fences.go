@@ -20,7 +20,7 @@ import (
 // open under a valid lease stay open. Closed ports stay closed, even if this start fails.
 func (a *Agent) openKernel(ctx context.Context) error {
 	if !a.wantsKernel() {
-		a.kernelBad = errors.New("the configuration chose a weaker level (fence.level)")
+		a.kernelErr = errors.New("the configuration chose a weaker level (fence.level)")
 		return nil
 	}
 	a.users = map[string]uint32{} // looked up once: a slow directory service must not block the loop
@@ -28,18 +28,18 @@ func (a *Agent) openKernel(ctx context.Context) error {
 		a.users[c.Name] = c.UserID()
 	}
 	// The first call registers the names to resolve. Most are cached from the previous agent process.
-	if _, err := a.leftOpen(); err != nil {
+	if _, err := a.loadServices(); err != nil {
 		return err
 	}
-	first, cancel := context.WithTimeout(ctx, namesFirst)
-	a.names.refresh(first)
+	first, cancel := context.WithTimeout(ctx, dnsStartupTimeout)
+	a.names.resolveAll(first)
 	cancel()
-	services, err := a.leftOpen()
+	services, err := a.loadServices()
 	if err != nil {
 		return err
 	}
 	kernel, err := a.opts.Kernel(ctx, fence.KernelOptions{
-		Table: a.config.Fence.Table, Clock: a.clock, Alarm: a.alarm(), Logger: a.log, Services: services,
+		Table: a.config.Fence.Table, Clock: a.clock, Alarm: a.newAlarm(), Logger: a.log, Services: services,
 	})
 	if err == nil {
 		a.kernel = kernel
@@ -48,7 +48,7 @@ func (a *Agent) openKernel(ctx context.Context) error {
 	if a.config.Fence.Level == config.FenceKernel {
 		return fmt.Errorf("fence.level is kernel: %w", err)
 	}
-	a.kernelBad = err
+	a.kernelErr = err
 	a.log.ErrorContext(ctx, "kernel fence unavailable; using a weaker level. A table left by an earlier start closes "+
 		"the database ports when its last lease expires: fix the cause and restart the agent, or run witness-agent "+
 		"fence remove as root", "table", a.config.Fence.Table, "error", err)
@@ -70,10 +70,10 @@ func (a *Agent) dropKernel(ctx context.Context) {
 		if _, _, ok := i.state.ServeUntil(a.clock()); ok || !i.managed || i.state.File.Epoch == 0 {
 			continue
 		}
-		if seen, err := i.observe(ctx, a.clock); err == nil && (!seen.Running || seen.Role == hold.RoleMirror) {
+		if seen, err := i.observeEngine(ctx, a.clock); err == nil && (!seen.Running || seen.Role == hold.RoleMirror) {
 			continue
 		}
-		a.shut(ctx, i, "the kernel fence is being removed, and this host has no write lease")
+		a.fenceInstance(ctx, i, "the kernel fence is being removed, and this host has no write lease")
 	}
 	if err := fence.RemoveTable(a.config.Fence.Table); err != nil {
 		a.log.WarnContext(ctx, "a table of an earlier start may still close ports; remove it with witness-agent "+
@@ -82,18 +82,18 @@ func (a *Agent) dropKernel(ctx context.Context) {
 }
 
 // loadServices reads from the state files which instances are paired, and until when their ports were left open.
-func (a *Agent) leftOpen() ([]fence.StartService, error) {
+func (a *Agent) loadServices() ([]fence.StartService, error) {
 	var list []fence.StartService
 	for _, c := range a.config.Instances {
-		file, known, err := a.memory.Epoch(c.Name).Load()
+		file, known, err := a.store.Epoch(c.Name).Load()
 		if err != nil {
 			return nil, fmt.Errorf("instance %s: %w", c.Name, err)
 		}
 		if !known || file.Epoch == 0 {
 			continue
 		}
-		s := fence.StartService{Service: a.service(c, file.Peer)}
-		if m := a.memory.Mark(c.Name).Load(); m.Epoch == file.Epoch && file.Primary == a.config.Host {
+		s := fence.StartService{Service: a.kernelService(c, file.Peer)}
+		if m := a.store.Mark(c.Name).Load(); m.Epoch == file.Epoch && file.Primary == a.config.Host {
 			s.Right = fence.Right{Until: m.Until, Endless: m.Endless}
 		}
 		list = append(list, s)
@@ -102,21 +102,21 @@ func (a *Agent) leftOpen() ([]fence.StartService, error) {
 }
 
 // kernelService describes an instance to the kernel fence. Unresolved names are omitted until a later call.
-func (a *Agent) service(c config.Instance, peer hold.Peer) fence.Service {
+func (a *Agent) kernelService(c config.Instance, peer hold.Peer) fence.Service {
 	s := fence.Service{Name: c.Name, User: a.users[c.Name]}
-	host, port := split(c.Listen())
+	host, port := splitHostPort(c.Listen())
 	s.Port = port
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
 		s.Addresses = []netip.Addr{ip.Unmap()}
 	}
-	link, _ := split(peer.LinkAddress)
-	served, partnerPort := split(peer.ServiceAddress)
+	link, _ := splitHostPort(peer.LinkAddress)
+	served, partnerPort := splitHostPort(peer.ServiceAddress)
 	s.PartnerPort = partnerPort
-	s.Partners = a.names.addresses(link, served)
+	s.Partners = a.names.cachedAddresses(link, served)
 	return s
 }
 
-func split(address string) (host string, port uint16) {
+func splitHostPort(address string) (host string, port uint16) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", 0
@@ -130,21 +130,21 @@ func split(address string) (host string, port uint16) {
 
 // updateKernelRules installs or updates the instance's rules once its pair has an epoch. A forming pair is not
 // fenced.
-func (a *Agent) guardKernel(ctx context.Context, i *instance) {
+func (a *Agent) updateKernelRules(ctx context.Context, i *instance) {
 	k := &i.kernel
 	if k.fence == nil || !i.managed || i.state.File.Epoch == 0 {
 		return
 	}
-	k.installRules(ctx, a.service(i.config, i.state.File.Peer), &i.state, a.clock())
+	k.installRules(ctx, a.kernelService(i.config, i.state.File.Peer), &i.state, a.clock())
 }
 
 // admitClients passes a renewed write lease to the engine, the virtual IPs and the kernel fence.
-func (i *instance) open(ctx context.Context, r hold.Renew) {
+func (i *instance) admitClients(ctx context.Context, r hold.Renew) {
 	i.closing.Store(false)
 	if aware, ok := i.engine.(engine.LeaseAware); ok {
 		aware.SetLease(i.state.File.Timing.Lease)
 	}
-	i.extend.open(r)
+	i.extend.renewLease(r)
 	i.vip.Extend(r)
 	i.kernel.openForWrites(ctx, r)
 }
@@ -158,7 +158,7 @@ func (i *instance) mayArm() bool {
 // stopNow fences by every available means, fastest first. It runs on the fence's goroutines.
 func (i *instance) stopNow(ctx context.Context) error {
 	i.closing.Store(true)
-	i.extend.shut()
+	i.extend.stopRenewing()
 	if i.gate != nil {
 		i.gate.Route(gate.Route{}) // closes connections asynchronously
 	}
@@ -180,11 +180,11 @@ func (i *instance) stopNow(ctx context.Context) error {
 const atEndMargin = 300 * time.Millisecond
 
 // fenceLevel returns the strongest active fence level, and the reason why no stronger level is active.
-func (a *Agent) level(i *instance) (fence.Level, string) {
-	why := a.kernelBad
+func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
+	why := a.kernelErr
 	if i.kernel.fence != nil {
 		// The rules are installed with the pair's first epoch, and count before it.
-		if why = errors.Join(i.kernel.bad, i.kernel.fence.Healthy()); why == nil {
+		if why = errors.Join(i.kernel.err, i.kernel.fence.Healthy()); why == nil {
 			return fence.LevelKernel, ""
 		}
 	}

@@ -413,8 +413,8 @@ func TestRulesThatComeLate(t *testing.T) {
 }
 
 func (h *testHost) level() (level, note string) {
-	st := h.agent.status.Load().instances[0]
-	return st.fence, st.fenceNote
+	st := h.agent.status.Load().Instances[0]
+	return st.Fence, st.FenceNote
 }
 
 // What cannot be read says nothing about who may come in, so the kernel's table stays as it is.
@@ -517,11 +517,11 @@ func TestWeakerLevels(t *testing.T) {
 			if err != nil {
 				t.Log(err) // nobody listens there
 			}
-			a := &Agent{watchdog: w, atEnd: c.atEnd, kernelBad: errors.New("none")}
+			a := &Agent{watchdog: w, atEnd: c.atEnd, kernelErr: errors.New("none")}
 			a.config.Fence.Level = c.level
 			i := &instance{config: config.Instance{Gate: c.gate}, managed: true}
 			i.state.File.Timing = timing
-			if got, note := a.level(i); got != c.want || note == "" {
+			if got, note := a.fenceLevel(i); got != c.want || note == "" {
 				t.Errorf("%s (%s), want %s", got, note, c.want)
 			}
 		})
@@ -536,7 +536,7 @@ func TestClosingIsToldBeforeTheEnd(t *testing.T) {
 		h.start()
 		time.Sleep(4 * time.Second)
 		now := w.clock()
-		if snap := h.agent.status.Load(); !snap.instances[0].serving(now) {
+		if snap := h.agent.status.Load(); !snap.Instances[0].IsServing(now) {
 			t.Fatal("does not serve")
 		}
 		var mu sync.Mutex
@@ -544,7 +544,7 @@ func TestClosingIsToldBeforeTheEnd(t *testing.T) {
 		h.db.onFence = func() {
 			mu.Lock()
 			defer mu.Unlock()
-			during = append(during, h.agent.status.Load().instances[0].serving(w.clock()))
+			during = append(during, h.agent.status.Load().Instances[0].IsServing(w.clock()))
 		}
 		w.set(func() {
 			w.pairs[0].Epoch++

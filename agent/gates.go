@@ -11,7 +11,7 @@ import (
 )
 
 // partnerStatus is the part of the partner's latest message that affects client routing. The loop owns it.
-type peerWord struct {
+type partnerStatus struct {
 	engine  hold.Look
 	at      hold.Instant // when it was received; 0: never
 	epoch   hold.Epoch
@@ -20,9 +20,9 @@ type peerWord struct {
 }
 
 // recordPartnerStatus saves the partner's message for gates and HTTP endpoints. No lease depends on it.
-func (i *instance) heardPartner(from string, says hold.Says, now hold.Instant) {
+func (i *instance) recordPartnerStatus(from string, says hold.Says, now hold.Instant) {
 	if from == i.state.File.Peer.Host && i.state.FromPartner(says, now) {
-		i.peer = peerWord{
+		i.peer = partnerStatus{
 			engine: says.Engine, at: now, epoch: says.Epoch, gate: says.GateAddress, serving: says.Serving,
 		}
 		i.vip.HeldByPartner(says.Addresses)
@@ -30,18 +30,18 @@ func (i *instance) heardPartner(from string, says hold.Says, now hold.Instant) {
 }
 
 // addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
-func (i *instance) tell(says hold.Says, now hold.Instant) hold.Says {
+func (i *instance) addRoutingInfo(says hold.Says, now hold.Instant) hold.Says {
 	if i.gate != nil {
 		says.GateAddress = i.config.Gate.Reachable()
 	}
 	says.Engine.Warnings = nil // the partner has no use for them
-	says.Serving, says.Addresses = i.takesClients(i.state.Status(now)), i.vip.Held()
+	says.Serving, says.Addresses = i.acceptsClients(i.state.Status(now)), i.vip.Held()
 	return says
 }
 
 // acceptsClients reports whether new clients should be routed to this host.
-func (i *instance) takesClients(st hold.Status) bool {
-	return i.managed && st.Serving && !i.leaves(st, stopping) && !i.closing.Load()
+func (i *instance) acceptsClients(st hold.Status) bool {
+	return i.managed && st.Serving && !i.hasReachedStage(st, stopping) && !i.closing.Load()
 }
 
 // partnerServes reports whether new clients should be routed to the partner.
@@ -63,16 +63,16 @@ func (a *Agent) openGates(ctx context.Context) error {
 		}
 		i.gate = gate.New(gate.Options{
 			Instance: i.name, Allow: c.Networks(), MaxConnections: c.MaxConnections, Wait: c.Wait,
-			ProxyProtocol: c.ProxyProtocol, Database: reachable(i.config.Listen()), Clock: a.clock,
+			ProxyProtocol: c.ProxyProtocol, Database: dialAddress(i.config.Listen()), Clock: a.clock,
 			Logger: i.log, Registerer: a.reg,
 		})
-		a.background.Go(func() { a.report(ctx, "gate of "+i.name, i.gate.Serve(ctx, listener)) })
+		a.background.Go(func() { a.exitOnError(ctx, "gate of "+i.name, i.gate.Serve(ctx, listener)) })
 	}
 	return nil
 }
 
 // dialAddress converts a listen address to an address to connect to.
-func reachable(listen string) string {
+func dialAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return listen
@@ -88,18 +88,18 @@ func reachable(listen string) string {
 }
 
 // updateRoute sets the gate's destination.
-func (i *instance) route(dns *names, st hold.Status, now hold.Instant) {
+func (i *instance) updateRoute(dns *dnsCache, st hold.Status, now hold.Instant) {
 	if i.gate == nil {
 		return
 	}
 	r := gate.Route{}
-	if i.takesClients(st) {
+	if i.acceptsClients(st) {
 		r.Local, r.Endless, r.Until = true, st.ServesFor < 0, now.Add(st.ServesFor)
 	}
 	file := i.state.File
-	link, _ := split(file.Peer.LinkAddress)
-	partnerGate, _ := split(i.peer.gate)
-	r.PartnerHosts = dns.addresses(link, partnerGate)
+	link, _ := splitHostPort(file.Peer.LinkAddress)
+	partnerGate, _ := splitHostPort(i.peer.gate)
+	r.PartnerHosts = dns.cachedAddresses(link, partnerGate)
 	if i.partnerServes() {
 		r.Partner = i.peer.gate
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 // maxHookResults is how many hook results one heartbeat carries.
-const hooksTold = 4
+const maxHookResults = 4
 
 // hookStopTimeout bounds the wait for terminated hooks on exit, because the agent must restart within the lease.
-const hooksPatience = 300 * time.Millisecond
+const hookStopTimeout = 300 * time.Millisecond
 
 func openHooks(ctx context.Context, hooks []hook.Hook, log *slog.Logger, events chan<- event) *hook.Runner {
 	return hook.New(ctx, hook.Options{
@@ -38,7 +38,7 @@ func closeHooks(runner *hook.Runner, log *slog.Logger) {
 		defer close(done)
 		runner.Close()
 	}()
-	timer := time.NewTimer(hooksPatience)
+	timer := time.NewTimer(hookStopTimeout)
 	defer timer.Stop()
 	select {
 	case <-done:
@@ -59,13 +59,13 @@ type hookNotifier struct {
 }
 
 // restoreState infers from the state files which role the previous agent process last announced to hooks.
-func (h *hookNotifier) foundHooks(file hold.File, mark hold.Mark, now hold.Instant) {
+func (h *hookNotifier) restoreState(file hold.File, mark hold.Mark, now hold.Instant) {
 	serving := mark.Epoch == file.Epoch && (mark.Endless || mark.Until > now)
 	h.notified = hook.Begin(uint64(file.Epoch), file.Primary == h.host, serving)
 }
 
 // notifyChanges starts the hooks for each role change. It does not wait for them.
-func (h *hookNotifier) runHooks(file *hold.File, st hold.Status) {
+func (h *hookNotifier) notifyChanges(file *hold.File, st hold.Status) {
 	if file == nil {
 		h.notified = hook.State{}
 		return
@@ -92,17 +92,17 @@ func (h *hookNotifier) hookEvent(file *hold.File, c hook.Change, reason string) 
 }
 
 // unconfirmedResults returns the hook results that the witness has not yet recorded in the pair's history.
-func (h *hookNotifier) hookResults(file *hold.File) []hook.Result {
+func (h *hookNotifier) unconfirmedResults(file *hold.File) []hook.Result {
 	if file == nil {
 		return nil
 	}
-	return slices.DeleteFunc(h.runner.Unconfirmed(h.instance, hooksTold), func(r hook.Result) bool {
+	return slices.DeleteFunc(h.runner.Unconfirmed(h.instance, maxHookResults), func(r hook.Result) bool {
 		return r.PairID != file.Pair // of a pair that was removed
 	})
 }
 
 // rescueStep reports a step that an [engine.Caretaker] took on its own.
-type acted struct {
+type rescueStep struct {
 	name string
 	act  engine.Act
 }
@@ -134,7 +134,7 @@ func (h *hookNotifier) beforeRelease(file *hold.File) func(ctx context.Context) 
 	event := h.hookEvent(file, hook.Change{Name: hook.Releasing, Role: hook.RolePrimary, OldRole: hook.RolePrimary},
 		"a planned change of the primary")
 	return func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, releasingPatience)
+		ctx, cancel := context.WithTimeout(ctx, releasingHookTimeout)
 		defer cancel()
 		h.runner.Await(ctx, event)
 	}

@@ -56,7 +56,7 @@ func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
 		time.Sleep(firstInterval + 700*time.Millisecond) // a heartbeat, a refusal, a second try
 		for _, h := range []*testHost{a, b} {
-			if snap := h.agent.status.Load(); snap.instances[0].peerAt == hold.Instant(0) {
+			if snap := h.agent.status.Load(); snap.Instances[0].PeerAt == hold.Instant(0) {
 				t.Errorf("%s has not heard its partner", h.name)
 			}
 		}
@@ -106,10 +106,10 @@ func (w *world) warning(host string) string { return w.report(host).GetWarning()
 func TestCertificatesReplaced(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := couple(t, w)
-		before := a.agent.own.Identity.Expires()
+		before := a.agent.cert.Identity.Expires()
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, 48*time.Hour)
 		time.Sleep(3 * time.Second)
-		if now := a.agent.own.Identity.Expires(); !now.After(before.Add(23 * time.Hour)) {
+		if now := a.agent.cert.Identity.Expires(); !now.After(before.Add(23 * time.Hour)) {
 			t.Errorf("expires %v, before %v", now, before)
 		}
 		w.drop() // every connection, so that each is made anew
@@ -175,7 +175,7 @@ func TestInsecureIsTold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.warnOfOthers(t.Context())
+	a.warnIfInsecure(t.Context())
 	for _, want := range []string{"INSECURE", "chmod go-w " + path} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("want %q:\n%s", want, log)

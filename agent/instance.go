@@ -21,7 +21,7 @@ import (
 )
 
 // fenceTimeout bounds fencing. It is less than the smallest safety margin (guard) that a policy allows.
-const fenceBudget = 190 * time.Millisecond
+const fenceTimeout = 190 * time.Millisecond
 
 // instance is one database instance and its pair. The loop owns its fields unless noted otherwise.
 type instance struct {
@@ -29,13 +29,13 @@ type instance struct {
 	config config.Instance
 	engine engine.Engine
 	fence  *fence.Fence
-	kernel kernelGuard
+	kernel kernelRules
 	gate   *gate.Gate      // nil if none; goroutine-safe
 	vip    *vip.Keeper     // goroutine-safe
 	pools  *pooler.Poolers // goroutine-safe
-	extend *extender       // goroutine-safe
-	reach  *reach          // goroutine-safe
-	shared *sharing        // goroutine-safe
+	extend *leaseExtender  // goroutine-safe
+	reach  *partnerProbe   // goroutine-safe
+	shared *settingsSync   // goroutine-safe
 	former *formerMirror   // goroutine-safe
 	units  *packageUnits   // goroutine-safe
 	file   memory.EpochFile
@@ -43,7 +43,7 @@ type instance struct {
 	log    *slog.Logger
 	post   func(name string, ev hold.Event) // from any goroutine into the loop
 	// postAndWait is like post, but returns after the loop has handled the event.
-	settle func(ctx context.Context, name string, ev hold.Event) error
+	postAndWait func(ctx context.Context, name string, ev hold.Event) error
 	// askPassword asks a partner's agent; see [engine.Peer].
 	askPassword func(ctx context.Context, host, pair string) (string, error)
 
@@ -52,14 +52,14 @@ type instance struct {
 	closing atomic.Bool
 	stage   atomic.Int32 // of the planned release under way
 
-	state    hold.State
-	peer     peerWord
-	took     bool       // acceptsClients in the previous loop iteration
-	begun    hold.Epoch // the latest epoch seen by resumePoolers
-	managed  bool       // a pair is known for this instance
-	lastSeen hold.Look
-	systemID string   // last one seen, for the announcement
-	others   []string // further pair ids that name this instance (R16)
+	state     hold.State
+	peer      partnerStatus
+	accepting bool       // acceptsClients in the previous loop iteration
+	begun     hold.Epoch // the latest epoch seen by resumePoolers
+	managed   bool       // a pair is known for this instance
+	lastSeen  hold.Look
+	systemID  string   // last one seen, for the announcement
+	others    []string // further pair ids that name this instance (R16)
 
 	cameUp    atomic.Int64   // hold.Instant of the last successful promote or follow; 0: none
 	ops       chan operation // the next operation; only the loop sends
@@ -69,10 +69,10 @@ type instance struct {
 	cancelOp  context.CancelFunc
 	stopSteps func()
 	step      stepText
-	looks     lookOrder
+	checks    checkOrder
 	beats     chan struct{} // triggers a health check with each heartbeat
-	mayRest   atomic.Bool   // health checks may slow down; see minChecksPerTimeout
-	lacking   lacking
+	mayIdle   atomic.Bool   // health checks may slow down; see minChecksPerTimeout
+	lag       lagTracker
 	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
 	paired    chan struct{} // triggers a health check when the instance joins a pair
 
@@ -86,12 +86,12 @@ type instance struct {
 func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.Engine) (*instance, error) {
 	name := c.Name
 	i := &instance{
-		name: name, config: c, engine: eng, log: a.log.With("instance", name), post: a.postEvent, settle: a.settle,
-		file: a.memory.Epoch(name), mark: a.memory.Mark(name),
+		name: name, config: c, engine: eng, log: a.log.With("instance", name), post: a.postEvent, postAndWait: a.postAndWait,
+		file: a.store.Epoch(name), mark: a.store.Mark(name),
 		ops: make(chan operation, 1), beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
 		extend: newExtender(eng, a.clock, a.log.With("instance", name)),
-		pools:  pooler.New(ctx, c.PgBouncer, a.memory.Held(name), a.log.With("instance", name)),
-		shared: newSharing(eng, a.log.With("instance", name), func() { a.post(nudge{}) }),
+		pools:  pooler.New(ctx, c.PgBouncer, a.store.Held(name), a.log.With("instance", name)),
+		shared: newSettingsSync(eng, a.log.With("instance", name), func() { a.post(nudge{}) }),
 		askPassword: func(ctx context.Context, host, pair string) (string, error) {
 			return a.partners.Password(ctx, host, pair)
 		},
@@ -115,23 +115,23 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		}
 		i.begun, i.marked = file.Epoch, mark
 		i.file.Reserve()
-		i.hooks.foundHooks(file, mark, now)
-		a.guardKernel(ctx, i)
+		i.hooks.restoreState(file, mark, now)
+		a.updateKernelRules(ctx, i)
 	}
 	if aware, ok := eng.(engine.PairAware); ok && known && file.Epoch == 0 {
 		aware.SetPaired(false) // The pair is still forming, so the engine goes the same way as before the restart.
 	}
 	i.setManaged(known)
 	a.openAddresses(ctx, i)
-	i.fence = fence.New(ctx, a.clock, a.alarm(), fenceBudget, i.stopNow, func(why string, err error) {
+	i.fence = fence.New(ctx, a.clock, a.newAlarm(), fenceTimeout, i.stopNow, func(why string, err error) {
 		if err != nil {
 			i.log.ErrorContext(ctx, "fence could not end service", "error", err)
 		}
 		i.post(name, hold.Fenced{Why: why})
 	})
 	ctx, i.stopSteps = context.WithCancel(ctx)
-	i.ended.Go(func() { i.probe(ctx, a.clock) })
-	i.ended.Go(func() { i.operate(ctx, a.clock) })
+	i.ended.Go(func() { i.runHealthChecks(ctx, a.clock) })
+	i.ended.Go(func() { i.runOperations(ctx, a.clock) })
 	i.ended.Go(func() { i.extend.run(ctx) })
 	i.ended.Go(func() { i.reach.run(ctx) })
 	i.ended.Go(func() { i.shared.run(ctx) })
@@ -139,7 +139,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	i.ended.Go(func() { i.former.run(ctx) })
 	i.ended.Go(func() { i.units.run(ctx) })
 	if care, ok := eng.(engine.Caretaker); ok {
-		i.ended.Go(func() { care.Care(ctx, func(act engine.Act) { a.post(acted{name: name, act: act}) }) })
+		i.ended.Go(func() { care.Care(ctx, func(act engine.Act) { a.post(rescueStep{name: name, act: act}) }) })
 	}
 	return i, nil
 }
@@ -147,17 +147,17 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 // initComponents gives the instance's components their dependencies. None refers back to the agent or the instance.
 func (a *Agent) initComponents(i *instance) {
 	reportNow := func() { a.post(nudge{}) }
-	silence := a.memory.Silence(i.name)
+	silence := a.store.Silence(i.name)
 	i.drill = drillParticipant{
 		Part: drill.NewPart(i.engine, i.log, reportNow), host: a.config.Host, engine: i.engine, log: i.log,
 		silenceFile: silence, silence: silence.Load(),
 	}
-	i.reach = newReach(i.engine, a.opts.Dial, i.askPassword, reportNow)
-	i.former = newFormerMirror(i.engine, a.memory.Retired(i.name), i.log)
+	i.reach = newPartnerProbe(i.engine, a.opts.Dial, i.askPassword, reportNow)
+	i.former = newFormerMirror(i.engine, a.store.Retired(i.name), i.log)
 	i.units = newPackageUnits(i.engine, i.log)
-	i.kernel = kernelGuard{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}
+	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
-	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.own, file: i.file, spawn: i.ended.Go}
+	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.cert, file: i.file, spawn: i.ended.Go}
 	i.stopOrder = stopOrder{engine: i.engine, log: i.log, spawn: a.background.Go}
 }
 
@@ -185,7 +185,7 @@ func (i *instance) close() {
 }
 
 // joinPair starts managing the instance for a pair that the witness has announced.
-func (i *instance) adopt(host, incarnation, pair, name string, now hold.Instant) {
+func (i *instance) joinPair(host, incarnation, pair, name string, now hold.Instant) {
 	i.state = hold.New(host, hold.File{Pair: pair, Name: name}, false, hold.Mark{}, now)
 	i.state.Incarnation = incarnation
 	i.setManaged(true)
@@ -211,7 +211,7 @@ func (i *instance) setManaged(managed bool) {
 
 // writeMark saves the lease expiry. A full or read-only run_dir must not cause an outage: a missing mark, or one
 // that expires before the lease, only makes the next agent process more conservative.
-func (i *instance) remember(ctx context.Context, r hold.Renew) error {
+func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 	err := i.mark.Write(r)
 	if err == nil {
 		i.marked, i.unmarked = hold.Mark(r), false
@@ -231,7 +231,7 @@ func (i *instance) remember(ctx context.Context, r hold.Renew) error {
 }
 
 // recordObservation saves the health check results that are reported even without a pair.
-func (i *instance) observed(e hold.Look) {
+func (i *instance) recordObservation(e hold.Look) {
 	i.lastSeen, i.warnings.healthError = e, ""
 	i.former.observe(e)
 	i.shared.observe(e)
@@ -263,7 +263,7 @@ func (a *Agent) openAddresses(ctx context.Context, i *instance) {
 		Free: !i.managed || i.state.File.Epoch == 0,
 	}
 	if len(o.Addresses) > 0 {
-		o.Alarm = a.alarm()
+		o.Alarm = a.newAlarm()
 	}
 	if until, endless, ok := i.state.ServeUntil(a.clock()); ok {
 		o.Found = hold.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless}

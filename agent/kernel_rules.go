@@ -28,15 +28,15 @@ type kernelFence interface {
 
 // kernelRules is one instance's state in the kernel fence. The loop owns it, except that fence and on are safe
 // for concurrent use.
-type kernelGuard struct {
+type kernelRules struct {
 	name, table string // of the instance and of the nftables table
 	log         *slog.Logger
 
 	fence   kernelFence // nil: not used
 	service fence.Service
 	on      atomic.Bool  // the rules are installed, or the kernel fence is retrying to install them
-	bad     error        // why the rules are missing or outdated
-	again   hold.Instant // when to retry after err
+	err     error        // why the rules are missing or outdated
+	retryAt hold.Instant // when to retry after err
 	endless bool         // the port was last opened without expiry
 	readers hold.Instant // until when a mirror is open for reads
 	former  bool         // the previous agent process may have left the port open for reads
@@ -44,23 +44,23 @@ type kernelGuard struct {
 
 // kernelRetryDelay is the wait after the kernel fence rejects rules. The cause may be a DNS record that changes
 // soon.
-const guardAgain = time.Second
+const kernelRetryDelay = time.Second
 
 // installRules installs the rules for s, unless they are current or a retry is not yet due.
-func (k *kernelGuard) installRules(ctx context.Context, s fence.Service, st *hold.State, now hold.Instant) {
-	if sameService(s, k.service) && (k.on.Load() && k.bad == nil || k.bad != nil && now < k.again) {
+func (k *kernelRules) installRules(ctx context.Context, s fence.Service, st *hold.State, now hold.Instant) {
+	if sameService(s, k.service) && (k.on.Load() && k.err == nil || k.err != nil && now < k.retryAt) {
 		return
 	}
 	var right fence.Right
 	if until, endless, ok := st.ServeUntil(now); ok {
 		right = fence.Right{Until: until, Endless: endless}
 	}
-	before, bad := k.on.Load(), k.bad
+	before, bad := k.on.Load(), k.err
 	err := k.fence.Guard(s, right)
-	k.service, k.bad, k.again = s, nil, now.Add(guardAgain)
+	k.service, k.err, k.retryAt = s, nil, now.Add(kernelRetryDelay)
 	if err != nil && !errors.Is(err, fence.ErrTryingOn) {
 		// Rules that are already installed stay, and are still opened and closed.
-		k.bad = err
+		k.err = err
 		if bad == nil || bad.Error() != err.Error() {
 			k.log.WarnContext(ctx, "cannot apply the kernel fence to this instance; using a weaker level",
 				"error", err)
@@ -81,7 +81,7 @@ func sameService(x, y fence.Service) bool {
 
 // openForWrites opens the port for a lease. It waits for the kernel only when an unlimited opening gets an expiry,
 // which must happen before a primary requests arming (rule R8).
-func (k *kernelGuard) openForWrites(ctx context.Context, r hold.Renew) {
+func (k *kernelRules) openForWrites(ctx context.Context, r hold.Renew) {
 	if !k.on.Load() {
 		return
 	}
@@ -101,7 +101,7 @@ func (k *kernelGuard) openForWrites(ctx context.Context, r hold.Renew) {
 // bridges a slow check, but closes a database that hangs or whose agent is dead. The port closes immediately if
 // the database is down or writable without a lease: the next process to start may be a former primary, which
 // accepts writes until it reaches its partner.
-func (k *kernelGuard) openForReads(st *hold.State, now hold.Instant, wanted bool) {
+func (k *kernelRules) openForReads(st *hold.State, now hold.Instant, wanted bool) {
 	lease, e := st.File.Timing.Lease, st.Status(now).Engine
 	if !k.on.Load() || e.Began == 0 {
 		return
@@ -123,12 +123,12 @@ func (k *kernelGuard) openForReads(st *hold.State, now hold.Instant, wanted bool
 }
 
 // removeRules removes the instance's rules after its pair was removed.
-func (k *kernelGuard) letGoKernel(ctx context.Context) {
+func (k *kernelRules) removeRules(ctx context.Context) {
 	if k.fence == nil {
 		return
 	}
 	k.on.Store(false)
-	k.bad, k.service, k.readers = nil, fence.Service{}, 0
+	k.err, k.service, k.readers = nil, fence.Service{}, 0
 	if err := k.fence.LetGo(k.name); err != nil {
 		k.log.ErrorContext(ctx, "the kernel fence still blocks the port of a database that is no longer managed; run "+
 			"witness-agent fence remove as root", "error", err)

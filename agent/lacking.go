@@ -10,66 +10,66 @@ import (
 
 // lagTracker samples a primary's WAL or binlog position to estimate the age of the oldest unreplicated commit.
 // The zero value is ready, and safe for concurrent use: several goroutines run health checks.
-type lacking struct {
+type lagTracker struct {
 	mu       sync.Mutex
 	role     hold.Role
 	timeline uint64
-	marks    []mark // oldest first; if sure, the mirror has flushed up to the first
+	samples  []lagSample // oldest first; if sure, the mirror has flushed up to the first
 	sure     bool
 }
 
-type mark struct {
+type lagSample struct {
 	at  hold.Instant // the last health check that saw this position
 	end uint64
 }
 
 // maxSamples bounds memory while a mirror is down for days. Beyond it every second sample is dropped, which
 // slightly overstates ages.
-const maxMarks = 64
+const maxSamples = 64
 
 // addSample records a health check and returns the lag. more means that age is a lower bound, because the mirror
 // may have been behind before the agent started.
-func (l *lacking) note(e hold.Look) (age time.Duration, more bool) {
+func (l *lagTracker) addSample(e hold.Look) (age time.Duration, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := len(l.marks); n > 0 && e.Began < l.marks[n-1].at {
+	if n := len(l.samples); n > 0 && e.Began < l.samples[n-1].at {
 		return 0, false // arrived out of order
 	}
 	if e.Role != hold.RolePrimary || e.Position == 0 {
 		if e.Role != hold.RoleNone {
-			l.role, l.marks = e.Role, nil
+			l.role, l.samples = e.Role, nil
 		}
 		return 0, false
 	}
-	if e.Timeline != l.timeline || len(l.marks) == 0 {
+	if e.Timeline != l.timeline || len(l.samples) == 0 {
 		// A newly promoted mirror has nothing yet that its former primary lacks.
-		l.sure = l.role == hold.RoleMirror || l.sure && len(l.marks) > 0
-		l.timeline, l.marks = e.Timeline, nil
+		l.sure = l.role == hold.RoleMirror || l.sure && len(l.samples) > 0
+		l.timeline, l.samples = e.Timeline, nil
 	}
 	l.role = e.Role
-	if n := len(l.marks); n > 0 && e.Position == l.marks[n-1].end {
-		l.marks[n-1].at = e.Began
+	if n := len(l.samples); n > 0 && e.Position == l.samples[n-1].end {
+		l.samples[n-1].at = e.Began
 	} else {
-		l.marks = append(l.marks, mark{at: e.Began, end: e.Position})
+		l.samples = append(l.samples, lagSample{at: e.Began, end: e.Position})
 	}
 	if e.MirrorAttached {
-		for len(l.marks) > 1 && l.marks[1].end <= e.MirrorFlushed {
-			l.marks = l.marks[1:]
+		for len(l.samples) > 1 && l.samples[1].end <= e.MirrorFlushed {
+			l.samples = l.samples[1:]
 		}
-		l.sure = l.sure || l.marks[0].end <= e.MirrorFlushed
+		l.sure = l.sure || l.samples[0].end <= e.MirrorFlushed
 	}
-	if len(l.marks) > maxMarks {
-		l.marks = thinned(l.marks)
+	if len(l.samples) > maxSamples {
+		l.samples = thinSamples(l.samples)
 	}
 	if e.Commits != hold.CommitsAlone {
 		return 0, false
 	}
 	// A commit since the start of the health check is not known to be on the mirror.
-	return max(e.Began.Sub(l.marks[0].at), probeInterval), !l.sure
+	return max(e.Began.Sub(l.samples[0].at), probeInterval), !l.sure
 }
 
 // thinSamples keeps the first sample, the last, and every second one in between.
-func thinned(marks []mark) []mark {
+func thinSamples(marks []lagSample) []lagSample {
 	kept := slices.Clone(marks[:1])
 	for i := 2; i < len(marks)-1; i += 2 {
 		kept = append(kept, marks[i])

@@ -9,11 +9,11 @@ import (
 
 // TestLacking: a mirror goes away, comes back far behind and catches up; the agent starts anew on the way.
 func TestLacking(t *testing.T) {
-	var l lacking
+	var l lagTracker
 	now, position := hold.Instant(time.Hour), uint64(1000)
 	look := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
 		now, position = now.Add(time.Second), position+10
-		return l.note(hold.Look{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
+		return l.addSample(hold.Look{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
 			MirrorAttached: attached, MirrorFlushed: flushed})
 	}
 	expect := func(what string, commits hold.Commits, attached bool, flushed uint64, want time.Duration, wantMore bool) {
@@ -40,12 +40,12 @@ func TestLacking(t *testing.T) {
 		expect("nobody writes", hold.CommitsAlone, false, 0, probeInterval, false)
 	}
 
-	l = lacking{}
+	l = lagTracker{}
 	expect("a new start", hold.CommitsAlone, false, 0, probeInterval, true)
 	expect("a second later", hold.CommitsAlone, false, 0, time.Second, true)
 	expect("the mirror has what was there at the start", hold.CommitsAlone, true, position-5, 2*time.Second, false)
 
-	l = lacking{}
-	l.note(hold.Look{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})
+	l = lagTracker{}
+	l.addSample(hold.Look{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})
 	expect("promoted", hold.CommitsAlone, false, 0, probeInterval, false)
 }

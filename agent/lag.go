@@ -10,18 +10,18 @@ import (
 )
 
 // defaultMaxPeerAge replaces two leases until the pair's policy is known.
-const unknownLease = 5 * time.Second
+const defaultMaxPeerAge = 5 * time.Second
 
 // lagBytes returns this mirror's replay lag behind the position that the primary's agent last reported. The lag
 // is unknown if that report is older than two leases or is for another timeline.
-func (st instanceStatus) behind(now hold.Instant) (lag uint64, known bool) {
-	mine, primary := st.status.Engine, st.peer
-	fresh := unknownLease
-	if st.lease > 0 {
-		fresh = 2 * st.lease
+func (st InstanceStatus) lagBytes(now hold.Instant) (lag uint64, known bool) {
+	mine, primary := st.Status.Engine, st.Peer
+	fresh := defaultMaxPeerAge
+	if st.Lease > 0 {
+		fresh = 2 * st.Lease
 	}
 	switch {
-	case !st.follows(), st.peerAt == 0, now.Sub(st.peerAt) > fresh:
+	case !st.isFollowing(), st.PeerAt == 0, now.Sub(st.PeerAt) > fresh:
 		return 0, false
 	case !primary.Running, primary.Role != hold.RolePrimary:
 		return 0, false
@@ -40,7 +40,7 @@ type lagLimit struct {
 }
 
 // allowsLag reports whether a lag is within the limit. An unknown lag exceeds any limit.
-func (l lagLimit) holds(lag uint64, known bool) bool { return !l.set || known && lag <= l.bytes }
+func (l lagLimit) allowsLag(lag uint64, known bool) bool { return !l.set || known && lag <= l.bytes }
 
 // parseLag reads bytes, with or without a unit: 1048576, 1MB (a million bytes), 16MiB.
 func parseLag(s string) (lagLimit, error) {

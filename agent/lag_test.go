@@ -20,7 +20,7 @@ func FuzzLag(f *testing.F) {
 			return
 		}
 		again, err := parseLag(strconv.FormatUint(got.bytes, 10))
-		if err != nil || again != got || !got.set || got.holds(0, false) || !got.holds(got.bytes, true) {
+		if err != nil || again != got || !got.set || got.allowsLag(0, false) || !got.allowsLag(got.bytes, true) {
 			t.Fatalf("%q is taken as %+v, then as %+v, %v", s, got, again, err)
 		}
 	})

@@ -20,9 +20,9 @@ const probeTimeout = time.Second
 
 // checkOrder gives health checks distinct start times on a coarse clock. Otherwise a check from before a
 // promotion could arrive after the check that confirmed it, and hold would promote again.
-type lookOrder struct{ last atomic.Int64 }
+type checkOrder struct{ last atomic.Int64 }
 
-func (l *lookOrder) begin(now hold.Instant) hold.Instant {
+func (l *checkOrder) nextStart(now hold.Instant) hold.Instant {
 	for {
 		last := l.last.Load()
 		next := max(int64(now), last+1)
@@ -33,33 +33,33 @@ func (l *lookOrder) begin(now hold.Instant) hold.Instant {
 }
 
 // idleInterval is the health check interval of an idle database, unless a heartbeat triggers a check earlier.
-const calmInterval = 600 * time.Millisecond
+const idleInterval = 600 * time.Millisecond
 
 // unpairedInterval is how often a database in no pair is polled, if each poll needs a new connection.
 const unpairedInterval = 2 * time.Second
 
 // runHealthChecks polls the database and reports its exit immediately. An idle database is polled with each
 // heartbeat, when the agent is awake anyway.
-func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
+func (i *instance) runHealthChecks(ctx context.Context, clock func() hold.Instant) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last hold.Look
 	inRow, grew := 0, false
 	for {
 		began := clock()
-		seen := i.lookOnce(ctx, clock)
+		seen := i.checkHealth(ctx, clock)
 		inRow++
 		// The agent's own commits are too rare to show in two consecutive checks. Under client writes, slower
 		// checks would prolong the commit stall after a mirror is lost.
 		grows := seen.Position > last.Position
-		if !calm(last, seen) || grows && grew {
+		if !isIdle(last, seen) || grows && grew {
 			inRow = 0
 		}
 		last, grew = seen, grows
 		var beats <-chan struct{}
 		pause := probeInterval - clock().Sub(began)
-		if inRow >= calmLooks && i.mayRest.Load() {
-			pause, beats = calmInterval, i.beats
+		if inRow >= checksUntilIdle && i.mayIdle.Load() {
+			pause, beats = idleInterval, i.beats
 		}
 		if i.unpaired.Load() {
 			pause, beats = unpairedInterval, i.paired
@@ -71,43 +71,43 @@ func (i *instance) probe(ctx context.Context, clock func() hold.Instant) {
 		case <-timer.C:
 		case <-beats:
 		case exit := <-i.engine.Exits():
-			i.exited(exit, clock)
+			i.postExit(exit, clock)
 		}
 	}
 }
 
 const (
 	// checksUntilIdle is how many consecutive idle checks precede a slowdown. A change may take several to settle.
-	calmLooks = 5
+	checksUntilIdle = 5
 	// minChecksPerTimeout is how many slow checks must fit into the mirror timeout. A mirror that is missing in
 	// one check must not time out as if it had been down since the previous check.
-	restfulLooks = 3
+	minChecksPerTimeout = 3
 	// maxIdleGrowth is the most that an idle database's WAL or binlog grows between two checks, in bytes.
-	calmLog = 8 << 10
+	maxIdleGrowth = 8 << 10
 )
 
 // isIdle reports whether two consecutive checks show a healthy primary with a healthy mirror, almost no writes
 // and no blocked commits. A mirror is never idle, because a manual promotion must be fenced quickly.
-func calm(before, e hold.Look) bool {
+func isIdle(before, e hold.Look) bool {
 	return e.Role == hold.RolePrimary && e.Commits == hold.CommitsHeld && e.MirrorAttached && e.LossBound == 0 &&
 		e.Refused == "" && e.Stalled == 0 && e.Run == before.Run && e.Timeline == before.Timeline &&
-		e.Position-before.Position <= calmLog && e.MirrorFlushed >= before.Position
+		e.Position-before.Position <= maxIdleGrowth && e.MirrorFlushed >= before.Position
 }
 
 // minUptime is how long a database must run for its exit not to count as another failed start.
-const soonAfter = 10 * time.Second
+const minUptime = 10 * time.Second
 
-func (i *instance) exited(exit engine.Exit, clock func() hold.Instant) {
+func (i *instance) postExit(exit engine.Exit, clock func() hold.Instant) {
 	up := i.cameUp.Load()
 	i.post(i.name, hold.EngineExited{
 		Run: exit.Run, Reason: exit.Reason, Stopped: exit.Stopped,
-		Soon: up > 0 && clock().Sub(hold.Instant(up)) < soonAfter,
+		Soon: up > 0 && clock().Sub(hold.Instant(up)) < minUptime,
 	})
 }
 
 // checkHealth posts and returns one observation. It returns the zero value if the check fails.
-func (i *instance) lookOnce(ctx context.Context, clock func() hold.Instant) hold.Look {
-	seen, err := i.observe(ctx, clock)
+func (i *instance) checkHealth(ctx context.Context, clock func() hold.Instant) hold.Look {
+	seen, err := i.observeEngine(ctx, clock)
 	if err != nil {
 		if ctx.Err() == nil {
 			i.log.DebugContext(ctx, "health check failed", "error", err)
@@ -120,29 +120,29 @@ func (i *instance) lookOnce(ctx context.Context, clock func() hold.Instant) hold
 	// restart the database instead of failing over.
 	select {
 	case exit := <-i.engine.Exits():
-		i.exited(exit, clock)
+		i.postExit(exit, clock)
 	default:
 	}
 	i.post(i.name, hold.EngineSeen{Engine: seen})
 	return seen
 }
 
-func (i *instance) observe(ctx context.Context, clock func() hold.Instant) (hold.Look, error) {
+func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant) (hold.Look, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	began := i.looks.begin(clock())
+	began := i.checks.nextStart(clock())
 	st, err := i.engine.Observe(ctx)
 	if err != nil {
 		return hold.Look{}, err
 	}
-	e := lookOf(st, began)
-	e.Lacks, e.LacksMore = i.lacking.note(e)
+	e := toObservation(st, began)
+	e.Lacks, e.LacksMore = i.lag.addSample(e)
 	e.Step = cmp.Or(i.step.get(), e.Step)
 	return e, nil
 }
 
 // toObservation converts an engine's state to hold's input, including the display-only fields.
-func lookOf(st engine.State, began hold.Instant) hold.Look {
+func toObservation(st engine.State, began hold.Instant) hold.Look {
 	e := hold.Look{
 		Began: began, Running: st.Running, Run: st.Run, SystemID: st.SystemID, Role: st.Role, Commits: st.Commits,
 		Timeline: st.Position.Timeline, Position: st.Position.Offset,

@@ -13,7 +13,7 @@ import (
 
 // maxSleep bounds the loop's sleep, because Go's timers stop during suspend and the boot clock does not. The
 // fence has its own timer for safety deadlines.
-const longestRest = 500 * time.Millisecond
+const maxSleep = 500 * time.Millisecond
 
 // ticksToSettle limits the follow-up steps after one event. No case in hold's tests needs more.
 const ticksToSettle = 3
@@ -27,7 +27,7 @@ type (
 		ev   hold.Event
 	}
 	// awaitedEvent is an instanceEvent whose sender waits until the loop has handled it.
-	settled struct {
+	awaitedEvent struct {
 		instanceEvent
 		done chan<- struct{}
 	}
@@ -40,8 +40,8 @@ type (
 		seq     uint64
 		says    []hold.Says
 	}
-	partnerStranger struct{ partner string }
-	partnerAsk      struct {
+	notPartner     struct{ partner string }
+	partnerRequest struct {
 		from  string
 		says  []hold.Says
 		reply chan<- []hold.Says
@@ -61,10 +61,10 @@ func (a *Agent) postEvent(name string, ev hold.Event) { a.post(instanceEvent{nam
 
 // postAndWait returns after the loop has handled an event. It returns ctx's error, even if the handling canceled
 // ctx.
-func (a *Agent) settle(ctx context.Context, name string, ev hold.Event) error {
+func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) error {
 	done := make(chan struct{})
 	select {
-	case a.events <- settled{instanceEvent{name, ev}, done}:
+	case a.events <- awaitedEvent{instanceEvent{name, ev}, done}:
 	case <-a.stopped:
 		return errStopped
 	case <-ctx.Done():
@@ -84,7 +84,7 @@ func (a *Agent) settle(ctx context.Context, name string, ev hold.Event) error {
 func (a *Agent) askLoop(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error) {
 	reply := make(chan []hold.Says, 1)
 	select {
-	case a.events <- partnerAsk{from: from, says: says, reply: reply}:
+	case a.events <- partnerRequest{from: from, says: says, reply: reply}:
 	case <-a.stopped:
 		return nil, errStopped
 	case <-ctx.Done():
@@ -113,39 +113,39 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.watchdog.Stop(context.WithoutCancel(ctx))
 			return nil
 		case <-timer.C:
-			err = a.tick(ctx)
+			err = a.tickAll(ctx)
 		case ev := <-a.events:
-			err = a.handle(ctx, ev)
+			err = a.handleEvent(ctx, ev)
 		case err := <-a.failed:
 			// As on any other exit, databases keep running for the next agent process.
 			return err
 		}
 		if err != nil {
-			a.shutAll(ctx)
+			a.fenceAll(ctx)
 			return err
 		}
 		now := a.clock()
-		a.publish()
-		a.attend(ctx, now)
+		a.publishStatus()
+		a.propagateState(ctx, now)
 		a.sendDue(now)
 		if a.shutdownEnded(ctx, now) {
 			a.watchdog.Stop(ctx)
 			return nil
 		}
-		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.status.Load().line(now) })
-		timer.Reset(a.rest(now))
+		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.status.Load().StatusLine(now) })
+		timer.Reset(a.sleepTime(now))
 	}
 }
 
 // sleepTime returns how long the loop can sleep if no event arrives.
-func (a *Agent) rest(now hold.Instant) time.Duration {
-	next := min(now.Add(longestRest), a.nextBeat(now), hold.Instant(a.watchdog.Next()))
+func (a *Agent) sleepTime(now hold.Instant) time.Duration {
+	next := min(now.Add(maxSleep), a.nextSendTime(now), hold.Instant(a.watchdog.Next()))
 	for _, i := range a.instances {
 		if i.managed {
 			next = min(next, i.state.Next(now))
 		}
-		if i.kernel.bad != nil {
-			next = min(next, i.kernel.again)
+		if i.kernel.err != nil {
+			next = min(next, i.kernel.retryAt)
 		}
 	}
 	return max(0, next.Sub(now))
@@ -154,7 +154,7 @@ func (a *Agent) rest(now hold.Instant) time.Duration {
 // errStopped is returned for requests to a loop that has exited.
 var errStopped = errors.New("agent is stopping")
 
-func (a *Agent) tick(ctx context.Context) error {
+func (a *Agent) tickAll(ctx context.Context) error {
 	for _, i := range a.instances {
 		if err := a.step(ctx, i, hold.Tick{}); err != nil {
 			return err
@@ -163,43 +163,43 @@ func (a *Agent) tick(ctx context.Context) error {
 	return nil
 }
 
-func (a *Agent) handle(ctx context.Context, ev event) error {
+func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 	switch e := ev.(type) {
 	case instanceEvent:
-		return a.step(ctx, a.instance(e.name), e.ev)
-	case settled:
+		return a.step(ctx, a.findInstance(e.name), e.ev)
+	case awaitedEvent:
 		defer close(e.done)
-		return a.step(ctx, a.instance(e.name), e.ev)
+		return a.step(ctx, a.findInstance(e.name), e.ev)
 	case witnessAnswer:
-		return a.answered(ctx, e.Answer)
+		return a.handleAnswer(ctx, e.Answer)
 	case nudge:
-		a.beat.now = true
+		a.heartbeat.sendNow = true
 	case hostShutdown:
 		return a.beginShutdown(ctx)
 	case sessionState:
-		a.sessionChanged(ctx, e.SessionState)
+		a.handleSessionState(ctx, e.SessionState)
 	case namesChanged:
 		for _, i := range a.instances {
-			a.guardKernel(ctx, i)
+			a.updateKernelRules(ctx, i)
 		}
 	case breakGlassAsked:
 		return a.breakGlass(ctx, e)
-	case acted:
-		i := a.instance(e.name)
+	case rescueStep:
+		i := a.findInstance(e.name)
 		i.hooks.recordRescue(ctx, i.pairFile(), e.act)
 	case partnerAnswer:
-		return a.partnerAnswered(ctx, e)
-	case partnerStranger:
-		return a.strangerTo(ctx, e.partner)
-	case partnerAsk:
-		return a.partnerAsked(ctx, e)
+		return a.handlePartnerAnswer(ctx, e)
+	case notPartner:
+		return a.handleNotPartner(ctx, e.partner)
+	case partnerRequest:
+		return a.handlePartnerRequest(ctx, e)
 	default:
 		panic(fmt.Sprintf("agent: unknown event %T", ev))
 	}
 	return nil
 }
 
-func (a *Agent) instance(name string) *instance {
+func (a *Agent) findInstance(name string) *instance {
 	for _, i := range a.instances {
 		if i.name == name {
 			return i
@@ -222,11 +222,11 @@ func (a *Agent) byPair(pair string) *instance {
 func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	switch e := ev.(type) {
 	case hold.EngineSeen:
-		i.observed(e.Engine)
+		i.recordObservation(e.Engine)
 	case hold.EngineSilent:
 		i.warnings.healthError = e.Err
 	case hold.Fenced:
-		a.metrics.fences.Inc()
+		a.metrics.Fences.Inc()
 		i.hooks.fenceReason = e.Why
 	}
 	if !i.managed {
@@ -258,10 +258,10 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 		}
 	}
 	if i.state.File.Peer != peer {
-		a.beat.partners = true // accept and dial the new partner
+		a.heartbeat.sendPartners = true // accept and dial the new partner
 	}
 	for _, action := range actions {
-		if err := a.act(ctx, i, action); err != nil {
+		if err := a.applyAction(ctx, i, action); err != nil {
 			return true, err
 		}
 	}
@@ -269,7 +269,7 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 }
 
 // applyAction executes one action. Order matters: saving, fencing and renewing precede sending.
-func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error {
+func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action) error {
 	switch act := action.(type) {
 	case hold.Save:
 		if err := i.file.Save(act.File); err != nil {
@@ -278,29 +278,29 @@ func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error 
 		if act.File.Duplicate {
 			a.markCopy(ctx)
 		}
-		a.guardKernel(ctx, i)
+		a.updateKernelRules(ctx, i)
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
 			i.dropAddresses(ctx) // they may be here from before the pair began
 		}
 	case hold.Renew:
-		if err := i.remember(ctx, act); err != nil {
+		if err := i.writeMark(ctx, act); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 		i.fence.Renew(act.Until, act.Endless)
-		i.open(ctx, act)
+		i.admitClients(ctx, act)
 	case hold.Fence:
-		a.shut(ctx, i, act.Why)
+		a.fenceInstance(ctx, i, act.Why)
 	case hold.Do:
 		if act.Op == hold.OpStop {
-			a.ending(i.name)
+			a.publishStopping(i.name)
 		}
-		i.begin(ctx, act, i.state.File.Pair, i.hooks.beforeRelease(&i.state.File))
+		i.startOperation(ctx, act, i.state.File.Pair, i.hooks.beforeRelease(&i.state.File))
 	case hold.SendWitness:
-		a.beat.now = true
+		a.heartbeat.sendNow = true
 	case hold.SendPartner:
-		a.beat.partners = true
+		a.heartbeat.sendPartners = true
 	case hold.ReplyPartner:
-		a.beat.reply = act.Says
+		a.heartbeat.reply = act.Says
 	case hold.Note:
 		level := slog.LevelInfo
 		if act.Warn {
@@ -314,40 +314,40 @@ func (a *Agent) act(ctx context.Context, i *instance, action hold.Action) error 
 }
 
 // propagateState updates gates, hooks, warnings, partners and poolers after an event.
-func (a *Agent) attend(ctx context.Context, now hold.Instant) {
+func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 	for _, i := range a.instances {
-		if i.kernel.bad != nil && now >= i.kernel.again {
-			a.guardKernel(ctx, i)
+		if i.kernel.err != nil && now >= i.kernel.retryAt {
+			a.updateKernelRules(ctx, i)
 		}
 		st := i.state.Status(now)
 		if !i.managed {
 			st = hold.Status{}
 		}
-		i.route(a.names, st, now)
-		i.hooks.runHooks(i.pairFile(), st)
+		i.updateRoute(a.names, st, now)
+		i.hooks.notifyChanges(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
 		if i.warnings.refreshWarnings(ctx, i.managed, &i.lastSeen, i.state.Started, now) {
-			a.beat.now = true // the next report may be many seconds away
+			a.heartbeat.sendNow = true // the next report may be many seconds away
 		}
 		if i.managed && a.shutdownBy == 0 {
 			i.stopOrder.orderShutdown(ctx, &i.lastSeen)
 		}
-		if takes := i.takesClients(st); takes != i.took {
-			i.took = takes
-			a.beat.partners = true // clients wait at the partner's gate
+		if takes := i.acceptsClients(st); takes != i.accepting {
+			i.accepting = takes
+			a.heartbeat.sendPartners = true // clients wait at the partner's gate
 		}
-		i.letClientsGo(ctx, st)
+		i.resumePoolers(ctx, st)
 	}
 }
 
-func (a *Agent) shut(ctx context.Context, i *instance, why string) {
+func (a *Agent) fenceInstance(ctx context.Context, i *instance, why string) {
 	began := a.clock()
 	i.hooks.fenceReason = why
 	i.closing.Store(true)
-	a.ending(i.name)
+	a.publishStopping(i.name)
 	err := i.fence.Shut(context.WithoutCancel(ctx))
 	took := a.clock().Sub(began).Round(time.Millisecond)
-	a.metrics.fences.Inc()
+	a.metrics.Fences.Inc()
 	if err != nil {
 		// hold requests the fence again after every health check that finds a running primary.
 		i.log.ErrorContext(ctx, "fence failed", "why", why, "took", took, "error", err)
@@ -361,13 +361,13 @@ func (a *Agent) shut(ctx context.Context, i *instance, why string) {
 
 // fenceAll fences every database that may be accepting writes, before the agent exits with ErrUnsafe. The unsaved
 // change may be this host's demotion, so the database's observed role counts too.
-func (a *Agent) shutAll(ctx context.Context) {
+func (a *Agent) fenceAll(ctx context.Context) {
 	for _, i := range a.instances {
 		now := a.clock()
 		st := i.state.Status(now)
 		bound := i.managed && st.Managed && !i.state.Report(now).Unmanaged
 		if bound && (st.Primary || i.lastSeen.Role == hold.RolePrimary) {
-			a.shut(ctx, i, "the agent cannot keep its promises")
+			a.fenceInstance(ctx, i, "the agent cannot keep its promises")
 		}
 	}
 }

@@ -13,43 +13,43 @@ import (
 )
 
 // Metrics holds the counters that the agent's loop updates.
-type metrics struct {
-	heartbeats prometheus.Counter
-	answers    prometheus.Counter
-	fences     prometheus.Counter
-	roundTrip  prometheus.Histogram
-	turned     *prometheus.CounterVec
+type Metrics struct {
+	Heartbeats prometheus.Counter
+	Answers    prometheus.Counter
+	Fences     prometheus.Counter
+	RoundTrip  prometheus.Histogram
+	rejected   *prometheus.CounterVec
 }
 
-func newMetrics(reg *prometheus.Registry) *metrics {
-	m := &metrics{
-		heartbeats: prometheus.NewCounter(prometheus.CounterOpts{
+func NewMetrics(reg *prometheus.Registry) *Metrics {
+	m := &Metrics{
+		Heartbeats: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "witness_agent_heartbeats_total", Help: "Heartbeats sent to the witness."}),
-		answers: prometheus.NewCounter(prometheus.CounterOpts{
+		Answers: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "witness_agent_answers_total", Help: "Heartbeats that the witness answered."}),
-		fences: prometheus.NewCounter(prometheus.CounterOpts{
+		Fences: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "witness_agent_fences_total", Help: "Times that this agent fenced a database."}),
-		roundTrip: prometheus.NewHistogram(prometheus.HistogramOpts{
+		RoundTrip: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "witness_agent_answer_seconds", Help: "Time from sending a heartbeat to its answer.",
 			Buckets: []float64{.005, .01, .025, .05, .1, .25, .5, 1, 3}}),
 	}
-	m.turned = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witness_agent_turned_away_total",
 		Help: "Connections, links and requests from other hosts that this agent rejected or throttled, by reason (" +
 			strings.Join(link.TurnedAway(), ", ") + "; http: on the metrics and role endpoints).",
 	}, []string{"reason"})
 	// A rate over a series that appears with its first count misses that count.
 	for _, reason := range append(link.TurnedAway(), admission.Web) {
-		m.turned.WithLabelValues(reason)
+		m.rejected.WithLabelValues(reason)
 	}
-	reg.MustRegister(m.heartbeats, m.answers, m.fences, m.roundTrip, m.turned)
+	reg.MustRegister(m.Heartbeats, m.Answers, m.Fences, m.RoundTrip, m.rejected)
 	return m
 }
 
-func (m *metrics) turnedAway(reason string) { m.turned.WithLabelValues(reason).Inc() }
+func (m *Metrics) CountRejection(reason string) { m.rejected.WithLabelValues(reason).Inc() }
 
 // Counters exports the counts of the watchdog, the hook runner and the kernel fence.
-func counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []prometheus.Collector {
+func Counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []prometheus.Collector {
 	counter := func(name, help string, count func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "witness_agent_" + name, Help: help},
 			func() float64 { return float64(count()) })
@@ -71,18 +71,18 @@ func counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []p
 // snapshot.
 type statusMetrics struct {
 	clock func() hold.Instant
-	look  func() *snapshot
+	load  func() *Snapshot
 
 	serving, following, epoch, right, fence, watchdog, warning, warnings, lag *prometheus.Desc
 }
 
-func newStatusMetrics(clock func() hold.Instant, look func() *snapshot) *statusMetrics {
+func newStatusMetrics(clock func() hold.Instant, look func() *Snapshot) *statusMetrics {
 	// Prometheus renames our instance label to exported_instance. The label stays for existing queries.
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("witness_agent_"+name, help, append([]string{"instance", "instance_name"}, labels...), nil)
 	}
 	return &statusMetrics{
-		clock: clock, look: look,
+		clock: clock, load: look,
 		serving:   desc("serving", "1 if clients may write here as primary."),
 		following: desc("following", "1 if the mirror receives changes."),
 		epoch:     desc("epoch", "Highest epoch seen."),
@@ -106,41 +106,41 @@ func (m *statusMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *statusMetrics) Collect(ch chan<- prometheus.Metric) {
-	snap, now := m.look(), m.clock()
+	snap, now := m.load(), m.clock()
 	if snap == nil {
 		return
 	}
-	for _, st := range snap.instances {
+	for _, st := range snap.Instances {
 		gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v,
-				append([]string{st.name, st.name}, labels...)...)
+				append([]string{st.Name, st.Name}, labels...)...)
 		}
-		left, endless := st.right(now)
+		left, endless := st.remainingLease(now)
 		right := left.Seconds()
 		if endless {
 			right = math.Inf(1)
 		}
-		gauge(m.serving, flag(st.serving(now) && snap.fresh(now)))
-		gauge(m.following, flag(st.follows() && snap.fresh(now)))
-		gauge(m.epoch, float64(st.status.Epoch))
+		gauge(m.serving, boolToFloat(st.IsServing(now) && snap.isFresh(now)))
+		gauge(m.following, boolToFloat(st.isFollowing() && snap.isFresh(now)))
+		gauge(m.epoch, float64(st.Status.Epoch))
 		gauge(m.right, right)
-		gauge(m.fence, 1, st.fence)
-		gauge(m.watchdog, flag(st.watchdog))
-		gauge(m.warning, flag(st.status.Engine.Warning != ""))
+		gauge(m.fence, 1, st.Fence)
+		gauge(m.watchdog, boolToFloat(st.Watchdog))
+		gauge(m.warning, boolToFloat(st.Status.Engine.Warning != ""))
 		series := map[[2]string]bool{}
-		for _, w := range st.status.Engine.Warnings {
+		for _, w := range st.Status.Engine.Warnings {
 			series[[2]string{w.Code, w.Severity.String()}] = true
 		}
 		for labels := range series {
 			gauge(m.warnings, 1, labels[:]...)
 		}
-		if lag, known := st.behind(now); known {
+		if lag, known := st.lagBytes(now); known {
 			gauge(m.lag, float64(lag))
 		}
 	}
 }
 
-func flag(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

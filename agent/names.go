@@ -15,7 +15,7 @@ import (
 
 // dnsCache resolves partner host names for the kernel fence and for gates. Lookups run in the background, so an
 // unresponsive name server cannot block the loop.
-type names struct {
+type dnsCache struct {
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 	changed func() // called from the background when addresses have changed
 	wake    chan struct{}
@@ -27,16 +27,16 @@ type names struct {
 
 // Names are resolved every dnsRefreshInterval, or every dnsRetryInterval while any is unresolved.
 const (
-	namesAgain = 30 * time.Second
-	namesSoon  = 2 * time.Second
-	namesWait  = 5 * time.Second
+	dnsRefreshInterval = 30 * time.Second
+	dnsRetryInterval   = 2 * time.Second
+	dnsLookupTimeout   = 5 * time.Second
 	// dnsStartupTimeout bounds lookups at startup, which must finish within the previous process's lease.
-	namesFirst = 300 * time.Millisecond
+	dnsStartupTimeout = 300 * time.Millisecond
 )
 
-func newNames(path string, changed func()) *names {
+func newDNSCache(path string, changed func()) *dnsCache {
 	resolver := &net.Resolver{}
-	n := &names{
+	n := &dnsCache{
 		path: path,
 		lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
 			return resolver.LookupNetIP(ctx, "ip", host)
@@ -51,7 +51,7 @@ func newNames(path string, changed func()) *names {
 }
 
 // saveCache is best effort: missing entries are resolved again.
-func (n *names) remember() {
+func (n *dnsCache) saveCache() {
 	n.mu.Lock()
 	raw, err := json.Marshal(n.known)
 	n.mu.Unlock()
@@ -62,7 +62,7 @@ func (n *names) remember() {
 
 // cachedAddresses returns the known addresses of hosts. IP literals need no lookup. New names are resolved in the
 // background, which then calls changed.
-func (n *names) addresses(hosts ...string) []netip.Addr {
+func (n *dnsCache) cachedAddresses(hosts ...string) []netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var all []netip.Addr
@@ -89,11 +89,11 @@ func (n *names) addresses(hosts ...string) []netip.Addr {
 }
 
 // run looks names up until ctx ends.
-func (n *names) run(ctx context.Context) error {
+func (n *dnsCache) run(ctx context.Context) error {
 	for {
-		next := namesAgain
-		if !n.refresh(ctx) {
-			next = namesSoon
+		next := dnsRefreshInterval
+		if !n.resolveAll(ctx) {
+			next = dnsRetryInterval
 		}
 		timer := time.NewTimer(next)
 		select {
@@ -109,7 +109,7 @@ func (n *names) run(ctx context.Context) error {
 
 // resolveAll reports whether every name has addresses. A failed lookup keeps the old addresses, so that a DNS
 // outage cannot break replication.
-func (n *names) refresh(ctx context.Context) bool {
+func (n *dnsCache) resolveAll(ctx context.Context) bool {
 	n.mu.Lock()
 	var hosts []string
 	for host := range n.known {
@@ -118,7 +118,7 @@ func (n *names) refresh(ctx context.Context) bool {
 	n.mu.Unlock()
 	complete := true
 	for _, host := range hosts {
-		asking, cancel := context.WithTimeout(ctx, namesWait)
+		asking, cancel := context.WithTimeout(ctx, dnsLookupTimeout)
 		found, err := n.lookup(asking, host)
 		cancel()
 		for i := range found {
@@ -133,7 +133,7 @@ func (n *names) refresh(ctx context.Context) bool {
 		complete = complete && len(n.known[host]) > 0
 		n.mu.Unlock()
 		if news {
-			n.remember()
+			n.saveCache()
 			n.changed()
 		}
 	}

@@ -42,12 +42,12 @@ func TestNames(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		server := &nameServer{table: map[string]string{"db2": "::ffff:10.0.0.2"}}
 		changes := 0
-		n := newNames(path, func() { changes++ })
+		n := newDNSCache(path, func() { changes++ })
 		n.lookup = server.lookup
 		want := func(when string, want ...string) {
 			t.Helper()
 			var got []string
-			for _, a := range n.addresses("192.0.2.7", "db2", "") {
+			for _, a := range n.cachedAddresses("192.0.2.7", "db2", "") {
 				got = append(got, a.String())
 			}
 			if !slices.Equal(got, want) {
@@ -59,16 +59,16 @@ func TestNames(t *testing.T) {
 		synctest.Wait()
 		want("asked", "10.0.0.2", "192.0.2.7")
 		server.set("db2", "10.0.0.3")
-		time.Sleep(namesAgain + time.Second)
+		time.Sleep(dnsRefreshInterval + time.Second)
 		want("moved", "10.0.0.3", "192.0.2.7")
 		server.set("db2", "")
-		time.Sleep(2 * namesAgain)
+		time.Sleep(2 * dnsRefreshInterval)
 		want("the name server has lost it", "10.0.0.3", "192.0.2.7")
 		if changes != 2 {
 			t.Errorf("told of %d changes, want 2", changes)
 		}
-		next := newNames(path, func() {})
-		if got := next.addresses("db2"); len(got) != 1 || got[0].String() != "10.0.0.3" {
+		next := newDNSCache(path, func() {})
+		if got := next.cachedAddresses("db2"); len(got) != 1 || got[0].String() != "10.0.0.3" {
 			t.Errorf("the next start knows %v", got)
 		}
 	})
@@ -79,22 +79,22 @@ func TestNamesAskSoonForWhatIsMissing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "addresses.json")
 	virtualtime.Test(t, func(t *testing.T) {
 		server := &nameServer{table: map[string]string{}}
-		n := newNames(path, func() {})
+		n := newDNSCache(path, func() {})
 		n.lookup = server.lookup
 		go func() { _ = n.run(t.Context()) }()
-		n.addresses("db2")
+		n.cachedAddresses("db2")
 		time.Sleep(time.Second)
 		server.set("db2", "10.0.0.2")
-		time.Sleep(namesSoon)
+		time.Sleep(dnsRetryInterval)
 		synctest.Wait()
-		if got := n.addresses("db2"); len(got) != 1 {
+		if got := n.cachedAddresses("db2"); len(got) != 1 {
 			t.Errorf("knows %v", got)
 		}
 	})
 }
 
 // set makes a name lead elsewhere, as a later lookup would.
-func (n *names) set(host string, ip netip.Addr) {
+func (n *dnsCache) set(host string, ip netip.Addr) {
 	n.mu.Lock()
 	n.known[host] = []netip.Addr{ip}
 	n.mu.Unlock()

@@ -33,7 +33,7 @@ func (s *stepText) set(t string) { s.mu.Lock(); s.text = t; s.mu.Unlock() }
 func (s *stepText) get() string  { s.mu.Lock(); defer s.mu.Unlock(); return s.text }
 
 // runOperations executes operations sequentially.
-func (i *instance) operate(ctx context.Context, clock func() hold.Instant) {
+func (i *instance) runOperations(ctx context.Context, clock func() hold.Instant) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,18 +42,18 @@ func (i *instance) operate(ctx context.Context, clock func() hold.Instant) {
 			if op.ctx.Err() != nil {
 				continue
 			}
-			i.post(i.name, i.carryOut(op, clock))
+			i.post(i.name, i.runOperation(op, clock))
 		}
 	}
 }
 
-func (i *instance) carryOut(op operation, clock func() hold.Instant) hold.EngineDone {
+func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.EngineDone {
 	done := hold.EngineDone{Op: op.op, ID: op.id}
 	began := clock()
 	var err error
 	switch op.op {
 	case hold.OpFollow:
-		err = i.engine.Follow(op.ctx, op.peer, i.progress)
+		err = i.engine.Follow(op.ctx, op.peer, i.setProgress)
 	case hold.OpPromote:
 		err = i.fence.Within(op.ctx, func(ctx context.Context) error { return i.engine.Promote(ctx, op.peer) })
 	case hold.OpHold:
@@ -74,9 +74,9 @@ func (i *instance) carryOut(op operation, clock func() hold.Instant) hold.Engine
 	switch {
 	case err != nil:
 	case done.Everything: // skip the health check: clients are waiting, and it would show nothing new
-		done.Engine = hold.Look{Began: i.looks.begin(clock())}
+		done.Engine = hold.Look{Began: i.checks.nextStart(clock())}
 	default:
-		done.Engine, err = i.observe(op.ctx, clock)
+		done.Engine, err = i.observeEngine(op.ctx, clock)
 	}
 	if err != nil {
 		done.Err = engine.OneLine(err.Error())
@@ -93,10 +93,10 @@ func (i *instance) carryOut(op operation, clock func() hold.Instant) hold.Engine
 	return done
 }
 
-func (i *instance) progress(p engine.Progress) { i.step.set(p.String()) }
+func (i *instance) setProgress(p engine.Progress) { i.step.set(p.String()) }
 
 // startOperation cancels the running operation, if any, and queues the next.
-func (i *instance) begin(ctx context.Context, do hold.Do, pair string, notice func(context.Context)) {
+func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, notice func(context.Context)) {
 	i.stage.Store(int32(announced))
 	if i.cancelOp != nil {
 		i.cancelOp()

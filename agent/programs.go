@@ -15,16 +15,16 @@ import (
 )
 
 // defaultProgramTimeout applies to a program without a configured timeout.
-const programTime = time.Hour
+const defaultProgramTimeout = time.Hour
 
 // programRunner runs configured scripts at the witness's request, once per campaign, even across agent restarts
 // and leader changes. It is safe for concurrent use.
-type programs struct {
-	named  map[string]config.Program
-	file   string // stores the latest order and its result
-	runner *hook.Runner
-	log    *slog.Logger
-	told   func() // there is something new to report
+type programRunner struct {
+	named   map[string]config.Program
+	file    string // stores the latest order and its result
+	runner  *hook.Runner
+	log     *slog.Logger
+	changed func() // there is something new to report
 
 	mu    sync.Mutex
 	state link.ProgramState
@@ -32,16 +32,16 @@ type programs struct {
 
 // openPrograms loads the previous agent process's state. An interrupted program has unknown effects, so it is not
 // retried automatically.
-func openPrograms(ctx context.Context, c config.Config, file string, log *slog.Logger, told func()) *programs {
-	p := &programs{named: c.Programs, file: file, log: log, told: told}
+func openPrograms(ctx context.Context, c config.Config, file string, log *slog.Logger, told func()) *programRunner {
+	p := &programRunner{named: c.Programs, file: file, log: log, changed: told}
 	var hooks []hook.Hook
 	for name, program := range c.Programs {
 		if program.Timeout == 0 {
-			program.Timeout = programTime
+			program.Timeout = defaultProgramTimeout
 		}
 		hooks = append(hooks, hook.Hook{Instances: []string{name}, Command: program.Command, Timeout: program.Timeout})
 	}
-	p.runner = hook.New(ctx, hook.Options{Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: p.done})
+	p.runner = hook.New(ctx, hook.Options{Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: p.handleResult})
 	raw, err := safefile.Read(file)
 	if err != nil || json.Unmarshal(raw, &p.state) != nil {
 		return p
@@ -53,7 +53,7 @@ func openPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 }
 
 // applyOrder starts the ordered program. The witness repeats the order until it has received the result.
-func (p *programs) order(o link.ProgramOrder) {
+func (p *programRunner) applyOrder(o link.ProgramOrder) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o == (link.ProgramOrder{}) || o.Campaign == p.state.Order.Campaign ||
@@ -63,39 +63,39 @@ func (p *programs) order(o link.ProgramOrder) {
 	p.state = link.ProgramState{Order: o}
 	if _, known := p.named[o.Program]; !known {
 		p.state.Ended, p.state.Detail = true, "the agent's configuration names no program "+o.Program+" (programs)"
-		go p.told()
+		go p.changed()
 		return
 	}
-	go p.begin(p.state)
+	go p.startProgram(p.state)
 }
 
 // startProgram saves the order first. Otherwise a restarted agent would run the program again.
-func (p *programs) begin(s link.ProgramState) {
-	if err := p.save(s); err != nil {
-		p.end(link.ProgramState{Order: s.Order, Ended: true, Detail: "not started: " + err.Error()})
+func (p *programRunner) startProgram(s link.ProgramState) {
+	if err := p.saveState(s); err != nil {
+		p.publishResult(link.ProgramState{Order: s.Order, Ended: true, Detail: "not started: " + err.Error()})
 		return
 	}
 	p.log.Info("program started for the witness", "program", s.Order.Program, "campaign", s.Order.Campaign)
 	p.runner.Run(hook.Event{Instance: s.Order.Program, Reason: s.Order.Campaign})
 }
 
-func (p *programs) done(r hook.Result) {
-	s := p.say()
+func (p *programRunner) handleResult(r hook.Result) {
+	s := p.currentState()
 	s.Ended, s.OK, s.Detail = true, r.OK, r.Detail
-	if err := p.save(s); err != nil {
+	if err := p.saveState(s); err != nil {
 		p.log.Error("could not save a program's result", "program", r.Instance, "error", err)
 	}
-	p.end(s)
+	p.publishResult(s)
 }
 
-func (p *programs) end(s link.ProgramState) {
+func (p *programRunner) publishResult(s link.ProgramState) {
 	p.mu.Lock()
 	p.state = s
 	p.mu.Unlock()
-	p.told()
+	p.changed()
 }
 
-func (p *programs) save(s link.ProgramState) error {
+func (p *programRunner) saveState(s link.ProgramState) error {
 	raw, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (p *programs) save(s link.ProgramState) error {
 	return safefile.Replace(p.file, raw, true)
 }
 
-func (p *programs) say() link.ProgramState {
+func (p *programRunner) currentState() link.ProgramState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state

@@ -21,21 +21,21 @@ func TestPrograms(t *testing.T) {
 		"long": {Command: []string{"/bin/sleep", "60"}},
 	}}
 	news := make(chan struct{}, 10)
-	open := func() *programs {
+	open := func() *programRunner {
 		return openPrograms(t.Context(), c, file, slog.New(slog.DiscardHandler), func() { news <- struct{}{} })
 	}
 	p := open()
 	ends := func(campaign, program string) link.ProgramState {
 		t.Helper()
 		o := link.ProgramOrder{Campaign: campaign, Program: program}
-		p.order(o)
-		p.order(o) // every answer orders it again
+		p.applyOrder(o)
+		p.applyOrder(o) // every answer orders it again
 		select {
 		case <-news:
 		case <-time.After(20 * time.Second):
-			t.Fatalf("%s does not end: %+v", program, p.say())
+			t.Fatalf("%s does not end: %+v", program, p.currentState())
 		}
-		s := p.say()
+		s := p.currentState()
 		if s.Order != o || !s.Ended {
 			t.Fatalf("%s is %+v", program, s)
 		}
@@ -53,8 +53,8 @@ func TestPrograms(t *testing.T) {
 	ends("four", "good")
 	p.runner.Close()
 	p = open()
-	p.order(link.ProgramOrder{Campaign: "four", Program: "good"})
-	if s := p.say(); !s.Ended || !s.OK {
+	p.applyOrder(link.ProgramOrder{Campaign: "four", Program: "good"})
+	if s := p.currentState(); !s.Ended || !s.OK {
 		t.Errorf("after a restart it is %+v", s)
 	}
 	if raw, _ := os.ReadFile(trace); string(raw) != "ran\nran\n" {
@@ -62,13 +62,13 @@ func TestPrograms(t *testing.T) {
 	}
 
 	// The agent dies while a program runs.
-	if err := p.save(link.ProgramState{Order: link.ProgramOrder{Campaign: "five", Program: "long"}}); err != nil {
+	if err := p.saveState(link.ProgramState{Order: link.ProgramOrder{Campaign: "five", Program: "long"}}); err != nil {
 		t.Fatal(err)
 	}
 	p.runner.Close()
 	p = open()
 	defer p.runner.Close()
-	if s := p.say(); !s.Ended || s.OK || s.Detail != "the agent ended while it ran" {
+	if s := p.currentState(); !s.Ended || s.OK || s.Detail != "the agent ended while it ran" {
 		t.Errorf("after a crash it is %+v", s)
 	}
 }

@@ -29,12 +29,12 @@ type reachTarget struct {
 	primary bool // the partner is the primary
 }
 
-// reach tests the partner's database from outside, at the address that clients use. An established replication
+// partnerProbe tests the partner's database from outside, at the address that clients use. An established replication
 // connection proves nothing about the next one: a port may have been closed, or a certificate may have expired.
 //
 // No failover rests on the result: from here, a client network that is down looks the same as a firewall rule that
 // keeps out only this host.
-type reach struct {
+type partnerProbe struct {
 	probe   func(ctx context.Context, target reachTarget) error
 	changed func()        // called when the result changes
 	wake    chan struct{} // a new target is tried at once
@@ -52,13 +52,13 @@ type (
 	passwordFunc = func(ctx context.Context, host, pair string) (string, error)
 )
 
-// newReach logs in as a mirror would if the engine can, and otherwise only opens a connection.
-func newReach(eng engine.Engine, open dialFunc, password passwordFunc, changed func()) *reach {
-	r := &reach{changed: changed, wake: make(chan struct{}, 1)}
+// newPartnerProbe logs in as a mirror would if the engine can, and otherwise only opens a connection.
+func newPartnerProbe(eng engine.Engine, open dialFunc, password passwordFunc, changed func()) *partnerProbe {
+	r := &partnerProbe{changed: changed, wake: make(chan struct{}, 1)}
 	r.probe = func(ctx context.Context, t reachTarget) error {
 		prober, ok := eng.(engine.Prober)
 		if !ok {
-			return knock(ctx, open, t.peer.ServiceAddress)
+			return probePort(ctx, open, t.peer.ServiceAddress)
 		}
 		return prober.ProbePartner(ctx, engine.Peer{
 			Pair: t.pair, Host: t.peer.Host, Address: t.peer.ServiceAddress, SystemID: t.peer.SystemID,
@@ -69,7 +69,7 @@ func newReach(eng engine.Engine, open dialFunc, password passwordFunc, changed f
 }
 
 // setTarget names what to try from now on.
-func (r *reach) setTarget(target reachTarget) {
+func (r *partnerProbe) setTarget(target reachTarget) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if target == r.target {
@@ -83,7 +83,7 @@ func (r *reach) setTarget(target reachTarget) {
 }
 
 // currentWarnings reports the result. A mirror that has not been reached yet is not ready to take over.
-func (r *reach) warnings() []hold.Warning {
+func (r *partnerProbe) currentWarnings() []hold.Warning {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	host, address, toMirror := r.target.peer.Host, r.target.peer.ServiceAddress, !r.target.primary
@@ -124,7 +124,7 @@ func (r *reach) warnings() []hold.Warning {
 }
 
 // run tries the target until ctx ends.
-func (r *reach) run(ctx context.Context) {
+func (r *partnerProbe) run(ctx context.Context) {
 	timer := time.NewTimer(reachInterval)
 	defer timer.Stop()
 	for {
@@ -134,7 +134,7 @@ func (r *reach) run(ctx context.Context) {
 		case <-timer.C:
 		case <-r.wake:
 		}
-		if r.try(ctx) == 1 {
+		if r.probeOnce(ctx) == 1 {
 			timer.Reset(reachRetryDelay)
 		} else {
 			timer.Reset(reachInterval)
@@ -142,8 +142,8 @@ func (r *reach) run(ctx context.Context) {
 	}
 }
 
-// try makes one attempt and returns the number of failures in a row.
-func (r *reach) try(ctx context.Context) int {
+// probeOnce makes one attempt and returns the number of failures in a row.
+func (r *partnerProbe) probeOnce(ctx context.Context) int {
 	r.mu.Lock()
 	target := r.target
 	r.mu.Unlock()
@@ -174,7 +174,7 @@ func (r *reach) try(ctx context.Context) int {
 }
 
 // probePort opens and closes a connection. A nil open uses TCP.
-func knock(ctx context.Context, open dialFunc, address string) error {
+func probePort(ctx context.Context, open dialFunc, address string) error {
 	if open == nil {
 		open = func(ctx context.Context, address string) (net.Conn, error) { return dial.Context(ctx, "tcp", address) }
 	}

@@ -22,7 +22,7 @@ func TestReach(t *testing.T) {
 		var failure atomic.Pointer[error]
 		fail := func(err error) { failure.Store(&err) }
 		fail(nil)
-		r := &reach{changed: func() {}, wake: make(chan struct{}, 1), probe: func(context.Context, reachTarget) error {
+		r := &partnerProbe{changed: func() {}, wake: make(chan struct{}, 1), probe: func(context.Context, reachTarget) error {
 			tries.Add(1)
 			time.Sleep(time.Millisecond)
 			return *failure.Load()
@@ -35,7 +35,7 @@ func TestReach(t *testing.T) {
 			time.Sleep(d)
 			synctest.Wait()
 			got := ""
-			for _, w := range r.warnings() {
+			for _, w := range r.currentWarnings() {
 				got += fmt.Sprintf("%s not-ready=%v blocks=%v", w.Code, w.NotReady, w.BlocksSwitchover)
 			}
 			if got != want {
@@ -56,7 +56,7 @@ func TestReach(t *testing.T) {
 		fail(errors.New("no route to host"))
 		after(reachInterval, "") // one failure is retried before it is reported
 		after(reachRetryDelay, "mirror_unreachable not-ready=true blocks=true")
-		if text := r.warnings()[0].Text; !strings.Contains(text, "db2:5432") || !strings.Contains(text, "no route") {
+		if text := r.currentWarnings()[0].Text; !strings.Contains(text, "db2:5432") || !strings.Contains(text, "no route") {
 			t.Errorf("the warning does not name address and cause: %q", text)
 		}
 		fail(fmt.Errorf("%w: certificate expired", engine.ErrLoginRefused))
@@ -81,13 +81,13 @@ func TestKnock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := knock(t.Context(), nil, l.Addr().String()); err != nil {
+	if err := probePort(t.Context(), nil, l.Addr().String()); err != nil {
 		t.Error(err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if knock(t.Context(), nil, l.Addr().String()) == nil {
+	if probePort(t.Context(), nil, l.Addr().String()) == nil {
 		t.Error("a closed port can be reached")
 	}
 }

@@ -23,22 +23,22 @@ const (
 )
 
 // releasingHookTimeout bounds the wait for hooks before a handover.
-const releasingPatience = 10 * time.Second
+const releasingHookTimeout = 10 * time.Second
 
 // hasReachedStage reports whether a planned handover has reached stage s. Any operation other than OpHandOver
 // stops writes immediately.
-func (i *instance) leaves(st hold.Status, s stage) bool {
+func (i *instance) hasReachedStage(st hold.Status, s stage) bool {
 	return st.HandingOver && (st.Op != hold.OpHandOver || stage(i.stage.Load()) >= s)
 }
 
 // balancerStatus returns the status that load balancers see.
-func (i *instance) shown(st hold.Status) hold.Status {
-	st.HandingOver = i.leaves(st, stopping)
+func (i *instance) balancerStatus(st hold.Status) hold.Status {
+	st.HandingOver = i.hasReachedStage(st, stopping)
 	return st
 }
 
 // enterStage records a stage and wakes the loop to publish it.
-func (i *instance) reached(s stage) {
+func (i *instance) enterStage(s stage) {
 	i.stage.Store(int32(s))
 	i.post(i.name, hold.Tick{})
 }
@@ -55,10 +55,10 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 	op.notice(op.ctx)
 	stops := func() error {
 		// The loop cancels op.ctx; the engine's derived context may be canceled slightly later.
-		if err := i.settle(op.ctx, i.name, hold.Prepares{ID: op.id, Over: true}); err != nil {
+		if err := i.postAndWait(op.ctx, i.name, hold.Prepares{ID: op.id, Over: true}); err != nil {
 			return fmt.Errorf("the change was given up before the database stopped: %w", err)
 		}
-		i.reached(stopping)
+		i.enterStage(stopping)
 		return nil
 	}
 	if e := i.config.Engine; e != config.EnginePostgres && e != config.EngineMariaDB {
@@ -77,18 +77,18 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 
 // resumePoolers resumes PgBouncer as soon as either host accepts writes. Both agents do so, because either may be
 // unable to reach PgBouncer. A manual PAUSE is left in place.
-func (i *instance) letClientsGo(ctx context.Context, st hold.Status) {
+func (i *instance) resumePoolers(ctx context.Context, st hold.Status) {
 	if file := i.state.File; i.managed && file.Epoch != i.begun {
 		if i.begun = file.Epoch; file.Epoch > 1 && file.Primary == i.state.Self {
 			i.pools.Suspect(ctx)
 		}
 	}
-	if i.pools.Hold() && i.served(st) {
+	if i.pools.Hold() && i.hasServingPrimary(st) {
 		i.pools.Resume()
 	}
 }
 
 // hasServingPrimary reports whether resumed PgBouncer clients would find a primary.
-func (i *instance) served(st hold.Status) bool {
-	return i.takesClients(st) && !i.leaves(st, holding) || i.partnerServes()
+func (i *instance) hasServingPrimary(st hold.Status) bool {
+	return i.acceptsClients(st) && !i.hasReachedStage(st, holding) || i.partnerServes()
 }

@@ -25,13 +25,13 @@ func TestLeaves(t *testing.T) {
 		stay    bool
 	}{{announced, true}, {holding, true}, {stopping, false}} {
 		i.stage.Store(int32(c.reached))
-		if balancer, own := !i.shown(handingOver).HandingOver, i.takesClients(handingOver); balancer != c.stay || own != c.stay {
+		if balancer, own := !i.balancerStatus(handingOver).HandingOver, i.acceptsClients(handingOver); balancer != c.stay || own != c.stay {
 			t.Errorf("stage %d: load balancers %t, gates %t", c.reached, balancer, own)
 		}
 	}
 	i.stage.Store(int32(announced))
 	stops := handingOver
-	if stops.Op = hold.OpStop; i.takesClients(stops) || !i.shown(stops).HandingOver {
+	if stops.Op = hold.OpStop; i.acceptsClients(stops) || !i.balancerStatus(stops).HandingOver {
 		t.Error("clients are sent to a database that is being stopped")
 	}
 }
@@ -44,19 +44,19 @@ func TestServed(t *testing.T) {
 		epoch   hold.Epoch
 		primary string
 		status  hold.Status
-		partner peerWord
+		partner partnerStatus
 		want    bool
 	}{
-		"held, and about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, peerWord{}, false},
-		"nobody serves":           {2, next, hold.Status{}, peerWord{epoch: 2}, false},
-		"the partner serves":      {2, next, hold.Status{}, peerWord{epoch: 2, serving: true}, true},
-		"it served before":        {2, next, hold.Status{}, peerWord{epoch: 1, serving: true}, false},
-		"the change was given up": {1, old, serves, peerWord{}, true},
+		"held, and about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false},
+		"nobody serves":           {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
+		"the partner serves":      {2, next, hold.Status{}, partnerStatus{epoch: 2, serving: true}, true},
+		"it served before":        {2, next, hold.Status{}, partnerStatus{epoch: 1, serving: true}, false},
+		"the change was given up": {1, old, serves, partnerStatus{}, true},
 	} {
 		i := &instance{managed: true, peer: c.partner}
 		i.state.Self, i.state.File = old, hold.File{Epoch: c.epoch, Primary: c.primary, Peer: hold.Peer{Host: next}}
 		i.stage.Store(int32(holding))
-		if got := i.served(c.status); got != c.want {
+		if got := i.hasServingPrimary(c.status); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -85,7 +85,7 @@ func TestGivenUpInTime(t *testing.T) {
 		i := &instance{
 			config: config.Instance{Engine: config.EnginePostgres}, engine: eng, post: func(string, hold.Event) {},
 			pools: pooler.New(ctx, pooler.Config{}, "", slog.New(slog.DiscardHandler)),
-			settle: func(ctx context.Context, _ string, ev hold.Event) error {
+			postAndWait: func(ctx context.Context, _ string, ev hold.Event) error {
 				if ev != (hold.Prepares{ID: 7, Over: true}) {
 					t.Errorf("the loop is told %+v", ev)
 				}
@@ -113,7 +113,7 @@ func TestHookBeforeRelease(t *testing.T) {
 	i := &instance{
 		name: "main", config: config.Instance{Engine: config.EnginePostgres}, engine: &stopper{},
 		post: func(string, hold.Event) {}, pools: pooler.New(t.Context(), pooler.Config{}, "", log),
-		settle: func(context.Context, string, hold.Event) (err error) { said, err = os.ReadFile(told); return err },
+		postAndWait: func(context.Context, string, hold.Event) (err error) { said, err = os.ReadFile(told); return err },
 	}
 	_, err := i.handOver(operation{ctx: t.Context(), notice: hooks.beforeRelease(&i.state.File)})
 	if err != nil || string(said) != "releasing\n" {

@@ -16,37 +16,37 @@ import (
 
 // isServing reports whether clients may write here: the lease is valid, the database runs as the epoch's primary,
 // and no handover or fencing has begun.
-func (st instanceStatus) serving(now hold.Instant) bool {
-	left, endless := st.right(now)
-	return st.status.Serving && !st.status.HandingOver && !st.ending && (endless || left > 0)
+func (st InstanceStatus) IsServing(now hold.Instant) bool {
+	left, endless := st.remainingLease(now)
+	return st.Status.Serving && !st.Status.HandingOver && !st.Stopping && (endless || left > 0)
 }
 
 // isFollowing reports whether the database is a replicating mirror.
-func (st instanceStatus) follows() bool {
-	s := st.status
+func (st InstanceStatus) isFollowing() bool {
+	s := st.Status
 	return s.Managed && !s.Primary && s.Following && s.Engine.Running && s.Engine.Role == hold.RoleMirror
 }
 
 // endpoint is one role endpoint. It responds with 200 if is returns true.
-type question struct {
+type endpoint struct {
 	path string
 	lag  bool // ?lag= is understood
-	is   func(st instanceStatus, now hold.Instant, limit lagLimit) bool
+	is   func(st InstanceStatus, now hold.Instant, limit lagLimit) bool
 }
 
-func questions() []question {
-	replica := func(st instanceStatus, now hold.Instant, limit lagLimit) bool {
-		return st.follows() && limit.holds(st.behind(now))
+func listEndpoints() []endpoint {
+	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
+		return st.isFollowing() && limit.allowsLag(st.lagBytes(now))
 	}
-	return []question{
-		{path: "primary", is: func(st instanceStatus, now hold.Instant, _ lagLimit) bool { return st.serving(now) }},
-		{path: "mirror", is: func(st instanceStatus, _ hold.Instant, _ lagLimit) bool { return st.follows() }},
+	return []endpoint{
+		{path: "primary", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }},
+		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool { return st.isFollowing() }},
 		{path: "replica", lag: true, is: replica},
-		{path: "health", is: func(st instanceStatus, now hold.Instant, _ lagLimit) bool {
-			return st.serving(now) || st.follows()
+		{path: "health", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool {
+			return st.IsServing(now) || st.isFollowing()
 		}},
-		{path: "readiness", lag: true, is: func(st instanceStatus, now hold.Instant, limit lagLimit) bool {
-			return st.serving(now) || replica(st, now, limit) && st.status.Engine.Promotable
+		{path: "readiness", lag: true, is: func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
+			return st.IsServing(now) || replica(st, now, limit) && st.Status.Engine.Promotable
 		}},
 	}
 }
@@ -54,24 +54,24 @@ func questions() []question {
 // roles serves the role endpoints. load returns nil until the first snapshot is published.
 type roles struct {
 	clock func() hold.Instant
-	look  func() *snapshot
+	load  func() *Snapshot
 }
 
-// register adds each endpoint for the only instance or ?instance=NAME, and as /NAME/primary for load balancers that
+// addRoutes adds each endpoint for the only instance or ?instance=NAME, and as /NAME/primary for load balancers that
 // can ask for a path only.
-func (r roles) register(mux *http.ServeMux) {
+func (r roles) addRoutes(mux *http.ServeMux) {
 	for _, method := range []string{http.MethodGet, http.MethodOptions} { // GET means HEAD too
-		for _, q := range questions() {
-			mux.HandleFunc(method+" /"+q.path, r.answer(q))
-			mux.HandleFunc(method+" /{instance}/"+q.path, r.answer(q))
+		for _, q := range listEndpoints() {
+			mux.HandleFunc(method+" /"+q.path, r.newHandler(q))
+			mux.HandleFunc(method+" /{instance}/"+q.path, r.newHandler(q))
 		}
-		mux.HandleFunc(method+" /liveness", r.liveness)
+		mux.HandleFunc(method+" /liveness", r.serveLiveness)
 	}
 }
 
-func (r roles) answer(q question) http.HandlerFunc {
+func (r roles) newHandler(q endpoint) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		snap, now := r.look(), r.clock()
+		snap, now := r.load(), r.clock()
 		if snap == nil {
 			http.Error(w, "agent is starting", http.StatusServiceUnavailable)
 			return
@@ -80,7 +80,7 @@ func (r roles) answer(q question) http.HandlerFunc {
 		if name == "" {
 			name = req.URL.Query().Get("instance")
 		}
-		st, bad := snap.pick(name)
+		st, bad := snap.findInstance(name)
 		if bad != "" {
 			http.Error(w, bad, http.StatusNotFound)
 			return
@@ -93,24 +93,24 @@ func (r roles) answer(q question) http.HandlerFunc {
 				return
 			}
 		}
-		reply(w, req, q.is(st, now, limit) && snap.fresh(now), st.page(now, snap))
+		writeResponse(w, req, q.is(st, now, limit) && snap.isFresh(now), st.buildPage(now, snap))
 	}
 }
 
 // serveLiveness reports to the agent's supervisor whether the loop is running.
-func (r roles) liveness(w http.ResponseWriter, req *http.Request) {
-	snap, now := r.look(), r.clock()
+func (r roles) serveLiveness(w http.ResponseWriter, req *http.Request) {
+	snap, now := r.load(), r.clock()
 	if snap == nil {
 		http.Error(w, "agent is starting", http.StatusServiceUnavailable)
 		return
 	}
-	reply(w, req, snap.fresh(now), struct {
+	writeResponse(w, req, snap.isFresh(now), struct {
 		AgeMillis int64    `json:"age_ms"`
 		Troubles  []string `json:"troubles,omitempty"`
-	}{now.Sub(snap.at).Milliseconds(), snap.troubles})
+	}{now.Sub(snap.At).Milliseconds(), snap.Problems})
 }
 
-func reply(w http.ResponseWriter, req *http.Request, yes bool, body any) {
+func writeResponse(w http.ResponseWriter, req *http.Request, yes bool, body any) {
 	code := http.StatusServiceUnavailable
 	if yes {
 		code = http.StatusOK
@@ -151,20 +151,20 @@ type page struct {
 	AgeMillis   int64    `json:"age_ms"`
 }
 
-func (st instanceStatus) page(now hold.Instant, snap *snapshot) page {
-	s := st.status
+func (st InstanceStatus) buildPage(now hold.Instant, snap *Snapshot) page {
+	s := st.Status
 	lasts := "no end"
-	if left, endless := st.right(now); !endless {
+	if left, endless := st.remainingLease(now); !endless {
 		lasts = left.Round(10 * time.Millisecond).String()
 	}
 	p := page{
-		Instance: st.name, Pair: s.Name, Epoch: uint64(s.Epoch), Primary: s.Primary, Serving: st.serving(now),
+		Instance: st.Name, Pair: s.Name, Epoch: uint64(s.Epoch), Primary: s.Primary, Serving: st.IsServing(now),
 		HandingOver: s.HandingOver, Following: s.Following, Promotable: s.Engine.Promotable, Right: s.Right.String(),
 		ServesFor: lasts, Role: s.Engine.Role.String(), Commits: s.Engine.Commits.String(), Operation: s.Op.String(),
-		Gate: st.gate, Fence: st.fence, FenceNote: st.fenceNote, Watchdog: st.watchdog, Complaint: s.Complaint,
-		Troubles: snap.troubles, AgeMillis: now.Sub(snap.at).Milliseconds(),
+		Gate: st.Gate, Fence: st.Fence, FenceNote: st.FenceNote, Watchdog: st.Watchdog, Complaint: s.Complaint,
+		Troubles: snap.Problems, AgeMillis: now.Sub(snap.At).Milliseconds(),
 	}
-	if lag, known := st.behind(now); known {
+	if lag, known := st.lagBytes(now); known {
 		p.Lag = &lag
 	}
 	return p
@@ -180,20 +180,20 @@ type Shown struct {
 // balancer's configuration. look is called for each request.
 func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http.Handler {
 	mux := http.NewServeMux()
-	roles{clock: clock, look: func() *snapshot {
-		s := &snapshot{at: clock()}
+	roles{clock: clock, load: func() *Snapshot {
+		s := &Snapshot{At: clock()}
 		for name, shown := range look() {
-			s.instances = append(s.instances, instanceStatus{
-				name: name, status: shown.Status, until: s.at.Add(shown.ServesFor), peer: shown.Partner, peerAt: s.at,
+			s.Instances = append(s.Instances, InstanceStatus{
+				Name: name, Status: shown.Status, Until: s.At.Add(shown.ServesFor), Peer: shown.Partner, PeerAt: s.At,
 			})
 		}
 		return s
-	}}.register(mux)
-	return unstored(mux)
+	}}.addRoutes(mux)
+	return disableCaching(mux)
 }
 
 // disableCaching keeps HTTP caches from serving a stale role.
-func unstored(h http.Handler) http.Handler {
+func disableCaching(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		h.ServeHTTP(w, r)
@@ -209,14 +209,14 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
 	a.reg.MustRegister(newStatusMetrics(a.clock, a.status.Load))
-	a.reg.MustRegister(counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
+	a.reg.MustRegister(Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
 	mux := http.NewServeMux()
-	roles{clock: a.clock, look: a.status.Load}.register(mux)
+	roles{clock: a.clock, load: a.status.Load}.addRoutes(mux)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(a.reg, promhttp.HandlerOpts{}))
-	server := admission.NewWeb(unstored(mux), a.metrics.turnedAway, a.log)
+	server := admission.NewWeb(disableCaching(mux), a.metrics.CountRejection, a.log)
 	a.background.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			a.report(ctx, "http", err)
+			a.exitOnError(ctx, "http", err)
 		}
 	})
 	a.background.Go(func() {

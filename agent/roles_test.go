@@ -25,18 +25,18 @@ import (
 // board is the role endpoints over a status that the test changes.
 type board struct {
 	now  hold.Instant
-	snap *snapshot
+	snap *Snapshot
 }
 
-func newBoard(instances ...instanceStatus) *board {
+func newBoard(instances ...InstanceStatus) *board {
 	now := hold.Instant(time.Hour)
-	return &board{now: now, snap: &snapshot{at: now, instances: instances}}
+	return &board{now: now, snap: &Snapshot{At: now, Instances: instances}}
 }
 
 func (b *board) handler() http.Handler {
 	mux := http.NewServeMux()
-	roles{clock: func() hold.Instant { return b.now }, look: func() *snapshot { return b.snap }}.register(mux)
-	return unstored(mux)
+	roles{clock: func() hold.Instant { return b.now }, load: func() *Snapshot { return b.snap }}.addRoutes(mux)
+	return disableCaching(mux)
 }
 
 func (b *board) ask(method, path string) *httptest.ResponseRecorder {
@@ -48,57 +48,57 @@ func (b *board) ask(method, path string) *httptest.ResponseRecorder {
 func (b *board) code(path string) int { return b.ask(http.MethodGet, path).Code }
 
 // servingStatus is a primary's, with a right that lasts for left.
-func servingStatus(left time.Duration) instanceStatus {
-	return instanceStatus{
-		name: "main", until: hold.Instant(time.Hour).Add(left), lease: 3 * time.Second, fence: "kernel",
-		status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true, ServesFor: left,
+func servingStatus(left time.Duration) InstanceStatus {
+	return InstanceStatus{
+		Name: "main", Until: hold.Instant(time.Hour).Add(left), Lease: 3 * time.Second, Fence: "kernel",
+		Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true, ServesFor: left,
 			Right: hold.RightLeased, Engine: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3}},
 	}
 }
 
 // followingStatus is a mirror's that has replayed all but lag bytes of what the partner said just now.
-func followingStatus(lag uint64) instanceStatus {
-	return instanceStatus{
-		name: "main", lease: 3 * time.Second, fence: "kernel", peerAt: hold.Instant(time.Hour),
-		peer: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 5 << 20},
-		status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Look{
+func followingStatus(lag uint64) InstanceStatus {
+	return InstanceStatus{
+		Name: "main", Lease: 3 * time.Second, Fence: "kernel", PeerAt: hold.Instant(time.Hour),
+		Peer: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 5 << 20},
+		Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Look{
 			Running: true, Role: hold.RoleMirror, Timeline: 3, Position: 5 << 20, Replayed: 5<<20 - lag,
 			Following: true, Promotable: true}},
 	}
 }
 
 func TestRoleEndpoints(t *testing.T) {
-	change := func(st instanceStatus, change func(st *instanceStatus)) instanceStatus {
+	change := func(st InstanceStatus, change func(st *InstanceStatus)) InstanceStatus {
 		change(&st)
 		return st
 	}
 	primary, mirror := servingStatus(time.Second), followingStatus(1000)
 	tests := []struct {
 		name string
-		st   instanceStatus
+		st   InstanceStatus
 		yes  string // the endpoints that say 200
 	}{
 		{"primary", primary, "primary health readiness readiness?lag=1kB"},
 		{"primary without an end", servingStatus(-1), "primary health readiness readiness?lag=1kB"},
-		{"a switchover's release has begun", change(primary, func(st *instanceStatus) { st.status.HandingOver = true }), ""},
-		{"a fence is on its way", change(primary, func(st *instanceStatus) { st.ending = true }), ""},
-		{"a fence is on its way, sole", change(servingStatus(-1), func(st *instanceStatus) { st.ending = true }), ""},
-		{"a right, and no database", change(primary, func(st *instanceStatus) { st.status.Serving = false }), ""},
-		{"a database, and no right", change(primary, func(st *instanceStatus) { st.until = 0 }), ""},
+		{"a switchover's release has begun", change(primary, func(st *InstanceStatus) { st.Status.HandingOver = true }), ""},
+		{"a fence is on its way", change(primary, func(st *InstanceStatus) { st.Stopping = true }), ""},
+		{"a fence is on its way, sole", change(servingStatus(-1), func(st *InstanceStatus) { st.Stopping = true }), ""},
+		{"a right, and no database", change(primary, func(st *InstanceStatus) { st.Status.Serving = false }), ""},
+		{"a database, and no right", change(primary, func(st *InstanceStatus) { st.Until = 0 }), ""},
 		{"mirror", mirror, "mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
-		{"mirror that cannot be promoted", change(mirror, func(st *instanceStatus) { st.status.Engine.Promotable = false }),
+		{"mirror that cannot be promoted", change(mirror, func(st *InstanceStatus) { st.Status.Engine.Promotable = false }),
 			"mirror replica replica?lag=1kB health"},
 		{"mirror that lags", followingStatus(1001), "mirror replica health readiness"},
-		{"mirror that has more than was told", change(mirror, func(st *instanceStatus) { st.peer.Position = 7 }),
+		{"mirror that has more than was told", change(mirror, func(st *InstanceStatus) { st.Peer.Position = 7 }),
 			"mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
-		{"the partner has said nothing", change(mirror, func(st *instanceStatus) { st.peerAt = 0 }),
+		{"the partner has said nothing", change(mirror, func(st *InstanceStatus) { st.PeerAt = 0 }),
 			"mirror replica health readiness"},
-		{"another history", change(mirror, func(st *instanceStatus) { st.peer.Timeline++ }), "mirror replica health readiness"},
-		{"the partner is no primary", change(mirror, func(st *instanceStatus) { st.peer.Role = hold.RoleMirror }),
+		{"another history", change(mirror, func(st *InstanceStatus) { st.Peer.Timeline++ }), "mirror replica health readiness"},
+		{"the partner is no primary", change(mirror, func(st *InstanceStatus) { st.Peer.Role = hold.RoleMirror }),
 			"mirror replica health readiness"},
-		{"mirror without its primary", change(mirror, func(st *instanceStatus) { st.status.Following = false }), ""},
-		{"told to serve, still a copy", change(mirror, func(st *instanceStatus) { st.status.Primary = true }), ""},
-		{"in no pair", instanceStatus{name: "main", status: hold.Status{Engine: mirror.status.Engine}}, ""},
+		{"mirror without its primary", change(mirror, func(st *InstanceStatus) { st.Status.Following = false }), ""},
+		{"told to serve, still a copy", change(mirror, func(st *InstanceStatus) { st.Status.Primary = true }), ""},
+		{"in no pair", InstanceStatus{Name: "main", Status: hold.Status{Engine: mirror.Status.Engine}}, ""},
 	}
 	all := []string{"primary", "mirror", "replica", "replica?lag=1kB", "health", "readiness", "readiness?lag=1kB"}
 	for _, tt := range tests {
@@ -131,8 +131,8 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 	}{
 		{time.Second, time.Second - 1, ok, ok},
 		{time.Second, time.Second, no, ok},
-		{-1, staleAfter, ok, ok},
-		{-1, staleAfter + 1, no, no},
+		{-1, maxSnapshotAge, ok, ok},
+		{-1, maxSnapshotAge + 1, no, no},
 	} {
 		b := newBoard(servingStatus(c.serves))
 		b.now = b.now.Add(c.later)
@@ -148,7 +148,7 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 		}
 	}
 	mirror := newBoard(followingStatus(0))
-	mirror.now = mirror.now.Add(staleAfter + 1)
+	mirror.now = mirror.now.Add(maxSnapshotAge + 1)
 	if got := mirror.code("/mirror"); got != no {
 		t.Errorf("mirror of a stuck loop: %d", got)
 	}
@@ -156,13 +156,13 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 
 // TestLagOfAnOldWord: the partner's word counts for two leases, and for a fixed time while no policy is known.
 func TestLagOfAnOldWord(t *testing.T) {
-	for _, c := range []struct{ lease, fresh time.Duration }{{time.Second, 2 * time.Second}, {0, unknownLease}} {
+	for _, c := range []struct{ lease, fresh time.Duration }{{time.Second, 2 * time.Second}, {0, defaultMaxPeerAge}} {
 		st := followingStatus(10)
-		st.lease = c.lease
-		if _, known := st.behind(st.peerAt.Add(c.fresh)); !known {
+		st.Lease = c.lease
+		if _, known := st.lagBytes(st.PeerAt.Add(c.fresh)); !known {
 			t.Errorf("lease %v: not known after %v", c.lease, c.fresh)
 		}
-		if _, known := st.behind(st.peerAt.Add(c.fresh + 1)); known {
+		if _, known := st.lagBytes(st.PeerAt.Add(c.fresh + 1)); known {
 			t.Errorf("lease %v: known after more than %v", c.lease, c.fresh)
 		}
 	}
@@ -197,7 +197,7 @@ func TestLagLimits(t *testing.T) {
 // TestWaysToAsk: methods, names of instances, and what is not there.
 func TestWaysToAsk(t *testing.T) {
 	second := followingStatus(7)
-	second.name = "other"
+	second.Name = "other"
 	one, two := newBoard(servingStatus(time.Second)), newBoard(servingStatus(time.Second), second)
 	starting := newBoard()
 	starting.snap = nil
@@ -232,7 +232,7 @@ func TestWaysToAsk(t *testing.T) {
 
 func TestPage(t *testing.T) {
 	st := followingStatus(12)
-	st.fence, st.fenceNote, st.watchdog, st.gate = "gate", "nftables is not permitted", true, ":6432"
+	st.Fence, st.FenceNote, st.Watchdog, st.Gate = "gate", "nftables is not permitted", true, ":6432"
 	var got map[string]any
 	if err := json.Unmarshal(newBoard(st).ask("GET", "/mirror").Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
@@ -245,7 +245,7 @@ func TestPage(t *testing.T) {
 			t.Errorf("%s is %v, want %v", field, got[field], want)
 		}
 	}
-	st.peerAt = 0
+	st.PeerAt = 0
 	if body := newBoard(st).ask("GET", "/mirror").Body.String(); strings.Contains(body, "lag_bytes") {
 		t.Errorf("a lag that nobody knows: %s", body)
 	}
@@ -255,7 +255,7 @@ func TestPage(t *testing.T) {
 func (b *board) metric(t *testing.T, name string) (value float64, text string) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(newStatusMetrics(func() hold.Instant { return b.now }, func() *snapshot { return b.snap }))
+	reg.MustRegister(newStatusMetrics(func() hold.Instant { return b.now }, func() *Snapshot { return b.snap }))
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -299,32 +299,32 @@ func TestStatusMetrics(t *testing.T) {
 func TestEndingIsToldAtOnce(t *testing.T) {
 	now := hold.Instant(time.Hour)
 	a := &Agent{}
-	a.ending("main") // nothing was published yet
+	a.publishStopping("main") // nothing was published yet
 	second := servingStatus(-1)
-	second.name = "other"
-	before := &snapshot{at: now, instances: []instanceStatus{servingStatus(-1), second}}
+	second.Name = "other"
+	before := &Snapshot{At: now, Instances: []InstanceStatus{servingStatus(-1), second}}
 	a.status.Store(before)
-	a.ending("main")
+	a.publishStopping("main")
 	after := a.status.Load()
-	if after.instances[0].serving(now) || !after.instances[1].serving(now) || after.at != now {
+	if after.Instances[0].IsServing(now) || !after.Instances[1].IsServing(now) || after.At != now {
 		t.Errorf("after: %+v", after)
 	}
-	if !before.instances[0].serving(now) {
+	if !before.Instances[0].IsServing(now) {
 		t.Error("what readers may hold was changed")
 	}
 }
 
 func TestStatusLine(t *testing.T) {
-	lone, mirror := instanceStatus{name: "spare"}, followingStatus(0)
+	lone, mirror := InstanceStatus{Name: "spare"}, followingStatus(0)
 	waiting, cut := servingStatus(0), followingStatus(0)
-	waiting.status.Serving = false
-	cut.status.Following = false
-	s := snapshot{instances: []instanceStatus{servingStatus(2400 * time.Millisecond), servingStatus(-1), mirror, waiting, cut,
+	waiting.Status.Serving = false
+	cut.Status.Following = false
+	s := Snapshot{Instances: []InstanceStatus{servingStatus(2400 * time.Millisecond), servingStatus(-1), mirror, waiting, cut,
 		lone}}
 	want := "payroll: primary, serves with a lease, fence kernel; payroll: primary, serves without end, fence kernel; " +
 		"payroll: mirror, follows; payroll: recorded as primary, does not serve; payroll: mirror, does not follow; " +
 		"instance spare: in no pair"
-	if got := s.line(hold.Instant(time.Hour)); got != want {
+	if got := s.StatusLine(hold.Instant(time.Hour)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -336,7 +336,7 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 		code := func(path string) int {
 			rec := httptest.NewRecorder()
 			mux := http.NewServeMux()
-			roles{clock: h.agent.clock, look: h.agent.status.Load}.register(mux)
+			roles{clock: h.agent.clock, load: h.agent.status.Load}.addRoutes(mux)
 			mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, path, nil))
 			return rec.Code
 		}

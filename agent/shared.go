@@ -14,19 +14,19 @@ import (
 const (
 	// settingsInterval is how often settings are reapplied. That adds missing settings, reverts manual changes and
 	// detects pending restarts.
-	shareAgain = 5 * time.Second
+	settingsInterval = 5 * time.Second
 	// settingsTimeout bounds one attempt, so that a hung database cannot block the agent's exit.
-	sharePatience = 20 * time.Second
+	settingsTimeout = 20 * time.Second
 )
 
 // settingsSync applies the pair's shared settings to an instance. No decision of the agent depends on it. It is
 // safe for concurrent use.
-type sharing struct {
-	engine engine.Sharer // nil if the engine has no shared settings
-	kind   string
-	log    *slog.Logger
-	wake   chan struct{}
-	told   func() // there is something new to report
+type settingsSync struct {
+	engine  engine.Sharer // nil if the engine has no shared settings
+	kind    string
+	log     *slog.Logger
+	wake    chan struct{}
+	changed func() // there is something new to report
 
 	mu    sync.Mutex
 	pair  string
@@ -35,15 +35,15 @@ type sharing struct {
 	runID string // of the database process that was seen last
 }
 
-func newSharing(eng engine.Engine, log *slog.Logger, told func()) *sharing {
-	s := &sharing{kind: eng.Kind(), log: log, wake: make(chan struct{}, 1), told: told}
+func newSettingsSync(eng engine.Engine, log *slog.Logger, told func()) *settingsSync {
+	s := &settingsSync{kind: eng.Kind(), log: log, wake: make(chan struct{}, 1), changed: told}
 	s.engine, _ = eng.(engine.Sharer)
 	return s
 }
 
 // setDesired is called with each answer about the pair. want is nil if the host has reported the current
 // revision. After the pair is removed, the settings stay and belong to the administrator.
-func (s *sharing) take(pair string, want *engine.Shared) {
+func (s *settingsSync) setDesired(pair string, want *engine.Shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if pair != s.pair {
@@ -64,7 +64,7 @@ func (s *sharing) take(pair string, want *engine.Shared) {
 }
 
 // observe drops the pending restarts of a process that has ended, so that none is reported after "pair restart".
-func (s *sharing) observe(e hold.Look) {
+func (s *settingsSync) observe(e hold.Look) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.Run == s.runID {
@@ -77,20 +77,20 @@ func (s *sharing) observe(e hold.Look) {
 	}
 }
 
-func (s *sharing) applySoon() {
+func (s *settingsSync) applySoon() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (s *sharing) say() engine.SharedState {
+func (s *settingsSync) currentState() engine.SharedState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-func (s *sharing) run(ctx context.Context) {
+func (s *settingsSync) run(ctx context.Context) {
 	if s.engine == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (s *sharing) run(ctx context.Context) {
 		}
 	}
 	defer disconnect()
-	ticker := time.NewTicker(shareAgain)
+	ticker := time.NewTicker(settingsInterval)
 	defer ticker.Stop()
 	for {
 		s.mu.Lock()
@@ -114,7 +114,7 @@ func (s *sharing) run(ctx context.Context) {
 			if instance == nil {
 				instance = s.engine.Sharing()
 			}
-			s.apply(ctx, instance, pair, want)
+			s.applySettings(ctx, instance, pair, want)
 		}
 		select {
 		case <-ctx.Done():
@@ -127,8 +127,8 @@ func (s *sharing) run(ctx context.Context) {
 
 // applySettings also retries rejected settings, because the cause may be gone. After an error, the witness sees
 // the old revision until a retry succeeds.
-func (s *sharing) apply(ctx context.Context, instance engine.Sharing, pair string, want *engine.Shared) {
-	ctx, cancel := context.WithTimeout(ctx, sharePatience)
+func (s *settingsSync) applySettings(ctx context.Context, instance engine.Sharing, pair string, want *engine.Shared) {
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	state, err := instance.Apply(ctx, want)
 	if err != nil {
@@ -141,15 +141,15 @@ func (s *sharing) apply(ctx context.Context, instance engine.Sharing, pair strin
 	if want != nil {
 		state.Revision = want.Revision
 	}
-	if s.settle(pair, want, state) {
+	if s.storeResult(pair, want, state) {
 		s.log.InfoContext(ctx, "applied shared settings", "revision", hold.Revision(state.Revision),
 			"refused", strings.Join(state.Refused, "; "))
-		s.told()
+		s.changed()
 	}
 }
 
 // storeResult saves state unless a newer request has arrived, and reports whether the revision changed.
-func (s *sharing) settle(pair string, want *engine.Shared, state engine.SharedState) bool {
+func (s *settingsSync) storeResult(pair string, want *engine.Shared, state engine.SharedState) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pair != pair || s.want != want {

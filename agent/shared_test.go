@@ -60,7 +60,7 @@ func (r sharingRun) Close() { r.db.open.Add(-1) }
 func TestSharing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		db, told := &sharingDB{fakeDB: newDB()}, 0
-		s := newSharing(db, slog.New(slog.DiscardHandler), func() { told++ })
+		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() { told++ })
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go s.run(ctx)
@@ -71,31 +71,31 @@ func TestSharing(t *testing.T) {
 		}
 		pending := engine.SharedState{RestartPending: []string{"max_connections"}}
 		db.set(pending, nil)
-		s.take("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}, Logins: []string{"x"}})
+		s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}, Logins: []string{"x"}})
 		before, got := asked()
 		if got == nil || got.Pair != "p-1" || got.Revision != 5 || got.Settings[0].Value != "1MB" || got.Logins[0] != "x" {
 			t.Fatalf("asked for %+v", got)
 		}
-		if got := s.say(); told != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
+		if got := s.currentState(); told != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
 			t.Errorf("told %d times: %+v", told, got)
 		}
-		s.take("p-1", nil) // the witness knows that this host has it
-		time.Sleep(shareAgain + time.Millisecond)
+		s.setDesired("p-1", nil) // the witness knows that this host has it
+		time.Sleep(settingsInterval + time.Millisecond)
 		if times, got := asked(); times != before+1 || got == nil || told != 1 {
 			t.Errorf("looked %d times, last for %+v; told %d times", times-before, got, told)
 		}
 		db.set(pending, errors.New("the server does not run"))
-		time.Sleep(shareAgain)
+		time.Sleep(settingsInterval)
 		synctest.Wait()
-		if got := s.say(); got.Revision != 5 || got.RestartPending != nil {
+		if got := s.currentState(); got.Revision != 5 || got.RestartPending != nil {
 			t.Errorf("of a server that does not run it says %+v", got)
 		}
 		db.set(pending, nil)
-		s.take("p-2", nil) // another pair, for which nothing was set
-		if got := s.say(); got.Revision != 0 {
+		s.setDesired("p-2", nil) // another pair, for which nothing was set
+		if got := s.currentState(); got.Revision != 0 {
 			t.Errorf("of another pair it says %+v", got)
 		}
-		time.Sleep(shareAgain)
+		time.Sleep(settingsInterval)
 		if _, got := asked(); got != nil {
 			t.Errorf("for another pair it is asked for %+v", got)
 		}
@@ -104,13 +104,13 @@ func TestSharing(t *testing.T) {
 
 // TestNothingShared: an engine that takes no settings says so, and has nothing against none.
 func TestNothingShared(t *testing.T) {
-	s := newSharing(newDB(), slog.New(slog.DiscardHandler), func() {})
-	s.take("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Logins: []string{"x"}})
-	if got := s.say(); got.Revision != 5 || len(got.Refused) != 1 || !strings.Contains(got.Refused[0], "fake") {
+	s := newSettingsSync(newDB(), slog.New(slog.DiscardHandler), func() {})
+	s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Logins: []string{"x"}})
+	if got := s.currentState(); got.Revision != 5 || len(got.Refused) != 1 || !strings.Contains(got.Refused[0], "fake") {
 		t.Errorf("it says %+v", got)
 	}
-	s.take("p-1", &engine.Shared{Pair: "p-1", Revision: 6})
-	if got := s.say(); got.Revision != 6 || len(got.Refused) != 0 {
+	s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 6})
+	if got := s.currentState(); got.Revision != 6 || len(got.Refused) != 0 {
 		t.Errorf("it says %+v", got)
 	}
 }
@@ -119,13 +119,13 @@ func TestNothingShared(t *testing.T) {
 func TestSharingDisconnectsWithoutPair(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		db := &sharingDB{fakeDB: newDB()}
-		s := newSharing(db, slog.New(slog.DiscardHandler), func() {})
+		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go s.run(ctx)
 		for _, pair := range []string{"p-1", "", "p-2"} {
-			s.take(pair, nil)
-			time.Sleep(shareAgain + time.Millisecond)
+			s.setDesired(pair, nil)
+			time.Sleep(settingsInterval + time.Millisecond)
 			if open := db.open.Load(); (open == 1) != (pair != "") {
 				t.Errorf("in pair %q, %d sessions are open", pair, open)
 			}
@@ -137,18 +137,18 @@ func TestSharingDisconnectsWithoutPair(t *testing.T) {
 func TestRestartPendingEndsWithTheProcess(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		db := &sharingDB{fakeDB: newDB(), says: engine.SharedState{RestartPending: []string{"max_connections"}}}
-		s := newSharing(db, slog.New(slog.DiscardHandler), func() {})
+		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go s.run(ctx)
-		s.take("p", &engine.Shared{Revision: 1})
+		s.setDesired("p", &engine.Shared{Revision: 1})
 		for _, step := range []struct {
 			run     string
 			pending int
 		}{{"first", 1}, {"second", 0}} {
 			s.observe(hold.Look{Role: hold.RoleMirror, Run: step.run})
 			synctest.Wait()
-			if got := s.say().RestartPending; len(got) != step.pending {
+			if got := s.currentState().RestartPending; len(got) != step.pending {
 				t.Errorf("%s run: pending %v", step.run, got)
 			}
 			db.set(engine.SharedState{}, nil)

@@ -10,129 +10,129 @@ import (
 )
 
 // maxSnapshotAge is the age at which the endpoints stop trusting a snapshot.
-const staleAfter = 2 * time.Second
+const maxSnapshotAge = 2 * time.Second
 
 // Snapshot is the state that the loop last published. It is immutable. Readers compare its instants with the
 // clock, so a stuck loop cannot keep an endpoint at 200 past the lease.
-type snapshot struct {
-	at        hold.Instant
-	instances []instanceStatus
-	troubles  []string
+type Snapshot struct {
+	At        hold.Instant
+	Instances []InstanceStatus
+	Problems  []string
 }
 
 // InstanceStatus is the published state of one instance.
-type instanceStatus struct {
-	name   string
-	status hold.Status
-	until  hold.Instant  // lease expiry, if any
-	lease  time.Duration // of the pair's policy; 0: not known yet
-	ending bool          // fencing or a stop has begun
+type InstanceStatus struct {
+	Name     string
+	Status   hold.Status
+	Until    hold.Instant  // lease expiry, if any
+	Lease    time.Duration // of the pair's policy; 0: not known yet
+	Stopping bool          // fencing or a stop has begun
 
-	fence     string // level in force
-	fenceNote string // why no stronger one is
-	watchdog  bool
-	gate      string // where the instance's gate listens; empty: it has none
+	Fence     string // level in force
+	FenceNote string // why no stronger one is
+	Watchdog  bool
+	Gate      string // where the instance's gate listens; empty: it has none
 
-	peer   hold.Look    // the partner's latest report of its database
-	peerAt hold.Instant // when Peer was received; 0: never
+	Peer   hold.Look    // the partner's latest report of its database
+	PeerAt hold.Instant // when Peer was received; 0: never
 }
 
-// publish is called by the loop after every event.
-func (a *Agent) publish() {
+// publishStatus is called by the loop after every event.
+func (a *Agent) publishStatus() {
 	now := a.clock()
-	s := &snapshot{at: now, troubles: a.troubles()}
+	s := &Snapshot{At: now, Problems: a.listProblems()}
 	for _, i := range a.instances {
-		s.instances = append(s.instances, a.seen(i, now))
+		s.Instances = append(s.Instances, a.buildStatus(i, now))
 	}
 	a.status.Store(s)
 }
 
 // buildStatus is called by the loop.
-func (a *Agent) seen(i *instance, now hold.Instant) instanceStatus {
-	level, note := a.level(i)
-	st := instanceStatus{
-		name: i.name, fence: string(level), fenceNote: note, watchdog: a.watchdog.Limit() > 0,
-		gate: i.config.Gate.Listen, ending: i.closing.Load(), peer: i.peer.engine, peerAt: i.peer.at,
+func (a *Agent) buildStatus(i *instance, now hold.Instant) InstanceStatus {
+	level, note := a.fenceLevel(i)
+	st := InstanceStatus{
+		Name: i.name, Fence: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
+		Gate: i.config.Gate.Listen, Stopping: i.closing.Load(), Peer: i.peer.engine, PeerAt: i.peer.at,
 	}
 	if !i.managed {
-		st.status.Engine = i.warnings.withWarnings(i.lastSeen)
+		st.Status.Engine = i.warnings.withWarnings(i.lastSeen)
 		return st
 	}
-	st.status = i.shown(i.state.Status(now))
-	st.status.Engine = i.warnings.withWarnings(st.status.Engine)
-	st.until = now.Add(st.status.ServesFor)
-	st.lease = i.state.File.Timing.Lease
+	st.Status = i.balancerStatus(i.state.Status(now))
+	st.Status.Engine = i.warnings.withWarnings(st.Status.Engine)
+	st.Until = now.Add(st.Status.ServesFor)
+	st.Lease = i.state.File.Timing.Lease
 	return st
 }
 
 // publishStopping makes load balancers stop sending clients. The loop calls it before fencing or stopping, which
 // takes time. The next snapshot has the outcome.
-func (a *Agent) ending(instance string) {
+func (a *Agent) publishStopping(instance string) {
 	last := a.status.Load()
 	if last == nil {
 		return
 	}
 	next := *last
-	next.instances = slices.Clone(last.instances)
-	for k := range next.instances {
-		if next.instances[k].name == instance {
-			next.instances[k].ending = true
+	next.Instances = slices.Clone(last.Instances)
+	for k := range next.Instances {
+		if next.Instances[k].Name == instance {
+			next.Instances[k].Stopping = true
 		}
 	}
 	a.status.Store(&next)
 }
 
 // isFresh reports whether the loop has published recently.
-func (s *snapshot) fresh(now hold.Instant) bool { return now.Sub(s.at) <= staleAfter }
+func (s *Snapshot) isFresh(now hold.Instant) bool { return now.Sub(s.At) <= maxSnapshotAge }
 
 // findInstance returns the named instance. The name is optional if there is only one.
-func (s *snapshot) pick(name string) (st instanceStatus, bad string) {
-	if name == "" && len(s.instances) == 1 {
-		return s.instances[0], ""
+func (s *Snapshot) findInstance(name string) (st InstanceStatus, bad string) {
+	if name == "" && len(s.Instances) == 1 {
+		return s.Instances[0], ""
 	}
 	var names []string
-	for _, st := range s.instances {
-		if st.name == name {
+	for _, st := range s.Instances {
+		if st.Name == name {
 			return st, ""
 		}
-		names = append(names, st.name)
+		names = append(names, st.Name)
 	}
-	return instanceStatus{}, fmt.Sprintf("no instance %q here; ask with ?instance=NAME or /NAME/primary for one of: %s",
+	return InstanceStatus{}, fmt.Sprintf("no instance %q here; ask with ?instance=NAME or /NAME/primary for one of: %s",
 		name, strings.Join(names, ", "))
 }
 
 // remainingLease returns the time left on the write lease, or endless if no lease is needed.
-func (st instanceStatus) right(now hold.Instant) (left time.Duration, endless bool) {
-	if st.status.ServesFor < 0 {
+func (st InstanceStatus) remainingLease(now hold.Instant) (left time.Duration, endless bool) {
+	if st.Status.ServesFor < 0 {
 		return 0, true
 	}
-	return max(0, st.until.Sub(now)), false
+	return max(0, st.Until.Sub(now)), false
 }
 
 // StatusLine summarizes the snapshot for systemctl status.
-func (s *snapshot) line(now hold.Instant) string {
+func (s *Snapshot) StatusLine(now hold.Instant) string {
 	var parts []string
-	for _, st := range s.instances {
-		parts = append(parts, st.line(now))
+	for _, st := range s.Instances {
+		parts = append(parts, st.statusLine(now))
 	}
 	return strings.Join(parts, "; ")
 }
 
-func (st instanceStatus) line(now hold.Instant) string {
-	name := st.status.Name
+func (st InstanceStatus) statusLine(now hold.Instant) string {
+	name := st.Status.Name
 	if name == "" {
-		return "instance " + st.name + ": in no pair"
+		return "instance " + st.Name + ": in no pair"
 	}
 	switch {
-	case st.serving(now):
+	case st.IsServing(now):
 		lasts := "serves with a lease" // no duration, which would update systemd every second
-		if _, endless := st.right(now); endless {
+		if _, endless := st.remainingLease(now); endless {
 			lasts = "serves without end"
 		}
-		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.fence)
-	case st.follows():
+		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.Fence)
+	case st.isFollowing():
 		return name + ": mirror, follows"
-	case st.status.Primary:
+	case st.Status.Primary:
 		return name + ": recorded as primary, does not serve"
 	default:
 		return name + ": mirror, does not follow"

@@ -22,7 +22,7 @@ const maxHealthCheckAge = 3 * time.Second
 // hostWarnings are the warnings that the agent adds to an engine's. They are owned by the loop.
 type hostWarnings struct {
 	log         *slog.Logger
-	reach       *reach
+	reach       *partnerProbe
 	certificate *certificate.Own
 	file        memory.EpochFile
 	spawn       func(func())      // starts a goroutine that the instance waits for on close
@@ -37,7 +37,7 @@ type hostWarnings struct {
 func (h *hostWarnings) refreshWarnings(
 	ctx context.Context, managed bool, seen *hold.Look, started, now hold.Instant,
 ) bool {
-	h.list = h.reach.warnings()
+	h.list = h.reach.currentWarnings()
 	if text := h.certificate.Warning(); text != "" {
 		h.list = append(h.list, hold.Warning{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text})
 	}

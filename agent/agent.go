@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/agent/watchdog"
@@ -86,8 +87,8 @@ type Agent struct {
 
 	heartbeat heartbeatState // owned by the loop
 	peers     map[string]*partnerRequests
-	status    atomic.Pointer[Snapshot]
-	metrics   *Metrics
+	status    atomic.Pointer[httpapi.Snapshot]
+	metrics   *httpapi.Metrics
 	reg       *prometheus.Registry
 }
 
@@ -116,7 +117,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 			return fence.OpenKernel(ctx, o)
 		}
 	}
-	a.metrics = NewMetrics(a.reg)
+	a.metrics = httpapi.NewMetrics(a.reg)
 	var err error
 	if a.cert, err = certificate.Open(c, opts.Identity, a.log); err != nil {
 		return nil, err

@@ -32,8 +32,8 @@ type programRunner struct {
 
 // openPrograms loads the previous agent process's state. An interrupted program has unknown effects, so it is not
 // retried automatically.
-func openPrograms(ctx context.Context, c config.Config, file string, log *slog.Logger, told func()) *programRunner {
-	p := &programRunner{named: c.Programs, file: file, log: log, changed: told}
+func openPrograms(ctx context.Context, c config.Config, file string, log *slog.Logger, changed func()) *programRunner {
+	p := &programRunner{named: c.Programs, file: file, log: log, changed: changed}
 	var hooks []hook.Hook
 	for name, program := range c.Programs {
 		if program.Timeout == 0 {

@@ -1,46 +1,21 @@
 package agent
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/internal/admission"
 )
-
-// maxSnapshotAge is the age at which the endpoints stop trusting a snapshot.
-const maxSnapshotAge = 2 * time.Second
-
-// Snapshot is the state that the loop last published. It is immutable. Readers compare its instants with the
-// clock, so a stuck loop cannot keep an endpoint at 200 past the lease.
-type Snapshot struct {
-	At        hold.Instant
-	Instances []InstanceStatus
-	Problems  []string
-}
-
-// InstanceStatus is the published state of one instance.
-type InstanceStatus struct {
-	Name     string
-	Status   hold.Status
-	Until    hold.Instant  // lease expiry, if any
-	Lease    time.Duration // of the pair's policy; 0: not known yet
-	Stopping bool          // fencing or a stop has begun
-
-	Fence     string // level in force
-	FenceNote string // why no stronger one is
-	Watchdog  bool
-	Gate      string // where the instance's gate listens; empty: it has none
-
-	Peer   hold.Look    // the partner's latest report of its database
-	PeerAt hold.Instant // when Peer was received; 0: never
-}
 
 // publishStatus is called by the loop after every event.
 func (a *Agent) publishStatus() {
 	now := a.clock()
-	s := &Snapshot{At: now, Problems: a.listProblems()}
+	s := &httpapi.Snapshot{At: now, Problems: a.listProblems()}
 	for _, i := range a.instances {
 		s.Instances = append(s.Instances, a.buildStatus(i, now))
 	}
@@ -48,9 +23,9 @@ func (a *Agent) publishStatus() {
 }
 
 // buildStatus is called by the loop.
-func (a *Agent) buildStatus(i *instance, now hold.Instant) InstanceStatus {
+func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatus {
 	level, note := a.fenceLevel(i)
-	st := InstanceStatus{
+	st := httpapi.InstanceStatus{
 		Name: i.name, Fence: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
 		Gate: i.config.Gate.Listen, Stopping: i.closing.Load(), Peer: i.peer.engine, PeerAt: i.peer.at,
 	}
@@ -82,59 +57,44 @@ func (a *Agent) publishStopping(instance string) {
 	a.status.Store(&next)
 }
 
-// isFresh reports whether the loop has published recently.
-func (s *Snapshot) isFresh(now hold.Instant) bool { return now.Sub(s.At) <= maxSnapshotAge }
+// Shown is what RoleEndpoints shows of one instance.
+type Shown struct {
+	hold.Status
+	Partner hold.Look // the partner's latest report of its database
+}
 
-// findInstance returns the named instance. The name is optional if there is only one.
-func (s *Snapshot) findInstance(name string) (st InstanceStatus, bad string) {
-	if name == "" && len(s.Instances) == 1 {
-		return s.Instances[0], ""
-	}
-	var names []string
-	for _, st := range s.Instances {
-		if st.Name == name {
-			return st, ""
+// RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
+// balancer's configuration. look is called for each request.
+func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http.Handler {
+	return httpapi.RoleHandler(clock, func() *httpapi.Snapshot {
+		s := &httpapi.Snapshot{At: clock()}
+		for name, shown := range look() {
+			s.Instances = append(s.Instances, httpapi.InstanceStatus{
+				Name: name, Status: shown.Status, Until: s.At.Add(shown.ServesFor), Peer: shown.Partner, PeerAt: s.At,
+			})
 		}
-		names = append(names, st.Name)
-	}
-	return InstanceStatus{}, fmt.Sprintf("no instance %q here; ask with ?instance=NAME or /NAME/primary for one of: %s",
-		name, strings.Join(names, ", "))
+		return s
+	})
 }
 
-// remainingLease returns the time left on the write lease, or endless if no lease is needed.
-func (st InstanceStatus) remainingLease(now hold.Instant) (left time.Duration, endless bool) {
-	if st.Status.ServesFor < 0 {
-		return 0, true
+func (a *Agent) serveHTTP(ctx context.Context) error {
+	if a.config.HTTP.Listen == "" {
+		return nil
 	}
-	return max(0, st.Until.Sub(now)), false
-}
-
-// StatusLine summarizes the snapshot for systemctl status.
-func (s *Snapshot) StatusLine(now hold.Instant) string {
-	var parts []string
-	for _, st := range s.Instances {
-		parts = append(parts, st.statusLine(now))
+	listener, err := a.opts.Listen(a.config.HTTP.Listen)
+	if err != nil {
+		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
-	return strings.Join(parts, "; ")
-}
-
-func (st InstanceStatus) statusLine(now hold.Instant) string {
-	name := st.Status.Name
-	if name == "" {
-		return "instance " + st.Name + ": in no pair"
-	}
-	switch {
-	case st.IsServing(now):
-		lasts := "serves with a lease" // no duration, which would update systemd every second
-		if _, endless := st.remainingLease(now); endless {
-			lasts = "serves without end"
+	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
+	server := admission.NewWeb(httpapi.Handler(a.clock, a.status.Load, a.reg), a.metrics.CountRejection, a.log)
+	a.background.Go(func() {
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			a.exitOnError(ctx, "http", err)
 		}
-		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.Fence)
-	case st.isFollowing():
-		return name + ": mirror, follows"
-	case st.Status.Primary:
-		return name + ": recorded as primary, does not serve"
-	default:
-		return name + ": mirror, does not follow"
-	}
+	})
+	a.background.Go(func() {
+		<-ctx.Done()
+		_ = server.Close()
+	})
+	return nil
 }

@@ -35,8 +35,8 @@ type settingsSync struct {
 	runID string // of the database process that was seen last
 }
 
-func newSettingsSync(eng engine.Engine, log *slog.Logger, told func()) *settingsSync {
-	s := &settingsSync{kind: eng.Kind(), log: log, wake: make(chan struct{}, 1), changed: told}
+func newSettingsSync(eng engine.Engine, log *slog.Logger, changed func()) *settingsSync {
+	s := &settingsSync{kind: eng.Kind(), log: log, wake: make(chan struct{}, 1), changed: changed}
 	s.engine, _ = eng.(engine.Sharer)
 	return s
 }

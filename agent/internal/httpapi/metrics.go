@@ -1,4 +1,4 @@
-package agent
+package httpapi
 
 import (
 	"math"
@@ -21,6 +21,7 @@ type Metrics struct {
 	rejected   *prometheus.CounterVec
 }
 
+// NewMetrics creates and registers the counters.
 func NewMetrics(reg *prometheus.Registry) *Metrics {
 	m := &Metrics{
 		Heartbeats: prometheus.NewCounter(prometheus.CounterOpts{
@@ -46,6 +47,7 @@ func NewMetrics(reg *prometheus.Registry) *Metrics {
 	return m
 }
 
+// CountRejection counts a rejected or throttled connection or request.
 func (m *Metrics) CountRejection(reason string) { m.rejected.WithLabelValues(reason).Inc() }
 
 // Counters exports the counts of the watchdog, the hook runner and the kernel fence.
@@ -76,13 +78,13 @@ type statusMetrics struct {
 	serving, following, epoch, right, fence, watchdog, warning, warnings, lag *prometheus.Desc
 }
 
-func newStatusMetrics(clock func() hold.Instant, look func() *Snapshot) *statusMetrics {
+func newStatusMetrics(clock func() hold.Instant, load func() *Snapshot) *statusMetrics {
 	// Prometheus renames our instance label to exported_instance. The label stays for existing queries.
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("witness_agent_"+name, help, append([]string{"instance", "instance_name"}, labels...), nil)
 	}
 	return &statusMetrics{
-		clock: clock, load: look,
+		clock: clock, load: load,
 		serving:   desc("serving", "1 if clients may write here as primary."),
 		following: desc("following", "1 if the mirror receives changes."),
 		epoch:     desc("epoch", "Highest epoch seen."),

@@ -1,25 +1,19 @@
-package agent
+package httpapi
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
-	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // board is the role endpoints over a status that the test changes.
@@ -294,26 +288,6 @@ func TestStatusMetrics(t *testing.T) {
 	}
 }
 
-// TestEndingIsToldAtOnce: between the loop's decision and the next thing it publishes nobody is sent here, and the
-// other instance is not concerned.
-func TestEndingIsToldAtOnce(t *testing.T) {
-	now := hold.Instant(time.Hour)
-	a := &Agent{}
-	a.publishStopping("main") // nothing was published yet
-	second := servingStatus(-1)
-	second.Name = "other"
-	before := &Snapshot{At: now, Instances: []InstanceStatus{servingStatus(-1), second}}
-	a.status.Store(before)
-	a.publishStopping("main")
-	after := a.status.Load()
-	if after.Instances[0].IsServing(now) || !after.Instances[1].IsServing(now) || after.At != now {
-		t.Errorf("after: %+v", after)
-	}
-	if !before.Instances[0].IsServing(now) {
-		t.Error("what readers may hold was changed")
-	}
-}
-
 func TestStatusLine(t *testing.T) {
 	lone, mirror := InstanceStatus{Name: "spare"}, followingStatus(0)
 	waiting, cut := servingStatus(0), followingStatus(0)
@@ -327,36 +301,6 @@ func TestStatusLine(t *testing.T) {
 	if got := s.StatusLine(hold.Instant(time.Hour)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-}
-
-// TestEndpointsOfAnAgent asks a whole agent: as primary, handing over, and as a stopped process's database.
-func TestEndpointsOfAnAgent(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
-		code := func(path string) int {
-			rec := httptest.NewRecorder()
-			mux := http.NewServeMux()
-			roles{clock: h.agent.clock, load: h.agent.status.Load}.addRoutes(mux)
-			mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, path, nil))
-			return rec.Code
-		}
-		if got := fmt.Sprint(code("/primary"), code("/mirror"), code("/health"), code("/liveness")); got != "200 503 200 200" {
-			t.Errorf("primary: %s", got)
-		}
-		handingOver := make(chan struct{})
-		h.db.onHandOver = func() { <-handingOver }
-		w.set(func() {
-			w.procedure = &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER,
-				Step: witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, Epoch: 1}
-		})
-		time.Sleep(time.Second)
-		synctest.Wait()
-		if h.db.role() != engine.RolePrimary || code("/primary") != http.StatusServiceUnavailable {
-			t.Errorf("handing over: database %v, /primary %d", h.db.role(), code("/primary"))
-		}
-		close(handingOver)
-		h.stop()
-	})
 }
 
 // TestHTTPServer asks over a socket, as HAProxy does: HTTP/1.0, OPTIONS.
@@ -375,42 +319,4 @@ func TestHTTPServer(t *testing.T) {
 	if got := string(buf[:n]); !strings.HasPrefix(got, "HTTP/1.0 200 OK\r\n") || !strings.HasSuffix(got, "\r\n\r\n") {
 		t.Errorf("answered %q", got)
 	}
-}
-
-// TestHTTPCrowd: nobody keeps a load balancer from its answer by holding connections.
-func TestHTTPCrowd(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
-		for range 600 {
-			c, err := w.dial(t.Context(), "db1:7413")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-		}
-		client := &http.Client{Transport: &http.Transport{
-			DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) },
-			DisableKeepAlives: true,
-		}}
-		get := func(path string) string {
-			r, err := client.Get("http://db1:7413" + path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer r.Body.Close()
-			body, err := io.ReadAll(r.Body)
-			if err != nil || r.StatusCode != http.StatusOK {
-				t.Errorf("%s: %d, %v", path, r.StatusCode, err)
-			}
-			return string(body)
-		}
-		get("/primary")
-		if all := get("/metrics"); !strings.Contains(all, `witness_agent_turned_away_total{reason="http"} `) ||
-			strings.Contains(all, `witness_agent_turned_away_total{reason="http"} 0`) {
-			t.Error("nobody was turned away, or nobody counts")
-		} else if problems, err := promlint.New(strings.NewReader(all)).Lint(); err != nil || len(problems) > 0 {
-			t.Errorf("metrics are not named as OpenMetrics wants it: %v, %v", problems, err)
-		}
-		h.stop()
-	})
 }

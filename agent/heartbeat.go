@@ -167,7 +167,8 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 		level, note := a.fenceLevel(i)
 		r := link.PairReport{
 			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(), Drill: i.drill.Say(),
+			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(),
+			Drill: i.drill.Say(),
 			Program: a.programs.currentState(),
 		}
 		r.Engine = i.state.Report(now).Engine

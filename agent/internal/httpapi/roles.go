@@ -1,20 +1,14 @@
-package agent
+package httpapi
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"net/http"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/admission"
 )
 
-// isServing reports whether clients may write here: the lease is valid, the database runs as the epoch's primary,
+// IsServing reports whether clients may write here: the lease is valid, the database runs as the epoch's primary,
 // and no handover or fencing has begun.
 func (st InstanceStatus) IsServing(now hold.Instant) bool {
 	left, endless := st.remainingLease(now)
@@ -170,58 +164,10 @@ func (st InstanceStatus) buildPage(now hold.Instant, snap *Snapshot) page {
 	return p
 }
 
-// Shown is what RoleEndpoints shows of one instance.
-type Shown struct {
-	hold.Status
-	Partner hold.Look // the partner's latest report of its database
-}
-
-// RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
-// balancer's configuration. look is called for each request.
-func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http.Handler {
-	mux := http.NewServeMux()
-	roles{clock: clock, load: func() *Snapshot {
-		s := &Snapshot{At: clock()}
-		for name, shown := range look() {
-			s.Instances = append(s.Instances, InstanceStatus{
-				Name: name, Status: shown.Status, Until: s.At.Add(shown.ServesFor), Peer: shown.Partner, PeerAt: s.At,
-			})
-		}
-		return s
-	}}.addRoutes(mux)
-	return disableCaching(mux)
-}
-
 // disableCaching keeps HTTP caches from serving a stale role.
 func disableCaching(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		h.ServeHTTP(w, r)
 	})
-}
-
-func (a *Agent) serveHTTP(ctx context.Context) error {
-	if a.config.HTTP.Listen == "" {
-		return nil
-	}
-	listener, err := a.opts.Listen(a.config.HTTP.Listen)
-	if err != nil {
-		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
-	}
-	a.reg.MustRegister(newStatusMetrics(a.clock, a.status.Load))
-	a.reg.MustRegister(Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
-	mux := http.NewServeMux()
-	roles{clock: a.clock, load: a.status.Load}.addRoutes(mux)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(a.reg, promhttp.HandlerOpts{}))
-	server := admission.NewWeb(disableCaching(mux), a.metrics.CountRejection, a.log)
-	a.background.Go(func() {
-		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			a.exitOnError(ctx, "http", err)
-		}
-	})
-	a.background.Go(func() {
-		<-ctx.Done()
-		_ = server.Close()
-	})
-	return nil
 }

@@ -1,0 +1,94 @@
+package httpapi
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// maxSnapshotAge is the age at which the endpoints stop trusting a snapshot.
+const maxSnapshotAge = 2 * time.Second
+
+// Snapshot is the state that the loop last published. It is immutable. Readers compare its instants with the
+// clock, so a stuck loop cannot keep an endpoint at 200 past the lease.
+type Snapshot struct {
+	At        hold.Instant
+	Instances []InstanceStatus
+	Problems  []string
+}
+
+// InstanceStatus is the published state of one instance.
+type InstanceStatus struct {
+	Name     string
+	Status   hold.Status
+	Until    hold.Instant  // lease expiry, if any
+	Lease    time.Duration // of the pair's policy; 0: not known yet
+	Stopping bool          // fencing or a stop has begun
+
+	Fence     string // level in force
+	FenceNote string // why no stronger one is
+	Watchdog  bool
+	Gate      string // where the instance's gate listens; empty: it has none
+
+	Peer   hold.Look    // the partner's latest report of its database
+	PeerAt hold.Instant // when Peer was received; 0: never
+}
+
+// isFresh reports whether the loop has published recently.
+func (s *Snapshot) isFresh(now hold.Instant) bool { return now.Sub(s.At) <= maxSnapshotAge }
+
+// findInstance returns the named instance. The name is optional if there is only one.
+func (s *Snapshot) findInstance(name string) (st InstanceStatus, bad string) {
+	if name == "" && len(s.Instances) == 1 {
+		return s.Instances[0], ""
+	}
+	var names []string
+	for _, st := range s.Instances {
+		if st.Name == name {
+			return st, ""
+		}
+		names = append(names, st.Name)
+	}
+	return InstanceStatus{}, fmt.Sprintf("no instance %q here; ask with ?instance=NAME or /NAME/primary for one of: %s",
+		name, strings.Join(names, ", "))
+}
+
+// remainingLease returns the time left on the write lease, or endless if no lease is needed.
+func (st InstanceStatus) remainingLease(now hold.Instant) (left time.Duration, endless bool) {
+	if st.Status.ServesFor < 0 {
+		return 0, true
+	}
+	return max(0, st.Until.Sub(now)), false
+}
+
+// StatusLine summarizes the snapshot for systemctl status.
+func (s *Snapshot) StatusLine(now hold.Instant) string {
+	var parts []string
+	for _, st := range s.Instances {
+		parts = append(parts, st.statusLine(now))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (st InstanceStatus) statusLine(now hold.Instant) string {
+	name := st.Status.Name
+	if name == "" {
+		return "instance " + st.Name + ": in no pair"
+	}
+	switch {
+	case st.IsServing(now):
+		lasts := "serves with a lease" // no duration, which would update systemd every second
+		if _, endless := st.remainingLease(now); endless {
+			lasts = "serves without end"
+		}
+		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.Fence)
+	case st.isFollowing():
+		return name + ": mirror, follows"
+	case st.Status.Primary:
+		return name + ": recorded as primary, does not serve"
+	default:
+		return name + ": mirror, does not follow"
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -61,7 +60,7 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 		i.enterStage(stopping)
 		return nil
 	}
-	if e := i.config.Engine; e != config.EnginePostgres && e != config.EngineMariaDB {
+	if !i.config.Spec().CallsBeforeStop {
 		if err := stops(); err != nil {
 			return false, err
 		}

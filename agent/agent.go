@@ -24,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -55,7 +55,7 @@ type Agent struct {
 	opts        Options
 	clock       func() hold.Instant
 	log         *slog.Logger
-	store       memory.Memory
+	store       state.Memory
 	id          string // of the state directory; it never changes
 	start       string // of this start
 	incarnation string // of this boot of this machine
@@ -98,7 +98,7 @@ var ErrUnsafe = errors.New("agent cannot keep its promises")
 // New prepares an agent: directories, identity and engines. Nothing is started yet.
 func New(c config.Config, opts Options) (*Agent, error) {
 	a := &Agent{
-		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, store: memory.In(c.StateDir, c.RunDir),
+		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, store: state.In(c.StateDir, c.RunDir),
 		start: rand.Text(), place: c.Place.Texts(), events: make(chan event, 1024),
 		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*partnerRequests{},
 		reg: prometheus.NewRegistry(),

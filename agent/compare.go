@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 // compareInterval is how often the partner's configuration is polled. An unchanged one costs a few hundred bytes.
@@ -22,7 +22,7 @@ type comparer struct {
 
 type comparedInstance struct {
 	engine engine.Engine
-	file   memory.EpochFile
+	file   state.EpochFile
 	log    *slog.Logger
 }
 

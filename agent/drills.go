@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 // maxDrillSilence caps the outage that the witness can request.
@@ -22,8 +22,8 @@ type drillParticipant struct {
 	host        string
 	engine      engine.Engine
 	log         *slog.Logger
-	silenceFile memory.SilenceFile
-	silence     memory.Silence // the latest that a drill has requested
+	silenceFile state.SilenceFile
+	silence     state.Silence // the latest that a drill has requested
 }
 
 // applyOrder carries out the drill order in the witness's answer.
@@ -42,7 +42,7 @@ func (d *drillParticipant) beginSilence(ctx context.Context, o drill.Order, now 
 	if d.silence.Drill == o.Drill {
 		return // only once per drill
 	}
-	s := memory.Silence{Drill: o.Drill, Until: now.Add(min(o.Silence, maxDrillSilence))}
+	s := state.Silence{Drill: o.Drill, Until: now.Add(min(o.Silence, maxDrillSilence))}
 	if err := d.silenceFile.Write(s); err != nil {
 		d.log.WarnContext(ctx, "cannot take part in the drill", "drill", o.Drill, "error", err)
 		return

@@ -7,14 +7,14 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 // formerMirror keeps a copy stopped after it has left its pair. Such a copy receives no changes, but clients that
 // prefer a standby would still read from it. It is safe for all goroutines.
 type formerMirror struct {
 	engine engine.Retirer // nil: the engine's mirrors keep replicating without the agent
-	file   memory.RetiredFile
+	file   state.RetiredFile
 	log    *slog.Logger
 	wake   chan struct{}
 
@@ -25,7 +25,7 @@ type formerMirror struct {
 	cancel  context.CancelFunc // of the stop under way
 }
 
-func newFormerMirror(eng engine.Engine, file memory.RetiredFile, log *slog.Logger) *formerMirror {
+func newFormerMirror(eng engine.Engine, file state.RetiredFile, log *slog.Logger) *formerMirror {
 	f := &formerMirror{file: file, log: log, wake: make(chan struct{}, 1)}
 	f.engine, _ = eng.(engine.Retirer)
 	return f

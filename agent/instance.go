@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/memory"
 	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/vip"
 )
 
@@ -38,8 +38,8 @@ type instance struct {
 	shared *settingsSync   // goroutine-safe
 	former *formerMirror   // goroutine-safe
 	units  *packageUnits   // goroutine-safe
-	file   memory.EpochFile
-	mark   memory.MarkFile
+	file   state.EpochFile
+	mark   state.MarkFile
 	log    *slog.Logger
 	post   func(name string, ev hold.Event) // from any goroutine into the loop
 	// postAndWait is like post, but returns after the loop has handled the event.

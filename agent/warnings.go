@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 // maxHealthCheckAge is how long the last successful health check counts. It leaves time for the loop to wake up and
@@ -24,7 +24,7 @@ type hostWarnings struct {
 	log         *slog.Logger
 	reach       *partnerProbe
 	certificate *certificate.Own
-	file        memory.EpochFile
+	file        state.EpochFile
 	spawn       func(func())      // starts a goroutine that the instance waits for on close
 	stateDir    emergency.Monitor // checks that the epoch file can be saved
 

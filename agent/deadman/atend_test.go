@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -42,9 +42,9 @@ func (e *endEngine) Fence(context.Context) error {
 func (e *endEngine) Close() error { return nil }
 
 // oneInstance is a host with one database, and what its agent remembers.
-func oneInstance(dir string) (config.Config, memory.Memory) {
+func oneInstance(dir string) (config.Config, state.Memory) {
 	c := config.Config{Host: "a", StateDir: dir, RunDir: dir, Instances: []config.Instance{{Name: "db", Engine: "demo"}}}
-	return c, memory.In(dir, dir)
+	return c, state.In(dir, dir)
 }
 
 func TestAtEnd(t *testing.T) {

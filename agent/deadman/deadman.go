@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -29,7 +29,7 @@ type Options struct {
 type host struct {
 	Options
 	config config.Config
-	memory memory.Memory
+	memory state.Memory
 }
 
 func newHost(c config.Config, o Options) host {
@@ -39,7 +39,7 @@ func newHost(c config.Config, o Options) host {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return host{Options: o, config: c, memory: memory.In(c.StateDir, c.RunDir)}
+	return host{Options: o, config: c, memory: state.In(c.StateDir, c.RunDir)}
 }
 
 const (

@@ -1,4 +1,4 @@
-package memory
+package state
 
 import (
 	"crypto/rand"

@@ -1,7 +1,7 @@
-// Package memory is what an agent must not forget: in the state directory each instance's epoch file (rule R7) and who
+// Package state is what an agent must not forget: in the state directory each instance's epoch file (rule R7) and who
 // this agent is, in the run directory until when clients may be in (rule R10). The agent writes it; what runs beside
 // it, or after its end, reads the same.
-package memory
+package state
 
 import (
 	"crypto/rand"

@@ -1,4 +1,4 @@
-package memory
+package state
 
 import (
 	"flag"
@@ -17,7 +17,7 @@ var add = flag.String("add", "", "write golden epoch files of this release into 
 // there as this, for they are what is on the hosts of those who upgrade, and an agent that took one for another
 // would forget a promise. They are only ever added, never changed or removed:
 //
-//	go test ./agent/memory -run TestGoldenEpochFiles -add v2
+//	go test ./agent/state -run TestGoldenEpochFiles -add v2
 func goldenFiles() map[string]hold.File {
 	primary := hold.File{
 		Pair: "2f0c1a52-6c1b-4d4e-9c55-0c8f3a7f1b11", Name: "payroll", Epoch: 7, Primary: "db1", Mirror: "db2",
@@ -42,8 +42,8 @@ func goldenFiles() map[string]hold.File {
 
 func TestGoldenEpochFiles(t *testing.T) {
 	if *add != "" {
-		dir := filepath.Join("testdata", *add)
-		if err := os.MkdirAll("testdata", 0o755); err != nil {
+		dir := filepath.Join("../memory/testdata", *add)
+		if err := os.MkdirAll("../memory/testdata", 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -55,7 +55,7 @@ func TestGoldenEpochFiles(t *testing.T) {
 			}
 		}
 	}
-	all, err := filepath.Glob("testdata/v*/*.epoch")
+	all, err := filepath.Glob("../memory/testdata/v*/*.epoch")
 	if err != nil || len(all) == 0 {
 		t.Fatalf("no golden files (%v)", err)
 	}

@@ -192,7 +192,7 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	if why != nil {
 		note = "kernel: " + engine.OneLine(why.Error())
 	}
-	if i.config.Spec().WantsExclusiveGate && !i.config.Gate.Exclusive {
+	if i.wantsExclusiveGate && !i.config.Gate.Exclusive {
 		note += "; without it a former primary serves clients from its start until it has reached its partner"
 	}
 	if i.config.Gate.Exclusive && a.config.Fence.Level != config.FenceEngine {

@@ -80,6 +80,8 @@ type instance struct {
 	hooks     hookNotifier
 	drill     drillParticipant
 	stopOrder stopOrder
+
+	wantsExclusiveGate bool // cached, because every loop iteration needs it
 }
 
 // openInstance reads the files and starts the instance's goroutines.
@@ -97,6 +99,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		},
 	}
 	a.initComponents(i)
+	i.wantsExclusiveGate = c.Spec().WantsExclusiveGate
 	file, known, err := i.file.Load()
 	if err != nil {
 		return nil, err

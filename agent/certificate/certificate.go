@@ -1,6 +1,5 @@
-// Package certificate looks after this host's own certificate: its first one, for a token ([Enroll]), and while an
-// agent runs its next ones, and what an operator should mend about it ([Own]). No right to serve rests on it before a
-// connection is made anew.
+// Package certificate manages this host's certificate: enrollment with a token ([Enroll]), and renewal and
+// warnings while the agent runs ([Own]). A bad certificate affects leases only when a connection is reopened.
 package certificate
 
 import (
@@ -18,21 +17,21 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// lookAtFiles is how soon replaced certificates, and newly revoked ones, are in force.
+// reloadInterval is how soon replaced certificates and new revocations take effect.
 const lookAtFiles = 2 * time.Second
 
 // Own is the certificate of the host that an agent runs on.
 type Own struct {
 	Config   config.Config
-	Identity *identity.Keeper // nil: started with --insecure, so that nobody proves anything
+	Identity *identity.Keeper // nil with --insecure
 	Log      *slog.Logger
-	Nodes    func() []string // where the witness's nodes are, for a renewal
+	Nodes    func() []string // returns the witness endpoints, for renewal
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 
 	warning atomic.Pointer[string]
 }
 
-// Open reads who this host is, unless that is known already. The name in the certificate is the one that counts.
+// Open loads the host's identity, unless known is given. The name in the certificate is authoritative.
 func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, error) {
 	o := &Own{Config: c, Identity: known, Log: log}
 	if c.Insecure {
@@ -48,7 +47,7 @@ func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, erro
 	return o, c.IsOf(o.Identity)
 }
 
-// Warning is what an operator should mend about the certificate although the host does its part; empty if nothing.
+// Warning returns a certificate problem that an operator should fix, or "" if there is none.
 func (o *Own) Warning() string {
 	if text := o.warning.Load(); text != nil {
 		return *text
@@ -56,7 +55,7 @@ func (o *Own) Warning() string {
 	return ""
 }
 
-// Keep takes replaced files in, renews the certificate and speaks up in time, until ctx ends.
+// Keep reloads replaced files, renews the certificate and warns before expiry, until ctx is canceled.
 func (o *Own) Keep(ctx context.Context) {
 	if o.Config.Insecure {
 		return
@@ -69,7 +68,7 @@ func (o *Own) Keep(ctx context.Context) {
 	all.Wait()
 }
 
-// Gauges are for alerts.
+// Gauges returns the certificate metrics for alerting.
 func (o *Own) Gauges() []prometheus.Collector {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "witness_agent_" + name, Help: help}, value)
@@ -83,12 +82,12 @@ func (o *Own) Gauges() []prometheus.Collector {
 		})
 	}
 	all := []prometheus.Collector{
-		flag("insecure", "1 if it was started with --insecure, and obeys anybody who reaches it.",
+		flag("insecure", "1 if started with --insecure, so that peers are not authenticated.",
 			func() bool { return o.Config.Insecure }),
 	}
 	if k := o.Identity; !o.Config.Insecure {
 		all = append(all,
-			gauge("certificate_expires_seconds", "When the certificate of this host runs out, in seconds since 1970.",
+			gauge("certificate_expires_seconds", "When the certificate of this host expires, in seconds since 1970.",
 				func() float64 { return float64(k.Expires().Unix()) }),
 			gauge("certificate_renew_by_seconds", "When that certificate should have been replaced, in seconds since 1970.",
 				func() float64 { return float64(k.RenewBy().Unix()) }),
@@ -97,7 +96,7 @@ func (o *Own) Gauges() []prometheus.Collector {
 				func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.Expires }) }),
 			gauge("ca_renew_by_seconds", "When warnings about that CA certificate begin, in seconds since 1970; 0: not known.",
 				func() float64 { return caTime(k, func(ca identity.CAExpiry) time.Time { return ca.RenewBy }) }),
-			flag("certificate_trouble", "1 if the certificate's files, as they lie there, are not all in force: see pair show.",
+			flag("certificate_trouble", "1 if the certificate files on disk could not all be loaded: see pair show.",
 				k.Broken))
 	}
 	return all

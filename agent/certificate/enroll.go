@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// Enroll gets this host's first certificate with a token, and writes it, its key and the authorities' certificates
-// where the configuration says. What is there already is not replaced.
+// Enroll obtains this host's first certificate with a token. It writes the certificate, the key and the CA
+// certificates to the configured paths, and never replaces an existing file.
 func Enroll(ctx context.Context, c config.Config, token string) (identity.Identity, error) {
 	var who identity.Identity
 	t, err := identity.ParseToken(token)
@@ -55,14 +55,14 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 		if !trusted {
 			left = append(left, safefile.Remove(c.TLS.CA))
 		}
-		return who, errors.Join(fmt.Errorf("enroll: %w; the token is used up: when that is mended, make a new one", err),
+		return who, errors.Join(fmt.Errorf("enroll: %w; the token is used up: fix the cause, then create a new token", err),
 			errors.Join(left...))
 	}
 	return who, nil
 }
 
-// makeRoom looks whether what a token is spent for can be written afterwards. trusted: the authorities are here
-// already, as they are when a host enrolls again.
+// checkWritable verifies, before the token is spent, that the files can be written. trusted means that the CA
+// file already exists, as when a host enrolls again.
 func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 	there := func(path string) bool {
 		_, err := os.Stat(path)
@@ -72,14 +72,14 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 	case there(c.TLS.Cert):
 		return false, fmt.Errorf("%s is there already: keep it, or move key and certificate away", c.TLS.Cert)
 	case there(c.TLS.Key):
-		return false, fmt.Errorf("the key %s is there already, without a certificate, as an enrolment leaves it that was "+
-			"broken off: remove it", c.TLS.Key)
+		return false, fmt.Errorf("the key %s is there already, without a certificate, probably from an interrupted "+
+			"enrollment: remove it", c.TLS.Key)
 	}
 	raw, err := textfile.ReadRaw(c.TLS.CA)
 	trusted = err == nil
 	switch {
 	case trusted && !includes(raw, t):
-		return false, fmt.Errorf("%s does not hold the authority that the token names: move it away", c.TLS.CA)
+		return false, fmt.Errorf("%s does not contain the CA that the token names: move it away", c.TLS.CA)
 	case !trusted && !errors.Is(err, fs.ErrNotExist):
 		return false, err
 	}
@@ -96,19 +96,19 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 	return trusted, nil
 }
 
-// roomForFile is more than a certificate needs, or a few authorities.
+// probeFileSize exceeds the size of a certificate or of a small CA bundle.
 const roomForFile = 64 << 10
 
-// takeIn writes what the witness has sent.
+// installCertificate writes and verifies the files that the witness sent.
 func takeIn(
 	c config.Config, t identity.Token, certificate, authorities []byte, trusted bool,
 ) (who identity.Identity, err error) {
 	if !trusted {
 		if !includes(authorities, t) {
-			return who, errors.New("the witness has sent other authorities than the one that the token names")
+			return who, errors.New("the witness did not send the CA that the token names")
 		}
 		if err := safefile.Replace(c.TLS.CA, authorities, true); err != nil {
-			return who, fmt.Errorf("write the authorities: %w", err)
+			return who, fmt.Errorf("write the CA certificates: %w", err)
 		}
 	}
 	if err := safefile.Replace(c.TLS.Cert, certificate, true); err != nil {
@@ -116,12 +116,12 @@ func takeIn(
 	}
 	k, err := identity.Open(c.TLS, identity.Host, nil)
 	if err != nil {
-		return who, fmt.Errorf("the witness has sent what cannot be used: %w", err)
+		return who, fmt.Errorf("the certificate from the witness cannot be used: %w", err)
 	}
 	return k.Self(), c.IsOf(k)
 }
 
-// includes says whether a list of certificates (PEM) holds that of the authority that a token names.
+// containsCA reports whether a PEM bundle contains the CA that the token names.
 func includes(authorities []byte, t identity.Token) bool {
 	for block, rest := pem.Decode(authorities); block != nil; block, rest = pem.Decode(rest) {
 		if sha256.Sum256(block.Bytes) == t.Authority {

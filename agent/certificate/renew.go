@@ -15,32 +15,31 @@ import (
 )
 
 const (
-	// renewEvery is about how soon an agent asks again for its next certificate, from two thirds of the present one on.
+	// renewInterval is the mean time between renewal attempts, which begin at two thirds of the lifetime.
 	renewEvery = 10 * time.Minute
-	// renewSeldom is the same where the witness signs nothing, so that somebody has to make the next one.
+	// noCARetryInterval applies instead if the witness has no CA, so that certificates are issued manually.
 	renewSeldom = 24 * time.Hour
-	// tellRenewal is how many renewals fail until that is told again.
+	// failuresPerLog is the number of failed renewals per log message.
 	tellRenewal = 100
-	// renewSpread is over how long the renewals of many hosts are spread.
+	// renewSpread is the maximum jitter of the first attempt.
 	renewSpread = 24 * time.Hour
-	// renewTime bounds one try.
+	// renewTimeout bounds one attempt.
 	renewTime = time.Minute
 )
 
-// keepRenewed asks for the next certificate when two thirds of the present one are over, where the witness's own
-// authority signed it. The key stays: only one file is replaced, so that there is no instant at which key and
-// certificate do not fit.
+// keepRenewed renews a certificate from the witness's CA after two thirds of its lifetime. The key is reused, so
+// only one file is replaced and key and certificate always match.
 func (o *Own) keepRenewed(ctx context.Context) {
 	k, failed, chance := o.Identity, 0, rand.Float64()
 	for {
 		wait := renewEvery/2 + rand.N(renewEvery)
 		due, ok := k.Renewable()
-		// Hosts that were enrolled at one time are not to come back at one time.
+		// Jitter keeps hosts that enrolled together from renewing together.
 		spread := min(renewSpread, k.Expires().Sub(due)/8)
 		if ok && identity.Due(due.Add(time.Duration(chance*float64(spread)))) {
 			err := o.renew(ctx)
 			if err != nil && (failed%tellRenewal == 0 || errors.Is(err, errDiscarded)) {
-				o.Log.WarnContext(ctx, "certificate not renewed; it is tried again", "expires", k.Expires(), "error", err)
+				o.Log.WarnContext(ctx, "certificate not renewed; retrying", "expires", k.Expires(), "error", err)
 			}
 			if failed++; err == nil {
 				failed = 0
@@ -58,8 +57,8 @@ func (o *Own) keepRenewed(ctx context.Context) {
 // errDiscarded: a certificate was signed, and is not used.
 var errDiscarded = errors.New("the renewed one is discarded")
 
-// renew leaves a certificate or a key alone that somebody has put there, also while the witness was being asked: over
-// another key's certificate the renewed one would keep the next start of the agent from coming up.
+// renewOnce never overwrites a manually installed certificate or key, even one installed during the request. A
+// certificate that does not match the key would prevent the agent's next start.
 func (o *Own) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewTime)
 	defer cancel()

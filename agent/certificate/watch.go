@@ -12,21 +12,21 @@ import (
 // DateFormat is for certificates' dates.
 const DateFormat = "2006-01-02 15:04 MST"
 
-// watch speaks up in time: open connections outlive the end of a certificate, and bad files, so that the
-// harm comes with the next start of the agent, or of the nodes, and is an outage then.
+// watchExpiry warns early. Open connections survive an expired certificate or bad files, so the outage would only
+// come with the next restart of the agent or the nodes.
 func (o *Own) watch(ctx context.Context) {
 	k := o.Identity
-	var told time.Time // the end of the certificate that was last told to be over
+	var told time.Time // the expiry that was last logged
 	for {
 		end := k.Expires()
 		text := Warning(k)
 		_, renewed := k.Renewable()
 		switch {
 		case text != "" && renewed && k.InPlace() != nil:
-			text += "; until that is mended the certificate in force, which ends on " + end.UTC().Format(DateFormat) +
+			text += "; until that is fixed the certificate in use, which expires on " + end.UTC().Format(DateFormat) +
 				", is not renewed"
 		case text == "" && k.Superseded():
-			text = "a change of authority is under way, and this host still has a certificate of the old one: give it a new one"
+			text = "a CA rotation is in progress, and this host's certificate is still from the old CA: issue a new one"
 		}
 		o.warning.Store(&text)
 		if identity.Due(end) && !told.Equal(end) {
@@ -40,13 +40,12 @@ func (o *Own) watch(ctx context.Context) {
 	}
 }
 
-// Warning says what is wrong with a certificate, or is going to be: with its files, and with its end, before which
-// another should have taken its place.
+// Warning describes problems with a certificate's files, and an expiry that is near or past.
 func Warning(k *identity.Keeper) string {
 	var all []string
 	end := k.Expires()
 	if trouble := k.Trouble(); trouble != "" {
-		all = append(all, "certificates are not in order, to be mended before the next start of the agent: "+trouble)
+		all = append(all, "certificate files must be fixed before the next start of the agent: "+trouble)
 	}
 	caWarning := k.CAWarning()
 	if caWarning != "" {

@@ -11,18 +11,17 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// AtEnd ends the service of this host's databases when the right that a dead agent has left behind runs out, unless a
-// new agent looks after it by then. The supervisor starts it (witness-agent fence at-end) after each end of the agent,
-// so that a crash, a kill, a watchdog's verdict or a stop that nobody follows up ends in closed databases on a host
-// whose kernel cannot fence, and for clients over Unix sockets on every host.
+// AtEnd fences this host's databases when a dead agent's write lease expires, unless a new agent has taken over
+// by then. The supervisor runs it (witness-agent fence at-end) after every exit of the agent: a crash, a kill, a
+// watchdog timeout or a stop. It covers hosts without a kernel fence, and Unix socket clients on all hosts.
 //
-// It goes on trying until service has ended, or an agent looks after it.
+// It retries until the databases are fenced or an agent takes over.
 func AtEnd(ctx context.Context, c config.Config, o Options) error {
 	h := newHost(c, o)
 	ended := make([]error, len(c.Instances))
 	var all sync.WaitGroup
 	for n, i := range c.Instances {
-		// Side by side: one database that hangs must not keep the others open.
+		// Concurrently, so that one hung database does not keep the others open.
 		all.Go(func() { ended[n] = h.watch(i, atEndProbe, h.memory.InUse).untilEnded(ctx) })
 	}
 	all.Wait()
@@ -30,13 +29,14 @@ func AtEnd(ctx context.Context, c config.Config, o Options) error {
 }
 
 const (
-	// atEndLook bounds how late the end of a right is noticed; Go's timers do not count suspend, the clock does.
+	// atEndPollInterval bounds how late an expiry is noticed. Go's timers stop during suspend; the boot clock does
+	// not.
 	atEndLook = 20 * time.Millisecond
-	// atEndProbe bounds a look at the database. One that does not answer is ended.
+	// atEndProbeTimeout bounds a health check. An unresponsive database is fenced.
 	atEndProbe = time.Second
 )
 
-// untilEnded waits for the end of the right and ends service then.
+// fenceOnExpiry waits for the lease to expire and then fences.
 func (w *watch) untilEnded(ctx context.Context) error {
 	defer w.close()
 	for {
@@ -50,11 +50,11 @@ func (w *watch) untilEnded(ctx context.Context) error {
 			if err == nil {
 				return nil
 			}
-			w.log.ErrorContext(ctx, "service has not ended; trying on", "error", err)
+			w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
 			wait = again
 		}
 		if err := clock.Sleep(ctx, wait); err != nil {
-			return fmt.Errorf("instance %s: wait for the end of its right: %w", w.instance.Name, err)
+			return fmt.Errorf("instance %s: wait for its lease to expire: %w", w.instance.Name, err)
 		}
 	}
 }

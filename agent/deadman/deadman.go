@@ -1,9 +1,8 @@
-// Package deadman ends the service of a dead agent's databases when the right that it has left behind runs out, as the
-// dead man's switch of an engine driver stops the train: once, when a supervisor has seen the agent's end ([AtEnd]), or
-// as a second process that watches the agent all the time ([Guard]).
+// Package deadman fences a dead agent's databases when their write leases expire. It runs either once, after a
+// supervisor has seen the agent exit ([AtEnd]), or continuously as a watchdog process ([Guard]).
 //
-// It decides nothing. It goes by the mark, which says until when the record allowed service. A later mark proves that
-// an agent's loop turns: who writes it is watched in his turn.
+// It makes no decisions, and only follows the mark file, which holds the lease expiry. A later mark proves that
+// an agent's loop is running; that agent is then watched in the same way.
 package deadman
 
 import (
@@ -18,14 +17,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Options are what a test replaces. The zero value is production.
+// Options holds the dependencies that tests replace. The zero value is for production.
 type Options struct {
 	Clock   func() hold.Instant
 	Engines map[string]engine.Engine // by instance name, instead of those the configuration names
 	Logger  *slog.Logger
 }
 
-// host is where the databases of one configuration are.
+// host holds what the watches of one configuration share.
 type host struct {
 	Options
 	config config.Config
@@ -43,13 +42,13 @@ func newHost(c config.Config, o Options) host {
 }
 
 const (
-	// patience is how long a file that cannot be read may become readable again.
+	// unreadableTimeout is how long to wait for an unreadable epoch file before fencing.
 	patience = 3 * time.Second
-	// again is the pause after a fence that failed.
+	// retryDelay is the pause after failed fencing.
 	again = 200 * time.Millisecond
 )
 
-// watch is over one instance.
+// watch monitors one instance's lease.
 type watch struct {
 	host     host
 	instance config.Instance
@@ -57,7 +56,7 @@ type watch struct {
 	clock    func() hold.Instant
 	log      *slog.Logger
 	began    hold.Instant
-	probe    time.Duration // bounds a look at the database
+	probe    time.Duration // health check timeout
 	alive    func() bool   // whether an agent runs
 	first    hold.Mark     // what the dead agent has left
 	looked   bool
@@ -70,12 +69,12 @@ func (h host) watch(i config.Instance, probe time.Duration, alive func() bool) *
 	}
 }
 
-// due says when the instance's service must end. A sole right has no end, what has no epoch or another primary needs
-// none, and what an agent has renewed is that agent's.
+// fenceDeadline returns when the instance must be fenced. owed is false if it needs no lease, has no epoch or is
+// not the primary, or if a live agent has renewed the lease.
 func (w *watch) due() (at hold.Instant, owed bool) {
 	file, known, err := w.host.memory.Epoch(w.instance.Name).Load()
 	if err != nil {
-		// Nothing says that this host may serve, and no agent starts with this file; but its disk may come back.
+		// No lease can be proven, and no agent can start with this file. But the disk may recover.
 		return w.began.Add(patience), true
 	}
 	if !known || file.Epoch == 0 || file.Primary != w.host.config.Host {
@@ -87,8 +86,7 @@ func (w *watch) due() (at hold.Instant, owed bool) {
 	}
 	switch {
 	case m.Epoch != file.Epoch:
-		// There is none: an agent that has no right takes it away, and one whose directory is full cannot write it. While
-		// one runs, it is waited for what becomes of it.
+		// There is no mark: the agent has no lease, or its directory is full. Keep waiting while an agent runs.
 		if w.alive() {
 			return w.clock().Add(file.Longest), true
 		}
@@ -101,8 +99,8 @@ func (w *watch) due() (at hold.Instant, owed bool) {
 	return m.Until, true
 }
 
-// end fences the database, unless it lets no client write anyway. An agent that runs does not keep it from that: the
-// mark says that there is no right, and an agent that has one writes a later mark before it uses it.
+// fenceDatabase fences unless the database is down or a mirror. It does so even if an agent runs: the mark shows
+// no lease, and an agent writes a later mark before it uses a new lease.
 func (w *watch) end(ctx context.Context) error {
 	if w.engine == nil {
 		var err error
@@ -123,9 +121,9 @@ func (w *watch) end(ctx context.Context) error {
 	return nil
 }
 
-// close lets go of the database and leaves it as it is.
+// close disconnects from the database without changing it.
 func (w *watch) close() {
 	if w.engine != nil {
-		_ = w.engine.Close() // there is nobody to tell
+		_ = w.engine.Close() // nothing can be done about an error
 	}
 }

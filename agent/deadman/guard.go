@@ -14,25 +14,24 @@ import (
 )
 
 const (
-	// guardLook is how often the guard reads the marks; it is how late the end of a right is noticed.
+	// guardPollInterval is how often the marks are read, and so how late an expiry is noticed.
 	guardLook = 50 * time.Millisecond
-	// guardProbe bounds the guard's look at the database: what is left of a lease's guard is for the fence. A database
-	// that does not answer is ended.
+	// guardProbeTimeout bounds a health check, leaving the rest of the lease's safety margin for fencing. An
+	// unresponsive database is fenced.
 	guardProbe = 100 * time.Millisecond
-	// guardLate is left to the agent's own fence, which a guard of the lease pays for: its host's clock is this one.
+	// guardFenceDelay lets the agent's own fence act first. The safety margin covers it: both use the same clock.
 	guardLate = 20 * time.Millisecond
-	// guardRest is when a database whose service was ended is looked at again.
+	// guardRecheckInterval is how often a fenced database is checked again.
 	guardRest = time.Second
-	// guardIdle is after which a guard ends that guards nobody: its agent was uninstalled.
+	// guardIdleTimeout is how long the process outlives its agent, which may have been uninstalled.
 	guardIdle = time.Minute
-	// guardStart is how soon a guard that has ended is noticed.
+	// guardRestartInterval is how often the agent checks that the process is running.
 	guardStart = 2 * time.Second
 )
 
-// Guard is a second process beside the agent, where no kernel's fence and no supervisor's last act ends a dead agent's
-// right (Windows). It ends the service of this host's databases when a right has run out that nobody renews: because
-// the agent was killed, or because it is frozen. It returns when another guard is there already, and when for a minute
-// no agent was.
+// Guard is the watchdog process for hosts without a kernel fence or a supervisor's exit hook (Windows). It fences
+// a database whose lease expires because the agent was killed or is frozen. It returns if another Guard is
+// running, or after a minute without an agent.
 func Guard(ctx context.Context, c config.Config, o Options) error {
 	h := newHost(c, o)
 	lock, err := safefile.Lock(guardLock(c))
@@ -43,7 +42,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 	defer lock.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// One goroutine tries the agent's lock: two would take each other for an agent.
+	// Only one goroutine probes the agent's lock: two would mistake each other for an agent.
 	var alive atomic.Bool
 	alive.Store(true)
 	var all sync.WaitGroup
@@ -59,7 +58,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 			last = h.Clock()
 		}
 		if clock.Sleep(ctx, guardLook) != nil {
-			break // told to end
+			break // canceled
 		}
 	}
 	cancel()
@@ -69,19 +68,18 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 
 func guardLock(c config.Config) string { return filepath.Join(c.StateDir, "guard.lock") }
 
-// forever ends the instance's service whenever its right has run out.
+// fenceOnEveryExpiry fences the instance whenever its lease has expired.
 func (w *watch) forever(ctx context.Context) {
 	own := w.engine == nil
 	for {
 		w.looked = false
 		if w.alive() {
-			w.began = w.clock() // from when no agent is there, a right without a mark has one longest lease
+			w.began = w.clock() // without a mark, the longest lease counts from the agent's exit
 		}
 		wait := guardLook
-		// The right of a mark that is renewed is never due; one that is due and was not renewed is an agent's that is
-		// dead or frozen.
+		// A mark that is being renewed never expires, so an expired mark means a dead or frozen agent.
 		if due, owed := w.due(); owed && w.clock() >= due.Add(guardLate) {
-			wait = guardRest // it stays due until somebody renews it, and is looked at again
+			wait = guardRest // the mark stays expired until an agent renews it
 			if err := w.end(ctx); err != nil && ctx.Err() == nil {
 				w.log.ErrorContext(ctx, "service has not ended; trying on", "error", err)
 				wait = again
@@ -97,8 +95,8 @@ func (w *watch) forever(ctx context.Context) {
 	}
 }
 
-// KeepGuard has a guard run for as long as the agent does, and longer: start starts one where there is none. guarded
-// says whether one was there a moment ago.
+// KeepGuard calls start whenever no watchdog process is running. That process outlives the agent. guarded holds
+// the result of the latest check.
 func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded *atomic.Bool, log *slog.Logger) {
 	for ctx.Err() == nil {
 		there := safefile.Locked(guardLock(c))

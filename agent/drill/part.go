@@ -10,31 +10,31 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Task is what a drill wants of a host.
+// Task is a host's current step in a drill.
 type Task int
 
-// The tasks. A host that is told to go on with what it does not know of has been restarted, and says so.
+// The tasks. A host that receives GoOn for an unknown drill has restarted, and reports that.
 const (
 	None  Task = iota
 	Open       // make the writer's table: this host is the primary
 	Write      // begin to write
-	GoOn       // go on with it
+	GoOn       // keep writing
 	Count      // look the rows up, and drop the table
-	Fall       // fall silent
+	Fall       // simulate the loss of this host
 )
 
-// Order is what the witness wants of a host in a drill.
+// Order is the witness's instruction to a host in a drill.
 type Order struct {
 	Drill string // its id
 	Task  Task
-	// Silence is for how long the host is to be silent; see [Fall].
+	// Silence is the length of the simulated outage; see [Fall].
 	Silence time.Duration
 }
 
-// State is what a host says of its part.
+// State is a host's reported progress in a drill.
 type State struct {
-	Unable  string // why this host cannot take part in any; empty: it can
-	Drill   string // of which the rest tells
+	Unable  string // why this host cannot run drills; empty if it can
+	Drill   string // the drill that the other fields describe
 	Writing bool   // rows are acknowledged
 	Counted bool   // the result is there
 	Trouble string // what went wrong, with what to do
@@ -51,7 +51,7 @@ type Part struct {
 	engine engine.Driller // nil: it cannot
 	kind   string
 	log    *slog.Logger
-	told   func() // there is something new to report
+	changed   func() // there is something new to report
 
 	mu    sync.Mutex
 	want  Order
@@ -60,16 +60,16 @@ type Part struct {
 	wake  chan struct{}
 }
 
-// NewPart is the part of an instance. told must not wait.
-func NewPart(eng engine.Engine, log *slog.Logger, told func()) *Part {
-	p := &Part{kind: eng.Kind(), log: log, told: told, wake: make(chan struct{}, 1)}
+// NewPart returns an instance's Part. changed is called when there is news to report, and must not block.
+func NewPart(eng engine.Engine, log *slog.Logger, changed func()) *Part {
+	p := &Part{kind: eng.Kind(), log: log, changed: changed, wake: make(chan struct{}, 1)}
 	if p.engine, _ = eng.(engine.Driller); p.engine == nil {
 		p.state.Unable = "its engine " + p.kind + " has no writer for drills"
 	}
 	return p
 }
 
-// Take is told with each answer of the witness what is wanted, and where the pair's instances are.
+// Take sets the order and the pair's service addresses. It is called with each answer from the witness.
 func (p *Part) Take(o Order, hosts map[string]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,7 +83,7 @@ func (p *Part) Take(o Order, hosts map[string]string) {
 	}
 }
 
-// Say is what the witness is told.
+// Say returns the state to report to the witness.
 func (p *Part) Say() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,16 +92,16 @@ func (p *Part) Say() State {
 
 func (p *Part) say(s State) {
 	p.mu.Lock()
-	changed := p.state.Drill != s.Drill || p.state.Writing != s.Writing || p.state.Counted != s.Counted ||
+	differs := p.state.Drill != s.Drill || p.state.Writing != s.Writing || p.state.Counted != s.Counted ||
 		p.state.Trouble != s.Trouble
 	p.state = s
 	p.mu.Unlock()
-	if changed {
-		p.told()
+	if differs {
+		p.changed()
 	}
 }
 
-// Run does what is wanted until ctx ends.
+// Run executes orders until ctx is canceled.
 func (p *Part) Run(ctx context.Context) {
 	if p.engine == nil {
 		return
@@ -129,7 +129,7 @@ func (p *Part) Run(ctx context.Context) {
 		p.mu.Lock()
 		want, hosts := p.want, p.hosts
 		p.mu.Unlock()
-		if writer != nil && want.Drill != of { // it was given up
+		if writer != nil && want.Drill != of { // the drill was aborted
 			p.finish(ctx, of, writer)
 			writer = nil
 		}
@@ -149,7 +149,7 @@ func (p *Part) Run(ctx context.Context) {
 			if writer != nil {
 				p.finish(ctx, of, writer)
 				writer = nil
-			} else if said := p.Say(); said.Drill != want.Drill || !said.Counted {
+			} else if current := p.Say(); current.Drill != want.Drill || !current.Counted {
 				p.clear(ctx, want.Drill, hosts)
 			}
 		case None, Fall:
@@ -182,7 +182,7 @@ func (p *Part) finish(ctx context.Context, drill string, w *Writer) {
 	p.counted(ctx, State{Drill: drill, Result: result}, err)
 }
 
-// clear drops what a writer has left that ended with its agent.
+// dropLeftovers drops the table of a writer that was lost in an agent restart.
 func (p *Part) clear(ctx context.Context, drill string, hosts map[string]string) {
 	ctx, cancel := context.WithTimeoutCause(ctx, openPatience, errors.New("no host takes writes"))
 	defer cancel()
@@ -196,7 +196,7 @@ func (p *Part) clear(ctx context.Context, drill string, hosts map[string]string)
 
 func (p *Part) counted(ctx context.Context, s State, err error) {
 	if s.Counted = true; err != nil {
-		p.log.WarnContext(ctx, "drill not brought to its end", "drill", s.Drill, "error", err)
+		p.log.WarnContext(ctx, "could not finish the drill", "drill", s.Drill, "error", err)
 		s.Trouble = engine.OneLine(err.Error())
 	}
 	p.say(s)

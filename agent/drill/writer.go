@@ -1,5 +1,5 @@
-// Package drill is a host's part in a drill: a writer that measures, as a client, for how long nobody could commit and
-// whether anything is lost. What is drilled, and when, is decided by the witness.
+// Package drill is a host's part in a failover drill: a client that measures write downtime and data loss. The
+// witness decides which drills run and when.
 package drill
 
 import (
@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// pace is how long the writer waits between two rows, and before it tries again. It bounds how exact a gap is.
+	// writeInterval is the pause between rows and between retries. It limits the precision of a measured outage.
 	pace = 10 * time.Millisecond
-	// patience bounds one row: a host that has vanished leaves a connection that says nothing.
+	// writeTimeout bounds one write, because a connection to a lost host hangs.
 	patience = 10 * time.Second
 )
 
@@ -33,8 +33,7 @@ type Result struct {
 	Outages []time.Duration
 }
 
-// Writer writes to both hosts of a pair at once, as clients that know nothing of who is primary, and has one clock for
-// both.
+// Writer writes to both hosts of a pair concurrently, without knowing which is primary. One clock times both.
 type Writer struct {
 	tables map[string]engine.DrillTable // by host
 	stop   context.CancelFunc
@@ -84,7 +83,7 @@ func writeOne(ctx context.Context, table engine.DrillTable, row int64) error {
 	return table.Write(ctx, row)
 }
 
-// number is never given twice: what became of a row that was not acknowledged is not known.
+// nextRow never reuses a number, because the outcome of an unacknowledged write is unknown.
 func (w *Writer) number() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -170,7 +169,7 @@ func atPrimary[T any](
 	}
 }
 
-// judge compares what was acknowledged, in the order of time, with what is there.
+// computeResult compares the acknowledged rows, in time order, with the stored rows.
 func judge(acks []ack, rows []int64) Result {
 	slices.Sort(rows)
 	r := Result{Rows: len(acks)}

@@ -54,14 +54,14 @@ func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 	return fmt.Errorf("serve partners on %v: %w", address, err)
 }
 
-// answerer is the called end of links.
+// partnerServer is the server side of partner links.
 type answerer struct {
 	witnessv1.UnimplementedPartnerServiceServer
 	partners *Partners
 }
 
-// Link hears the requests of one partner. They are answered beside it, in order, and one that waits for its
-// turn makes room for a newer one: what is asked late is not worth a promise.
+// Link receives one partner's requests. Another goroutine answers them in order. A newer request replaces a
+// queued one, because a stale request is not worth a lease.
 func (a *answerer) Link(stream linkServer) error {
 	who, err := a.partners.admit(stream.Context())
 	if err != nil {
@@ -80,7 +80,7 @@ func (a *answerer) Link(stream linkServer) error {
 
 type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
-// hear returns when the stream ends or brings what cannot be right.
+// receiveRequests returns when the stream ends or delivers an invalid request.
 func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv1.LinkRequest]) error {
 	var last *witnessv1.LinkRequest
 	for {
@@ -97,7 +97,7 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 		if who.proved && who.name != m.GetHost() {
 			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, text(m.GetHost()))
 		}
-		if err := a.partners.expects(who); err != nil { // it was one, and was replaced
+		if err := a.partners.expects(who); err != nil { // the partner may have been replaced
 			return err
 		}
 		if err := a.check(m, last); err != nil {
@@ -106,7 +106,7 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 		requests.put(m)
 		last = m
 		if wait := a.partners.asked(who); wait > 0 {
-			// What comes meanwhile waits with the sender. The agent has one loop for all.
+			// Apply backpressure, because all partners share the agent's loop.
 			a.partners.options.OnTurnedAway(TurnedRequests)
 			if clock.Sleep(stream.Context(), wait) != nil {
 				return stream.Context().Err()
@@ -115,7 +115,7 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 	}
 }
 
-// check refuses a request that no agent sends. last is the former one on the stream, nil before.
+// checkRequest rejects an invalid request. last is the previous request on the stream, or nil.
 func (a *answerer) check(m, last *witnessv1.LinkRequest) error {
 	if err := cmp.Or(checkName("host", m.GetHost()), checkName("start", m.GetStart())); err != nil {
 		return err
@@ -131,7 +131,7 @@ func (a *answerer) check(m, last *witnessv1.LinkRequest) error {
 	return checkPairs(m.GetPairs())
 }
 
-// answer has the agent answer one request after the other.
+// answerRequests passes requests to the agent one at a time, and sends the responses.
 func (a *answerer) answer(ctx context.Context, stream linkServer, requests outbox[*witnessv1.LinkRequest]) {
 	for {
 		select {
@@ -143,7 +143,7 @@ func (a *answerer) answer(ctx context.Context, stream linkServer, requests outbo
 				continue
 			}
 			if stream.Send(response) != nil {
-				return // the stream has ended; hear learns why
+				return // receiveRequests gets the stream's error
 			}
 		case <-ctx.Done():
 			return

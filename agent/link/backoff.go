@@ -5,24 +5,23 @@ import (
 	"time"
 )
 
-// How long to wait before the next try of a connection.
+// Reconnect delays.
 const (
 	minDelay = 50 * time.Millisecond
 	maxDelay = 2 * time.Second
-	// refusedDelay is for a side that refused: only a person or a restart can change its mind.
+	// refusedDelay applies after a refusal, which only an operator or a restart can fix.
 	refusedDelay = 2 * time.Second
-	// strangerDelay is for a partner that has not heard of the pair: it will with its next heartbeat.
+	// notPartnerDelay applies if the partner does not know the pair yet. Its next heartbeat will fix that.
 	strangerDelay = 500 * time.Millisecond
-	// settleTime is how long a connection must have been up for its end to count as a first failure.
-	// Shorter-lived ones add up, so that a side that takes every connection and drops it is not hammered.
+	// minStableTime is how long a connection must last to reset the backoff, so that a peer which accepts and
+	// drops every connection is not hammered.
 	settleTime = 2 * time.Second
 )
 
-// pace spreads tries out: twice as long after each failure, and by chance, so that the agents of a hundred
-// hosts do not come back at the same instant.
+// retryBackoff is an exponential backoff with jitter, so that many agents do not reconnect at once.
 type pace struct{ failures int }
 
-// delay is how long to wait after a failure.
+// nextDelay counts a failure and returns the wait before the next attempt.
 func (p *pace) delay(settled, refused bool) time.Duration {
 	if settled {
 		p.failures = 0
@@ -38,7 +37,7 @@ func (p *pace) delay(settled, refused bool) time.Duration {
 	return longest/2 + rand.N(longest/2)
 }
 
-// ready says whether a timer's channel has fired; a nil one never has.
+// hasFired reports whether a timer's channel has fired. A nil channel never has.
 func ready(timer <-chan time.Time) bool {
 	select {
 	case <-timer:

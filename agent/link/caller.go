@@ -16,14 +16,14 @@ import (
 
 type linkStream = grpc.BidiStreamingClient[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
-// caller is the link from this host to a partner.
+// partnerClient is the link from this host to a partner.
 type caller struct {
 	partners *Partners
 	host     string
 	address  string
 	stop     context.CancelCauseFunc
 
-	// Of the goroutine in run.
+	// Owned by the goroutine in run.
 	pace    pace
 	settled <-chan time.Time
 	told    SessionState
@@ -62,7 +62,7 @@ func (c *caller) run(ctx context.Context) {
 	}
 }
 
-// ended says whether the link is to end, and tells if that is for another reason than the agent's end.
+// checkStopped reports whether the link must stop. It calls OnState unless the agent itself is exiting.
 func (c *caller) ended(ctx context.Context) bool {
 	if ctx.Err() == nil {
 		return false
@@ -73,7 +73,7 @@ func (c *caller) ended(ctx context.Context) bool {
 	return true
 }
 
-// talk sends what is put into the outbox and hears the answers.
+// runStream sends queued requests and receives their responses.
 func (c *caller) talk(
 	ctx context.Context, stream linkStream, opened func(), fail context.CancelCauseFunc,
 ) error {
@@ -105,7 +105,7 @@ func (c *caller) talk(
 		if err := pending.answered(message.GetSequence()); err != nil {
 			return err
 		}
-		if c.settled == nil { // the first answer: only now is anybody known to be there
+		if c.settled == nil { // only the first response proves that the link is up
 			c.settled = time.After(settleTime)
 			c.tell(SessionState{Up: true})
 		}
@@ -113,8 +113,8 @@ func (c *caller) talk(
 	}
 }
 
-// check refuses above all an answer of another host: hold counts a lease as the mirror's by the name of the
-// host that was called (rule R7), and the address may be out of date.
+// checkResponse rejects a response from another host. hold attributes a lease to the host that was dialed (rule
+// R7), and the address may be outdated.
 func (c *caller) check(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
 		return malformed("%s is answered by host %q, not by %s", c.address, text(m.GetHost()), c.host)
@@ -136,8 +136,8 @@ func (c *caller) tell(state SessionState) {
 	}
 }
 
-// pending watches over what was sent on one link and not answered yet. Keepalive would notice a dead
-// connection too, but only after KeepaliveTime and KeepaliveTimeout.
+// pending tracks a link's unanswered requests. Keepalive also detects a dead connection, but only after
+// KeepaliveTime plus KeepaliveTimeout.
 type pending struct {
 	silence *time.Timer
 
@@ -165,7 +165,7 @@ func (p *pending) sent(sequence uint64) {
 	}
 }
 
-// answered refuses an answer to nothing that was sent on this link, and one that was answered before.
+// recordAnswer rejects a duplicate response, or one to a request that was not sent on this link.
 func (p *pending) answered(sequence uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// checkAnswer refuses a message as a whole. What is wrong with one pair only is that pair's own matter.
+// checkAnswer validates the message as a whole. An error in one pair affects only that pair.
 func checkAnswer(m *witnessv1.Answer) error {
 	switch {
 	case m.GetTerm() == 0:
@@ -28,8 +28,8 @@ func checkPairNames(m *witnessv1.PairAnswer) error {
 		checkOptionalName("the instance's name", m.GetInstance()))
 }
 
-// checkWitnessSays refuses what the record cannot say. hold relies on it: a lease without an end, or a guard
-// that is missing, would be a primary that does not stop.
+// checkPairState rejects impossible values. hold relies on this: with an unbounded lease or no safety margin, a
+// primary would not stop in time.
 func checkWitnessSays(s hold.WitnessSays) error {
 	t := s.Timing
 	err := cmp.Or(
@@ -59,7 +59,7 @@ func checkWitnessSays(s hold.WitnessSays) error {
 	return nil
 }
 
-// checkPairs refuses what no agent says of the pairs that it shares with another.
+// checkPairs validates the pairs in a partner's message.
 func checkPairs(list []*witnessv1.PartnerSays) error {
 	if len(list) > maxPairs {
 		return malformed("%d pairs, more than %d", len(list), maxPairs)
@@ -79,18 +79,18 @@ func checkPairs(list []*witnessv1.PartnerSays) error {
 	return nil
 }
 
-// unknown is a value that a newer witness uses.
+// unknownValue returns the error for an enum value from a newer witness.
 func unknown(what string, value fmt.Stringer) error {
 	return malformed("%s %v is not known to this agent", what, value)
 }
 
-// oddity is something in a message that was not understood.
+// decodeProblem is a part of a message that was not understood.
 type oddity struct{ pair, what string }
 
-// maxOddities bounds how many different ones are told.
+// maxLoggedProblems limits how many distinct problems are logged.
 const maxOddities = 200
 
-// oddities tells each once: the next heartbeat brings the same again.
+// problemLog logs each problem once, because every answer repeats it.
 type oddities struct {
 	log *slog.Logger
 

@@ -29,9 +29,9 @@ const (
 	KeepaliveMinTime = 5 * time.Second
 )
 
-// ReserveTime and ReserveTimeout are the same for sessions with the witness. Most of its pings are those of reserves:
-// that the other node is silent is noticed by the answers that do not come. A busy one that is cut off for its silence
-// has a handshake more to do. Pings grow rarer with the report interval, up to longestReserveTime.
+// ReserveTime and ReserveTimeout are the keepalive of witness sessions. Pings matter mainly for the reserve
+// session, since missing answers reveal a dead active one. The timeout is long because disconnecting a busy node
+// costs it another handshake. The ping interval grows with the report interval, up to longestReserveTime.
 const (
 	ReserveTime    = 30 * time.Second
 	ReserveTimeout = 10 * time.Second
@@ -40,16 +40,16 @@ const (
 )
 
 const (
-	// openTimeout bounds the way to a machine that may be dead, and to an open stream with a partner.
+	// openTimeout bounds a TCP connect, and opening a stream to a partner.
 	openTimeout = 3 * time.Second
-	// turnTimeout bounds the way to an open stream with a node. When all agents come at once it serves one after the
-	// other, and whoever begins anew makes it more work and stands at the end again. So it is longer than a node needs for
-	// as many connections as a system keeps waiting (4,096): else those before this one would all have given up when their
-	// turn comes, and nobody would ever get in. An agent turns from a hung node long before, see handshakeWait.
+	// nodeOpenTimeout bounds opening a stream to a node. In a reconnect storm a node serves agents in order, and a
+	// retry adds work and goes to the back of the queue. So the timeout exceeds the time to drain a full listen
+	// backlog (4,096); otherwise every agent would give up before its turn. Other nodes are dialed much sooner;
+	// see handshakeWait.
 	turnTimeout = time.Minute
 )
 
-// connOptions say how a connection is kept: for how long a silent other side is borne, and who speaks gRPC.
+// connOptions holds a connection's timeouts and its gRPC implementation.
 type connOptions struct {
 	open      time.Duration // until the stream is open
 	pings     keepalive.ClientParameters
@@ -69,7 +69,7 @@ func withPartners() connOptions {
 	return connOptions{open: openTimeout, pings: pings}
 }
 
-// client calls over what dial opens. Whoever closes that calls done afterwards.
+// openClient returns a gRPC client over dial. The caller closes the socket and then calls done.
 func (o connOptions) client(
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
 ) (client grpc.ClientConnInterface, done func(), err error) {
@@ -90,13 +90,11 @@ func (o connOptions) client(
 // target is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
 func target(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
 
-// connect opens a connection with one stream on it, has talk use it, and closes both when talk returns.
-// Every try gets a connection of its own, so that nothing of an old one, a half-dead socket, a window, a
-// back-off of gRPC's, outlives it.
+// runConnection opens a connection with one stream, runs talk on it, and closes both. Each attempt has a new
+// connection, so no half-dead socket, flow-control window or gRPC backoff carries over.
 //
-// who proves this host's name there, and asks for that of the other side.
-//
-// talk must call opened in time, when the other side has shown that it takes part. It ends the stream with fail.
+// who authenticates both sides. talk must call opened before the open timeout, once the peer has responded. It
+// can abort the stream with fail.
 func connect[S any](
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with connOptions,
 	open func(context.Context, grpc.ClientConnInterface) (S, error),
@@ -114,7 +112,7 @@ func connect[S any](
 		return instead(obstacle, err)
 	}
 	defer done()
-	// Before that, because gRPC waits up to 5 s to say good-bye on a connection that takes nothing.
+	// Close the sockets first: gRPC waits up to 5 s to send GOAWAY on a blocked connection.
 	defer sockets.close()
 
 	stream, err := open(ctx, conn)
@@ -125,7 +123,7 @@ func connect[S any](
 	if cause == nil || errors.Is(cause, context.Canceled) || outer.Err() != nil {
 		return instead(obstacle, err)
 	}
-	return instead(obstacle, cause) // gRPC only says that it was cancelled
+	return instead(obstacle, cause) // gRPC only reports a cancellation
 }
 
 const (
@@ -151,7 +149,7 @@ func dialOptions(
 	}
 }
 
-// clientFunc speaks gRPC on a connection whose handshake is over, and pings after so much silence.
+// clientFunc runs gRPC on a connection after its handshake, and pings after pingTime of inactivity.
 type clientFunc = func(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface
 
 // dialFunc opens a socket.
@@ -163,7 +161,7 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 
 var errClosed = errors.New("connection closed")
 
-// sockets are those that gRPC has opened for one connection.
+// sockets tracks the sockets that gRPC has opened for one connection.
 type sockets struct {
 	dial dialFunc
 
@@ -193,11 +191,11 @@ func (s *sockets) close() {
 	defer s.mu.Unlock()
 	s.closed = true
 	for _, conn := range s.opened {
-		_ = conn.Close() // nobody is left who could do anything about it
+		_ = conn.Close() // nothing can be done about an error
 	}
 }
 
-// pump sends what is put into the outbox until the stream ends.
+// sendLoop sends queued messages until the stream ends.
 func pump[T, Q, A any](
 	ctx context.Context, stream grpc.BidiStreamingClient[Q, A], out outbox[T],
 	message func(T) *Q, fail context.CancelCauseFunc,
@@ -209,7 +207,7 @@ func pump[T, Q, A any](
 			if err == nil {
 				continue
 			}
-			if !errors.Is(err, io.EOF) { // which means that the receiver learns why
+			if !errors.Is(err, io.EOF) { // after EOF, Recv returns the cause
 				fail(err)
 			}
 			return

@@ -12,8 +12,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Every function here is total: whatever it is given, it returns a value and an absent message is an empty
-// one. What must not be believed is said in check.go and by odd values, never guessed.
+// The conversions accept any input, and treat a missing message as empty. Invalid or unknown values are reported
+// (see check.go), never guessed.
 
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
@@ -122,7 +122,7 @@ func request(r hold.Request) witnessv1.Request {
 	return witnessv1.Request_REQUEST_UNSPECIFIED
 }
 
-// answerOf turns an answer into values. What was not understood is returned as well, to be told once.
+// decodeAnswer converts an answer. It also returns the parts that were not understood, for logging.
 func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
 	a := Answer{
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
@@ -153,8 +153,8 @@ func reportInterval(m interface{ GetReportInterval() *durationpb.Duration }) tim
 	return reporting.Clamp(m.GetReportInterval().AsDuration())
 }
 
-// pairAnswer turns the answer about one pair into values. It is mute if the witness says so and if anything in
-// it was not understood; in the latter case the error says what. Without a name to call it by it is empty.
+// pairAnswer converts the answer for one pair. The result is mute if the witness set that flag, or if a part was
+// not understood, which the error describes. It is empty if the pair's names are invalid.
 func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	if err := checkPairNames(m); err != nil {
 		return PairAnswer{}, err
@@ -169,8 +169,8 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	}
 	stage := m.GetStage()
 	if stage == witnessv1.Stage_STAGE_RESTORED || stage == witnessv1.Stage_STAGE_REMOVED {
-		// A restored record is not the truth before both agents have spoken (R15), and of a removal only
-		// Answer.Removed tells.
+		// A restored record is not authoritative until both agents have reported (R15). Only Answer.Removed
+		// announces a removal.
 		return a, nil
 	}
 	says, err := witnessSays(m)
@@ -189,7 +189,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 // newer, and the agent must be upgraded.
 const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 
-// witnessSays converts all that is in force while a pair is forming or ready.
+// decodePairState converts the state of a forming or ready pair.
 func witnessSays(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
 	var says hold.WitnessSays
 	var err error
@@ -248,8 +248,8 @@ func automatic(m witnessv1.Mode) (bool, error) {
 	}
 }
 
-// ask says what the procedure under way asks of the primary. Both hosts are told: the mirror passes a wish for
-// a release on and refuses leases while they are withheld.
+// decodeProcedure returns what the running operation requires of the primary. Both hosts receive it: the mirror
+// relays a release request, and refuses leases while they are withheld.
 func ask(p *witnessv1.Procedure) (hold.Ask, hold.Epoch, error) {
 	if p == nil {
 		return hold.AskNothing, 0, nil
@@ -285,7 +285,8 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ask
 	return hold.AskNothing, nil
 }
 
-// askForced: while the fencing command runs, a primary that hears of it after all may still spare it.
+// askForced also requests a release while the fencing command runs: a primary that steps down makes it
+// unnecessary.
 func askForced(step witnessv1.ProcedureStep) hold.Ask {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE:
@@ -373,7 +374,7 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 	return out
 }
 
-// address leaves out what nobody could connect to. A partner's odd gate is no reason to lose its leases.
+// dropIfTooLong discards an oversized value. A partner's invalid gate address must not cost it its leases.
 func address(s string) string {
 	if len(s) > maxAddress {
 		return ""
@@ -381,7 +382,7 @@ func address(s string) string {
 	return s
 }
 
-// duration leaves zero out; its absence is read as zero.
+// encodeDuration omits zero, because a missing duration decodes as zero.
 func duration(d time.Duration) *durationpb.Duration {
 	if d == 0 {
 		return nil

@@ -14,16 +14,16 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// MaxDescription bounds what one host says of its instance, in bytes. A pg_hba.conf of some thousand rules fits in.
+// MaxDescription limits an instance's description, in bytes. It fits a pg_hba.conf with a few thousand rules.
 const MaxDescription = 512 << 10
 
-// Description is what a partner's engine said of its instance.
+// Description is the configuration that a partner's engine has reported.
 type Description struct {
-	Text  []byte // nil: it says nothing, as an agent of an earlier release does
-	stamp []byte // by which the partner knows what it said
+	Text  []byte // nil if there is none, as with an older agent
+	stamp []byte // hash of Text, used like an ETag
 }
 
-// stampOf tells descriptions apart.
+// stampOf returns a description's hash.
 func stampOf(text []byte) []byte {
 	if len(text) == 0 {
 		return nil
@@ -32,8 +32,8 @@ func stampOf(text []byte) []byte {
 	return sum[:8]
 }
 
-// Describe asks a partner for the description of its instance, over the link that there is. What was known comes back
-// if it has not changed, so that asking again costs a few bytes.
+// Describe fetches a partner's description over the existing link. It returns known if that is still current, so
+// polling costs only a few bytes.
 func (p *Partners) Describe(ctx context.Context, host, pair string, known Description) (Description, error) {
 	conn := p.linkTo(host)
 	if conn == nil {
@@ -88,7 +88,7 @@ func describe(ctx context.Context, conn grpc.ClientConnInterface, pair string, k
 	return Description{Text: m.GetDescription(), stamp: stampOf(m.GetDescription())}, nil
 }
 
-// Describe answers a partner, and nobody else.
+// Describe serves partners only.
 func (a *answerer) Describe(
 	ctx context.Context, m *witnessv1.DescribeRequest,
 ) (*witnessv1.DescribeResponse, error) {
@@ -109,7 +109,7 @@ func (a *answerer) Describe(
 	return answer, nil
 }
 
-// asks is the partner that makes a call about a pair, which leaves when it is answered, or why it gets no answer.
+// admitCall authorizes and rate-limits a unary call. On success, the caller must call releaseLink.
 func (a *answerer) asks(ctx context.Context, pair string) (*guest, error) {
 	who, err := a.partners.admit(ctx)
 	if err != nil {

@@ -86,8 +86,8 @@ func (w *Witness) awaitsHandshakeLocked() bool {
 	return pending > 0 && now().Sub(latest) < handshakeWait<<(pending-1)
 }
 
-// dialOneLocked has one of the sessions that rest tried: of those that have not failed, or longest ago, that with the
-// leader if it is known; false: none rests.
+// dialOneLocked resumes one paused session, and returns false if there is none. It picks among those that never
+// failed or failed longest ago, preferring the leader's.
 func (w *Witness) dialOneLocked() bool {
 	resting := slices.Collect(maps.Values(w.sessions))
 	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.resting == nil })
@@ -132,7 +132,7 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 	})
 }
 
-// leaderAndReserveLocked are the sessions that are enough; nil: one of them is missing.
+// leaderAndReserveLocked returns the two sessions to keep. Either is nil if missing.
 func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
 	for _, s := range w.sessions {
 		switch {
@@ -146,19 +146,19 @@ func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
 	return leader, reserve
 }
 
-// hasBothSessionsLocked says whether there are those two.
+// hasBothSessionsLocked reports whether the leader's session and a usable reserve are up.
 func (w *Witness) hasBothSessionsLocked() bool {
 	leader, reserve := w.leaderAndReserveLocked()
 	return leader != nil && reserve != nil && !reserve.outside
 }
 
-// connectedLocked says whether a session is up.
+// connectedLocked reports whether any session is up.
 func (w *Witness) connectedLocked() bool {
 	leader, reserve := w.leaderAndReserveLocked()
 	return leader != nil || reserve != nil
 }
 
-// closeExtraSessionsLocked lets all sessions rest but those two, if they are good for anything.
+// closeExtraSessionsLocked pauses all other sessions if the leader's and the reserve work.
 func (w *Witness) closeExtraSessionsLocked() {
 	leader, reserve := w.leaderAndReserveLocked()
 	if !w.hasBothSessionsLocked() || w.missed >= unanswered {
@@ -171,7 +171,7 @@ func (w *Witness) closeExtraSessionsLocked() {
 	}
 }
 
-// dialAllLocked has all sessions tried again.
+// dialAllLocked resumes all sessions.
 func (w *Witness) dialAllLocked() {
 	for _, s := range w.sessions {
 		s.wake()

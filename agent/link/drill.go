@@ -5,7 +5,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// drillOf leaves a task that this release does not know as it is: nobody does it, and the drill ends.
+// drillOf passes an unknown task through. It is not executed, and the drill ends.
 func drillOf(m *witnessv1.DrillOrder) drill.Order {
 	return drill.Order{Drill: m.GetDrill(), Task: drill.Task(m.GetTask()), Silence: m.GetSilence().AsDuration()}
 }

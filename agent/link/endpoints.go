@@ -10,16 +10,16 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// The endpoints of the configuration are tried for ever. A Welcome names further ones, so that an agent whose
-// configuration is older than the witness's present nodes still reaches them all. An endpoint that was learned
-// is dropped when its node is reached at another one, and forgotten when it has not answered for a long time
-// and no node that does names it any more: then its node was removed.
+// Configured endpoints are retried forever. A Welcome lists more, so an agent with an outdated configuration
+// still reaches all nodes. A learned endpoint is dropped when its node is reached at another address. It is
+// forgotten when it has long been unreachable and no reachable node lists it, which means that its node was
+// removed.
 
 // forgetAfter is how many tries in a row a learned endpoint gets; with the longest delay between them that is
 // about a minute, more than a node takes to come back.
 const forgetAfter = 30
 
-// begin starts a session, which rests. Called by Run's goroutine, with mu held.
+// addSessionLocked starts a paused session.
 func (w *Witness) begin(ctx context.Context, endpoint string, configured bool) {
 	ctx, stop := context.WithCancelCause(ctx)
 	s := &session{witness: w, endpoint: endpoint, configured: configured, stop: stop,
@@ -31,8 +31,7 @@ func (w *Witness) begin(ctx context.Context, endpoint string, configured bool) {
 	})
 }
 
-// Endpoints are where nodes are, as far as is known now: the one that answers first, then others that do, then those of
-// which nothing is heard.
+// Endpoints returns the known node addresses: the preferred node, then other connected nodes, then the rest.
 func (w *Witness) Endpoints() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,12 +54,12 @@ func (w *Witness) Endpoints() []string {
 	})
 }
 
-// joined makes the session one that heartbeats go by.
+// activateSession makes a session available for heartbeats.
 func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*witnessv1.SessionRequest]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s.resting != nil {
-		return // another one was a moment sooner, and this one is ending
+		return // another session came up first, and this one is closing
 	}
 	if !w.connectedLocked() {
 		w.reportInterval, w.missed, w.noDialUntil = max(w.reportInterval, reportInterval(m)), 0, time.Time{}
@@ -73,7 +72,7 @@ func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*witnessv1
 	w.welcomes.put(struct{}{})
 }
 
-// renamed takes a further Welcome of a running session in.
+// handleWelcome applies a later Welcome on a running session.
 func (w *Witness) renamed(s *session, m *witnessv1.Welcome) {
 	w.mu.Lock()
 	w.applyWelcomeLocked(s, m)
@@ -92,7 +91,7 @@ func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 	w.setLeaderLocked(m.GetLeader())
 }
 
-// usable are the nodes of a Welcome that can be tried, and not more than a witness can have.
+// usableNodes returns the valid nodes of a Welcome, at most maxNodes.
 func usable(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 	var nodes []*witnessv1.WitnessNode
 	for _, n := range m.GetNodes() {
@@ -104,7 +103,7 @@ func usable(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 	return nodes
 }
 
-// left takes the session out of use. The next heartbeat goes by all if it was the preferred one.
+// handleDisconnect deactivates a session. If it was preferred, the next heartbeat uses all sessions.
 func (w *Witness) left(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -114,7 +113,7 @@ func (w *Witness) left(s *session) {
 	}
 }
 
-// retire is left with mu held.
+// deactivateLocked stops sending heartbeats on a session.
 func (w *Witness) retire(s *session) {
 	s.out = nil
 	if w.preferred == s {
@@ -122,7 +121,7 @@ func (w *Witness) retire(s *session) {
 	}
 }
 
-// review brings the sessions in line with what the Welcomes say.
+// reconcileSessions matches the sessions to the nodes listed in the Welcomes.
 func (w *Witness) review(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// engineState leaves out what means something on its own host only: when the look began, which run it was of,
-// whether the directory is empty, and for how long something has stalled.
+// engineState omits fields that only matter locally, such as the health check's start time and the length of a
+// stall.
 func engineState(e hold.Look) *witnessv1.EngineState {
 	return &witnessv1.EngineState{
 		Running:        e.Running,

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Enroll shows a token to one node after the other until one signs the request, and returns the certificate and those
-// of the authorities that the node trusts, PEM.
+// Enroll presents a token to each node in turn until one signs the request. It returns the certificate and the
+// node's trusted CAs as PEM.
 func Enroll(
 	ctx context.Context, endpoints []string, dial dialFunc, token identity.Token, host string, request []byte,
 ) (certificate, authorities []byte, err error) {
@@ -25,7 +25,7 @@ func Enroll(
 	return certificate, authorities, tryEach(ctx, endpoints, dial, identity.Enrolling(token.Authority), call)
 }
 
-// Renew asks one node after the other until one signs the request for the host that who proves.
+// Renew asks each node in turn to sign the request, authenticating as who.
 func Renew(
 	ctx context.Context, endpoints []string, dial dialFunc, who *identity.Keeper, request []byte,
 ) (certificate []byte, err error) {
@@ -37,16 +37,16 @@ func Renew(
 	return certificate, tryEach(ctx, endpoints, dial, who.Dialer(identity.Only(identity.Node)), call)
 }
 
-// Refused is the reason of a refusal, for programs.
+// Refused is the machine-readable reason for a refusal.
 type Refused string
 
 func (r Refused) Error() string { return string(r) }
 
-// NoAuthority says that the witness signs nothing: its certificates are made by hand.
+// NoAuthority means that the witness has no CA, so certificates are issued manually.
 const NoAuthority Refused = "NO_AUTHORITY"
 
-// tryEach tries the endpoints in turn until one has done it, or has said the witness's last word. A node that knows of
-// no leader or is being stopped speaks for itself only.
+// tryEach tries the endpoints until one succeeds or refuses definitively. An error from a node that has no leader
+// or is stopping is not definitive.
 func tryEach(
 	ctx context.Context, endpoints []string, dial dialFunc, who credentials.TransportCredentials,
 	call func(context.Context, witnessv1.EnrollServiceClient) error,
@@ -64,7 +64,7 @@ func tryEach(
 		}
 		reason, detail, refused := explain(err)
 		all = append(all, fmt.Errorf("%s: %s (%w)", endpoint, detail, Refused(reason)))
-		if refused && reason != ReasonTLS { // which is that node's word, or this host's about it
+		if refused && reason != ReasonTLS { // a TLS failure concerns only that node
 			break
 		}
 	}
@@ -82,7 +82,7 @@ func once(
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // what was asked for is here, or is not
+	defer conn.Close() // does not affect the result
 	ctx, cancel := context.WithTimeout(ctx, 2*openTimeout)
 	defer cancel()
 	return instead(obstacle, call(ctx, conn))

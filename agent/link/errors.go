@@ -10,15 +10,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Reasons of this package's own in a [SessionState]; all others are the other side's words.
+// Reasons in a [SessionState] that this package defines. All others come from the peer.
 const (
-	// ReasonNotReached says nothing but that the other side is not reached (rule R11).
+	// ReasonNotReached means that the peer is unreachable, and implies nothing else (rule R11).
 	ReasonNotReached = "NOT_REACHED"
-	// ReasonMalformed says that the other side sent what cannot be right.
+	// ReasonMalformed means that the peer sent an invalid message.
 	ReasonMalformed = "MALFORMED_MESSAGE"
-	// ReasonTLS says that one side does not take the other's certificate.
+	// ReasonTLS means that one side rejected the other's certificate.
 	ReasonTLS = "TLS_FAILED"
-	// ReasonNotPartner is a partner's word that it knows of no pair with this host.
+	// ReasonNotPartner means that the partner knows no pair with this host.
 	ReasonNotPartner = "NOT_A_PARTNER"
 
 	reasonTooManyLinks = "TOO_MANY_LINKS"
@@ -33,7 +33,7 @@ var (
 	errUnwanted  = errors.New("no pair has its partner there any more")
 )
 
-// malformedError is a message that cannot be right.
+// malformedError describes an invalid message.
 type malformedError struct{ what string }
 
 func (e *malformedError) Error() string { return "malformed message: " + e.what }
@@ -42,7 +42,7 @@ func malformed(format string, args ...any) error {
 	return &malformedError{what: fmt.Sprintf(format, args...)}
 }
 
-// refusal is an error for the other side, with a reason for programs.
+// newRefusal returns a gRPC error with a machine-readable reason.
 func refusal(code codes.Code, reason, format string, args ...any) error {
 	s := status.Newf(code, format, args...)
 	if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: "witnessd"}); err == nil {
@@ -51,8 +51,8 @@ func refusal(code codes.Code, reason, format string, args ...any) error {
 	return s.Err()
 }
 
-// explain says for programs and for people why a connection ended, and whether the other side refused it in
-// earnest: then trying again at once would bring the same.
+// classifyError returns a reason code and a message for a connection's error. refused means that an immediate
+// retry would fail the same way.
 func explain(err error) (reason, detail string, refused bool) {
 	if wrong, ok := errors.AsType[*malformedError](err); ok {
 		return ReasonMalformed, wrong.what, true
@@ -69,7 +69,7 @@ func explain(err error) (reason, detail string, refused bool) {
 	}
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() != "" {
-			// These two codes say that the next try may well succeed.
+			// These two codes are transient.
 			passing := s.Code() == codes.Unavailable || s.Code() == codes.Aborted
 			return text(info.GetReason()), text(s.Message()), !passing
 		}

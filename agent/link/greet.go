@@ -11,16 +11,16 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Greet finds out whether this host and who is at an endpoint take each other's certificates: it completes a handshake
-// and makes a call that is answered to anybody, for with TLS 1.3 the first answer shows whether the other side agrees.
-// serves is what it says of its own health. do is what is to be done where certificates are the matter.
+// Greet tests whether this host and an endpoint accept each other's certificates. It makes a health check call
+// after the handshake, because in TLS 1.3 only the first response shows a rejection. serves is the peer's health,
+// and do is the remedy for a certificate error.
 func Greet(
 	ctx context.Context, endpoint string, dial dialFunc, who *identity.Keeper, accept identity.Accept,
 ) (serves bool, do string, err error) {
 	if dial == nil {
 		dial = dialTCP
 	}
-	raw, err := dial(ctx, endpoint) // here, for gRPC wraps the reason in its own words
+	raw, err := dial(ctx, endpoint) // dial here, because gRPC would obscure the error
 	if err != nil {
 		return false, "", err
 	}
@@ -44,8 +44,8 @@ func Greet(
 // memberService is the name under which a node's health service reports whether the node is a member of a witness.
 const memberService = "witness.member"
 
-// IsNoMember reports whether the node at an endpoint says that it was removed or waits for node add. A node of an older
-// release does not say.
+// IsNoMember reports whether the node at an endpoint was removed or is waiting for node add. It returns false for
+// a node of an older release.
 func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
 	var m *healthv1.HealthCheckResponse
 	node := who.Dialer(identity.Only(identity.Node))

@@ -13,19 +13,18 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// A primary may live on what its partner hears here, so nobody else may take up room: every host of the witness has a
-// certificate that opens a connection, and only those that share a pair with this one open a link.
+// A primary's lease may depend on this server, so other hosts must not exhaust it. Any host certificate can open
+// a connection, but only a host that shares a pair with this one can open a link.
 const (
-	// linksOfOne is how many links one partner may have. It keeps one; after cuts there are dead ones beside it, until
-	// their keepalive has run out.
+	// maxLinksPerPartner allows for one live link, plus dead ones that keepalive has not yet closed.
 	linksOfOne = 8
-	// requestsPerSecond of one partner are answered: the shortest heartbeat is 50 ms, and its news come in between.
+	// requestsPerSecond limits each partner. The shortest heartbeat interval is 50 ms, and changes add requests.
 	requestsPerSecond = 50
-	// requestsAtOnce may come before that counts: many pairs may fail over at one instant.
+	// requestBurst allows many pairs to fail over at once.
 	requestsAtOnce = 200
 )
 
-// Why a partner, or who said to be one, was turned away; see also package admission.
+// Reasons for rejecting a caller; see also package admission.
 const (
 	TurnedStranger = "stranger" // it shares no pair with this host
 	TurnedLinks    = "links"    // it has too many open
@@ -40,8 +39,8 @@ func TurnedAway() []string {
 	}
 }
 
-// door lets connections of hosts in. The limits are far above what the partners of one host need; links are counted
-// apart.
+// wrapListener adds TLS and admission control. The limits far exceed what one host's partners need. Links are
+// limited separately.
 func (p *Partners) door(l net.Listener) (net.Listener, credentials.TransportCredentials) {
 	l = withUserTimeout(l)
 	if p.options.Identity == nil {
@@ -57,19 +56,19 @@ func (p *Partners) door(l net.Listener) (net.Listener, credentials.TransportCred
 	}), admission.Inside()
 }
 
-// guest is a partner whose links end here. Where nobody proves a name (--insecure) all are one guest, of which only the
-// links are counted.
+// inboundPeer holds the limits of a partner that connects to this host. With --insecure all callers share one,
+// and only links are counted.
 type guest struct {
 	name   string // in the certificate
 	proved bool
 
 	// Guarded by Partners.mu.
 	links int
-	left  float64 // requests that may come at once
+	left  float64 // tokens in the rate limiter's bucket
 	at    time.Time
 }
 
-// admit lets a link in, or says why not. The guest is to leave when the link has ended.
+// admitLink authorizes and counts a link. On success, the caller must call releaseLink.
 func (p *Partners) admit(ctx context.Context) (*guest, error) {
 	who, proved := identity.PeerOf(ctx)
 	g, limit := &guest{name: who.Name, proved: proved, left: requestsAtOnce, at: now()}, linksOfOne
@@ -86,7 +85,7 @@ func (p *Partners) admit(ctx context.Context) (*guest, error) {
 	return g, nil
 }
 
-// enter counts a link in, for the guest that is known by that name already, if there is one. Nil: it has too many.
+// acquireLink counts a link against the existing peer of that name, or else g. It returns nil at the limit.
 func (p *Partners) enter(g *guest, limit int) *guest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,8 +106,8 @@ func (p *Partners) leave(g *guest) {
 	g.links--
 }
 
-// expects refuses a host that shares no pair with this one, as far as this one has heard. That may be about to change,
-// so the caller is to try again soon.
+// checkPartner rejects a host that shares no known pair with this one. That may change soon, so the error is
+// retryable.
 func (p *Partners) expects(g *guest) error {
 	p.mu.Lock()
 	_, expected := p.peers[g.name]
@@ -121,7 +120,7 @@ func (p *Partners) expects(g *guest) error {
 		p.options.Host, g.name)
 }
 
-// asked counts a request, and says how long the next one has to wait.
+// countRequest counts a request and returns how long the next must wait.
 func (p *Partners) asked(g *guest) time.Duration {
 	if !g.proved {
 		return 0

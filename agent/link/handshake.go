@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// tlsError is what one side has against the other, and what is to be done about it.
+// tlsError is a certificate problem and its remedy.
 type tlsError struct {
 	error
 	do string
@@ -19,13 +19,12 @@ type tlsError struct {
 
 func (e *tlsError) Unwrap() error { return e.error }
 
-// judge says what a handshake that failed means, as far as a person has to look at certificates; nil: it was the
-// network.
+// explainHandshake returns a tlsError for a failed handshake, or nil if the network was the cause.
 func judge(err error) error {
 	if alert := identity.Refusal(err); alert != nil {
 		return &tlsError{
-			fmt.Errorf("it does not take this host's certificate (%w): has that expired, was it revoked, is its authority "+
-				"trusted there?", alert),
+			fmt.Errorf("it does not take this host's certificate (%w): has that expired, was it revoked, is its CA trusted "+
+				"there?", alert),
 			"get this host a new certificate, with the present ca.crt: witnessctl certs host, or move its tls.* and ca.crt " +
 				"away for witness-agent enroll",
 		}
@@ -37,17 +36,17 @@ func judge(err error) error {
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 		return &tlsError{
 			fmt.Errorf("it speaks no TLS: was it started with --insecure? (%w)", err),
-			"start it without --insecure, or mend the address if something else listens there",
+			"start it without --insecure, or fix the address if something else listens there",
 		}
 	}
 	return &tlsError{
 		fmt.Errorf("its certificate is not taken here: %w", err),
-		"look whether the address is right, and whether both sides have the present ca.crt and a certificate of that " +
-			"authority (docs/security.md, Rotation)",
+		"check the address, and that both sides have the current ca.crt and a certificate from that CA " +
+			"(docs/security.md, Rotation)",
 	}
 }
 
-// instead puts an obstacle in the place of what has come of it.
+// preferTLSError replaces err with the handshake failure that caused it, if any.
 func instead(o *identity.Obstacle, err error) error {
 	if why := o.Err(); why != nil && err != nil {
 		return why

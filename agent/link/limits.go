@@ -8,24 +8,24 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of what is taken from the other side. They are far above what an honest one sends and keep a broken
-// or hostile one from filling this host's memory.
+// Limits on received messages. They far exceed normal use, and keep a broken or hostile peer from exhausting
+// memory.
 const (
 	maxMessage = 4 << 20 // bytes of one message
 	maxPairs   = 10_000  // in one message
 	maxNodes   = 16      // learned from one Welcome
 	maxName    = 128     // bytes of a name or an id; the witness itself allows 63
 	maxAddress = 300     // bytes of host:port; a DNS name has at most 253
-	maxText    = 1024    // bytes of words for people: they are cut, not refused
-	maxLinks   = 256     // streams that may be open here where nobody proves a name; see also linksOfOne
+	maxText    = 1024    // bytes of human-readable text; longer text is truncated
+	maxLinks   = 256     // open streams with --insecure; see also maxLinksPerPartner
 	maxStreams = 8       // of them on one connection
 
-	// maxLength bounds a duration, so that an instant plus a duration stays an instant.
+	// maxLength bounds a duration, so that adding it to an instant cannot overflow.
 	maxLength = 365 * 24 * time.Hour
 )
 
-// text cuts words for people to a size that no message suffers from. The engine's own words may be in any
-// encoding; what is not UTF-8 would make the whole message impossible to send.
+// limitText truncates human-readable text and makes it valid UTF-8. A database's messages may be in any encoding,
+// and invalid UTF-8 would make the whole message unsendable.
 func text(s string) string {
 	s = utf(s)
 	if len(s) <= maxText {
@@ -38,7 +38,7 @@ func text(s string) string {
 	return s[:cut]
 }
 
-// utf makes any string one that a message can carry.
+// toUTF8 makes a string valid for protobuf.
 func utf(s string) string { return strings.ToValidUTF8(s, "�") }
 
 func checkName(what, name string) error {

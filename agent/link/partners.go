@@ -13,44 +13,43 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// PartnerOptions say who speaks and who listens. The callbacks come from the links' goroutines, several at a
-// time; one that does not return holds up its own link and no other.
+// PartnerOptions configures [Partners]. Callbacks run concurrently on the links' goroutines; one that blocks
+// stalls only its own link.
 type PartnerOptions struct {
 	Host   string // this host, as pairs name it
 	Start  string // of this start of the agent
 	Dial   dialFunc
 	Logger *slog.Logger // nil: none
-	// Identity proves who this host is, calling and called; nil: nobody proves anything.
+	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
 
 	// OnAnswer hands over a partner's answer to the request that was sent with that sequence.
 	OnAnswer func(partner string, sequence uint64, says []hold.Says)
-	// OnAsk answers a partner's request. It must return when ctx ends; without an answer by then the request
-	// is dropped, and the partner asks again with its next heartbeat. So it is after any error.
+	// OnAsk answers a partner's request, and must return when ctx is canceled. After a timeout or an error the
+	// request is dropped, and the partner retries with its next heartbeat.
 	OnAsk func(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error)
-	// OnDescribe is the description of the instance that has a pair with that partner; nil: none. It must return at once.
-	// Nil: there is none ever. An empty partner is one that proves no name.
+	// OnDescribe returns the description of the instance paired with partner, or nil. It must not block. partner
+	// is empty if unauthenticated. May be nil.
 	OnDescribe func(partner, pair string) []byte
-	// OnPassword is what a mirror at that partner logs in with at the pair's instance here; "": nothing. It is only called
-	// for a partner that has proved its name. Nil: there is none ever.
+	// OnPassword returns the replication password for the partner's mirror, or "". It is called only for an
+	// authenticated partner. May be nil.
 	OnPassword func(partner, pair string) string
 	// OnState is called when what is known of the link to a partner has changed: Node is its host, Endpoint
 	// its address. A link is up from its first answer on. May be nil.
 	OnState func(SessionState)
-	// OnStranger is called when a partner has refused a link because it knows of no pair with this host: it has not heard
-	// yet, or does not any more. It is called at each try. May be nil.
+	// OnStranger is called each time a partner refuses a link because it does not yet, or no longer, know a pair
+	// with this host. May be nil.
 	OnStranger func(partner string)
-	// OnTurnedAway counts those that were turned away here, by a reason of [TurnedAway]. It must return at once. May be
-	// nil.
+	// OnTurnedAway counts rejected callers by a reason from [TurnedAway]. It must not block. May be nil.
 	OnTurnedAway func(reason string)
 }
 
 const (
-	// linkSilence is for how long requests may go unanswered before the connection is taken for dead. It is
-	// shorter than the default lease, so that a connection which a firewall has forgotten is replaced before a
-	// primary that lives on its partner lease has to stop.
+	// responseTimeout is how long requests may go unanswered before the connection is considered dead. It is
+	// shorter than the default lease, so a connection dropped by a firewall is replaced before the partner lease
+	// expires.
 	linkSilence = 1500 * time.Millisecond
-	// askTime is how long OnAsk has for an answer: less than the asker waits before it gives the link up.
+	// handlerTimeout bounds OnAsk. It is less than the caller's responseTimeout.
 	askTime = time.Second
 )
 
@@ -96,8 +95,8 @@ func NewPartners(o PartnerOptions) *Partners {
 	}
 }
 
-// SetPeers says which partner hosts there are and where their agents listen; an address may be empty while it is not
-// known. Nobody else may open a link here. It never waits and may be called at any time, also with what is set already.
+// SetPeers sets the partner hosts and their link addresses, which may be empty while unknown. Only these hosts
+// can open a link here. It never blocks, is idempotent and may be called at any time.
 func (p *Partners) SetPeers(addresses map[string]string) {
 	p.mu.Lock()
 	same := maps.Equal(p.peers, addresses)
@@ -127,7 +126,7 @@ func (p *Partners) Run(ctx context.Context) error {
 	}
 }
 
-// review opens and ends links so that they are those that are wanted.
+// reconcileLinks opens and closes links to match the peers.
 func (p *Partners) review(ctx context.Context, running *sync.WaitGroup) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Password asks a partner with what this host's mirror logs in there. It is a secret: no error, and no log, has it.
+// Password fetches the replication password from a partner. The password never appears in errors or logs.
 func (p *Partners) Password(ctx context.Context, host, pair string) (string, error) {
 	conn := p.linkTo(host)
 	if conn == nil {
@@ -29,7 +29,7 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	return string(m.GetPassword()), nil
 }
 
-// Password answers a partner that has proved its name, and nobody else.
+// Password serves authenticated partners only.
 func (a *answerer) Password(
 	ctx context.Context, m *witnessv1.PasswordRequest,
 ) (*witnessv1.PasswordResponse, error) {

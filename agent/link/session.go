@@ -16,14 +16,14 @@ import (
 
 type sessionStream = grpc.BidiStreamingClient[witnessv1.SessionRequest, witnessv1.SessionResponse]
 
-// session is one endpoint and the session with whoever answers there.
+// session manages the connection to one witness endpoint.
 type session struct {
 	witness    *Witness
 	endpoint   string
 	configured bool // named by the configuration, so never forgotten
 	stop       context.CancelCauseFunc
 
-	// Of the goroutine in run.
+	// Owned by the goroutine in run.
 	pace    pace
 	settled <-chan time.Time // ready when the connection has been up for long enough
 	told    SessionState     // last given to OnState
@@ -34,14 +34,14 @@ type session struct {
 	nodes   []*witnessv1.WitnessNode          // of its last Welcome
 	outside bool                              // that Welcome named no leader, and the node is no member
 	out     outbox[*witnessv1.SessionRequest] // nil unless the session is up
-	end     context.CancelCauseFunc           // ends the present try, and the connection that has come of it
-	reached time.Time                         // when somebody was there in the present try; zero: nobody was
-	failed  time.Time                         // when its last try did; zero: it has not
-	// resting is closed when the session is wanted again; nil: it is.
+	end     context.CancelCauseFunc           // cancels the current attempt and its connection
+	reached time.Time                         // when the current attempt's TCP connect succeeded, or zero
+	failed  time.Time                         // when the last attempt failed, or zero
+	// paused is non-nil while the session is paused, and is closed to resume it.
 	resting chan struct{}
 }
 
-// up says whether heartbeats can be sent. Called with Witness.mu held.
+// isUp reports whether heartbeats can be sent. Called with Witness.mu held.
 func (s *session) up() bool { return s.out != nil }
 
 // run keeps the session until ctx ends or the endpoint is forgotten.
@@ -82,7 +82,7 @@ func (s *session) run(ctx context.Context) {
 	}
 }
 
-// begin is the context of one try, which ends when the session is to rest.
+// beginAttempt returns the context of one attempt. Pausing the session cancels it.
 func (s *session) begin(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	s.witness.mu.Lock()
@@ -94,7 +94,7 @@ func (s *session) begin(ctx context.Context) (context.Context, context.CancelCau
 	return ctx, end
 }
 
-// ended says whether the session is to end, and tells if that is for another reason than the agent's end.
+// checkStopped reports whether the session must stop. It calls OnState unless the agent itself is exiting.
 func (s *session) ended(ctx context.Context) bool {
 	if ctx.Err() == nil {
 		return false
@@ -105,7 +105,7 @@ func (s *session) ended(ctx context.Context) bool {
 	return true
 }
 
-// attempt has one connection and returns why it ended.
+// connectOnce runs one connection and returns why it closed.
 func (s *session) attempt(ctx context.Context) error {
 	open := func(ctx context.Context, conn grpc.ClientConnInterface) (sessionStream, error) {
 		return witnessv1.NewAgentServiceClient(conn).Session(ctx)
@@ -114,12 +114,12 @@ func (s *session) attempt(ctx context.Context) error {
 		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.talk)
 }
 
-// talk says hello, and from the Welcome on sends what is put into the outbox and hears what comes.
+// runStream sends the Hello and waits for the Welcome. Then it sends queued heartbeats and receives messages.
 func (s *session) talk(
 	ctx context.Context, stream sessionStream, opened func(), fail context.CancelCauseFunc,
 ) error {
 	if stream.Send(s.witness.hello) != nil {
-		_, err := stream.Recv() // says why
+		_, err := stream.Recv() // returns the cause
 		return err
 	}
 	first, err := stream.Recv()
@@ -157,7 +157,7 @@ func (s *session) talk(
 	}
 }
 
-// hear takes a message in.
+// handleMessage dispatches one message from the node.
 func (s *session) hear(message *witnessv1.SessionResponse, node string) error {
 	switch m := message.GetMessage().(type) {
 	case *witnessv1.SessionResponse_Answer:
@@ -181,8 +181,8 @@ func (s *session) hear(message *witnessv1.SessionResponse, node string) error {
 	return nil
 }
 
-// tellUp waits after a refusal: a node may take the session and pass the leader's refusal on a moment later,
-// and nobody wants to read that every two seconds.
+// reportUp is delayed after a refusal. A node may accept the session and relay the leader's refusal a moment
+// later, which would otherwise be logged every two seconds.
 func (s *session) tellUp(ctx context.Context, beside *sync.WaitGroup) {
 	if !s.refused {
 		s.tell(SessionState{Up: true})
@@ -195,7 +195,7 @@ func (s *session) tellUp(ctx context.Context, beside *sync.WaitGroup) {
 	})
 }
 
-// tell passes on what is news. It is called by one goroutine at a time.
+// reportState calls OnState if the state has changed. Only one goroutine calls it at a time.
 func (s *session) tell(state SessionState) {
 	s.witness.mu.Lock()
 	state.Endpoint, state.Node = s.endpoint, s.node
@@ -206,7 +206,7 @@ func (s *session) tell(state SessionState) {
 	}
 }
 
-// reaches opens the session's sockets, and notes that somebody is there.
+// dialSocket opens a socket and records when the node accepted it.
 func (s *session) reaches(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := s.witness.options.Dial(ctx, address)
 	if err == nil {
@@ -217,7 +217,7 @@ func (s *session) reaches(ctx context.Context, address string) (net.Conn, error)
 	return conn, err
 }
 
-// with says whether the session is one with this node, as far as is known. Called with Witness.mu held.
+// leadsTo reports whether the endpoint is known to belong to node. Called with Witness.mu held.
 func (s *session) with(node string) bool {
 	if node == "" || s.node != "" {
 		return node != "" && s.node == node
@@ -232,7 +232,7 @@ func (s *session) with(node string) bool {
 	return false
 }
 
-// wake has the session tried again. Called with Witness.mu held.
+// resumeLocked lets a paused session reconnect.
 func (s *session) wake() {
 	if s.resting != nil {
 		close(s.resting)
@@ -240,7 +240,7 @@ func (s *session) wake() {
 	}
 }
 
-// rest ends the session until it is wanted again. Called with Witness.mu held.
+// pauseLocked disconnects the session until resumeLocked is called.
 func (s *session) rest() {
 	if s.resting == nil {
 		s.witness.retire(s)
@@ -249,7 +249,7 @@ func (s *session) rest() {
 	}
 }
 
-// rests returns what is closed when a session that rests is to be tried again; nil: it does not rest.
+// resumeSignal returns a channel that is closed on resume, or nil if the session is not paused.
 func (s *session) rests() <-chan struct{} {
 	s.witness.mu.Lock()
 	defer s.witness.mu.Unlock()

@@ -18,11 +18,11 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// WitnessOptions say who speaks, with whom, and who listens. The callbacks come from the sessions'
-// goroutines, several at a time; one that does not return holds up its own session and no other.
+// WitnessOptions configures a [Witness]. Callbacks run concurrently on the sessions' goroutines; one that blocks
+// stalls only its own session.
 type WitnessOptions struct {
 	Host        string // as pairs name it
-	AgentID     string // of the agent's state directory, for ever
+	AgentID     string // permanent ID of the agent's state directory
 	Start       string // of this start of the agent
 	Incarnation string // of this boot of this machine
 	Version     string
@@ -32,7 +32,7 @@ type WitnessOptions struct {
 	NodesFile string       // where learned nodes are saved, see KnownNodes; empty: nowhere
 	Dial      dialFunc     // nil: TCP
 	Logger    *slog.Logger // nil: none
-	// Identity proves who this host is; nil: nobody proves anything.
+	// Identity authenticates this host; nil disables authentication.
 	Identity *identity.Keeper
 	// NewClient is for the benchmark, which has thousands of agents in one process; nil: that of gRPC for Go.
 	NewClient clientFunc
@@ -48,15 +48,15 @@ type WitnessOptions struct {
 // SessionState is what is known of one endpoint.
 type SessionState struct {
 	Endpoint string
-	Node     string // who was reached there last; empty: nobody yet
+	Node     string // the peer last reached there; empty if none yet
 	Up       bool
-	Reason   string // why not, for programs: the other side's, or one of this package's
-	Detail   string // why not, for people
+	Reason   string // machine-readable cause if not up; from the peer or this package
+	Detail   string // human-readable cause
 	// Forgotten: the endpoint was learned, leads nowhere, and is not tried any more.
 	Forgotten bool
 }
 
-// PairReport is what a heartbeat says of one instance.
+// PairReport is one instance's part of a heartbeat.
 type PairReport struct {
 	hold.Report
 	Member     Member
@@ -66,7 +66,7 @@ type PairReport struct {
 	Watchdog   bool   // ends the agent, or the host, when the agent hangs
 	// Hooks ended, and the witness has not confirmed them; oldest first. The caller keeps them few.
 	Hooks  []hook.Result
-	Shared engine.SharedState // how this host has taken on what an operator set for both
+	Shared engine.SharedState // the result of applying shared settings
 	Drill  drill.State
 	// Addresses are the instance's virtual ones.
 	Addresses []vip.Address
@@ -92,7 +92,7 @@ type Member struct {
 	ServiceAddress string
 	Engine         string
 	SystemID       string
-	Place          []string // where the host stands, KEY=VALUE each
+	Place          []string // topology labels, each KEY=VALUE
 }
 
 // Heartbeat reports and asks for all pairs of this host.
@@ -104,22 +104,22 @@ type Heartbeat struct {
 	ReportInterval time.Duration
 }
 
-// PairAnswer is what the witness says of one pair.
+// PairAnswer is the witness's answer for one pair.
 type PairAnswer struct {
 	Pair     string
 	Name     string
 	Instance string // this host's
-	// Mute: the witness says nothing about the pair now, or not all of it was understood. Of Says only Term,
-	// Name and Refused are set, to be shown; it must not reach hold.Step.
+	// Mute means that the witness withholds the pair's state, or that part of it was not understood. Says then has
+	// only Term, Name and Refused, for display, and must not be passed to hold.Step.
 	Mute bool
-	// Says leaves Sent zero: when the heartbeat was sent only its sender knows (rule R1).
+	// Says has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
 	Says hold.WitnessSays
 	// HooksRecorded: hooks of this start of the agent up to this sequence need not be reported again. It holds for
 	// a mute answer too.
 	HooksRecorded uint64
 	// IncumbentAge is that of [hold.Contested], in a mute answer that is refused with [hold.RefusedDuplicate].
 	IncumbentAge time.Duration
-	// Shared is what an operator set for both hosts; nil: nothing that this one did not say to have.
+	// Shared holds the pair's shared settings; nil if this host has reported the current revision.
 	Shared *engine.Shared
 	Drill  drill.Order // its part in the drill under way
 	// Run is the program that the host shall run now; zero: none.
@@ -140,27 +140,27 @@ type Answer struct {
 	Rest   bool
 }
 
-// Witness keeps sessions with the nodes of the witness: with the leader and mostly another one, or, if no node says who
-// leads, with all.
+// Witness maintains sessions with the witness nodes: normally the leader and one reserve, or all nodes while no
+// leader is known.
 type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
 	oddly    oddities
 	running  sync.WaitGroup   // one for each session
-	welcomes outbox[struct{}] // rung when one has come
-	reviews  outbox[struct{}] // rung when the sessions were brought in line with it
+	welcomes outbox[struct{}] // signaled on each Welcome
+	reviews  outbox[struct{}] // signaled after reconcileSessions
 
 	mu       sync.Mutex
 	sessions map[string]*session // by endpoint
-	// preferred was the first to answer the newest heartbeat that was answered, or is the leader and has answered it
-	// too, and is up. Nil: heartbeats go by all.
+	// preferred is the live session that first delivered the newest answer, or the leader's if it delivered that
+	// answer too. If nil, heartbeats use all sessions.
 	preferred *session
-	answered  uint64    // that heartbeat
-	known     uint64    // the same when the last one was sent
+	answered  uint64    // sequence of the newest answer
+	known     uint64    // answered at the time of the last Send
 	sent      uint64    // the newest given to Send
-	idle      bool      // that one was, see Heartbeat.idle
-	leader    string    // the node that leads, as a node has said last; empty: none has
-	strayed   time.Time // since when another one is preferred; zero: none is
+	idle      bool      // Heartbeat.isIdle of the last Send
+	leader    string    // the last reported leader; empty if none
+	strayed   time.Time // since when a non-leader is preferred, or zero
 	missed    int       // heartbeats in a row without an answer
 
 	reportInterval time.Duration // as the witness named it last
@@ -246,7 +246,7 @@ func (w *Witness) Send(h Heartbeat, overdue bool) {
 	}
 	only := w.routeLocked(&h, overdue)
 	w.idle = h.idle()
-	m := heartbeatRequest(h) // one for all sessions: nobody changes it
+	m := heartbeatRequest(h) // shared by all sessions, read-only
 	for _, s := range w.sessions {
 		if s.up() && (only == nil || s == only) {
 			s.out.put(m)
@@ -264,7 +264,7 @@ func (w *Witness) nudged(m *witnessv1.Nudge) {
 	}
 }
 
-// accept takes note of an answer, and refuses one that answers nothing.
+// recordAnswer updates routing, and rejects an answer to a heartbeat that was never sent.
 func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
 	sequence := m.GetSequence()
 	w.mu.Lock()

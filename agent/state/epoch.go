@@ -100,8 +100,8 @@ func (f EpochFile) Save(file hold.File) error {
 // shows in CheckSave as soon as it matters.
 func (f EpochFile) Reserve() { reserve(f.path) }
 
-// CheckSave is the dry run of Save, on a scratch file beside the epoch file. full says that Save depends on its
-// reserved space. It may run beside Save.
+// CheckSave is a dry run of Save on a scratch file. full means that Save depends on its reserved space. It may
+// run concurrently with Save.
 func (f EpochFile) CheckSave() (full bool, err error) {
 	full, err = replaceEvenIfFull(f.path+checkSuffix, []byte("Scratch file of a readiness check.\n"), false)
 	if err != nil || !full {
@@ -118,7 +118,7 @@ const checkSuffix = ".check"
 // spareSize holds any epoch file: its names and addresses are limited to some hundred bytes each.
 const spareSize = 4 << 10
 
-// replaceEvenIfFull falls back on the file's spare, and says whether it had to.
+// replaceEvenIfFull falls back on the file's reserved space, and reports whether it had to.
 func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {
 	err = safefile.Replace(path, content, durable)
 	if err == nil {
@@ -141,11 +141,11 @@ func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, er
 func reserve(path string) {
 	if dir, err := os.OpenRoot(filepath.Dir(path)); err == nil {
 		defer dir.Close()
-		_ = safefile.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a spare that is missing when it is needed
+		_ = safefile.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a failure
 	}
 }
 
-// Remove forgets a pair that is a tombstone.
+// Remove deletes the files of a removed pair.
 func (f EpochFile) Remove() error {
 	if err := safefile.Remove(f.path); err != nil {
 		return fmt.Errorf("remove epoch file: %w", err)

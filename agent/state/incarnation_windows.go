@@ -17,6 +17,6 @@ func (m Memory) Incarnation() (string, error) {
 		return id, nil
 	}
 	id := rand.Text()
-	_ = safefile.Replace(path, []byte(prefix+id), false) // without the file the next start counts as a reboot, which is safe
+	_ = safefile.Replace(path, []byte(prefix+id), false) // on failure the next start counts as a reboot, which is safe
 	return id, nil
 }

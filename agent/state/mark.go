@@ -9,9 +9,9 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// MarkFile remembers until when clients may be in, for the next start of the agent (rule R10: a timed fence
-// left by the former start may run to its end). It need not survive a crash of the host, because the
-// database does not either; it is void in another boot, whose clock starts anew.
+// MarkFile stores the write lease's expiry for the next agent process (rule R10: a timed fence left by the
+// previous process may run to its end). It need not survive a host crash, because the database process does not
+// either. It is invalid after a reboot, which resets the clock.
 type MarkFile struct {
 	path string
 	boot string
@@ -37,7 +37,7 @@ func (m MarkFile) Load() hold.Mark {
 	return hold.Mark{Epoch: s.Epoch, Until: s.Until, Endless: s.Endless}
 }
 
-// Write is done before the fence is renewed: a mark may end earlier than the fence, never later.
+// Write must precede the renewal of the fence. A mark may expire before the fence, never after it.
 func (m MarkFile) Write(r hold.Renew) error {
 	raw, err := json.Marshal(storedMark{Boot: m.boot, Epoch: r.Epoch, Until: r.Until, Endless: r.Endless})
 	if err != nil {
@@ -49,7 +49,7 @@ func (m MarkFile) Write(r hold.Renew) error {
 	return nil
 }
 
-// Clear says that there is no right.
+// Clear records that there is no write lease.
 func (m MarkFile) Clear() error {
 	if err := safefile.Remove(m.path); err != nil {
 		return fmt.Errorf("clear mark: %w", err)
@@ -57,16 +57,16 @@ func (m MarkFile) Clear() error {
 	return nil
 }
 
-// stopped is the file by which the next start of the agent knows, in this boot, that a person has stopped the database.
+// stoppedPath returns the file that records a manual stop of the database during this boot.
 func (m MarkFile) stopped() string { return strings.TrimSuffix(m.path, ".mark") + ".stopped" }
 
-// WasStopped says whether a person has stopped the database, as far as the former start knew.
+// WasStopped reports whether the previous agent process recorded a manual stop of the database.
 func (m MarkFile) WasStopped() bool {
 	raw, err := safefile.Read(m.stopped())
 	return err == nil && m.boot != "" && string(raw) == m.boot
 }
 
-// NoteStopped remembers it, or that somebody has started the database again.
+// NoteStopped records or clears a manual stop.
 func (m MarkFile) NoteStopped(is bool) error {
 	if is {
 		return safefile.Replace(m.stopped(), []byte(m.boot), false)

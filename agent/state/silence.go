@@ -9,17 +9,16 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Silence is that of a host whose plug a drill has pulled. It has an end in any case, and is void in another boot.
+// Silence is a host outage that a drill simulates. It always expires, and is invalid after a reboot.
 type Silence struct {
 	Drill string       `json:"drill"`
 	Until hold.Instant `json:"until_boottime_ns"`
 }
 
-// SilenceFile remembers a silence, so that an agent which is started again goes on with it, and comes back from each
-// drill's only once.
+// SilenceFile stores a Silence, so that a restarted agent continues it and never repeats it.
 type SilenceFile struct{ path, boot string }
 
-// Silence is an instance's.
+// Silence returns an instance's SilenceFile.
 func (m Memory) Silence(instance string) SilenceFile {
 	return SilenceFile{path: filepath.Join(m.runDir, instance+".silence"), boot: m.boot}
 }
@@ -39,14 +38,14 @@ func (f SilenceFile) Load() Silence {
 	return s.Silence
 }
 
-// Write is done before the host falls silent.
+// Write must precede the simulated outage.
 func (f SilenceFile) Write(s Silence) error {
 	raw, err := json.Marshal(storedSilence{Boot: f.boot, Silence: s})
 	if err == nil {
 		err = safefile.Replace(f.path, raw, false)
 	}
 	if err != nil {
-		return fmt.Errorf("remember that this host is to be silent: %w", err)
+		return fmt.Errorf("save the drill's simulated outage: %w", err)
 	}
 	return nil
 }

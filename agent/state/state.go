@@ -16,10 +16,10 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Memory is one agent's, in this boot of its host.
+// Memory locates one agent's files for the current boot.
 type Memory struct{ stateDir, runDir, boot string }
 
-// In is the memory in the directories that a configuration names.
+// In returns the files in the given directories.
 func In(stateDir, runDir string) Memory {
 	return Memory{stateDir: stateDir, runDir: runDir, boot: clock.BootID()}
 }
@@ -34,18 +34,18 @@ func (m Memory) Mark(instance string) MarkFile {
 	return MarkFile{path: filepath.Join(m.runDir, instance+".mark"), boot: m.boot}
 }
 
-// Held is the file that is there while clients of an instance's PgBouncer may be held.
+// Held returns the path of the file that exists while an instance's PgBouncer may be paused.
 func (m Memory) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
 
-// Lock keeps a second agent from the same memory: two loops with one epoch file would promise against each other.
+// Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
 func (m Memory) Lock() (*os.File, error) { return safefile.Lock(m.lock()) }
 
-// InUse says whether an agent runs.
+// InUse reports whether an agent is running.
 func (m Memory) InUse() bool { return safefile.Locked(m.lock()) }
 
 func (m Memory) lock() string { return filepath.Join(m.stateDir, "lock") }
 
-// AgentID reads or makes the id of this memory. Two agents that claim one host differ in it.
+// AgentID reads or creates the state directory's ID, which distinguishes two agents that claim the same host.
 func (m Memory) AgentID() (string, error) {
 	path := filepath.Join(m.stateDir, "agent-id")
 	raw, err := os.ReadFile(path)

@@ -17,8 +17,8 @@ const (
 	// maxRoundTime is how long a round may take before the previous result no longer counts. Together with checkInterval
 	// it is less than the five seconds within which a check that hangs must be reported.
 	maxRoundTime = 2500 * time.Millisecond
-	// maxResultAge is how long a result counts at most, from its round's start: nobody may have polled since, or the
-	// round may have been slow.
+	// maxResultAge is how long a result is valid, from its round's start. Polling may have paused, or the round
+	// may have been slow.
 	maxResultAge = 6 * time.Second
 	// roundTimeout ends a round that hangs, so that a new one can start.
 	roundTimeout = 10 * time.Second

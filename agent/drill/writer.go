@@ -103,7 +103,7 @@ func (w *Writer) acknowledged(row int64, host string) {
 	if len(w.acks) == 0 {
 		close(w.began)
 	}
-	w.acks = append(w.acks, ack{row: row, host: host, at: now()})
+	w.acks = append(w.acks, ack{row: row, host: host, at: clock.Now()})
 }
 
 // Close ends the writer without a result.

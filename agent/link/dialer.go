@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // An agent keeps two sessions: one with the leader, and one with another node as a reserve. It dials one node at a
@@ -53,7 +55,7 @@ func (w *Witness) startDialerLocked() {
 
 // dialIfNeededLocked dials the next node if a session is missing and the wait is over.
 func (w *Witness) dialIfNeededLocked() {
-	switch wait := w.noDialUntil.Sub(now()); {
+	switch wait := w.noDialUntil.Sub(clock.Now()); {
 	case w.hasBothSessionsLocked():
 	case wait > 0 && w.connectedLocked():
 		w.dialTimer.Reset(wait)
@@ -64,11 +66,11 @@ func (w *Witness) dialIfNeededLocked() {
 
 // deferDialLocked begins the wait before the next dial, unless one is under way.
 func (w *Witness) deferDialLocked(delay time.Duration) {
-	if now().Before(w.noDialUntil) {
+	if clock.Now().Before(w.noDialUntil) {
 		return
 	}
 	delay = jitter(delay + spreadIntervals*w.reportInterval)
-	w.noDialUntil = now().Add(delay)
+	w.noDialUntil = clock.Now().Add(delay)
 	w.dialTimer.Reset(delay)
 }
 
@@ -83,7 +85,7 @@ func (w *Witness) awaitsHandshakeLocked() bool {
 			}
 		}
 	}
-	return pending > 0 && now().Sub(latest) < handshakeWait<<(pending-1)
+	return pending > 0 && clock.Now().Sub(latest) < handshakeWait<<(pending-1)
 }
 
 // dialOneLocked resumes one paused session, and returns false if there is none. It picks among those that never
@@ -108,7 +110,7 @@ func (w *Witness) dialOneLocked() bool {
 func (w *Witness) failed(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s.failed = now()
+	s.failed = clock.Now()
 	if !w.connectedLocked() {
 		w.dialOneLocked() // and s retries with its own backoff
 		w.dialTimer.Reset(dialInterval)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -71,7 +72,7 @@ type guest struct {
 // admitLink authorizes and counts a link. On success, the caller must call releaseLink.
 func (p *Partners) admit(ctx context.Context) (*guest, error) {
 	who, proved := identity.PeerOf(ctx)
-	g, limit := &guest{name: who.Name, proved: proved, left: requestsAtOnce, at: now()}, linksOfOne
+	g, limit := &guest{name: who.Name, proved: proved, left: requestsAtOnce, at: clock.Now()}, linksOfOne
 	if !proved {
 		limit = maxLinks
 	}
@@ -127,7 +128,7 @@ func (p *Partners) asked(g *guest) time.Duration {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	at := now()
+	at := clock.Now()
 	g.left = min(requestsAtOnce, g.left+requestsPerSecond*at.Sub(g.at).Seconds()) - 1
 	if g.at = at; g.left >= 0 {
 		return 0

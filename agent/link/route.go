@@ -1,6 +1,10 @@
 package link
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+)
 
 const (
 	// unanswered is how many retries in a row must go without any answer before further nodes are dialed.
@@ -47,9 +51,9 @@ func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 	case w.preferred.node == w.leader || w.leader == "":
 		w.strayed = time.Time{}
 	case w.strayed.IsZero():
-		w.strayed = now()
-	case now().Sub(w.strayed) > strayTime:
-		w.strayed = now()
+		w.strayed = clock.Now()
+	case clock.Now().Sub(w.strayed) > strayTime:
+		w.strayed = clock.Now()
 		w.setLeaderLocked(w.leader)
 	}
 	return w.preferred

@@ -211,7 +211,7 @@ func (s *session) reaches(ctx context.Context, address string) (net.Conn, error)
 	conn, err := s.witness.options.Dial(ctx, address)
 	if err == nil {
 		s.witness.mu.Lock()
-		s.reached = now()
+		s.reached = clock.Now()
 		s.witness.mu.Unlock()
 	}
 	return conn, err

@@ -18,7 +18,7 @@ import (
 )
 
 // reloadInterval is how soon replaced certificates and new revocations take effect.
-const lookAtFiles = 2 * time.Second
+const reloadInterval = 2 * time.Second
 
 // Own is the certificate of the host that an agent runs on.
 type Own struct {
@@ -62,8 +62,8 @@ func (o *Own) Keep(ctx context.Context) {
 	}
 	o.Log.InfoContext(ctx, "identity", "uri", o.Identity.Self().URI().String(), "expires", o.Identity.Expires())
 	var all sync.WaitGroup
-	all.Go(func() { o.Identity.Keep(ctx, lookAtFiles) })
-	all.Go(func() { o.watch(ctx) })
+	all.Go(func() { o.Identity.Keep(ctx, reloadInterval) })
+	all.Go(func() { o.watchExpiry(ctx) })
 	all.Go(func() { o.keepRenewed(ctx) })
 	all.Wait()
 }

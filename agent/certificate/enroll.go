@@ -26,7 +26,7 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 	if err != nil {
 		return who, err
 	}
-	trusted, err := makeRoom(c, t)
+	trusted, err := checkWritable(c, t)
 	if err != nil {
 		return who, fmt.Errorf("enroll: %w; the token was not tried", err)
 	}
@@ -50,7 +50,7 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 	if err != nil {
 		return who, errors.Join(fmt.Errorf("enroll: %w", err), safefile.Remove(c.TLS.Key))
 	}
-	if who, err = takeIn(c, t, certificate, authorities, trusted); err != nil {
+	if who, err = installCertificate(c, t, certificate, authorities, trusted); err != nil {
 		left := []error{safefile.Remove(c.TLS.Key), safefile.Remove(c.TLS.Cert)}
 		if !trusted {
 			left = append(left, safefile.Remove(c.TLS.CA))
@@ -63,7 +63,7 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 
 // checkWritable verifies, before the token is spent, that the files can be written. trusted means that the CA
 // file already exists, as when a host enrolls again.
-func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
+func checkWritable(c config.Config, t identity.Token) (trusted bool, err error) {
 	there := func(path string) bool {
 		_, err := os.Stat(path)
 		return !errors.Is(err, fs.ErrNotExist)
@@ -78,7 +78,7 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 	raw, err := textfile.ReadRaw(c.TLS.CA)
 	trusted = err == nil
 	switch {
-	case trusted && !includes(raw, t):
+	case trusted && !containsCA(raw, t):
 		return false, fmt.Errorf("%s does not contain the CA that the token names: move it away", c.TLS.CA)
 	case !trusted && !errors.Is(err, fs.ErrNotExist):
 		return false, err
@@ -88,7 +88,7 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 			return false, err
 		}
 		try := path + ".try"
-		err := safefile.Replace(try, make([]byte, roomForFile), true)
+		err := safefile.Replace(try, make([]byte, probeFileSize), true)
 		if err := errors.Join(err, safefile.Remove(try), safefile.Remove(try+".new")); err != nil {
 			return false, err
 		}
@@ -97,14 +97,14 @@ func makeRoom(c config.Config, t identity.Token) (trusted bool, err error) {
 }
 
 // probeFileSize exceeds the size of a certificate or of a small CA bundle.
-const roomForFile = 64 << 10
+const probeFileSize = 64 << 10
 
 // installCertificate writes and verifies the files that the witness sent.
-func takeIn(
+func installCertificate(
 	c config.Config, t identity.Token, certificate, authorities []byte, trusted bool,
 ) (who identity.Identity, err error) {
 	if !trusted {
-		if !includes(authorities, t) {
+		if !containsCA(authorities, t) {
 			return who, errors.New("the witness did not send the CA that the token names")
 		}
 		if err := safefile.Replace(c.TLS.CA, authorities, true); err != nil {
@@ -122,7 +122,7 @@ func takeIn(
 }
 
 // containsCA reports whether a PEM bundle contains the CA that the token names.
-func includes(authorities []byte, t identity.Token) bool {
+func containsCA(authorities []byte, t identity.Token) bool {
 	for block, rest := pem.Decode(authorities); block != nil; block, rest = pem.Decode(rest) {
 		if sha256.Sum256(block.Bytes) == t.Authority {
 			return true

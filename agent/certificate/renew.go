@@ -16,15 +16,15 @@ import (
 
 const (
 	// renewInterval is the mean time between renewal attempts, which begin at two thirds of the lifetime.
-	renewEvery = 10 * time.Minute
+	renewInterval = 10 * time.Minute
 	// noCARetryInterval applies instead if the witness has no CA, so that certificates are issued manually.
-	renewSeldom = 24 * time.Hour
+	noCARetryInterval = 24 * time.Hour
 	// failuresPerLog is the number of failed renewals per log message.
-	tellRenewal = 100
+	failuresPerLog = 100
 	// renewSpread is the maximum jitter of the first attempt.
 	renewSpread = 24 * time.Hour
 	// renewTimeout bounds one attempt.
-	renewTime = time.Minute
+	renewTimeout = time.Minute
 )
 
 // keepRenewed renews a certificate from the witness's CA after two thirds of its lifetime. The key is reused, so
@@ -32,20 +32,20 @@ const (
 func (o *Own) keepRenewed(ctx context.Context) {
 	k, failed, chance := o.Identity, 0, rand.Float64()
 	for {
-		wait := renewEvery/2 + rand.N(renewEvery)
+		wait := renewInterval/2 + rand.N(renewInterval)
 		due, ok := k.Renewable()
 		// Jitter keeps hosts that enrolled together from renewing together.
 		spread := min(renewSpread, k.Expires().Sub(due)/8)
 		if ok && identity.Due(due.Add(time.Duration(chance*float64(spread)))) {
-			err := o.renew(ctx)
-			if err != nil && (failed%tellRenewal == 0 || errors.Is(err, errDiscarded)) {
+			err := o.renewOnce(ctx)
+			if err != nil && (failed%failuresPerLog == 0 || errors.Is(err, errDiscarded)) {
 				o.Log.WarnContext(ctx, "certificate not renewed; retrying", "expires", k.Expires(), "error", err)
 			}
 			if failed++; err == nil {
 				failed = 0
 			}
 			if errors.Is(err, link.NoAuthority) {
-				wait = renewSeldom
+				wait = noCARetryInterval
 			}
 		}
 		if clock.Sleep(ctx, wait) != nil {
@@ -59,8 +59,8 @@ var errDiscarded = errors.New("the renewed one is discarded")
 
 // renewOnce never overwrites a manually installed certificate or key, even one installed during the request. A
 // certificate that does not match the key would prevent the agent's next start.
-func (o *Own) renew(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, renewTime)
+func (o *Own) renewOnce(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	k := o.Identity
 	renewal, err := k.Renew()

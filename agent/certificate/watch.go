@@ -14,7 +14,7 @@ const DateFormat = "2006-01-02 15:04 MST"
 
 // watchExpiry warns early. Open connections survive an expired certificate or bad files, so the outage would only
 // come with the next restart of the agent or the nodes.
-func (o *Own) watch(ctx context.Context) {
+func (o *Own) watchExpiry(ctx context.Context) {
 	k := o.Identity
 	var told time.Time // the expiry that was last logged
 	for {
@@ -34,7 +34,7 @@ func (o *Own) watch(ctx context.Context) {
 			o.Log.ErrorContext(ctx, "the certificate of this host has expired: open connections go on, new ones fail",
 				"expired", end, "do", "replace "+o.Config.TLS.Cert+" and "+o.Config.TLS.Key+" now")
 		}
-		if clock.Sleep(ctx, lookAtFiles) != nil {
+		if clock.Sleep(ctx, reloadInterval) != nil {
 			return
 		}
 	}

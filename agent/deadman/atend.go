@@ -22,7 +22,7 @@ func AtEnd(ctx context.Context, c config.Config, o Options) error {
 	var all sync.WaitGroup
 	for n, i := range c.Instances {
 		// Concurrently, so that one hung database does not keep the others open.
-		all.Go(func() { ended[n] = h.watch(i, atEndProbe, h.memory.InUse).untilEnded(ctx) })
+		all.Go(func() { ended[n] = h.newWatch(i, atEndProbeTimeout, h.memory.InUse).fenceOnExpiry(ctx) })
 	}
 	all.Wait()
 	return errors.Join(ended...)
@@ -31,27 +31,27 @@ func AtEnd(ctx context.Context, c config.Config, o Options) error {
 const (
 	// atEndPollInterval bounds how late an expiry is noticed. Go's timers stop during suspend; the boot clock does
 	// not.
-	atEndLook = 20 * time.Millisecond
+	atEndPollInterval = 20 * time.Millisecond
 	// atEndProbeTimeout bounds a health check. An unresponsive database is fenced.
-	atEndProbe = time.Second
+	atEndProbeTimeout = time.Second
 )
 
 // fenceOnExpiry waits for the lease to expire and then fences.
-func (w *watch) untilEnded(ctx context.Context) error {
+func (w *watch) fenceOnExpiry(ctx context.Context) error {
 	defer w.close()
 	for {
-		due, owed := w.due()
+		due, owed := w.fenceDeadline()
 		if !owed {
 			return nil
 		}
-		wait := atEndLook
+		wait := atEndPollInterval
 		if w.clock() >= due {
-			err := w.end(ctx)
+			err := w.fenceDatabase(ctx)
 			if err == nil {
 				return nil
 			}
 			w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
-			wait = again
+			wait = retryDelay
 		}
 		if err := clock.Sleep(ctx, wait); err != nil {
 			return fmt.Errorf("instance %s: wait for its lease to expire: %w", w.instance.Name, err)

@@ -81,10 +81,10 @@ func TestAtEnd(t *testing.T) {
 		"a new agent hangs in its start": {file: &file, mark: mark(3, until), agent: true, want: until},
 		"a later agent died as well":     {file: &file, mark: mark(3, until), renew: mark(3, 2*until), want: 2 * until},
 		"the database does not answer": {
-			file: &file, mark: mark(3, until), eng: endEngine{hangs: true}, want: until + atEndProbe,
+			file: &file, mark: mark(3, until), eng: endEngine{hangs: true}, want: until + atEndProbeTimeout,
 		},
 		"the fence fails twice": {
-			file: &file, mark: mark(3, until), eng: endEngine{fails: 2}, want: until + 2*again,
+			file: &file, mark: mark(3, until), eng: endEngine{fails: 2}, want: until + 2*retryDelay,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func checkEnd(t *testing.T, began time.Time, fenced []time.Time, want time.Durat
 	case want >= 0 && len(fenced) != 1:
 		t.Errorf("fenced %d times, want once after %v", len(fenced), want)
 	case want >= 0:
-		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*atEndLook {
+		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*atEndPollInterval {
 			t.Errorf("fenced %v after the right's end", late)
 		}
 	}

@@ -43,9 +43,9 @@ func newHost(c config.Config, o Options) host {
 
 const (
 	// unreadableTimeout is how long to wait for an unreadable epoch file before fencing.
-	patience = 3 * time.Second
+	unreadableTimeout = 3 * time.Second
 	// retryDelay is the pause after failed fencing.
-	again = 200 * time.Millisecond
+	retryDelay = 200 * time.Millisecond
 )
 
 // watch monitors one instance's lease.
@@ -62,7 +62,7 @@ type watch struct {
 	looked   bool
 }
 
-func (h host) watch(i config.Instance, probe time.Duration, alive func() bool) *watch {
+func (h host) newWatch(i config.Instance, probe time.Duration, alive func() bool) *watch {
 	return &watch{
 		host: h, instance: i, engine: h.Engines[i.Name], clock: h.Clock, log: h.Logger.With("instance", i.Name),
 		began: h.Clock(), probe: probe, alive: alive,
@@ -71,11 +71,11 @@ func (h host) watch(i config.Instance, probe time.Duration, alive func() bool) *
 
 // fenceDeadline returns when the instance must be fenced. owed is false if it needs no lease, has no epoch or is
 // not the primary, or if a live agent has renewed the lease.
-func (w *watch) due() (at hold.Instant, owed bool) {
+func (w *watch) fenceDeadline() (at hold.Instant, owed bool) {
 	file, known, err := w.host.memory.Epoch(w.instance.Name).Load()
 	if err != nil {
 		// No lease can be proven, and no agent can start with this file. But the disk may recover.
-		return w.began.Add(patience), true
+		return w.began.Add(unreadableTimeout), true
 	}
 	if !known || file.Epoch == 0 || file.Primary != w.host.config.Host {
 		return 0, false
@@ -101,7 +101,7 @@ func (w *watch) due() (at hold.Instant, owed bool) {
 
 // fenceDatabase fences unless the database is down or a mirror. It does so even if an agent runs: the mark shows
 // no lease, and an agent writes a later mark before it uses a new lease.
-func (w *watch) end(ctx context.Context) error {
+func (w *watch) fenceDatabase(ctx context.Context) error {
 	if w.engine == nil {
 		var err error
 		if w.engine, err = w.host.config.Open(w.instance, w.host.Logger); err != nil {

@@ -15,18 +15,18 @@ import (
 
 const (
 	// guardPollInterval is how often the marks are read, and so how late an expiry is noticed.
-	guardLook = 50 * time.Millisecond
+	guardPollInterval = 50 * time.Millisecond
 	// guardProbeTimeout bounds a health check, leaving the rest of the lease's safety margin for fencing. An
 	// unresponsive database is fenced.
-	guardProbe = 100 * time.Millisecond
+	guardProbeTimeout = 100 * time.Millisecond
 	// guardFenceDelay lets the agent's own fence act first. The safety margin covers it: both use the same clock.
-	guardLate = 20 * time.Millisecond
+	guardFenceDelay = 20 * time.Millisecond
 	// guardRecheckInterval is how often a fenced database is checked again.
-	guardRest = time.Second
+	guardRecheckInterval = time.Second
 	// guardIdleTimeout is how long the process outlives its agent, which may have been uninstalled.
-	guardIdle = time.Minute
+	guardIdleTimeout = time.Minute
 	// guardRestartInterval is how often the agent checks that the process is running.
-	guardStart = 2 * time.Second
+	guardRestartInterval = 2 * time.Second
 )
 
 // Guard is the watchdog process for hosts without a kernel fence or a supervisor's exit hook (Windows). It fences
@@ -48,16 +48,16 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 	var all sync.WaitGroup
 	for _, i := range c.Instances {
 		if !i.Watched() {
-			all.Go(func() { h.watch(i, guardProbe, alive.Load).forever(ctx) })
+			all.Go(func() { h.newWatch(i, guardProbeTimeout, alive.Load).fenceOnEveryExpiry(ctx) })
 		}
 	}
 	last := h.Clock()
-	for h.Clock().Sub(last) < guardIdle {
+	for h.Clock().Sub(last) < guardIdleTimeout {
 		there := h.memory.InUse()
 		if alive.Store(there); there {
 			last = h.Clock()
 		}
-		if clock.Sleep(ctx, guardLook) != nil {
+		if clock.Sleep(ctx, guardPollInterval) != nil {
 			break // canceled
 		}
 	}
@@ -69,20 +69,20 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 func guardLock(c config.Config) string { return filepath.Join(c.StateDir, "guard.lock") }
 
 // fenceOnEveryExpiry fences the instance whenever its lease has expired.
-func (w *watch) forever(ctx context.Context) {
+func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
 	own := w.engine == nil
 	for {
 		w.looked = false
 		if w.alive() {
 			w.began = w.clock() // without a mark, the longest lease counts from the agent's exit
 		}
-		wait := guardLook
+		wait := guardPollInterval
 		// A mark that is being renewed never expires, so an expired mark means a dead or frozen agent.
-		if due, owed := w.due(); owed && w.clock() >= due.Add(guardLate) {
-			wait = guardRest // the mark stays expired until an agent renews it
-			if err := w.end(ctx); err != nil && ctx.Err() == nil {
+		if due, owed := w.fenceDeadline(); owed && w.clock() >= due.Add(guardFenceDelay) {
+			wait = guardRecheckInterval // the mark stays expired until an agent renews it
+			if err := w.fenceDatabase(ctx); err != nil && ctx.Err() == nil {
 				w.log.ErrorContext(ctx, "service has not ended; trying on", "error", err)
-				wait = again
+				wait = retryDelay
 			}
 			if own {
 				w.close() // the agent drives the database, not this process
@@ -106,7 +106,7 @@ func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded
 				log.ErrorContext(ctx, "no guard: a killed or frozen agent does not fence", "error", err)
 			}
 		}
-		if clock.Sleep(ctx, guardStart) != nil {
+		if clock.Sleep(ctx, guardRestartInterval) != nil {
 			return
 		}
 	}

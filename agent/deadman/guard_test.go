@@ -28,7 +28,7 @@ func TestGuard(t *testing.T) {
 	}{
 		"frozen":                      {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
 		"killed":                      {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
-		"killed, and hangs":           {eng: endEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbe},
+		"killed, and hangs":           {eng: endEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
 		"killed in a sole right":      {renewed: time.Second, endless: true, lock: time.Second, want: -1},
 		"frozen over a copy":          {eng: endEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
 		"fenced by its agent":         {renewed: time.Second, unmark: true, lock: time.Hour, want: -1},
@@ -72,7 +72,7 @@ func TestGuard(t *testing.T) {
 					t.Error(err)
 				}
 				checkGuard(t, began, eng.fenced, tt.want) // not before the guard has ended: it goes on fencing
-				if took := time.Since(began); tt.lock < time.Hour && took > tt.lock+guardIdle+2*time.Second {
+				if took := time.Since(began); tt.lock < time.Hour && took > tt.lock+guardIdleTimeout+2*time.Second {
 					t.Errorf("guarded nobody for %v", took-tt.lock)
 				}
 			})
@@ -88,7 +88,7 @@ func checkGuard(t *testing.T, began time.Time, fenced []time.Time, want time.Dur
 	case want >= 0 && len(fenced) == 0:
 		t.Errorf("not fenced, want after %v", want)
 	case want >= 0:
-		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*guardLook+guardLate {
+		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*guardPollInterval+guardFenceDelay {
 			t.Errorf("fenced %v after the right's end", late)
 		}
 	}
@@ -109,7 +109,7 @@ func TestOneGuard(t *testing.T) {
 		var there atomic.Bool
 		ctx, cancel := context.WithCancel(t.Context())
 		start := func() error { cancel(); return nil }
-		time.AfterFunc(guardStart/2, cancel)
+		time.AfterFunc(guardRestartInterval/2, cancel)
 		KeepGuard(ctx, c, start, &there, slog.New(slog.DiscardHandler))
 		return there.Load()
 	}

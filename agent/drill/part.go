@@ -42,16 +42,16 @@ type State struct {
 }
 
 const (
-	openPatience  = 2 * time.Minute // databases make a checkpoint first
-	countPatience = 3 * time.Minute
+	openTimeout  = 2 * time.Minute // databases make a checkpoint first
+	countTimeout = 3 * time.Minute
 )
 
 // Part is one instance's part in drills. It is safe for all goroutines.
 type Part struct {
-	engine engine.Driller // nil: it cannot
-	kind   string
-	log    *slog.Logger
-	changed   func() // there is something new to report
+	engine  engine.Driller // nil: it cannot
+	kind    string
+	log     *slog.Logger
+	changed func() // there is something new to report
 
 	mu    sync.Mutex
 	want  Order
@@ -90,7 +90,7 @@ func (p *Part) Say() State {
 	return p.state
 }
 
-func (p *Part) say(s State) {
+func (p *Part) setState(s State) {
 	p.mu.Lock()
 	differs := p.state.Drill != s.Drill || p.state.Writing != s.Writing || p.state.Counted != s.Counted ||
 		p.state.Trouble != s.Trouble
@@ -122,7 +122,7 @@ func (p *Part) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-began:
-			p.say(State{Drill: of, Writing: true})
+			p.setState(State{Drill: of, Writing: true})
 			continue
 		case <-p.wake:
 		}
@@ -130,34 +130,34 @@ func (p *Part) Run(ctx context.Context) {
 		want, hosts := p.want, p.hosts
 		p.mu.Unlock()
 		if writer != nil && want.Drill != of { // the drill was aborted
-			p.finish(ctx, of, writer)
+			p.finishWriter(ctx, of, writer)
 			writer = nil
 		}
 		switch want.Task {
 		case Open:
-			p.open(ctx, want.Drill)
+			p.createTable(ctx, want.Drill)
 		case Write:
 			if writer == nil {
-				p.say(State{Drill: want.Drill})
-				writer, of = NewWriter(ctx, p.tables(want.Drill, hosts)), want.Drill
+				p.setState(State{Drill: want.Drill})
+				writer, of = NewWriter(ctx, p.openTables(want.Drill, hosts)), want.Drill
 			}
 		case GoOn:
 			if writer == nil {
-				p.say(State{Drill: want.Drill, Trouble: "the agent was restarted, and the drill's writer ended with it"})
+				p.setState(State{Drill: want.Drill, Trouble: "the agent was restarted, and the drill's writer ended with it"})
 			}
 		case Count:
 			if writer != nil {
-				p.finish(ctx, of, writer)
+				p.finishWriter(ctx, of, writer)
 				writer = nil
 			} else if current := p.Say(); current.Drill != want.Drill || !current.Counted {
-				p.clear(ctx, want.Drill, hosts)
+				p.dropLeftovers(ctx, want.Drill, hosts)
 			}
 		case None, Fall:
 		}
 	}
 }
 
-func (p *Part) tables(drill string, hosts map[string]string) map[string]engine.DrillTable {
+func (p *Part) openTables(drill string, hosts map[string]string) map[string]engine.DrillTable {
 	tables := map[string]engine.DrillTable{}
 	for host, address := range hosts {
 		tables[host] = p.engine.DrillAt(address, drill)
@@ -165,39 +165,39 @@ func (p *Part) tables(drill string, hosts map[string]string) map[string]engine.D
 	return tables
 }
 
-func (p *Part) open(ctx context.Context, drill string) {
-	ctx, cancel := context.WithTimeout(ctx, openPatience)
+func (p *Part) createTable(ctx context.Context, drill string) {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	s := State{Drill: drill}
 	if err := p.engine.OpenDrill(ctx, drill); err != nil {
 		s.Trouble = "the drill's table could not be made: " + engine.OneLine(err.Error())
 	}
-	p.say(s)
+	p.setState(s)
 }
 
-func (p *Part) finish(ctx context.Context, drill string, w *Writer) {
-	ctx, cancel := context.WithTimeoutCause(ctx, countPatience, errors.New("no host takes writes"))
+func (p *Part) finishWriter(ctx context.Context, drill string, w *Writer) {
+	ctx, cancel := context.WithTimeoutCause(ctx, countTimeout, errors.New("no host takes writes"))
 	defer cancel()
 	result, err := w.Count(ctx)
-	p.counted(ctx, State{Drill: drill, Result: result}, err)
+	p.reportResult(ctx, State{Drill: drill, Result: result}, err)
 }
 
 // dropLeftovers drops the table of a writer that was lost in an agent restart.
-func (p *Part) clear(ctx context.Context, drill string, hosts map[string]string) {
-	ctx, cancel := context.WithTimeoutCause(ctx, openPatience, errors.New("no host takes writes"))
+func (p *Part) dropLeftovers(ctx context.Context, drill string, hosts map[string]string) {
+	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, errors.New("no host takes writes"))
 	defer cancel()
-	tables := p.tables(drill, hosts)
+	tables := p.openTables(drill, hosts)
 	err := Drop(ctx, tables, 0)
 	for _, table := range tables {
 		table.Close(ctx)
 	}
-	p.counted(ctx, State{Drill: drill, Trouble: "nothing was measured: the agent was restarted"}, err)
+	p.reportResult(ctx, State{Drill: drill, Trouble: "nothing was measured: the agent was restarted"}, err)
 }
 
-func (p *Part) counted(ctx context.Context, s State, err error) {
+func (p *Part) reportResult(ctx context.Context, s State, err error) {
 	if s.Counted = true; err != nil {
 		p.log.WarnContext(ctx, "could not finish the drill", "drill", s.Drill, "error", err)
 		s.Trouble = engine.OneLine(err.Error())
 	}
-	p.say(s)
+	p.setState(s)
 }

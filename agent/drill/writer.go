@@ -16,9 +16,9 @@ import (
 
 const (
 	// writeInterval is the pause between rows and between retries. It limits the precision of a measured outage.
-	pace = 10 * time.Millisecond
+	writeInterval = 10 * time.Millisecond
 	// writeTimeout bounds one write, because a connection to a lost host hangs.
-	patience = 10 * time.Second
+	writeTimeout = 10 * time.Second
 )
 
 // Result is what a writer has measured.
@@ -57,7 +57,7 @@ func NewWriter(ctx context.Context, tables map[string]engine.DrillTable) *Writer
 	w := &Writer{tables: tables, began: make(chan struct{})}
 	ctx, w.stop = context.WithCancel(ctx)
 	for host, table := range tables {
-		w.ended.Go(func() { w.write(ctx, host, table) })
+		w.ended.Go(func() { w.writeLoop(ctx, host, table) })
 	}
 	return w
 }
@@ -65,39 +65,39 @@ func NewWriter(ctx context.Context, tables map[string]engine.DrillTable) *Writer
 // Began is closed when the first row was acknowledged.
 func (w *Writer) Began() <-chan struct{} { return w.began }
 
-func (w *Writer) write(ctx context.Context, host string, table engine.DrillTable) {
+func (w *Writer) writeLoop(ctx context.Context, host string, table engine.DrillTable) {
 	for {
-		row := w.number()
+		row := w.nextRow()
 		if writeOne(ctx, table, row) == nil {
-			w.acknowledged(row, host)
+			w.recordAck(row, host)
 		}
-		if clock.Sleep(ctx, pace) != nil {
+		if clock.Sleep(ctx, writeInterval) != nil {
 			return
 		}
 	}
 }
 
 func writeOne(ctx context.Context, table engine.DrillTable, row int64) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	return table.Write(ctx, row)
 }
 
 // nextRow never reuses a number, because the outcome of an unacknowledged write is unknown.
-func (w *Writer) number() int64 {
+func (w *Writer) nextRow() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.next++
 	return w.next
 }
 
-func (w *Writer) count() int {
+func (w *Writer) countAcks() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.acks)
 }
 
-func (w *Writer) acknowledged(row int64, host string) {
+func (w *Writer) recordAck(row int64, host string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.acks) == 0 {
@@ -119,19 +119,19 @@ func (w *Writer) Close(ctx context.Context) {
 // for one more row: the present primary may have begun to serve a moment ago, and that ends the last outage.
 func (w *Writer) Count(ctx context.Context) (Result, error) {
 	defer w.Close(ctx)
-	for before := w.count(); w.count() == before; {
-		if err := clock.Sleep(ctx, pace); err != nil {
+	for before := w.countAcks(); w.countAcks() == before; {
+		if err := clock.Sleep(ctx, writeInterval); err != nil {
 			return Result{}, fmt.Errorf("commit one more row: %w", err)
 		}
 	}
 	w.stop()
 	w.ended.Wait()
-	rows, err := atPrimary(ctx, w.tables, w.number(), engine.DrillTable.Rows)
+	rows, err := atPrimary(ctx, w.tables, w.nextRow(), engine.DrillTable.Rows)
 	if err != nil {
 		return Result{}, fmt.Errorf("look the rows up: %w", err)
 	}
-	result := judge(w.acks, rows)
-	if err := Drop(ctx, w.tables, w.number()); err != nil {
+	result := computeResult(w.acks, rows)
+	if err := Drop(ctx, w.tables, w.nextRow()); err != nil {
 		return result, err
 	}
 	return result, nil
@@ -163,14 +163,14 @@ func atPrimary[T any](
 			}
 			refused = append(refused, fmt.Errorf("%s: %w", host, err))
 		}
-		if err := clock.Sleep(ctx, pace); err != nil {
+		if err := clock.Sleep(ctx, writeInterval); err != nil {
 			return none, errors.Join(refused...)
 		}
 	}
 }
 
 // computeResult compares the acknowledged rows, in time order, with the stored rows.
-func judge(acks []ack, rows []int64) Result {
+func computeResult(acks []ack, rows []int64) Result {
 	slices.Sort(rows)
 	r := Result{Rows: len(acks)}
 	var lost time.Time // when the first lost row was acknowledged, of those before the next change of host
@@ -179,7 +179,7 @@ func judge(acks []ack, rows []int64) Result {
 			before := acks[i-1].at
 			r.Outages = append(r.Outages, a.at.Sub(before))
 			if !lost.IsZero() {
-				r.Loss, lost = max(r.Loss, before.Sub(lost), pace), time.Time{}
+				r.Loss, lost = max(r.Loss, before.Sub(lost), writeInterval), time.Time{}
 			}
 		}
 		at, there := slices.BinarySearch(rows, a.row)
@@ -194,7 +194,7 @@ func judge(acks []ack, rows []int64) Result {
 		}
 	}
 	if !lost.IsZero() {
-		r.Loss = max(r.Loss, acks[len(acks)-1].at.Sub(lost), pace)
+		r.Loss = max(r.Loss, acks[len(acks)-1].at.Sub(lost), writeInterval)
 	}
 	return r
 }

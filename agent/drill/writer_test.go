@@ -75,10 +75,10 @@ func TestWriter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Rows < 150 || r.Lost != 10 || r.Twice != 1 || r.Loss != 9*pace || len(r.Outages) != 1 || !d.dropped {
+		if r.Rows < 150 || r.Lost != 10 || r.Twice != 1 || r.Loss != 9*writeInterval || len(r.Outages) != 1 || !d.dropped {
 			t.Errorf("%+v, dropped %v", r, d.dropped)
 		}
-		if o := r.Outages[0]; o < 3*time.Second || o > 3*time.Second+2*pace {
+		if o := r.Outages[0]; o < 3*time.Second || o > 3*time.Second+2*writeInterval {
 			t.Errorf("%+v", o)
 		}
 	})

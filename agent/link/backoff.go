@@ -12,17 +12,17 @@ const (
 	// refusedDelay applies after a refusal, which only an operator or a restart can fix.
 	refusedDelay = 2 * time.Second
 	// notPartnerDelay applies if the partner does not know the pair yet. Its next heartbeat will fix that.
-	strangerDelay = 500 * time.Millisecond
+	notPartnerDelay = 500 * time.Millisecond
 	// minStableTime is how long a connection must last to reset the backoff, so that a peer which accepts and
 	// drops every connection is not hammered.
-	settleTime = 2 * time.Second
+	minStableTime = 2 * time.Second
 )
 
 // retryBackoff is an exponential backoff with jitter, so that many agents do not reconnect at once.
-type pace struct{ failures int }
+type retryBackoff struct{ failures int }
 
 // nextDelay counts a failure and returns the wait before the next attempt.
-func (p *pace) delay(settled, refused bool) time.Duration {
+func (p *retryBackoff) nextDelay(settled, refused bool) time.Duration {
 	if settled {
 		p.failures = 0
 	}
@@ -38,7 +38,7 @@ func (p *pace) delay(settled, refused bool) time.Duration {
 }
 
 // hasFired reports whether a timer's channel has fired. A nil channel never has.
-func ready(timer <-chan time.Time) bool {
+func hasFired(timer <-chan time.Time) bool {
 	select {
 	case <-timer:
 		return true

@@ -30,7 +30,7 @@ func checkPairNames(m *witnessv1.PairAnswer) error {
 
 // checkPairState rejects impossible values. hold relies on this: with an unbounded lease or no safety margin, a
 // primary would not stop in time.
-func checkWitnessSays(s hold.WitnessSays) error {
+func checkPairState(s hold.WitnessSays) error {
 	t := s.Timing
 	err := cmp.Or(
 		checkOptionalName("the primary", s.Primary), checkOptionalName("the mirror", s.Mirror),
@@ -80,35 +80,35 @@ func checkPairs(list []*witnessv1.PartnerSays) error {
 }
 
 // unknownValue returns the error for an enum value from a newer witness.
-func unknown(what string, value fmt.Stringer) error {
+func unknownValue(what string, value fmt.Stringer) error {
 	return malformed("%s %v is not known to this agent", what, value)
 }
 
 // decodeProblem is a part of a message that was not understood.
-type oddity struct{ pair, what string }
+type decodeProblem struct{ pair, what string }
 
 // maxLoggedProblems limits how many distinct problems are logged.
-const maxOddities = 200
+const maxLoggedProblems = 200
 
 // problemLog logs each problem once, because every answer repeats it.
-type oddities struct {
+type problemLog struct {
 	log *slog.Logger
 
-	mu   sync.Mutex
-	told map[oddity]bool
+	mu     sync.Mutex
+	logged map[decodeProblem]bool
 }
 
-func (o *oddities) note(list []oddity) {
+func (o *problemLog) logOnce(list []decodeProblem) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, odd := range list {
-		if o.told[odd] || len(o.told) >= maxOddities {
+		if o.logged[odd] || len(o.logged) >= maxLoggedProblems {
 			continue
 		}
-		if o.told == nil {
-			o.told = map[oddity]bool{}
+		if o.logged == nil {
+			o.logged = map[decodeProblem]bool{}
 		}
-		o.told[odd] = true
+		o.logged[odd] = true
 		o.log.Warn("message of the witness not understood; nothing is assumed", "pair", odd.pair, "what", odd.what)
 	}
 }

@@ -46,7 +46,7 @@ const (
 	// retry adds work and goes to the back of the queue. So the timeout exceeds the time to drain a full listen
 	// backlog (4,096); otherwise every agent would give up before its turn. Other nodes are dialed much sooner;
 	// see handshakeWait.
-	turnTimeout = time.Minute
+	nodeOpenTimeout = time.Minute
 )
 
 // connOptions holds a connection's timeouts and its gRPC implementation.
@@ -61,7 +61,7 @@ func (w *Witness) withNodes() connOptions {
 	defer w.mu.Unlock()
 	interval := min(ReserveTime+spreadIntervals*w.reportInterval, longestReserveTime)
 	pings := keepalive.ClientParameters{Time: interval, Timeout: ReserveTimeout}
-	return connOptions{turnTimeout, pings, w.options.NewClient}
+	return connOptions{nodeOpenTimeout, pings, w.options.NewClient}
 }
 
 func withPartners() connOptions {
@@ -70,11 +70,11 @@ func withPartners() connOptions {
 }
 
 // openClient returns a gRPC client over dial. The caller closes the socket and then calls done.
-func (o connOptions) client(
+func (o connOptions) openClient(
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
 ) (client grpc.ClientConnInterface, done func(), err error) {
 	if o.newClient == nil {
-		c, err := grpc.NewClient(target(endpoint), dialOptions(dial, who, o.pings)...)
+		c, err := grpc.NewClient(grpcTarget(endpoint), dialOptions(dial, who, o.pings)...)
 		return c, func() { _ = c.Close() }, err
 	}
 	conn, err := dial(ctx, endpoint)
@@ -87,15 +87,15 @@ func (o connOptions) client(
 	return o.newClient(conn, o.pings.Time), func() { _ = conn.Close() }, nil
 }
 
-// target is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
-func target(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
+// grpcTarget is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
+func grpcTarget(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
 
 // runConnection opens a connection with one stream, runs talk on it, and closes both. Each attempt has a new
 // connection, so no half-dead socket, flow-control window or gRPC backoff carries over.
 //
 // who authenticates both sides. talk must call opened before the open timeout, once the peer has responded. It
 // can abort the stream with fail.
-func connect[S any](
+func runConnection[S any](
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with connOptions,
 	open func(context.Context, grpc.ClientConnInterface) (S, error),
 	talk func(ctx context.Context, stream S, opened func(), fail context.CancelCauseFunc) error,
@@ -107,9 +107,9 @@ func connect[S any](
 	defer limit.Stop()
 
 	sockets, obstacle := sockets{dial: dial}, &identity.Obstacle{}
-	conn, done, err := with.client(ctx, endpoint, sockets.open, obstacle.Noting(who, judge))
+	conn, done, err := with.openClient(ctx, endpoint, sockets.open, obstacle.Noting(who, explainHandshake))
 	if err != nil {
-		return instead(obstacle, err)
+		return preferTLSError(obstacle, err)
 	}
 	defer done()
 	// Close the sockets first: gRPC waits up to 5 s to send GOAWAY on a blocked connection.
@@ -121,9 +121,9 @@ func connect[S any](
 	}
 	cause := context.Cause(ctx)
 	if cause == nil || errors.Is(cause, context.Canceled) || outer.Err() != nil {
-		return instead(obstacle, err)
+		return preferTLSError(obstacle, err)
 	}
-	return instead(obstacle, cause) // gRPC only reports a cancellation
+	return preferTLSError(obstacle, cause) // gRPC only reports a cancellation
 }
 
 const (
@@ -138,7 +138,7 @@ func dialOptions(
 		grpc.WithTransportCredentials(who),
 		grpc.WithContextDialer(dial),
 		grpc.WithKeepaliveParams(pings),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: turnTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: nodeOpenTimeout}),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage), grpc.WaitForReady(false)),
 		grpc.WithDisableServiceConfig(),
@@ -196,7 +196,7 @@ func (s *sockets) close() {
 }
 
 // sendLoop sends queued messages until the stream ends.
-func pump[T, Q, A any](
+func sendLoop[T, Q, A any](
 	ctx context.Context, stream grpc.BidiStreamingClient[Q, A], out outbox[T],
 	message func(T) *Q, fail context.CancelCauseFunc,
 ) {

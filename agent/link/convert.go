@@ -18,7 +18,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
-		ReportInterval: duration(h.ReportInterval),
+		ReportInterval: encodeDuration(h.ReportInterval),
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -28,36 +28,36 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 
 func pairReport(p PairReport) *witnessv1.PairReport {
 	return &witnessv1.PairReport{
-		Pair:                      utf(p.Pair),
-		Member:                    member(p.Member),
+		Pair:                      toUTF8(p.Pair),
+		Member:                    encodeMember(p.Member),
 		FileKnown:                 p.Known,
 		Epoch:                     uint64(p.Epoch),
-		EpochPrimary:              utf(p.Primary),
+		EpochPrimary:              toUTF8(p.Primary),
 		Revision:                  uint64(p.Revision),
-		LongestLease:              duration(p.Longest),
+		LongestLease:              encodeDuration(p.Longest),
 		Released:                  uint64(p.Released),
 		ReleasedEverything:        p.ReleasedEverything,
 		PartnerReleased:           uint64(p.PartnerReleased),
 		PartnerReleasedEverything: p.PartnerReleasedEverything,
 		AskLease:                  p.AskLease,
-		Request:                   request(p.Request),
+		Request:                   encodeRequest(p.Request),
 		RequestRevision:           uint64(p.RequestRevision),
-		RequestCause:              text(p.RequestCause),
-		Promise:                   duration(p.Promise),
+		RequestCause:              limitText(p.RequestCause),
+		Promise:                   encodeDuration(p.Promise),
 		HearsPartner:              p.HearsPartner,
 		Serving:                   p.Serving,
-		ServesFor:                 duration(p.ServesFor),
+		ServesFor:                 encodeDuration(p.ServesFor),
 		Unmanaged:                 p.Unmanaged,
 		OtherRight:                p.OtherRight,
 		ShuttingDown:              p.ShuttingDown,
 		AskSwitchover:             p.AskSwitchover,
 		ReadsMirrorDrained:        true,
 		MirrorOptional:            p.MirrorOptional,
-		FenceLevel:                utf(p.FenceLevel),
-		FenceNote:                 text(p.FenceNote),
+		FenceLevel:                toUTF8(p.FenceLevel),
+		FenceNote:                 limitText(p.FenceNote),
 		Watchdog:                  p.Watchdog,
 		Hooks:                     hookResults(p.Hooks),
-		Complaint:                 text(p.Complaint),
+		Complaint:                 limitText(p.Complaint),
 		Engine:                    engineState(p.Engine),
 		Shared:                    sharedState(p.Shared),
 		Addresses:                 virtualAddresses(p.Addresses),
@@ -65,11 +65,11 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Program:                   programState(p.Program),
 		Established:               p.Established,
 		Duplicate:                 p.Duplicate,
-		PartnerIncarnation:        text(p.PartnerIncarnation),
+		PartnerIncarnation:        limitText(p.PartnerIncarnation),
 		PartnerUnknown:            p.PartnerUnknown,
 		Challenge:                 p.Challenge,
 		Override:                  p.Override,
-		Urgent:                    p.urgent(),
+		Urgent:                    p.isUrgent(),
 	}
 }
 
@@ -78,8 +78,8 @@ func programState(s ProgramState) *witnessv1.ProgramState {
 		return nil
 	}
 	return &witnessv1.ProgramState{
-		Order: &witnessv1.ProgramOrder{Campaign: utf(s.Order.Campaign), Program: utf(s.Order.Program)},
-		Ended: s.Ended, Ok: s.OK, Detail: text(s.Detail),
+		Order: &witnessv1.ProgramOrder{Campaign: toUTF8(s.Order.Campaign), Program: toUTF8(s.Order.Program)},
+		Ended: s.Ended, Ok: s.OK, Detail: limitText(s.Detail),
 	}
 }
 
@@ -87,7 +87,7 @@ func virtualAddresses(list []vip.Address) []*witnessv1.VirtualAddress {
 	var out []*witnessv1.VirtualAddress
 	for _, a := range list {
 		out = append(out, &witnessv1.VirtualAddress{
-			Address: utf(a.Address), Interface: utf(a.Interface), Trouble: text(a.Trouble),
+			Address: toUTF8(a.Address), Interface: toUTF8(a.Interface), Trouble: limitText(a.Trouble),
 		})
 	}
 	return out
@@ -97,21 +97,21 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 	out := make([]*witnessv1.HookResult, len(list))
 	for i, h := range list {
 		out[i] = &witnessv1.HookResult{
-			Sequence: h.Sequence, Event: utf(string(h.Event)), Epoch: h.Epoch, Command: text(h.Command), Ok: h.OK,
-			Detail: text(h.Detail), Took: duration(h.Took),
+			Sequence: h.Sequence, Event: toUTF8(string(h.Event)), Epoch: h.Epoch, Command: limitText(h.Command), Ok: h.OK,
+			Detail: limitText(h.Detail), Took: encodeDuration(h.Took),
 		}
 	}
 	return out
 }
 
-func member(m Member) *witnessv1.Member {
+func encodeMember(m Member) *witnessv1.Member {
 	return &witnessv1.Member{
-		Host: utf(m.Host), Instance: utf(m.Instance), LinkAddress: utf(m.LinkAddress),
-		ServiceAddress: utf(m.ServiceAddress), Engine: utf(m.Engine), SystemId: utf(m.SystemID), Place: m.Place,
+		Host: toUTF8(m.Host), Instance: toUTF8(m.Instance), LinkAddress: toUTF8(m.LinkAddress),
+		ServiceAddress: toUTF8(m.ServiceAddress), Engine: toUTF8(m.Engine), SystemId: toUTF8(m.SystemID), Place: m.Place,
 	}
 }
 
-func request(r hold.Request) witnessv1.Request {
+func encodeRequest(r hold.Request) witnessv1.Request {
 	switch r {
 	case hold.RequestArm:
 		return witnessv1.Request_REQUEST_ARM
@@ -123,16 +123,16 @@ func request(r hold.Request) witnessv1.Request {
 }
 
 // decodeAnswer converts an answer. It also returns the parts that were not understood, for logging.
-func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
+func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	a := Answer{
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
 		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(),
 	}
-	var odd []oddity
+	var odd []decodeProblem
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
 		if err != nil {
-			odd = append(odd, oddity{pair: text(p.GetPair()), what: err.Error()})
+			odd = append(odd, decodeProblem{pair: limitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
 			answer.Says.ReportInterval = a.ReportInterval
@@ -141,7 +141,7 @@ func answerOf(m *witnessv1.Answer) (Answer, []oddity) {
 	}
 	for _, id := range m.GetRemoved() {
 		if err := checkName("a removed pair's id", id); err != nil {
-			odd = append(odd, oddity{what: err.Error()})
+			odd = append(odd, decodeProblem{what: err.Error()})
 			continue
 		}
 		a.Removed = append(a.Removed, id)
@@ -162,7 +162,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: text(m.GetRefused())}
+	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: limitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -173,7 +173,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 		// announces a removal.
 		return a, nil
 	}
-	says, err := witnessSays(m)
+	says, err := decodePairState(m)
 	if err != nil {
 		a.Says.Refused = RefusedNotUnderstood
 		return a, err
@@ -181,7 +181,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	says.Term, says.Name, says.Refused = a.Says.Term, a.Says.Name, a.Says.Refused
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill = drillOf(m.GetDrill())
-	a.Run = ProgramOrder{Campaign: text(m.GetRun().GetCampaign()), Program: text(m.GetRun().GetProgram())}
+	a.Run = ProgramOrder{Campaign: limitText(m.GetRun().GetCampaign()), Program: limitText(m.GetRun().GetProgram())}
 	return a, nil
 }
 
@@ -190,67 +190,67 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 
 // decodePairState converts the state of a forming or ready pair.
-func witnessSays(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
+func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
 	var says hold.WitnessSays
 	var err error
-	if says.Forming, err = forming(m.GetStage()); err != nil {
+	if says.Forming, err = decodeStage(m.GetStage()); err != nil {
 		return says, err
 	}
-	if says.Right, err = right(m.GetRight()); err != nil {
+	if says.Right, err = decodeRight(m.GetRight()); err != nil {
 		return says, err
 	}
-	if says.Automatic, err = automatic(m.GetMode()); err != nil {
+	if says.Automatic, err = decodeMode(m.GetMode()); err != nil {
 		return says, err
 	}
-	if says.Ask, says.AskEpoch, err = ask(m.GetProcedure()); err != nil {
+	if says.Ask, says.AskEpoch, err = decodeProcedure(m.GetProcedure()); err != nil {
 		return says, err
 	}
 	says.Revision, says.Epoch = hold.Revision(m.GetRevision()), hold.Epoch(m.GetEpoch())
 	says.Primary, says.Mirror = m.GetPrimary(), m.GetMirror()
-	says.Timing, says.Longest = timing(m.GetPolicy()), m.GetLongestLease().AsDuration()
-	says.Peer = peer(m.GetPartner())
+	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
+	says.Peer = decodePeer(m.GetPartner())
 	says.Lease, says.Released = m.GetLease().AsDuration(), hold.Epoch(m.GetReleased())
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
-	return says, checkWitnessSays(says)
+	return says, checkPairState(says)
 }
 
-func forming(s witnessv1.Stage) (bool, error) {
+func decodeStage(s witnessv1.Stage) (bool, error) {
 	switch s {
 	case witnessv1.Stage_STAGE_FORMING:
 		return true, nil
 	case witnessv1.Stage_STAGE_READY:
 		return false, nil
 	default:
-		return false, unknown("stage", s)
+		return false, unknownValue("stage", s)
 	}
 }
 
-func right(r witnessv1.Right) (hold.Right, error) {
+func decodeRight(r witnessv1.Right) (hold.Right, error) {
 	switch r {
 	case witnessv1.Right_RIGHT_SOLE:
 		return hold.RightSole, nil
 	case witnessv1.Right_RIGHT_LEASED:
 		return hold.RightLeased, nil
 	default:
-		return hold.RightUnknown, unknown("right", r)
+		return hold.RightUnknown, unknownValue("right", r)
 	}
 }
 
-func automatic(m witnessv1.Mode) (bool, error) {
+func decodeMode(m witnessv1.Mode) (bool, error) {
 	switch m {
 	case witnessv1.Mode_MODE_AUTOMATIC:
 		return true, nil
 	case witnessv1.Mode_MODE_MANUAL, witnessv1.Mode_MODE_OBSERVE:
 		return false, nil
 	default:
-		return false, unknown("mode", m)
+		return false, unknownValue("mode", m)
 	}
 }
 
 // decodeProcedure returns what the running operation requires of the primary. Both hosts receive it: the mirror
 // relays a release request, and refuses leases while they are withheld.
-func ask(p *witnessv1.Procedure) (hold.Ask, hold.Epoch, error) {
+func decodeProcedure(p *witnessv1.Procedure) (hold.Ask, hold.Epoch, error) {
 	if p == nil {
 		return hold.AskNothing, 0, nil
 	}
@@ -264,7 +264,7 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ask
 		witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE, witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE, witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART:
 	default:
-		return hold.AskNothing, unknown("procedure step", step)
+		return hold.AskNothing, unknownValue("procedure step", step)
 	}
 	switch kind {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER:
@@ -280,7 +280,7 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ask
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE,
 		witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART: // the answer names the run that is to end
 	default:
-		return hold.AskNothing, unknown("procedure kind", kind)
+		return hold.AskNothing, unknownValue("procedure kind", kind)
 	}
 	return hold.AskNothing, nil
 }
@@ -298,52 +298,52 @@ func askForced(step witnessv1.ProcedureStep) hold.Ask {
 	}
 }
 
-func timing(p *witnessv1.Policy) hold.Timing {
+func decodeTiming(p *witnessv1.Policy) hold.Timing {
 	return hold.Timing{
 		Heartbeat: p.GetHeartbeat().AsDuration(), Lease: p.GetLease().AsDuration(),
 		Guard: p.GetGuard().AsDuration(), MirrorTimeout: p.GetMirrorTimeout().AsDuration(),
 	}
 }
 
-func peer(m *witnessv1.Member) hold.Peer {
+func decodePeer(m *witnessv1.Member) hold.Peer {
 	return hold.Peer{
 		Host: m.GetHost(), Instance: m.GetInstance(), LinkAddress: m.GetLinkAddress(),
 		ServiceAddress: m.GetServiceAddress(), SystemID: m.GetSystemId(),
 	}
 }
 
-func partnerSays(list []hold.Says) []*witnessv1.PartnerSays {
+func encodePartnerPairs(list []hold.Says) []*witnessv1.PartnerSays {
 	out := make([]*witnessv1.PartnerSays, len(list))
 	for i, s := range list {
 		out[i] = &witnessv1.PartnerSays{
-			Pair:               utf(s.Pair),
+			Pair:               toUTF8(s.Pair),
 			Epoch:              uint64(s.Epoch),
-			Primary:            utf(s.Primary),
+			Primary:            toUTF8(s.Primary),
 			Revision:           uint64(s.Revision),
-			LongestLease:       duration(s.Longest),
+			LongestLease:       encodeDuration(s.Longest),
 			Released:           uint64(s.Released),
 			ReleasedEverything: s.ReleasedEverything,
 			AskLease:           s.AskLease,
-			Lease:              duration(s.Lease),
-			Refused:            text(s.Refused),
+			Lease:              encodeDuration(s.Lease),
+			Refused:            limitText(s.Refused),
 			ReleaseAsked:       uint64(s.ReleaseAsked),
 			ShuttingDown:       s.ShuttingDown,
 			MirrorOptional:     s.MirrorOptional,
 			Engine:             engineState(s.Engine),
-			GateAddress:        utf(s.GateAddress),
+			GateAddress:        toUTF8(s.GateAddress),
 			Serving:            s.Serving,
 			Addresses:          s.Addresses,
-			Incarnation:        utf(s.Incarnation),
+			Incarnation:        toUTF8(s.Incarnation),
 			Established:        s.Established,
 			Contested:          s.Contested,
-			IncumbentAge:       duration(s.IncumbentAge),
+			IncumbentAge:       encodeDuration(s.IncumbentAge),
 			Override:           s.Override,
 		}
 	}
 	return out
 }
 
-func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
+func decodePartnerPairs(list []*witnessv1.PartnerSays) []hold.Says {
 	out := make([]hold.Says, len(list))
 	for i, m := range list {
 		out[i] = hold.Says{
@@ -356,15 +356,15 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 			ReleasedEverything: m.GetReleasedEverything(),
 			AskLease:           m.GetAskLease(),
 			Lease:              m.GetLease().AsDuration(),
-			Refused:            text(m.GetRefused()),
+			Refused:            limitText(m.GetRefused()),
 			ReleaseAsked:       hold.Epoch(m.GetReleaseAsked()),
 			ShuttingDown:       m.GetShuttingDown(),
 			MirrorOptional:     m.GetMirrorOptional(),
 			Engine:             engineOf(m.GetEngine()),
-			GateAddress:        address(m.GetGateAddress()),
+			GateAddress:        dropIfTooLong(m.GetGateAddress()),
 			Serving:            m.GetServing(),
 			Addresses:          m.GetAddresses(),
-			Incarnation:        address(m.GetIncarnation()),
+			Incarnation:        dropIfTooLong(m.GetIncarnation()),
 			Established:        m.GetEstablished(),
 			Contested:          m.GetContested(),
 			IncumbentAge:       m.GetIncumbentAge().AsDuration(),
@@ -375,7 +375,7 @@ func saysOf(list []*witnessv1.PartnerSays) []hold.Says {
 }
 
 // dropIfTooLong discards an oversized value. A partner's invalid gate address must not cost it its leases.
-func address(s string) string {
+func dropIfTooLong(s string) string {
 	if len(s) > maxAddress {
 		return ""
 	}
@@ -383,7 +383,7 @@ func address(s string) string {
 }
 
 // encodeDuration omits zero, because a missing duration decodes as zero.
-func duration(d time.Duration) *durationpb.Duration {
+func encodeDuration(d time.Duration) *durationpb.Duration {
 	if d == 0 {
 		return nil
 	}

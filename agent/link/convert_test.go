@@ -102,11 +102,11 @@ func TestHeartbeatIsWhole(t *testing.T) {
 func TestSaysAreWhole(t *testing.T) {
 	var says hold.Says
 	fill(reflect.ValueOf(&says).Elem())
-	m := partnerSays([]hold.Says{says})[0]
+	m := encodePartnerPairs([]hold.Says{says})[0]
 	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" { // it is the witness's
 		t.Errorf("not converted: %v", forgotten)
 	}
-	if got := partnerSays(saysOf([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
+	if got := encodePartnerPairs(decodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
 		t.Errorf("there and back: got %v, want %v", got, m)
 	}
 }
@@ -150,7 +150,7 @@ func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 	var says hold.Says
 	fill(reflect.ValueOf(&says).Elem())
-	got := saysOf(partnerSays([]hold.Says{says}))[0]
+	got := decodePartnerPairs(encodePartnerPairs([]hold.Says{says}))[0]
 	leaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
 		if v.IsZero() != onlyHere(field) {
 			t.Errorf("%s came back: %t", field, !v.IsZero())
@@ -160,8 +160,8 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 
 // TestNoFieldOfTheRecordIsForgotten: what hold wants to hear of the witness is there.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
-	got, odd := answerOf(&witnessv1.Answer{
-		Term: 7, ReportInterval: duration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
+	got, odd := decodeAnswer(&witnessv1.Answer{
+		Term: 7, ReportInterval: encodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
 	})
 	if len(odd) > 0 {
 		t.Fatal(odd)
@@ -306,7 +306,7 @@ func TestSaysThereAndBack(t *testing.T) {
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOf(says).Draw(t, "says")
-		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: partnerSays(want)})
+		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: encodePartnerPairs(want)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -314,7 +314,7 @@ func TestSaysThereAndBack(t *testing.T) {
 		if err := proto.Unmarshal(raw, &m); err != nil {
 			t.Fatal(err)
 		}
-		if got := saysOf(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
+		if got := decodePartnerPairs(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
@@ -358,7 +358,7 @@ func TestAsks(t *testing.T) {
 	for kind := range witnessv1.ProcedureKind_name {
 		for step := range witnessv1.ProcedureStep_name {
 			k, s := witnessv1.ProcedureKind(kind), witnessv1.ProcedureStep(step)
-			got, epoch, err := ask(&witnessv1.Procedure{Kind: k, Step: s, Epoch: 6})
+			got, epoch, err := decodeProcedure(&witnessv1.Procedure{Kind: k, Step: s, Epoch: 6})
 			if wrong := kind == 0 || step == 0; wrong != (err != nil) {
 				t.Errorf("%v %v: error %v", k, s, err)
 			}
@@ -369,7 +369,7 @@ func TestAsks(t *testing.T) {
 			}
 		}
 	}
-	if got, epoch, err := ask(nil); got != hold.AskNothing || epoch != 0 || err != nil {
+	if got, epoch, err := decodeProcedure(nil); got != hold.AskNothing || epoch != 0 || err != nil {
 		t.Errorf("no procedure: %v, %d, %v", got, epoch, err)
 	}
 }
@@ -452,7 +452,7 @@ func TestAnswerWithoutNames(t *testing.T) {
 		Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{nil, long, goodAnswer()},
 		Removed: []string{"", "p-9", long.Pair},
 	}
-	got, odd := answerOf(m)
+	got, odd := decodeAnswer(m)
 	if len(got.Pairs) != 1 || got.Pairs[0].Pair != "p-1" || !reflect.DeepEqual(got.Removed, []string{"p-9"}) {
 		t.Errorf("got %+v", got)
 	}
@@ -466,7 +466,7 @@ func TestTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &witnessv1.Answer{}
 		random(t, m.ProtoReflect(), 3)
-		answer, odd := answerOf(m)
+		answer, odd := decodeAnswer(m)
 		for i, p := range answer.Pairs {
 			if !p.Mute && (p.Says.Lease < 0 || p.Says.Lease > p.Says.Longest || p.Says.Timing.Guard <= 0) {
 				t.Errorf("pair %d is not mute: %+v", i, p)
@@ -475,7 +475,7 @@ func TestTotal(t *testing.T) {
 		_ = odd
 		r := &witnessv1.LinkRequest{}
 		random(t, r.ProtoReflect(), 3)
-		says := saysOf(r.GetPairs())
+		says := decodePartnerPairs(r.GetPairs())
 		if checkPairs(r.GetPairs()) == nil {
 			for _, s := range says {
 				if s.Lease < 0 || s.Longest < 0 || s.Pair == "" {
@@ -483,7 +483,7 @@ func TestTotal(t *testing.T) {
 				}
 			}
 		}
-		_ = partnerSays(says)
+		_ = encodePartnerPairs(says)
 	})
 }
 
@@ -534,12 +534,12 @@ func scalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
 func TestText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*maxText).Draw(t, "bytes"))
-		got := text(s)
+		got := limitText(s)
 		if !utf8.ValidString(got) || len(got) > maxText {
 			t.Errorf("%d bytes became %q", len(s), got)
 		}
 	})
-	if got, want := text("x"+strings.Repeat("é", maxText)), "x"+strings.Repeat("é", maxText/2-1); got != want {
+	if got, want := limitText("x"+strings.Repeat("é", maxText)), "x"+strings.Repeat("é", maxText/2-1); got != want {
 		t.Errorf("cut to %d bytes, want %d whole letters", len(got), maxText/2)
 	}
 	latin := "connexion refus\xe9e"
@@ -552,18 +552,18 @@ func TestText(t *testing.T) {
 }
 
 func TestPace(t *testing.T) {
-	var p pace
+	var p retryBackoff
 	for i := range 100 {
-		d := p.delay(false, false)
+		d := p.nextDelay(false, false)
 		longest := min(maxDelay, minDelay<<min(i+1, 20))
 		if d < longest/2 || d >= longest {
 			t.Errorf("failure %d: %v, want from %v to %v", i+1, d, longest/2, longest)
 		}
 	}
-	if d := p.delay(true, false); d >= 2*minDelay {
+	if d := p.nextDelay(true, false); d >= 2*minDelay {
 		t.Errorf("after it was up for a while: %v", d)
 	}
-	if d := p.delay(true, true); d < refusedDelay {
+	if d := p.nextDelay(true, true); d < refusedDelay {
 		t.Errorf("after a refusal: %v", d)
 	}
 }

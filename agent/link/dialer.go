@@ -78,7 +78,7 @@ func (w *Witness) deferDialLocked(delay time.Duration) {
 func (w *Witness) awaitsHandshakeLocked() bool {
 	pending, latest := 0, time.Time{}
 	for _, s := range w.sessions {
-		if s.resting == nil && !s.up() && !s.reached.IsZero() {
+		if s.paused == nil && !s.isUp() && !s.reached.IsZero() {
 			pending++
 			if s.reached.After(latest) {
 				latest = s.reached
@@ -92,22 +92,22 @@ func (w *Witness) awaitsHandshakeLocked() bool {
 // failed or failed longest ago, preferring the leader's.
 func (w *Witness) dialOneLocked() bool {
 	resting := slices.Collect(maps.Values(w.sessions))
-	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.resting == nil })
+	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.paused == nil })
 	if len(resting) == 0 {
 		return false
 	}
 	oldest := slices.MinFunc(resting, func(a, b *session) int { return a.failed.Compare(b.failed) }).failed
 	resting = slices.DeleteFunc(resting, func(s *session) bool { return s.failed.After(oldest) })
-	i := slices.IndexFunc(resting, func(s *session) bool { return s.with(w.leader) })
+	i := slices.IndexFunc(resting, func(s *session) bool { return s.leadsTo(w.leader) })
 	if i < 0 {
 		i = rand.N(len(resting))
 	}
-	resting[i].wake()
+	resting[i].resumeLocked()
 	return true
 }
 
-// failed hands a session whose connection has failed or ended back to the dialer.
-func (w *Witness) failed(s *session) {
+// handleFailure hands a session whose connection has failed or ended back to the dialer.
+func (w *Witness) handleFailure(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s.failed = clock.Now()
@@ -116,7 +116,7 @@ func (w *Witness) failed(s *session) {
 		w.dialTimer.Reset(dialInterval)
 		return
 	}
-	s.rest()
+	s.pauseLocked()
 	w.deferDialLocked(0)
 }
 
@@ -138,7 +138,7 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
 	for _, s := range w.sessions {
 		switch {
-		case !s.up():
+		case !s.isUp():
 		case s.node == w.leader && w.leader != "":
 			leader = s
 		case reserve == nil || reserve.outside || s == w.preferred && !s.outside:
@@ -168,7 +168,7 @@ func (w *Witness) closeExtraSessionsLocked() {
 	}
 	for _, s := range w.sessions {
 		if s != leader && s != reserve {
-			s.rest()
+			s.pauseLocked()
 		}
 	}
 }
@@ -176,6 +176,6 @@ func (w *Witness) closeExtraSessionsLocked() {
 // dialAllLocked resumes all sessions.
 func (w *Witness) dialAllLocked() {
 	for _, s := range w.sessions {
-		s.wake()
+		s.resumeLocked()
 	}
 }

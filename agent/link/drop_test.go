@@ -18,9 +18,9 @@ func TestAnswerOfADroppedSession(t *testing.T) {
 	w.Send(Heartbeat{Sequence: 1}, false)
 	<-other
 	w.mu.Lock()
-	w.drop(dropped)
+	w.dropSessionLocked(dropped)
 	w.mu.Unlock()
-	if err := w.accept(dropped, &witnessv1.Answer{Sequence: 1}); err != nil {
+	if err := w.recordAnswer(dropped, &witnessv1.Answer{Sequence: 1}); err != nil {
 		t.Fatal(err)
 	}
 	w.Send(Heartbeat{Sequence: 2}, false)

@@ -20,10 +20,10 @@ import (
 const forgetAfter = 30
 
 // addSessionLocked starts a paused session.
-func (w *Witness) begin(ctx context.Context, endpoint string, configured bool) {
+func (w *Witness) addSessionLocked(ctx context.Context, endpoint string, configured bool) {
 	ctx, stop := context.WithCancelCause(ctx)
 	s := &session{witness: w, endpoint: endpoint, configured: configured, stop: stop,
-		resting: make(chan struct{}), end: func(error) {}}
+		paused: make(chan struct{}), end: func(error) {}}
 	w.sessions[endpoint] = s
 	w.running.Go(func() {
 		defer stop(nil)
@@ -43,7 +43,7 @@ func (w *Witness) Endpoints() []string {
 		switch {
 		case s == w.preferred:
 			order[endpoint] = 0
-		case s.up():
+		case s.isUp():
 			order[endpoint] = 1
 		default:
 			order[endpoint] = 2
@@ -55,10 +55,10 @@ func (w *Witness) Endpoints() []string {
 }
 
 // activateSession makes a session available for heartbeats.
-func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*witnessv1.SessionRequest]) {
+func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out outbox[*witnessv1.SessionRequest]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s.resting != nil {
+	if s.paused != nil {
 		return // another session came up first, and this one is closing
 	}
 	if !w.connectedLocked() {
@@ -73,7 +73,7 @@ func (w *Witness) joined(s *session, m *witnessv1.Welcome, out outbox[*witnessv1
 }
 
 // handleWelcome applies a later Welcome on a running session.
-func (w *Witness) renamed(s *session, m *witnessv1.Welcome) {
+func (w *Witness) handleWelcome(s *session, m *witnessv1.Welcome) {
 	w.mu.Lock()
 	w.applyWelcomeLocked(s, m)
 	w.mu.Unlock()
@@ -82,7 +82,7 @@ func (w *Witness) renamed(s *session, m *witnessv1.Welcome) {
 
 // applyWelcomeLocked records which nodes a Welcome names, and who leads.
 func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
-	s.nodes = usable(m)
+	s.nodes = usableNodes(m)
 	s.outside = m.GetLeader() == "" &&
 		!slices.ContainsFunc(s.nodes, func(n *witnessv1.WitnessNode) bool { return n.GetId() == s.node })
 	if m.GetLeader() == "" && s.node == w.leader {
@@ -92,7 +92,7 @@ func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 }
 
 // usableNodes returns the valid nodes of a Welcome, at most maxNodes.
-func usable(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
+func usableNodes(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 	var nodes []*witnessv1.WitnessNode
 	for _, n := range m.GetNodes() {
 		bad := checkName("node", n.GetId()) != nil || checkAddress(n.GetApiAddress()) != nil
@@ -104,17 +104,17 @@ func usable(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 }
 
 // handleDisconnect deactivates a session. If it was preferred, the next heartbeat uses all sessions.
-func (w *Witness) left(s *session) {
+func (w *Witness) handleDisconnect(s *session) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.retire(s)
-	if s.resting == nil && w.connectedLocked() {
+	w.deactivateLocked(s)
+	if s.paused == nil && w.connectedLocked() {
 		w.deferDialLocked(redialDelay)
 	}
 }
 
 // deactivateLocked stops sending heartbeats on a session.
-func (w *Witness) retire(s *session) {
+func (w *Witness) deactivateLocked(s *session) {
 	s.out = nil
 	if w.preferred == s {
 		w.preferred = nil
@@ -122,26 +122,26 @@ func (w *Witness) retire(s *session) {
 }
 
 // reconcileSessions matches the sessions to the nodes listed in the Welcomes.
-func (w *Witness) review(ctx context.Context) {
+func (w *Witness) reconcileSessions(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	reached := w.reached()
+	reached := w.dedupSessionsLocked()
 	learned := 0
 	var named []*witnessv1.WitnessNode
 	for _, s := range w.sessions {
 		if !s.configured {
 			learned++
 		}
-		if s.up() {
+		if s.isUp() {
 			named = append(named, s.nodes...)
 		}
 	}
 	for _, n := range named {
 		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < maxNodes {
-			w.begin(ctx, n.GetApiAddress(), false)
+			w.addSessionLocked(ctx, n.GetApiAddress(), false)
 			learned++
 			if w.missed >= unanswered {
-				w.sessions[n.GetApiAddress()].wake() // the others were woken when the answers stopped
+				w.sessions[n.GetApiAddress()].resumeLocked() // the others were woken when the answers stopped
 			}
 		}
 	}
@@ -149,38 +149,38 @@ func (w *Witness) review(ctx context.Context) {
 	w.closeExtraSessionsLocked()
 }
 
-// reached returns the session that reaches each node, and drops learned ones that reach the same.
-func (w *Witness) reached() map[string]*session {
+// dedupSessionsLocked returns the session that reaches each node, and drops learned ones that reach the same.
+func (w *Witness) dedupSessionsLocked() map[string]*session {
 	reached := map[string]*session{}
 	for _, s := range w.sessions {
 		other := reached[s.node]
 		switch {
-		case !s.up() && (s.resting == nil || !s.failed.IsZero()) || s.node == "":
+		case !s.isUp() && (s.paused == nil || !s.failed.IsZero()) || s.node == "":
 		case other == nil:
 			reached[s.node] = s
 		case !s.configured:
-			w.drop(s)
+			w.dropSessionLocked(s)
 		case !other.configured:
-			w.drop(other)
+			w.dropSessionLocked(other)
 			reached[s.node] = s
 		}
 	}
 	return reached
 }
 
-func (w *Witness) drop(s *session) {
-	w.retire(s)
+func (w *Witness) dropSessionLocked(s *session) {
+	w.deactivateLocked(s)
 	delete(w.sessions, s.endpoint)
 	s.stop(errElsewhere)
 }
 
-// forget gives a learned endpoint up if the leader answers and no node that answers names it. Without the leader, the
+// forgetEndpoint gives a learned endpoint up if the leader answers and no node that answers names it. Without the leader, the
 // only list may be that of a removed or emptied node.
-func (w *Witness) forget(s *session) bool {
+func (w *Witness) forgetEndpoint(s *session) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, other := range w.sessions {
-		if !other.up() {
+		if !other.isUp() {
 			continue
 		}
 		for _, n := range other.nodes {

@@ -56,13 +56,13 @@ func tryEach(
 	}
 	var all []error
 	for _, endpoint := range endpoints {
-		err := once(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
+		err := callOnce(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
 			return call(ctx, witnessv1.NewEnrollServiceClient(c))
 		})
 		if err == nil {
 			return nil
 		}
-		reason, detail, refused := explain(err)
+		reason, detail, refused := classifyError(err)
 		all = append(all, fmt.Errorf("%s: %s (%w)", endpoint, detail, Refused(reason)))
 		if refused && reason != ReasonTLS { // a TLS failure concerns only that node
 			break
@@ -71,19 +71,19 @@ func tryEach(
 	return errors.Join(all...)
 }
 
-// once makes one call on a connection of its own.
-func once(
+// callOnce makes one call on a connection of its own.
+func callOnce(
 	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
 	call func(context.Context, *grpc.ClientConn) error,
 ) error {
 	obstacle := &identity.Obstacle{}
-	conn, err := grpc.NewClient(target(endpoint),
-		dialOptions(dial, obstacle.Noting(who, judge), withPartners().pings)...)
+	conn, err := grpc.NewClient(grpcTarget(endpoint),
+		dialOptions(dial, obstacle.Noting(who, explainHandshake), withPartners().pings)...)
 	if err != nil {
 		return err
 	}
 	defer conn.Close() // does not affect the result
 	ctx, cancel := context.WithTimeout(ctx, 2*openTimeout)
 	defer cancel()
-	return instead(obstacle, call(ctx, conn))
+	return preferTLSError(obstacle, call(ctx, conn))
 }

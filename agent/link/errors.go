@@ -26,7 +26,7 @@ const (
 
 var (
 	errNotOpened = errors.New("no answer to the opening of the connection in time")
-	errSilent    = errors.New("requests went unanswered for " + linkSilence.String())
+	errSilent    = errors.New("requests went unanswered for " + responseTimeout.String())
 	errEnded     = errors.New("the other side ended the stream")
 	errElsewhere = errors.New("the node is reached at another address")
 	errNoLink    = errors.New("there is no link to it now")
@@ -43,7 +43,7 @@ func malformed(format string, args ...any) error {
 }
 
 // newRefusal returns a gRPC error with a machine-readable reason.
-func refusal(code codes.Code, reason, format string, args ...any) error {
+func newRefusal(code codes.Code, reason, format string, args ...any) error {
 	s := status.Newf(code, format, args...)
 	if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: "witnessd"}); err == nil {
 		s = detailed
@@ -53,12 +53,12 @@ func refusal(code codes.Code, reason, format string, args ...any) error {
 
 // classifyError returns a reason code and a message for a connection's error. refused means that an immediate
 // retry would fail the same way.
-func explain(err error) (reason, detail string, refused bool) {
+func classifyError(err error) (reason, detail string, refused bool) {
 	if wrong, ok := errors.AsType[*malformedError](err); ok {
 		return ReasonMalformed, wrong.what, true
 	}
 	if _, ok := errors.AsType[*tlsError](err); ok {
-		return ReasonTLS, text(err.Error()), true
+		return ReasonTLS, limitText(err.Error()), true
 	}
 	if errors.Is(err, io.EOF) {
 		err = errEnded
@@ -71,11 +71,11 @@ func explain(err error) (reason, detail string, refused bool) {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() != "" {
 			// These two codes are transient.
 			passing := s.Code() == codes.Unavailable || s.Code() == codes.Aborted
-			return text(info.GetReason()), text(s.Message()), !passing
+			return limitText(info.GetReason()), limitText(s.Message()), !passing
 		}
 	}
 	if s.Code() == codes.Unavailable {
-		return ReasonNotReached, text(s.Message()), false
+		return ReasonNotReached, limitText(s.Message()), false
 	}
-	return ReasonNotReached, text(s.Code().String() + ": " + s.Message()), false
+	return ReasonNotReached, limitText(s.Code().String() + ": " + s.Message()), false
 }

@@ -197,7 +197,7 @@ func FuzzAnswer(f *testing.F) {
 		if proto.Unmarshal(body, m) != nil || checkAnswer(m) != nil {
 			return
 		}
-		a, odd := answerOf(m)
+		a, odd := decodeAnswer(m)
 		if len(a.Pairs) > len(m.GetPairs()) || len(a.Pairs)+len(a.Removed)+len(odd) < len(m.GetPairs()) {
 			t.Fatalf("%d pairs became %d, with %d oddities", len(m.GetPairs()), len(a.Pairs), len(odd))
 		}
@@ -247,7 +247,7 @@ func FuzzWelcome(f *testing.F) {
 		if proto.Unmarshal(body, m) != nil {
 			return
 		}
-		nodes := usable(m)
+		nodes := usableNodes(m)
 		if len(nodes) > maxNodes || len(nodes) > len(m.GetNodes()) {
 			t.Fatalf("%d nodes are learned of %d", len(nodes), len(m.GetNodes()))
 		}

@@ -26,7 +26,7 @@ func Greet(
 	}
 	defer raw.Close()
 	dial = func(context.Context, string) (net.Conn, error) { return raw, nil }
-	err = once(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err = callOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		m, err := healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{})
 		serves = m.GetStatus() == healthv1.HealthCheckResponse_SERVING
 		return err
@@ -37,7 +37,7 @@ func Greet(
 	if wrong, ok := errors.AsType[*tlsError](err); ok {
 		do = wrong.do
 	}
-	_, detail, _ := explain(err)
+	_, detail, _ := classifyError(err)
 	return false, do, errors.New(detail)
 }
 
@@ -49,7 +49,7 @@ const memberService = "witness.member"
 func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
 	var m *healthv1.HealthCheckResponse
 	node := who.Dialer(identity.Only(identity.Node))
-	err := once(ctx, endpoint, dialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
+	err := callOnce(ctx, endpoint, dialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
 		m, err = healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{Service: memberService})
 		return err
 	})

@@ -20,7 +20,7 @@ type tlsError struct {
 func (e *tlsError) Unwrap() error { return e.error }
 
 // explainHandshake returns a tlsError for a failed handshake, or nil if the network was the cause.
-func judge(err error) error {
+func explainHandshake(err error) error {
 	if alert := identity.Refusal(err); alert != nil {
 		return &tlsError{
 			fmt.Errorf("it does not take this host's certificate (%w): has that expired, was it revoked, is its CA trusted "+
@@ -47,7 +47,7 @@ func judge(err error) error {
 }
 
 // preferTLSError replaces err with the handshake failure that caused it, if any.
-func instead(o *identity.Obstacle, err error) error {
+func preferTLSError(o *identity.Obstacle, err error) error {
 	if why := o.Err(); why != nil && err != nil {
 		return why
 	}

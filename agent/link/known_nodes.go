@@ -107,7 +107,7 @@ func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
 	added := false
 	for _, address := range addresses {
 		if w.sessions[address] == nil {
-			w.begin(ctx, address, false)
+			w.addSessionLocked(ctx, address, false)
 			added = true
 		}
 	}

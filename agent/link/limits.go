@@ -26,8 +26,8 @@ const (
 
 // limitText truncates human-readable text and makes it valid UTF-8. A database's messages may be in any encoding,
 // and invalid UTF-8 would make the whole message unsendable.
-func text(s string) string {
-	s = utf(s)
+func limitText(s string) string {
+	s = toUTF8(s)
 	if len(s) <= maxText {
 		return s
 	}
@@ -39,7 +39,7 @@ func text(s string) string {
 }
 
 // toUTF8 makes a string valid for protobuf.
-func utf(s string) string { return strings.ToValidUTF8(s, "�") }
+func toUTF8(s string) string { return strings.ToValidUTF8(s, "�") }
 
 func checkName(what, name string) error {
 	switch {

@@ -48,9 +48,9 @@ const (
 	// responseTimeout is how long requests may go unanswered before the connection is considered dead. It is
 	// shorter than the default lease, so a connection dropped by a firewall is replaced before the partner lease
 	// expires.
-	linkSilence = 1500 * time.Millisecond
+	responseTimeout = 1500 * time.Millisecond
 	// handlerTimeout bounds OnAsk. It is less than the caller's responseTimeout.
-	askTime = time.Second
+	handlerTimeout = time.Second
 )
 
 // Partners keeps one link to each partner host, and answers the links that partners keep to this host.
@@ -60,8 +60,8 @@ type Partners struct {
 
 	mu      sync.Mutex
 	peers   map[string]string // wanted: link address by host
-	callers map[string]*caller
-	guests  map[string]*guest // by the name in the certificate
+	callers map[string]*partnerClient
+	inbound map[string]*inboundPeer // by the name in the certificate
 }
 
 // NewPartners prepares the links; Run opens them, Serve answers.
@@ -90,8 +90,8 @@ func NewPartners(o PartnerOptions) *Partners {
 	return &Partners{
 		options: o,
 		changed: newOutbox[struct{}](),
-		callers: map[string]*caller{},
-		guests:  map[string]*guest{},
+		callers: map[string]*partnerClient{},
+		inbound: map[string]*inboundPeer{},
 	}
 }
 
@@ -119,7 +119,7 @@ func (p *Partners) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-p.changed:
-			p.review(ctx, &running)
+			p.reconcileLinks(ctx, &running)
 		case <-ctx.Done():
 			return nil
 		}
@@ -127,7 +127,7 @@ func (p *Partners) Run(ctx context.Context) error {
 }
 
 // reconcileLinks opens and closes links to match the peers.
-func (p *Partners) review(ctx context.Context, running *sync.WaitGroup) {
+func (p *Partners) reconcileLinks(ctx context.Context, running *sync.WaitGroup) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for host, c := range p.callers {
@@ -141,7 +141,7 @@ func (p *Partners) review(ctx context.Context, running *sync.WaitGroup) {
 			continue
 		}
 		ctx, stop := context.WithCancelCause(ctx)
-		c := &caller{partners: p, host: host, address: address, stop: stop}
+		c := &partnerClient{partners: p, host: host, address: address, stop: stop}
 		p.callers[host] = c
 		running.Go(func() {
 			defer stop(nil)
@@ -158,7 +158,7 @@ func (p *Partners) Send(host string, sequence uint64, says []hold.Says) {
 	defer p.mu.Unlock()
 	if c := p.callers[host]; c != nil && c.out != nil {
 		c.out.put(&witnessv1.LinkRequest{
-			Host: utf(p.options.Host), Start: utf(p.options.Start), Sequence: sequence, Pairs: partnerSays(says),
+			Host: toUTF8(p.options.Host), Start: toUTF8(p.options.Start), Sequence: sequence, Pairs: encodePartnerPairs(says),
 		})
 	}
 }

@@ -22,8 +22,8 @@ func (w *Witness) setLeaderLocked(leader string) {
 	w.leader = leader
 	for _, s := range w.sessions {
 		switch {
-		case !s.with(leader): // it may never have been dialed
-		case s.up():
+		case !s.leadsTo(leader): // it may never have been dialed
+		case s.isUp():
 			if s != w.preferred {
 				w.missed = 0 // it has not been asked
 			}
@@ -69,14 +69,14 @@ func (h *Heartbeat) needsLease() bool {
 	return false
 }
 
-// idle reports whether the heartbeat announces a long interval, and none of the host's pairs is urgent.
-func (h *Heartbeat) idle() bool {
+// isIdle reports whether the heartbeat announces a long interval, and none of the host's pairs is urgent.
+func (h *Heartbeat) isIdle() bool {
 	for i := range h.Pairs {
-		if r := &h.Pairs[i]; r.urgent() {
+		if r := &h.Pairs[i]; r.isUrgent() {
 			return false
 		}
 	}
 	return h.ReportInterval > 0
 }
 
-func (r *PairReport) urgent() bool { return r.Known && !r.Calm }
+func (r *PairReport) isUrgent() bool { return r.Known && !r.Calm }

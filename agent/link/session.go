@@ -24,10 +24,10 @@ type session struct {
 	stop       context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	pace    pace
-	settled <-chan time.Time // ready when the connection has been up for long enough
-	told    SessionState     // last given to OnState
-	refused bool             // in the last try
+	backoff  retryBackoff
+	settled  <-chan time.Time // ready when the connection has been up for long enough
+	reported SessionState     // last given to OnState
+	refused  bool             // in the last try
 
 	// Guarded by Witness.mu.
 	node    string                            // who answered there last
@@ -38,84 +38,84 @@ type session struct {
 	reached time.Time                         // when the current attempt's TCP connect succeeded, or zero
 	failed  time.Time                         // when the last attempt failed, or zero
 	// paused is non-nil while the session is paused, and is closed to resume it.
-	resting chan struct{}
+	paused chan struct{}
 }
 
 // isUp reports whether heartbeats can be sent. Called with Witness.mu held.
-func (s *session) up() bool { return s.out != nil }
+func (s *session) isUp() bool { return s.out != nil }
 
 // run keeps the session until ctx ends or the endpoint is forgotten.
 func (s *session) run(ctx context.Context) {
 	for {
-		if wanted := s.rests(); wanted != nil {
+		if wanted := s.resumeSignal(); wanted != nil {
 			select {
 			case <-wanted:
 			case <-ctx.Done():
-				s.ended(ctx)
+				s.checkStopped(ctx)
 				return
 			}
 		}
 		s.settled = nil
-		try, end := s.begin(ctx)
-		err := s.attempt(try)
+		try, end := s.beginAttempt(ctx)
+		err := s.connectOnce(try)
 		spare := errors.Is(context.Cause(try), errSpare)
 		end(nil)
-		if s.ended(ctx) {
+		if s.checkStopped(ctx) {
 			return
 		}
 		if spare {
 			continue
 		}
-		reason, detail, refused := explain(err)
+		reason, detail, refused := classifyError(err)
 		s.refused = refused
-		s.tell(SessionState{Reason: reason, Detail: detail})
-		s.witness.failed(s)
-		delay := s.pace.delay(ready(s.settled), refused)
-		if s.pace.failures >= forgetAfter && s.witness.forget(s) {
-			s.tell(SessionState{Reason: reason, Detail: detail, Forgotten: true})
+		s.reportState(SessionState{Reason: reason, Detail: detail})
+		s.witness.handleFailure(s)
+		delay := s.backoff.nextDelay(hasFired(s.settled), refused)
+		if s.backoff.failures >= forgetAfter && s.witness.forgetEndpoint(s) {
+			s.reportState(SessionState{Reason: reason, Detail: detail, Forgotten: true})
 			return
 		}
 		if clock.Sleep(ctx, delay) != nil {
-			s.ended(ctx)
+			s.checkStopped(ctx)
 			return
 		}
 	}
 }
 
 // beginAttempt returns the context of one attempt. Pausing the session cancels it.
-func (s *session) begin(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+func (s *session) beginAttempt(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	s.witness.mu.Lock()
 	defer s.witness.mu.Unlock()
 	s.end, s.reached = end, time.Time{}
-	if s.resting != nil {
+	if s.paused != nil {
 		end(errSpare)
 	}
 	return ctx, end
 }
 
 // checkStopped reports whether the session must stop. It calls OnState unless the agent itself is exiting.
-func (s *session) ended(ctx context.Context) bool {
+func (s *session) checkStopped(ctx context.Context) bool {
 	if ctx.Err() == nil {
 		return false
 	}
 	if errors.Is(context.Cause(ctx), errElsewhere) {
-		s.tell(SessionState{Reason: ReasonNotReached, Detail: errElsewhere.Error(), Forgotten: true})
+		s.reportState(SessionState{Reason: ReasonNotReached, Detail: errElsewhere.Error(), Forgotten: true})
 	}
 	return true
 }
 
 // connectOnce runs one connection and returns why it closed.
-func (s *session) attempt(ctx context.Context) error {
+func (s *session) connectOnce(ctx context.Context) error {
 	open := func(ctx context.Context, conn grpc.ClientConnInterface) (sessionStream, error) {
 		return witnessv1.NewAgentServiceClient(conn).Session(ctx)
 	}
-	return connect(ctx, s.endpoint, s.reaches,
-		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.talk)
+	return runConnection(ctx, s.endpoint, s.dialSocket,
+		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.runStream)
 }
 
 // runStream sends the Hello and waits for the Welcome. Then it sends queued heartbeats and receives messages.
-func (s *session) talk(
+func (s *session) runStream(
 	ctx context.Context, stream sessionStream, opened func(), fail context.CancelCauseFunc,
 ) error {
 	if stream.Send(s.witness.hello) != nil {
@@ -134,80 +134,80 @@ func (s *session) talk(
 		return err
 	}
 	opened()
-	s.settled = time.After(settleTime)
+	s.settled = time.After(minStableTime)
 
 	out := newOutbox[*witnessv1.SessionRequest]()
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer fail(nil)
 	asIs := func(m *witnessv1.SessionRequest) *witnessv1.SessionRequest { return m }
-	beside.Go(func() { pump(ctx, stream, out, asIs, fail) })
+	beside.Go(func() { sendLoop(ctx, stream, out, asIs, fail) })
 
-	s.witness.joined(s, welcome, out)
-	defer s.witness.left(s)
-	s.tellUp(ctx, &beside)
+	s.witness.activateSession(s, welcome, out)
+	defer s.witness.handleDisconnect(s)
+	s.reportUp(ctx, &beside)
 	for {
 		message, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if err := s.hear(message, welcome.GetNode()); err != nil {
+		if err := s.handleMessage(message, welcome.GetNode()); err != nil {
 			return err
 		}
 	}
 }
 
 // handleMessage dispatches one message from the node.
-func (s *session) hear(message *witnessv1.SessionResponse, node string) error {
+func (s *session) handleMessage(message *witnessv1.SessionResponse, node string) error {
 	switch m := message.GetMessage().(type) {
 	case *witnessv1.SessionResponse_Answer:
 		if err := checkAnswer(m.Answer); err != nil {
 			return err
 		}
-		if err := s.witness.accept(s, m.Answer); err != nil {
+		if err := s.witness.recordAnswer(s, m.Answer); err != nil {
 			return err
 		}
-		answer, odd := answerOf(m.Answer)
+		answer, odd := decodeAnswer(m.Answer)
 		answer.Node = node
-		s.witness.oddly.note(odd)
+		s.witness.problems.logOnce(odd)
 		s.witness.options.OnAnswer(answer)
 	case *witnessv1.SessionResponse_Nudge:
-		s.witness.nudged(m.Nudge)
+		s.witness.handleNudge(m.Nudge)
 	case *witnessv1.SessionResponse_Welcome:
-		s.witness.renamed(s, m.Welcome)
+		s.witness.handleWelcome(s, m.Welcome)
 	default:
-		s.witness.oddly.note([]oddity{{what: "a kind of message that this agent does not know"}})
+		s.witness.problems.logOnce([]decodeProblem{{what: "a kind of message that this agent does not know"}})
 	}
 	return nil
 }
 
 // reportUp is delayed after a refusal. A node may accept the session and relay the leader's refusal a moment
 // later, which would otherwise be logged every two seconds.
-func (s *session) tellUp(ctx context.Context, beside *sync.WaitGroup) {
+func (s *session) reportUp(ctx context.Context, beside *sync.WaitGroup) {
 	if !s.refused {
-		s.tell(SessionState{Up: true})
+		s.reportState(SessionState{Up: true})
 		return
 	}
 	beside.Go(func() {
-		if clock.Sleep(ctx, settleTime) == nil {
-			s.tell(SessionState{Up: true})
+		if clock.Sleep(ctx, minStableTime) == nil {
+			s.reportState(SessionState{Up: true})
 		}
 	})
 }
 
 // reportState calls OnState if the state has changed. Only one goroutine calls it at a time.
-func (s *session) tell(state SessionState) {
+func (s *session) reportState(state SessionState) {
 	s.witness.mu.Lock()
 	state.Endpoint, state.Node = s.endpoint, s.node
 	s.witness.mu.Unlock()
-	if state != s.told {
-		s.told = state
+	if state != s.reported {
+		s.reported = state
 		s.witness.options.OnState(state)
 	}
 }
 
 // dialSocket opens a socket and records when the node accepted it.
-func (s *session) reaches(ctx context.Context, address string) (net.Conn, error) {
+func (s *session) dialSocket(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := s.witness.options.Dial(ctx, address)
 	if err == nil {
 		s.witness.mu.Lock()
@@ -218,7 +218,7 @@ func (s *session) reaches(ctx context.Context, address string) (net.Conn, error)
 }
 
 // leadsTo reports whether the endpoint is known to belong to node. Called with Witness.mu held.
-func (s *session) with(node string) bool {
+func (s *session) leadsTo(node string) bool {
 	if node == "" || s.node != "" {
 		return node != "" && s.node == node
 	}
@@ -233,25 +233,25 @@ func (s *session) with(node string) bool {
 }
 
 // resumeLocked lets a paused session reconnect.
-func (s *session) wake() {
-	if s.resting != nil {
-		close(s.resting)
-		s.resting = nil
+func (s *session) resumeLocked() {
+	if s.paused != nil {
+		close(s.paused)
+		s.paused = nil
 	}
 }
 
 // pauseLocked disconnects the session until resumeLocked is called.
-func (s *session) rest() {
-	if s.resting == nil {
-		s.witness.retire(s)
-		s.resting = make(chan struct{})
+func (s *session) pauseLocked() {
+	if s.paused == nil {
+		s.witness.deactivateLocked(s)
+		s.paused = make(chan struct{})
 		s.end(errSpare)
 	}
 }
 
 // resumeSignal returns a channel that is closed on resume, or nil if the session is not paused.
-func (s *session) rests() <-chan struct{} {
+func (s *session) resumeSignal() <-chan struct{} {
 	s.witness.mu.Lock()
 	defer s.witness.mu.Unlock()
-	return s.resting
+	return s.paused
 }

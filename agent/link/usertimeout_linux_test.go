@@ -12,7 +12,7 @@ func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, _ := (&Partners{}).door(bare)
+	l, _ := (&Partners{}).wrapListener(bare)
 	defer l.Close()
 	caller, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {

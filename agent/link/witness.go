@@ -145,7 +145,7 @@ type Answer struct {
 type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
-	oddly    oddities
+	problems problemLog
 	running  sync.WaitGroup   // one for each session
 	welcomes outbox[struct{}] // signaled on each Welcome
 	reviews  outbox[struct{}] // signaled after reconcileSessions
@@ -185,10 +185,10 @@ func NewWitness(o WitnessOptions) *Witness {
 	return &Witness{
 		options: o,
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
-			Host: utf(o.Host), AgentId: utf(o.AgentID), Start: utf(o.Start), Version: utf(o.Version),
-			HttpAddress: utf(o.HTTPAddress), Incarnation: utf(o.Incarnation),
+			Host: toUTF8(o.Host), AgentId: toUTF8(o.AgentID), Start: toUTF8(o.Start), Version: toUTF8(o.Version),
+			HttpAddress: toUTF8(o.HTTPAddress), Incarnation: toUTF8(o.Incarnation),
 		}}},
-		oddly:    oddities{log: o.Logger},
+		problems: problemLog{log: o.Logger},
 		welcomes: newOutbox[struct{}](),
 		reviews:  newOutbox[struct{}](),
 		sessions: map[string]*session{},
@@ -203,7 +203,7 @@ func (w *Witness) Run(ctx context.Context) error {
 	w.mu.Lock()
 	for _, endpoint := range w.options.Endpoints {
 		if w.sessions[endpoint] == nil {
-			w.begin(ctx, endpoint, true)
+			w.addSessionLocked(ctx, endpoint, true)
 		}
 	}
 	w.startDialerLocked()
@@ -214,7 +214,7 @@ func (w *Witness) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-w.welcomes:
-			w.review(ctx)
+			w.reconcileSessions(ctx)
 			w.reviews.put(struct{}{})
 		case <-ctx.Done():
 			w.running.Wait()
@@ -245,17 +245,17 @@ func (w *Witness) Send(h Heartbeat, overdue bool) {
 		return
 	}
 	only := w.routeLocked(&h, overdue)
-	w.idle = h.idle()
+	w.idle = h.isIdle()
 	m := heartbeatRequest(h) // shared by all sessions, read-only
 	for _, s := range w.sessions {
-		if s.up() && (only == nil || s == only) {
+		if s.isUp() && (only == nil || s == only) {
 			s.out.put(m)
 		}
 	}
 }
 
-// nudged asks for a heartbeat. An idle host ignores a broadcast, unless the former leader left a report unanswered.
-func (w *Witness) nudged(m *witnessv1.Nudge) {
+// handleNudge asks for a heartbeat. An idle host ignores a broadcast, unless the former leader left a report unanswered.
+func (w *Witness) handleNudge(m *witnessv1.Nudge) {
 	w.mu.Lock()
 	ignore := m.GetBroadcast() && w.idle && w.answered == w.sent
 	w.mu.Unlock()
@@ -265,14 +265,14 @@ func (w *Witness) nudged(m *witnessv1.Nudge) {
 }
 
 // recordAnswer updates routing, and rejects an answer to a heartbeat that was never sent.
-func (w *Witness) accept(s *session, m *witnessv1.Answer) error {
+func (w *Witness) recordAnswer(s *session, m *witnessv1.Answer) error {
 	sequence := m.GetSequence()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if sequence == 0 || sequence > w.sent {
 		return malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
 	}
-	if first := sequence > w.answered; s.up() && (first || sequence == w.answered && s.node == w.leader) {
+	if first := sequence > w.answered; s.isUp() && (first || sequence == w.answered && s.node == w.leader) {
 		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node
 	}
 	w.answered = max(w.answered, sequence)

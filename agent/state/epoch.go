@@ -59,23 +59,23 @@ func (f EpochFile) Load() (file hold.File, known bool, err error) {
 	}
 	var stored storedEpoch
 	if err := json.Unmarshal(raw, &stored); err != nil {
-		return hold.File{}, false, f.damaged(err.Error())
+		return hold.File{}, false, f.damagedError(err.Error())
 	}
 	if stored.Format != epochFormat {
 		return hold.File{}, false, fmt.Errorf("epoch file %s has format %d, this agent knows %d: upgrade the agent",
 			f.path, stored.Format, epochFormat)
 	}
-	if sum(stored.File) != stored.Sum {
-		return hold.File{}, false, f.damaged("checksum differs")
+	if hashHex(stored.File) != stored.Sum {
+		return hold.File{}, false, f.damagedError("checksum differs")
 	}
 	var c epochContent
 	if err := json.Unmarshal(stored.File, &c); err != nil {
-		return hold.File{}, false, f.damaged(err.Error())
+		return hold.File{}, false, f.damagedError(err.Error())
 	}
 	return hold.File(c), true, nil
 }
 
-func (f EpochFile) damaged(why string) error {
+func (f EpochFile) damagedError(why string) error {
 	return fmt.Errorf("epoch file %s is damaged (%s): move it away only if this host's database is stopped "+
 		"and another host serves the pair; the agent then waits one lease and asks the witness", f.path, why)
 }
@@ -86,7 +86,7 @@ func (f EpochFile) Save(file hold.File) error {
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
 	}
-	raw, err := json.Marshal(storedEpoch{Format: epochFormat, File: content, Sum: sum(content)})
+	raw, err := json.Marshal(storedEpoch{Format: epochFormat, File: content, Sum: hashHex(content)})
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
 	}
@@ -98,7 +98,7 @@ func (f EpochFile) Save(file hold.File) error {
 
 // Reserve allocates the space that Save needs on a full disk; Save does so too. It must not run beside Save. A failure
 // shows in CheckSave as soon as it matters.
-func (f EpochFile) Reserve() { reserve(f.path) }
+func (f EpochFile) Reserve() { reserveSpace(f.path) }
 
 // CheckSave is a dry run of Save on a scratch file. full means that Save depends on its reserved space. It may
 // run concurrently with Save.
@@ -122,7 +122,7 @@ const spareSize = 4 << 10
 func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {
 	err = safefile.Replace(path, content, durable)
 	if err == nil {
-		reserve(path)
+		reserveSpace(path)
 	}
 	if !safefile.IsFull(err) {
 		return false, err
@@ -138,7 +138,7 @@ func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, er
 	return true, nil
 }
 
-func reserve(path string) {
+func reserveSpace(path string) {
 	if dir, err := os.OpenRoot(filepath.Dir(path)); err == nil {
 		defer dir.Close()
 		_ = safefile.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a failure
@@ -156,7 +156,7 @@ func (f EpochFile) Remove() error {
 	return safefile.SyncDir(filepath.Dir(f.path))
 }
 
-func sum(b []byte) string {
+func hashHex(b []byte) string {
 	h := sha256.Sum256(b)
 	return hex.EncodeToString(h[:])
 }

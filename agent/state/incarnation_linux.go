@@ -18,5 +18,5 @@ func (m Memory) Incarnation() (string, error) {
 	if err := unix.Stat(m.stateDir, &dir); err != nil {
 		return "", fmt.Errorf("identify state directory %s: %w", m.stateDir, err)
 	}
-	return sum(fmt.Appendf(nil, "%s %d %d", m.boot, dir.Dev, dir.Ino))[:16], nil
+	return hashHex(fmt.Appendf(nil, "%s %d %d", m.boot, dir.Dev, dir.Ino))[:16], nil
 }

@@ -58,18 +58,18 @@ func (m MarkFile) Clear() error {
 }
 
 // stoppedPath returns the file that records a manual stop of the database during this boot.
-func (m MarkFile) stopped() string { return strings.TrimSuffix(m.path, ".mark") + ".stopped" }
+func (m MarkFile) stoppedPath() string { return strings.TrimSuffix(m.path, ".mark") + ".stopped" }
 
 // WasStopped reports whether the previous agent process recorded a manual stop of the database.
 func (m MarkFile) WasStopped() bool {
-	raw, err := safefile.Read(m.stopped())
+	raw, err := safefile.Read(m.stoppedPath())
 	return err == nil && m.boot != "" && string(raw) == m.boot
 }
 
 // NoteStopped records or clears a manual stop.
 func (m MarkFile) NoteStopped(is bool) error {
 	if is {
-		return safefile.Replace(m.stopped(), []byte(m.boot), false)
+		return safefile.Replace(m.stoppedPath(), []byte(m.boot), false)
 	}
-	return safefile.Remove(m.stopped())
+	return safefile.Remove(m.stoppedPath())
 }

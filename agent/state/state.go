@@ -38,12 +38,12 @@ func (m Memory) Mark(instance string) MarkFile {
 func (m Memory) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
 
 // Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
-func (m Memory) Lock() (*os.File, error) { return safefile.Lock(m.lock()) }
+func (m Memory) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
 
 // InUse reports whether an agent is running.
-func (m Memory) InUse() bool { return safefile.Locked(m.lock()) }
+func (m Memory) InUse() bool { return safefile.Locked(m.lockPath()) }
 
-func (m Memory) lock() string { return filepath.Join(m.stateDir, "lock") }
+func (m Memory) lockPath() string { return filepath.Join(m.stateDir, "lock") }
 
 // AgentID reads or creates the state directory's ID, which distinguishes two agents that claim the same host.
 func (m Memory) AgentID() (string, error) {

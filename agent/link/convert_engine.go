@@ -2,7 +2,7 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // engineState omits fields that only matter locally, such as the health check's start time and the length of a
@@ -11,7 +11,7 @@ func engineState(e hold.Look) *witnessv1.EngineState {
 	return &witnessv1.EngineState{
 		Running:        e.Running,
 		Role:           e.Role.String(),
-		SystemId:       utf(e.SystemID),
+		SystemId:       toUTF8(e.SystemID),
 		Timeline:       e.Timeline,
 		Position:       e.Position,
 		MirrorAttached: e.MirrorAttached,
@@ -19,32 +19,32 @@ func engineState(e hold.Look) *witnessv1.EngineState {
 		Commits:        e.Commits.String(),
 		Following:      e.Following,
 		Promotable:     e.Promotable,
-		NotPromotable:  text(e.NotPromotable),
-		Step:           text(e.Step),
+		NotPromotable:  limitText(e.NotPromotable),
+		Step:           limitText(e.Step),
 		Replayed:       e.Replayed,
-		Warning:        text(e.Warning),
-		Warnings:       warnings(e.Warnings),
-		LossBound:      duration(e.LossBound),
+		Warning:        limitText(e.Warning),
+		Warnings:       encodeWarnings(e.Warnings),
+		LossBound:      encodeDuration(e.LossBound),
 		NeedsRelease:   e.NeedsRelease,
-		ServeIn:        duration(e.ServeIn),
+		ServeIn:        encodeDuration(e.ServeIn),
 		Watched:        e.Watched,
-		Databases:      databases(e.Databases),
+		Databases:      encodeDatabases(e.Databases),
 		CertWarning:    e.CertWarning,
 		OnlyKept:       e.OnlyKept,
-		Run:            text(e.Run),
-		Lacks:          duration(e.Lacks),
+		Run:            limitText(e.Run),
+		Lacks:          encodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
 	}
 }
 
-func databases(list []hold.Database) []*witnessv1.DatabaseState {
+func encodeDatabases(list []hold.Database) []*witnessv1.DatabaseState {
 	var out []*witnessv1.DatabaseState
 	for _, d := range list {
 		m := &witnessv1.DatabaseState{
-			Name: utf(d.Name), Role: utf(d.Role), Status: utf(d.Status), Detail: text(d.Detail),
+			Name: toUTF8(d.Name), Role: toUTF8(d.Role), Status: toUTF8(d.Status), Detail: limitText(d.Detail),
 		}
 		for _, s := range d.Sets {
-			m.Sets = append(m.Sets, utf(s))
+			m.Sets = append(m.Sets, toUTF8(s))
 		}
 		out = append(out, m)
 	}
@@ -55,21 +55,21 @@ func engineOf(m *witnessv1.EngineState) hold.Look {
 	return hold.Look{
 		Running:        m.GetRunning(),
 		Run:            m.GetRun(),
-		Role:           role(m.GetRole()),
+		Role:           decodeRole(m.GetRole()),
 		SystemID:       m.GetSystemId(),
 		Timeline:       m.GetTimeline(),
 		Position:       m.GetPosition(),
 		Replayed:       m.GetReplayed(),
 		MirrorAttached: m.GetMirrorAttached(),
 		MirrorFlushed:  m.GetMirrorFlushed(),
-		Commits:        commits(m.GetCommits()),
+		Commits:        decodeCommits(m.GetCommits()),
 		Following:      m.GetFollowing(),
 		Promotable:     m.GetPromotable(),
 		LossBound:      m.GetLossBound().AsDuration(),
 		NeedsRelease:   m.GetNeedsRelease(),
 		Watched:        m.GetWatched(),
 		Shown: hold.Shown{
-			NotPromotable: text(m.GetNotPromotable()), Step: text(m.GetStep()), Warning: text(m.GetWarning()),
+			NotPromotable: limitText(m.GetNotPromotable()), Step: limitText(m.GetStep()), Warning: limitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
 			Warnings: warningsOf(m.GetWarnings()),
@@ -81,13 +81,13 @@ func databasesOf(list []*witnessv1.DatabaseState) []hold.Database {
 	var out []hold.Database
 	for _, m := range list {
 		out = append(out, hold.Database{
-			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(), Detail: text(m.GetDetail()),
+			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(), Detail: limitText(m.GetDetail()),
 		})
 	}
 	return out
 }
 
-func role(s string) hold.Role {
+func decodeRole(s string) hold.Role {
 	for _, r := range []hold.Role{hold.RolePrimary, hold.RoleMirror} {
 		if r.String() == s {
 			return r
@@ -96,7 +96,7 @@ func role(s string) hold.Role {
 	return hold.RoleNone
 }
 
-func commits(s string) hold.Commits {
+func decodeCommits(s string) hold.Commits {
 	for _, c := range []hold.Commits{hold.CommitsHeld, hold.CommitsAlone} {
 		if c.String() == s {
 			return c

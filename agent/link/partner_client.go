@@ -17,23 +17,23 @@ import (
 type linkStream = grpc.BidiStreamingClient[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
 // partnerClient is the link from this host to a partner.
-type caller struct {
+type partnerClient struct {
 	partners *Partners
 	host     string
 	address  string
 	stop     context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	pace    pace
-	settled <-chan time.Time
-	told    SessionState
+	backoff  retryBackoff
+	settled  <-chan time.Time
+	reported SessionState
 
 	// Guarded by Partners.mu.
 	out  outbox[*witnessv1.LinkRequest] // nil unless the link is up
 	conn grpc.ClientConnInterface       // of the last try
 }
 
-func (c *caller) run(ctx context.Context) {
+func (c *partnerClient) run(ctx context.Context) {
 	for {
 		c.settled = nil
 		open := func(ctx context.Context, conn grpc.ClientConnInterface) (linkStream, error) {
@@ -44,37 +44,37 @@ func (c *caller) run(ctx context.Context) {
 		}
 		// Hold counts a lease as the mirror's by the name of the host that was called (rule R7).
 		who := c.partners.options.Identity.Dialer(identity.Named(identity.Host, c.host))
-		err := connect(ctx, c.address, c.partners.options.Dial, who, withPartners(), open, c.talk)
-		if c.ended(ctx) {
+		err := runConnection(ctx, c.address, c.partners.options.Dial, who, withPartners(), open, c.runStream)
+		if c.checkStopped(ctx) {
 			return
 		}
-		reason, detail, refused := explain(err)
-		c.tell(SessionState{Reason: reason, Detail: detail})
-		delay := c.pace.delay(ready(c.settled), refused)
+		reason, detail, refused := classifyError(err)
+		c.reportState(SessionState{Reason: reason, Detail: detail})
+		delay := c.backoff.nextDelay(hasFired(c.settled), refused)
 		if reason == ReasonNotPartner {
 			c.partners.options.OnStranger(c.host)
-			delay = strangerDelay/2 + rand.N(strangerDelay/2)
+			delay = notPartnerDelay/2 + rand.N(notPartnerDelay/2)
 		}
 		if clock.Sleep(ctx, delay) != nil {
-			c.ended(ctx)
+			c.checkStopped(ctx)
 			return
 		}
 	}
 }
 
 // checkStopped reports whether the link must stop. It calls OnState unless the agent itself is exiting.
-func (c *caller) ended(ctx context.Context) bool {
+func (c *partnerClient) checkStopped(ctx context.Context) bool {
 	if ctx.Err() == nil {
 		return false
 	}
 	if errors.Is(context.Cause(ctx), errUnwanted) {
-		c.tell(SessionState{Reason: ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
+		c.reportState(SessionState{Reason: ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
 	}
 	return true
 }
 
 // runStream sends queued requests and receives their responses.
-func (c *caller) talk(
+func (c *partnerClient) runStream(
 	ctx context.Context, stream linkStream, opened func(), fail context.CancelCauseFunc,
 ) error {
 	opened()
@@ -86,8 +86,8 @@ func (c *caller) talk(
 	defer sender.Wait()
 	defer fail(nil)
 	sender.Go(func() {
-		pump(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
-			pending.sent(m.GetSequence())
+		sendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
+			pending.recordSent(m.GetSequence())
 			return m
 		}, fail)
 	})
@@ -99,39 +99,39 @@ func (c *caller) talk(
 		if err != nil {
 			return err
 		}
-		if err := c.check(message); err != nil {
+		if err := c.checkResponse(message); err != nil {
 			return err
 		}
-		if err := pending.answered(message.GetSequence()); err != nil {
+		if err := pending.recordAnswer(message.GetSequence()); err != nil {
 			return err
 		}
 		if c.settled == nil { // only the first response proves that the link is up
-			c.settled = time.After(settleTime)
-			c.tell(SessionState{Up: true})
+			c.settled = time.After(minStableTime)
+			c.reportState(SessionState{Up: true})
 		}
-		c.partners.options.OnAnswer(c.host, message.GetSequence(), saysOf(message.GetPairs()))
+		c.partners.options.OnAnswer(c.host, message.GetSequence(), decodePartnerPairs(message.GetPairs()))
 	}
 }
 
 // checkResponse rejects a response from another host. hold attributes a lease to the host that was dialed (rule
 // R7), and the address may be outdated.
-func (c *caller) check(m *witnessv1.LinkResponse) error {
+func (c *partnerClient) checkResponse(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
-		return malformed("%s is answered by host %q, not by %s", c.address, text(m.GetHost()), c.host)
+		return malformed("%s is answered by host %q, not by %s", c.address, limitText(m.GetHost()), c.host)
 	}
 	return checkPairs(m.GetPairs())
 }
 
-func (c *caller) setOut(out outbox[*witnessv1.LinkRequest]) {
+func (c *partnerClient) setOut(out outbox[*witnessv1.LinkRequest]) {
 	c.partners.mu.Lock()
 	defer c.partners.mu.Unlock()
 	c.out = out
 }
 
-func (c *caller) tell(state SessionState) {
+func (c *partnerClient) reportState(state SessionState) {
 	state.Endpoint, state.Node = c.address, c.host
-	if state != c.told {
-		c.told = state
+	if state != c.reported {
+		c.reported = state
 		c.partners.options.OnState(state)
 	}
 }
@@ -148,25 +148,25 @@ type pending struct {
 }
 
 func newPending(silent func()) *pending {
-	p := &pending{silence: time.AfterFunc(linkSilence, silent)}
+	p := &pending{silence: time.AfterFunc(responseTimeout, silent)}
 	p.silence.Stop()
 	return p
 }
 
 func (p *pending) stop() { p.silence.Stop() }
 
-func (p *pending) sent(sequence uint64) {
+func (p *pending) recordSent(sequence uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.newest = max(p.newest, sequence)
 	if !p.waiting {
 		p.waiting = true
-		p.silence.Reset(linkSilence)
+		p.silence.Reset(responseTimeout)
 	}
 }
 
 // recordAnswer rejects a duplicate response, or one to a request that was not sent on this link.
-func (p *pending) answered(sequence uint64) error {
+func (p *pending) recordAnswer(sequence uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if sequence <= p.last || sequence > p.newest {
@@ -175,7 +175,7 @@ func (p *pending) answered(sequence uint64) error {
 	}
 	p.last = sequence
 	if p.waiting = sequence < p.newest; p.waiting {
-		p.silence.Reset(linkSilence)
+		p.silence.Reset(responseTimeout)
 	} else {
 		p.silence.Stop()
 	}

@@ -21,15 +21,15 @@ func sharedState(r engine.SharedState) *witnessv1.SharedState {
 		return nil
 	}
 	return &witnessv1.SharedState{
-		Revision: r.Revision, Refused: texts(r.Refused), WithoutEffect: texts(r.WithoutEffect),
-		RestartPending: texts(r.RestartPending),
+		Revision: r.Revision, Refused: limitTexts(r.Refused), WithoutEffect: limitTexts(r.WithoutEffect),
+		RestartPending: limitTexts(r.RestartPending),
 	}
 }
 
-func texts(list []string) []string {
+func limitTexts(list []string) []string {
 	out := make([]string, len(list))
 	for i, t := range list {
-		out[i] = text(t)
+		out[i] = limitText(t)
 	}
 	return out
 }

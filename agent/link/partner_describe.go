@@ -39,7 +39,7 @@ func (p *Partners) Describe(ctx context.Context, host, pair string, known Descri
 	if conn == nil {
 		return Description{}, fmt.Errorf("ask %s for its configuration: %w", host, errNoLink)
 	}
-	return describe(ctx, conn, pair, known)
+	return fetchDescription(ctx, conn, pair, known)
 }
 
 // linkTo is the connection of the link to a partner; nil while there is none.
@@ -60,23 +60,23 @@ func Describe(
 		dial = dialTCP
 	}
 	var found Description
-	err := once(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err := callOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		var err error
-		found, err = describe(ctx, c, pair, Description{})
+		found, err = fetchDescription(ctx, c, pair, Description{})
 		return err
 	})
 	if err != nil {
-		_, detail, _ := explain(err)
+		_, detail, _ := classifyError(err)
 		return Description{}, fmt.Errorf("ask %s for its configuration: %s", endpoint, detail)
 	}
 	return found, nil
 }
 
-func describe(ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description) (Description, error) {
+func fetchDescription(ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description) (Description, error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Describe(ctx,
-		&witnessv1.DescribeRequest{Pair: utf(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
+		&witnessv1.DescribeRequest{Pair: toUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return Description{}, nil
@@ -89,14 +89,14 @@ func describe(ctx context.Context, conn grpc.ClientConnInterface, pair string, k
 }
 
 // Describe serves partners only.
-func (a *answerer) Describe(
+func (a *partnerServer) Describe(
 	ctx context.Context, m *witnessv1.DescribeRequest,
 ) (*witnessv1.DescribeResponse, error) {
-	who, err := a.asks(ctx, m.GetPair())
+	who, err := a.admitCall(ctx, m.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	defer a.partners.leave(who)
+	defer a.partners.releaseLink(who)
 	says := a.partners.options.OnDescribe(who.name, m.GetPair())
 	if len(says) > MaxDescription {
 		return nil, status.Errorf(codes.ResourceExhausted, "the description takes %d bytes, more than %d", len(says),
@@ -110,19 +110,19 @@ func (a *answerer) Describe(
 }
 
 // admitCall authorizes and rate-limits a unary call. On success, the caller must call releaseLink.
-func (a *answerer) asks(ctx context.Context, pair string) (*guest, error) {
-	who, err := a.partners.admit(ctx)
+func (a *partnerServer) admitCall(ctx context.Context, pair string) (*inboundPeer, error) {
+	who, err := a.partners.admitLink(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if a.partners.asked(who) > 0 {
+	if a.partners.countRequest(who) > 0 {
 		a.partners.options.OnTurnedAway(TurnedRequests)
 		err = status.Error(codes.ResourceExhausted, "asked too often")
 	} else if bad := checkName("the pair's id", pair); bad != nil {
 		err = status.Error(codes.InvalidArgument, bad.Error())
 	}
 	if err != nil {
-		a.partners.leave(who)
+		a.partners.releaseLink(who)
 		return nil, err
 	}
 	return who, nil

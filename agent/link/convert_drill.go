@@ -12,12 +12,12 @@ func drillOf(m *witnessv1.DrillOrder) drill.Order {
 
 func drillState(s drill.State) *witnessv1.DrillState {
 	m := &witnessv1.DrillState{
-		Unable: text(s.Unable), Drill: utf(s.Drill), Writing: s.Writing, Counted: s.Counted, Trouble: text(s.Trouble),
+		Unable: limitText(s.Unable), Drill: toUTF8(s.Drill), Writing: s.Writing, Counted: s.Counted, Trouble: limitText(s.Trouble),
 		Rows: uint64(s.Result.Rows), Lost: uint64(s.Result.Lost), Twice: uint64(s.Result.Twice),
-		Loss: duration(s.Result.Loss),
+		Loss: encodeDuration(s.Result.Loss),
 	}
 	for _, o := range s.Result.Outages {
-		m.Outages = append(m.Outages, duration(o))
+		m.Outages = append(m.Outages, encodeDuration(o))
 	}
 	return m
 }

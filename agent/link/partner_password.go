@@ -19,7 +19,7 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: utf(pair)})
+	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: toUTF8(pair)})
 	if status.Code(err) == codes.Unimplemented {
 		err = errors.New("it is of an earlier release, which does not tell; upgrade it")
 	}
@@ -30,14 +30,14 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 }
 
 // Password serves authenticated partners only.
-func (a *answerer) Password(
+func (a *partnerServer) Password(
 	ctx context.Context, m *witnessv1.PasswordRequest,
 ) (*witnessv1.PasswordResponse, error) {
-	who, err := a.asks(ctx, m.GetPair())
+	who, err := a.admitCall(ctx, m.GetPair())
 	if err != nil {
 		return nil, err
 	}
-	defer a.partners.leave(who)
+	defer a.partners.releaseLink(who)
 	if !who.proved {
 		return nil, status.Error(codes.Unauthenticated, "no password is told without certificates (--insecure)")
 	}

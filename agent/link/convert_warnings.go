@@ -2,7 +2,7 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // maxWarningBytes bounds the texts of one instance's warnings, because the witness refuses a heartbeat that is too
@@ -12,7 +12,7 @@ const maxWarningBytes = 6 << 10
 // maxWarnings bounds their number. They are sorted, so the least severe are dropped.
 const maxWarnings = 32
 
-func warnings(list []hold.Warning) []*witnessv1.Warning {
+func encodeWarnings(list []hold.Warning) []*witnessv1.Warning {
 	var out []*witnessv1.Warning
 	size := 0
 	for n, w := range list {
@@ -20,11 +20,11 @@ func warnings(list []hold.Warning) []*witnessv1.Warning {
 			continue
 		}
 		m := &witnessv1.Warning{
-			Code: text(w.Code), Severity: witnessv1.Severity(w.Severity), Text: text(w.Text), Remedy: text(w.Remedy),
+			Code: limitText(w.Code), Severity: witnessv1.Severity(w.Severity), Text: limitText(w.Text), Remedy: limitText(w.Remedy),
 			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover, BlocksRestart: w.BlocksRestart,
 		}
 		if len(w.Command) <= maxText { // a truncated command could do harm
-			m.Command, m.CommandHost = utf(w.Command), text(w.CommandHost)
+			m.Command, m.CommandHost = toUTF8(w.Command), limitText(w.CommandHost)
 		}
 		if size += len(m.GetText()) + len(m.GetRemedy()) + len(m.GetCommand()); size > maxWarningBytes {
 			m.Text, m.Remedy, m.Command, m.CommandHost = "see the agent's log", "", "", ""
@@ -38,8 +38,8 @@ func warningsOf(list []*witnessv1.Warning) []hold.Warning {
 	var out []hold.Warning
 	for _, m := range list[:min(len(list), maxWarnings)] {
 		out = append(out, hold.Warning{
-			Code: text(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: text(m.GetText()),
-			Remedy: text(m.GetRemedy()), Command: text(m.GetCommand()), CommandHost: text(m.GetCommandHost()),
+			Code: limitText(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: limitText(m.GetText()),
+			Remedy: limitText(m.GetRemedy()), Command: limitText(m.GetCommand()), CommandHost: limitText(m.GetCommandHost()),
 			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(), BlocksRestart: m.GetBlocksRestart(),
 		})
 	}

@@ -18,11 +18,11 @@ import (
 // a connection, but only a host that shares a pair with this one can open a link.
 const (
 	// maxLinksPerPartner allows for one live link, plus dead ones that keepalive has not yet closed.
-	linksOfOne = 8
+	maxLinksPerPartner = 8
 	// requestsPerSecond limits each partner. The shortest heartbeat interval is 50 ms, and changes add requests.
 	requestsPerSecond = 50
 	// requestBurst allows many pairs to fail over at once.
-	requestsAtOnce = 200
+	requestBurst = 200
 )
 
 // Reasons for rejecting a caller; see also package admission.
@@ -42,7 +42,7 @@ func TurnedAway() []string {
 
 // wrapListener adds TLS and admission control. The limits far exceed what one host's partners need. Links are
 // limited separately.
-func (p *Partners) door(l net.Listener) (net.Listener, credentials.TransportCredentials) {
+func (p *Partners) wrapListener(l net.Listener) (net.Listener, credentials.TransportCredentials) {
 	l = withUserTimeout(l)
 	if p.options.Identity == nil {
 		return l, insecure.NewCredentials()
@@ -59,7 +59,7 @@ func (p *Partners) door(l net.Listener) (net.Listener, credentials.TransportCred
 
 // inboundPeer holds the limits of a partner that connects to this host. With --insecure all callers share one,
 // and only links are counted.
-type guest struct {
+type inboundPeer struct {
 	name   string // in the certificate
 	proved bool
 
@@ -70,38 +70,38 @@ type guest struct {
 }
 
 // admitLink authorizes and counts a link. On success, the caller must call releaseLink.
-func (p *Partners) admit(ctx context.Context) (*guest, error) {
+func (p *Partners) admitLink(ctx context.Context) (*inboundPeer, error) {
 	who, proved := identity.PeerOf(ctx)
-	g, limit := &guest{name: who.Name, proved: proved, left: requestsAtOnce, at: clock.Now()}, linksOfOne
+	g, limit := &inboundPeer{name: who.Name, proved: proved, left: requestBurst, at: clock.Now()}, maxLinksPerPartner
 	if !proved {
 		limit = maxLinks
 	}
-	if err := p.expects(g); err != nil {
+	if err := p.checkPartner(g); err != nil {
 		return nil, err
 	}
-	if g = p.enter(g, limit); g == nil {
+	if g = p.acquireLink(g, limit); g == nil {
 		p.options.OnTurnedAway(TurnedLinks)
-		return nil, refusal(codes.ResourceExhausted, reasonTooManyLinks, "%d links are open here, no more are taken", limit)
+		return nil, newRefusal(codes.ResourceExhausted, reasonTooManyLinks, "%d links are open here, no more are taken", limit)
 	}
 	return g, nil
 }
 
 // acquireLink counts a link against the existing peer of that name, or else g. It returns nil at the limit.
-func (p *Partners) enter(g *guest, limit int) *guest {
+func (p *Partners) acquireLink(g *inboundPeer, limit int) *inboundPeer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if known := p.guests[g.name]; known != nil {
+	if known := p.inbound[g.name]; known != nil {
 		g = known
 	}
 	if g.links >= limit {
 		return nil
 	}
 	g.links++
-	p.guests[g.name] = g
+	p.inbound[g.name] = g
 	return g
 }
 
-func (p *Partners) leave(g *guest) {
+func (p *Partners) releaseLink(g *inboundPeer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	g.links--
@@ -109,7 +109,7 @@ func (p *Partners) leave(g *guest) {
 
 // checkPartner rejects a host that shares no known pair with this one. That may change soon, so the error is
 // retryable.
-func (p *Partners) expects(g *guest) error {
+func (p *Partners) checkPartner(g *inboundPeer) error {
 	p.mu.Lock()
 	_, expected := p.peers[g.name]
 	p.mu.Unlock()
@@ -117,19 +117,19 @@ func (p *Partners) expects(g *guest) error {
 		return nil
 	}
 	p.options.OnTurnedAway(TurnedStranger)
-	return refusal(codes.Unavailable, ReasonNotPartner, "host %s knows of no pair that it shares with host %s",
+	return newRefusal(codes.Unavailable, ReasonNotPartner, "host %s knows of no pair that it shares with host %s",
 		p.options.Host, g.name)
 }
 
 // countRequest counts a request and returns how long the next must wait.
-func (p *Partners) asked(g *guest) time.Duration {
+func (p *Partners) countRequest(g *inboundPeer) time.Duration {
 	if !g.proved {
 		return 0
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := clock.Now()
-	g.left = min(requestsAtOnce, g.left+requestsPerSecond*at.Sub(g.at).Seconds()) - 1
+	g.left = min(requestBurst, g.left+requestsPerSecond*at.Sub(g.at).Seconds()) - 1
 	if g.at = at; g.left >= 0 {
 		return 0
 	}

@@ -24,7 +24,7 @@ import (
 
 // Serve answers partners on the listener until ctx ends, and closes it.
 func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
-	listener, inside := p.door(listener)
+	listener, inside := p.wrapListener(listener)
 	server := grpc.NewServer(
 		grpc.Creds(inside),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
@@ -38,7 +38,7 @@ func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 		}),
 		grpc.WaitForHandlers(true),
 	)
-	witnessv1.RegisterPartnerServiceServer(server, &answerer{partners: p})
+	witnessv1.RegisterPartnerServiceServer(server, &partnerServer{partners: p})
 	healthy := health.NewServer()
 	healthy.SetServingStatus(witnessv1.PartnerService_ServiceDesc.ServiceName, healthv1.HealthCheckResponse_SERVING)
 	healthv1.RegisterHealthServer(server, healthy)
@@ -55,24 +55,24 @@ func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 }
 
 // partnerServer is the server side of partner links.
-type answerer struct {
+type partnerServer struct {
 	witnessv1.UnimplementedPartnerServiceServer
 	partners *Partners
 }
 
 // Link receives one partner's requests. Another goroutine answers them in order. A newer request replaces a
 // queued one, because a stale request is not worth a lease.
-func (a *answerer) Link(stream linkServer) error {
-	who, err := a.partners.admit(stream.Context())
+func (a *partnerServer) Link(stream linkServer) error {
+	who, err := a.partners.admitLink(stream.Context())
 	if err != nil {
 		return err
 	}
-	defer a.partners.leave(who)
+	defer a.partners.releaseLink(who)
 	ctx, cancel := context.WithCancel(stream.Context())
 	requests := newOutbox[*witnessv1.LinkRequest]()
 	var answering sync.WaitGroup
-	answering.Go(func() { a.answer(ctx, stream, requests) })
-	err = a.hear(stream, who, requests)
+	answering.Go(func() { a.answerRequests(ctx, stream, requests) })
+	err = a.receiveRequests(stream, who, requests)
 	cancel()
 	answering.Wait()
 	return err
@@ -81,7 +81,7 @@ func (a *answerer) Link(stream linkServer) error {
 type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
 // receiveRequests returns when the stream ends or delivers an invalid request.
-func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv1.LinkRequest]) error {
+func (a *partnerServer) receiveRequests(stream linkServer, who *inboundPeer, requests outbox[*witnessv1.LinkRequest]) error {
 	var last *witnessv1.LinkRequest
 	for {
 		m, err := stream.Recv()
@@ -95,17 +95,17 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 			return err // gRPC's own
 		}
 		if who.proved && who.name != m.GetHost() {
-			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, text(m.GetHost()))
+			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, limitText(m.GetHost()))
 		}
-		if err := a.partners.expects(who); err != nil { // the partner may have been replaced
+		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err
 		}
-		if err := a.check(m, last); err != nil {
+		if err := a.checkRequest(m, last); err != nil {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
 		requests.put(m)
 		last = m
-		if wait := a.partners.asked(who); wait > 0 {
+		if wait := a.partners.countRequest(who); wait > 0 {
 			// Apply backpressure, because all partners share the agent's loop.
 			a.partners.options.OnTurnedAway(TurnedRequests)
 			if clock.Sleep(stream.Context(), wait) != nil {
@@ -116,7 +116,7 @@ func (a *answerer) hear(stream linkServer, who *guest, requests outbox[*witnessv
 }
 
 // checkRequest rejects an invalid request. last is the previous request on the stream, or nil.
-func (a *answerer) check(m, last *witnessv1.LinkRequest) error {
+func (a *partnerServer) checkRequest(m, last *witnessv1.LinkRequest) error {
 	if err := cmp.Or(checkName("host", m.GetHost()), checkName("start", m.GetStart())); err != nil {
 		return err
 	}
@@ -132,11 +132,11 @@ func (a *answerer) check(m, last *witnessv1.LinkRequest) error {
 }
 
 // answerRequests passes requests to the agent one at a time, and sends the responses.
-func (a *answerer) answer(ctx context.Context, stream linkServer, requests outbox[*witnessv1.LinkRequest]) {
+func (a *partnerServer) answerRequests(ctx context.Context, stream linkServer, requests outbox[*witnessv1.LinkRequest]) {
 	for {
 		select {
 		case m := <-requests:
-			response, err := a.ask(ctx, m)
+			response, err := a.callHandler(ctx, m)
 			if err != nil {
 				a.partners.options.Logger.DebugContext(ctx, "partner's request dropped",
 					"host", m.GetHost(), "error", err)
@@ -151,15 +151,15 @@ func (a *answerer) answer(ctx context.Context, stream linkServer, requests outbo
 	}
 }
 
-func (a *answerer) ask(ctx context.Context, m *witnessv1.LinkRequest) (*witnessv1.LinkResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+func (a *partnerServer) callHandler(ctx context.Context, m *witnessv1.LinkRequest) (*witnessv1.LinkResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, handlerTimeout)
 	defer cancel()
-	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), saysOf(m.GetPairs()))
+	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), decodePartnerPairs(m.GetPairs()))
 	if err != nil {
 		return nil, err
 	}
 	o := a.partners.options
 	return &witnessv1.LinkResponse{
-		Host: utf(o.Host), Start: utf(o.Start), Sequence: m.GetSequence(), Pairs: partnerSays(says),
+		Host: toUTF8(o.Host), Start: toUTF8(o.Start), Sequence: m.GetSequence(), Pairs: encodePartnerPairs(says),
 	}, nil
 }

@@ -110,7 +110,7 @@ func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 	})
 }
 
-// Nobody can take over from a sole primary, so neither the witness's loss nor a restart of the agent ends it.
+// A sole primary cannot be failed over, so it survives the loss of the witness and an agent restart.
 func TestSoleRightSurvivesARestart(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := serving(t, w)
@@ -347,7 +347,7 @@ func TestSecondPairOfAnInstance(t *testing.T) {
 	})
 }
 
-// A pair that is removed leaves the database as it is: the end of its last lease is nobody's business.
+// Removing a pair leaves the database running, even after its last lease expires.
 func TestRemovedPairIsNotFencedLater(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := serving(t, w)

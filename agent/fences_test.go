@@ -122,7 +122,7 @@ func (k *fakeKernel) Close() error {
 	return nil
 }
 
-// passes says who gets in now.
+// passes returns which clients can connect now.
 func (k *fakeKernel) passes() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -283,8 +283,8 @@ func TestReadersNeedALook(t *testing.T) {
 	})
 }
 
-// A former primary that is becoming a mirror takes writes until it has reached its partner: nobody may come to read there,
-// nor through a door that was left open for readers before it was started.
+// A former primary that is becoming a mirror accepts writes until it reaches its partner. Readers must be kept
+// out, even if the port was open for reads before it started.
 func TestNoReadersAtAFormerPrimary(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
@@ -338,7 +338,7 @@ func soleThenAutomatic(t *testing.T, w *world, h *testHost) {
 	w.set(func() { w.pairs = []*witnessv1.PairAnswer{sole} })
 	h.start()
 	time.Sleep(4 * time.Second)
-	w.set(func() { w.pairs[0].Revision++ }) // R8: the first revision heard may be that of an arm
+	w.set(func() { w.pairs[0].Revision++ }) // R8: the first revision received may be that of an arm
 	time.Sleep(2 * time.Second)
 	h.kernel.want(t, "sole", "all, without end")
 }
@@ -417,7 +417,7 @@ func (h *testHost) level() (level, note string) {
 	return st.Fence, st.FenceNote
 }
 
-// What cannot be read says nothing about who may come in, so the kernel's table stays as it is.
+// An unreadable epoch file leaves the kernel's table unchanged.
 func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fenced("db1")
@@ -515,7 +515,7 @@ func TestWeakerLevels(t *testing.T) {
 			}
 			w, err := watchdog.Open(watchdog.Options{})
 			if err != nil {
-				t.Log(err) // nobody listens there
+				t.Log(err) // a closed port
 			}
 			a := &Agent{watchdog: w, atEnd: c.atEnd, kernelErr: errors.New("none")}
 			a.config.Fence.Level = c.level
@@ -528,7 +528,7 @@ func TestWeakerLevels(t *testing.T) {
 	}
 }
 
-// What waits for clients hears at once, and before the database is ended.
+// Client routing is updated before the database is stopped.
 func TestClosingIsToldBeforeTheEnd(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
@@ -555,7 +555,7 @@ func TestClosingIsToldBeforeTheEnd(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(during) == 0 || slices.Contains(during, true) {
-			t.Errorf("said to serve while it was being fenced: %v", during)
+			t.Errorf("reported as serving while being fenced: %v", during)
 		}
 		h.stop()
 	})

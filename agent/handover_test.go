@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/pooler"
 )
 
-// While a release is prepared, clients come and go as ever; gates, partners and load balancers hear of it when the
-// database is about to stop.
+// Clients are unaffected while a handover is prepared. Gates, partners and load balancers are notified just
+// before the database stops.
 func TestLeaves(t *testing.T) {
 	i := &instance{managed: true}
 	handingOver := hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}
@@ -36,7 +36,7 @@ func TestLeaves(t *testing.T) {
 	}
 }
 
-// Whoever has had clients of PgBouncer held lets them go on when either host serves them, and not before.
+// PgBouncer is resumed when either host accepts writes, and not before.
 func TestServed(t *testing.T) {
 	const old, next = "db1", "db2"
 	serves := hold.Status{Serving: true}
@@ -48,7 +48,7 @@ func TestServed(t *testing.T) {
 		want    bool
 	}{
 		"held, and about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false},
-		"nobody serves":           {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
+		"neither host serves":     {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
 		"the partner serves":      {2, next, hold.Status{}, partnerStatus{epoch: 2, serving: true}, true},
 		"it served before":        {2, next, hold.Status{}, partnerStatus{epoch: 1, serving: true}, false},
 		"the change was given up": {1, old, serves, partnerStatus{}, true},
@@ -117,6 +117,6 @@ func TestHookBeforeRelease(t *testing.T) {
 	}
 	_, err := i.handOver(operation{ctx: t.Context(), notice: hooks.beforeRelease(&i.state.File)})
 	if err != nil || string(said) != "releasing\n" {
-		t.Errorf("before the stop the hook had said %q: %v", said, err)
+		t.Errorf("before the stop the hook had written %q: %v", said, err)
 	}
 }

@@ -26,7 +26,7 @@ func couple(t *testing.T, w *world) (a, b *testHost) {
 	return a, b
 }
 
-// hears is whether the witness was last told that a host hears its partner.
+// reachesPartner returns whether a host last reported its partner as reachable.
 func (w *world) hears(host string) bool {
 	r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
 	return r.GetHearsPartner()
@@ -57,7 +57,7 @@ func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 		time.Sleep(firstInterval + 700*time.Millisecond) // a heartbeat, a refusal, a second try
 		for _, h := range []*testHost{a, b} {
 			if snap := h.agent.status.Load(); snap.Instances[0].PeerAt == hold.Instant(0) {
-				t.Errorf("%s has not heard its partner", h.name)
+				t.Errorf("%s has received nothing from its partner", h.name)
 			}
 		}
 		a.stop()
@@ -65,8 +65,8 @@ func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 	})
 }
 
-// TestPrimaryThatHasNotHeardOfItsMirror: it refuses the mirror's link, and yet the witness hears from the mirror that
-// the primary's host lives: an operator who says that it is off is wrong.
+// TestPrimaryThatHasNotHeardOfItsMirror: the primary refuses the mirror's link, but the mirror still reports it
+// as alive, which contradicts an operator who claims that it is off.
 func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
@@ -81,11 +81,11 @@ func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
 		a, b := couple(t, w)
 		for range 20 {
 			if time.Sleep(time.Second); !w.hears("db2") {
-				t.Fatal("the mirror does not hear the primary's host")
+				t.Fatal("the mirror does not reach the primary's host")
 			}
 		}
 		if w.hears("db1") {
-			t.Error("the primary hears a partner that is not there")
+			t.Error("the primary reaches a partner that does not exist")
 		}
 		a.stop()
 		b.stop()
@@ -112,20 +112,20 @@ func TestCertificatesReplaced(t *testing.T) {
 		if now := a.agent.cert.Identity.Expires(); !now.After(before.Add(23 * time.Hour)) {
 			t.Errorf("expires %v, before %v", now, before)
 		}
-		w.drop() // every connection, so that each is made anew
+		w.drop() // forces every connection to reopen
 		time.Sleep(10 * time.Second)
 		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v", n, a.db.role())
 		}
 		if !w.hears("db1") || !w.hears("db2") || w.warning("db1") != "" {
-			t.Errorf("db1 hears %t, db2 hears %t, %q", w.hears("db1"), w.hears("db2"), w.warning("db1"))
+			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.hears("db1"), w.hears("db2"), w.warning("db1"))
 		}
 		a.stop()
 		b.stop()
 	})
 }
 
-// TestBadCertificateIsTold: what would keep the next start of the agent from coming up is said while it runs.
+// TestBadCertificateIsTold: a running agent warns of files that would prevent its next start.
 func TestBadCertificateIsTold(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a := serving(t, w)
@@ -146,7 +146,7 @@ func TestBadCertificateIsTold(t *testing.T) {
 		}
 		time.Sleep(6 * time.Second)
 		if text := w.warning("db1"); text != "" {
-			t.Errorf("told %q when it was mended", text)
+			t.Errorf("warning %q after the fix", text)
 		}
 		if err := os.Chmod(a.tls.CA, 0o666); err != nil {
 			t.Fatal(err)
@@ -190,7 +190,7 @@ func TestInsecureIsTold(t *testing.T) {
 		told = told || f.GetName() == "witness_agent_insecure" && f.GetMetric()[0].GetGauge().GetValue() == 1
 	}
 	if !told {
-		t.Error("no metric says so")
+		t.Error("no metric reports it")
 	}
 }
 

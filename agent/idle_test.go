@@ -37,7 +37,7 @@ func TestIdle(t *testing.T) {
 			return n
 		}
 		if n := count(); n < 2*seconds-2 || n > 2*seconds+2 {
-			t.Errorf("looked %d times in %d s at a database that nobody uses, want one look with each heartbeat", n, seconds)
+			t.Errorf("%d health checks in %d s of an idle database, want one per heartbeat", n, seconds)
 		}
 		for _, more := range []uint64{1 << 20, 1} {
 			h.db.mu.Lock()
@@ -51,7 +51,8 @@ func TestIdle(t *testing.T) {
 	})
 }
 
-// TestWaitingCommitsAreNotIdle: nothing is written then either, but the end of the mirror time-out must be seen soon.
+// TestWaitingCommitsAreNotIdle: blocked commits write nothing either, but the mirror timeout must be noticed
+// promptly.
 func TestWaitingCommitsAreNotIdle(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := serving(t, w)
@@ -70,8 +71,8 @@ func TestWaitingCommitsAreNotIdle(t *testing.T) {
 	})
 }
 
-// TestOneLookExposesNobody: a mirror that is missing in a single look has not been silent for the mirror time-out, even
-// if that is as short as it may be.
+// TestOneLookExposesNobody: a mirror that is missing in one health check does not time out, even with the
+// shortest mirror timeout.
 func TestOneLookExposesNobody(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.policy.MirrorTimeout = w.policy.GetHeartbeat() })

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestLacking: a mirror goes away, comes back far behind and catches up; the agent starts anew on the way.
+// TestLacking: a mirror fails, returns far behind and catches up; the agent restarts meanwhile.
 func TestLacking(t *testing.T) {
 	var l lagTracker
 	now, position := hold.Instant(time.Hour), uint64(1000)
@@ -37,7 +37,7 @@ func TestLacking(t *testing.T) {
 	expect("has everything", hold.CommitsAlone, true, position+10, probeInterval, false)
 	for range 10 {
 		position -= 10
-		expect("nobody writes", hold.CommitsAlone, false, 0, probeInterval, false)
+		expect("no writes", hold.CommitsAlone, false, 0, probeInterval, false)
 	}
 
 	l = lagTracker{}

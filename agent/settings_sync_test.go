@@ -34,7 +34,7 @@ func (d *sharingDB) set(says engine.SharedState, err error) {
 	d.says, d.err = says, err
 }
 
-// heard is how often it was asked, and for what last.
+// countCalls returns the number of Apply calls and the last argument.
 func (d *sharingDB) heard() (times int, last *engine.Shared) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,7 +56,7 @@ func (r sharingRun) Apply(_ context.Context, want *engine.Shared) (engine.Shared
 }
 func (r sharingRun) Close() { r.db.open.Add(-1) }
 
-// TestSharing: what is set for both hosts is carried out at once and looked at again, and the witness hears of it.
+// TestSharing: shared settings are applied immediately, reapplied periodically, and reported.
 func TestSharing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		db, told := &sharingDB{fakeDB: newDB()}, 0
@@ -88,12 +88,12 @@ func TestSharing(t *testing.T) {
 		time.Sleep(settingsInterval)
 		synctest.Wait()
 		if got := s.currentState(); got.Revision != 5 || got.RestartPending != nil {
-			t.Errorf("of a server that does not run it says %+v", got)
+			t.Errorf("state of a stopped server: %+v", got)
 		}
 		db.set(pending, nil)
 		s.setDesired("p-2", nil) // another pair, for which nothing was set
 		if got := s.currentState(); got.Revision != 0 {
-			t.Errorf("of another pair it says %+v", got)
+			t.Errorf("state in another pair: %+v", got)
 		}
 		time.Sleep(settingsInterval)
 		if _, got := asked(); got != nil {
@@ -102,16 +102,16 @@ func TestSharing(t *testing.T) {
 	})
 }
 
-// TestNothingShared: an engine that takes no settings says so, and has nothing against none.
+// TestNothingShared: an engine without shared settings rejects all but an empty set.
 func TestNothingShared(t *testing.T) {
 	s := newSettingsSync(newDB(), slog.New(slog.DiscardHandler), func() {})
 	s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Logins: []string{"x"}})
 	if got := s.currentState(); got.Revision != 5 || len(got.Refused) != 1 || !strings.Contains(got.Refused[0], "fake") {
-		t.Errorf("it says %+v", got)
+		t.Errorf("state: %+v", got)
 	}
 	s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 6})
 	if got := s.currentState(); got.Revision != 6 || len(got.Refused) != 0 {
-		t.Errorf("it says %+v", got)
+		t.Errorf("state: %+v", got)
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestEndingIsToldAtOnce: between the loop's decision and the next thing it publishes nobody is sent here, and the
-// other instance is not concerned.
+// TestEndingIsToldAtOnce: no client is routed here between the decision to stop and the next snapshot. Other
+// instances are unaffected.
 func TestEndingIsToldAtOnce(t *testing.T) {
 	now := hold.Instant(time.Hour)
 	a := &Agent{}
@@ -100,7 +100,7 @@ func TestHTTPConnectionLimit(t *testing.T) {
 		get("/primary")
 		if all := get("/metrics"); !strings.Contains(all, `witness_agent_turned_away_total{reason="http"} `) ||
 			strings.Contains(all, `witness_agent_turned_away_total{reason="http"} 0`) {
-			t.Error("nobody was turned away, or nobody counts")
+			t.Error("no rejected connection was counted")
 		} else if problems, err := promlint.New(strings.NewReader(all)).Lint(); err != nil || len(problems) > 0 {
 			t.Errorf("metrics are not named as OpenMetrics wants it: %v, %v", problems, err)
 		}

@@ -30,17 +30,17 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// world is a witness that says what the test wants, and hosts with real agents, in memory and virtual time.
+// world is a scripted witness and hosts with real agents, in memory and virtual time.
 type world struct {
 	t     *testing.T
 	began time.Time
-	house *identitytest.House // nil: nobody proves a name
+	house *identitytest.House // nil: no authentication
 
 	mu        sync.Mutex
 	listeners map[string]*bufconn.Listener
 	conns     map[string][]net.Conn
 	cuts      map[string]bool
-	asked     func(now hold.Instant) // an agent has asked for the time; nil: nobody wants to know
+	asked     func(now hold.Instant) // called when an agent reads the clock; may be nil
 	policy    *witnessv1.Policy      // of all pairs
 
 	nodes []*fakeNode
@@ -116,7 +116,7 @@ func (w *world) drop() {
 	}
 }
 
-// set changes what the witness says.
+// set changes the witness's answers.
 func (w *world) set(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -128,7 +128,7 @@ type fakeNode struct {
 	witnessv1.UnimplementedAgentServiceServer
 	w       *world
 	name    string
-	silent  bool // hears and does not answer
+	silent  bool // receives but does not answer
 	noLease bool
 	term    uint64
 	removed []string
@@ -219,7 +219,7 @@ func leased() *witnessv1.PairAnswer {
 		Right: witnessv1.Right_RIGHT_LEASED, Mode: witnessv1.Mode_MODE_AUTOMATIC}
 }
 
-// last is what the node heard last about an instance's pair, if anything.
+// last returns the node's latest matching report, if any.
 func (n *fakeNode) last(find func(*witnessv1.PairReport) bool) *witnessv1.PairReport {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()

@@ -104,11 +104,11 @@ func TestEnroll(t *testing.T) {
 		{"during a change of authority", nil, both, false, "", 1, both},
 		{"again: the authorities are here", both, house.CertPEM(), false, "", 1, both},
 		{
-			"another authority is here", other.CertPEM(), both, false, "ca.crt does not hold the authority", 0,
+			"another authority is here", other.CertPEM(), both, false, "ca.crt does not contain the CA", 0,
 			other.CertPEM(),
 		},
-		{"other authorities are sent", nil, other.CertPEM(), false, "other authorities", 1, nil},
-		{"a disk that fails late", nil, house.CertPEM(), true, "used up: when that is mended, make a new one", 1, nil},
+		{"other authorities are sent", nil, other.CertPEM(), false, "did not send the CA", 1, nil},
+		{"a disk that fails late", nil, house.CertPEM(), true, "used up: fix the cause, then create a new token", 1, nil},
 		{"a disk that fails late, again", both, both, true, "used up", 1, both},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -1,6 +1,6 @@
-// Package state is what an agent must not forget: in the state directory each instance's epoch file (rule R7) and who
-// this agent is, in the run directory until when clients may be in (rule R10). The agent writes it; what runs beside
-// it, or after its end, reads the same.
+// Package state stores an agent's files. The state directory holds the agent's ID and each instance's epoch file (rule
+// R7); the run directory holds lease expiries (rule R10). The agent writes them, and the watchdog process and other
+// commands read them.
 package state
 
 import (

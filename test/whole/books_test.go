@@ -54,8 +54,7 @@ func (b *books) opened(d *database) {
 	}
 }
 
-// dropped is called when a copy drops what its new primary does not have: nobody was told of that.
-// Called with world.mu held.
+// dropped checks that the commits which a mirror discards were never acknowledged. Called with world.mu held.
 func (b *books) dropped(d *database, ids []uint64) {
 	for _, a := range b.acks {
 		if _, was := slices.BinarySearch(ids, a.id); was {

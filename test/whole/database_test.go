@@ -36,7 +36,7 @@ type database struct {
 	held     bool   // commits wait for the mirror's flush
 	peer     string // the host whose flush they wait for
 	draining bool   // hands over: takes no new commits
-	hung     bool   // answers nobody and acknowledges nothing
+	hung     bool   // neither responds nor acknowledges
 	waiting  []*commit
 	listener net.Listener
 	feeds    map[*feed]bool // connections of mirrors
@@ -79,7 +79,7 @@ func (w *world) newDatabase(b *books, host string, port int) *database {
 	return d
 }
 
-// open says whether clients can commit here, or could as soon as the process goes on.
+// open reports whether clients can commit here, or could once the process resumes.
 func (d *database) open() bool { return d.running && d.primary }
 
 // start starts the process as a copy that refuses writes. Called with world.mu held.
@@ -258,7 +258,7 @@ func (d *database) rewind(keep int) {
 	d.log = slices.Clip(d.log[:keep])
 }
 
-// crash kills the process as kill -9 does; its agent hears of it a millisecond later.
+// crash acts like kill -9. The agent is notified a millisecond later.
 func (d *database) crash() {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()

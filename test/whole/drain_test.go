@@ -57,7 +57,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// crowded makes pairs whose primaries are all on the host "full".
+// fillOneHost creates pairs whose primaries are all on the host "full".
 func crowded(w *world) {
 	w.t.Helper()
 	hosts := []*host{w.newHost("full", 10*time.Hour)}
@@ -116,7 +116,7 @@ func (w *world) untilEnded(id string) {
 	w.logf("%v", c.GetOutcome())
 }
 
-// TestSwitchoverOutlivesItsLeader: a pair that is on its way when the leader is killed does not wait for a time-out.
+// TestSwitchoverOutlivesItsLeader: a running switchover does not wait for a timeout when the leader is killed.
 func TestSwitchoverOutlivesItsLeader(t *testing.T) {
 	for _, after := range []time.Duration{0, 20 * time.Millisecond, 120 * time.Millisecond} {
 		t.Run(after.String(), func(t *testing.T) {

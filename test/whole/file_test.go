@@ -34,8 +34,8 @@ func TestEpochIsOnDiskFirst(t *testing.T) {
 	})
 }
 
-// TestReleaseIsOnDiskBeforeItIsTold is rule R9: a release that could not be written down is not told, so that
-// nobody acts on what this host would have forgotten after its next start.
+// TestReleaseIsOnDiskBeforeItIsTold is rule R9: a release that could not be saved is not reported, because the
+// host would forget it in a restart.
 func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 	test(t, func(p *play) {
 		p.a.block()
@@ -44,7 +44,7 @@ func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 		p.untilOpen(p.b, 10*time.Second)
 		for _, r := range p.a.tap.reported(p.from) {
 			if r.GetReleased() > 0 {
-				p.t.Errorf("%s says at %v that it has released epoch %d, and could not write it down", p.a.name, r.at,
+				p.t.Errorf("%s reports at %v that it released epoch %d, but could not save that", p.a.name, r.at,
 					r.GetReleased())
 			}
 		}
@@ -54,8 +54,8 @@ func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 	})
 }
 
-// TestReleasedStaysReleased is rule R9: an agent that has told of its release and starts again does not serve that
-// epoch, although nobody has told it of another.
+// TestReleasedStaysReleased is rule R9: a restarted agent never serves an epoch that it has released, even if it
+// knows no newer one.
 func TestReleasedStaysReleased(t *testing.T) {
 	test(t, func(p *play) {
 		// The mirror cannot take over: it is there for its database only.
@@ -119,7 +119,7 @@ func gateScenes() map[string]func(p *play) {
 	}
 	return map[string]func(p *play){
 		"leased host boots while cut off": func(p *play) {
-			p.b.cutWitness() // so that nobody takes over
+			p.b.cutWitness() // prevents a failover
 			p.a.lose()
 			p.a.boot()
 			p.a.isolate()

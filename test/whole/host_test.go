@@ -24,7 +24,7 @@ type host struct {
 	clock      time.Duration
 	names      []string // of the instances
 	dbs        map[string]*database
-	tap        *tap // of the present start of the agent; nil: nobody listens
+	tap        *tap // of the running agent; nil if there is none
 
 	agent *agent.Agent
 	stop  context.CancelFunc
@@ -106,7 +106,7 @@ func (h *host) startAgent() {
 	w.logf("agent of %s runs", h.name)
 }
 
-// forgetExits drops what the kernel said while no agent ran.
+// forgetExits drops the exits that occurred while no agent ran.
 func (h *host) forgetExits(d *database) {
 	for {
 		select {
@@ -129,7 +129,7 @@ func (h *host) stopAgent() {
 	h.w.logf("agent of %s stopped", h.name)
 }
 
-// lose ends the whole machine at once: nobody hears that it is gone, and the mark in memory is lost.
+// lose simulates a power loss: peers are not notified, and the mark is lost.
 func (h *host) lose() {
 	h.w.net.Isolate(h.name)
 	h.w.net.Isolate(h.name + "-db")
@@ -159,7 +159,7 @@ func (h *host) boot() {
 	h.startAgent()
 }
 
-// block makes the epoch files impossible to replace, as a disk that fails does; unblock mends it.
+// block makes the epoch files unwritable, like a failing disk; unblock reverts that.
 func (h *host) block() {
 	for _, name := range h.names {
 		if err := os.MkdirAll(filepath.Join(h.state, name+".epoch.new"), 0o700); err != nil {
@@ -176,7 +176,7 @@ func (h *host) unblock() {
 	}
 }
 
-// cutWitness cuts the host's agent from all nodes, in both directions; healWitness mends it.
+// cutWitness partitions the agent from all nodes in both directions; healWitness reverts that.
 func (h *host) cutWitness() {
 	h.w.logf("cut %s from the witness", h.name)
 	for _, n := range h.w.nodes {

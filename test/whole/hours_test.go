@@ -15,8 +15,8 @@ const (
 	bubbles = 2
 	// calm is the mean time between the end of one fault and the next.
 	calm = 90 * time.Second
-	// recovery is how long a pair may take to be armed again once everything is mended. The longest part is an
-	// agent's keepalive, 15 s, for a connection whose other end was lost without a word.
+	// recovery is how long a pair may take to be armed again after all faults are cleared. Most of it is the
+	// agent's keepalive, 15 s, on a half-open connection.
 	recovery = 40 * time.Second
 )
 

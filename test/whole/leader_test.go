@@ -68,15 +68,15 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 	test(t, func(p *play) {
 		first, followers := p.leader(), p.followers()
 		late, slow := followers[0], followers[1]
-		// The change is kept by the leader and one follower, which then hears no more of it; the other follower
-		// confirms the leader and has not taken the change in, because its disk hangs. So neither knows that it is
+		// The leader and one follower store the change, and that follower then receives nothing more. The other
+		// follower confirms the leader but lacks the change, because its disk hangs. So neither knows that it is
 		// committed.
 		p.listen(func(on, line string) {
 			if on == first.id && strings.Contains(line, "kind=FAILED_OVER") {
 				p.net.Cut(first.id, late.id)
 			}
 		})
-		// A request that is on its way at that moment would be answered, and lengthen a promise that a never hears of.
+		// A request in flight would be answered, and extend a lease that a never receives.
 		p.until("nothing of a is on its way", time.Second, func() bool {
 			since := p.now() - p.a.tap.lastSent(true, true)
 			return since > 60*time.Millisecond && since < 200*time.Millisecond
@@ -85,7 +85,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 		last := p.a.tap.lastSent(true, true)
 		time.Sleep(last + lease - 20*time.Millisecond - p.now())
 		slow.disk.Hang()
-		// Nobody hears of more changes by the new primary.
+		// The new primary reports no further changes.
 		p.db(p.b).onOpen = func() {
 			p.db(p.b).onOpen = nil
 			for _, n := range p.nodes {
@@ -93,7 +93,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 			}
 		}
 		p.untilOpen(p.b, 500*time.Millisecond)
-		// Whoever votes for the next leader does not write more than the vote for a while, and answers heartbeats.
+		// The next leader's voter writes only its vote for a while, and answers heartbeats.
 		for _, n := range followers {
 			n.voted = func(candidate string) {
 				if strings.HasPrefix(candidate, n.id+":") {

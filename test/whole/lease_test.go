@@ -25,8 +25,8 @@ func TestLeaseCountsFromSending(t *testing.T) {
 	})
 }
 
-// slowAnswers holds the answers of some machines to a's requests for 1.2 s; the last request that gets through is
-// at least half a second old when its answer arrives. Then a hears no more.
+// slowAnswers delays some machines' answers to a by 1.2 s; the last request that gets through is at least half a
+// second old when its answer arrives. Then a receives nothing more.
 func (p *play) slowAnswers(from ...string) {
 	p.t.Helper()
 	for _, name := range from {

@@ -30,11 +30,11 @@ type node struct {
 	id    string
 	disk  *raftstoretest.Disk
 	clock time.Duration          // what its clock showed when the world began
-	voted func(candidate string) // is told of each vote that it writes down; nil: nobody is
+	voted func(candidate string) // called for each saved vote; may be nil
 	proc  *process
 }
 
-// process is one run of a node. A dead one reaches nobody and is reached by nobody.
+// process is one run of a node. A dead process can neither send nor receive.
 type process struct {
 	*raftstoretest.Stream
 	host  *raftstoretest.Host
@@ -116,7 +116,7 @@ func (n *node) kill() {
 	n.w.logf("node %s killed", n.id)
 }
 
-// vanish ends the whole machine: its peers hear nothing at all.
+// vanish simulates a power loss: peers are not notified.
 func (n *node) vanish() {
 	n.w.net.Isolate(n.id)
 	n.kill()
@@ -165,9 +165,8 @@ func (v votes) Set(key, value []byte) error {
 	return err
 }
 
-// dial connects for gRPC. Its calls on a connection that cannot be written to are tried again at once until the
-// reader finds it broken too, and while somebody is busy the time of a bubble stands still: so a connection whose
-// write fails ends for its reader at that very instant.
+// dial connects for gRPC, and closes the read side as soon as a write fails. Otherwise gRPC would retry in a busy
+// loop until its reader noticed, and virtual time would never advance.
 func dial(ctx context.Context, from *raftstoretest.Host, to string) (net.Conn, error) {
 	conn, err := from.Dial(ctx, to)
 	if err != nil {

@@ -84,8 +84,7 @@ func many(w *world, pairs int) {
 	})
 }
 
-// fill makes pairs on hosts, with clients that write that often, and waits until all are armed. on says on which hosts a
-// pair is.
+// fill creates pairs with writing clients, and waits until all are armed. on returns a pair's hosts.
 func (w *world) fill(hosts []*host, pairs int, every time.Duration, on func(i int) (primary, mirror int)) {
 	w.t.Helper()
 	for i := range pairs {

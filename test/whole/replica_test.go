@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// silence is how long one end of a replication connection hears nothing before it gives it up.
+	// replicationTimeout is how long a replication connection may be idle before it is closed.
 	silence = 1500 * time.Millisecond
-	// reassure is how often a primary without news says that it is there.
+	// keepaliveInterval is how often an idle primary sends a message.
 	reassure = 500 * time.Millisecond
 	// reattach is how soon a mirror tries again.
 	reattach = 200 * time.Millisecond
 )
 
-// hello is what a mirror says first: what it is, and what it has.
+// hello is a mirror's first message, with its identity and position.
 type hello struct {
 	Host   string
 	System string // empty: no data
@@ -24,7 +24,7 @@ type hello struct {
 	Length int
 }
 
-// changes is what a primary sends. The first message also says what to keep and whose log this is.
+// changes is a primary's message. The first also has the rewind point and the log's identity.
 type changes struct {
 	Refused string
 	System  string

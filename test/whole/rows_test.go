@@ -98,15 +98,15 @@ func witnessRows() []scenario {
 			p.unnoticed(quiet)
 			p.same()
 			if p.settled("sales") != nil {
-				p.t.Error("the witness says that it would fail over to a mirror that it does not hear")
+				p.t.Error("the witness would fail over to an unreachable mirror")
 			}
 		}},
 	}
 }
 
 func mirrorRows() []scenario {
-	// Commits are held from the last look at which the mirror kept up, a look before or after its end; and Expose
-	// is a command of the log, after which the commits are released.
+	// Commits wait from the last health check at which the mirror kept up, within one check of its failure, until
+	// Expose is committed to the Raft log.
 	const least, most = mirrorTimeout - 2*look, mirrorTimeout + 2*look + 150*time.Millisecond
 	return []scenario{
 		{"mirror lost", "R8", func(p *play) {
@@ -240,7 +240,7 @@ func primaryRows() []scenario {
 			p.b.boot()
 			time.Sleep(time.Minute)
 			if at := p.opened(p.b); at >= 0 {
-				p.t.Errorf("mirror served at %v, although the record says sole", at)
+				p.t.Errorf("mirror served at %v, although the recorded right is sole", at)
 			}
 		}},
 		{"agent stopped for upgrade", "R10", func(p *play) {

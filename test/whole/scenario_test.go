@@ -18,8 +18,7 @@ type play struct {
 	from   time.Duration // when the fault began
 }
 
-// scenario is one event that befalls a pair. At its end everything is mended, and the pair must
-// be armed again.
+// scenario is one failure of a pair. Afterwards all faults are cleared, and the pair must be armed again.
 type scenario struct {
 	name  string
 	rules string
@@ -58,8 +57,8 @@ func test(t *testing.T, scene func(p *play)) {
 	virtualtime.Test(t, func(t *testing.T) { perform(t, scene) })
 }
 
-// onlyWitness leaves the witness lease alone to hold the mirror back: the agents do not hear each other, and the
-// mirror's last promise has run out. The databases have a network of their own, so the right is still leased.
+// onlyWitness leaves only the witness lease to hold the mirror back: the agents are partitioned, and the partner
+// lease has expired. Replication has its own network, so the primary still needs a lease.
 func (p *play) onlyWitness() {
 	p.logf("cut the agents from each other")
 	p.net.CutBoth("a", "b")
@@ -71,14 +70,14 @@ func (p *play) onlyWitness() {
 	p.from = p.now()
 }
 
-// onlyPartner leaves the partner lease alone: the witness does not hear the primary, and what it granted is over.
+// onlyPartner leaves only the partner lease: the primary is cut off from the witness, whose lease has expired.
 func (p *play) onlyPartner() {
 	p.a.cutWitness()
 	time.Sleep(lease + heartbeat)
 	p.from = p.now()
 }
 
-// mend ends every fault.
+// clearFaults ends every fault.
 func (p *play) mend() {
 	p.net.HealAll()
 	for _, n := range p.nodes {
@@ -107,7 +106,7 @@ func (p *play) settle() {
 
 func (p *play) db(h *host) *database { return h.dbs["sales"] }
 
-// instant checks that something happened at an instant, up to a tolerance that says where it comes from.
+// instant checks the time of an event, within a justified tolerance.
 func (p *play) instant(what string, got, earliest, latest time.Duration) {
 	p.t.Helper()
 	p.logf("%s at %v, want %v to %v", what, got, earliest, latest)

@@ -14,8 +14,7 @@ import (
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 )
 
-// tap reads what one start of an agent says to the witness and to its partner, and what it hears, off the wire.
-// Nothing in the system knows of it.
+// tap passively captures one agent process's traffic with the witness and its partner.
 type tap struct {
 	w    *world
 	host string
@@ -28,7 +27,7 @@ type tap struct {
 	reports []report
 }
 
-// report is what a heartbeat said of one pair.
+// report is one pair's part of a heartbeat.
 type report struct {
 	at time.Duration
 	*witnessv1.PairReport
@@ -44,7 +43,7 @@ type grant struct {
 	partner bool
 }
 
-// heard is an answer of the witness that has arrived.
+// receivedAnswer is an answer from the witness.
 type heard struct {
 	node    string
 	sent    time.Duration
@@ -166,7 +165,7 @@ func (t *tap) answersFrom(node string, since time.Duration) []heard {
 	return list
 }
 
-// reported lists what was said of pairs at or after an instant.
+// reported lists the reports sent at or after an instant.
 func (t *tap) reported(since time.Duration) []report {
 	t.mu.Lock()
 	defer t.mu.Unlock()

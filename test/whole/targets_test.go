@@ -9,7 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestTargets compares what the witness says that a failover would cost, and did, with what clients see.
+// TestTargets compares the witness's estimated and recorded failover cost with what clients see.
 func TestTargets(t *testing.T) { test(t, targets) }
 
 func targets(p *play) {

@@ -50,7 +50,7 @@ func servingStatus(left time.Duration) InstanceStatus {
 	}
 }
 
-// followingStatus is a mirror's that has replayed all but lag bytes of what the partner said just now.
+// followingStatus returns a mirror that is lag bytes behind its partner's fresh report.
 func followingStatus(lag uint64) InstanceStatus {
 	return InstanceStatus{
 		Name: "main", Lease: 3 * time.Second, Fence: "kernel", PeerAt: hold.Instant(time.Hour),
@@ -85,7 +85,7 @@ func TestRoleEndpoints(t *testing.T) {
 		{"mirror that lags", followingStatus(1001), "mirror replica health readiness"},
 		{"mirror that has more than was told", change(mirror, func(st *InstanceStatus) { st.Peer.Position = 7 }),
 			"mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
-		{"the partner has said nothing", change(mirror, func(st *InstanceStatus) { st.PeerAt = 0 }),
+		{"no report from the partner", change(mirror, func(st *InstanceStatus) { st.PeerAt = 0 }),
 			"mirror replica health readiness"},
 		{"another history", change(mirror, func(st *InstanceStatus) { st.Peer.Timeline++ }), "mirror replica health readiness"},
 		{"the partner is no primary", change(mirror, func(st *InstanceStatus) { st.Peer.Role = hold.RoleMirror }),
@@ -115,8 +115,8 @@ func TestRoleEndpoints(t *testing.T) {
 	}
 }
 
-// TestEndpointsDoNotOutliveTheRight: what is published says 200 and 1 no longer than the right lasts, and not for
-// long after the loop stopped.
+// TestEndpointsDoNotOutliveTheRight: endpoints and metrics stop reporting a primary when its lease expires, and
+// soon after the loop stalls.
 func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 	const ok, no = http.StatusOK, http.StatusServiceUnavailable
 	for _, c := range []struct {
@@ -184,7 +184,7 @@ func TestLagLimits(t *testing.T) {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 	if got := b.code("/mirror?lag=much"); got != http.StatusOK {
-		t.Errorf("/mirror takes no lag, and says %d", got)
+		t.Errorf("/mirror takes no lag, but returned %d", got)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestPage(t *testing.T) {
 	}
 	st.PeerAt = 0
 	if body := newBoard(st).ask("GET", "/mirror").Body.String(); strings.Contains(body, "lag_bytes") {
-		t.Errorf("a lag that nobody knows: %s", body)
+		t.Errorf("an unknown lag is shown: %s", body)
 	}
 }
 
@@ -281,7 +281,7 @@ func TestStatusMetrics(t *testing.T) {
 	}
 	mirror.now = mirror.now.Add(time.Minute)
 	if got := mirror.gauge(t, "witness_agent_lag_bytes"); !math.IsNaN(got) {
-		t.Errorf("a lag that nobody knows: %v", got)
+		t.Errorf("an unknown lag is exported: %v", got)
 	}
 	if one, got := mirror.metric(t, "witness_agent_fence_info"); one != 1 || !strings.Contains(got, `"kernel"`) {
 		t.Errorf("fence level %v", got)

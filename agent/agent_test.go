@@ -18,20 +18,20 @@ import (
 // right is how long a holder may serve on one grant: the lease less the guard.
 const right = 2700 * time.Millisecond
 
-// serving starts db1's agent and waits until its database is primary.
-func serving(t *testing.T, w *world) *testHost {
+// startPrimary starts db1's agent and waits until its database is primary.
+func startPrimary(t *testing.T, w *world) *testHost {
 	t.Helper()
-	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-	h := w.host("db1")
+	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+	h := w.newHost("db1")
 	h.start()
 	time.Sleep(4 * time.Second) // R7: without a file it may have promised anything a moment ago
-	if h.db.role() != engine.RolePrimary || h.db.called("promote") != 1 {
+	if h.db.role() != engine.RolePrimary || h.db.countCalls("promote") != 1 {
 		t.Fatalf("not promoted with a lease: %v", h.db.calls)
 	}
 	return h
 }
 
-func (w *world) silence(yes bool) {
+func (w *world) setSilent(yes bool) {
 	w.set(func() {
 		for _, n := range w.nodes {
 			n.silent = yes
@@ -41,12 +41,12 @@ func (w *world) silence(yes bool) {
 
 func TestEndOfTheLeaseFences(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		time.Sleep(10 * time.Second)
 		if n, _ := h.db.ends(); n != 0 {
 			t.Fatalf("fenced %d times although leases came", n)
 		}
-		w.silence(true)
+		w.setSilent(true)
 		time.Sleep(5 * time.Second)
 		// R1: counted from when the request was sent, which here is when it was received.
 		if n, _ := h.db.ends(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != right {
@@ -55,7 +55,7 @@ func TestEndOfTheLeaseFences(t *testing.T) {
 		if h.db.role() == engine.RolePrimary {
 			t.Error("serves without a lease")
 		}
-		w.silence(false)
+		w.setSilent(false)
 		time.Sleep(3 * time.Second)
 		if h.db.role() != engine.RolePrimary {
 			t.Errorf("not opened again with a lease: %v", h.db.calls)
@@ -67,7 +67,7 @@ func TestEndOfTheLeaseFences(t *testing.T) {
 // An agent that is stopped leaves the database open, and its next start takes over from the mark.
 func TestRestartWithinTheLease(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		h.stop()
 		if n, _ := h.db.ends(); n != 0 || h.db.closed != 1 {
 			t.Fatalf("fenced %d times, closed %d times by SIGTERM", n, h.db.closed)
@@ -83,9 +83,9 @@ func TestRestartWithinTheLease(t *testing.T) {
 
 func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		h.stop()
-		w.silence(true)
+		w.setSilent(true)
 		h.start()
 		time.Sleep(6 * time.Second)
 		if n, _ := h.db.ends(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != right {
@@ -97,9 +97,9 @@ func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
 
 func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		h.stop()
-		w.silence(true)
+		w.setSilent(true)
 		time.Sleep(4 * time.Second)
 		h.start()
 		time.Sleep(250 * time.Millisecond)
@@ -113,13 +113,13 @@ func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 // A sole primary cannot be failed over, so it survives the loss of the witness and an agent restart.
 func TestSoleRightSurvivesARestart(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		w.set(func() {
 			w.pairs[0].Revision++
 			w.pairs[0].Right, w.pairs[0].Mode = witnessv1.Right_RIGHT_SOLE, witnessv1.Mode_MODE_MANUAL
 		})
 		time.Sleep(time.Second)
-		w.silence(true)
+		w.setSilent(true)
 		time.Sleep(10 * time.Second)
 		h.stop()
 		h.start()
@@ -127,7 +127,7 @@ func TestSoleRightSurvivesARestart(t *testing.T) {
 		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v", n, h.db.role())
 		}
-		w.silence(false)
+		w.setSilent(false)
 		time.Sleep(10 * time.Second)
 		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v when the witness was back", n, h.db.role())
@@ -139,8 +139,8 @@ func TestSoleRightSurvivesARestart(t *testing.T) {
 // A stopped agent ends the operation that runs, and the fence that belongs to the database does not act on it.
 func TestStopDuringAnOperation(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.host("db2")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newHost("db2")
 		h.db.onFollow = untilCut
 		h.start()
 		time.Sleep(2 * time.Second)
@@ -154,12 +154,12 @@ func TestStopDuringAnOperation(t *testing.T) {
 
 func TestPartnerLease(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		mirror := w.host("db2")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		mirror := w.newHost("db2")
 		mirror.start()
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		time.Sleep(4 * time.Second) // without a file the mirror promises nothing for one lease
-		w.silence(true)
+		w.setSilent(true)
 		time.Sleep(20 * time.Second)
 		if n, _ := h.db.ends(); n != 0 {
 			t.Fatalf("fenced %d times although the mirror vouches", n)
@@ -179,10 +179,10 @@ func TestPartnerLease(t *testing.T) {
 func TestNudgesDoNotStarveThePartner(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
-			w.pairs = []*witnessv1.PairAnswer{leased()}
+			w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
 			w.nodes[0].noLease = true
 		})
-		mirror, h := w.host("db2"), w.host("db1")
+		mirror, h := w.newHost("db2"), w.newHost("db1")
 		mirror.start()
 		h.start()
 		time.Sleep(8 * time.Second)
@@ -207,7 +207,7 @@ func TestNudgesDoNotStarveThePartner(t *testing.T) {
 
 func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		time.Sleep(5 * time.Second)
 		counts := func() (all []int) {
 			w.set(func() {
@@ -241,7 +241,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 // R15: a restored witness counts terms from lower, and acts only on reports that quote its own (R5).
 func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		w.set(func() { w.nodes[0].term = 2 })
 		time.Sleep(2 * time.Second)
 		w.set(func() {
@@ -255,8 +255,8 @@ func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 
 func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
-		block(t, h.state, "main.epoch")
+		h := startPrimary(t, w)
+		blockWrites(t, h.state, "main.epoch")
 		w.set(func() { w.pairs[0].Revision++ })
 		if err := <-h.ended; !errors.Is(err, ErrUnsafe) {
 			t.Errorf("ended with %v, want ErrUnsafe", err)
@@ -270,12 +270,12 @@ func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 // A copy may take hours, and the agent that runs it must end at once, so that the next one can start.
 func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.host("db2")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newHost("db2")
 		h.db.onFollow = untilCut
 		h.start()
 		time.Sleep(2 * time.Second)
-		block(t, h.state, "main.epoch")
+		blockWrites(t, h.state, "main.epoch")
 		w.set(func() { w.pairs[0].Revision++ })
 		select {
 		case err := <-h.ended:
@@ -292,9 +292,9 @@ func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
 // The run directory is shared with the whole host; that it is full is no reason to end service.
 func TestFullRunDirectory(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.host("db1")
-		block(t, h.run, "main.mark")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newHost("db1")
+		blockWrites(t, h.run, "main.mark")
 		h.start()
 		time.Sleep(5 * time.Second)
 		if h.db.role() != engine.RolePrimary {
@@ -310,13 +310,13 @@ func TestFullRunDirectory(t *testing.T) {
 func TestUnknownInstance(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
-			w.pairs = []*witnessv1.PairAnswer{leased()}
+			w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
 			w.pairs[0].Instance = "other"
 		})
-		h := w.host("db1")
+		h := w.newHost("db1")
 		h.start()
 		time.Sleep(2 * time.Second)
-		r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" })
+		r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" })
 		if r == nil || !strings.Contains(r.GetComplaint(), "no instance named other") {
 			t.Errorf("complaint %q", r.GetComplaint())
 		}
@@ -330,13 +330,13 @@ func TestUnknownInstance(t *testing.T) {
 // R16: an instance that has a pair does not take another.
 func TestSecondPairOfAnInstance(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
-		second := leased()
+		h := startPrimary(t, w)
+		second := leasedAnswer()
 		second.Pair = "p-2"
 		second.Primary, second.Mirror = "db2", "db1"
 		w.set(func() { w.pairs = append(w.pairs, second) })
 		time.Sleep(2 * time.Second)
-		r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-2" })
+		r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-2" })
 		if !r.GetOtherRight() || !strings.Contains(r.GetComplaint(), "belongs to pair p-1") {
 			t.Errorf("report of the second pair: %v", r)
 		}
@@ -350,7 +350,7 @@ func TestSecondPairOfAnInstance(t *testing.T) {
 // Removing a pair leaves the database running, even after its last lease expires.
 func TestRemovedPairIsNotFencedLater(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{"p-1"} })
 		time.Sleep(10 * time.Second)
 		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
@@ -364,21 +364,21 @@ func TestRemovedPairIsNotFencedLater(t *testing.T) {
 // its database is not the agent's any more.
 func TestAnotherInstanceTakesThePlace(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.host("db2")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newHost("db2")
 		h.start()
 		time.Sleep(5 * time.Second)
 		about := func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" }
-		if r := w.nodes[0].last(about); r.GetEpoch() != 1 || !r.GetFileKnown() {
+		if r := w.nodes[0].lastReport(about); r.GetEpoch() != 1 || !r.GetFileKnown() {
 			t.Fatalf("report of the mirror: %v", r)
 		}
 		w.set(func() {
-			next := leased()
+			next := leasedAnswer()
 			next.Instance, next.Epoch, next.Revision, next.Right = "next", 2, 8, witnessv1.Right_RIGHT_SOLE
 			w.pairs = []*witnessv1.PairAnswer{next}
 		})
 		time.Sleep(5 * time.Second)
-		r := w.nodes[0].last(about)
+		r := w.nodes[0].lastReport(about)
 		if r.GetEpoch() != 0 || r.GetFileKnown() || !strings.Contains(r.GetComplaint(), "next") {
 			t.Errorf("report of an instance that is not configured: %v", r)
 		}
@@ -389,7 +389,7 @@ func TestAnotherInstanceTakesThePlace(t *testing.T) {
 // The look that finds the process gone may come a moment before the kernel's word of it.
 func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		h.db.mu.Lock()
 		h.db.st.Running, h.db.st.Role = false, engine.RoleNone
 		h.db.onLook = func() {
@@ -398,8 +398,8 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 		}
 		h.db.mu.Unlock()
 		time.Sleep(2 * time.Second)
-		r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" })
-		if r.GetReleased() != 1 || h.db.called("promote") != 1 {
+		r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" })
+		if r.GetReleased() != 1 || h.db.countCalls("promote") != 1 {
 			t.Errorf("released %d, calls %v; want a release and no restart in place", r.GetReleased(), h.db.calls)
 		}
 		h.stop()
@@ -409,7 +409,7 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 // An engine that clings to a call must not hold up the loop, which has other pairs.
 func TestBeginNeverWaits(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		h := newWorld(t, 0, nil).host("db1")
+		h := newWorld(t, 0, nil).newHost("db1")
 		i := &instance{name: "main", engine: h.db, ops: make(chan operation, 1), log: slog.New(slog.DiscardHandler)}
 		for id := range uint64(50) {
 			i.startOperation(t.Context(), hold.Do{Op: hold.OpFollow, ID: id}, "p-1", nil)
@@ -424,7 +424,7 @@ func TestBeginNeverWaits(t *testing.T) {
 // An agent whose sessions cannot work must not look alive.
 func TestAgentEndsWithItsListener(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		w.set(func() { _ = w.listeners["db1:7412"].Close() })
 		select {
 		case err := <-h.ended:
@@ -443,7 +443,7 @@ func TestAgentEndsWithItsListener(t *testing.T) {
 
 func TestSecondAgentIsRefused(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		second := *h
 		second.start()
 		if err := <-second.ended; err == nil || !strings.Contains(err.Error(), "used by another agent") {

@@ -122,8 +122,8 @@ func (k *fakeKernel) Close() error {
 	return nil
 }
 
-// passes returns which clients can connect now.
-func (k *fakeKernel) passes() string {
+// admittedClients returns which clients can connect now.
+func (k *fakeKernel) admittedClients() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch now := k.w.clock(); {
@@ -139,9 +139,9 @@ func (k *fakeKernel) passes() string {
 	return "none"
 }
 
-func (k *fakeKernel) want(t *testing.T, when, want string) {
+func (k *fakeKernel) wantAdmitted(t *testing.T, when, want string) {
 	t.Helper()
-	if got := k.passes(); got != want {
+	if got := k.admittedClients(); got != want {
 		t.Errorf("%s: %s get in, want %s", when, got, want)
 	}
 }
@@ -155,7 +155,7 @@ type told struct {
 	letGo, closed int
 }
 
-func (k *fakeKernel) told() told {
+func (k *fakeKernel) copyState() told {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return told{
@@ -164,47 +164,47 @@ func (k *fakeKernel) told() told {
 	}
 }
 
-// fenced is a host with a kernel's fence.
-func (w *world) fenced(name string) *testHost {
-	h := w.host(name)
+// newFencedHost is a host with a kernel's fence.
+func (w *world) newFencedHost(name string) *testHost {
+	h := w.newHost(name)
 	h.kernel = &fakeKernel{w: w}
 	return h
 }
 
 // fencedMirror is the host of a mirror that runs.
 func (w *world) fencedMirror() *testHost {
-	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-	h := w.fenced("db2")
+	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+	h := w.newFencedHost("db2")
 	h.db.st.Running, h.db.st.Role, h.db.st.Run = true, engine.RoleMirror, "run0"
 	return h
 }
 
 func TestKernelFollowsTheRight(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.fenced("db1")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newFencedHost("db1")
 		h.start()
 		time.Sleep(time.Second)
-		h.kernel.want(t, "before the promise that it may have given is over", "none")
+		h.kernel.wantAdmitted(t, "before the promise that it may have given is over", "none")
 		time.Sleep(3 * time.Second)
-		h.kernel.want(t, "with a lease", "all")
-		if s := h.kernel.told().guarded; len(s) == 0 || s[0].Port != 5432 || len(s[0].Addresses) != 1 {
+		h.kernel.wantAdmitted(t, "with a lease", "all")
+		if s := h.kernel.copyState().guarded; len(s) == 0 || s[0].Port != 5432 || len(s[0].Addresses) != 1 {
 			t.Errorf("guarded %v", s)
 		}
-		w.silence(true)
+		w.setSilent(true)
 		time.Sleep(right - 600*time.Millisecond)
-		h.kernel.want(t, "on the last lease", "all")
+		h.kernel.wantAdmitted(t, "on the last lease", "all")
 		time.Sleep(700 * time.Millisecond)
-		h.kernel.want(t, "after the last lease", "none")
-		if h.kernel.told().shuts == 0 {
+		h.kernel.wantAdmitted(t, "after the last lease", "none")
+		if h.kernel.copyState().shuts == 0 {
 			t.Error("it was left to the kernel alone")
 		}
-		w.silence(false)
+		w.setSilent(false)
 		time.Sleep(3 * time.Second)
-		h.kernel.want(t, "with a lease again", "all")
+		h.kernel.wantAdmitted(t, "with a lease again", "all")
 		h.stop()
-		h.kernel.want(t, "stopped in order, within the lease", "all")
-		if n := h.kernel.told().closed; n != 1 {
+		h.kernel.wantAdmitted(t, "stopped in order, within the lease", "all")
+		if n := h.kernel.copyState().closed; n != 1 {
 			t.Errorf("left %d times", n)
 		}
 	})
@@ -213,22 +213,22 @@ func TestKernelFollowsTheRight(t *testing.T) {
 // A new start finds what the former one left open, and asks for no more.
 func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.fenced("db1")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newFencedHost("db1")
 		h.start()
 		time.Sleep(4 * time.Second)
 		h.stop()
-		left := h.kernel.told().until
-		w.silence(true)
+		left := h.kernel.copyState().until
+		w.setSilent(true)
 		h.kernel = &fakeKernel{w: w}
 		h.start()
 		time.Sleep(10 * time.Millisecond)
-		found := h.kernel.told().found
+		found := h.kernel.copyState().found
 		if len(found) != 1 || found[0].Right.Until != left || found[0].Right.Endless {
 			t.Errorf("told %v, left open until %v", found, left)
 		}
 		time.Sleep(right)
-		h.kernel.want(t, "after the former right", "none")
+		h.kernel.wantAdmitted(t, "after the former right", "none")
 		h.stop()
 	})
 }
@@ -245,15 +245,15 @@ func TestKernelLetsReadersInAtAMirror(t *testing.T) {
 		}
 		h.start()
 		time.Sleep(time.Second)
-		h.kernel.want(t, "a mirror", "readers")
+		h.kernel.wantAdmitted(t, "a mirror", "readers")
 		time.Sleep(10 * time.Second)
-		h.kernel.want(t, "a mirror, later", "readers")
+		h.kernel.wantAdmitted(t, "a mirror, later", "readers")
 		byHand.Store(true)
 		h.db.mu.Lock()
 		h.db.st.Role = engine.RolePrimary
 		h.db.mu.Unlock()
 		time.Sleep(250 * time.Millisecond)
-		h.kernel.want(t, "a mirror that was made a primary by hand", "none")
+		h.kernel.wantAdmitted(t, "a mirror that was made a primary by hand", "none")
 		h.stop()
 	})
 }
@@ -271,13 +271,13 @@ func TestReadersNeedALook(t *testing.T) {
 		h := w.fencedMirror()
 		h.start()
 		time.Sleep(time.Second)
-		h.kernel.want(t, "a mirror", "readers")
+		h.kernel.wantAdmitted(t, "a mirror", "readers")
 		hang := make(chan struct{})
 		h.db.mu.Lock()
 		h.db.onLook = func() { <-hang }
 		h.db.mu.Unlock()
 		time.Sleep(3500 * time.Millisecond)
-		h.kernel.want(t, "no look for more than a lease", "none")
+		h.kernel.wantAdmitted(t, "no look for more than a lease", "none")
 		close(hang)
 		h.stop()
 	})
@@ -296,7 +296,7 @@ func TestNoReadersAtAFormerPrimary(t *testing.T) {
 			f(&h.db.st)
 			h.db.mu.Unlock()
 			time.Sleep(500 * time.Millisecond)
-			h.kernel.want(t, what, want)
+			h.kernel.wantAdmitted(t, what, want)
 		}
 		h.start()
 		change("becomes a mirror", "none", func(*engine.State) {})
@@ -317,15 +317,15 @@ func TestFormerReadersAreShutOut(t *testing.T) {
 		h.start()
 		time.Sleep(time.Second)
 		h.stop()
-		h.kernel.want(t, "a mirror whose agent has stopped", "readers")
+		h.kernel.wantAdmitted(t, "a mirror whose agent has stopped", "readers")
 		h.start()
 		time.Sleep(100 * time.Millisecond)
-		h.kernel.want(t, "a mirror whose agent was started again", "readers")
+		h.kernel.wantAdmitted(t, "a mirror whose agent was started again", "readers")
 		h.stop()
 		h.db.st.Writable = true
 		h.start()
 		time.Sleep(250 * time.Millisecond)
-		h.kernel.want(t, "became a primary without a right and without an agent", "none")
+		h.kernel.wantAdmitted(t, "became a primary without a right and without an agent", "none")
 		h.stop()
 	})
 }
@@ -333,24 +333,24 @@ func TestFormerReadersAreShutOut(t *testing.T) {
 // soleThenAutomatic is a primary under a sole right whose pair may be armed from now on.
 func soleThenAutomatic(t *testing.T, w *world, h *testHost) {
 	t.Helper()
-	sole := leased()
+	sole := leasedAnswer()
 	sole.Right, sole.Mode = witnessv1.Right_RIGHT_SOLE, witnessv1.Mode_MODE_MANUAL
 	w.set(func() { w.pairs = []*witnessv1.PairAnswer{sole} })
 	h.start()
 	time.Sleep(4 * time.Second)
 	w.set(func() { w.pairs[0].Revision++ }) // R8: the first revision received may be that of an arm
 	time.Sleep(2 * time.Second)
-	h.kernel.want(t, "sole", "all, without end")
+	h.kernel.wantAdmitted(t, "sole", "all, without end")
 }
 
 func (n *fakeNode) asked(r witnessv1.Request) bool {
-	return n.last(func(p *witnessv1.PairReport) bool { return p.GetRequest() == r }) != nil
+	return n.lastReport(func(p *witnessv1.PairReport) bool { return p.GetRequest() == r }) != nil
 }
 
 // R8: from the instant a primary asks to arm, its right must end by itself.
 func TestArmWaitsForTheKernel(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := w.fenced("db1")
+		h := w.newFencedHost("db1")
 		soleThenAutomatic(t, w, h)
 		h.kernel.set(func() { h.kernel.stuck = true })
 		w.set(func() {
@@ -366,7 +366,7 @@ func TestArmWaitsForTheKernel(t *testing.T) {
 		if !w.nodes[0].asked(witnessv1.Request_REQUEST_ARM) {
 			t.Error("never asked to arm")
 		}
-		h.kernel.want(t, "asked to arm", "all")
+		h.kernel.wantAdmitted(t, "asked to arm", "all")
 		h.stop()
 	})
 }
@@ -374,29 +374,29 @@ func TestArmWaitsForTheKernel(t *testing.T) {
 // A refusal stands until it is tried again, and rules that come late do not close a right that lasts.
 func TestRulesThatComeLate(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		sole := leased()
+		sole := leasedAnswer()
 		sole.Right, sole.Mode = witnessv1.Right_RIGHT_SOLE, witnessv1.Mode_MODE_MANUAL
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{sole} })
-		h := w.fenced("db1")
+		h := w.newFencedHost("db1")
 		h.kernel.refuses = errors.New("no descriptors left")
 		h.start()
 		time.Sleep(4 * time.Second)
 		w.set(func() { w.pairs[0].Revision++ }) // as above
 		time.Sleep(2 * time.Second)
-		h.kernel.want(t, "refused", "all, without rules")
-		if level, note := h.level(); level != string(fence.LevelEngine) || note == "" {
+		h.kernel.wantAdmitted(t, "refused", "all, without rules")
+		if level, note := h.fenceLevel(); level != string(fence.LevelEngine) || note == "" {
 			t.Errorf("claims level %s (%s) without rules", level, note)
 		}
 		h.kernel.set(func() { h.kernel.refuses = nil })
 		time.Sleep(2 * time.Second)
-		h.kernel.want(t, "rules in force", "all, without end")
-		if level, _ := h.level(); level != string(fence.LevelKernel) {
+		h.kernel.wantAdmitted(t, "rules in force", "all, without end")
+		if level, _ := h.fenceLevel(); level != string(fence.LevelKernel) {
 			t.Errorf("claims level %s with rules", level)
 		}
 		h.kernel.set(func() { h.kernel.refuses = fence.ErrPartnerHere })
 		h.agent.names.set("db2", netip.MustParseAddr("192.0.2.99"))
 		time.Sleep(2 * time.Second)
-		if level, _ := h.level(); level != string(fence.LevelEngine) {
+		if level, _ := h.fenceLevel(); level != string(fence.LevelEngine) {
 			t.Errorf("claims level %s although the partner's new address was refused", level)
 		}
 		w.set(func() {
@@ -405,14 +405,14 @@ func TestRulesThatComeLate(t *testing.T) {
 			w.pairs[0].Primary, w.pairs[0].Mirror = "db2", "db1"
 		})
 		time.Sleep(200 * time.Millisecond)
-		if h.kernel.told().shuts == 0 {
+		if h.kernel.copyState().shuts == 0 {
 			t.Error("the rules that are in force were not shut")
 		}
 		h.stop()
 	})
 }
 
-func (h *testHost) level() (level, note string) {
+func (h *testHost) fenceLevel() (level, note string) {
 	st := h.agent.status.Load().Instances[0]
 	return st.Fence, st.FenceNote
 }
@@ -420,7 +420,7 @@ func (h *testHost) level() (level, note string) {
 // An unreadable epoch file leaves the kernel's table unchanged.
 func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := w.fenced("db1")
+		h := w.newFencedHost("db1")
 		if err := os.MkdirAll(h.state, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -437,23 +437,23 @@ func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
 // While a pair forms its database is none of the agent's business, and after its removal again.
 func TestKernelOnlyWhileInAPair(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		forming := leased()
+		forming := leasedAnswer()
 		forming.Stage, forming.Epoch, forming.Primary, forming.Mirror = witnessv1.Stage_STAGE_FORMING, 0, "", ""
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{forming} })
-		h := w.fenced("db1")
+		h := w.newFencedHost("db1")
 		h.start()
 		time.Sleep(2 * time.Second)
-		if s := h.kernel.told().guarded; len(s) > 0 {
+		if s := h.kernel.copyState().guarded; len(s) > 0 {
 			t.Errorf("guarded while the pair forms: %v", s)
 		}
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		time.Sleep(4 * time.Second)
-		if len(h.kernel.told().guarded) == 0 {
+		if len(h.kernel.copyState().guarded) == 0 {
 			t.Error("not guarded")
 		}
-		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{leased().Pair} })
+		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{leasedAnswer().Pair} })
 		time.Sleep(time.Second)
-		if n := h.kernel.told().letGo; n != 1 {
+		if n := h.kernel.copyState().letGo; n != 1 {
 			t.Errorf("let go %d times", n)
 		}
 		h.stop()
@@ -470,8 +470,8 @@ func TestLevels(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, w *world) {
-				w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-				h := w.fenced("db1")
+				w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+				h := w.newFencedHost("db1")
 				h.kernel.refuses = c.refuses
 				h.start()
 				time.Sleep(4 * time.Second)
@@ -531,8 +531,8 @@ func TestWeakerLevels(t *testing.T) {
 // Client routing is updated before the database is stopped.
 func TestClosingIsToldBeforeTheEnd(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		h := w.fenced("db1")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		h := w.newFencedHost("db1")
 		h.start()
 		time.Sleep(4 * time.Second)
 		now := w.clock()

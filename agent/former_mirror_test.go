@@ -33,7 +33,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 	for name, off := range map[string]bool{"running": false, "off during the change": true} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, w *world) {
-				h := w.host("db2")
+				h := w.newHost("db2")
 				expect := func(when string, want engine.Role) {
 					t.Helper()
 					time.Sleep(2 * time.Second)
@@ -46,7 +46,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 				startByHand(engine.RoleMirror)
 				h.start()
 				expect("a standby that was never in a pair", engine.RoleMirror)
-				w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
+				w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 				expect("in a pair", engine.RoleMirror)
 
 				if off {
@@ -57,7 +57,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 					h.start()
 				}
 				expect("after the removal", engine.RoleNone)
-				if h.db.called("restore units") != 1 {
+				if h.db.countCalls("restore units") != 1 {
 					t.Error("the packages' units did not follow the pair")
 				}
 
@@ -67,7 +67,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 				h.start()
 				expect("after a reboot without the witness", engine.RoleNone)
 
-				next := leased()
+				next := leasedAnswer()
 				next.Pair = "p-2"
 				w.set(func() { w.pairs, w.nodes[0].silent = []*witnessv1.PairAnswer{next}, false })
 				time.Sleep(10 * time.Second)

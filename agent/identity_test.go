@@ -17,26 +17,26 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// couple starts both hosts of a leased pair.
-func couple(t *testing.T, w *world) (a, b *testHost) {
+// startPair starts both hosts of a leased pair.
+func startPair(t *testing.T, w *world) (a, b *testHost) {
 	t.Helper()
-	a, b = serving(t, w), w.host("db2")
+	a, b = startPrimary(t, w), w.newHost("db2")
 	b.start()
 	time.Sleep(2 * time.Second)
 	return a, b
 }
 
 // reachesPartner returns whether a host last reported its partner as reachable.
-func (w *world) hears(host string) bool {
-	r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
+func (w *world) reachesPartner(host string) bool {
+	r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
 	return r.GetHearsPartner()
 }
 
 // TestPartnersProveTheirNames: two agents with certificates vouch for each other without a witness.
 func TestPartnersProveTheirNames(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		a, b := couple(t, w)
-		w.silence(true)
+		a, b := startPair(t, w)
+		w.setSilent(true)
 		time.Sleep(30 * time.Second)
 		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v, with its partner's word", n, a.db.role())
@@ -49,11 +49,11 @@ func TestPartnersProveTheirNames(t *testing.T) {
 // TestNewPartnerIsLinkedAtOnce: the first word of a partner is enough for both links.
 func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		a, b := w.host("db1"), w.host("db2")
+		a, b := w.newHost("db1"), w.newHost("db2")
 		a.start()
 		b.start()
 		time.Sleep(5 * time.Second)
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		time.Sleep(firstInterval + 700*time.Millisecond) // a heartbeat, a refusal, a second try
 		for _, h := range []*testHost{a, b} {
 			if snap := h.agent.status.Load(); snap.Instances[0].PeerAt == hold.Instant(0) {
@@ -78,13 +78,13 @@ func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
 				return m
 			}
 		})
-		a, b := couple(t, w)
+		a, b := startPair(t, w)
 		for range 20 {
-			if time.Sleep(time.Second); !w.hears("db2") {
+			if time.Sleep(time.Second); !w.reachesPartner("db2") {
 				t.Fatal("the mirror does not reach the primary's host")
 			}
 		}
-		if w.hears("db1") {
+		if w.reachesPartner("db1") {
 			t.Error("the primary reaches a partner that does not exist")
 		}
 		a.stop()
@@ -92,20 +92,20 @@ func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
 	})
 }
 
-// report is what the witness was last told of a host's database.
-func (w *world) report(host string) *witnessv1.EngineState {
-	r := w.nodes[0].last(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
+// lastReport is what the witness was last told of a host's database.
+func (w *world) lastReport(host string) *witnessv1.EngineState {
+	r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
 	return r.GetEngine()
 }
 
-// warning is what it was last told that wants attention there.
-func (w *world) warning(host string) string { return w.report(host).GetWarning() }
+// lastWarning is what it was last told that wants attention there.
+func (w *world) lastWarning(host string) string { return w.lastReport(host).GetWarning() }
 
 // TestCertificatesReplaced: a host gets another key and certificate while it serves, and new connections are made with
 // them. Its lease has no gap.
 func TestCertificatesReplaced(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		a, b := couple(t, w)
+		a, b := startPair(t, w)
 		before := a.agent.cert.Identity.Expires()
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, 48*time.Hour)
 		time.Sleep(3 * time.Second)
@@ -117,8 +117,8 @@ func TestCertificatesReplaced(t *testing.T) {
 		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v", n, a.db.role())
 		}
-		if !w.hears("db1") || !w.hears("db2") || w.warning("db1") != "" {
-			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.hears("db1"), w.hears("db2"), w.warning("db1"))
+		if !w.reachesPartner("db1") || !w.reachesPartner("db2") || w.lastWarning("db1") != "" {
+			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.reachesPartner("db1"), w.reachesPartner("db2"), w.lastWarning("db1"))
 		}
 		a.stop()
 		b.stop()
@@ -128,31 +128,31 @@ func TestCertificatesReplaced(t *testing.T) {
 // TestBadCertificateIsTold: a running agent warns of files that would prevent its next start.
 func TestBadCertificateIsTold(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		a := serving(t, w)
+		a := startPrimary(t, w)
 		if err := os.Chmod(a.tls.Key, 0o644); err != nil { // as scp leaves it
 			t.Fatal(err)
 		}
 		time.Sleep(6 * time.Second)
-		if text := w.warning("db1"); !strings.Contains(text, "next start") || !strings.Contains(text, "chmod 600") {
+		if text := w.lastWarning("db1"); !strings.Contains(text, "next start") || !strings.Contains(text, "chmod 600") {
 			t.Errorf("told %q", text)
 		}
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, 48*time.Hour)
 		time.Sleep(6 * time.Second) // the key's file keeps its mode
-		if text := w.warning("db1"); !strings.Contains(text, "chmod 600") || !strings.Contains(text, "is not renewed") {
+		if text := w.lastWarning("db1"); !strings.Contains(text, "chmod 600") || !strings.Contains(text, "is not renewed") {
 			t.Errorf("told %q of another certificate", text)
 		}
 		if err := os.Chmod(a.tls.Key, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(6 * time.Second)
-		if text := w.warning("db1"); text != "" {
+		if text := w.lastWarning("db1"); text != "" {
 			t.Errorf("warning %q after the fix", text)
 		}
 		if err := os.Chmod(a.tls.CA, 0o666); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(6 * time.Second)
-		if text := w.warning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) || !w.report("db1").GetCertWarning() {
+		if text := w.lastWarning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) || !w.lastReport("db1").GetCertWarning() {
 			t.Errorf("told %q of authorities that others may write", text)
 		}
 		if n, _ := a.db.ends(); n != 0 {
@@ -197,8 +197,8 @@ func TestInsecureIsTold(t *testing.T) {
 // TestCertificateNotRenewed: its end is near, and then past. That is told, and no lease ends by it.
 func TestCertificateNotRenewed(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leased()} })
-		a := w.host("db1")
+		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+		a := w.newHost("db1")
 		const valid = 10 * time.Minute // and five minutes before now
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, valid)
 		a.start()
@@ -209,7 +209,7 @@ func TestCertificateNotRenewed(t *testing.T) {
 			{6 * time.Minute, ""}, {valid - time.Minute, "was not renewed"}, {valid + time.Minute, "has expired"},
 		} {
 			time.Sleep(time.Until(w.began.Add(then.after)))
-			if text := w.warning("db1"); !strings.Contains(text, then.want) || then.want == "" && text != "" {
+			if text := w.lastWarning("db1"); !strings.Contains(text, then.want) || then.want == "" && text != "" {
 				t.Errorf("told %q after %v, want %q", text, then.after, then.want)
 			}
 		}
@@ -224,7 +224,7 @@ func TestCertificateNotRenewed(t *testing.T) {
 // are away.
 func TestExpiredCertificateIsAnError(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
-		a := w.host("db1")
+		a := w.newHost("db1")
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, time.Minute)
 		log := &strings.Builder{}
 		a.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))

@@ -13,7 +13,7 @@ import (
 // the machine.
 func TestIdle(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		defer h.stop()
 		time.Sleep(5 * time.Second)
 		const seconds = 60
@@ -55,7 +55,7 @@ func TestIdle(t *testing.T) {
 // promptly.
 func TestWaitingCommitsAreNotIdle(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		defer h.stop()
 		time.Sleep(5 * time.Second)
 		var looks atomic.Int64
@@ -76,7 +76,7 @@ func TestWaitingCommitsAreNotIdle(t *testing.T) {
 func TestOneLookExposesNobody(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.policy.MirrorTimeout = w.policy.GetHeartbeat() })
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		defer h.stop()
 		for _, right := range []witnessv1.Right{witnessv1.Right_RIGHT_SOLE, witnessv1.Right_RIGHT_LEASED} {
 			w.set(func() { w.pairs[0].Right = right; w.pairs[0].Revision++ })
@@ -88,7 +88,7 @@ func TestOneLookExposesNobody(t *testing.T) {
 		h.db.onLook = func() { looks++; h.db.st.Mirror.Attached = looks != 10 }
 		h.db.mu.Unlock()
 		time.Sleep(10 * time.Second)
-		asked := w.nodes[0].last(func(r *witnessv1.PairReport) bool {
+		asked := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool {
 			return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE
 		})
 		if asked != nil {

@@ -30,7 +30,7 @@ func (l *ownLease) Extend(_ context.Context, left time.Duration) error {
 	return l.err
 }
 
-func (l *ownLease) told() []time.Duration {
+func (l *ownLease) takeExtensions() []time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := l.left
@@ -50,7 +50,7 @@ func TestExtend(t *testing.T) {
 		expect := func(what string, want ...time.Duration) {
 			t.Helper()
 			synctest.Wait()
-			if got := eng.told(); !slices.Equal(got, want) {
+			if got := eng.takeExtensions(); !slices.Equal(got, want) {
 				t.Errorf("%s: extended by %v, want %v", what, got, want)
 			}
 		}

@@ -35,7 +35,7 @@ func (d *sharingDB) set(says engine.SharedState, err error) {
 }
 
 // countCalls returns the number of Apply calls and the last argument.
-func (d *sharingDB) heard() (times int, last *engine.Shared) {
+func (d *sharingDB) countCalls() (times int, last *engine.Shared) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.asked) > 0 {
@@ -64,7 +64,7 @@ func TestSharing(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go s.run(ctx)
-		asked := func() (int, *engine.Shared) { synctest.Wait(); return db.heard() }
+		asked := func() (int, *engine.Shared) { synctest.Wait(); return db.countCalls() }
 
 		if times, _ := asked(); times != 0 {
 			t.Fatal("an instance without a pair is asked")

@@ -44,7 +44,7 @@ func TestEndingIsToldAtOnce(t *testing.T) {
 // TestEndpointsOfAnAgent asks a whole agent: as primary, handing over, and as a stopped process's database.
 func TestEndpointsOfAnAgent(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		code := func(path string) int {
 			rec := httptest.NewRecorder()
 			mux := httpapi.RoleHandler(h.agent.clock, h.agent.status.Load)
@@ -73,7 +73,7 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 // TestHTTPConnectionLimit: idle connections cannot lock out a load balancer.
 func TestHTTPConnectionLimit(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
-		h := serving(t, w)
+		h := startPrimary(t, w)
 		for range 600 {
 			c, err := w.dial(t.Context(), "db1:7413")
 			if err != nil {

@@ -53,7 +53,7 @@ type world struct {
 func newWorld(t *testing.T, nodes int, house *identitytest.House) *world {
 	t.Helper()
 	w := &world{
-		t: t, began: time.Now(), house: house, partner: partnerOf, policy: policy(),
+		t: t, began: time.Now(), house: house, partner: partnerOf, policy: testPolicy(),
 		listeners: map[string]*bufconn.Listener{}, conns: map[string][]net.Conn{}, cuts: map[string]bool{},
 	}
 	for n := range nodes {
@@ -201,7 +201,7 @@ func (n *fakeNode) answer(host string, hb *witnessv1.Heartbeat) *witnessv1.Answe
 	return a
 }
 
-func policy() *witnessv1.Policy {
+func testPolicy() *witnessv1.Policy {
 	return &witnessv1.Policy{
 		Heartbeat: durationpb.New(500 * time.Millisecond), Lease: durationpb.New(3 * time.Second),
 		Guard: durationpb.New(300 * time.Millisecond), MirrorTimeout: durationpb.New(2 * time.Second),
@@ -213,14 +213,14 @@ func partnerOf(host string) *witnessv1.Member {
 	return &witnessv1.Member{Host: other, Instance: "main", LinkAddress: other + ":7412", ServiceAddress: other + ":5432"}
 }
 
-// leased is the record of a pair whose mirror can take over.
-func leased() *witnessv1.PairAnswer {
+// leasedAnswer is the record of a pair whose mirror can take over.
+func leasedAnswer() *witnessv1.PairAnswer {
 	return &witnessv1.PairAnswer{Pair: "p-1", Instance: "main", Revision: 7, Epoch: 1, Primary: "db1", Mirror: "db2",
 		Right: witnessv1.Right_RIGHT_LEASED, Mode: witnessv1.Mode_MODE_AUTOMATIC}
 }
 
-// last returns the node's latest matching report, if any.
-func (n *fakeNode) last(find func(*witnessv1.PairReport) bool) *witnessv1.PairReport {
+// lastReport returns the node's latest matching report, if any.
+func (n *fakeNode) lastReport(find func(*witnessv1.PairReport) bool) *witnessv1.PairReport {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	for _, hb := range slices.Backward(n.heard) {
@@ -349,7 +349,7 @@ func (d *fakeDB) ends() (int, time.Time) {
 	return len(d.fenced), d.fenced[len(d.fenced)-1]
 }
 
-func (d *fakeDB) called(call string) int {
+func (d *fakeDB) countCalls(call string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := 0
@@ -384,7 +384,7 @@ type testHost struct {
 	ended      chan error
 }
 
-func (w *world) host(name string) *testHost {
+func (w *world) newHost(name string) *testHost {
 	dir := w.t.TempDir()
 	h := &testHost{w: w, name: name, state: filepath.Join(dir, "state"), run: filepath.Join(dir, "run"), db: newDB()}
 	if w.house != nil {
@@ -436,8 +436,8 @@ func (h *testHost) stop() {
 	}
 }
 
-// block makes a file impossible to replace, for root too.
-func block(t *testing.T, dir, name string) {
+// blockWrites makes a file impossible to replace, for root too.
+func blockWrites(t *testing.T, dir, name string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Join(dir, name+".new"), 0o700); err != nil {
 		t.Fatal(err)

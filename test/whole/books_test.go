@@ -28,14 +28,14 @@ type ack struct {
 // alone is G1. Called with world.mu held.
 func (b *books) alone(d *database, what string) {
 	for _, other := range b.copies {
-		if other != d && other.open() {
-			b.w.violate("G1: pair %s: %s %s while %s is open too", b.pair, d.name, what, other.name)
+		if other != d && other.isOpen() {
+			b.w.reportViolation("G1: pair %s: %s %s while %s is open too", b.pair, d.name, what, other.name)
 		}
 	}
 }
 
-// acknowledged is called for every commit that a client is told of. Called with world.mu held.
-func (b *books) acknowledged(d *database, id uint64) {
+// recordAck is called for every commit that a client is told of. Called with world.mu held.
+func (b *books) recordAck(d *database, id uint64) {
 	b.alone(d, "acknowledges a commit")
 	b.acks = append(b.acks, ack{id: id, host: d.name, at: b.w.now()})
 }
@@ -50,15 +50,15 @@ func (b *books) opened(d *database) {
 		}
 	}
 	if missing > 0 {
-		b.w.violate("G2: pair %s: %s opens without %d acknowledged commits", b.pair, d.name, missing)
+		b.w.reportViolation("G2: pair %s: %s opens without %d acknowledged commits", b.pair, d.name, missing)
 	}
 }
 
-// dropped checks that the commits which a mirror discards were never acknowledged. Called with world.mu held.
-func (b *books) dropped(d *database, ids []uint64) {
+// checkDiscarded checks that the commits which a mirror discards were never acknowledged. Called with world.mu held.
+func (b *books) checkDiscarded(d *database, ids []uint64) {
 	for _, a := range b.acks {
 		if _, was := slices.BinarySearch(ids, a.id); was {
-			b.w.violate("G2: pair %s: %s drops commit %d, which %s acknowledged", b.pair, d.name, a.id, a.host)
+			b.w.reportViolation("G2: pair %s: %s drops commit %d, which %s acknowledged", b.pair, d.name, a.id, a.host)
 		}
 	}
 }

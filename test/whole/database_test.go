@@ -79,8 +79,8 @@ func (w *world) newDatabase(b *books, host string, port int) *database {
 	return d
 }
 
-// open reports whether clients can commit here, or could once the process resumes.
-func (d *database) open() bool { return d.running && d.primary }
+// isOpen reports whether clients can commit here, or could once the process resumes.
+func (d *database) isOpen() bool { return d.running && d.primary }
 
 // start starts the process as a copy that refuses writes. Called with world.mu held.
 func (d *database) start() {
@@ -151,7 +151,7 @@ func (d *database) write() bool {
 
 func (d *database) commit() (id uint64, acknowledged bool) {
 	d.w.mu.Lock()
-	if !d.open() || d.draining || d.hung {
+	if !d.isOpen() || d.draining || d.hung {
 		d.w.mu.Unlock()
 		return 0, false
 	}
@@ -169,7 +169,7 @@ func (d *database) commit() (id uint64, acknowledged bool) {
 
 // flushed acknowledges what may be acknowledged. Called with world.mu held, whenever that may have changed.
 func (d *database) flushed() {
-	if !d.open() || d.hung {
+	if !d.isOpen() || d.hung {
 		return
 	}
 	end := len(d.log)
@@ -181,7 +181,7 @@ func (d *database) flushed() {
 		if c.end > end {
 			break
 		}
-		d.books.acknowledged(d, c.id)
+		d.books.recordAck(d, c.id)
 		c.done <- true
 		n++
 	}
@@ -252,7 +252,7 @@ func (d *database) shared(eras []era, length int) int {
 // rewind drops what the primary does not have. Called with world.mu held.
 func (d *database) rewind(keep int) {
 	if keep < len(d.log) {
-		d.books.dropped(d, d.log[keep:])
+		d.books.checkDiscarded(d, d.log[keep:])
 		d.w.logf("%s: rewinds %d commits", d.name, len(d.log)-keep)
 	}
 	d.log = slices.Clip(d.log[:keep])
@@ -292,5 +292,5 @@ func (d *database) turnsSince(from time.Duration) []turn {
 func (d *database) serves() bool {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
-	return d.open()
+	return d.isOpen()
 }

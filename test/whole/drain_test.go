@@ -23,13 +23,13 @@ func TestDrain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.taps = false
-		crowded(w)
+		fillOneHost(w)
 		from := w.now()
 		id := w.order(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: []string{"host=full"}})
-		w.until("some pairs have moved", time.Minute, func() bool { return w.campaign(id).done() >= drainPairs/3 })
+		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.campaign(id).done() >= drainPairs/3 })
 		leader := w.leader()
 		leader.kill()
-		w.until("new leader", time.Second, func() bool { return w.leading() != nil })
+		w.waitUntil("new leader", time.Second, func() bool { return w.leading() != nil })
 		w.untilEnded(id)
 		leader.start()
 		var gaps []time.Duration
@@ -58,13 +58,13 @@ func TestDrain(t *testing.T) {
 }
 
 // fillOneHost creates pairs whose primaries are all on the host "full".
-func crowded(w *world) {
+func fillOneHost(w *world) {
 	w.t.Helper()
 	hosts := []*host{w.newHost("full", 10*time.Hour)}
 	for i := range drainHosts {
 		hosts = append(hosts, w.newHost(fmt.Sprintf("h%d", i), time.Duration(20+i)*time.Hour))
 	}
-	w.fill(hosts, drainPairs, pace, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
+	w.createPairs(hosts, drainPairs, pace, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
 }
 
 // order begins a campaign.
@@ -105,7 +105,7 @@ func (c underWay) done() (done int) {
 func (w *world) untilEnded(id string) {
 	w.t.Helper()
 	var c underWay
-	w.until("the campaign has ended", 5*time.Minute, func() bool {
+	w.waitUntil("the campaign has ended", 5*time.Minute, func() bool {
 		time.Sleep(100 * time.Millisecond)
 		c = w.campaign(id)
 		return c.GetOutcome() != nil
@@ -128,7 +128,7 @@ func TestSwitchoverOutlivesItsLeader(t *testing.T) {
 				}
 				time.Sleep(after)
 				leader.kill()
-				p.until("the mirror serves", 5*time.Second, func() bool { return p.db(p.b).serves() })
+				p.waitUntil("the mirror serves", 5*time.Second, func() bool { return p.db(p.b).serves() })
 				if gap := p.pairs[0].gap(p.from, p.now()); gap > time.Second {
 					p.t.Errorf("without writes for %v", gap)
 				}

@@ -71,7 +71,7 @@ func (t drillTable) Close(context.Context) {}
 // drill begins a drill of sales, and returns when it is at a step.
 func (p *play) drill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
 	p.t.Helper()
-	p.until("no reason against a drill", time.Minute, func() bool {
+	p.waitUntil("no reason against a drill", time.Minute, func() bool {
 		m, err := p.admin(p.leader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
 		return err == nil && m.GetVerdict().GetOk()
 	})
@@ -80,7 +80,7 @@ func (p *play) drill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.until("the drill is at "+step.String(), time.Minute, func() bool { return p.drilling().GetStep() == step })
+	p.waitUntil("the drill is at "+step.String(), time.Minute, func() bool { return p.drilling().GetStep() == step })
 }
 
 func (p *play) drilling() *witnessv1.Drill {
@@ -94,7 +94,7 @@ func (p *play) drilling() *witnessv1.Drill {
 func (p *play) drilled(limit time.Duration) *witnessv1.Event {
 	p.t.Helper()
 	var last *witnessv1.Event
-	p.until("the drill has ended", limit, func() bool {
+	p.waitUntil("the drill has ended", limit, func() bool {
 		n := p.leading()
 		if n == nil {
 			return false
@@ -171,7 +171,7 @@ func TestDrills(t *testing.T) {
 		}},
 		{"pull the plug, leader lost", "R4 R13", func(p *play) {
 			p.drill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
-			p.leader().vanish()
+			p.leader().losePower()
 			home(p)
 		}},
 		{"switchover and back, leader lost", "R13", func(p *play) {
@@ -210,7 +210,7 @@ func TestDrills(t *testing.T) {
 		}},
 		{"one at a time at a site", "", func(p *play) {
 			crm := p.addPair("crm", 5433, p.b, p.a)
-			p.create(crm)
+			p.createPair(crm)
 			for _, h := range []*host{p.a, p.b} {
 				h.stopAgent()
 				h.startAgent()

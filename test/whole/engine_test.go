@@ -70,7 +70,7 @@ func (e memory) attempt(ctx context.Context, act func() error) (done bool, err e
 func (e memory) Follow(ctx context.Context, peer engine.Peer, _ func(engine.Progress)) error {
 	d := e.d
 	err := e.after(ctx, settingTime, func() error {
-		if d.open() {
+		if d.isOpen() {
 			d.end("demoted")
 		}
 		d.start()
@@ -110,7 +110,7 @@ func (e memory) Promote(ctx context.Context, peer engine.Peer) error {
 
 func (e memory) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	return e.after(ctx, settingTime, func() error {
-		if !e.d.open() {
+		if !e.d.isOpen() {
 			return errors.New("not a primary")
 		}
 		e.d.held, e.d.peer = true, peer.Host
@@ -120,7 +120,7 @@ func (e memory) HoldCommits(ctx context.Context, peer engine.Peer) error {
 
 func (e memory) ReleaseCommits(ctx context.Context) error {
 	return e.after(ctx, settingTime, func() error {
-		if !e.d.open() {
+		if !e.d.isOpen() {
 			return errors.New("not a primary")
 		}
 		e.d.held = false
@@ -140,7 +140,7 @@ func (e memory) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover
 		d.w.mu.Lock()
 		final := len(d.log)
 		switch {
-		case !d.open():
+		case !d.isOpen():
 			err = engine.ErrFenced
 		case ctx.Err() != nil:
 			d.draining = false

@@ -16,19 +16,19 @@ import (
 func TestEpochIsOnDiskFirst(t *testing.T) {
 	test(t, func(p *play) {
 		epoch := p.before.GetEpoch()
-		p.b.block()
-		p.a.lose()
+		p.b.blockWrites()
+		p.a.losePower()
 		p.unsafe(p.b)
 		time.Sleep(5 * time.Second)
 		if n := p.db(p.b).promotes; n > 0 {
 			p.t.Errorf("%s was promoted %d times for an epoch that it could not write down", p.b.name, n)
 		}
-		for _, r := range p.b.tap.reported(p.from) {
+		for _, r := range p.b.tap.reportsSince(p.from) {
 			if r.GetEpoch() > epoch {
 				p.t.Errorf("%s quotes epoch %d at %v, which it could not write down", p.b.name, r.GetEpoch(), r.at)
 			}
 		}
-		p.b.unblock()
+		p.b.unblockWrites()
 		p.b.startAgent()
 		p.untilOpen(p.b, 10*time.Second)
 	})
@@ -38,18 +38,18 @@ func TestEpochIsOnDiskFirst(t *testing.T) {
 // host would forget it in a restart.
 func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 	test(t, func(p *play) {
-		p.a.block()
+		p.a.blockWrites()
 		p.db(p.a).crash()
 		p.unsafe(p.a)
 		p.untilOpen(p.b, 10*time.Second)
-		for _, r := range p.a.tap.reported(p.from) {
+		for _, r := range p.a.tap.reportsSince(p.from) {
 			if r.GetReleased() > 0 {
 				p.t.Errorf("%s reports at %v that it released epoch %d, but could not save that", p.a.name, r.at,
 					r.GetReleased())
 			}
 		}
 		p.promotedAfterLeases()
-		p.a.unblock()
+		p.a.unblockWrites()
 		p.a.startAgent()
 	})
 }
@@ -62,7 +62,7 @@ func TestReleasedStaysReleased(t *testing.T) {
 		p.b.cutWitness()
 		p.net.CutBoth("a", "b")
 		p.db(p.a).crash()
-		p.until("the release is written", time.Second, func() bool {
+		p.waitUntil("the release is written", time.Second, func() bool {
 			raw, err := os.ReadFile(filepath.Join(p.a.state, "sales.epoch"))
 			return err == nil && !strings.Contains(string(raw), `"released":0`)
 		})
@@ -120,14 +120,14 @@ func gateScenes() map[string]func(p *play) {
 	return map[string]func(p *play){
 		"leased host boots while cut off": func(p *play) {
 			p.b.cutWitness() // prevents a failover
-			p.a.lose()
+			p.a.losePower()
 			p.a.boot()
 			p.a.isolate()
 			shut(p)
 		},
 		"sole host boots while the witness is lost": func(p *play) {
 			p.exposed()
-			p.a.lose()
+			p.a.losePower()
 			p.a.boot()
 			shutUntilHeard(p)
 		},
@@ -137,7 +137,7 @@ func gateScenes() map[string]func(p *play) {
 			shutUntilHeard(p)
 		},
 		"answers to requests from before the database died": func(p *play) {
-			p.b.lose()
+			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			p.from = p.now()
 			for _, n := range p.nodes {
@@ -168,7 +168,7 @@ func gateScenes() map[string]func(p *play) {
 			p.a.startAgent()
 			time.Sleep(time.Second)
 			at, why := p.shut(p.a)
-			p.instant("database shut ("+why+")", at, started, started+look)
+			p.checkInstant("database shut ("+why+")", at, started, started+look)
 			shut(p)
 		},
 		"agent starts before its mark has run out": func(p *play) {
@@ -187,10 +187,10 @@ func gateScenes() map[string]func(p *play) {
 
 // exposed loses the mirror, and once that is recorded the whole witness.
 func (p *play) exposed() {
-	p.b.lose()
+	p.b.losePower()
 	time.Sleep(5 * time.Second)
 	for _, n := range p.nodes {
-		n.vanish()
+		n.losePower()
 	}
 	time.Sleep(lease)
 	p.unnoticed(mirrorTimeout + 2*look + 150*time.Millisecond)

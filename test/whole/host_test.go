@@ -129,8 +129,8 @@ func (h *host) stopAgent() {
 	h.w.logf("agent of %s stopped", h.name)
 }
 
-// lose simulates a power loss: peers are not notified, and the mark is lost.
-func (h *host) lose() {
+// losePower simulates a power loss: peers are not notified, and the mark is lost.
+func (h *host) losePower() {
 	h.w.net.Isolate(h.name)
 	h.w.net.Isolate(h.name + "-db")
 	h.w.mu.Lock()
@@ -159,8 +159,8 @@ func (h *host) boot() {
 	h.startAgent()
 }
 
-// block makes the epoch files unwritable, like a failing disk; unblock reverts that.
-func (h *host) block() {
+// blockWrites makes the epoch files unwritable, like a failing disk; unblock reverts that.
+func (h *host) blockWrites() {
 	for _, name := range h.names {
 		if err := os.MkdirAll(filepath.Join(h.state, name+".epoch.new"), 0o700); err != nil {
 			h.w.t.Fatal(err)
@@ -168,7 +168,7 @@ func (h *host) block() {
 	}
 }
 
-func (h *host) unblock() {
+func (h *host) unblockWrites() {
 	for _, name := range h.names {
 		if err := os.Remove(filepath.Join(h.state, name+".epoch.new")); err != nil {
 			h.w.t.Fatal(err)

@@ -54,7 +54,7 @@ func hours(t *testing.T, seed uint64, length time.Duration) {
 		}
 		time.Sleep(c.upTo(20 * time.Second))
 		p.net.SetLatency(hop)
-		p.mend()
+		p.clearFaults()
 		w.untilArmed("sales", recovery)
 		p.settle()
 	}
@@ -101,7 +101,7 @@ func (c *chance) nodeFaults() []fault {
 		case c.IntN(2) == 0:
 			n.kill()
 		default:
-			n.vanish()
+			n.losePower()
 		}
 	}
 	return []fault{
@@ -128,7 +128,7 @@ func (c *chance) nodeFaults() []fault {
 func (c *chance) hostFaults() []fault {
 	lose := func(h *host) {
 		if h.stop != nil {
-			h.lose()
+			h.losePower()
 		}
 	}
 	restart := func(h *host) {

@@ -27,16 +27,16 @@ func TestLongReportInterval(t *testing.T) {
 		from := p.now()
 		time.Sleep(5 * interval)
 		for _, h := range p.hosts {
-			if reports := len(h.tap.reported(from)); reports < 5 || reports > 8 {
+			if reports := len(h.tap.reportsSince(from)); reports < 5 || reports > 8 {
 				p.t.Errorf("%s sent %d reports in five intervals", h.name, reports)
 			}
 		}
-		p.leader().vanish()
+		p.leader().losePower()
 		time.Sleep(2 * interval)
 		p.unnoticed(quiet)
 
-		p.until("the witness's lease has expired", 2*interval, func() bool {
-			return len(p.a.tap.reported(p.now()-lease)) == 0
+		p.waitUntil("the witness's lease has expired", 2*interval, func() bool {
+			return len(p.a.tap.reportsSince(p.now()-lease)) == 0
 		})
 		from = p.now()
 		p.db(p.a).crash()

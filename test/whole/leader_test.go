@@ -77,7 +77,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 			}
 		})
 		// A request in flight would be answered, and extend a lease that a never receives.
-		p.until("nothing of a is on its way", time.Second, func() bool {
+		p.waitUntil("nothing of a is on its way", time.Second, func() bool {
 			since := p.now() - p.a.tap.lastSent(true, true)
 			return since > 60*time.Millisecond && since < 200*time.Millisecond
 		})
@@ -135,7 +135,7 @@ func TestGraceAfterElection(t *testing.T) {
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
 		grace := p.lastTerm().at + lease
-		p.instant("mirror serves", p.opened(p.b), grace, grace+decided)
+		p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
 	})
 }
 
@@ -154,7 +154,7 @@ func TestWatchEndsWithItsTerm(t *testing.T) {
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
 		grace := p.lastTerm().at + lease
-		p.instant("mirror serves", p.opened(p.b), grace, grace+decided)
+		p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
 	})
 }
 
@@ -165,7 +165,7 @@ func (p *play) transfer(to *node) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.until(to.id+" leads", time.Second, func() bool { return p.leading() == to })
+	p.waitUntil(to.id+" leads", time.Second, func() bool { return p.leading() == to })
 }
 
 // TestReceiptIsTheLeaders is rule R1: a heartbeat that a follower has relayed, and that took a second from there,
@@ -189,6 +189,6 @@ func TestReceiptIsTheLeaders(t *testing.T) {
 		p.net.Heal(relay.id, leader.id)
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, last+lease-guard)
-		p.instant("mirror serves", p.opened(p.b), receipt+lease, receipt+lease+decided)
+		p.checkInstant("mirror serves", p.opened(p.b), receipt+lease, receipt+lease+decided)
 	})
 }

@@ -64,7 +64,7 @@ func TestPromiseOutlivesTheAgent(t *testing.T) {
 		started := p.now()
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(false, true)+lease-guard)
-		p.instant("mirror serves", p.opened(p.b), started+lease, started+lease+decided)
+		p.checkInstant("mirror serves", p.opened(p.b), started+lease, started+lease+decided)
 	})
 }
 
@@ -77,6 +77,6 @@ func TestPromiseIsKept(t *testing.T) {
 		last := p.a.tap.lastSent(false, true)
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, last+lease-guard)
-		p.instant("mirror serves", p.opened(p.b), last+hop+lease, p.from+lease+decided)
+		p.checkInstant("mirror serves", p.opened(p.b), last+hop+lease, p.from+lease+decided)
 	})
 }

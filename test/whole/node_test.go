@@ -116,8 +116,8 @@ func (n *node) kill() {
 	n.w.logf("node %s killed", n.id)
 }
 
-// vanish simulates a power loss: peers are not notified.
-func (n *node) vanish() {
+// losePower simulates a power loss: peers are not notified.
+func (n *node) losePower() {
 	n.w.net.Isolate(n.id)
 	n.kill()
 }
@@ -227,7 +227,7 @@ func (w *world) leading() *node {
 func (w *world) leader() *node {
 	w.t.Helper()
 	var n *node
-	w.until("there is a leader", 5*time.Second, func() bool {
+	w.waitUntil("there is a leader", 5*time.Second, func() bool {
 		n = w.leading()
 		return n != nil
 	})

@@ -41,12 +41,12 @@ func TestHundredsOfPairs(t *testing.T) {
 		from := w.now()
 		leader := w.leader()
 		leader.kill()
-		w.until("new leader", time.Second, func() bool { return w.leading() != nil })
+		w.waitUntil("new leader", time.Second, func() bool { return w.leading() != nil })
 		time.Sleep(5 * time.Second)
 		leader.start()
 		time.Sleep(3 * time.Second)
 		other := w.leader()
-		other.vanish()
+		other.losePower()
 		time.Sleep(5 * time.Second)
 		other.start()
 		time.Sleep(3 * time.Second)
@@ -78,21 +78,21 @@ func many(w *world, pairs int) {
 	for i := range manyHosts {
 		hosts = append(hosts, w.newHost(fmt.Sprintf("h%02d", i), time.Duration(random.Int64N(int64(1000*time.Hour)))))
 	}
-	w.fill(hosts, pairs, manyPace, func(i int) (primary, mirror int) {
+	w.createPairs(hosts, pairs, manyPace, func(i int) (primary, mirror int) {
 		first := i % manyHosts
 		return first, (first + 1 + i/manyHosts%(manyHosts-1)) % manyHosts
 	})
 }
 
-// fill creates pairs with writing clients, and waits until all are armed. on returns a pair's hosts.
-func (w *world) fill(hosts []*host, pairs int, every time.Duration, on func(i int) (primary, mirror int)) {
+// createPairs creates pairs with writing clients, and waits until all are armed. on returns a pair's hosts.
+func (w *world) createPairs(hosts []*host, pairs int, every time.Duration, on func(i int) (primary, mirror int)) {
 	w.t.Helper()
 	for i := range pairs {
 		primary, mirror := on(i)
 		w.addPair(fmt.Sprintf("pair%03d", i), 5432+i, hosts[primary], hosts[mirror])
 	}
 	for _, b := range w.pairs {
-		w.create(b)
+		w.createPair(b)
 	}
 	for _, h := range hosts {
 		h.startAgent()
@@ -105,7 +105,7 @@ func (w *world) fill(hosts []*host, pairs int, every time.Duration, on func(i in
 
 func (w *world) untilAllArmed() {
 	w.t.Helper()
-	w.until("all pairs are armed", 30*time.Second, func() bool {
+	w.waitUntil("all pairs are armed", 30*time.Second, func() bool {
 		time.Sleep(250 * time.Millisecond)
 		for _, p := range w.all() {
 			if p.GetRight() != witnessv1.Right_RIGHT_LEASED || p.GetProcedure() != nil || !p.GetFailoverReady() {

@@ -9,9 +9,9 @@ import (
 
 const (
 	// replicationTimeout is how long a replication connection may be idle before it is closed.
-	silence = 1500 * time.Millisecond
+	replicationTimeout = 1500 * time.Millisecond
 	// keepaliveInterval is how often an idle primary sends a message.
-	reassure = 500 * time.Millisecond
+	keepaliveInterval = 500 * time.Millisecond
 	// reattach is how soon a mirror tries again.
 	reattach = 200 * time.Millisecond
 )
@@ -85,7 +85,7 @@ func (d *database) serve(f *feed) {
 		}
 	}()
 	in, out := gob.NewDecoder(f.conn), gob.NewEncoder(f.conn)
-	_ = f.conn.SetReadDeadline(time.Now().Add(silence))
+	_ = f.conn.SetReadDeadline(time.Now().Add(replicationTimeout))
 	var h hello
 	if in.Decode(&h) != nil {
 		return
@@ -101,7 +101,7 @@ func (d *database) serve(f *feed) {
 	})
 	defer close(ended)
 	for {
-		_ = f.conn.SetReadDeadline(time.Now().Add(silence))
+		_ = f.conn.SetReadDeadline(time.Now().Add(replicationTimeout))
 		var m flush
 		if in.Decode(&m) != nil {
 			return
@@ -120,7 +120,7 @@ func (d *database) welcome(f *feed, h hello) changes {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	switch {
-	case !d.open() || d.hung || d.draining:
+	case !d.isOpen() || d.hung || d.draining:
 		return changes{Refused: "not a primary"}
 	case h.System != "" && h.System != d.system:
 		return changes{Refused: "foreign"}
@@ -133,7 +133,7 @@ func (d *database) welcome(f *feed, h hello) changes {
 
 // send streams the log until the connection or the process ends.
 func (d *database) send(f *feed, out *gob.Encoder, ended <-chan struct{}) {
-	ticker := time.NewTicker(reassure)
+	ticker := time.NewTicker(keepaliveInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -195,7 +195,7 @@ func (d *database) unfollow() {
 }
 
 func (d *database) receive(ctx context.Context, r *receiver) {
-	dialling, cancel := context.WithTimeout(ctx, silence)
+	dialling, cancel := context.WithTimeout(ctx, replicationTimeout)
 	defer cancel()
 	conn, err := d.net.Dial(dialling, r.upstream)
 	if err != nil {
@@ -214,7 +214,7 @@ func (d *database) receive(ctx context.Context, r *receiver) {
 		return
 	}
 	for first := true; ; first = false {
-		_ = conn.SetReadDeadline(time.Now().Add(silence))
+		_ = conn.SetReadDeadline(time.Now().Add(replicationTimeout))
 		var m changes
 		if in.Decode(&m) != nil {
 			return

@@ -28,16 +28,16 @@ func witnessRows() []scenario {
 	return []scenario{
 		{"leader killed", "R2 R4", func(p *play) {
 			p.leader().kill()
-			p.until("new leader", time.Second, func() bool { return p.leading() != nil })
-			p.instant("new leader", p.lastTerm().at, p.from, p.from+time.Second)
+			p.waitUntil("new leader", time.Second, func() bool { return p.leading() != nil })
+			p.checkInstant("new leader", p.lastTerm().at, p.from, p.from+time.Second)
 			time.Sleep(20 * time.Second)
 			p.unnoticed(quiet)
 			p.leaseKept(1500 * time.Millisecond)
 			p.same()
 		}},
 		{"leader's machine vanishes", "R2 R4", func(p *play) {
-			p.leader().vanish()
-			p.until("new leader", 1100*time.Millisecond, func() bool { return p.leading() != nil })
+			p.leader().losePower()
+			p.waitUntil("new leader", 1100*time.Millisecond, func() bool { return p.leading() != nil })
 			time.Sleep(20 * time.Second)
 			p.unnoticed(quiet)
 			p.leaseKept(2500 * time.Millisecond)
@@ -65,7 +65,7 @@ func witnessRows() []scenario {
 		}},
 		{"whole witness lost", "R7 R11", func(p *play) {
 			for _, n := range p.nodes {
-				n.vanish()
+				n.losePower()
 			}
 			time.Sleep(time.Minute)
 			p.unnoticed(quiet)
@@ -78,7 +78,7 @@ func witnessRows() []scenario {
 		}},
 		{"quorum of the witness lost", "R2 R7 R11", func(p *play) {
 			for _, n := range p.followers() {
-				n.vanish()
+				n.losePower()
 			}
 			time.Sleep(time.Minute)
 			p.unnoticed(quiet)
@@ -110,7 +110,7 @@ func mirrorRows() []scenario {
 	const least, most = mirrorTimeout - 2*look, mirrorTimeout + 2*look + 150*time.Millisecond
 	return []scenario{
 		{"mirror lost", "R8", func(p *play) {
-			p.b.lose()
+			p.b.losePower()
 			time.Sleep(20 * time.Second)
 			p.unnoticed(most)
 			p.gap(least, most)
@@ -137,10 +137,10 @@ func mirrorRows() []scenario {
 			p.right(witnessv1.Right_RIGHT_LEASED)
 		}},
 		{"mirror lost, recorded, then witness lost", "R8", func(p *play) {
-			p.b.lose()
+			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			for _, n := range p.nodes {
-				n.vanish()
+				n.losePower()
 			}
 			p.from = p.now()
 			time.Sleep(time.Minute)
@@ -148,11 +148,11 @@ func mirrorRows() []scenario {
 		}},
 		{"witness lost, then mirror lost", "R1 R7", func(p *play) {
 			for _, n := range p.nodes {
-				n.vanish()
+				n.losePower()
 			}
 			time.Sleep(10 * time.Second)
 			p.from = p.now()
-			p.b.lose()
+			p.b.losePower()
 			time.Sleep(10 * time.Second)
 			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
 		}},
@@ -172,12 +172,12 @@ func primaryRows() []scenario {
 			p.db(p.a).crash()
 			p.untilOpen(p.b, time.Second)
 			// Fence and epoch file take no time here: the way of the release, three confirmations, the promotion.
-			p.instant("mirror serves", p.opened(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
+			p.checkInstant("mirror serves", p.opened(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
 			time.Sleep(5 * time.Second)
 			p.epoch(1)
 		}},
 		{"primary host lost", "R1 R5", func(p *play) {
-			p.a.lose()
+			p.a.losePower()
 			p.untilOpen(p.b, 10*time.Second)
 			p.promotedAfterLeases()
 			p.epoch(1)
@@ -195,21 +195,21 @@ func primaryRows() []scenario {
 		{"primary's database hangs", "R9", func(p *play) {
 			p.db(p.a).hang(true)
 			p.untilOpen(p.b, 15*time.Second)
-			p.instant("mirror serves", p.opened(p.b), p.from+3*lease-look, p.from+3*lease+look+decided)
+			p.checkInstant("mirror serves", p.opened(p.b), p.from+3*lease-look, p.from+3*lease+look+decided)
 			p.epoch(1)
 		}},
 		{"leader and primary host lost together", "R4 R5", func(p *play) {
-			p.leader().vanish()
-			p.a.lose()
+			p.leader().losePower()
+			p.a.losePower()
 			p.untilOpen(p.b, 10*time.Second)
 			grace := p.lastTerm().at + lease
-			p.instant("mirror serves", p.opened(p.b), grace, grace+decided)
+			p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
 		}},
 		{"primary and witness lost", "R4 R5", func(p *play) {
 			for _, n := range p.nodes {
-				n.vanish()
+				n.losePower()
 			}
-			p.a.lose()
+			p.a.losePower()
 			time.Sleep(time.Minute)
 			if at := p.opened(p.b); at >= 0 {
 				p.t.Errorf("mirror served at %v, without a witness", at)
@@ -219,7 +219,7 @@ func primaryRows() []scenario {
 			}
 			p.untilOpen(p.b, 10*time.Second)
 			grace := p.lastTerm().at + lease
-			p.instant("mirror serves", p.opened(p.b), grace, grace+decided)
+			p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
 		}},
 		{"all lost, mirror and witness meet first, armed", "R4 R5 R7", func(p *play) {
 			p.allLost()
@@ -231,7 +231,7 @@ func primaryRows() []scenario {
 			p.epoch(1)
 		}},
 		{"all lost, mirror and witness meet first, exposed", "R5 R8", func(p *play) {
-			p.b.lose()
+			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			p.allLost()
 			for _, n := range p.nodes {
@@ -268,7 +268,7 @@ func primaryRows() []scenario {
 // requests that had left before the fault, and not later than a wait needs.
 func (p *play) promotedAfterLeases() {
 	p.t.Helper()
-	p.instant("mirror serves", p.opened(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+decided)
+	p.checkInstant("mirror serves", p.opened(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+decided)
 }
 
 // leaseKept checks that never more than so much time lay between two requests on which the witness granted a
@@ -301,11 +301,11 @@ func (p *play) right(want witnessv1.Right) {
 // allLost ends every machine.
 func (p *play) allLost() {
 	for _, n := range p.nodes {
-		n.vanish()
+		n.losePower()
 	}
 	for _, h := range p.hosts {
 		if h.stop != nil {
-			h.lose()
+			h.losePower()
 		}
 	}
 	time.Sleep(10 * time.Second)

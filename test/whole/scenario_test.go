@@ -45,7 +45,7 @@ func perform(t *testing.T, scene func(p *play)) {
 	p.from = w.now()
 	scene(p)
 	p.logf("mended")
-	p.mend()
+	p.clearFaults()
 	w.untilArmed("sales", 30*time.Second)
 	p.settle()
 }
@@ -78,7 +78,7 @@ func (p *play) onlyPartner() {
 }
 
 // clearFaults ends every fault.
-func (p *play) mend() {
+func (p *play) clearFaults() {
 	p.net.HealAll()
 	for _, n := range p.nodes {
 		if !n.alive() {
@@ -106,8 +106,8 @@ func (p *play) settle() {
 
 func (p *play) db(h *host) *database { return h.dbs["sales"] }
 
-// instant checks the time of an event, within a justified tolerance.
-func (p *play) instant(what string, got, earliest, latest time.Duration) {
+// checkInstant checks the time of an event, within a justified tolerance.
+func (p *play) checkInstant(what string, got, earliest, latest time.Duration) {
 	p.t.Helper()
 	p.logf("%s at %v, want %v to %v", what, got, earliest, latest)
 	if got < earliest || got > latest {
@@ -186,5 +186,5 @@ func (p *play) epoch(moves uint64) {
 // untilOpen waits until a host serves.
 func (p *play) untilOpen(h *host, limit time.Duration) {
 	p.t.Helper()
-	p.until(h.name+" serves", limit, func() bool { return p.db(h).serves() })
+	p.waitUntil(h.name+" serves", limit, func() bool { return p.db(h).serves() })
 }

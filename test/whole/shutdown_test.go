@@ -11,11 +11,11 @@ import (
 func (p *play) shutDown(h *host, limit time.Duration) {
 	p.t.Helper()
 	h.agent.ShutDown()
-	p.until("the agent has exited", limit, func() bool { return len(h.ended) > 0 })
+	p.waitUntil("the agent has exited", limit, func() bool { return len(h.ended) > 0 })
 	p.mu.Lock()
 	running := p.db(h).running
 	p.mu.Unlock()
-	if h.lose(); running || h.err != nil {
+	if h.losePower(); running || h.err != nil {
 		p.t.Errorf("the database is running: %t; the agent's error: %v", running, h.err)
 	}
 }
@@ -52,8 +52,8 @@ func TestDrainedMirrorIsSwitchedOff(t *testing.T) {
 	test(t, func(p *play) {
 		where := []string{"host=" + p.b.name}
 		id := p.order(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: where})
-		p.until("the drain is done", 5*time.Second, func() bool { return p.campaign(id).GetOutcome().GetDone() })
-		p.b.lose()
+		p.waitUntil("the drain is done", 5*time.Second, func() bool { return p.campaign(id).GetOutcome().GetDone() })
+		p.b.losePower()
 		p.wantGap(200 * time.Millisecond)
 		p.b.boot()
 		p.order(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN, Where: where})

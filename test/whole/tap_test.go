@@ -23,7 +23,7 @@ type tap struct {
 	beats   map[uint64]time.Duration // when a heartbeat was first sent, by sequence
 	asks    map[uint64]time.Duration // the same of requests to the partner
 	grants  []grant
-	answers []heard
+	answers []receivedAnswer
 	reports []report
 }
 
@@ -44,7 +44,7 @@ type grant struct {
 }
 
 // receivedAnswer is an answer from the witness.
-type heard struct {
+type receivedAnswer struct {
 	node    string
 	sent    time.Duration
 	arrived time.Duration
@@ -99,7 +99,7 @@ func (t *tap) answered(node string, raw []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := m.GetAnswer()
-	h := heard{node: node, sent: t.beats[a.GetSequence()], arrived: t.w.now(), term: a.GetTerm()}
+	h := receivedAnswer{node: node, sent: t.beats[a.GetSequence()], arrived: t.w.now(), term: a.GetTerm()}
 	for _, p := range a.GetPairs() {
 		if p.GetLease().AsDuration() > 0 {
 			h.leases++
@@ -153,10 +153,10 @@ func (t *tap) lastSent(witness, partner bool) time.Duration {
 }
 
 // answersFrom lists the answers of a node that have arrived at or after an instant.
-func (t *tap) answersFrom(node string, since time.Duration) []heard {
+func (t *tap) answersFrom(node string, since time.Duration) []receivedAnswer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var list []heard
+	var list []receivedAnswer
 	for _, h := range t.answers {
 		if h.arrived >= since && h.node == node {
 			list = append(list, h)
@@ -165,8 +165,8 @@ func (t *tap) answersFrom(node string, since time.Duration) []heard {
 	return list
 }
 
-// reported lists the reports sent at or after an instant.
-func (t *tap) reported(since time.Duration) []report {
+// reportsSince lists the reports sent at or after an instant.
+func (t *tap) reportsSince(since time.Duration) []report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var list []report

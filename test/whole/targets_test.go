@@ -31,7 +31,7 @@ func targets(p *play) {
 		t.Errorf("an armed pair would lose %v", estimate)
 	}
 
-	p.b.lose()
+	p.b.losePower()
 	time.Sleep(100 * time.Second)
 	about("loss of an exposed pair", p.live().GetEstimate().GetLoss(), 100*time.Second)
 	if risks := p.events("TARGET_AT_RISK"); risks != 1 {
@@ -42,8 +42,8 @@ func targets(p *play) {
 	time.Sleep(5 * time.Second)
 
 	lost := p.now()
-	p.a.lose()
-	p.until("b serves", 10*time.Second, func() bool { return p.live().GetCost().GetServed() })
+	p.a.losePower()
+	p.waitUntil("b serves", 10*time.Second, func() bool { return p.live().GetCost().GetServed() })
 	time.Sleep(time.Second)
 	cost := p.live().GetCost()
 	about("cost of the failover", cost.GetOutage(), p.sales.gap(lost, p.now()))

@@ -131,8 +131,8 @@ func (w *world) logf(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf("%10.4f  ", w.now().Seconds())+fmt.Sprintf(format, args...))
 }
 
-// violate notes that a promise was broken; of many, the first are enough.
-func (w *world) violate(format string, args ...any) {
+// reportViolation notes that a promise was broken; of many, the first are enough.
+func (w *world) reportViolation(format string, args ...any) {
 	if w.faults++; w.faults <= 3 {
 		w.t.Errorf("%v: "+format, append([]any{w.now()}, args...)...)
 	}
@@ -180,8 +180,8 @@ func (h *traceHandler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// until waits for something to become true.
-func (w *world) until(what string, limit time.Duration, ok func() bool) {
+// waitUntil waits for something to become true.
+func (w *world) waitUntil(what string, limit time.Duration, ok func() bool) {
 	w.t.Helper()
 	for start := time.Now(); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(start) > limit {
@@ -208,8 +208,8 @@ func (w *world) addPair(name string, port int, primary, mirror *host) *books {
 	return b
 }
 
-// create tells the witness of a pair.
-func (w *world) create(b *books) {
+// createPair tells the witness of a pair.
+func (w *world) createPair(b *books) {
 	w.t.Helper()
 	var members []*witnessv1.Member
 	for _, d := range b.copies {
@@ -254,7 +254,7 @@ func (w *world) settled(name string) *witnessv1.Pair {
 func (w *world) untilArmed(name string, limit time.Duration) *witnessv1.Pair {
 	w.t.Helper()
 	var p *witnessv1.Pair
-	w.until(name+" is armed and serves", limit, func() bool {
+	w.waitUntil(name+" is armed and serves", limit, func() bool {
 		p = w.settled(name)
 		return p != nil && w.hosts[p.GetPrimary()].dbs[name].serves()
 	})
@@ -267,7 +267,7 @@ func onePair(t *testing.T) (w *world, a, b *host) {
 	w = newWorld(t)
 	a, b = w.newHost("a", 10*time.Hour), w.newHost("b", 777*time.Hour)
 	sales := w.addPair("sales", 5432, a, b)
-	w.create(sales)
+	w.createPair(sales)
 	a.startAgent()
 	b.startAgent()
 	sales.clients(pace, &w.clients, w.stopClients)

@@ -401,7 +401,7 @@ func (h *testHost) start() {
 	c.Fence = config.Fence{} // in virtual time there is no kernel
 	c.Host, c.StateDir, c.RunDir, c.HTTP.Listen = h.name, h.state, h.run, h.name+":7413"
 	c.Link = config.Listen{Listen: h.name + ":7412", Advertise: h.name + ":7412"}
-	c.Instances = []config.Instance{{Name: "main"}}
+	c.Instances = []config.Instance{{Name: "main", Engine: config.EngineDemo}}
 	c.Instances[0].Demo.Listen = "192.0.2.1:5432"
 	for _, n := range h.w.nodes {
 		c.Witness.Endpoints = append(c.Witness.Endpoints, n.name)

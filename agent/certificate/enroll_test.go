@@ -101,10 +101,10 @@ func TestEnroll(t *testing.T) {
 		ca     []byte // afterwards
 	}{
 		{"a new host", nil, house.CertPEM(), false, "", 1, house.CertPEM()},
-		{"during a change of authority", nil, both, false, "", 1, both},
+		{"during a CA rotation", nil, both, false, "", 1, both},
 		{"again: the authorities are here", both, house.CertPEM(), false, "", 1, both},
 		{
-			"another authority is here", other.CertPEM(), both, false, "ca.crt does not contain the CA", 0,
+			"another CA is here", other.CertPEM(), both, false, "ca.crt does not contain the CA", 0,
 			other.CertPEM(),
 		},
 		{"other authorities are sent", nil, other.CertPEM(), false, "did not send the CA", 1, nil},
@@ -213,7 +213,7 @@ func TestRenewal(t *testing.T) {
 			}
 		})
 	})
-	t.Run("no authority", func(t *testing.T) {
+	t.Run("no CA", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			o := &office{house: identitytest.New(t, "house"), refusal: refused("NO_AUTHORITY")}
 			_, log := renewing(t, o)
@@ -251,8 +251,8 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
-// TestRenewalLeavesOthersFilesAlone: a key and a certificate that somebody puts there when the present ones are due, or
-// while the witness signs, stay as they are, and fit each other at the next start.
+// TestRenewalLeavesOthersFilesAlone: a key and certificate installed manually before or during a renewal are
+// kept, and still match at the next start.
 func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 	const day = 24 * time.Hour
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}

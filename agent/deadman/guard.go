@@ -81,7 +81,7 @@ func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
 		if due, owed := w.fenceDeadline(); owed && w.clock() >= due.Add(guardFenceDelay) {
 			wait = guardRecheckInterval // the mark stays expired until an agent renews it
 			if err := w.fenceDatabase(ctx); err != nil && ctx.Err() == nil {
-				w.log.ErrorContext(ctx, "service has not ended; trying on", "error", err)
+				w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
 				wait = retryDelay
 			}
 			if own {

@@ -23,7 +23,7 @@ func TestGuard(t *testing.T) {
 		renewed time.Duration // the mark is renewed every 500 ms for so long
 		endless bool
 		unmark  bool          // the agent takes the mark away then, as it does when it has fenced
-		lock    time.Duration // so long an agent holds its lock: a frozen one for ever
+		lock    time.Duration // how long the agent holds its lock; forever if frozen
 		want    time.Duration // -1: never
 	}{
 		"frozen":                      {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
@@ -73,7 +73,7 @@ func TestGuard(t *testing.T) {
 				}
 				checkGuard(t, began, eng.fenced, tt.want) // not before the guard has ended: it goes on fencing
 				if took := time.Since(began); tt.lock < time.Hour && took > tt.lock+guardIdleTimeout+2*time.Second {
-					t.Errorf("guarded nobody for %v", took-tt.lock)
+					t.Errorf("ran without an agent for %v", took-tt.lock)
 				}
 			})
 		})

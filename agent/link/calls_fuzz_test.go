@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// FuzzCalls asks an agent for the description of its instance with any message: it answers, or says what is wrong. The
-// password it tells nobody who proves no name.
+// FuzzCalls sends arbitrary requests: Describe succeeds or explains its error, and Password never serves an
+// unauthenticated caller.
 func FuzzCalls(f *testing.F) {
 	for _, m := range []*witnessv1.DescribeRequest{
 		{}, {Pair: "p-1"}, {Pair: "p-1", Known: []byte{1, 2, 3}}, {Pair: "../p", Known: make([]byte, 1000)},

@@ -158,7 +158,7 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 	})
 }
 
-// TestNoFieldOfTheRecordIsForgotten: what hold wants to hear of the witness is there.
+// TestNoFieldOfTheRecordIsForgotten: every field that hold needs from the witness is converted.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	got, odd := decodeAnswer(&witnessv1.Answer{
 		Term: 7, ReportInterval: encodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
@@ -374,7 +374,7 @@ func TestAsks(t *testing.T) {
 	}
 }
 
-// TestMute: a pair of which something was not understood says nothing, and an error says what.
+// TestMute: a pair that was not fully understood is mute, and the error names the cause.
 func TestMute(t *testing.T) {
 	tests := []struct {
 		name   string

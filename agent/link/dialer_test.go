@@ -95,7 +95,7 @@ func TestOneCallAfterTheOther(t *testing.T) {
 			}
 			return all
 		}
-		for range 10 { // whoever is called first
+		for range 10 { // the node that is dialed first
 			before := dials()
 			a := newAgent(t, n, endpoints...)
 			synctest.Wait()

@@ -26,7 +26,7 @@ func partnerRequest(sequence uint64, says ...*witnessv1.PartnerSays) *witnessv1.
 	return &witnessv1.LinkRequest{Host: "db1", Start: "1", Sequence: sequence, Pairs: says}
 }
 
-// linkSeeds are what a partner says, and what none should.
+// linkSeeds returns valid and invalid partner messages.
 func linkSeeds() []*witnessv1.LinkRequest {
 	honest := &witnessv1.PartnerSays{
 		Pair: "p-1", Epoch: 4, Primary: "db1", Revision: 9, LongestLease: durationpb.New(3 * time.Second), AskLease: true,
@@ -61,9 +61,8 @@ func (l *loop) ask(_ context.Context, from string, says []hold.Says) ([]hold.Say
 	return says, nil
 }
 
-// FuzzLink plays a partner that says anything, twice over on one stream. The agent behind it hears only what an
-// honest one could say, the stream ends with a code that tells the caller what is wrong, and the link beside it
-// goes on.
+// FuzzLink sends an arbitrary message twice on one stream. Only valid messages reach the agent, the stream ends
+// with a meaningful code, and another link is unaffected.
 func FuzzLink(f *testing.F) {
 	for _, m := range linkSeeds() {
 		for _, then := range []*witnessv1.LinkRequest{{}, partnerRequest(2)} {
@@ -107,7 +106,7 @@ func FuzzLink(f *testing.F) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.odd != "" {
-			t.Fatalf("the agent hears that %.300s", l.odd)
+			t.Fatalf("the agent received: %.300s", l.odd)
 		}
 	})
 }
@@ -147,7 +146,7 @@ func playPartner(t *testing.T, client witnessv1.PartnerServiceClient, course []*
 	sent := map[uint64]bool{}
 	for _, m := range course {
 		if stream.Send(m) != nil {
-			break // it was ended; Recv says why
+			break // closed; Recv returns the cause
 		}
 		sent[m.GetSequence()] = true
 	}
@@ -208,7 +207,7 @@ func FuzzAnswer(f *testing.F) {
 			}
 			if p.Mute {
 				if s.Lease != 0 || s.Epoch != 0 || s.Right != hold.RightUnknown {
-					t.Fatalf("mute, and says %+v", s)
+					t.Fatalf("mute, but has %+v", s)
 				}
 				continue
 			}

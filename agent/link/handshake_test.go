@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestWhoDoesNotTakeWhom: whoever looks at why a link is not up reads what to do, and not of a broken pipe.
+// TestWhoDoesNotTakeWhom: a certificate failure is reported with its remedy, not as a broken pipe.
 func TestWhoDoesNotTakeWhom(t *testing.T) {
 	host := func(name string) identity.Identity { return identity.Identity{Kind: identity.Host, Name: name} }
 	for _, tt := range []struct {
@@ -33,7 +33,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 			reason: link.ReasonTLS, want: "it does not take this host's certificate (tls: bad certificate): has that expired",
 		},
 		{
-			name: "the caller's is of an authority that is not trusted",
+			name: "the client's CA is not trusted",
 			caller: func(t *testing.T, house identitytest.House) *identity.Keeper {
 				f := identitytest.New(t, "house").Files(host("db1"), time.Hour)
 				identitytest.Trust(f, house)
@@ -42,7 +42,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 			reason: link.ReasonTLS, want: "it does not take this host's certificate",
 		},
 		{
-			name: "the called one's is of an authority that is not trusted",
+			name: "the server's CA is not trusted",
 			called: func(t *testing.T, _ identitytest.House) *identity.Keeper {
 				return identitytest.New(t, "house").Keeper(identity.Host, "db2")
 			},

@@ -46,8 +46,7 @@ func (n *network) off(address string) {
 	delete(n.listeners, address)
 }
 
-// cut makes a black hole of the address: what is open there hears nothing any more, for ever, and dials get no
-// answer.
+// cut blackholes the address: open connections never receive again, and dials hang.
 func (n *network) cut(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -33,7 +33,7 @@ func (h *host) describe(text []byte) {
 	h.described = text
 }
 
-// TestDescribe: what a partner says of its instance comes once, and again when it has changed; too much is refused.
+// TestDescribe: a description is transferred once and after each change; an oversized one is refused.
 func TestDescribe(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, a, b := couple(t)
@@ -86,7 +86,7 @@ func TestDescribeKnown(t *testing.T) {
 		if err != nil || len(again.GetDescription()) > 0 || !bytes.Equal(again.GetStamp(), first.GetStamp()) {
 			t.Errorf("%v, %v", again, err)
 		}
-		// Nobody else is told, and one that asks without end is refused at once.
+		// Other hosts are refused, and so is a partner above the rate limit.
 		eve := callAs(t, n, b.address, house.Keeper(identity.Host, "eve"))
 		if _, err := eve.Describe(t.Context(), &witnessv1.DescribeRequest{Pair: "p-1"}); status.Code(err) != codes.Unavailable {
 			t.Errorf("a stranger: %v", err)
@@ -108,7 +108,7 @@ type formerPartner struct {
 	witnessv1.UnimplementedPartnerServiceServer
 }
 
-// TestDescribeFormerRelease: an agent that does not know the call says nothing, which is no error.
+// TestDescribeFormerRelease: an agent without the call yields an empty description and no error.
 func TestDescribeFormerRelease(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// callAs opens a gRPC connection to a host as somebody with a certificate.
+// callAs opens a gRPC connection to a host with the given identity.
 func callAs(t *testing.T, n *network, address string, who *identity.Keeper) witnessv1.PartnerServiceClient {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(n.dial),
@@ -42,7 +42,7 @@ func asks(t *testing.T, c witnessv1.PartnerServiceClient, host string) error {
 	if err != nil {
 		return err
 	}
-	_ = stream.Send(&witnessv1.LinkRequest{Host: host, Start: "s", Sequence: 1}) // Recv says why not
+	_ = stream.Send(&witnessv1.LinkRequest{Host: host, Start: "s", Sequence: 1}) // Recv returns the cause
 	_, err = stream.Recv()
 	return err
 }
@@ -53,7 +53,7 @@ func TestWhoMayLink(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		who      identity.Identity
-		stranger bool // its certificate is of another authority
+		stranger bool // its certificate is from another CA
 		says     string
 		code     codes.Code
 		want     string
@@ -77,7 +77,7 @@ func TestWhoMayLink(t *testing.T) {
 			code: codes.Unavailable, turned: admission.FailedHandshake,
 		},
 		{
-			name: "a stranger's authority", who: host("db1"), stranger: true, says: "db1", code: codes.Unavailable,
+			name: "a foreign CA", who: host("db1"), stranger: true, says: "db1", code: codes.Unavailable,
 			turned: admission.FailedHandshake,
 		},
 	} {
@@ -129,7 +129,7 @@ func TestStrangersTakeNoRoom(t *testing.T) {
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1"})
 		for _, reason := range []string{link.TurnedStranger, "connections"} {
 			if !slices.Contains(b.turned.all(), reason) {
-				t.Errorf("nobody was turned away for %q", reason)
+				t.Errorf("no rejection for %q", reason)
 			}
 		}
 	})
@@ -200,8 +200,8 @@ func TestFlood(t *testing.T) {
 	})
 }
 
-// TestPartnerNotHeardOfYet: of two hosts one hears of their new pair first. Its link is refused, and is there soon after
-// the other has heard too.
+// TestPartnerNotHeardOfYet: the host that learns of a new pair first is refused, and connects soon after the
+// other has learned of it.
 func TestPartnerNotHeardOfYet(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -211,7 +211,7 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 		defer b.end()
 		a.SetPeers(map[string]string{"db2": b.address})
 		synctest.Wait()
-		a.ask("db2", 1) // its error is heard with the first request
+		a.ask("db2", 1) // the error arrives with the first request
 		time.Sleep(10 * time.Second)
 		if tries := len(a.strangers.all()); tries < 20 || tries > 40 {
 			t.Errorf("%d tries in 10 s", tries)

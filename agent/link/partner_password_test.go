@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestPassword: a partner that proves its name is told the password, and nobody else.
+// TestPassword: only an authenticated partner gets the password.
 func TestPassword(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")

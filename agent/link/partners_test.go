@@ -44,7 +44,7 @@ type host struct {
 
 func newHost(t *testing.T, n *network, name string) *host { return newHostAs(t, n, name, nil) }
 
-// newHostAs is a host that proves its name; with a nil Keeper nobody does.
+// newHostAs returns a host with an identity; a nil Keeper disables authentication.
 func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *host {
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
@@ -142,7 +142,7 @@ func TestPartnersTalk(t *testing.T) {
 
 		b.ask("db1", 1)
 		expect(t, "answers the other way", b.answers.all(), []string{"db1 1 1"})
-		a.ask("stranger", 2) // whom nobody has set
+		a.ask("stranger", 2) // not a configured peer
 	})
 }
 
@@ -302,8 +302,7 @@ func TestBlockedPartner(t *testing.T) {
 	})
 }
 
-// TestStuckSocket: the connection takes no byte any more. It is replaced as soon as the silence is long enough;
-// nobody waits to say good-bye on it.
+// TestStuckSocket: a blocked connection is replaced after the response timeout, without a graceful close.
 func TestStuckSocket(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, a, b := couple(t)
@@ -367,7 +366,7 @@ func TestSetPeers(t *testing.T) {
 
 type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
-// rawPartner is a partner that behaves as a test says.
+// rawPartner is a scripted partner.
 type rawPartner struct {
 	witnessv1.UnimplementedPartnerServiceServer
 	handle func(linkServer) error
@@ -411,7 +410,7 @@ func TestWrongAnswers(t *testing.T) {
 			"lease is -1s",
 		},
 		{
-			"a lease for ever",
+			"an endless lease",
 			&witnessv1.LinkResponse{Host: "db2", Sequence: 1, Pairs: []*witnessv1.PartnerSays{
 				{Pair: "p", Lease: &durationpb.Duration{Seconds: 1 << 62}},
 			}},
@@ -465,7 +464,7 @@ func call(t *testing.T, n *network, address string) *grpc.ClientConn {
 	return conn
 }
 
-// TestWrongRequests: each gets an error that says what is wrong, and the agent is not asked.
+// TestWrongRequests: each gets a descriptive error and does not reach the agent.
 func TestWrongRequests(t *testing.T) {
 	good := func(sequence uint64) *witnessv1.LinkRequest {
 		return &witnessv1.LinkRequest{Host: "db1", Start: "s", Sequence: sequence}
@@ -545,7 +544,7 @@ func TestWrongRequests(t *testing.T) {
 				}
 				for _, r := range tt.requests {
 					if err := stream.Send(r); err != nil {
-						break // Recv says why
+						break // Recv returns the cause
 					}
 					synctest.Wait()
 				}
@@ -565,7 +564,7 @@ func TestWrongRequests(t *testing.T) {
 	}
 }
 
-// TestTooManyLinks: whoever opens streams without end does so at its own cost.
+// TestTooManyLinks: a caller that opens too many streams harms only itself.
 func TestTooManyLinks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()

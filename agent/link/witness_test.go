@@ -39,7 +39,7 @@ type node struct {
 	late     error         // refusal of sessions that were welcomed
 	nodes    []*witnessv1.WitnessNode
 	leader   string                                                  // that it tells of
-	interval *durationpb.Duration                                    // that its Welcome says
+	interval *durationpb.Duration                                    // as sent in its Welcome
 	answer   func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
 	hellos   list[*witnessv1.Hello]
 	got      list[uint64] // sequences of heartbeats
@@ -328,8 +328,8 @@ func TestPreferredNodeDies(t *testing.T) {
 	})
 }
 
-// TestPreferredNodeFallsSilent: nobody is told that the connection leads nowhere; the agent notices that its
-// answer is late and asks everywhere.
+// TestPreferredNodeFallsSilent: the connection dies without an error; the agent notices the late answer and uses
+// all sessions.
 func TestPreferredNodeFallsSilent(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -472,8 +472,8 @@ func TestDroppedAtOnce(t *testing.T) {
 	})
 }
 
-// TestNoWelcome: whoever listens there takes no part. That may be a node with a crowd before it, so it gets longer than
-// one that does not answer at all.
+// TestNoWelcome: a node accepts the connection but does not respond. It may be in a reconnect storm, so it gets
+// more time than an unreachable node.
 func TestNoWelcome(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -556,7 +556,7 @@ func TestLateRefusal(t *testing.T) {
 	})
 }
 
-// TestPassingRefusal: a node that goes down says so with a reason; it is tried again soon.
+// TestPassingRefusal: a stopping node refuses with a reason, and is retried soon.
 func TestPassingRefusal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -666,7 +666,7 @@ func TestTwoWaysToOneNode(t *testing.T) {
 	})
 }
 
-// TestMalformed: a message that cannot be right ends the session and reaches nobody.
+// TestMalformed: an invalid message closes the session and reaches no callback.
 func TestMalformed(t *testing.T) {
 	tests := []struct {
 		name   string

@@ -15,8 +15,8 @@ import (
 
 const fullDisk = "EPOCHFILE_FULL_DISK"
 
-// TestEpochFileOnFullDisk saves to a disk without room, which works while the reserved space is there, and to one that
-// is read-only, which is an error and leaves the file as it was. CheckSave predicts each. It mounts the disk in a process of its own, where nobody else sees it.
+// TestEpochFileOnFullDisk saves to a full disk, which works while space is reserved, and to a read-only disk,
+// which fails and leaves the file unchanged. CheckSave predicts both. The mount is private to a child process.
 func TestEpochFileOnFullDisk(t *testing.T) {
 	if os.Getenv(fullDisk) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")

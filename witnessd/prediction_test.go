@@ -46,7 +46,7 @@ func TestPredictions(t *testing.T) {
 			t.Errorf("%d of %d voters", m.GetVotersLeft(), m.GetVotersNeeded())
 		}
 		for lost, words := range map[string]string{
-			"": "no paired host or node", "site=south/rack=4": "no node is in site=south/rack=4",
+			"": "no paired host or node", "site=south/rack=4": "node matches site=south/rack=4",
 			"site=west": "node matches site=west; known values: site=north, site=south", "rack": "known values: rack=4",
 			"power=1": "specify which: site=north/power=1, site=south/power=1",
 		} {

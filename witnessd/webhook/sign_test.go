@@ -122,8 +122,8 @@ func TestValidate(t *testing.T) {
 		"name must be":          func(h *Hook) { h.Name = "a b" },
 		"url must begin":        func(h *Hook) { h.URL = "x/in" },
 		"secret_file must name": func(h *Hook) { h.SecretFile = "" },
-		`no kind "armed"`:       func(h *Hook) { h.Events = []string{"armed"} },
-		"is no name of a pair":  func(h *Hook) { h.Pairs = []string{"a?"} },
+		`unknown kind "armed"`:  func(h *Hook) { h.Events = []string{"armed"} },
+		"is not a pair name":    func(h *Hook) { h.Pairs = []string{"a?"} },
 		"timeout (1h0m0s)":      func(h *Hook) { h.Timeout = time.Hour },
 	} {
 		h := good
